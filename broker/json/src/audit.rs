@@ -10,13 +10,14 @@ use crate::non_empty;
 /// A change, or a refused request.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct AuditRecord {
-    /// Its number in the trail. Null: refusals of this minute, which the broker is still counting.
+    /// The record's number in the audit trail. Null for refusals of the current minute, which the
+    /// broker is still counting.
     pub number: Option<u64>,
-    /// When it happened, or the first time of several.
+    /// When it happened. For a repeated event, the first occurrence.
     #[schema(format = DateTime)]
     pub at: String,
-    /// The name of the token. `anybody`: the broker has no tokens. `broker`: the broker made the
-    /// change itself.
+    /// The name of the token. It is `anybody` if the broker has no tokens, and `broker` if the
+    /// broker made the change itself.
     #[schema(example = "admin")]
     pub who: String,
     /// The address of the client.
@@ -30,20 +31,20 @@ pub struct AuditRecord {
     /// What was done, such as `queue.update`.
     #[schema(example = "queue.update")]
     pub action: String,
-    /// The queue that it was done to.
+    /// The affected queue.
     pub queue: Option<String>,
-    /// The group, message type, version or node that it is about.
+    /// The affected group, message type, version or node.
     pub subject: Option<String>,
-    /// What has changed.
+    /// The values that changed.
     pub changes: Vec<AuditChange>,
     /// `done`, or the name of the error.
     #[schema(example = "done")]
     pub outcome: String,
-    /// Why it was refused.
+    /// Why the request was refused.
     pub reason: Option<String>,
-    /// How often it happened. Equal refusals within a minute are one record.
+    /// The number of occurrences. Identical refusals within a minute share one record.
     pub count: u64,
-    /// The last time of several.
+    /// For a repeated event, the last occurrence.
     #[schema(format = DateTime)]
     pub until: Option<String>,
 }
@@ -51,13 +52,13 @@ pub struct AuditRecord {
 /// A value that has changed.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct AuditChange {
-    /// The option or value.
+    /// The name of the option or value.
     #[schema(example = "max_deliveries")]
     pub name: String,
-    /// Null: it was not there.
+    /// The old value, or null if there was none.
     #[schema(example = "5")]
     pub before: Option<String>,
-    /// Null: it is gone.
+    /// The new value, or null if it was removed.
     #[schema(example = "10")]
     pub after: Option<String>,
 }

@@ -11,34 +11,37 @@ use crate::non_empty;
 /// The cluster, as the answering node sees it.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Cluster {
-    /// Created at the cluster's bootstrap. Null: the node has not joined a cluster yet.
+    /// The id generated when the cluster was bootstrapped. Null if the node has not joined a
+    /// cluster yet.
     pub cluster_id: Option<String>,
-    /// The node that answers.
+    /// The id of the responding node.
     #[schema(example = 1)]
     pub node_id: u64,
     /// Its Raft role: `leader`, `follower`, `candidate` or `learner`.
     #[schema(example = "leader")]
     pub role: String,
-    /// The Raft term that the node is in.
+    /// The node's current Raft term.
     pub term: u64,
     /// The leader, if the node knows one.
     pub leader: Option<u64>,
-    /// The last entry of its log.
+    /// The index of the last entry in the node's log.
     pub last_log_index: u64,
     /// The term of that entry.
     pub last_log_term: u64,
-    /// The last entry that it knows to be committed.
+    /// The index of the last entry that the node knows to be committed.
     pub committed_index: u64,
-    /// The last entry that it has applied.
+    /// The index of the last entry that the node has applied.
     pub applied_index: u64,
-    /// The last entry that its store includes.
+    /// The index of the last entry included in the node's store.
     pub snapshot_index: u64,
-    /// The last entry that its log has dropped.
+    /// The index of the last entry purged from the node's log.
     pub purged_index: u64,
-    /// It has lost files, and neither votes nor campaigns until it has caught up.
+    /// Whether the node has lost files. If so, it neither votes nor campaigns until it has caught
+    /// up.
     pub healing: bool,
-    /// Its state, which decides what it may do: `leading`, `following`, `starting`, `cut off`,
-    /// `deposed`, `being filled` or `empty`; before a cluster begins, what it waits for.
+    /// The node's state, which determines what it may do: `leading`, `following`, `starting`, `cut
+    /// off`, `deposed`, `being filled` or `empty`. Before the cluster is bootstrapped, it describes
+    /// what the node is waiting for.
     #[schema(example = "leading")]
     pub state: Option<String>,
     /// The format of the stored data.
@@ -47,39 +50,40 @@ pub struct Cluster {
     /// The oldest release that reads this format.
     #[schema(value_type = String)]
     pub oldest_release: Option<String>,
-    /// The nodes, by number.
+    /// The members, sorted by node id.
     pub members: Vec<ClusterMember>,
 }
 
 /// A node of the cluster.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct ClusterMember {
-    /// Its number.
+    /// The node id.
     pub id: u64,
-    /// Where other nodes reach it.
+    /// The address for other nodes.
     #[schema(example = "10.0.0.1:9878")]
     pub raft_address: String,
-    /// Where clients reach it; null while that is not known.
+    /// The address for clients, or null if it is not known yet.
     pub client_address: Option<String>,
-    /// Where HTTP reaches it; null while that is not known.
+    /// The address of the HTTP port, or null if it is not known yet.
     pub http_address: Option<String>,
-    /// It votes. A learner does not.
+    /// Whether the node votes. Learners do not.
     pub voter: bool,
     /// Its Raft role, if the answering node knows it.
     pub role: Option<String>,
-    /// The last entry that it is known to have; only the leader knows.
+    /// The index of the last entry known to be replicated to this node. Only the leader reports it.
     pub matched_index: Option<u64>,
-    /// Entries that it is behind the leader's log; only the leader knows.
+    /// The number of entries by which the node trails the leader's log. Only the leader reports it.
     pub lag: Option<u64>,
-    /// How long ago it last answered the leader; only the leader knows.
+    /// The time since the node last replied to the leader. Only the leader reports it.
     pub last_contact_ms: Option<u64>,
-    /// Its version of QWER-Q. Over REST only the node that answers has one; the command line asks
-    /// every node.
+    /// The node's QWER-Q version. REST reports it only for the responding node; the command line
+    /// queries every node.
     pub version: Option<String>,
 }
 
 impl Cluster {
-    /// `versions` has the versions of the nodes that the caller has asked, by number.
+    /// Converts a status reply. `versions` maps node ids to the versions that the caller has
+    /// queried.
     #[must_use]
     pub fn new(status: wire::ClusterStatusResponse, versions: &BTreeMap<u64, String>) -> Cluster {
         let member = |member: wire::ClusterMember| ClusterMember {
@@ -115,7 +119,7 @@ impl Cluster {
     }
 }
 
-/// The role that a member reports, or else the one that follows from the membership.
+/// Returns the role that a member reports, falling back to the role implied by the membership.
 #[must_use]
 pub fn role_of(member: &wire::ClusterMember, leader: Option<u64>) -> Option<&str> {
     match member.role.as_str() {

@@ -7,36 +7,38 @@ use utoipa::ToSchema;
 
 use crate::non_empty;
 
-/// The verdict on a candidate.
+/// The result of checking a candidate version against the compatibility rule.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Verdict {
     /// The queue of the contract.
     pub queue: String,
-    /// The rule allows it.
+    /// Whether the rule allows the candidate.
     pub allowed: bool,
     /// The rule, such as `wire-json,full,last`.
     #[schema(example = "wire-json,full,last")]
     pub compatibility: String,
-    /// The version that it is, or would be.
+    /// The version number that the candidate has, or would get.
     pub version: u32,
-    /// The content was known, so it makes no new version.
+    /// Whether this content is already registered, in which case no new version is created.
     pub existed: bool,
     /// Changes that break the rule.
     pub breaks: Vec<Finding>,
     /// Changes that the rule allows, but that may surprise a client.
     pub warnings: Vec<Finding>,
-    /// With `known-clients`: the clients that nothing breaks, though the rule refuses it.
+    /// With `known-clients`: the clients that the change does not break, although the rule alone
+    /// would refuse it.
     pub trusted: Vec<String>,
-    /// With `known-clients`: why the broker applied the whole rule nevertheless.
+    /// With `known-clients`: why the broker applied the full rule anyway.
     pub untrusted_because: Option<String>,
-    /// How many value rules the version has.
+    /// The number of value rules in the version.
     pub value_rules: u32,
     /// The queue's option `rules`: `off`, `warn` or `enforce`.
     #[schema(value_type = String)]
     pub rules: Option<String>,
-    /// Value rules that have no effect, each with its place and the reason.
+    /// Value rules that have no effect, each with its location and the reason.
     pub rule_warnings: Vec<String>,
-    /// Sentences for people, for example that the queue keeps no records and so no results.
+    /// Human-readable notes, for example that results are not stored because the queue keeps no
+    /// records.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     pub notes: Vec<String>,
@@ -71,30 +73,31 @@ pub struct Finding {
     pub rule: String,
     /// The declaring message and field, the enum and value, or the type itself.
     pub path: String,
-    /// What the old version has.
+    /// The definition in the old version.
     pub before: Option<String>,
-    /// What the new version has.
+    /// The definition in the new version.
     pub after: Option<String>,
-    /// `file:line:column`
+    /// The location in the old version, as `file:line:column`.
     pub old_place: Option<String>,
-    /// The same in the new version.
+    /// The location in the new version, as `file:line:column`.
     pub new_place: Option<String>,
     /// Readers of the new version cannot read old messages.
     pub breaks_new_readers: bool,
     /// Readers of the old version cannot read new messages.
     pub breaks_old_readers: bool,
-    /// What the rule is about.
+    /// A description of the rule.
     pub what: String,
-    /// How to make the change without a break.
+    /// How to make the change compatibly.
     pub instead: String,
-    /// The version that was compared with.
+    /// The version that the candidate was compared with.
     pub version: u32,
-    /// Clients that read messages: those that it breaks first, at most 20 of either kind.
+    /// The clients that read messages. Broken clients come first, then unaffected ones, at most 20
+    /// of each.
     pub clients: Vec<FindingClient>,
 }
 
 impl Finding {
-    /// Returns the breaks, and the warnings.
+    /// Splits findings into breaking changes and warnings.
     #[must_use]
     pub fn breaks_and_warnings(findings: Vec<wire::SchemaFinding>) -> (Vec<Finding>, Vec<Finding>) {
         let (breaks, warnings): (Vec<_>, Vec<_>) = findings.into_iter().partition(is_break);
@@ -135,13 +138,13 @@ pub struct FindingClient {
     pub role: String,
     /// The consumer group.
     pub group: Option<String>,
-    /// The change breaks this client.
+    /// Whether the change breaks this client.
     pub breaks: bool,
-    /// The field that has changed and that it reads.
+    /// The changed field that the client reads.
     pub reads: Option<String>,
-    /// It is connected now.
+    /// Whether the client is currently connected.
     pub connected: bool,
-    /// How long ago it was last seen.
+    /// The time since the client was last seen.
     pub unseen_ms: u64,
 }
 
@@ -167,18 +170,18 @@ pub struct SchemaChange {
     pub rule: String,
     /// The message and field, the enum and value, or the type.
     pub path: String,
-    /// What the old version has.
+    /// The definition in the old version.
     pub before: Option<String>,
-    /// What the new version has.
+    /// The definition in the new version.
     pub after: Option<String>,
     /// The lowest level at which it breaks new readers of old messages: `wire`, `wire-json` or
     /// `source`.
     pub breaks_new_readers_at: Option<&'static str>,
-    /// The same of old readers of new messages.
+    /// The lowest level at which it breaks old readers of new messages.
     pub breaks_old_readers_at: Option<&'static str>,
-    /// What the rule is about.
+    /// A description of the rule.
     pub what: String,
-    /// How to make the change without a break.
+    /// How to make the change compatibly.
     pub instead: String,
 }
 

@@ -19,14 +19,14 @@ use crate::non_empty;
 pub struct SchemaVersion {
     /// The name of the queue.
     pub queue: String,
-    /// 1, 2, 3...
+    /// The version number, starting at 1.
     pub version: u32,
     /// Full name of the message type.
     #[schema(example = "shop.v1.Order")]
     pub message_type: String,
-    /// Full name of the type of replies, when the queue can be called.
+    /// Full name of the reply type, if the queue accepts calls.
     pub reply_type: Option<String>,
-    /// Full name of the type of the results in acks.
+    /// Full name of the result type that acks carry.
     pub result_type: Option<String>,
     /// Full name of the service whose router has this queue as a job type.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -44,9 +44,9 @@ pub struct SchemaVersion {
     /// The owner of the queue.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub owner: Option<String>,
-    /// The broker validates against it if a publisher declares no version.
+    /// Whether the broker validates against this version when a publisher declares none.
     pub active: bool,
-    /// Its publishers are refused.
+    /// Whether the version is retired. The broker refuses publishers of a retired version.
     pub retired: bool,
 }
 
@@ -83,7 +83,7 @@ pub struct Schema {
 }
 
 impl Schema {
-    /// `descriptor_set` is encoded as on the wire.
+    /// Combines a version with its files. `descriptor_set` is in its wire encoding.
     #[must_use]
     pub fn new(
         version: wire::SchemaVersion,
@@ -100,7 +100,7 @@ impl Schema {
     }
 }
 
-/// A file of .proto text.
+/// A .proto source file.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Source {
     /// The name of the file.
@@ -109,7 +109,7 @@ pub struct Source {
     pub text: String,
 }
 
-/// What changed between two versions.
+/// The differences between two versions.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct SchemaDiff {
     /// The name of the queue.
@@ -120,22 +120,22 @@ pub struct SchemaDiff {
     pub to: u32,
     /// The changes that break readers at some level.
     pub changes: Vec<SchemaChange>,
-    /// The texts' differences, where there is text.
+    /// Diffs of the source files, if the versions have any.
     pub texts: Vec<TextChange>,
 }
 
-/// A file's difference.
+/// The diff of one file.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct TextChange {
     /// The name of the file.
     pub path: String,
-    /// As `diff -u` shows it.
+    /// A unified diff, as printed by `diff -u`.
     pub diff: String,
 }
 
 impl TextChange {
-    /// The files that differ between two versions, by name. `heads` returns the two header lines
-    /// for a file's name.
+    /// Returns a diff for each file that differs between two versions, sorted by name. `heads`
+    /// returns the two header lines for a file name.
     pub fn between(
         from: &[wire::SourceFile],
         to: &[wire::SourceFile],
@@ -161,7 +161,8 @@ impl TextChange {
         paths.into_iter().filter(|path| text(from, path) != text(to, path)).map(change).collect()
     }
 
-    /// The same with the file's name as both header lines, so that `patch` can apply it.
+    /// Like [`TextChange::between`], with the file name in both header lines so that `patch` can
+    /// apply the diff.
     #[must_use]
     pub fn all(from: &[wire::SourceFile], to: &[wire::SourceFile]) -> Vec<TextChange> {
         TextChange::between(from, to, &|path| [path.to_owned(), path.to_owned()])
@@ -179,13 +180,13 @@ pub struct SchemaClient {
     pub role: String,
     /// The consumer group.
     pub group: Option<String>,
-    /// The version that it was generated from, if it declares one that is known.
+    /// The version that the client was generated from, if it declares a known one.
     pub version: Option<u32>,
     /// The fingerprint that it declares, in hexadecimal.
     pub contract: Option<String>,
-    /// The fields that it reads; null: all.
+    /// The fields that the client reads, or null if it reads all of them.
     pub reads: Option<Vec<String>>,
-    /// It is connected now.
+    /// Whether the client is currently connected.
     pub connected: bool,
     /// When it was last connected.
     #[schema(format = DateTime)]

@@ -7,27 +7,27 @@ use utoipa::ToSchema;
 
 use crate::{Message, NestedError, ProblemBody, non_empty};
 
-/// A dead letter: the message, and why it failed, from its headers.
+/// A dead letter: the message, and the failure details from its headers.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Letter {
     /// `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`, `unmatched` or
     /// `parts-failed`.
     pub reason: Option<String>,
-    /// In words; for a payload that breaks the contract with its field path, offset and version.
+    /// The error text. For a contract violation, it includes the field path, offset and version.
     pub error: Option<String>,
-    /// The queue that it comes from.
+    /// The source queue.
     pub source_queue: Option<String>,
-    /// Its position there.
+    /// The message's position in the source queue.
     pub source_seq: Option<u64>,
     /// The group in which it failed.
     pub group: Option<String>,
-    /// How often it was delivered.
+    /// The number of deliveries.
     pub attempts: Option<u64>,
     /// When its first attempt failed.
     pub first_failed_at: Option<String>,
     /// When it became a dead letter.
     pub failed_at: Option<String>,
-    /// Where the handler failed, if its client has said so.
+    /// The handler's stack trace, if its client reported one.
     pub stack: Option<String>,
     /// The message.
     #[serde(flatten)]
@@ -63,14 +63,14 @@ pub struct LetterKind {
     /// Their error, with `<*>` for each value that differs among them.
     #[schema(example = "order <*>: partner answered 502")]
     pub error: String,
-    /// The whole error of the newest one.
+    /// The full error of the newest dead letter.
     pub example: String,
-    /// How many there are.
+    /// The number of dead letters of this kind.
     pub count: u64,
     /// When the first one became a dead letter.
     #[schema(format = DateTime)]
     pub first_at: String,
-    /// When the last one did.
+    /// When the last one became a dead letter.
     #[schema(format = DateTime)]
     pub last_at: String,
 }
@@ -93,21 +93,21 @@ impl From<wire::DeadLetterKind> for LetterKind {
 /// The outcome of a redrive.
 #[derive(Debug, Default, Serialize, ToSchema)]
 pub struct Redriven {
-    /// Dead letters that were sent.
+    /// The number of dead letters that were redriven.
     pub redriven: u64,
-    /// Dead letters that stay, because the target refused them.
+    /// The number of dead letters that remain because the target queue refused them.
     pub refused: u64,
-    /// Why it refused the first of them.
+    /// Why the target refused the first of them.
     #[schema(value_type = Option<ProblemBody>)]
     pub refusal: Option<NestedError>,
-    /// A redrive with a rate has not ended. Send the request again with `after` set to this, and
-    /// with `max` less those that are done.
+    /// Present if a rate-limited redrive has not finished. Repeat the request with `after` set to
+    /// this value, and with `max` reduced by the number of dead letters already processed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
-    /// With `next`: how long to wait before that request, to keep the rate.
+    /// With `next`: how long to wait before the next request, to stay within the rate limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub wait_ms: Option<u64>,
-    /// Only with `where`.
+    /// Search statistics. Present only if the request has `where`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub searched: Option<Searched>,
 }
@@ -115,32 +115,33 @@ pub struct Redriven {
 /// The outcome of a purge.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Purged {
-    /// Messages that were removed.
+    /// The number of messages removed.
     pub purged: u64,
     /// Dead letters that remain in `QUEUE.dlq` after a purge of the queue's named dead letter
     /// queue. Absent if there are none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub kept: Option<u64>,
-    /// Only with `where`.
+    /// Search statistics. Present only if the request has `where`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub searched: Option<Searched>,
 }
 
-/// What a search with `where` has read for this response.
+/// Statistics of the `where` search behind this response.
 #[derive(Debug, Clone, Default, Serialize, ToSchema)]
 pub struct Searched {
-    /// Messages that the broker has read.
+    /// The number of messages that the broker read.
     pub read: u64,
-    /// Those of them that it could not evaluate. They do not match.
+    /// The number of those on which the filter could not be evaluated. They count as not matching.
     pub unevaluated: u64,
-    /// Why it could not evaluate the first of these.
+    /// The first evaluation error.
     pub reason: Option<String>,
-    /// How many messages come after them, at most.
+    /// An upper bound on the number of messages not yet searched.
     pub left: u64,
 }
 
 impl Searched {
-    /// Adds a step to the sum of those before. A request without a filter has no steps.
+    /// Adds the statistics of one search step to `sum`. `step` is `None` for a request without a
+    /// filter.
     pub fn add(sum: &mut Option<Searched>, step: Option<wire::Searched>) {
         let Some(wire::Searched { read, unevaluated, reason, left }) = step else { return };
         let sum = sum.get_or_insert_default();

@@ -3,32 +3,32 @@
 
 use qwerq_proto::{name, wire};
 
-/// Queues that the notes of a search without a hit name one by one.
+/// Maximum number of queues that the notes list individually when a search finds nothing.
 const NAMED_MAX: usize = 10;
 
-/// What a search in several queues has found so far.
+/// The accumulated results of a search across several queues.
 #[derive(Debug, Default)]
 pub struct Findings {
     /// Each message with its queue.
     messages: Vec<(String, wire::Tracked)>,
-    /// Notes that count in any case.
+    /// Notes that are always shown.
     notes: Vec<String>,
-    /// The notes of each queue that has records and no hit.
+    /// For each queue with records but no match, notes on how far back its records reach.
     reaches: Vec<Vec<String>>,
-    /// The queues in which a finished message leaves no trace.
+    /// The queues that keep no records of finished messages.
     without_records: Vec<String>,
     /// The queues that were searched by a field instead of the ordering key, each with that field.
     by_field: Vec<(String, String)>,
 }
 
 impl Findings {
-    /// Whether a search of all queues asks this one. It finds the dead letters in `QUEUE.dlq`
-    /// through `QUEUE`, if that `is_listed`.
+    /// Returns whether a search of all queues should query `queue`. It skips `QUEUE.dlq` if
+    /// `is_listed(QUEUE)`, because searching `QUEUE` already finds those dead letters.
     pub fn searches(queue: &str, is_listed: impl FnOnce(&str) -> bool) -> bool {
         !queue.strip_suffix(name::DLQ_SUFFIX).is_some_and(is_listed)
     }
 
-    /// How to switch on the records of a queue.
+    /// Returns a hint on how to enable records for a queue.
     #[must_use]
     pub fn advice(queue: &str) -> String {
         format!(
@@ -37,8 +37,8 @@ impl Findings {
         )
     }
 
-    /// The same for a queue that may be a stream or hold dead letters. These refuse the option, so
-    /// it says why they have no records.
+    /// Like [`Findings::advice`], but streams and dead letter queues refuse the option, so for them
+    /// it explains why there are no records.
     #[must_use]
     pub fn advice_for(queue: &wire::QueueInfo) -> String {
         match queue.name.strip_suffix(name::DLQ_SUFFIX) {
@@ -77,15 +77,16 @@ impl Findings {
             .extend(found.messages.into_iter().map(|tracked| (queue.name.clone(), tracked)));
     }
 
-    /// How many messages it has, each counted once for each group.
+    /// Returns the number of messages found, counting a message once per group.
     #[must_use]
     pub fn count(&self) -> usize {
         self.messages.len()
     }
 
-    /// The messages with their queues, the oldest publish first, and sentences for people. Without
-    /// a message they say how far back the records reach, or how to switch them on, and which
-    /// ordering keys were not searched.
+    /// Returns the messages with their queues, oldest first, and human-readable notes.
+    ///
+    /// If nothing was found, the notes explain how far back the records reach or how to enable
+    /// them, and which ordering keys were not searched.
     #[must_use]
     pub fn end(self) -> (Vec<(String, wire::Tracked)>, Vec<String>) {
         let Findings { mut messages, mut notes, reaches, without_records, by_field } = self;

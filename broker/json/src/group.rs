@@ -9,7 +9,7 @@ use utoipa::ToSchema;
 use crate::QueueOptions;
 use crate::non_empty;
 
-/// A consumer group, as it is now.
+/// The current state of a consumer group.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Group {
     /// Its name.
@@ -22,42 +22,44 @@ pub struct Group {
     pub ack_floor: u64,
     /// Its backlog: the messages that it has not settled.
     pub lag: u64,
-    /// Messages that consumers hold.
+    /// Messages leased to consumers.
     pub in_flight: u64,
-    /// Messages that are retrying: they wait for their next attempt.
+    /// Messages in backoff, waiting for their next attempt.
     pub backing_off: u64,
-    /// Its subscriptions and waiting fetches.
+    /// The number of subscriptions and waiting fetches.
     pub consumers: u32,
-    /// Ordering keys whose next message waits for the one before it.
+    /// Ordering keys whose next message is blocked by an earlier one.
     pub blocked_keys: u64,
-    /// The options that a group can have, as they are in force.
+    /// The effective values of the per-group options.
     pub options: QueueOptions,
-    /// The names of those whose value is the group's own.
+    /// The names of the options that the group overrides.
     pub own_options: Vec<&'static str>,
-    /// It gets no messages, because it or its queue is paused.
+    /// Whether delivery is paused, for this group or for the whole queue.
     pub paused: bool,
     /// The pauses that apply to it.
     pub pauses: Vec<Pause>,
-    /// Its filter: it gets only messages whose payload matches this CEL expression.
+    /// The group's filter, a CEL expression. The group receives only messages whose payload matches
+    /// it.
     #[serde(rename = "where")]
     pub filter: Option<String>,
     /// Messages that did not match its filter, and were settled.
     pub filtered: u64,
-    /// Messages that its filter could not evaluate since the broker's start. The group gets them.
+    /// Messages on which the filter could not be evaluated since the broker started. They are
+    /// delivered to the group.
     pub unevaluated: u64,
-    /// Why its filter does not compile. The group then gets all messages.
+    /// The filter's compile error, if any. The group then receives all messages.
     pub where_error: Option<String>,
-    /// Only after a change of its filter: warnings about its effect.
+    /// Warnings about the effect of a new filter. Present only after the filter is changed.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     pub notes: Vec<String>,
-    /// Only after a seek: what it has done to messages.
+    /// The effect of a seek on messages. Present only after a seek.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub effect: Option<GroupEffect>,
 }
 
 impl Group {
-    /// The groups of a queue, by name.
+    /// Returns the groups of a queue, sorted by name.
     #[must_use]
     pub fn all(queue: &wire::QueueInfo, controls: &wire::Controls) -> Vec<Group> {
         let group = |group: &wire::GroupInfo| {
@@ -101,14 +103,14 @@ impl Group {
     }
 }
 
-/// What a seek or the deletion of a group does to messages.
+/// The effect on messages of seeking or deleting a group.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct GroupEffect {
-    /// Messages that the group has not settled and no longer gets.
+    /// Unsettled messages that the group will no longer receive.
     pub dropped: u64,
-    /// Messages that leave the queue, because no group waits for them any more.
+    /// Messages removed from the queue because no group needs them any more.
     pub removed: u64,
-    /// Messages that the group has settled or skipped, and now gets.
+    /// Settled or skipped messages that the group will now receive.
     pub repeated: u64,
 }
 
@@ -118,23 +120,23 @@ impl From<wire::Done> for GroupEffect {
     }
 }
 
-/// A lane with its numbers. Delayed messages are not counted.
+/// A lane and its message counts. Delayed messages are not counted.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Lane {
-    /// Empty: the unnamed lane.
+    /// The name of the lane, or an empty string for the unnamed lane.
     #[schema(example = "acme")]
     pub name: String,
     /// Messages that a group has neither settled nor leased.
     pub waiting: u64,
-    /// Messages that consumers hold.
+    /// Messages leased to consumers.
     pub in_flight: u64,
     /// How long the oldest of the waiting messages has waited.
     pub oldest_age_ms: Option<u64>,
-    /// `max_in_flight` and `rate` as they are in force for this lane.
+    /// The effective `max_in_flight` and `rate` of this lane.
     pub options: QueueOptions,
-    /// The names of those options that come from an exception.
+    /// The names of the options that an exception for this lane overrides.
     pub own_options: Vec<String>,
-    /// The lane itself is paused.
+    /// Whether the lane itself is paused.
     pub paused: bool,
     /// The pauses that apply to it.
     pub pauses: Vec<Pause>,
@@ -155,12 +157,12 @@ impl From<wire::Lane> for Lane {
     }
 }
 
-/// A pause that has not ended.
+/// An active pause.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Pause {
-    /// The group that it was set for; null: it holds for all groups.
+    /// The paused group, or null if the pause applies to all groups.
     pub group: Option<String>,
-    /// When it ends; null: when somebody resumes.
+    /// When the pause ends, or null if it lasts until it is resumed.
     #[schema(format = DateTime)]
     pub until: Option<String>,
 }

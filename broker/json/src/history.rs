@@ -7,39 +7,39 @@ use utoipa::ToSchema;
 
 use crate::non_empty;
 
-/// What this node has recorded while it led.
+/// The statistics that this node recorded while it was the leader.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct History {
-    /// The length of a step.
+    /// The duration of each step.
     pub step_ms: u64,
-    /// The oldest first. A step in which the node did not lead, or kept no history of the queue, is
-    /// missing.
+    /// The steps, oldest first. A step is missing if the node was not the leader then, or kept no
+    /// history of the queue.
     pub steps: Vec<HistoryStep>,
-    /// The oldest first.
+    /// Notable events, oldest first.
     pub marks: Vec<HistoryMark>,
 }
 
-/// The figures of one step.
+/// The metrics of one step.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct HistoryStep {
-    /// When it ended.
+    /// The end of the step.
     #[schema(format = DateTime)]
     pub at: String,
-    /// The most messages that were due and not settled.
+    /// The peak number of due, unsettled messages.
     pub backlog: u64,
-    /// The longest wait of a message for a consumer.
+    /// The longest time that a message waited for a consumer.
     pub oldest_wait_ms: u64,
-    /// Messages that were published in it.
+    /// Messages published during the step.
     pub published: u64,
-    /// Messages that were acknowledged in it.
+    /// Messages acknowledged during the step.
     pub acked: u64,
-    /// Attempts that failed in it.
+    /// Attempts that failed during the step.
     pub failed: u64,
-    /// The mean time that a handler took for the attempts that ended in it. Null: none ended.
+    /// The mean handler time of the attempts that ended during the step, or null if none ended.
     pub handler_ms: Option<u64>,
 }
 
-/// An event that may explain a curve.
+/// An event that may explain a change in the metrics.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct HistoryMark {
     /// When it happened.
@@ -48,9 +48,9 @@ pub struct HistoryMark {
     /// `contract`, `consumer-lost` or `start`.
     #[schema(example = "contract")]
     pub kind: String,
-    /// Null: it is about the broker.
+    /// The affected queue, or null for an event of the whole broker.
     pub queue: Option<String>,
-    /// The event in a sentence.
+    /// A description of the event.
     pub text: String,
 }
 

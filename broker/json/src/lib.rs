@@ -1,9 +1,9 @@
-//! The JSON objects that REST returns and that `--json` prints, each made from a message of the
-//! protocol. Their doc comments are the descriptions in the OpenAPI document.
+//! The JSON objects that REST returns and `--json` prints, each converted from a protocol message.
+//! Their doc comments are the descriptions in the OpenAPI document.
 //!
-//! Names are those of the wire, times are in RFC 3339, and durations in milliseconds. Released
-//! fields keep their names, types and meaning. A field that only an older broker leaves empty is an
-//! `Option` here, but not in the schema. The crate sends no request.
+//! Names match the wire protocol, times are in RFC 3339, and durations are in milliseconds.
+//! Released fields keep their names, types and meaning. A field that only an older broker leaves
+//! empty is an `Option` here, but not nullable in the schema. This crate sends no requests.
 
 mod audit;
 mod cluster;
@@ -50,7 +50,7 @@ pub use timeline::{Event, cause_of};
 pub use token::{Secret, Token, TokenRight};
 pub use tracked::{MessageStatus, Progress, Records, TrackedMessage};
 
-/// The protocol has an empty text where JSON has null.
+/// Maps an empty string to `None`. The protocol uses an empty string where JSON uses null.
 #[inline]
 #[must_use]
 pub fn non_empty(text: String) -> Option<String> {

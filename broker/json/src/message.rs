@@ -29,7 +29,7 @@ pub struct Message {
     pub seq: u64,
     /// The name of the queue.
     pub queue: String,
-    /// Of a delivery: 1 for the first.
+    /// For a delivery, the attempt number, starting at 1.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub attempt: Option<u32>,
     /// The headers of the message.
@@ -40,45 +40,46 @@ pub struct Message {
     /// Its ordering key.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ordering_key: Option<String>,
-    /// Absent: the unnamed lane.
+    /// The lane. Absent for the unnamed lane.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lane: Option<String>,
-    /// 0 to 9; a higher priority goes first. Absent: 4.
+    /// The priority, from 0 to 9. Higher priorities are delivered first. Absent for the default of
+    /// 4.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub priority: Option<u32>,
-    /// The name that it has, or had, as a delayed message.
+    /// The key that identifies the message while it is delayed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub delay_key: Option<String>,
     /// The version of the contract that accepted it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub schema_version: Option<u32>,
-    /// Of a delivery from a stream: messages before this one that retention removed before the
-    /// group got them.
+    /// For a delivery from a stream, the number of earlier messages that retention removed before
+    /// the group received them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub skipped: Option<u64>,
-    /// Of a delivery: the id of its lease, in hexadecimal. An ack presents it.
+    /// For a delivery, the lease id in hexadecimal. An ack must present it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lease_id: Option<String>,
-    /// Of a delivery: how long the lease lasts.
+    /// For a delivery, the duration of the lease.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lease_ms: Option<u64>,
-    /// The payload in protobuf's JSON, where the contract decodes it.
+    /// The payload as protobuf JSON, if the contract can decode it.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Value>)]
     pub body: Option<Json>,
-    /// Why a contract does not decode it.
+    /// Why the contract could not decode the payload.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub body_error: Option<String>,
-    /// The payload, where there is no body and it is text.
+    /// The payload as text, if it is UTF-8 and there is no `body`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub payload_text: Option<String>,
-    /// The payload, where there is no body.
+    /// The payload in base64, if there is no `body`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub payload_base64: Option<String>,
 }
 
 impl Message {
-    /// A message without its payload.
+    /// Converts a message, leaving out its payload.
     #[inline]
     #[must_use]
     pub fn head(queue: &str, delivered: &wire::Delivered) -> Message {
@@ -105,7 +106,8 @@ impl Message {
         }
     }
 
-    /// A message with its payload. `descriptor` is its type, if it has a contract.
+    /// Converts a message and its payload. `descriptor` is the message type, if the queue has a
+    /// contract.
     #[inline]
     #[must_use]
     pub fn new(
@@ -141,23 +143,24 @@ pub struct DelayedMessage {
     /// When it becomes due.
     #[schema(format = DateTime)]
     pub due_at: String,
-    /// By its `max_delay_ms`: neither it nor a message that replaces it is due later.
+    /// The deadline set by `max_delay_ms`. Neither this message nor a replacement can be due later.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(format = DateTime)]
     pub latest_due_at: Option<String>,
-    /// The parts that it waits for. It is due when all have ended, or else at `due_at`.
+    /// The parts that the message waits for. It becomes due when all of them have ended, or at
+    /// `due_at` at the latest.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub parts: Option<Parts>,
-    /// The message that waits for it.
+    /// If this message is a part, the fan-in message that waits for it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub part: Option<Part>,
     /// Its ordering key.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ordering_key: Option<String>,
-    /// Absent: the unnamed lane.
+    /// The lane. Absent for the unnamed lane.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lane: Option<String>,
-    /// Absent: 4.
+    /// The priority. Absent for the default of 4.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub priority: Option<u32>,
     /// Its delay key.
@@ -172,7 +175,7 @@ pub struct DelayedMessage {
 }
 
 impl DelayedMessage {
-    /// `descriptor` is its type, if it has a contract.
+    /// Converts a stored message. `descriptor` is the message type, if the queue has a contract.
     #[must_use]
     pub fn new(
         queue: &str,
@@ -220,23 +223,23 @@ impl DelayedMessage {
 /// A payload in JSON.
 #[derive(Debug, Default, Serialize, ToSchema)]
 pub struct Payload {
-    /// In protobuf's JSON, where the contract decodes it.
+    /// The payload as protobuf JSON, if the contract can decode it.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Value>)]
     pub body: Option<Json>,
-    /// Why the contract does not decode it.
+    /// Why the contract could not decode the payload.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub body_error: Option<String>,
-    /// As text, where there is no body and it is text.
+    /// The payload as text, if it is UTF-8 and there is no `body`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub payload_text: Option<String>,
-    /// In base64, where there is no body.
+    /// The payload in base64, if there is no `body`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub payload_base64: Option<String>,
 }
 
 impl Payload {
-    /// `descriptor` is its type, if it has a contract.
+    /// Converts a payload. `descriptor` is its type, if the queue has a contract.
     #[inline]
     #[must_use]
     pub fn new(payload: &[u8], descriptor: Option<&MessageDescriptor>) -> Payload {
@@ -253,7 +256,7 @@ impl Payload {
         }
     }
 
-    /// For people: its JSON, or else its text, or else its base64.
+    /// Returns the payload for display: as JSON if possible, then as text, and otherwise in base64.
     #[must_use]
     pub fn words(&self) -> String {
         let json = self.body.as_ref().and_then(|body| serde_json::to_string(body).ok());
@@ -269,15 +272,15 @@ pub struct Published {
     /// The id of the message.
     #[schema(example = "01KBCS6XTW0000000000000001")]
     pub id: String,
-    /// Its position; none while it is delayed.
+    /// The message's position, or null while it is delayed.
     pub seq: Option<u64>,
-    /// The idempotency key, the unique key or the set of parts was known: id and position are the
-    /// first message's.
+    /// Whether the idempotency key, unique key or set of parts was already known. If so, `id` and
+    /// `seq` are those of the original message.
     pub duplicate: bool,
-    /// Of a message with a `delay_key`: it has replaced a delayed message. Absent: it has not.
+    /// True if the message replaced a delayed message with the same `delay_key`. Absent otherwise.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replaced: Option<bool>,
-    /// Of a part: it is stored, but its message no longer waits. Absent: it is not late.
+    /// True if this part was stored, but its fan-in message is no longer waiting. Absent otherwise.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub late: Option<bool>,
     /// The durability of the write: `fsync`, `interval` or `none`.
@@ -285,7 +288,7 @@ pub struct Published {
     pub durability: &'static str,
     /// The version of the contract that checked it.
     pub version: Option<u32>,
-    /// It breaks the contract and went to the dead letters: what is wrong with it.
+    /// The contract violation, if the message was moved to the dead letter queue because of it.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<ProblemBody>)]
     pub dead_lettered: Option<NestedError>,
@@ -303,11 +306,11 @@ pub fn durability_word(durability: wire::Durability) -> &'static str {
     }
 }
 
-/// What a cancel did.
+/// The result of cancelling a delayed message.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Cancelled {
-    /// The message is removed, and nobody gets it. Otherwise the queue has no such message, or it
-    /// is due already.
+    /// Whether the message was removed and will not be delivered. False if the queue has no such
+    /// message, or if it is already due.
     pub removed: bool,
 }
 
@@ -324,14 +327,14 @@ pub struct CallAnswer {
     pub schema_version: Option<u32>,
 }
 
-/// Headers as an object.
+/// Converts headers to a map.
 #[inline]
 #[must_use]
 pub fn headers(headers: &[wire::Header]) -> BTreeMap<String, String> {
     headers.iter().map(|header| (header.name.clone(), header.value.clone())).collect()
 }
 
-/// Formats an id.
+/// Formats a message id.
 #[inline]
 #[must_use]
 pub fn id_text(bytes: &[u8]) -> String {

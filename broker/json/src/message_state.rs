@@ -22,15 +22,16 @@ pub struct MessageState {
     /// `in-flight`, `retrying`, `snoozed`, `waiting` or `settled`.
     #[schema(example = "retrying")]
     pub state: String,
-    /// The attempt that runs, or else the next one; 0 if the message is settled.
+    /// The number of the running attempt, or else of the next one. It is 0 if the message is
+    /// settled.
     pub attempt: u32,
-    /// The client that holds it.
+    /// The client that holds the lease.
     pub consumer: Option<String>,
     /// The address and port of that client.
     pub consumer_address: Option<String>,
-    /// It waits in that client and has not begun, as far as the broker knows.
+    /// Whether the message is still buffered in that client, as far as the broker knows.
     pub waits_in_client: bool,
-    /// When that client got it.
+    /// When that client received the message.
     #[schema(format = DateTime)]
     pub held_since: Option<String>,
     /// When its next attempt is due.
@@ -38,17 +39,17 @@ pub struct MessageState {
     pub next_try: Option<String>,
     /// The reason of its last failed attempt.
     pub last_error: Option<String>,
-    /// Its last failed attempts since the broker started, the oldest first. A list has only the
-    /// last one.
+    /// The most recent failed attempts since the broker started, oldest first. List responses
+    /// include only the last one.
     pub failures: Vec<FailedAttempt>,
-    /// What the handler of the running attempt has reported last.
+    /// The latest progress report from the handler of the running attempt.
     pub progress: Option<Progress>,
 }
 
 /// An attempt that has failed.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct FailedAttempt {
-    /// Its number, from 1.
+    /// The attempt number, starting at 1.
     pub attempt: u32,
     /// When it failed.
     #[schema(format = DateTime)]
@@ -58,7 +59,7 @@ pub struct FailedAttempt {
     /// `nack`, `timeout`, `disconnect` or `operator`.
     #[schema(example = "nack")]
     pub how: String,
-    /// The consumer's reason. A long one has lost its middle.
+    /// The reason that the consumer reported. A long reason is truncated in the middle.
     pub error: Option<String>,
 }
 

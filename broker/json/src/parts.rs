@@ -9,18 +9,19 @@ use crate::{id_text, non_empty};
 /// The parts that a message waits for.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Parts {
-    /// How many there are.
+    /// The total number of parts.
     pub count: u32,
-    /// Those that were acknowledged.
+    /// Parts that were acknowledged.
     pub acknowledged: u32,
-    /// Those that became dead letters, were dropped or expired.
+    /// Parts that were dead-lettered, dropped or expired.
     pub failed: u32,
-    /// Those that have not ended.
+    /// Parts that have not ended yet.
     pub missing: u32,
-    /// The group that ends a part. Absent: the oldest one.
+    /// The consumer group whose settlement ends a part. If absent, it is the oldest group.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub group: Option<String>,
-    /// The message becomes a dead letter unless all parts are acknowledged. Absent: false.
+    /// If true, the message becomes a dead letter unless all parts are acknowledged. Absent means
+    /// false.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub require_success: Option<bool>,
 }
@@ -46,7 +47,8 @@ impl From<&wire::Parts> for Parts {
 pub struct Released {
     /// The set at the time of its release.
     pub parts: Parts,
-    /// The set required success, so its message became a dead letter. Otherwise the message is due.
+    /// Whether the message became a dead letter because the set required success. Otherwise the
+    /// message is now due.
     pub dead_lettered: bool,
 }
 
@@ -59,14 +61,14 @@ impl From<&wire::Parts> for Released {
 /// The message that waits for a part.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Part {
-    /// Its queue. Absent: that of the part.
+    /// The queue of the waiting message. If absent, it is the part's own queue.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub queue: Option<String>,
     /// Its delay key.
     pub delay_key: String,
     /// Its id.
     pub id: String,
-    /// Which of its parts this is, from 0.
+    /// The zero-based index of the part in its set.
     pub index: u32,
 }
 

@@ -5,33 +5,34 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-/// Why a request was not carried out (RFC 9457).
+/// An error response (RFC 9457).
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Problem)]
 pub struct ProblemBody {
-    /// The page of the code: meaning, usual cause, what to do.
+    /// The URL of the error's documentation page, which describes its meaning, usual cause and
+    /// remedy.
     #[serde(rename = "type")]
     #[schema(example = "https://github.com/jonas/qwer-q/blob/main/docs/errors/queue-not-found.md")]
     pub kind: String,
-    /// The code in one sentence.
+    /// A one-sentence summary of the error code.
     pub title: String,
     /// The HTTP status.
     pub status: u16,
-    /// What happened this time, and what to do about it.
+    /// The details of this occurrence, and what to do about it.
     pub detail: String,
     /// The stable name of the code.
     #[schema(example = "queue-not-found")]
     pub code: String,
-    /// The stable number of the code; its thousands are the class.
+    /// The stable number of the code. The thousands digit is the error class.
     #[schema(example = 1003)]
     pub number: u32,
-    /// Facts for programs: `queue`, `path`, `offset`, `limit`, ...
+    /// Machine-readable details: `queue`, `path`, `offset`, `limit`, ...
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub details: BTreeMap<String, String>,
-    /// When a retry makes sense, in milliseconds from now.
+    /// How many milliseconds to wait before retrying.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub retry_after_ms: Option<u64>,
-    /// Only of a check of a payload: all value rules that it breaks.
+    /// All value rules that the payload breaks. Present only when a payload is validated.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub violations: Vec<RuleViolation>,
 }
@@ -39,12 +40,12 @@ pub struct ProblemBody {
 /// A value rule that a payload breaks.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct RuleViolation {
-    /// The field, such as `lines[3].quantity`. Empty: the message itself.
+    /// The field path, such as `lines[3].quantity`. Empty if the rule applies to the whole message.
     pub path: String,
     /// The id of the rule.
     #[schema(example = "int64.gt")]
     pub rule: String,
-    /// What is wrong, for people.
+    /// A human-readable description of the violation.
     pub message: String,
 }
 
@@ -58,13 +59,13 @@ impl From<&qwerq_contracts::Violation> for RuleViolation {
     }
 }
 
-/// An error inside another object. REST was released with a problem there, and the command line
-/// with a sentence.
+/// An error nested in another object. It has two forms because REST was released with a problem
+/// object here, and the command line with a string.
 #[derive(Debug, Serialize)]
 #[serde(untagged)]
 pub enum NestedError {
-    /// The form of REST.
+    /// The form used by REST.
     Problem(Box<ProblemBody>),
-    /// The form of `--json`.
+    /// The form used by `--json`.
     Text(String),
 }

@@ -7,7 +7,7 @@ use utoipa::ToSchema;
 
 use crate::{Group, Pause, QueueOptions, Records, SchemaVersion, non_empty};
 
-/// A queue or stream, as it is now.
+/// The current state of a queue or stream.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Queue {
     /// Its name.
@@ -18,51 +18,51 @@ pub struct Queue {
     pub owner: Option<String>,
     /// Its backlog: the messages that not all groups have settled, delayed ones included.
     pub depth: u64,
-    /// The size of these messages.
+    /// The total size of the backlog.
     pub bytes: u64,
     /// Messages that could be delivered now.
     pub ready: u64,
     /// Messages that are not due yet.
     pub delayed: u64,
-    /// Messages that are retrying: they wait for their next attempt.
+    /// Messages in backoff, waiting for their next attempt.
     pub backing_off: u64,
-    /// Messages that consumers hold.
+    /// Messages leased to consumers.
     pub in_flight: u64,
-    /// The consumers of all its groups.
+    /// The number of consumers across all groups.
     pub consumers: u64,
-    /// How long the oldest message has waited for a consumer. Null: none waits.
+    /// How long the oldest message has waited for a consumer, or null if none is waiting.
     pub oldest_wait_ms: Option<u64>,
-    /// Messages that have matched the filter of no group, since the broker's start.
+    /// Messages that matched no group's filter since the broker started.
     pub unmatched: u64,
-    /// Those of them that it has dropped. The others became dead letters.
+    /// Unmatched messages that were dropped. The others became dead letters.
     pub unmatched_dropped: u64,
-    /// The records of its finished messages. Null: it keeps none.
+    /// A summary of the records of finished messages, or null if the queue keeps none.
     pub records: Option<Records>,
-    /// Position of the oldest message that is still there.
+    /// Position of the oldest stored message.
     pub first_seq: u64,
-    /// Position that the next message gets.
+    /// Position that the next message will get.
     pub next_seq: u64,
     /// When it was created.
     #[schema(format = DateTime)]
     pub created_at: String,
     /// The active version of its contract, if it has one.
     pub contract: Option<SchemaVersion>,
-    /// Its consumer groups, by name.
+    /// Its consumer groups, sorted by name.
     pub groups: Vec<Group>,
-    /// No group gets messages.
+    /// Whether delivery to all groups is paused.
     pub paused: bool,
     /// The pause of the queue, if it has one.
     pub pauses: Vec<Pause>,
-    /// Every option, as in force.
+    /// The effective value of every option.
     pub options: QueueOptions,
-    /// Only after a change of options: what it means for the messages that are stored already.
+    /// Notes on how changed options affect already stored messages. Present only after an update.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     pub notes: Vec<String>,
 }
 
 impl Queue {
-    /// `controls` has its pauses, and the options and filters of its groups.
+    /// Converts a queue. `controls` supplies its pauses, and the options and filters of its groups.
     #[must_use]
     pub fn new(queue: wire::QueueInfo, controls: wire::Controls) -> Queue {
         Queue {

@@ -1,5 +1,5 @@
-//! A queue's options in JSON, made from the table of [`qwerq_proto::queue_option`]: names, units
-//! and words as on the wire.
+//! A queue's options in JSON, derived from the table in [`qwerq_proto::queue_option`]. Names, units
+//! and values match the wire protocol.
 
 use std::fmt;
 use std::sync::LazyLock;
@@ -104,7 +104,7 @@ fn count_or_auto<E: Error>(value: serde_json::Value) -> Result<Option<u64>, E> {
 impl ToSchema for QueueOptions {}
 
 impl PartialSchema for QueueOptions {
-    /// Every option, with its default as the example.
+    /// Describes every option, with its default as the example.
     fn schema() -> RefOr<Schema> {
         let defaults =
             options_on_wire(&qwerq_core::QueueOptions::default(), SchemaMode::Permissive);

@@ -10,14 +10,14 @@ use utoipa::ToSchema;
 
 use crate::non_empty;
 
-/// Messages of one client that had the same error at the same field.
+/// Messages from one client that failed with the same error at the same field.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Refusal {
-    /// The name that the client gives itself. Over HTTP it is the User-Agent.
+    /// The name that the client reports. Over HTTP it is the User-Agent.
     pub client: String,
-    /// Its last address. A schedule has none.
+    /// The client's most recent address. Null if the messages came from a schedule.
     pub from: Option<String>,
-    /// `refused`, `dead-lettered`, or `accepted` where the broker only warns.
+    /// `refused`, `dead-lettered`, or `accepted` if the broker only warns.
     #[schema(example = "refused")]
     pub outcome: String,
     /// The name of the error.
@@ -41,7 +41,7 @@ pub struct Refusal {
     pub payload_text: Option<String>,
     /// The same bytes in base64.
     pub payload_base64: String,
-    /// The whole size of that payload.
+    /// The full size of that payload.
     pub payload_bytes: u64,
 }
 

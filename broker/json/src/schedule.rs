@@ -10,7 +10,7 @@ use utoipa::ToSchema;
 use crate::non_empty;
 use crate::{Payload, headers};
 
-/// A schedule as it is now. Its times have the offset of its zone.
+/// The current state of a schedule. Times use the UTC offset of its time zone.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Schedule {
     /// Its name.
@@ -24,40 +24,42 @@ pub struct Schedule {
     pub every_ms: Option<u64>,
     /// Its time zone.
     pub tz: String,
-    /// `last` or `all`.
+    /// Which missed runs are published late: `last` or `all`.
     pub missed: String,
-    /// Each time is published later by a fixed delay below this one. The next times include it. 0:
-    /// none.
+    /// The maximum jitter, or 0 for none. Every run is delayed by a fixed amount below this value,
+    /// which `next` includes.
     pub jitter_ms: u64,
-    /// It publishes nothing until it is resumed.
+    /// Whether the schedule is paused. It then publishes nothing until it is resumed.
     pub paused: bool,
-    /// Its next five times; in a list only one. A paused schedule has none.
+    /// The next five run times, or only the first in list responses. Empty for a paused schedule.
     pub next: Vec<String>,
-    /// Its newest message.
+    /// The most recent run.
     pub last_run: Option<ScheduleRun>,
     /// How many messages it has published.
     pub runs: u64,
-    /// Times that got no message.
+    /// Scheduled runs that published no message.
     pub missed_times: MissedTimes,
-    /// Times that a pause or an update has dropped.
+    /// Runs that were dropped by a pause or an update.
     pub dropped: u64,
-    /// Times that are due and wait.
+    /// Runs that are due but not yet published.
     pub waiting: u64,
-    /// Why it does not publish: `unsettled`, `refused`, `clock-set-back` or `unknown-times`.
+    /// Why the schedule is not publishing: `unsettled`, `refused`, `clock-set-back` or
+    /// `unknown-times`.
     pub cause: Option<String>,
-    /// The same in a sentence.
+    /// A human-readable description of `cause`.
     pub cause_text: Option<String>,
-    /// Other schedulers read its cron expression differently. The sentence says how.
+    /// Present if other schedulers interpret this cron expression differently. It describes the
+    /// difference.
     pub warning: Option<String>,
-    /// Only when one schedule is read.
+    /// The message to publish. Omitted in list responses.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub message: Option<ScheduleMessage>,
 }
 
-/// The newest message of a schedule.
+/// The most recent run of a schedule.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct ScheduleRun {
-    /// The time that the message is for.
+    /// The time that the run was scheduled for.
     #[schema(format = DateTime)]
     pub scheduled_for: String,
     /// When it was published.
@@ -67,12 +69,12 @@ pub struct ScheduleRun {
     pub seq: u64,
 }
 
-/// Times that got no message, by the reason.
+/// Counts of missed runs, by cause.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct MissedTimes {
     /// The sum of the other fields.
     pub total: u64,
-    /// No broker ran, or the clock was set forward.
+    /// The broker was down, or the clock jumped forward.
     pub down: u64,
     /// The queue refused the message.
     pub refused: u64,
@@ -87,11 +89,11 @@ pub struct ScheduleMessage {
     pub headers: BTreeMap<String, String>,
     /// Its ordering key.
     pub ordering_key: Option<String>,
-    /// Its lane. Null: the unnamed lane.
+    /// The lane, or null for the unnamed lane.
     pub lane: Option<String>,
-    /// 0 to 9; a higher priority goes first.
+    /// The priority, from 0 to 9. Higher priorities are delivered first.
     pub priority: u32,
-    /// It expires this long after its scheduled time.
+    /// The message expires this long after its scheduled time.
     pub ttl_ms: Option<u64>,
     /// Its payload.
     #[serde(flatten)]
@@ -99,7 +101,7 @@ pub struct ScheduleMessage {
 }
 
 impl Schedule {
-    /// `descriptor` is the type of its message, if the queue has a contract.
+    /// Converts a schedule. `descriptor` is the message type, if the queue has a contract.
     #[must_use]
     pub fn new(info: wire::ScheduleInfo, descriptor: Option<&MessageDescriptor>) -> Schedule {
         let local = |time: Option<wire::ScheduleTime>| time.unwrap_or_default().local;

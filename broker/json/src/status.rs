@@ -10,25 +10,25 @@ use utoipa::ToSchema;
 
 use crate::non_empty;
 
-/// The state of the broker and of the queues that the token may look at.
+/// The health of the broker and of the queues that the token may view.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Status {
-    /// The worst first.
+    /// The problems, most severe first.
     pub troubles: Vec<Trouble>,
-    /// How many troubles there are in all. 0: all is well.
+    /// The total number of problems. It is 0 if everything is healthy.
     pub total: u64,
     /// How many queues and streams were checked.
     pub queues: u64,
-    /// How many of them have a trouble.
+    /// How many of them have a problem.
     pub troubled_queues: u64,
     /// The broker's time.
     #[schema(format = DateTime)]
     pub at: String,
     /// Free space on the disk of the data directory.
     pub disk_free_bytes: u64,
-    /// The broker's memory. None if the broker does not report it.
+    /// The broker's memory use, or null if the broker does not report it.
     pub memory: Option<Memory>,
-    /// The cluster in a few words. None if the broker runs alone.
+    /// A short summary of the cluster, or null for a standalone broker.
     pub cluster: Option<String>,
     /// When the broker's certificate expires.
     #[schema(format = DateTime)]
@@ -49,7 +49,7 @@ pub struct Status {
 pub struct Memory {
     /// Anonymous memory, without the file cache.
     pub used_bytes: u64,
-    /// None if the broker has no memory limit.
+    /// The memory limit, or null if there is none.
     pub limit_bytes: Option<u64>,
     /// Up to three queues that hold the most memory, largest first.
     pub queues: Vec<QueueMemory>,
@@ -101,7 +101,7 @@ impl From<wire::StatusResponse> for Status {
     }
 }
 
-/// One thing that is wrong.
+/// A problem that needs attention.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Trouble {
     /// The stable name of its kind.
@@ -109,34 +109,34 @@ pub struct Trouble {
     pub kind: String,
     /// `bad` or `warn`.
     pub severity: String,
-    /// None for a trouble of the broker.
+    /// The affected queue, or null for a problem of the whole broker.
     pub queue: Option<String>,
     /// The consumer group.
     pub group: Option<String>,
-    /// None if the broker does not know.
+    /// When the problem began, or null if that is unknown.
     #[schema(format = DateTime)]
     pub since: Option<String>,
     /// How long it has lasted.
     pub age_ms: Option<u64>,
-    /// What is wrong and why, for people.
+    /// A human-readable description of the problem and its cause.
     pub text: String,
-    /// What helps, the most likely remedy first.
+    /// Suggested remedies, the most likely first.
     pub remedies: Vec<Remedy>,
-    /// Facts for programs, such as `client`, `field`, `key`, `seq` and `error`.
+    /// Machine-readable details, such as `client`, `field`, `key`, `seq` and `error`.
     pub details: BTreeMap<String, String>,
 }
 
-/// A command that helps.
+/// A command that may fix a problem.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Remedy {
     /// The stable name of the action.
     #[schema(example = "message-reject")]
     pub action: String,
-    /// A few words for a button.
+    /// A short label for a button.
     pub label: String,
     /// The command line, quoted for a POSIX shell.
     pub command: String,
-    /// The values in the command.
+    /// The command's arguments, by name.
     pub arguments: BTreeMap<String, String>,
 }
 
@@ -154,11 +154,11 @@ pub struct Explanation {
     /// `leased`, `backing-off`, `key-blocked`, `no-consumer`, ...
     #[schema(example = "no-consumer")]
     pub cause: String,
-    /// The cause in a sentence.
+    /// A human-readable description of the cause.
     pub text: String,
-    /// Facts for programs.
+    /// Machine-readable details.
     pub details: BTreeMap<String, String>,
-    /// What to do about it. None if nothing needs to be done.
+    /// The suggested remedy, or null if no action is needed.
     pub next: Option<Remedy>,
 }
 

@@ -10,16 +10,17 @@ use crate::Progress;
 /// One line of a timeline.
 #[derive(Debug)]
 pub struct Event {
-    /// When it happened, or will happen. `None`: it holds now.
+    /// When the event happened or will happen. `None` for the current state.
     pub at_ms: Option<u64>,
-    /// The sentence. It has text from clients.
+    /// The description. It may contain client-supplied text.
     pub text: String,
-    /// An attempt has failed, or the message has ended without an ack.
+    /// Whether an attempt failed, or the message ended without an ack.
     pub is_failure: bool,
 }
 
 impl Event {
-    /// The failed attempts of a message, and then where it stands. It leaves out the result.
+    /// Returns a message's failed attempts, followed by its current state. The result of its ack is
+    /// not included.
     #[must_use]
     pub fn all(tracked: &wire::Tracked) -> Vec<Event> {
         let failure = |failed: &wire::FailedAttempt| Event {
@@ -35,7 +36,7 @@ impl Event {
         tracked.failures.iter().map(failure).chain([Event::last(tracked)]).collect()
     }
 
-    /// Where a message stands, or how it has ended.
+    /// Returns a message's current state or final outcome.
     #[must_use]
     pub fn last(tracked: &wire::Tracked) -> Event {
         let wire::Tracked { attempt, consumer, .. } = tracked;
@@ -70,7 +71,7 @@ impl Event {
     }
 }
 
-/// The consumer's reason, or else how the attempt has ended.
+/// Returns the reason that the consumer reported, or else a description of how the attempt ended.
 #[must_use]
 pub fn cause_of(failed: &wire::FailedAttempt) -> &str {
     match failed.how.as_str() {
@@ -104,7 +105,7 @@ fn ending(tracked: &wire::Tracked) -> Event {
     Event { at_ms: tracked.ended_at_ms, text, is_failure }
 }
 
-/// Nothing for an empty text.
+/// Wraps `text` in `before` and `after`. Returns an empty string if `text` is empty.
 fn part(before: &str, text: &str, after: &str) -> String {
     if text.is_empty() { String::new() } else { format!("{before}{text}{after}") }
 }

@@ -5,29 +5,29 @@ use qwerq_proto::wire;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// A right, for the queues of a pattern.
+/// A permission on the queues that match a pattern.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TokenRight {
     /// `publish`, `consume`, `call`, `serve`, `look`, `contract`, `manage` or `admin`.
     #[schema(example = "publish")]
     pub right: String,
-    /// Names of queues, in which `*` stands for any characters; `admin` is for all of them.
-    /// `consume` also takes `QUEUE:GROUP`, which limits it to that group.
+    /// A queue name pattern, in which `*` matches any characters. `admin` applies to all queues.
+    /// `consume` also accepts `QUEUE:GROUP`, which limits it to that group.
     #[serde(default)]
     #[schema(example = "invoices.*")]
     pub queues: String,
 }
 
-/// A token. Its secret is not kept.
+/// A token. The broker does not store its secret.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Token {
     /// Its name.
     #[schema(example = "billing")]
     pub name: String,
-    /// What it may do.
+    /// The token's permissions.
     pub rights: Vec<TokenRight>,
-    /// When it was created or last rotated. Null: it is declared in the broker's settings.
+    /// When the token was created or last rotated. Null if it is declared in the broker's settings.
     #[schema(format = DateTime)]
     pub created_at: Option<String>,
     /// When it expires.
@@ -54,7 +54,7 @@ impl From<wire::Token> for Token {
 /// A new secret. It is returned only once.
 #[derive(Serialize, ToSchema)]
 pub struct Secret {
-    /// Its name.
+    /// The name of the token.
     #[schema(example = "billing")]
     pub name: String,
     /// The secret that clients present. The broker stores only its hash.

@@ -12,7 +12,7 @@ use utoipa::ToSchema;
 
 use crate::{FailedAttempt, Message, Payload, non_empty};
 
-/// One message in one group: where it stands, or how it has ended.
+/// The current state or final outcome of one message in one group.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct TrackedMessage {
     /// The id of the message.
@@ -20,7 +20,7 @@ pub struct TrackedMessage {
     pub id: String,
     /// The name of the queue.
     pub queue: String,
-    /// Its position in that queue; none while it is delayed.
+    /// The message's position in the queue, or null while it is delayed.
     pub seq: Option<u64>,
     /// The consumer group.
     pub group: Option<String>,
@@ -28,13 +28,13 @@ pub struct TrackedMessage {
     /// `stored` in a stream without groups.
     #[schema(example = "finished")]
     pub state: String,
-    /// How it has ended: `acknowledged`, `dead-lettered`, `dropped` or `expired`.
+    /// The final outcome: `acknowledged`, `dead-lettered`, `dropped` or `expired`.
     #[schema(example = "acknowledged")]
     pub outcome: Option<String>,
-    /// The attempt that runs, or else the next one. Once the message has ended: how many it has
-    /// had.
+    /// The number of the running attempt, or else of the next one. Once the message has ended, the
+    /// total number of attempts.
     pub attempt: u32,
-    /// The client that holds it, or that held it last.
+    /// The client that holds the lease, or that held it last.
     pub consumer: Option<String>,
     /// When it was published.
     #[schema(format = DateTime)]
@@ -45,24 +45,25 @@ pub struct TrackedMessage {
     /// When it ended.
     #[schema(format = DateTime)]
     pub ended_at: Option<String>,
-    /// When it falls due, or when its next attempt does.
+    /// When the message, or its next attempt, is due.
     #[schema(format = DateTime)]
     pub due_at: Option<String>,
-    /// Its failed attempts, the oldest first, as far as the broker knows them.
+    /// The failed attempts that the broker knows of, oldest first.
     pub failures: Vec<FailedAttempt>,
     /// Why it became a dead letter.
     pub reason: Option<String>,
-    /// The error that ended it, or else that of its last failed attempt.
+    /// The error that ended the message, or else the error of its last failed attempt.
     pub error: Option<String>,
-    /// What its handler has reported last, or how many of the parts that it waits for have ended.
+    /// The handler's latest progress report. For a fan-in message, the share of parts that have
+    /// ended.
     pub progress: Option<Progress>,
     /// The result of its ack.
     pub result: Option<Payload>,
     /// The number of its record.
     pub record: Option<u64>,
-    /// The queue that has its dead letter.
+    /// The queue that holds its dead letter.
     pub dead_letter_queue: Option<String>,
-    /// Of a find: what has matched: `id`, `field` or `ordering-key`.
+    /// In search results, the property that matched: `id`, `field` or `ordering-key`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub matched: Option<String>,
     /// The headers of the message.
@@ -70,10 +71,10 @@ pub struct TrackedMessage {
     /// Its ordering key.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ordering_key: Option<String>,
-    /// Absent: the unnamed lane.
+    /// The lane. Absent for the unnamed lane.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lane: Option<String>,
-    /// Absent: 4.
+    /// The priority. Absent for the default of 4.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub priority: Option<u32>,
     /// Its delay key.
@@ -84,7 +85,7 @@ pub struct TrackedMessage {
     pub schema_version: Option<u32>,
     /// The size of its payload.
     pub payload_bytes: u64,
-    /// The payload is not here, because it is larger than 16 KiB.
+    /// Whether the payload is omitted because it is larger than 16 KiB.
     pub payload_left_out: bool,
     /// Its payload.
     #[serde(flatten)]
@@ -92,8 +93,8 @@ pub struct TrackedMessage {
 }
 
 impl TrackedMessage {
-    /// `message_type` and `result_type` are the types of its payload and of its result, if a
-    /// contract has them.
+    /// Converts a tracked message. `message_type` and `result_type` are the types of its payload
+    /// and result, if the contract defines them.
     #[must_use]
     pub fn new(
         queue: &str,
@@ -154,23 +155,23 @@ impl TrackedMessage {
     }
 }
 
-/// How far a handler is.
+/// A handler's progress report.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Progress {
-    /// 0 to 100.
+    /// The percentage completed, from 0 to 100.
     pub percent: u32,
-    /// What the handler does now.
+    /// A description of the handler's current step.
     pub text: Option<String>,
 }
 
 impl Progress {
-    /// `None`: the handler has reported nothing.
+    /// Returns `None` if the handler has reported no progress.
     #[must_use]
     pub fn new(percent: Option<u32>, text: String) -> Option<Progress> {
         percent.map(|percent| Progress { percent, text: non_empty(text) })
     }
 
-    /// `40%: rendering page 2`.
+    /// Formats the progress for display, such as `40%: rendering page 2`.
     #[must_use]
     pub fn words(&self) -> String {
         self.text.as_ref().map_or_else(
@@ -180,46 +181,49 @@ impl Progress {
     }
 }
 
-/// Where the newest message with an id stands in one group.
+/// The status, in one group, of the newest message with a given id.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct MessageStatus {
-    /// As of a found message, or `unknown`: the queue has no such message, no dead letter and no
-    /// record of it.
+    /// One of the states of a `TrackedMessage`, or `unknown` if the queue has no such message, dead
+    /// letter or record.
     #[schema(example = "in-flight")]
     pub state: String,
-    /// How it has ended: `acknowledged`, `dead-lettered`, `dropped` or `expired`.
+    /// The final outcome: `acknowledged`, `dead-lettered`, `dropped` or `expired`.
     pub outcome: Option<String>,
     /// The consumer group.
     pub group: Option<String>,
-    /// The attempt that runs, or else the next one. Once the message has ended: how many it has
-    /// had.
+    /// The number of the running attempt, or else of the next one. Once the message has ended, the
+    /// total number of attempts.
     pub attempt: u32,
-    /// What its handler has reported last, or how many of the parts that it waits for have ended.
+    /// The handler's latest progress report. For a fan-in message, the share of parts that have
+    /// ended.
     pub progress: Option<Progress>,
     /// The result of its ack.
     pub result: Option<Payload>,
     /// Why it became a dead letter.
     pub reason: Option<String>,
-    /// The error that ended it, or else that of its last failed attempt.
+    /// The error that ended the message, or else the error of its last failed attempt.
     pub error: Option<String>,
-    /// The token has neither `call` nor `look`, so `result`, `reason` and `error` are null.
+    /// Whether `result`, `reason` and `error` are null because the token has neither `call` nor
+    /// `look`.
     pub withheld: bool,
     /// When it was published.
     #[schema(format = DateTime)]
     pub published_at: Option<String>,
-    /// When it falls due, or when its next attempt does.
+    /// When the message, or its next attempt, is due.
     #[schema(format = DateTime)]
     pub due_at: Option<String>,
     /// When it ended.
     #[schema(format = DateTime)]
     pub ended_at: Option<String>,
-    /// A sentence for people. For `unknown` it says how far back the records reach, or how to
-    /// switch them on.
+    /// A human-readable note. For `unknown`, it explains how far back the records reach, or how to
+    /// enable them.
     pub note: Option<String>,
 }
 
 impl MessageStatus {
-    /// `result_type` is the type of its result, if a contract has one.
+    /// Converts a status reply. `result_type` is the type of the result, if the contract defines
+    /// one.
     #[must_use]
     pub fn new(
         status: wire::MessageStatusResponse,
@@ -243,17 +247,17 @@ impl MessageStatus {
     }
 }
 
-/// The records of a queue's finished messages, in sum.
+/// A summary of a queue's records of finished messages.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Records {
-    /// How many there are.
+    /// The number of records.
     pub count: u64,
-    /// Their size.
+    /// Their total size.
     pub bytes: u64,
-    /// How far back they reach: when the message of the oldest one ended.
+    /// When the message of the oldest record ended.
     #[schema(format = DateTime)]
     pub oldest_at: Option<String>,
-    /// Messages that ended without a record since the broker's start, because the disk was full or
+    /// Messages that ended without a record since the broker started, because the disk was full or
     /// the message was damaged.
     pub missed: u64,
 }

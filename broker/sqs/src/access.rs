@@ -1,5 +1,5 @@
-//! Authentication. The access key id of a request is its token, and its signature is ignored.
-//! Requests of web pages are refused.
+//! Authenticates requests. The access key id is the token, and the signature is ignored. Requests
+//! from web pages are refused.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -13,10 +13,10 @@ use qwerq_proto::{ErrorCode, wire};
 use crate::parameter::is_word;
 use crate::request::text_of;
 
-/// The region in ARNs for a request that names none.
+/// The region used in ARNs if the request names none.
 const REGION: &str = "us-east-1";
 
-/// What the header Authorization says.
+/// The token and region from the `Authorization` header.
 #[derive(Clone, Copy)]
 pub(crate) struct Credential<'a> {
     token: &'a str,
@@ -24,8 +24,8 @@ pub(crate) struct Credential<'a> {
 }
 
 impl Credential<'_> {
-    /// Reads `Credential=TOKEN/DATE/REGION/SERVICE/aws4_request` from the right, because a token
-    /// may have any character.
+    /// Parses `Credential=TOKEN/DATE/REGION/SERVICE/aws4_request` from the right, because a token
+    /// may contain any character.
     pub(crate) fn of(headers: &HeaderMap) -> Credential<'_> {
         let read = || {
             let authorization =
@@ -41,7 +41,7 @@ impl Credential<'_> {
     }
 }
 
-/// Finds who has sent a request from `address`. The audit trail notes a refusal.
+/// Authenticates a request from `address`. A refusal is recorded in the audit trail.
 pub(crate) async fn admit(
     broker: &Broker,
     headers: &HeaderMap,
@@ -60,8 +60,8 @@ pub(crate) async fn admit(
     Ok(Arc::new(Caller { principal, peer: peer.into(), interface: Interface::Sqs }))
 }
 
-/// Whether a browser asks by a name that a web page may have pointed at this port. Its GET then has
-/// no header Origin.
+/// Returns whether a browser is using a host name that a web page may have pointed at this port.
+/// Such a GET request has no `Origin` header.
 pub(crate) fn may_be_dns_rebinding(headers: &HeaderMap) -> bool {
     let is_browser = text_of(headers, header::USER_AGENT.as_str())
         .is_some_and(|agent| agent.starts_with("Mozilla/"));
@@ -74,8 +74,8 @@ pub(crate) fn may_be_dns_rebinding(headers: &HeaderMap) -> bool {
         })
 }
 
-/// A node of a cluster refuses a token only after it has learned the newest tokens. An address with
-/// many wrong tokens must wait.
+/// Looks up a token. A cluster node fetches the latest tokens before it refuses one. An address
+/// that sends many wrong tokens is throttled.
 async fn identify(
     broker: &Broker,
     token: &str,

@@ -1,8 +1,7 @@
-//! The attributes and tags of a queue as `qwerq.toml` declares them, and the labels that store
-//! them.
+//! A queue's SQS attributes and tags as declared in `qwerq.toml`, and the labels that store them.
 //!
-//! An attribute that is an option of the queue is declared as that option. `settings.rs` has the
-//! rules of the values.
+//! An attribute that maps to a queue option is declared as that option. `settings.rs` validates the
+//! values.
 
 use std::collections::BTreeMap;
 
@@ -15,20 +14,20 @@ use crate::settings::{
     self, DELAY, FIFO_QUEUE, REDRIVE_POLICY, RETENTION, SIZE, STORED, VISIBILITY, Wanted,
 };
 
-/// The part of a `RedrivePolicy` that no option has.
+/// The only field of a `RedrivePolicy` that has no matching queue option.
 const TARGET_ARN: &str = "deadLetterTargetArn";
 
 /// Attributes and tags, by name.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Declared {
-    /// The attributes that are no options.
+    /// The attributes that do not map to queue options.
     pub attributes: BTreeMap<String, String>,
     /// The tags.
     pub tags: BTreeMap<String, String>,
 }
 
 impl Declared {
-    /// What a queue with these labels and options has, without defaults.
+    /// Reads the attributes and tags from a queue's labels and options, omitting defaults.
     #[must_use]
     pub fn of(labels: &Labels, options: &wire::QueueOptions) -> Declared {
         let stored = |name: &str| labels.get(&settings::label(name));
@@ -54,11 +53,11 @@ impl Declared {
         }
     }
 
-    /// The labels that store it for a queue with these options. It checks the values as CreateQueue
-    /// does.
+    /// Returns the labels that store this declaration on a queue with these options. Values are
+    /// validated as in CreateQueue.
     ///
     /// # Errors
-    /// A sentence that names the attribute or tag, and what it takes.
+    /// Returns a message that names the invalid attribute or tag and its allowed values.
     pub fn labels(&self, queue: &str, options: &wire::QueueOptions) -> Result<Labels, String> {
         let mut attributes = self.attributes.clone();
         let arn = attributes.remove(TARGET_ARN);
@@ -85,7 +84,7 @@ fn is_target(arn: &str, options: &wire::QueueOptions) -> bool {
         .is_some_and(|queue| Some(queue.as_str()) == queue_option::dead_letter_queue(options))
 }
 
-/// Refuses an attribute that is unknown, or is an option.
+/// Refuses an attribute that is unknown or must be declared as a queue option.
 fn check_name(name: &str, value: &str) -> Result<(), String> {
     let keys = match name {
         VISIBILITY if value != "0" => "`visibility_timeout`",

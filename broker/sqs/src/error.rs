@@ -3,12 +3,12 @@
 use axum::http::StatusCode;
 use qwerq_proto::{Class, ErrorCode, Excerpt, excerpt, wire};
 
-/// Longest message of an error, in bytes.
+/// Maximum length of an error message, in bytes.
 const MESSAGE_BYTES_MAX: usize = 4 << 10;
 
 macro_rules! kinds {
     ($($kind:ident = $status:literal, $name:literal, $code:literal;)*) => {
-        /// An error as SDKs tell it from others.
+        /// The error types that SDKs distinguish.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         pub(crate) enum Kind {
             $($kind,)*
@@ -19,13 +19,13 @@ macro_rules! kinds {
                 StatusCode::from_u16(match self { $(Kind::$kind => $status,)* }).expect("the table has statuses")
             }
 
-            /// Its name in the JSON protocol.
+            /// Returns the error's name in the JSON protocol.
             pub(crate) fn name(self) -> &'static str {
                 match self { $(Kind::$kind => $name,)* }
             }
 
-            /// Its name in the query protocol, in the header `x-amzn-query-error`, and in the
-            /// entries of a batch.
+            /// Returns the error's name in the query protocol, the `x-amzn-query-error` header and
+            /// batch entries.
             pub(crate) fn code(self) -> &'static str {
                 match self { $(Kind::$kind => $code,)* }
             }
@@ -65,7 +65,7 @@ kinds! {
     UnsupportedOperation = 400, "UnsupportedOperation", "AWS.SimpleQueueService.UnsupportedOperation";
 }
 
-/// Why a request, or an entry of a batch, was not carried out.
+/// The failure of a request or a batch entry.
 #[derive(Debug, Clone)]
 pub(crate) struct Error {
     pub(crate) kind: Kind,
@@ -73,12 +73,12 @@ pub(crate) struct Error {
 }
 
 impl Kind {
-    /// An error of this kind. A long message loses its middle.
+    /// Creates an error of this kind. A long message is truncated in the middle.
     pub(crate) fn with(self, message: impl Into<String>) -> Error {
         Error { kind: self, message: Excerpt::<MESSAGE_BYTES_MAX>::from(message.into()).into() }
     }
 
-    /// Whether the client must change its request. Otherwise it may send the same one again.
+    /// Returns whether the client must change its request, rather than retry it.
     pub(crate) fn is_fault_of_sender(self) -> bool {
         !self.status().is_server_error()
     }
@@ -113,7 +113,7 @@ impl Kind {
     }
 }
 
-/// Libraries look for its first sentence.
+/// Returns the error for a missing queue. Libraries match on its first sentence.
 pub(crate) fn does_not_exist(name: &str) -> Error {
     Kind::QueueDoesNotExist.with(format!(
         "The specified queue does not exist. Check the name `{}`, or call CreateQueue.",

@@ -1,9 +1,9 @@
 //! Forwards requests from a follower to the leader's SQS port, because the SDKs do not follow
 //! redirects.
 //!
-//! A request makes one hop at most: a node that gets one from another node and does not lead
-//! returns an error instead of forwarding it. This module does not read the request. The broker
-//! opens the connections (`Broker::hop`).
+//! A request makes at most one hop: a follower that receives a forwarded request returns an error
+//! instead of forwarding it again. This module does not parse requests. The broker opens the
+//! connections (`Broker::hop`).
 
 use std::io;
 use std::net::SocketAddr;
@@ -27,38 +27,38 @@ use crate::error::{Error, Kind};
 use crate::protocol::TARGET;
 use crate::request::{TRACE_ID, text_of};
 
-/// Marks a request that a node has passed on. Its value is the leader's pass and the address of the
-/// client.
+/// The header that marks a forwarded request. Its value is the leader's pass and the client's
+/// address.
 const HOP: &str = "qwerq-hop";
 
-/// The scheme by which the client has reached a proxy or a follower.
+/// The header with the scheme that the client used to reach a proxy or a follower.
 pub(crate) const FORWARDED_PROTO: &str = "x-forwarded-proto";
 
 /// The headers that the leader needs.
 const PASSED_HEADERS: [&str; 6] =
     ["authorization", "content-type", "host", "user-agent", TARGET, TRACE_ID];
 
-/// What a node that does not lead answers to another node. It has done nothing.
+/// The status with which a follower rejects a forwarded request. The request had no effect.
 const NOT_LEADER: StatusCode = StatusCode::MISDIRECTED_REQUEST;
 
 /// How long a request waits for a leader. SDKs try only three times within a second or less, and an
 /// election takes longer.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How often a waiting request checks which node leads.
+/// How often a waiting request checks for a new leader.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How long an idle connection is used again. The leader closes it after 30 s.
+/// How long an idle connection can be reused. The leader closes it after 30 s.
 const IDLE_MAX: Duration = Duration::from_secs(20);
 
-/// The address of the client whose request another node has passed on. `None`: the request does not
-/// prove that it comes from a node.
+/// Returns the original client's address for a forwarded request, or `None` unless the request
+/// proves that it comes from a node.
 pub(crate) fn first_sender(broker: &Broker, headers: &HeaderMap) -> Option<SocketAddr> {
     let (pass, address) = text_of(headers, HOP)?.split_once(' ')?;
     address.parse().ok().filter(|_| broker.is_pass_of_node(pass))
 }
 
-/// A client's request, with the scheme by which it has come.
+/// A client's request and the scheme that it arrived on.
 #[derive(Clone, Copy)]
 pub(crate) struct Incoming<'a> {
     pub(crate) head: &'a Parts,
@@ -78,17 +78,17 @@ struct Connection {
     used_at: Instant,
 }
 
-/// Why a leader has not answered.
+/// Why forwarding a request failed.
 enum Failure {
-    /// It has done nothing, so the request can be sent again.
+    /// The request had no effect, so it can be retried.
     NotDone(Error),
-    /// The client must decide whether to send the request again.
+    /// The client must decide whether to retry.
     Final(Error),
 }
 
 impl Forwarder {
-    /// Gets the leader's answer to a request. `None`: this node must answer, because it leads or
-    /// runs alone.
+    /// Forwards a request and returns the leader's response. Returns `None` if this node must
+    /// handle the request, because it is the leader or runs standalone.
     pub(crate) async fn forward(
         &self,
         broker: &Broker,
@@ -199,8 +199,8 @@ async fn connect(
 ) -> io::Result<Connection> {
     let Hop { stream, pass, descriptor } = broker.hop(status, leader, NAME).await?;
     let (sender, connection) = handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
-    // It ends when the sender is dropped. So the leader ends a long poll when the client leaves
-    // this node.
+    // The task ends when the sender is dropped. This closes the connection, so the leader ends a
+    // long poll when the client disconnects from this node.
     tokio::spawn(async move {
         if let Err(error) = connection.await {
             tracing::debug!(target: "qwerq_broker::sqs", %error, "a connection to the leader's SQS port failed");
@@ -210,7 +210,7 @@ async fn connect(
     Ok(Connection { leader: leader.id, sender, pass, used_at: Instant::now() })
 }
 
-/// The client's request as the leader gets it.
+/// Builds the request to send to the leader.
 fn forwarded(
     Incoming { head, body, scheme }: Incoming<'_>,
     pass: &Secret,
@@ -235,8 +235,9 @@ fn forwarded(
     request
 }
 
-/// Completes when this node has not followed `leader` for a while. A leader that hangs or is cut
-/// off does not close its connections. One that hands over still answers.
+/// Completes once this node has not followed `leader` for `LEADER_TIMEOUT`. A hung or partitioned
+/// leader does not close its connections. The wait lets a leader that is handing over finish its
+/// responses.
 async fn replaced(broker: &Broker, leader: u64) {
     let mut seen_at = Instant::now();
     while seen_at.elapsed() < LEADER_TIMEOUT {

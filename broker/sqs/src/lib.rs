@@ -30,7 +30,7 @@ use actions::{Attempts, MoveTasks};
 use forward::Forwarder;
 use protocol::Protocol;
 
-/// The name of this front end, in the ready line and among the nodes of a cluster.
+/// The name of this front end, used in the ready line and between cluster nodes.
 pub const NAME: &str = "sqs";
 
 /// The front end that serves the SQS API on `port`.
@@ -39,7 +39,7 @@ pub fn front_end(port: u16) -> FrontEnd {
     FrontEnd { name: NAME, port, flag: "--sqs-port", serve: Box::new(serve) }
 }
 
-/// What all requests share.
+/// State shared by all requests.
 struct Endpoint {
     broker: Broker,
     contracts: TypeCache,

@@ -11,22 +11,22 @@ use crate::error::{Error, does_not_exist};
 /// The account in every URL and ARN.
 pub(crate) const ACCOUNT: &str = "000000000000";
 
-/// The ending of the names of FIFO queues.
+/// The suffix of FIFO queue names.
 pub(crate) const FIFO: &str = ".fifo";
 
-/// Stands between a queue and one of its consumer groups.
+/// Separates a queue name from a consumer group name.
 const GROUP_SEPARATOR: char = '~';
 
-/// What SQS calls a queue: a queue of the broker, as one of its consumer groups sees it.
+/// The name of an SQS queue, which maps to one consumer group of a broker queue.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct QueueName {
     pub(crate) queue: String,
-    /// `None`: the group `default`.
+    /// The consumer group, or `None` for `default`.
     pub(crate) group: Option<String>,
 }
 
 impl QueueName {
-    /// Reads `orders` or `orders~billing`. `None`: no queue can have this name.
+    /// Parses `orders` or `orders~billing`. Returns `None` if the name is invalid.
     pub(crate) fn parse(text: &str) -> Option<QueueName> {
         let (queue, group) = text
             .split_once(GROUP_SEPARATOR)
@@ -36,7 +36,7 @@ impl QueueName {
         is_valid.then(|| QueueName { queue: queue.to_owned(), group: group.map(str::to_owned) })
     }
 
-    /// Reads a URL, a path or a bare name.
+    /// Parses a URL, a path or a bare name.
     pub(crate) fn of_url(url: &str) -> Result<QueueName, Error> {
         let last = url.trim_end_matches('/').rsplit('/').next().unwrap_or_default();
         QueueName::parse(&percent_decode_str(last).decode_utf8_lossy())
@@ -61,8 +61,8 @@ impl fmt::Display for QueueName {
     }
 }
 
-/// The queue in `arn:PARTITION:sqs:REGION:ACCOUNT:NAME`. `None`: it is no such ARN, or it names a
-/// group.
+/// Returns the queue in `arn:PARTITION:sqs:REGION:ACCOUNT:NAME`, or `None` if the ARN is malformed
+/// or names a group.
 pub(crate) fn queue_of_arn(arn: &str) -> Option<String> {
     const BYTES_MAX: usize = 512;
     let parts: Vec<&str> = arn.splitn(6, ':').collect();
@@ -74,7 +74,7 @@ pub(crate) fn queue_of_arn(arn: &str) -> Option<String> {
     }
 }
 
-/// Where a client believes the queues to be.
+/// The scheme, host and region that a client used, for building URLs and ARNs.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Location<'a> {
     /// `http` or `https`.

@@ -13,19 +13,19 @@ use serde_json::Value;
 
 use crate::error::{Error, Kind};
 
-/// The longest visibility timeout, in seconds.
+/// Maximum visibility timeout, in seconds.
 pub(crate) const VISIBILITY_S_MAX: u32 = 43_200;
 
-/// The longest delay, in seconds.
+/// Maximum delay, in seconds.
 pub(crate) const DELAY_S_MAX: u32 = 900;
 
-/// The longest wait of a receive, in seconds.
+/// Maximum wait time of a receive, in seconds.
 pub(crate) const WAIT_S_MAX: u32 = 20;
 
-/// The largest message, and the largest batch, in bytes.
+/// Maximum size of a message or a batch, in bytes.
 pub(crate) const MESSAGE_BYTES_MAX: u32 = 1 << 20;
 
-/// A whole number. The query protocol has it as text, and so do some clients of the JSON protocol.
+/// An integer. The query protocol sends it as a string, and so do some JSON clients.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Integer(pub(crate) i64);
 
@@ -61,8 +61,8 @@ impl<'de> Deserialize<'de> for Integer {
     }
 }
 
-/// The value of a queue's attribute. It is text, but some SDKs pass on a number or a boolean as the
-/// program has given it.
+/// The value of a queue attribute. It should be a string, but some SDKs pass numbers and booleans
+/// through unchanged.
 #[derive(Debug)]
 pub(crate) struct Scalar(String);
 
@@ -76,7 +76,7 @@ impl<'de> Deserialize<'de> for Scalar {
     }
 }
 
-/// A map. PHP writes an empty one as an empty list.
+/// A map that also accepts `[]`, which is how PHP encodes an empty map.
 #[derive(Debug)]
 pub(crate) struct Map<V>(pub(crate) BTreeMap<String, V>);
 
@@ -117,8 +117,8 @@ impl<'de, V: Deserialize<'de>> Deserialize<'de> for Map<V> {
     }
 }
 
-/// The text of a message. If it is not Unicode, such as half of an emoji, it is read as text that
-/// [`is_text`] refuses. So only its own entry of a batch fails.
+/// Message text. Invalid Unicode, such as a lone surrogate, is replaced with text that [`is_text`]
+/// rejects, so that only the affected entry of a batch fails.
 #[derive(Debug, Default)]
 pub(crate) struct Text(pub(crate) String);
 
@@ -147,27 +147,27 @@ pub(crate) fn is_character(character: char) -> bool {
 
 /// Whether SQS allows all characters of a text.
 pub(crate) fn is_text(text: &str) -> bool {
-    // Most texts have no byte with which a forbidden character begins. This loop has no branch, so
-    // it takes many bytes at a time.
+    // Most strings contain no byte that can start a forbidden character. This loop has no branches,
+    // so the compiler can vectorise it.
     let is_suspect = |byte: u8| (byte < b' ') & (byte != b'\n') | (byte == 0xef);
     !text.bytes().fold(false, |found, byte| found | is_suspect(byte))
         || text.chars().all(is_character)
 }
 
-/// Whether it has 1 to 80 letters, digits, hyphens and underscores, as names, labels and the ids of
-/// entries must.
+/// Returns whether `text` consists of 1 to 80 letters, digits, hyphens and underscores, as names,
+/// labels and entry ids must.
 pub(crate) fn is_word(text: &str) -> bool {
     (1..=80).contains(&text.len())
         && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'))
 }
 
-/// The error for a value that a parameter cannot have.
+/// Returns the error for an invalid parameter value.
 pub(crate) fn invalid(name: &str, value: &str, reason: &str) -> Error {
     Kind::InvalidParameterValue
         .with(format!("Value {} for parameter {name} is invalid. Reason: {reason}", excerpt(value)))
 }
 
-/// The error for a parameter that a request lacks.
+/// Returns the error for a missing parameter.
 pub(crate) fn missing(name: &str) -> Error {
     Kind::MissingParameter.with(format!("The request must contain the parameter {name}."))
 }
@@ -177,7 +177,7 @@ pub(crate) fn required(name: &str, value: Option<String>) -> Result<String, Erro
     value.filter(|value| !value.is_empty()).ok_or_else(|| missing(name))
 }
 
-/// A number that may be absent.
+/// Checks that an optional number is within `range`.
 pub(crate) fn within(
     name: &str,
     value: Option<Integer>,
@@ -194,7 +194,7 @@ pub(crate) fn within(
     }
 }
 
-/// Checks the id of a group, of a deduplication or of a receive.
+/// Validates a message group id, deduplication id or receive attempt id.
 pub(crate) fn check_id(name: &str, id: Option<&str>) -> Result<(), Error> {
     match id.filter(|id| {
         !(1..=128).contains(&id.len()) || !id.bytes().all(|byte| byte.is_ascii_graphic())
@@ -208,7 +208,7 @@ pub(crate) fn check_id(name: &str, id: Option<&str>) -> Result<(), Error> {
     }
 }
 
-/// Seconds as milliseconds.
+/// Converts seconds to milliseconds.
 pub(crate) fn ms(seconds: u32) -> u64 {
     u64::from(seconds) * 1_000
 }

@@ -25,20 +25,20 @@ use crate::names::Location;
 use crate::protocol::Protocol;
 use crate::{Endpoint, NAME};
 
-/// How long a request may take, with its body and its wait for a message.
+/// Timeout of a whole request, including reading its body and waiting for messages.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 const RECEIVE: &str = "ReceiveMessage";
 
-/// How long a receive takes at least while the broker is unavailable. Its client asks again at
-/// once.
+/// Minimum duration of a receive while the broker is unavailable, because clients poll again
+/// immediately.
 const EMPTY_ANSWER_DELAY: Duration = Duration::from_millis(100);
 
-/// How long a follower that stops still waits for the leader's answer to a receive. That answer may
-/// have messages.
+/// How long a follower that is shutting down waits for the leader's response to a receive, which
+/// may contain messages.
 const FORWARDED_RECEIVE_GRACE: Duration = Duration::from_millis(250);
 
-/// SQS takes this header as the system attribute `AWSTraceHeader`.
+/// SQS maps this header to the system attribute `AWSTraceHeader`.
 pub(crate) const TRACE_ID: &str = "x-amzn-trace-id";
 
 /// Answers a request for any path.
@@ -78,8 +78,8 @@ async fn handle(
     };
     let request = Incoming { head: &head, body: &body, scheme: location(&head, peer).scheme };
     match async { run(endpoint, peer, protocol, caller?, request).await }.await {
-        // Some consumers end at the first 5xx of a poll, which every restart and every election
-        // would cause.
+        // Some consumers exit on the first 5xx from a poll, which every restart and election would
+        // cause.
         Err(error) if error.kind == Kind::ServiceUnavailable && is_receive(protocol, request) => {
             tracing::debug!(
                 target: "qwerq_broker::sqs",
@@ -97,8 +97,8 @@ fn is_receive(protocol: Protocol, request: Incoming<'_>) -> bool {
     protocol.read(request.head, request.body.clone()).is_ok_and(|(action, _)| action == RECEIVE)
 }
 
-/// A link or an image of any web page causes a GET, so that method changes nothing. Health checks
-/// also use HEAD.
+/// Allows GET only for read-only actions, because a link or image on any web page can trigger one.
+/// HEAD is allowed for health checks.
 fn check_method(head: &Parts, protocol: Protocol) -> Result<(), Error> {
     let only_reads =
         || protocol.read(head, Bytes::new()).is_ok_and(|(action, _)| actions::only_reads(&action));
@@ -131,7 +131,7 @@ async fn authenticate(
     Ok(access::admit(broker, &head.headers, address).await?)
 }
 
-/// Runs the action, here or at the leader.
+/// Runs the action locally, or forwards it to the leader.
 async fn run(
     endpoint: &Arc<Endpoint>,
     peer: &Peer,
@@ -141,7 +141,8 @@ async fn run(
 ) -> Result<Response, Error> {
     let broker = &endpoint.broker;
     let head = request.head;
-    // The leader does not know that this node stops, so its long poll would outlast this process.
+    // The leader does not know that this node is shutting down, so its long poll would outlast this
+    // process.
     let ends_poll = async {
         broker.drains().await;
         tokio::time::sleep(FORWARDED_RECEIVE_GRACE).await;
@@ -171,7 +172,7 @@ async fn run(
     Ok(protocol.answer(&action, result))
 }
 
-/// URLs have the scheme and the host by which the client has come, also through a proxy.
+/// Returns the scheme and host that the client used, even through a proxy, for building queue URLs.
 fn location<'a>(head: &'a Parts, peer: &Peer) -> Location<'a> {
     const HOST_BYTES_MAX: usize = 300;
     let host = text_of(&head.headers, header::HOST.as_str())

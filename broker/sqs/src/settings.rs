@@ -1,5 +1,5 @@
-//! The attributes of a queue. Those that the broker acts on are options of the queue, and the
-//! others are labels, which it only stores.
+//! Queue attributes. Those that the broker acts on map to queue options. The rest are labels, which
+//! the broker only stores.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -35,8 +35,8 @@ const WAIT: &str = "ReceiveMessageWaitTimeSeconds";
 /// The scope in which each message group has its own deduplication ids.
 pub(crate) const PER_GROUP: &str = "messageGroup";
 
-/// The attributes that are labels, each with the value that it has without its label. An empty
-/// value is not shown.
+/// The attributes that are stored as labels, with their defaults. Empty values are omitted from
+/// responses.
 pub(crate) const STORED: [(&str, &str); 9] = [
     (WAIT, "0"),
     (POLICY, ""),
@@ -53,7 +53,7 @@ const ONLY_FIFO: [&str; 4] = [FIFO_QUEUE, CONTENT_BASED, SCOPE, THROUGHPUT];
 
 const RETENTION_S_MAX: u32 = 1_209_600;
 
-/// Longest policy or key id, in bytes.
+/// Maximum length of a policy or key id, in bytes.
 const TEXT_BYTES_MAX: usize = 20 << 10;
 
 /// Attributes by name.
@@ -64,8 +64,7 @@ pub(crate) fn label(attribute: &str) -> String {
     format!("sqs.{attribute}")
 }
 
-/// Where the dead letters of a queue go unless it names a queue for them. The first dead letter
-/// creates it.
+/// Returns a queue's default dead letter queue, which is created by the first dead letter.
 pub(crate) fn own_dead_letter_queue(queue: &str) -> String {
     format!("{queue}{}", name::DLQ_SUFFIX)
 }
@@ -75,7 +74,7 @@ pub(crate) fn own_dead_letter_queue(queue: &str) -> String {
 pub(crate) struct Settings<'a>(pub(crate) &'a QueueView);
 
 impl<'a> Settings<'a> {
-    /// The value of an attribute that is a label.
+    /// Returns the value of an attribute that is stored as a label, or its default.
     pub(crate) fn stored(self, attribute: &str) -> &'a str {
         let default = || {
             STORED.iter().find(|(name, _)| *name == attribute).map_or("", |(_, default)| default)
@@ -91,8 +90,8 @@ impl<'a> Settings<'a> {
         self.0.options.max_message_bytes().min(MESSAGE_BYTES_MAX.into())
     }
 
-    /// The option cannot be 0. So a label says that the attribute is 0, for as long as the option
-    /// keeps the value in that label.
+    /// Returns the visibility timeout. The queue option cannot be 0, so an attribute of 0 is stored
+    /// as a label that holds the option's value. The label applies until the option changes.
     pub(crate) fn visibility_ms(self) -> u64 {
         let option = self.0.options.visibility_timeout_ms();
         if self.stored(VISIBILITY).parse() == Ok(option) { 0 } else { option }
@@ -103,7 +102,7 @@ impl<'a> Settings<'a> {
         AllowPolicy::read(self.stored(ALLOW_POLICY)).is_none_or(|policy| policy.allows(source))
     }
 
-    /// The queue that gets its failed messages.
+    /// Returns the queue that receives this queue's dead letters, if any.
     pub(crate) fn dead_letter_queue(self) -> Option<String> {
         let QueueView { name, options, .. } = self.0;
         let target = queue_option::dead_letter_queue(options)
@@ -111,7 +110,7 @@ impl<'a> Settings<'a> {
         (options.on_failure() == "dlq" && !name::is_dlq(name)).then_some(target)
     }
 
-    /// All attributes that can be set and that this queue has, and its times.
+    /// Returns the settable attributes that apply to this queue, and its timestamps.
     pub(crate) fn all(self, location: Location<'_>) -> Attributes {
         let options = &self.0.options;
         let seconds = |ms: u64| ms.div_ceil(1_000).to_string();
@@ -142,8 +141,9 @@ impl<'a> Settings<'a> {
             .collect()
     }
 
-    /// The ARN is the one that the client has given, so that tools which compare the two see no
-    /// change. A queue that drops failed messages has a policy without a target.
+    /// Returns the redrive policy with the ARN exactly as the client sent it, so that tools which
+    /// compare the two see no drift. A queue that drops failed messages has a policy without a
+    /// target.
     fn redrive_policy(self, location: Location<'_>) -> Option<String> {
         let options = &self.0.options;
         if options.on_failure() == "drop" {
@@ -162,7 +162,7 @@ impl<'a> Settings<'a> {
         )
     }
 
-    /// The first of the wanted attributes that the queue has with another value.
+    /// Returns the first requested attribute whose value differs from the queue's.
     pub(crate) fn first_difference<'w>(
         self,
         wanted: &'w Wanted,
@@ -175,8 +175,8 @@ impl<'a> Settings<'a> {
                 String::as_str,
             );
             let json = |text| serde_json::from_str::<Value>(text).ok();
-            // A new queue of SQS has this encryption, so programs ask for it on queues that they
-            // have created without it.
+            // SQS enables this encryption by default, so programs request it for queues that they
+            // created without it.
             (name == SSE && own == "false")
                 || own == value
                 || json(own).is_some_and(|own| Some(own) == json(value))
@@ -185,7 +185,7 @@ impl<'a> Settings<'a> {
     }
 }
 
-/// Whether SQS has an attribute of this name that can be set.
+/// Returns whether `name` is a settable SQS attribute.
 pub(crate) fn is_known(name: &str) -> bool {
     matches!(name, VISIBILITY | DELAY | SIZE | RETENTION | REDRIVE_POLICY | FIFO_QUEUE)
         || STORED.iter().any(|(stored, _)| *stored == name)
@@ -198,7 +198,7 @@ pub(crate) fn unknown(name: &str) -> Error {
     ))
 }
 
-/// The options of a queue that CreateQueue makes without attributes.
+/// Returns the options of a queue that CreateQueue creates without attributes.
 pub(crate) fn default_options() -> wire::QueueOptions {
     wire::QueueOptions {
         mode: Some("queue".to_owned()),
@@ -215,7 +215,8 @@ pub(crate) fn default_options() -> wire::QueueOptions {
     }
 }
 
-/// The attributes of a request. They are checked, and written as a queue would show them.
+/// The attributes of a request, validated and normalised to the form that GetQueueAttributes
+/// returns.
 pub(crate) struct Wanted(Attributes);
 
 impl Wanted {
@@ -240,12 +241,13 @@ impl Wanted {
         self.0.get(name).map(String::as_str)
     }
 
-    /// The policy that it sets. `None`: it keeps or removes the queue's.
+    /// Returns the requested redrive policy, or `None` if the request keeps or removes the current
+    /// one.
     pub(crate) fn redrive_policy(&self) -> Option<RedrivePolicy> {
         RedrivePolicy::read(self.get(REDRIVE_POLICY)?).ok()
     }
 
-    /// Puts the attributes into a change of `current`, or of a new queue.
+    /// Adds the attributes to `change`. `current` is `None` for a new queue.
     pub(crate) fn apply(
         &self,
         change: &mut QueueChange,
@@ -345,7 +347,7 @@ fn checked_value(name: &str, value: String) -> Result<String, Error> {
         CONTENT_BASED | SSE => one_of(&["true", "false"]),
         SCOPE => one_of(&["queue", PER_GROUP]),
         THROUGHPUT => one_of(&["perQueue", "perMessageGroupId"]),
-        // An empty text removes the attribute.
+        // An empty string removes the attribute.
         _ if value.is_empty() => Ok(value),
         REDRIVE_POLICY => RedrivePolicy::read(&value)
             .map(|policy| policy.write())
@@ -370,7 +372,7 @@ pub(crate) struct RedrivePolicy {
 }
 
 impl RedrivePolicy {
-    /// The error is the rule that the text breaks.
+    /// Parses a policy. The error describes the broken rule.
     fn read(text: &str) -> Result<RedrivePolicy, &'static str> {
         #[derive(Deserialize)]
         #[serde(rename_all = "camelCase", deny_unknown_fields)]

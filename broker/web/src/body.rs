@@ -8,15 +8,16 @@ use qwerq_proto::{ErrorCode, MAX_FRAME_BYTES, wire};
 
 use super::server::Peer;
 
-/// Longest body of a request, in bytes: what one frame of the protocol takes.
+/// Maximum size of a request body, in bytes. It equals the protocol's frame limit.
 pub const BYTES_MAX: usize = MAX_FRAME_BYTES as usize;
 
-/// Waits for the memory that a body takes, and reads it. `entries_memory` checks the body, and says
-/// how much more memory it takes when it is parsed.
+/// Reserves memory for a body, waiting if necessary, and reads it. `entries_memory` checks the body
+/// and returns the additional memory needed to parse it.
 ///
 /// # Errors
-/// `unsupported` for a compressed body, `frame-too-large`, `invalid-argument` for one that is cut
-/// off, `storage-full` for a large one near the memory limit, and those of `entries_memory`.
+/// Returns `unsupported` for a compressed body, `frame-too-large` for an oversized one,
+/// `invalid-argument` for a truncated one, `storage-full` for a large one near the memory limit, or
+/// the error of `entries_memory`.
 pub async fn read(
     mut request: Request,
     entries_memory: fn(&[u8]) -> Result<u64, wire::Error>,
@@ -59,7 +60,7 @@ fn encoding_of(headers: &HeaderMap) -> Option<String> {
         .find(|encoding| !matches!(encoding.as_str(), "" | "identity"))
 }
 
-/// The most bytes that a body can have: its declared length, or the limit.
+/// Returns an upper bound on the body's length: its declared length, or the limit if it is chunked.
 fn length_of(headers: &HeaderMap) -> u64 {
     let most = BYTES_MAX as u64;
     let is_chunked = headers.contains_key(header::TRANSFER_ENCODING);

@@ -1,9 +1,8 @@
-//! The state of an HTTP connection: whether it is idle, the memory of its request and response, and
-//! whether the client makes progress.
+//! The state of an HTTP connection: whether it is idle, the memory reserved for its request and
+//! response, and whether the client is making progress.
 //!
-//! Memory for a body is reserved before the body is read, and released when the response is
-//! written. A client loses its connection if it holds memory that others wait for, and neither
-//! sends nor reads.
+//! Memory for a body is reserved before the body is read, and released once the response is
+//! written. A client is disconnected if it stalls while holding memory that others are waiting for.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -26,8 +25,8 @@ use tokio::net::TcpStream;
 use tokio::sync::Notify;
 use tokio::time::{Instant, Sleep, sleep};
 
-/// Memory that a request takes for each byte of its body: the body, what is read from it, and the
-/// frame that is made of that.
+/// Bytes of memory per byte of request body: for the body, its parsed form, and the frame built
+/// from that.
 const MEMORY_PER_BYTE: u64 = 4;
 
 /// How often a stalled client is checked for holding memory that others wait for.
@@ -51,7 +50,7 @@ impl IdleConnections {
         number
     }
 
-    /// Tells the connection that has been idle for longest to close, if there is one.
+    /// Signals the longest-idle connection to close, if there is one.
     pub(crate) fn close_oldest(&self) {
         if let Some((_, close)) = self.lock().1.pop_first() {
             close.notify_one();
@@ -71,11 +70,11 @@ pub(crate) struct Connection {
 
 #[derive(Debug, Default)]
 struct State {
-    /// Its number among the idle connections. `None`: it has a request.
+    /// The connection's key in `IdleConnections`, or `None` while it handles a request.
     idle: Option<u64>,
-    /// The memory of its request.
+    /// The memory reserved for the request.
     request: Option<MemoryPermit>,
-    /// The memory of its response.
+    /// The memory reserved for the response.
     answer: Option<MemoryPermit>,
 }
 
@@ -96,14 +95,14 @@ impl Connection {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A request begins, so the connection is not idle.
+    /// Marks the connection as busy at the start of a request.
     pub(crate) fn begin(&self) {
         if let Some(number) = self.lock().idle.take() {
             self.idle.lock().1.remove(&number);
         }
     }
 
-    /// The response is written, so the connection is idle.
+    /// Marks the connection as idle, and releases its memory, once the response is written.
     fn end(&self) {
         let mut state = self.lock();
         *state = State { idle: Some(self.idle.enter(&self.close)), ..State::default() };
@@ -114,7 +113,8 @@ impl Connection {
         self.budget.check_headroom(body_bytes)
     }
 
-    /// Waits for the memory for a body of this length. A small body needs no reservation.
+    /// Reserves memory for a body of this length, waiting if necessary. A small body needs no
+    /// reservation.
     pub(crate) async fn reserve(&self, body_bytes: u64) {
         let memory = body_bytes.saturating_mul(MEMORY_PER_BYTE);
         if memory > ALLOWANCE_BYTES {
@@ -123,8 +123,8 @@ impl Connection {
         }
     }
 
-    /// Shrinks the reservation to the real length of the body, and adds the memory that its entries
-    /// take when it is parsed. It fails if the memory limit leaves too little for that.
+    /// Shrinks the reservation to the body's actual length, and adds the memory needed to parse its
+    /// entries. Fails if that would exceed the memory limit.
     pub(crate) async fn body_read(
         &self,
         body_bytes: u64,
@@ -156,7 +156,7 @@ impl Connection {
         }
     }
 
-    /// The answer, whose memory counts until it is written.
+    /// Wraps a response body so that its memory is counted until it has been written.
     pub(crate) fn answer(self: &Arc<Connection>, body: Body) -> Answer {
         let bytes = body.size_hint().exact().unwrap_or_default();
         if bytes > ALLOWANCE_BYTES {
@@ -166,7 +166,7 @@ impl Connection {
         Answer { body, written: Arc::new(Written(Arc::clone(self))) }
     }
 
-    /// Whether it keeps memory that others wait for.
+    /// Returns whether the connection holds memory that others are waiting for.
     fn blocks_others(&self) -> bool {
         let state = self.lock();
         (state.request.is_some() && self.budget.has_waiting_request())
@@ -180,7 +180,7 @@ impl Drop for Connection {
     }
 }
 
-/// Ends a request when the last byte of its answer has been written.
+/// A guard that ends the request when the last byte of the response has been written.
 #[derive(Debug)]
 struct Written(Arc<Connection>);
 
@@ -190,14 +190,14 @@ impl Drop for Written {
     }
 }
 
-/// The body of an answer.
+/// A response body that keeps its connection busy until it has been written.
 #[derive(Debug)]
 pub(crate) struct Answer {
     body: Body,
     written: Arc<Written>,
 }
 
-/// A part of an answer, which hyper keeps until it is written.
+/// A chunk of a response, which hyper holds until it has been written.
 struct Part {
     bytes: Bytes,
     _written: Arc<Written>,
@@ -249,13 +249,13 @@ struct Progress {
     timer: Option<Pin<Box<Sleep>>>,
 }
 
-/// A wait for the client.
+/// A period of waiting for the client.
 struct Stall {
     /// When the client last made progress.
     since: Instant,
     /// When the socket was last found not ready.
     seen: Instant,
-    /// Bytes moved since the last progress.
+    /// Bytes transferred since the client last made progress.
     moved: u64,
 }
 

@@ -1,8 +1,8 @@
-//! A cache of the descriptors of contracts, for payloads in JSON. They are large and slow to build,
-//! so those in use are kept by fingerprint.
+//! A cache of contract descriptors, for converting payloads to and from JSON. Descriptors are large
+//! and slow to build, so they are cached by fingerprint.
 //!
-//! A stored message names its contract version. The registry names the version for new messages,
-//! and validates their bytes.
+//! A stored message names its own contract version. For a new message, the registry selects the
+//! version and validates the bytes.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -16,7 +16,7 @@ use qwerq_contracts::json::{JsonError, Transcoder};
 use qwerq_contracts::registry::ContractVersion;
 use qwerq_contracts::{Fingerprint, message_descriptor};
 
-/// The most contracts in the cache. Beyond that the oldest one is dropped.
+/// Maximum number of cached contracts. The oldest one is evicted first.
 const KEPT_MAX: usize = 256;
 
 /// The types of one version of a contract.
@@ -32,7 +32,7 @@ pub struct Types {
     result_transcoder: Option<Transcoder>,
 }
 
-/// A version whose types are known.
+/// A contract version with its loaded types.
 #[derive(Debug, Clone)]
 pub struct Typed {
     /// The version.
@@ -41,19 +41,19 @@ pub struct Typed {
     pub types: Arc<Types>,
 }
 
-/// Types in use.
+/// Recently loaded types, by contract fingerprint.
 #[derive(Debug, Default)]
 pub struct TypeCache {
     kept: Mutex<VecDeque<(Fingerprint, Arc<Types>)>>,
 }
 
 impl TypeCache {
-    /// The version of a queue's contract that new messages are checked by; `None`: it has no
-    /// contract. `needed_for` is the request that the audit trail names if the caller has no right
-    /// for the queue.
+    /// Returns the contract version that validates a queue's new messages, or `None` if the queue
+    /// has no contract. The audit trail records `needed_for` as the request if the caller has no
+    /// permission on the queue.
     ///
     /// # Errors
-    /// `forbidden`, or `schema-invalid` if the types cannot be built.
+    /// Returns `forbidden`, or `schema-invalid` if the types cannot be built.
     pub async fn active(
         &self,
         session: &mut LocalSession,
@@ -68,9 +68,11 @@ impl TypeCache {
         }
     }
 
-    /// The contract version that a stored message was accepted under. Dead letters keep the
-    /// contract of their source queue. `None`: the message was accepted without a contract, the
-    /// version no longer exists, or its types cannot be built.
+    /// Returns the contract version that a stored message was accepted under. Dead letters keep the
+    /// contract of their source queue.
+    ///
+    /// Returns `None` if the message was accepted without a contract, the version no longer exists,
+    /// or its types cannot be built.
     pub async fn version(
         &self,
         session: &mut LocalSession,

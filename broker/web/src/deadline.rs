@@ -12,19 +12,19 @@ use bytes::Bytes;
 use hyper::body::{Body as _, Frame, SizeHint};
 use qwerq_proto::{ErrorCode, wire};
 
-/// Why a request has no answer in time. Both have the error `timeout`.
+/// How a request timed out. Both variants hold a `timeout` error.
 #[derive(Debug)]
 pub enum Overdue {
-    /// Its body did not arrive, so nothing was done. The connection must close.
+    /// The body did not arrive, so the request had no effect. The connection must be closed.
     Unread(wire::Error),
-    /// It may still take effect.
+    /// The request may still take effect.
     Unfinished(wire::Error),
 }
 
-/// Gives a request `limit`, its body included.
+/// Runs a request with a timeout that includes reading its body.
 ///
 /// # Errors
-/// The time has passed.
+/// Returns [`Overdue`] if the request takes longer than `limit`.
 pub async fn within<F: Future>(
     limit: Duration,
     request: Request,
@@ -40,7 +40,8 @@ pub async fn within<F: Future>(
         Body::new(Unread { body, _alive: alive })
     });
 
-    // It outlives the timeout, and so does a body that it still waits for.
+    // Pinned outside the timeout, so that a body that is still being read stays alive for the check
+    // below.
     let mut running = pin!(run(request));
     if let Ok(response) = tokio::time::timeout(limit, &mut running).await {
         return Ok(response);
@@ -62,7 +63,7 @@ pub async fn within<F: Future>(
     Err(Overdue::Unfinished(ErrorCode::Timeout.with(text)))
 }
 
-/// A body whose end can be seen from outside. A handler drops it, read or not, before it acts.
+/// A body that signals when it is dropped. A handler drops its body, read or not, before it acts.
 struct Unread {
     body: Body,
     _alive: Arc<()>,

@@ -1,10 +1,10 @@
 //! Distinguishes a client that has closed only its sending side from one that has disconnected.
 //! Both look the same until the server writes.
 //!
-//! Every response begins with the same bytes. So while a handler waits, [`Probing`] sends them
-//! early, one at a time, and leaves them out of the response later. A client that is still there
-//! reads an ordinary response. The system of one that has left resets the connection, and that ends
-//! the handler. See `server.rs`.
+//! Every response begins with the same bytes. While a handler waits, [`Probing`] sends them early,
+//! one at a time, and omits them from the response later. A connected client reads an ordinary
+//! response. If the client has disconnected, its operating system resets the connection, which
+//! cancels the handler. See `server.rs`.
 
 use std::io;
 use std::pin::Pin;
@@ -23,15 +23,15 @@ const PREFIX: &[u8; 7] = b"HTTP/1.";
 /// to notice that the client has left.
 const PAUSES_MS: [u64; PREFIX.len()] = [20, 50, 200, 1_000, 5_000, 20_000, 0];
 
-/// Whether the handler of a connection waits for another client.
+/// Whether a connection's handler is waiting for another client.
 #[derive(Debug, Default)]
 pub(crate) struct LongPoll(AtomicBool);
 
-/// The handler waits until this is dropped.
+/// Marks the handler as waiting until it is dropped.
 pub(crate) struct LongPollGuard<'a>(&'a LongPoll);
 
 impl LongPoll {
-    /// The handler must have read the whole request.
+    /// Starts a long poll. The handler must already have read the whole request.
     pub(crate) fn begin(&self) -> LongPollGuard<'_> {
         self.0.store(true, Ordering::Relaxed);
         LongPollGuard(self)
@@ -44,12 +44,12 @@ impl Drop for LongPollGuard<'_> {
     }
 }
 
-/// The stream of a connection. It probes when it is flushed: hyper does that after each poll of a
-/// handler, once it has nothing to write.
+/// A connection's stream, which probes the client on every flush. hyper flushes after each poll of
+/// a handler, once it has nothing to write.
 pub(crate) struct Probing<S> {
     stream: S,
     long_poll: Arc<LongPoll>,
-    /// The first byte of the next request, which was read in search of the end of the stream.
+    /// The first byte of the next request, if the check for end of stream consumed it.
     read_ahead: Option<u8>,
     has_ended: bool,
     /// How many bytes of the next response were sent early.
@@ -69,13 +69,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Probing<S> {
         }
     }
 
-    /// Sends the next bytes when they are due. It is ready when there is no more to do.
+    /// Sends the next probe bytes when they are due. Returns `Ready` when there is nothing more to
+    /// send.
     fn poll_probe(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         if !self.has_ended && self.read_ahead.is_none() {
             let mut byte = [0];
             let mut buffer = ReadBuf::new(&mut byte);
-            // TLS reports an end without its closing alert as an error. If the connection is
-            // broken, the write says so.
+            // TLS reports an end of stream without `close_notify` as an error. If the connection is
+            // really broken, the write below fails.
             let _ = ready!(Pin::new(&mut self.stream).poll_read(context, &mut buffer));
             self.read_ahead = buffer.filled().first().copied();
             self.has_ended = self.read_ahead.is_none();

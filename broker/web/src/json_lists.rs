@@ -1,23 +1,23 @@
-//! Counts the entries of JSON before it is parsed, because an entry of two bytes in a body takes up
-//! to several hundred in memory.
+//! Counts the entries of a JSON body before it is parsed, because a two-byte entry can take several
+//! hundred bytes of memory.
 //!
-//! It does not know the routes, and does not check that the text is JSON. A front end counts every
-//! body, so a new route needs nothing.
+//! It is independent of routes, and does not validate the JSON. A front end counts every body, so a
+//! new route needs no extra code.
 
 use qwerq_broker::front_end::{ENTRY_MEMORY_BYTES, PUBLISH_HEADERS_MAX};
 use qwerq_proto::{ErrorCode, PUBLISH_ITEMS_MAX, wire};
 
-/// Most entries of all lists and objects in a body that is one object.
+/// Maximum total entries of all arrays and objects in a body that is a single object.
 const OBJECT_ENTRIES_MAX: usize = 100_000;
 
-/// Most entries in a body that is an array of messages, and in a payload that is converted by its
-/// contract.
+/// Maximum entries in a body that is an array of messages, and in a payload that a contract
+/// converts.
 const ENTRIES_MAX: usize = PUBLISH_HEADERS_MAX;
 
-/// Memory of a message of an array and of its result, besides its bytes.
+/// Memory overhead of each message in an array, including its result.
 const MESSAGE_MEMORY_BYTES: u64 = 1 << 10;
 
-/// A shorter text cannot have so many entries that they matter.
+/// Bodies up to this length are not counted, because they cannot hold enough entries to matter.
 const UNCOUNTED_BYTES: usize = 16 << 10;
 
 /// The key of a payload. Its value stays text, unless a contract converts it.
@@ -25,16 +25,16 @@ const PAYLOAD_KEY: &[u8] = b"body";
 
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Counts {
-    /// Elements of the array that the text is; 0: it is no array.
+    /// Elements of the top-level array, or 0 if the body is not an array.
     elements: usize,
-    /// Entries of all arrays and objects. An empty one counts as one with one entry.
+    /// Total entries of all arrays and objects. An empty array or object counts as one entry.
     entries: usize,
 }
 
-/// Checks the body of a request. Returns the memory that its entries take when it is parsed.
+/// Checks a request body, and returns the memory needed to parse its entries.
 ///
 /// # Errors
-/// `invalid-argument`: it has too many entries.
+/// Returns `invalid-argument` if there are too many entries.
 pub fn check_body(json: &[u8]) -> Result<u64, wire::Error> {
     let Counts { elements, entries } = count(json, Some(PAYLOAD_KEY));
     at_most(elements, PUBLISH_ITEMS_MAX, "the array", "send them in several requests")?;
@@ -47,10 +47,10 @@ pub fn check_body(json: &[u8]) -> Result<u64, wire::Error> {
     Ok(elements as u64 * MESSAGE_MEMORY_BYTES + entries as u64 * ENTRY_MEMORY_BYTES)
 }
 
-/// The same for a body that is one object, and has no payload in JSON.
+/// Like [`check_body`], for a body that is a single object without a JSON payload.
 ///
 /// # Errors
-/// `invalid-argument`: it has too many entries.
+/// Returns `invalid-argument` if there are too many entries.
 pub fn check_object(json: &[u8]) -> Result<u64, wire::Error> {
     let entries = count(json, None).entries;
     at_most(entries, OBJECT_ENTRIES_MAX, "the body", "send them in several requests")?;

@@ -1,10 +1,11 @@
-//! [`Limiter`] accepts connections, up to their limit and while there are file descriptors. It
-//! closes idle connections to free slots.
+//! [`Limiter`] accepts connections up to the connection limit, as long as file descriptors are
+//! available. It closes idle connections to free slots.
 //!
-//! Health probes must not wait behind clients, and only its request shows that a connection is a
-//! probe. So an overflow pool takes a few connections beyond the limit. There a probe is answered,
-//! and a client waits for a slot. If the pool stays full, its clients are refused, because a probe
-//! may wait in the listen backlog. This module knows no HTTP; `server.rs` reads the requests.
+//! Health probes must not wait behind clients, but a probe can only be recognised from its request.
+//! So an overflow pool accepts a few connections beyond the limit. In that pool, a probe is
+//! answered immediately and a client waits for a slot. If the pool stays full, its clients are
+//! refused, because a probe may be waiting in the listen backlog. This module does not parse HTTP;
+//! `server.rs` does.
 
 use std::net::SocketAddr;
 use std::pin::pin;
@@ -18,11 +19,11 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::connection::IdleConnections;
 
-/// How long the server waits for an idle connection to close before it tells the next one, when new
-/// connections need the slot.
+/// When slots are needed, how long to wait for an idle connection to close before signalling the
+/// next one.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// How often the server checks whether file descriptors are short.
+/// How often the server checks whether file descriptors are running low.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Connections in the overflow pool. Their file descriptors are part of the broker's reserve.
@@ -32,17 +33,17 @@ const OVERFLOW_SLOTS: usize = 14;
 /// refused.
 const BACKLOG_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How long a connection may take for its request when others wait for its slot in the overflow
-/// pool.
+/// How long a connection in the overflow pool may take for its request while others are waiting for
+/// its slot.
 const GRACE: Duration = Duration::from_millis(250);
 
-/// No connection is waiting to be accepted if none comes within this time.
+/// The listen backlog is considered empty if no connection arrives within this time.
 const EMPTY_BACKLOG_TIMEOUT: Duration = Duration::from_millis(1);
 
-/// A slot of the port, and a file descriptor.
+/// A connection slot and a file descriptor.
 type Permits = (OwnedSemaphorePermit, OwnedSemaphorePermit);
 
-/// What a connection needs to be served.
+/// The limited resources that a connection needs.
 #[derive(Debug)]
 struct Limits {
     slots: Arc<Semaphore>,
@@ -55,7 +56,7 @@ impl Limits {
         Some((Arc::clone(&self.slots).try_acquire_owned().ok()?, self.descriptors.try_take()?))
     }
 
-    /// Waits for a slot. The connection that has been idle for longest is closed to make room.
+    /// Waits for a slot, closing the longest-idle connections to free one.
     async fn take(&self) -> Permits {
         if let Some(permits) = self.try_take() {
             return permits;
@@ -87,7 +88,7 @@ impl Slot {
         self.inside.get().is_none()
     }
 
-    /// Waits until the connection is within the limits. `false`: it must close, because others need
+    /// Waits for a regular slot. Returns `false` if the connection must close because others need
     /// the overflow pool.
     pub(crate) async fn enter(&self) -> bool {
         if self.is_overflow() {
@@ -122,8 +123,8 @@ impl Slot {
     }
 }
 
-/// Accepts connections. Those that get no slot wait in the system's backlog, where they cost this
-/// process nothing.
+/// Accepts connections. Those without a slot wait in the listen backlog, where they use none of
+/// this process's resources.
 pub(crate) struct Limiter<'a> {
     entrance: Acceptor<'a>,
     limits: Arc<Limits>,
@@ -132,15 +133,16 @@ pub(crate) struct Limiter<'a> {
     connections_max: usize,
     /// An accepted connection that waits for a slot.
     next: Option<Accepted>,
-    /// Since when connections have waited for the overflow pool without a break.
+    /// When the current uninterrupted wait for the overflow pool began.
     waiting_since: Option<Instant>,
     is_contended: watch::Sender<bool>,
-    /// A connection has had to wait for a slot, and none has got one at once since then.
+    /// Set when a connection has to wait for a slot, and cleared when one gets a slot immediately.
+    /// It limits the warning to once per episode.
     is_full: bool,
 }
 
 impl<'a> Limiter<'a> {
-    /// A port without probes has no overflow pool.
+    /// Creates a limiter. A port without probes gets no overflow pool.
     pub(crate) fn new(
         entrance: Acceptor<'a>,
         descriptors: Descriptors,
@@ -167,7 +169,7 @@ impl<'a> Limiter<'a> {
         &self.limits.idle
     }
 
-    /// The next connection. Nothing is lost when this is dropped and called again.
+    /// Returns the next connection. This method is cancel safe.
     pub(crate) async fn next(&mut self) -> (TcpStream, SocketAddr, Slot) {
         self.accept().await;
         let inside = self.limits.try_take();

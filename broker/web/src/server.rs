@@ -28,35 +28,34 @@ use super::connection::{Connection, Socket};
 use super::half_close::{LongPoll, Probing};
 use super::limiter::{Limiter, Slot};
 
-/// How long a client may take to send the head of its next request; a connection that is idle for
-/// so long is closed.
+/// How long a client may take to send the head of its next request. This is also the idle timeout.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How long a client may take to send its first byte, and to finish the TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Largest head of a request, in bytes.
+/// Maximum size of a request head, in bytes.
 const HEAD_BYTES_MAX: usize = 64 * 1024;
 
-/// How long an idle connection that was told to close may take to end gracefully.
+/// How long an idle connection may take to close gracefully after it is signalled.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// What a front end serves on its port.
 pub struct Site {
-    /// Its clients in the log, such as `HTTP clients`.
+    /// How the log refers to its clients, such as `HTTP clients`.
     pub clients: &'static str,
-    /// Makes the responses.
+    /// Handles the requests.
     pub router: Router,
-    /// Makes the response to a request that the server refuses by itself.
+    /// Builds the response to a request that the server refuses before routing it.
     pub refuse: fn(&HeaderMap, wire::Error) -> Response,
-    /// The most connections at a time.
+    /// Maximum number of concurrent connections.
     pub connections_max: usize,
-    /// The paths that are answered also beyond that limit.
+    /// The paths of health probes, which are served even beyond that limit.
     pub probes: &'static [&'static str],
 }
 
-/// The sender of a request, stored as an extension of the request. A WebSocket keeps its peer until
-/// it ends, so it still counts towards the limit of connections.
+/// The sender of a request, stored as a request extension. A WebSocket keeps its peer until it
+/// closes, so it still counts towards the connection limit.
 #[derive(Debug, Clone)]
 pub struct Peer {
     /// Its address and port.
@@ -80,7 +79,7 @@ impl Peer {
 
     /// Sets up the socket for HTTP.
     fn socket(&self) -> Socket {
-        // Answers are written whole; waiting for more to send only delays them.
+        // Responses are written in one piece, so Nagle's algorithm would only delay them.
         if let Err(error) = self.stream.set_nodelay(true) {
             tracing::debug!(target: "qwerq_broker::http::server", %error, "TCP_NODELAY is not available");
         }
@@ -93,13 +92,13 @@ impl Peer {
         self.state.check_headroom(body_bytes)
     }
 
-    /// Waits for the memory that a body of so many bytes takes.
+    /// Reserves memory for a body of this length, waiting if necessary.
     pub(crate) async fn reserve(&self, body_bytes: u64) {
         self.state.reserve(body_bytes).await;
     }
 
-    /// Gives back the memory that the body did not need, after it has arrived, and takes that of
-    /// its entries. It fails if the memory limit leaves too little to parse the body.
+    /// After the body has arrived, releases the unused part of its reservation and reserves memory
+    /// for its entries. Fails if parsing the body would exceed the memory limit.
     pub(crate) async fn body_read(
         &self,
         body_bytes: usize,
@@ -108,16 +107,17 @@ impl Peer {
         self.state.body_read(body_bytes as u64, entries_memory).await
     }
 
-    /// Gives back the memory that the request does not need while it waits for another client.
+    /// Releases the memory that the request does not need while it waits for another client.
     pub fn waits(&self, body_bytes: usize) {
         self.state.waits(body_bytes as u64);
     }
 
-    /// Waits for an answer that depends on another client, unless this client leaves first. It may
-    /// close its sending side meanwhile. The request must have been read whole.
+    /// Awaits a future that depends on another client, unless this client disconnects first.
+    /// Closing only the sending side does not count as a disconnect. The request must already have
+    /// been read completely.
     ///
     /// # Errors
-    /// `cancelled`: the client has left.
+    /// Returns `cancelled` if the client disconnects.
     pub async fn while_there<T>(
         peer: Option<&Peer>,
         answer: impl Future<Output = T>,
@@ -132,7 +132,8 @@ impl Peer {
     }
 }
 
-/// The name under which `schema clients` shows a client: its User-Agent, or else `unnamed`.
+/// Returns the name that identifies a client in a contract's client list: its User-Agent, or else
+/// `unnamed`.
 #[must_use]
 pub fn client_name(headers: &HeaderMap, unnamed: &str) -> String {
     const CHARS_MAX: usize = 64;
@@ -164,7 +165,7 @@ pub async fn serve(port: Port, Site { clients, router, refuse, connections_max, 
             (socket, address, slot) = limiter.next() => {
                 let state = Arc::new(Connection::new(limiter.idle(), &budget));
                 if slot.is_overflow() {
-                    // It holds no slot, so closing it would make no room.
+                    // It holds no slot, so it is not listed as idle: closing it would free nothing.
                     state.begin();
                 }
                 let (stream, long_poll, slot) = (Arc::new(socket), Arc::default(), Arc::new(slot));
@@ -191,8 +192,8 @@ async fn serve_plain(peer: Peer, router: Router, stopped: watch::Receiver<bool>)
     serve_stream(peer, socket, router, stopped).await;
 }
 
-/// Serves a client that speaks TLS, or a plain client if TLS is optional. Otherwise `refusing`
-/// answers a plain client.
+/// Serves a TLS client, or a plaintext client if TLS is optional. Otherwise `refusing` answers the
+/// plaintext client.
 async fn serve_either(
     mut peer: Peer,
     tls: Arc<Tls>,
@@ -239,7 +240,7 @@ fn tls_required(headers: &HeaderMap, refuse: fn(&HeaderMap, wire::Error) -> Resp
     response
 }
 
-/// Speaks HTTP on a stream.
+/// Serves HTTP on a stream.
 async fn serve_stream<S>(peer: Peer, stream: S, router: Router, mut stopped: watch::Receiver<bool>)
 where
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
@@ -307,7 +308,7 @@ mod tests {
 
     use super::*;
 
-    /// Serves a router with nothing behind it until the test ends.
+    /// Starts a stub server that runs until the test ends.
     async fn served(connections_max: usize) -> SocketAddr {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
@@ -340,7 +341,7 @@ mod tests {
         socket.write_all(text.as_bytes()).await.unwrap();
     }
 
-    /// Reads one answer whose body is `here`.
+    /// Reads one response whose body is `here`.
     async fn answered(socket: &mut TcpStream) {
         let mut answer = Vec::new();
         while !answer.ends_with(b"here") {
@@ -406,7 +407,8 @@ mod tests {
         answered(&mut socket).await;
     }
 
-    /// The clock jumps to the next timer whenever everybody waits, so nothing here takes any time.
+    /// The paused clock jumps to the next timer whenever all tasks are idle, so this test does not
+    /// wait.
     #[tokio::test(start_paused = true)]
     async fn a_head_that_does_not_come_ends_the_connection() {
         let address = served(10).await;

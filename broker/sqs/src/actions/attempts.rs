@@ -15,12 +15,12 @@ use qwerq_broker::front_end::Received;
 /// How long SQS remembers a receive.
 const TTL: Duration = Duration::from_secs(300);
 
-/// The most receives, and the most bytes of their messages. Beyond that the oldest ones are
-/// forgotten.
+/// Limits on the number of cached receives and the total size of their messages. The oldest entries
+/// are evicted first.
 const COUNT_MAX: usize = 1_000;
 const BYTES_MAX: usize = 16 << 20;
 
-/// What a receive has got, and when.
+/// The messages that a receive returned, and its time.
 #[derive(Clone)]
 pub(super) struct Attempt {
     pub(super) received: Vec<Received>,
@@ -34,7 +34,8 @@ struct Cached {
     since: Instant,
 }
 
-/// The receives whose messages nobody has deleted or changed, the oldest first.
+/// Recent receives, oldest first. An entry is removed when one of its messages is deleted or has
+/// its visibility changed.
 #[derive(Default)]
 pub(crate) struct Attempts(Mutex<VecDeque<Cached>>);
 
@@ -61,7 +62,7 @@ impl Attempts {
         }
     }
 
-    /// Forgets the receives that have given one of these receipts.
+    /// Evicts the receives that returned any of these receipts.
     pub(super) fn forget<'a>(&self, receipts: impl Iterator<Item = &'a Bytes> + Clone) {
         let is_used =
             |received: &Received| receipts.clone().any(|receipt| *receipt == received.receipt);

@@ -8,7 +8,7 @@ use crate::parameter::is_word;
 
 const ENTRIES_MAX: usize = 10;
 
-/// Checks the number of the entries and their ids. Returns the ids.
+/// Validates the number of entries and their ids, and returns the ids.
 pub(super) fn ids<'a>(
     given: impl ExactSizeIterator<Item = &'a Option<String>>,
 ) -> Result<Vec<String>, Error> {
@@ -43,7 +43,7 @@ pub(super) fn ids<'a>(
     Ok(ids)
 }
 
-/// What became of the entries. As in SQS, an empty list is left out.
+/// The per-entry results of a batch. As in SQS, an empty list is omitted.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Outcome<T> {
@@ -90,12 +90,12 @@ impl<T> Outcome<T> {
     }
 }
 
-/// The result of a request that is carried out as a batch of one entry.
+/// Unwraps the result of a single request that was run as a batch of one.
 pub(super) fn only<T>(mut results: Vec<Result<T, Error>>) -> Result<T, Error> {
     results.pop().expect("each entry has a result")
 }
 
-/// The error for an entry that the broker's reply lacks.
+/// Returns the error for an entry that is missing from the broker's reply.
 pub(super) fn unanswered() -> Error {
     Kind::InternalFailure.with(
         "The broker returned no result for this entry. Check the broker's \

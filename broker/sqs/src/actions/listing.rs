@@ -1,5 +1,5 @@
-//! ListQueues and ListDeadLetterSourceQueues. They list only queues for which the caller has a
-//! permission, in the order of their names.
+//! ListQueues and ListDeadLetterSourceQueues. They list only queues on which the caller has a
+//! permission, sorted by name.
 
 use qwerq_broker::front_end::QueueNames;
 use qwerq_proto::name::{DLQ_SUFFIX, NAME_BYTES_MAX};
@@ -12,7 +12,7 @@ use crate::settings::Settings;
 
 const PAGE_MAX: u32 = 1_000;
 
-/// A token is this and the last name of its page.
+/// A pagination token is this prefix followed by the last name on the page.
 const TOKEN_PREFIX: &str = "after:";
 
 #[derive(Deserialize)]
@@ -33,7 +33,7 @@ pub(super) struct Queues {
     next_token: Option<String>,
 }
 
-/// SQS spells this list with a small letter, and never leaves it out.
+/// SQS starts this list's name with a lowercase letter, and includes it even when it is empty.
 #[derive(Serialize)]
 pub(super) struct Sources {
     #[serde(rename = "queueUrls")]

@@ -1,7 +1,7 @@
-//! The actions of SQS. Each one is a function from the parameters of a request to its result, and
-//! `run` has the table of them.
+//! The SQS actions. Each is a function from request parameters to a result, and `run` dispatches to
+//! them.
 //!
-//! An action checks the caller's permission before it looks for a queue, so that callers cannot
+//! An action checks the caller's permission before it looks up a queue, so that callers cannot
 //! discover queues that they may not access.
 
 mod attempts;
@@ -32,19 +32,19 @@ use crate::parameter::missing;
 pub(crate) use attempts::Attempts;
 pub(crate) use move_tasks::MoveTasks;
 
-/// One request.
+/// The context of one request.
 pub(crate) struct Call<'a> {
     pub(crate) endpoint: &'a Arc<Endpoint>,
     pub(crate) session: LocalSession,
     pub(crate) peer: &'a Peer,
     pub(crate) location: Location<'a>,
-    /// It names the queue if the parameters do not.
+    /// The URL path, which names the queue if the parameters do not.
     pub(crate) path: &'a str,
     /// The header `X-Amzn-Trace-Id`.
     pub(crate) trace_id: Option<&'a str>,
 }
 
-/// Carries out an action. Its parameters and its result are JSON.
+/// Runs an action. Its parameters and result are JSON.
 pub(crate) async fn run(
     call: &mut Call<'_>,
     action: &str,
@@ -53,8 +53,8 @@ pub(crate) async fn run(
     macro_rules! table {
         ($($name:literal => $function:path,)*) => {
             match action {
-                // Boxed, so that the future of a request is not as large as that of the largest
-                // action.
+                // Boxed, so that every request's future need not be as large as the largest
+                // action's.
                 $($name => serde_json::to_vec(&Box::pin($function(call, read(parameters)?)).await?),)*
                 _ => return Err(Kind::InvalidAction.with(format!("The action {} is not valid for this endpoint.", excerpt(action)))),
             }
@@ -88,7 +88,7 @@ pub(crate) async fn run(
     Ok(result.expect("a result has only texts as keys"))
 }
 
-/// Whether an action changes nothing.
+/// Returns whether an action is read-only.
 pub(crate) fn only_reads(action: &str) -> bool {
     action.starts_with("Get") || action.starts_with("List")
 }
@@ -110,18 +110,18 @@ struct OfQueue {
 }
 
 impl Call<'_> {
-    /// The queue that the parameter `QueueUrl` names, or else the path.
+    /// Returns the queue named by the `QueueUrl` parameter, or else by the path.
     fn name(&self, queue_url: Option<&str>) -> Result<QueueName, Error> {
         let url =
             queue_url.filter(|url| !url.is_empty()).or(Some(self.path).filter(|path| *path != "/"));
         QueueName::of_url(url.ok_or_else(|| missing("QueueUrl"))?)
     }
 
-    /// Looks for a queue. The caller's right must be checked.
+    /// Looks up a queue. Check the caller's permission first.
     async fn find(&self, queue: &str) -> Result<Option<Arc<QueueView>>, Error> {
         let broker = &self.endpoint.broker;
         match broker.queue(queue).await {
-            // A shard that has ended knows no queue.
+            // After the shard has stopped, every lookup fails.
             None if broker.phase() == Phase::Draining => {
                 Err(ErrorCode::Draining.with("the broker is shutting down; try again").into())
             }
@@ -129,12 +129,12 @@ impl Call<'_> {
         }
     }
 
-    /// The same for a queue that must exist.
+    /// Like [`Call::find`], but fails if the queue does not exist.
     async fn existing(&self, queue: &str) -> Result<Arc<QueueView>, Error> {
         self.find(queue).await?.ok_or_else(|| does_not_exist(queue))
     }
 
-    /// The queue of a request that only reads about it.
+    /// Checks the `look` permission and returns the queue of a read-only request.
     async fn to_read(&self, queue_url: Option<&str>) -> Result<(QueueName, Arc<QueueView>), Error> {
         let name = self.name(queue_url)?;
         self.session.demand(Opcode::QueueInfo, Right::Look, &name.queue)?;
@@ -142,7 +142,8 @@ impl Call<'_> {
         Ok((name, view))
     }
 
-    /// The queue of a request that changes its attributes or tags.
+    /// Checks the `manage` permission and returns the queue whose attributes or tags a request
+    /// changes.
     async fn to_update(&self, queue_url: Option<&str>) -> Result<Arc<QueueView>, Error> {
         let QueueName { queue, group } = self.name(queue_url)?;
         self.session.demand(Opcode::QueueUpdate, Right::Manage, &queue)?;
@@ -154,7 +155,7 @@ impl Call<'_> {
         if group.is_some() { Err(Kind::UnsupportedOperation.with(of_group)) } else { Ok(view) }
     }
 
-    /// Milliseconds since 1970.
+    /// Returns the current Unix time in milliseconds.
     fn now_ms(&self) -> u64 {
         self.endpoint.broker.arrival_ms()
     }

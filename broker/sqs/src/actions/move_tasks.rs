@@ -1,8 +1,8 @@
 //! StartMessageMoveTask, ListMessageMoveTasks and CancelMessageMoveTask.
 //!
-//! A task moves the messages that a dead letter queue had at its start, in steps. Each step is
-//! atomic. The tasks are in memory only: after a restart or a change of the leader, each message is
-//! in one of the two queues, and a new task moves the rest.
+//! A task moves the messages that were in a dead letter queue when it started, in atomic steps.
+//! Tasks are kept in memory only. After a restart or a leader change, each message is in one of the
+//! two queues, and a new task can move the rest.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -23,11 +23,11 @@ use crate::names::{FIFO, QueueName, queue_of_arn};
 use crate::parameter::{Integer, invalid, required, within};
 use crate::{Endpoint, NAME};
 
-/// The most tasks that run at a time, and that are remembered.
+/// Limits on the number of running tasks, and of tasks kept for listing.
 const RUNNING_MAX: usize = 100;
 const KEPT_MAX: usize = 1_000;
 
-/// The highest rate, in messages per second.
+/// Maximum rate, in messages per second.
 const RATE_MAX: u32 = 500;
 
 #[derive(Deserialize)]
@@ -40,7 +40,7 @@ pub(super) struct Request {
     task_handle: Option<String>,
 }
 
-/// What a handle has, as JSON in base64.
+/// The contents of a task handle, which is encoded as JSON in base64.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Handle {
@@ -58,7 +58,7 @@ enum Status {
     Failed,
 }
 
-/// A task as the list shows it.
+/// A task as ListMessageMoveTasks returns it.
 #[derive(Clone, Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct Task {
@@ -66,7 +66,7 @@ struct Task {
     id: String,
     #[serde(skip)]
     source: String,
-    /// Only while it runs.
+    /// Set only while the task is running.
     #[serde(skip_serializing_if = "Option::is_none")]
     task_handle: Option<String>,
     status: Status,
@@ -114,12 +114,12 @@ impl MoveTasks {
         Ok(())
     }
 
-    /// Ends and forgets the tasks of a queue that was deleted.
+    /// Removes the tasks of a deleted queue, which also stops them.
     pub(super) fn forget(&self, source: &str) {
         self.lock().retain(|task| task.source != source);
     }
 
-    /// `None`: there is no such task.
+    /// Applies `change` to a task. Returns `None` if there is no such task.
     fn with<T>(&self, id: &str, change: impl FnOnce(&mut Task) -> T) -> Option<T> {
         self.lock().iter_mut().find(|task| task.id == id).map(change)
     }
@@ -250,7 +250,8 @@ pub(super) async fn cancel(call: &mut Call<'_>, request: Request) -> Result<Canc
     })
 }
 
-/// The queue in an ARN. It must exist.
+/// Returns the queue that an ARN names, after checking the caller's permission and that the queue
+/// exists.
 async fn queue(
     call: &Call<'_>,
     parameter: &str,
@@ -268,8 +269,8 @@ async fn queue(
     }
 }
 
-/// Moves messages until none is left, the task is cancelled, or a step fails. A message that is
-/// refused stays, and the task goes on.
+/// Moves messages until none is left, the task is cancelled, or a step fails. A refused message
+/// stays in the source queue, and the task continues.
 async fn run(
     endpoint: Arc<Endpoint>,
     mut session: LocalSession,
@@ -277,7 +278,7 @@ async fn run(
     (from, to): (String, String),
     rate: Option<u32>,
 ) {
-    // With a rate there is one step a second. The audit trail gets a record for each.
+    // A rate-limited task takes one step per second. Each step is recorded in the audit trail.
     let (max, pause) = rate.map_or((0, Duration::ZERO), |rate| (rate, Duration::from_secs(1)));
     let mut from_seq = 0;
     let mut end_seq = None;

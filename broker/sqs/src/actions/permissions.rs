@@ -10,7 +10,7 @@ use crate::error::{Error, Kind};
 use crate::parameter::{invalid, is_word, missing, required};
 use crate::settings::{Attributes, POLICY, Settings};
 
-/// The most actions of a statement.
+/// Maximum number of actions in a statement.
 const ACTIONS_MAX: usize = 7;
 
 #[derive(Deserialize)]
@@ -75,7 +75,7 @@ pub(super) async fn remove(call: &mut Call<'_>, request: Request) -> Result<(), 
     write(call, &view, policy, statements).await
 }
 
-/// A queue's policy without its statements, and the statements.
+/// Parses a queue's policy. Returns the policy without its statements, and the statements.
 fn read(view: &QueueView) -> (Map<String, Value>, Vec<Value>) {
     let mut policy: Map<String, Value> =
         serde_json::from_str(Settings(view).stored(POLICY)).unwrap_or_default();
@@ -86,7 +86,7 @@ fn read(view: &QueueView) -> (Map<String, Value>, Vec<Value>) {
     (policy, statements)
 }
 
-/// A policy without statements is removed.
+/// Stores a policy, or removes it if it has no statements.
 async fn write(
     call: &mut Call<'_>,
     view: &QueueView,

@@ -1,4 +1,4 @@
-//! GetQueueAttributes and SetQueueAttributes. `settings.rs` knows the attributes that can be set.
+//! GetQueueAttributes and SetQueueAttributes. `settings.rs` defines the settable attributes.
 
 use qwerq_broker::front_end::{QueueChange, QueueView};
 use qwerq_broker::token::Right;
@@ -64,8 +64,8 @@ pub(super) async fn get(call: &mut Call<'_>, request: Request) -> Result<Found, 
     Ok(Found { attributes })
 }
 
-/// The visible, the hidden and the delayed messages of a group. A group that does not exist yet
-/// would get all stored messages.
+/// Returns a group's numbers of visible, hidden and delayed messages. A group that does not exist
+/// yet counts all stored messages, since it would receive them.
 pub(super) async fn counts(call: &mut Call<'_>, name: &QueueName) -> Result<[u64; 3], Error> {
     let info =
         call.session.ask(op::QueueInfo, &wire::QueueName { name: name.queue.clone() }).await?;
@@ -81,7 +81,7 @@ pub(super) async fn set(call: &mut Call<'_>, request: Request) -> Result<(), Err
     update(call, &view, request.attributes.ok_or_else(|| missing("Attributes"))?.into_texts()).await
 }
 
-/// Checks attributes, and changes them in one step.
+/// Validates attributes and applies them atomically.
 pub(super) async fn update(
     call: &mut Call<'_>,
     view: &QueueView,
@@ -94,7 +94,8 @@ pub(super) async fn update(
     Ok(call.session.update_queue(change).await?)
 }
 
-/// Checks the rules that SQS has for the target of a redrive policy. The broker has more.
+/// Checks the SQS rules for the target of a redrive policy. The broker applies further rules of its
+/// own.
 pub(super) async fn check_dead_letter_queue(
     call: &Call<'_>,
     opcode: Opcode,

@@ -29,8 +29,8 @@ pub(super) struct Url {
     queue_url: String,
 }
 
-/// A queue that exists stays as it is, and its name need not keep the rules of SQS.
-/// `orders~billing` creates a group of such a queue.
+/// Creates a queue. An existing queue is left unchanged, and its name need not follow the SQS
+/// naming rules. `orders~billing` creates a group of an existing queue.
 pub(super) async fn create(call: &mut Call<'_>, request: Request) -> Result<Url, Error> {
     let text = required("QueueName", request.queue_name)?;
     let name = QueueName::parse(&text).ok_or_else(|| invalid("QueueName", &text, NAME_RULE))?;
@@ -70,7 +70,7 @@ pub(super) async fn create(call: &mut Call<'_>, request: Request) -> Result<Url,
             )
             .await?;
             match call.session.create_queue(change).await {
-                // Another client was faster.
+                // Another client created the queue first.
                 Err(error) if error.known_code() == Some(ErrorCode::QueueExists) => {
                     call.existing(&name.queue).await?
                 }
@@ -104,7 +104,7 @@ pub(super) async fn url(call: &mut Call<'_>, request: Request) -> Result<Url, Er
     Ok(Url { queue_url: call.location.url(&name) })
 }
 
-/// By the URL of a group, only that group skips its messages.
+/// Purges a queue. Given a group's URL, only that group skips its messages.
 pub(super) async fn purge(call: &mut Call<'_>, request: OfQueue) -> Result<(), Error> {
     let end = wire::StartAt { at: Some(wire::start_at::At::End(true)) };
     let purged = match call.name(request.queue_url.as_deref())? {
@@ -120,7 +120,7 @@ pub(super) async fn purge(call: &mut Call<'_>, request: OfQueue) -> Result<(), E
     purged.map_err(Error::from)
 }
 
-/// By the URL of a group, only that group is deleted.
+/// Deletes a queue. Given a group's URL, it deletes only that group.
 pub(super) async fn delete(call: &mut Call<'_>, request: OfQueue) -> Result<(), Error> {
     match call.name(request.queue_url.as_deref())? {
         QueueName { queue, group: None } => {

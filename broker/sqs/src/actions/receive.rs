@@ -25,10 +25,10 @@ use crate::parameter::{
 };
 use crate::settings::Settings;
 
-/// The attribute that marks a body which is a binary payload in base64.
+/// The attribute that marks a body as a base64-encoded binary payload.
 const ENCODING: &str = "Content-Transfer-Encoding";
 
-/// The most names of attributes that a receive may ask for.
+/// Maximum number of attribute names in a receive.
 const NAMES_MAX: usize = 1_000;
 
 #[derive(Deserialize)]
@@ -87,7 +87,7 @@ pub(super) async fn receive(call: &mut Call<'_>, request: Request) -> Result<Mes
         max: within("MaxNumberOfMessages", request.max_number_of_messages, 1..=10)?.unwrap_or(1),
         wait_ms: ms(within("WaitTimeSeconds", request.wait_time_seconds, 0..=WAIT_S_MAX)?
             .unwrap_or_else(|| settings.wait_s())),
-        // Without a value the group's own option counts.
+        // With `None`, the broker uses the group's visibility timeout.
         visibility_timeout_ms: visibility_ms
             .or_else(|| (settings.visibility_ms() == 0).then_some(0)),
         runs: name.is_fifo(),
@@ -136,7 +136,7 @@ pub(super) async fn receive(call: &mut Call<'_>, request: Request) -> Result<Mes
     Ok(Messages { messages })
 }
 
-/// Waits for messages, until the client leaves or the broker stops.
+/// Waits for messages. Returns early if the client disconnects or the broker shuts down.
 async fn wait(call: &mut Call<'_>, receive: Receive) -> Result<Vec<Received>, Error> {
     if receive.wait_ms == 0 {
         return Ok(call.session.receive(receive).await?);
@@ -149,8 +149,8 @@ async fn wait(call: &mut Call<'_>, receive: Receive) -> Result<Vec<Received>, Er
     }
 }
 
-/// Begins the visibility timeout of an earlier receive anew. Returns whether all of its messages
-/// were still hidden.
+/// Restarts the visibility timeout of an earlier receive. Returns whether all of its messages were
+/// still hidden.
 async fn hide_again(
     call: &mut Call<'_>,
     name: &QueueName,
@@ -211,7 +211,8 @@ async fn message(
     }
 }
 
-/// A payload as JSON if it has a contract, or else as it is. `None`: SQS cannot carry it as text.
+/// Returns a payload as JSON if it has a contract, and otherwise unchanged. Returns `None` if SQS
+/// cannot carry it as text.
 async fn text_of_payload(call: &mut Call<'_>, queue: &str, received: &Received) -> Option<String> {
     let message = &received.message;
     let plain = || {
@@ -221,8 +222,8 @@ async fn text_of_payload(call: &mut Call<'_>, queue: &str, received: &Received) 
         return plain();
     }
 
-    // In a queue without a contract, a message that has moved has a version of another queue's
-    // contract.
+    // If this queue has no contract, the message was moved here, and its version belongs to another
+    // queue's contract.
     let has_contract = call
         .endpoint
         .broker
@@ -235,7 +236,7 @@ async fn text_of_payload(call: &mut Call<'_>, queue: &str, received: &Received) 
     let Some(json) =
         typed.and_then(|typed| json::encode(&typed.types.message, &message.payload).ok())
     else {
-        // A dead letter that REST has refused for its contract has the JSON that was sent.
+        // A dead letter from a REST publish that violated the contract holds the original JSON.
         return plain().filter(|text| serde_json::from_str::<IgnoredAny>(text).is_ok());
     };
 
@@ -248,7 +249,7 @@ async fn text_of_payload(call: &mut Call<'_>, queue: &str, received: &Received) 
     })
 }
 
-/// An empty value stands for an attribute that the message does not have.
+/// Returns a message's system attributes. An empty value means that the attribute is absent.
 fn system_attributes(
     call: &Call<'_>,
     name: &QueueName,
@@ -261,8 +262,8 @@ fn system_attributes(
         .find(|id| !id.is_empty() && is_text(id))
         .cloned();
 
-    // Every message of a FIFO queue has both ids. One that another client has published without a
-    // key is a group of its own.
+    // Every message in a FIFO queue needs a group id and a deduplication id. A message that a
+    // non-SQS client published without an ordering key forms its own group.
     let own_id = name.is_fifo().then(|| uuid(number_of(&message.id)));
     let deduplication_id = Some(attachment.deduplication_id)
         .filter(|id| !id.is_empty() && (own_id.is_none() || received.source_queue.is_none()));

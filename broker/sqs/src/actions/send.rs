@@ -24,7 +24,7 @@ use crate::settings::{CONTENT_BASED, PER_GROUP, SCOPE, Settings};
 /// The only system attribute that a sender can set.
 pub(super) const TRACE_HEADER: &str = "AWSTraceHeader";
 
-/// Longest trace header, in bytes. It does not count toward the size of the message.
+/// Maximum length of a trace header, in bytes. It does not count toward the message size.
 const TRACE_HEADER_BYTES_MAX: usize = 4 << 10;
 
 /// A SendMessage, or an entry of a batch.
@@ -42,7 +42,7 @@ pub(super) struct NewMessage {
 }
 
 impl NewMessage {
-    /// Its size as SQS counts it.
+    /// Returns the message size as SQS counts it.
     fn bytes(&self) -> u64 {
         let attributes = self
             .message_attributes
@@ -97,7 +97,7 @@ pub(super) async fn batch(call: &mut Call<'_>, request: Batch) -> Result<Outcome
         return Err(Kind::BatchRequestTooLong.with(text));
     }
 
-    // SQS refuses the whole batch for these.
+    // SQS refuses the whole batch if an entry lacks its FIFO ids.
     for message in messages.iter().filter(|_| name.is_fifo()) {
         check_fifo_ids(message, Settings(&view))
             .map_err(|error| Kind::InvalidParameterValue.with(error.message))?;
@@ -105,7 +105,7 @@ pub(super) async fn batch(call: &mut Call<'_>, request: Batch) -> Result<Outcome
     Ok(Outcome::of(ids, publish(call, name, Settings(&view), messages).await?))
 }
 
-/// Publishes the messages that keep the rules. Returns a result for each message.
+/// Publishes the valid messages. Returns a result for each message.
 async fn publish(
     call: &mut Call<'_>,
     name: QueueName,
@@ -172,13 +172,13 @@ fn check_fifo_ids(message: &NewMessage, settings: Settings<'_>) -> Result<(), Er
     Ok(())
 }
 
-/// A message that keeps the rules of SQS.
+/// A validated message, ready to publish.
 struct Prepared {
     item: wire::PublishItem,
     attachment: Attachment,
-    /// How it breaks the contract, if the queue keeps such messages as dead letters.
+    /// The contract violation, if the queue keeps invalid messages as dead letters.
     violation: Option<wire::Error>,
-    /// Its result, without the id.
+    /// The result to return, still without the message id.
     sent: Sent,
 }
 
@@ -240,7 +240,8 @@ impl Target<'_> {
         Ok(Prepared { item, attachment, violation, sent })
     }
 
-    /// What decides when a message is delivered: its delay, its group and its deduplication id.
+    /// Validates and converts the fields that control delivery: the delay, group id and
+    /// deduplication id.
     fn order(
         &self,
         message: NewMessage,
@@ -273,7 +274,7 @@ impl Target<'_> {
         let deduplication_id =
             message.message_deduplication_id.unwrap_or_else(|| hex::encode(Sha256::digest(body)));
 
-        // Neither id can have a space.
+        // Neither id can contain a space, so the key is unambiguous.
         let idempotency_key = match self.settings.stored(SCOPE) {
             PER_GROUP => format!("{ordering_key} {deduplication_id}"),
             _ => deduplication_id.clone(),
@@ -296,8 +297,8 @@ impl Target<'_> {
         }
     }
 
-    /// A body that does not fit the contract never reaches the broker, so it is noted here among
-    /// the queue's refusals.
+    /// Records a contract violation in the queue's refusals. This must happen here, because the
+    /// invalid body is never published.
     fn refuse(&self, error: wire::Error, body: &str) -> Error {
         let refusal = Refusal::of(metrics::Outcome::Refused, &error, body.as_bytes());
         self.call.session.note_refusals(Right::Publish, &self.name.queue, [refusal]);

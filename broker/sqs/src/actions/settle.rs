@@ -13,7 +13,7 @@ use crate::message::handle::{self, Handle};
 use crate::names::QueueName;
 use crate::parameter::{Integer, VISIBILITY_S_MAX, invalid, missing, ms, within};
 
-/// Libraries look for these words, to ignore the error for a message that was deleted meanwhile.
+/// Libraries match on this text to ignore the error for an already deleted message.
 const NOT_AVAILABLE: &str =
     "Message does not exist or is not available for visibility timeout change.";
 
@@ -37,7 +37,7 @@ pub(super) struct Batch {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Action {
     Delete,
-    /// The kind is the error for a message that is gone. SQS has another one in a batch.
+    /// Holds the error kind for a deleted message. SQS uses a different kind in batches.
     ChangeVisibility(Kind),
 }
 
@@ -86,7 +86,7 @@ async fn queue(
     Ok(name)
 }
 
-/// Gives the entries that keep the rules to the broker. Returns a result for each entry.
+/// Sends the receipts of the valid entries to the broker. Returns a result for each entry.
 async fn redeem(
     call: &mut Call<'_>,
     name: QueueName,

@@ -13,7 +13,7 @@ const COUNT_MAX: usize = 50;
 const KEY_CHARS_MAX: usize = 128;
 const VALUE_CHARS_MAX: usize = 256;
 
-/// The label of a tag is this and its key.
+/// A tag is stored as a label whose name is this prefix followed by the tag's key.
 pub(crate) const PREFIX: &str = "sqs.tag.";
 
 type Tags = BTreeMap<String, String>;
@@ -75,7 +75,8 @@ fn tags_of(view: &QueueView) -> Tags {
         .collect()
 }
 
-/// Checks tags for a queue, or for a new one. Returns the labels to set.
+/// Validates tags for an existing queue, or for a new one if `queue` is `None`. Returns the labels
+/// to set.
 pub(crate) fn labels(
     tags: Tags,
     queue: Option<&QueueView>,

@@ -1,5 +1,4 @@
-//! The attributes of a message: their rules, their size and MD5 as SQS counts them, and where they
-//! are stored.
+//! Message attributes: validation, size and MD5 as SQS computes them, and storage.
 
 use std::collections::BTreeMap;
 
@@ -15,18 +14,18 @@ use super::TypedAttribute;
 use crate::error::{Error, Kind};
 use crate::parameter::{Map, Text, is_text};
 
-/// The most attributes of a message.
+/// Maximum number of attributes per message.
 const COUNT_MAX: usize = 10;
 
-/// Longest name and longest type, in characters.
+/// Maximum length of a name or a type, in characters.
 const NAME_CHARS_MAX: usize = 256;
 
-/// The type of a header that has no other.
+/// The default type of an attribute that is stored as a header.
 const STRING: &str = "String";
 
 const BINARY: &str = "Binary";
 
-/// Only the broker writes headers whose names begin so.
+/// Header names with this prefix are reserved for the broker.
 const BROKERS_PREFIX: &str = "qwerq-";
 
 /// The attributes of a request.
@@ -41,7 +40,7 @@ pub(crate) struct GivenAttribute {
 }
 
 impl GivenAttribute {
-    /// Its share of the size of a message, also if it is wrong.
+    /// Returns the bytes that the attribute adds to the message size, even if it is invalid.
     pub(crate) fn bytes(&self, name: &str) -> usize {
         let binary = self
             .binary_value
@@ -54,7 +53,7 @@ impl GivenAttribute {
     }
 }
 
-/// Attributes that keep the rules, by name.
+/// Validated attributes, by name.
 #[derive(Debug, Clone, Default, Serialize)]
 pub(crate) struct Attributes(BTreeMap<String, Attribute>);
 
@@ -83,7 +82,7 @@ impl Serialize for Attribute {
 }
 
 impl Attributes {
-    /// Checks the attributes of a request.
+    /// Validates the attributes of a request.
     pub(crate) fn of_request(Map(given): Given) -> Result<Attributes, Error> {
         if given.len() > COUNT_MAX {
             return Err(Kind::InvalidParameterValue.with(format!(
@@ -101,7 +100,7 @@ impl Attributes {
         given.into_iter().map(checked).collect::<Result<_, _>>().map(Attributes)
     }
 
-    /// The attributes of a stored message. It leaves out the broker's own headers, and those that
+    /// Returns the attributes of a stored message, omitting the broker's own headers and those that
     /// SQS cannot carry.
     pub(crate) fn of_stored(headers: Vec<wire::Header>, typed: Vec<TypedAttribute>) -> Attributes {
         let mut attributes = Attributes::default();
@@ -130,7 +129,7 @@ impl Attributes {
         attributes
     }
 
-    /// The headers, and what the attachment keeps.
+    /// Splits the attributes into message headers and entries for the attachment.
     pub(crate) fn into_stored(self) -> (Vec<wire::Header>, Vec<TypedAttribute>) {
         let mut headers = Vec::new();
         let mut typed = Vec::new();
@@ -167,7 +166,7 @@ impl Attributes {
         }
     }
 
-    /// Keeps those that a receive asks for: by name, by `PREFIX.*`, or all.
+    /// Retains the attributes that a receive asks for: by name, by `PREFIX.*`, or all.
     pub(crate) fn keep(&mut self, wanted: &[String]) {
         let fits = |wanted: &str, name: &str| {
             matches!(wanted, "All" | "*")
@@ -185,7 +184,7 @@ impl Attributes {
         self.0.is_empty()
     }
 
-    /// The MD5 that SDKs check. `None`: there are no attributes.
+    /// Returns the MD5 that SDKs verify, or `None` if there are no attributes.
     pub(crate) fn md5(&self) -> Option<String> {
         if self.is_empty() {
             return None;
@@ -209,7 +208,7 @@ impl Attributes {
     }
 }
 
-/// The error is the rule that the name breaks.
+/// Validates an attribute name. The error describes the broken rule.
 fn check_name(name: &str) -> Result<(), &'static str> {
     let is_allowed =
         |character: char| character.is_alphanumeric() || matches!(character, '_' | '-' | '.');

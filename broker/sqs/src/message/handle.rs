@@ -1,5 +1,4 @@
-//! Receipt handles. A handle has the broker's receipt, which the broker signs, and the time of the
-//! receive.
+//! Receipt handles. A handle contains the broker's signed receipt and the time of the receive.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -9,10 +8,10 @@ use qwerq_proto::excerpt;
 
 use crate::error::{Error, Kind};
 
-/// A checksum ends the handle, so that one with a damaged time is no handle either.
+/// Length of the trailing checksum. It also covers the time, which the broker does not sign.
 const CHECKSUM_BYTES: usize = 4;
 
-/// Longest handle that SQS allows, in characters.
+/// Maximum length of a handle in SQS, in characters.
 const CHARS_MAX: usize = 1_024;
 
 #[derive(Debug)]
@@ -44,7 +43,7 @@ impl Handle {
     }
 }
 
-/// The error for a text that this queue has not given as a handle.
+/// Returns the error for a handle that this queue did not issue.
 pub(crate) fn invalid(text: &str) -> Error {
     let text = format!(
         "The input receipt handle \"{}\" is not a valid receipt handle. Use one received from \

@@ -1,25 +1,26 @@
 //! Maps an SQS message to the broker's stored message.
 //!
-//! The body is the payload, and attributes with text are headers. All else is in the
-//! [`Attachment`], which only this port reads.
+//! The body becomes the payload, and text attributes become headers. Everything else goes in the
+//! [`Attachment`], which only this front end reads.
 
 pub(crate) mod attributes;
 pub(crate) mod handle;
 
 use md5::{Digest, Md5};
 
-/// What the broker keeps beside a message. It is stored, so the numbers of its fields never change.
+/// SQS-specific data that the broker stores with a message. Because it is stored, its field numbers
+/// must never change.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Attachment {
-    /// The body as it was sent, if a contract has turned it into protobuf.
+    /// The original body, if a contract converted it to protobuf.
     #[prost(string, tag = "1")]
     pub(crate) text: String,
-    /// The attributes that are no headers, or whose type is not `String`.
+    /// The attributes that are not stored as headers, or whose type is not `String`.
     #[prost(message, repeated, tag = "2")]
     pub(crate) attributes: Vec<TypedAttribute>,
     #[prost(string, tag = "3")]
     pub(crate) deduplication_id: String,
-    /// Only on a standard queue, where `lane_by` may replace the lane.
+    /// The message group id. Set only on a standard queue, where `lane_by` may override the lane.
     #[prost(string, tag = "4")]
     pub(crate) group_id: String,
     #[prost(string, tag = "5")]
@@ -29,8 +30,8 @@ pub(crate) struct Attachment {
     pub(crate) sender: String,
 }
 
-/// The type of an attribute. Its value is here too if it is binary, or a text for which the headers
-/// have no room.
+/// The type of an attribute. It also holds the value if that is binary, or does not fit in the
+/// headers.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct TypedAttribute {
     #[prost(string, tag = "1")]
@@ -41,8 +42,8 @@ pub(crate) struct TypedAttribute {
     value: Option<Vec<u8>>,
 }
 
-/// The 16 bytes of a message's id as a number. The broker's ids grow, so it is also the sequence
-/// number in a FIFO queue.
+/// Converts a 16-byte message id to a number. The broker's ids increase, so this also serves as the
+/// sequence number in a FIFO queue.
 pub(crate) fn number_of(id: &[u8]) -> u128 {
     id.try_into().map_or(0, u128::from_be_bytes)
 }

@@ -1,7 +1,7 @@
-//! Turns a form of the query protocol into the parameters of the JSON protocol.
+//! Converts a query-protocol form to JSON-protocol parameters.
 //!
-//! A form numbers the items of lists and maps: `TagKey.1=a`, or `Tag.1.Key=a&Tag.1.Value=b`. All
-//! its values are text.
+//! A form numbers the items of lists and maps: `TagKey.1=a`, or `Tag.1.Key=a&Tag.1.Value=b`. All of
+//! its values are strings.
 
 use std::collections::BTreeMap;
 
@@ -11,25 +11,27 @@ use serde_json::{Map, Value};
 
 use crate::error::{Error, Kind};
 
-/// The most fields of a form. A batch of ten messages with ten attributes each has fewer than 400.
+/// Maximum number of fields in a form. A batch of ten messages with ten attributes each has fewer
+/// than 400.
 const FIELDS_MAX: usize = 2_000;
 
-/// The longest name of a field, in bytes. It bounds how deep the parameters nest.
+/// Maximum length of a field name, in bytes. It also bounds the nesting depth of parameters.
 const NAME_BYTES_MAX: usize = 200;
 
 /// The rest of a field's name, and its value.
 type Field<'a> = (&'a str, String);
 
-/// How the numbered fields of one name are put together.
+/// The collection that numbered fields with the same name form.
 enum Shape {
     List,
-    /// The field that has the key of each entry.
+    /// Holds the name of the field that contains each entry's key.
     Map(&'static str),
 }
 
-/// The parameter that numbered fields of this name make. `None`: they are no list and no map.
+/// Returns the parameter name and shape for numbered fields called `name`, or `None` if they form
+/// neither a list nor a map.
 fn collection(name: &str) -> Option<(&'static str, Shape)> {
-    // Some SDKs give an empty one the name of its parameter.
+    // Some SDKs send an empty collection under the plural parameter name.
     Some(match name {
         "Attribute" | "Attributes" => ("Attributes", Shape::Map("Name")),
         "MessageAttribute" | "MessageAttributes" => ("MessageAttributes", Shape::Map("Name")),
@@ -53,7 +55,7 @@ fn collection(name: &str) -> Option<(&'static str, Shape)> {
     })
 }
 
-/// The action and the parameters of a request, from the query of its URL and from its body.
+/// Parses a request's action and parameters from its query string and body.
 pub(super) fn read(query: &str, body: &[u8]) -> Result<(String, Bytes), Error> {
     let mut names = Vec::new();
     let mut values = Vec::new();
@@ -83,8 +85,8 @@ pub(super) fn read(query: &str, body: &[u8]) -> Result<(String, Bytes), Error> {
     Ok((action, serde_json::to_vec(&parameters).expect("texts, lists and maps are JSON").into()))
 }
 
-/// Refuses what is not UTF-8. Libraries for forms would replace it, and so change a message
-/// silently.
+/// Percent-decodes a field, refusing invalid UTF-8. Form libraries would replace it, silently
+/// changing the message.
 fn decode(text: &[u8]) -> Result<String, Error> {
     let mut decoded = Vec::with_capacity(text.len());
     for word in text.split(|byte| *byte == b'+') {
@@ -120,8 +122,8 @@ fn value(mut fields: Vec<Field<'_>>) -> Value {
     }
 }
 
-/// The items in the order of their numbers. A single item may lack its number, and a name without
-/// number and value is no item.
+/// Returns the items in numeric order. A single item may omit its number. A field with neither
+/// number nor value is skipped.
 fn items(fields: Vec<Field<'_>>) -> impl Iterator<Item = Value> {
     let mut by_number: BTreeMap<u32, Vec<Field<'_>>> = BTreeMap::new();
     for (path, text) in

@@ -1,5 +1,5 @@
-//! The two protocols of SQS. The actions know only JSON: `form.rs` and `xml.rs` translate the older
-//! query protocol to it and from it.
+//! The two SQS protocols. Actions handle only JSON; `form.rs` and `xml.rs` translate from and to
+//! the older query protocol.
 
 mod form;
 mod xml;
@@ -20,10 +20,10 @@ use crate::request::text_of;
 /// The header that names the action in the JSON protocol.
 pub(crate) const TARGET: &str = "x-amz-target";
 
-/// What an action without a result gives.
+/// The JSON that an action without a result returns.
 const NO_RESULT: &[u8] = b"null";
 
-/// How a client writes its requests, and reads the answers.
+/// The encoding of a client's requests and responses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Protocol {
     Json,
@@ -39,8 +39,8 @@ impl Protocol {
         if is_json { Protocol::Json } else { Protocol::Query }
     }
 
-    /// Checks the lists of a body before it is parsed, and says how much memory they take. A form
-    /// has its own limit.
+    /// Returns the function that counts a body's entries before parsing and estimates their memory.
+    /// Forms have their own limit.
     pub(crate) fn entries_memory(self) -> fn(&[u8]) -> Result<u64, wire::Error> {
         match self {
             Protocol::Json => json_lists::check_object,
@@ -48,7 +48,7 @@ impl Protocol {
         }
     }
 
-    /// The action of a request, and its parameters in JSON.
+    /// Returns a request's action, and its parameters as JSON.
     pub(crate) fn read(self, head: &Parts, body: Bytes) -> Result<(String, Bytes), Error> {
         if self == Protocol::Query {
             return form::read(head.uri.query().unwrap_or_default(), &body);
@@ -67,7 +67,7 @@ impl Protocol {
         }
     }
 
-    /// The response with the result of an action, which is in JSON.
+    /// Builds the response for an action's JSON result.
     pub(crate) fn answer(self, action: &str, result: Vec<u8>) -> Response {
         let result = Some(result).filter(|result| result != NO_RESULT);
         self.response(StatusCode::OK, |request_id| match self {
@@ -76,7 +76,7 @@ impl Protocol {
         })
     }
 
-    /// The response with an error.
+    /// Builds an error response.
     pub(crate) fn refusal(self, error: &Error) -> Response {
         let fault = if error.kind.is_fault_of_sender() { "Sender" } else { "Receiver" };
         let mut response = self.response(error.kind.status(), |request_id| match self {

@@ -1,5 +1,5 @@
-//! Turns a result of the JSON protocol into the XML of the query protocol. There a list or a map is
-//! an element that repeats.
+//! Converts a JSON-protocol result to query-protocol XML, in which a list or a map is a repeated
+//! element.
 
 use serde_json::{Map, Value};
 
@@ -86,7 +86,7 @@ impl Xml<'_> {
                     '<' => xml.text.push_str("&lt;"),
                     '>' => xml.text.push_str("&gt;"),
                     '"' => xml.text.push_str("&quot;"),
-                    // A parser would turn it into a line feed.
+                    // An XML parser would normalise a literal carriage return to a line feed.
                     '\r' => xml.text.push_str("&#xD;"),
                     _ if is_character(character) => xml.text.push(character),
                     _ => xml.text.push(char::REPLACEMENT_CHARACTER),
