@@ -1,14 +1,14 @@
-//! Retrying a set of parts, sets that cannot complete, and sets that require success. `ties.rs` has
+//! Retrying a set of parts, sets that cannot complete, and sets that require success. `relations.rs` has
 //! the basic rules of parts.
 
 use bytes::Bytes;
 use qwerq_proto::wire::PublishItem;
 
+use crate::relations::{opening, outcomes, part, publish, publish_set, run, tally};
 use crate::support::broker::Broker;
 use crate::support::cli::{contains_all, fails, json_lines, with_stdin};
 use crate::support::patience::until;
 use crate::support::raw::{Raw, header};
-use crate::ties::{opening, outcomes, part, publish, publish_set, run, tally};
 
 const REFUSED: &str = "invalid-argument";
 

@@ -57,7 +57,7 @@ mod slow_links;
 // Messages that come again later and lose no attempt.
 mod snooze;
 // Latest times, unique keys, and messages that wait for parts.
-mod ties;
+mod relations;
 // Retrying a set of parts, sets that cannot complete, and sets that require success.
 mod fan_in;
 // TLS on both ports, and certificates that change.

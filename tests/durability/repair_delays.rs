@@ -14,7 +14,7 @@ use crate::support::cli::{contains_all, done};
 use crate::support::raw::{Raw, header};
 
 /// The kinds of a queue's rows, from the table in the core's `row.rs`.
-const TIE_ROW: u8 = 12;
+const RELATION_ROW: u8 = 12;
 const DELAYED_ROW: u8 = 15;
 
 fn run(broker: &Broker, line: &str) -> String {
@@ -99,7 +99,7 @@ fn lost_delays_become_dead_letters_on_request_and_can_be_redriven() {
 #[test]
 fn a_final_step_that_lost_its_set_becomes_a_dead_letter() {
     let (_home, data) = waiting_messages();
-    damage_row(&data, TIE_ROW);
+    damage_row(&data, RELATION_ROW);
     contains_all(&doctor(&data, &["--repair"], 0).to_string(), &["waiting for fan-in parts"]);
 
     let broker = Broker::start_by(Vec::new(), data);

@@ -7,7 +7,9 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use qwerq_core::dispatch::{UniqueKey, UniqueKeys};
 use qwerq_core::entry::{Item, ItemKey, Publish};
-use qwerq_core::{Body, Entry, MessageId, NewTie, Properties, QueueId, QueueOptions, Set, State};
+use qwerq_core::{
+    Body, Entry, MessageId, NewRelation, Properties, QueueId, QueueOptions, Set, State,
+};
 
 const QUEUE: QueueId = QueueId(0);
 const COUNT: u64 = 20_000;
@@ -55,7 +57,7 @@ fn plain() -> Item {
         stored: 0..1,
         dedup: None,
         delay_key: None,
-        tie: None,
+        relation: None,
     }
 }
 
@@ -108,11 +110,17 @@ fn an_open_set_takes_at_most_200_bytes_beside_its_key_and_bits() {
     let bits = [0b01_00_10_01; 25];
     let before = HELD.get();
     for number in 0..COUNT {
-        let tie = NewTie { latest: 0, set: Set::new(ID, 100, "renderers", &bits), part: None };
+        let relation =
+            NewRelation { latest: 0, set: Set::new(ID, 100, "renderers", &bits), part: None };
         let delay_key = Some(format!("report-{number:09}").into());
         publish(
             &mut state,
-            Item { due: 3_600_000 + number, delay_key, tie: Some(Box::new(tie)), ..plain() },
+            Item {
+                due: 3_600_000 + number,
+                delay_key,
+                relation: Some(Box::new(relation)),
+                ..plain()
+            },
         );
     }
 

@@ -51,7 +51,7 @@ impl Examination {
                 continue;
             };
             let is_damaged = self.damages.contains_key(&(id, Space::Delayed, number));
-            if is_damaged || queue.ties().get(key).is_some() {
+            if is_damaged || queue.relations().get(key).is_some() {
                 continue;
             }
 

@@ -122,7 +122,9 @@ impl Examination {
                 About::Row(key) => Some(key),
                 _ => None,
             });
-            self.suspect_sets(named.chain(&unreadable).filter_map(|key| tied_by(key)).collect());
+            self.suspect_sets(
+                named.chain(&unreadable).filter_map(|key| relation_owner(key)).collect(),
+            );
             self.suspect_sets(self.state.final_steps());
         }
 
@@ -213,10 +215,11 @@ impl Examination {
                 found.entry(numbering(key)).or_default().push((key.number, facts));
 
                 if let (queue, Space::Delayed) = numbering(key) {
-                    // Every final step has a delay key. Its tie may be in a lost or later row.
+                    // Every final step has a delay key. Its relation may be in a lost or later row.
                     let delay_key = wire::Delivered::decode(bytes).unwrap_or_default().delay_key;
-                    let may_lack_tie = has_unknown_losses || is_newer(numbering(key), key.number);
-                    if may_lack_tie && !delay_key.is_empty() {
+                    let may_lack_relation =
+                        has_unknown_losses || is_newer(numbering(key), key.number);
+                    if may_lack_relation && !delay_key.is_empty() {
                         may_be_final_steps.insert((queue, key.number));
                     }
                     delay_keys.insert((queue, key.number), delay_key);
@@ -309,8 +312,8 @@ fn part_of(key: &[u8]) -> Option<(QueueId, u8)> {
     Some((QueueId(u32::from_be_bytes(*id)), *rest.first()?))
 }
 
-/// Returns the queue and number of the delayed message whose tie is in the row with this key.
-fn tied_by(key: &[u8]) -> Option<(QueueId, u64)> {
+/// Returns the queue and number of the delayed message whose relation is in the row with this key.
+fn relation_owner(key: &[u8]) -> Option<(QueueId, u64)> {
     let (queue, 12) = part_of(key)? else { return None };
     let (rest, number) = key.split_last_chunk::<8>()?;
     let due = u64::from_be_bytes(*rest.last_chunk::<8>()?);

@@ -7,7 +7,7 @@
 mod envelopes;
 mod receipt;
 mod refusals;
-mod ties;
+mod relations;
 
 use std::io::{self, IsTerminal};
 use std::path::PathBuf;
@@ -35,7 +35,7 @@ use crate::input::time;
 use crate::output::{self, Output, progress};
 use receipt::{Tally, words};
 use refusals::{Ranges, Refusals};
-use ties::TieArgs;
+use relations::RelationArgs;
 
 /// How often one reason is told in full, when many lines have it.
 const REASON_TOLD_MAX: usize = 10;
@@ -99,7 +99,7 @@ pub(crate) struct PublishArgs {
     #[arg(long, value_name = "KEY", value_parser = parse_delay_key)]
     delay_key: Option<String>,
     #[command(flatten)]
-    ties: TieArgs,
+    relations: RelationArgs,
     /// Expire the message if it is not consumed this long after it becomes deliverable [default:
     /// the queue's message_ttl]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
@@ -119,7 +119,7 @@ pub(crate) struct PublishArgs {
 
 impl PublishArgs {
     fn known_by(&self) -> &'static str {
-        self.ties.known_by(self.idempotency_key.is_some())
+        self.relations.known_by(self.idempotency_key.is_some())
     }
 }
 
@@ -132,7 +132,7 @@ async fn publish(args: PublishArgs) -> Result<(), Failure> {
         ("--key", &args.key),
         ("--idempotency-key", &args.idempotency_key),
         ("--delay-key", &args.delay_key),
-        ("--unique-key", &args.ties.unique_key),
+        ("--unique-key", &args.relations.unique_key),
     ] {
         if key.as_deref() == Some("") {
             output::note(format!(
@@ -152,7 +152,7 @@ async fn publish(args: PublishArgs) -> Result<(), Failure> {
     // outcome unknown.
     let body = args.target.body(&args.body);
     let reads_stdin = one.is_none() && body.is_none();
-    if !reads_stdin && args.ties.lacks_index() {
+    if !reads_stdin && args.relations.lacks_index() {
         return Err(Failure::usage("a single part needs its index")
             .next_step("add --part N, where the first part is 0"));
     }
@@ -559,7 +559,7 @@ fn message(args: &PublishArgs, payload: Vec<u8>, before: u32) -> Message {
     if let Some(key) = &args.delay_key {
         options = options.delay_key(key);
     }
-    Message::new(payload).with(args.ties.add_to(options, before))
+    Message::new(payload).with(args.relations.add_to(options, before))
 }
 
 #[cfg(test)]

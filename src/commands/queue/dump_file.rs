@@ -14,7 +14,7 @@ use qwerq_proto::{PRIORITY_DEFAULT, excerpt};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::dump_ties::{self, DumpedPart, DumpedParts};
+use super::dump_relations::{self, DumpedPart, DumpedParts};
 use crate::failure::Failure;
 use crate::input::time;
 
@@ -152,7 +152,7 @@ impl Entry {
         let attachment =
             attachment.transpose().map_err(|error| format!("{ATTACHMENT_HEADER}: {error}"))?;
         let at = |text: Option<String>| text.map(|text| time::parse(&text)).transpose();
-        let ended = dump_ties::take_headers(&mut self.headers)?;
+        let ended = dump_relations::take_headers(&mut self.headers)?;
 
         // A message whose parts have ended during the dump is listed with its deadline.
         let due_at = self.due_at.filter(|_| ended.is_none());

@@ -7,7 +7,7 @@ mod create;
 mod delete;
 mod dump;
 mod dump_file;
-mod dump_ties;
+mod dump_relations;
 mod history;
 mod info;
 mod list;

@@ -9,16 +9,16 @@ use super::parts::PendingParts;
 use super::{Holder, Pending};
 use crate::delayed::DelayedMessage;
 use crate::ids::{Millis, QueueId};
-use crate::lane_counts::LaneCounts;
 use crate::queue::Queue;
+use crate::queue::lane_counts::LaneCounts;
 
 /// What one batch does to the delay keys of one queue.
 #[derive(Debug, Clone, Default)]
 pub(super) struct PendingDelayKeys {
     /// The message that has each key after the batch, and when it is due.
     holders: FxHashMap<Box<str>, Option<(Millis, DelayedMessage)>>,
-    /// The ties of those that have one.
-    ties: FxHashMap<Box<str>, Holder>,
+    /// The relations of those that have one.
+    relations: FxHashMap<Box<str>, Holder>,
     /// The parts that the batch publishes for the last holder of each key.
     pub(super) parts: FxHashMap<Box<str>, PendingParts>,
     /// The messages that the batch removes.
@@ -34,16 +34,16 @@ impl PendingDelayKeys {
         self.holders.contains_key(delay_key)
     }
 
-    pub(super) fn tied(&self, delay_key: &str, now: Millis) -> Option<Holder> {
+    pub(super) fn holder_relation(&self, delay_key: &str, now: Millis) -> Option<Holder> {
         let (due, _) = (*self.holders.get(delay_key)?)?;
-        self.ties.get(delay_key).filter(|_| due > now).cloned()
+        self.relations.get(delay_key).filter(|_| due > now).cloned()
     }
 }
 
 impl Pending {
-    /// Notes the tie of the message that has just got a delay key.
-    pub fn tie_holder(&mut self, queue: QueueId, delay_key: &str, holder: Holder) {
-        self.queues.entry(queue).or_default().delay_keys.ties.insert(delay_key.into(), holder);
+    /// Notes the relation of the message that has just got a delay key.
+    pub fn set_holder_relation(&mut self, queue: QueueId, delay_key: &str, holder: Holder) {
+        self.queues.entry(queue).or_default().delay_keys.relations.insert(delay_key.into(), holder);
     }
 
     /// Notes that a delay key passes from the message `gone`, which is removed, to the message
@@ -57,7 +57,7 @@ impl Pending {
     ) {
         let pending = self.queues.entry(queue).or_default();
         pending.delay_keys.holders.insert(delay_key.into(), next);
-        pending.delay_keys.ties.remove(delay_key);
+        pending.delay_keys.relations.remove(delay_key);
         pending.delay_keys.parts.remove(delay_key);
         if let Some(gone) = gone {
             pending.delay_keys.freed_messages += 1;

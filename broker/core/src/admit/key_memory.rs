@@ -1,10 +1,10 @@
 //! Limits the number of idempotency keys, by a queue's option or by the broker's memory.
 
 use super::Pending;
+use crate::admit::rejection::Rejection;
 use crate::ids::Millis;
 use crate::options::DEDUP_MAX_KEYS;
 use crate::queue::Queue;
-use crate::rejection::Rejection;
 use crate::state::State;
 
 /// Whether queues with `dedup_max_keys = "auto"` may exceed a million idempotency keys. The keys of

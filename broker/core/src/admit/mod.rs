@@ -4,29 +4,30 @@
 mod delay_keys;
 mod key_memory;
 mod parts;
+pub(crate) mod rejection;
+mod relations;
 mod set_retries;
-mod ties;
 
 use std::collections::VecDeque;
 
 use rustc_hash::FxHashMap;
 
+use crate::admit::rejection::{Obstacle, Rejection};
 use crate::dedup::KeyHash;
+use crate::dedup::retries::{ClientId, Numbers, RetryKey};
 use crate::delayed::DelayedMessage;
 use crate::dispatch::UniqueKey;
 use crate::ids::{MessageId, Millis, QueueId, Seq};
-use crate::lane_counts::LaneCounts;
+use crate::messages::properties::Properties;
 use crate::options::{Mode, OnFull, QueueOptions};
-use crate::properties::Properties;
 use crate::queue::Queue;
-use crate::rejection::{Obstacle, Rejection};
-use crate::retries::{ClientId, Numbers, RetryKey};
+use crate::queue::lane_counts::LaneCounts;
 use crate::stored::key_hash;
 
 pub use key_memory::KeyMemory;
 pub use parts::{KnownPart, PartVerdict};
+pub use relations::Holder;
 pub use set_retries::{PartConflict, SetRetries};
-pub use ties::Holder;
 
 /// What admission examines of a message that wants in.
 #[derive(Debug, Clone, Copy)]

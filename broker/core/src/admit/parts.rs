@@ -6,12 +6,12 @@ use std::collections::BTreeSet;
 use rustc_hash::FxHashMap;
 
 use super::Pending;
+use crate::fan_in::relation::{Part, Set};
+use crate::fan_in::roster::PartIdentity;
 use crate::ids::{MessageId, Millis, QueueId, Seq};
 use crate::queue::Queue;
-use crate::roster::PartIdentity;
 use crate::state::State;
 use crate::state::rosters::PartStatus;
-use crate::tie::{Part, Set};
 
 /// The part that a set already has at an index.
 #[derive(Debug, Clone, Copy)]
@@ -101,7 +101,7 @@ impl Pending {
 }
 
 impl Queue {
-    /// Looks up a part of `set`, which [holds](Queue::tied_holder) `delay_key` in this queue.
+    /// Looks up a part of `set`, which [holds](Queue::holder_relation) `delay_key` in this queue.
     #[must_use]
     pub fn known_part(
         &self,

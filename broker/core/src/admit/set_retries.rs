@@ -8,9 +8,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::delayed::DelayedKey;
+use crate::fan_in::roster::PartIdentity;
 use crate::ids::{MessageId, Millis, QueueId, SessionId};
 use crate::queue::Queue;
-use crate::roster::PartIdentity;
 use crate::state::State;
 use crate::state::rosters::PartStatus;
 
@@ -166,7 +166,7 @@ impl SetRetries {
 
     /// Keeps the roster of a message that is about to fall due, if its set is being retried.
     pub fn close(&mut self, state: &State, queue: &Queue, waiting: DelayedKey) {
-        let Some(set) = queue.ties.set(waiting) else { return };
+        let Some(set) = queue.relations.set(waiting) else { return };
         let Some(retry) =
             self.retries.get_mut(&(queue.id, queue.delayed.delay_key(waiting).into()))
         else {

@@ -15,9 +15,9 @@ use std::sync::Arc;
 
 use rustc_hash::FxHashMap;
 
+use crate::admit::rejection::Rejection;
 use crate::dispatch::Bounds;
 use crate::ids::{Millis, SessionId, SubscriptionKey};
-use crate::rejection::Rejection;
 
 pub use call_id::CallId;
 use line::Line;

@@ -10,7 +10,7 @@ mod stored;
 use std::collections::BTreeMap;
 
 use crate::ids::Millis;
-use crate::rate::Rate;
+use crate::queue::rate::Rate;
 use crate::stored::key_hash;
 
 pub use rules::{Limits, Rules};

@@ -10,7 +10,7 @@ use crate::group::Group;
 use crate::ids::Millis;
 use crate::options::QueueOptions;
 use crate::queue::Queue;
-use crate::rate::Rate;
+use crate::queue::rate::Rate;
 
 /// The limits that are in force for a group or a lane.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

@@ -1,9 +1,9 @@
 //! The encoding of [`Controls`] in a row, and of a [`Control`] in an entry.
 
 use super::{Control, Controls, GroupOptions, LaneException, OwnLimits, Pause};
-use crate::codec::{DecodeError, Decoder, put_bytes, put_varint};
-use crate::format::{self, Format};
-use crate::rate::Rate;
+use crate::encoding::codec::{DecodeError, Decoder, put_bytes, put_varint};
+use crate::encoding::format::{self, Format};
+use crate::queue::rate::Rate;
 use crate::stored::key_hash;
 
 /// Appends whether there is a value, and then its numbers.

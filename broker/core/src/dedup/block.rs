@@ -6,10 +6,10 @@
 use std::ops::Range;
 
 use super::{KeyHash, Remembered};
-use crate::codec::{DecodeError, Decoder, put_bytes, put_varint};
+use crate::collections::presence::Presence;
+use crate::encoding::codec::{DecodeError, Decoder, put_bytes, put_varint};
+use crate::encoding::packed_rows::{BLOCK_SLOTS, BlockChange};
 use crate::ids::{MessageId, Millis, Seq};
-use crate::packed_rows::{BLOCK_SLOTS, BlockChange};
-use crate::presence::Presence;
 
 /// The expiry offset of a removed key, and the position offset of a delayed message.
 const NONE: u32 = u32::MAX;

@@ -6,6 +6,7 @@
 
 pub(crate) mod block;
 mod index;
+pub(crate) mod retries;
 mod rows;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,8 +14,8 @@ use std::ops::Range;
 
 use siphasher::sip128::SipHasher13;
 
+use crate::encoding::packed_rows::BLOCK_SLOTS;
 use crate::ids::{MessageId, Millis, Seq};
-use crate::packed_rows::BLOCK_SLOTS;
 use block::{Base, Block, Relative};
 use index::Index;
 

@@ -1,12 +1,12 @@
-//! Saves and loads idempotency keys, as [packed rows](crate::packed_rows) or as the single rows of
+//! Saves and loads idempotency keys, as [packed rows](crate::encoding::packed_rows) or as the single rows of
 //! older formats.
 
 use super::block::{Base, Block, decode_key};
 use super::{Address, Dedup, Remembered};
-use crate::codec::{DecodeError, Decoder};
+use crate::encoding::codec::{DecodeError, Decoder};
+use crate::encoding::packed_rows::{BLOCK_SLOTS, BlockChange, Segment};
+use crate::encoding::row::{self, QueueRow, RowChange};
 use crate::ids::{QueueId, Seq};
-use crate::packed_rows::{BLOCK_SLOTS, BlockChange, Segment};
-use crate::row::{self, QueueRow, RowChange};
 
 impl Dedup {
     pub(crate) fn is_dirty(&self) -> bool {

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use super::DelayedKey;
-use crate::column::Column;
+use crate::collections::column::Column;
+use crate::collections::presence::Presence;
 use crate::messages::{CHUNK, split};
-use crate::presence::Presence;
 
 /// A block is sparse when at most one in this many of its indexed messages is left.
 const SPARSE: usize = 4;

@@ -11,13 +11,13 @@ pub(crate) mod rows;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use crate::codec::{DecodeError, Decoder, put_bytes, put_varint};
-use crate::extension;
-use crate::find::{self, FindHashes};
+use crate::collections::presence::Presence;
+use crate::encoding::codec::{DecodeError, Decoder, put_bytes, put_varint};
+use crate::encoding::extension;
 use crate::ids::Millis;
 use crate::messages::CHUNK;
-use crate::presence::Presence;
-use crate::properties::{Priority, Properties};
+use crate::messages::find::{self, FindHashes};
+use crate::messages::properties::{Priority, Properties};
 
 use arrivals::Arrivals;
 use packed::Packed;

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use super::DelayedKey;
-use crate::codec::{Decoder, put_bytes, put_varint};
+use crate::encoding::codec::{Decoder, put_bytes, put_varint};
 
 /// A longer block is split. A search reads half a block.
 const BLOCK_BYTES: usize = 512;

@@ -1,4 +1,4 @@
-//! Saves and loads delayed messages as [packed rows](crate::packed_rows).
+//! Saves and loads delayed messages as [packed rows](crate::encoding::packed_rows).
 //!
 //! Each message of a segment has its slot, its due time, and the length-prefixed value of its
 //! single row without the version byte.
@@ -6,11 +6,11 @@
 use std::collections::BTreeMap;
 
 use super::{Arrivals, Delayed, DelayedKey, DelayedMessage};
-use crate::codec::{DecodeError, Decoder, put_bytes, put_varint};
+use crate::encoding::codec::{DecodeError, Decoder, put_bytes, put_varint};
+use crate::encoding::packed_rows::{BLOCK_SLOTS, BlockChange, Segment};
+use crate::encoding::row::{self, QueueRow, RowChange};
 use crate::ids::QueueId;
 use crate::messages::{CHUNK, split};
-use crate::packed_rows::{BLOCK_SLOTS, BlockChange, Segment};
-use crate::row::{self, QueueRow, RowChange};
 
 /// One checkpoint rewrites sparse blocks of a queue until it has copied this many messages.
 const REWRITTEN_MAX: usize = 16_384;

@@ -23,7 +23,7 @@ use crate::dispatch::select::meter::Meter;
 use crate::dispatch::select::suspects::{Isolation, Suspect};
 use crate::group::Group;
 use crate::ids::{Millis, Seq, SessionId, SubscriptionKey};
-use crate::properties::Priority;
+use crate::messages::properties::Priority;
 
 /// A key is passed over at most this many settled messages at once.
 const WAITERS_SKIPPED_MAX: u64 = 256;

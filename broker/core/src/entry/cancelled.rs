@@ -1,7 +1,7 @@
 //! Identifies a cancelled delayed message within an entry.
 
-use crate::codec::{DecodeError, Decoder, put_bytes, put_varint};
 use crate::delayed::DelayedKey;
+use crate::encoding::codec::{DecodeError, Decoder, put_bytes, put_varint};
 
 /// A delayed message that is cancelled.
 #[derive(Debug, Clone, PartialEq, Eq)]

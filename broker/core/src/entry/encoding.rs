@@ -6,14 +6,15 @@ use super::{
     AttemptEnded, Body, Cancelled, Cause, Claimable, Ended, Entry, EntryKind, Finished, Leased,
     Moved, Publish, Rerouted, Settle,
 };
-use crate::codec::{DecodeError, Decoder, put_bytes, put_varint};
 use crate::controls::Control;
-use crate::format::{Format, OPTIONAL_ENTRIES};
+use crate::encoding::codec::{DecodeError, Decoder, put_bytes, put_varint};
+use crate::encoding::format::{Format, OPTIONAL_ENTRIES};
+use crate::group::stored_leases::StoredLease;
+use crate::history::{audit, seen_clients};
 use crate::ids::{GroupId, Millis, QueueId, Seq};
 use crate::options::QueueOptions;
-use crate::schema::SchemaRecord;
-use crate::stored_leases::StoredLease;
-use crate::{audit, schedule, seen_clients};
+use crate::queue::schema::SchemaRecord;
+use crate::schedule;
 
 /// Newest format of an entry's payload.
 const VERSION: u8 = 1;

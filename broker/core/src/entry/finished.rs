@@ -7,7 +7,7 @@
 use super::encoding::{put_seqs, queue, seqs};
 use super::item::{Item, items};
 use super::moved::{optional_group, put_optional_group};
-use crate::codec::{DecodeError, Decoder, put_varint};
+use crate::encoding::codec::{DecodeError, Decoder, put_varint};
 use crate::ids::{GroupId, QueueId, Seq};
 use crate::record::Outcome;
 

@@ -6,13 +6,13 @@ use std::ops::Range;
 use super::encoding::put_head;
 use super::finished::Endings;
 use super::moved::Origin;
-use crate::codec::{DecodeError, Decoder, put_bytes, put_varint};
-use crate::extension;
-use crate::find::{self, FindHashes};
+use crate::dedup::retries::RetryKey;
+use crate::encoding::codec::{DecodeError, Decoder, put_bytes, put_varint};
+use crate::encoding::extension;
+use crate::fan_in::relation::{self, NewRelation};
 use crate::ids::{MessageId, Millis, QueueId};
-use crate::properties::{Priority, Properties};
-use crate::retries::RetryKey;
-use crate::tie::{self, NewTie};
+use crate::messages::find::{self, FindHashes};
+use crate::messages::properties::{Priority, Properties};
 
 const ITEM_HAS_KEY: u8 = 1;
 const ITEM_HAS_DEDUP: u8 = 2;
@@ -21,7 +21,7 @@ const ITEM_HAS_EXPIRY: u8 = 8;
 const ITEM_HAS_LANE: u8 = 16;
 const ITEM_HAS_PRIORITY: u8 = 32;
 const ITEM_HAS_DELAY_KEY: u8 = 64;
-/// The last flag. All that comes later is an [extension](crate::extension).
+/// The last flag. All that comes later is an [extension](crate::encoding::extension).
 const ITEM_HAS_EXTENSIONS: u8 = 128;
 
 /// What the state keeps of a message; the rest is in its stored form, which the journal holds.
@@ -42,7 +42,7 @@ pub struct Item {
     pub delay_key: Option<Box<str>>,
     /// What binds it to other messages. Only a publish has one: the state takes it along when the
     /// message moves.
-    pub tie: Option<Box<NewTie>>,
+    pub relation: Option<Box<NewRelation>>,
 }
 
 /// The idempotency key of an item, and the id of its message.
@@ -152,7 +152,7 @@ impl ItemWriter {
         self.item_of_publish(out, head, delay_key, None, store);
     }
 
-    /// The same for one that may also have a tie.
+    /// The same for one that may also have a relation.
     ///
     /// # Panics
     /// As [`ItemWriter::item`].
@@ -162,13 +162,13 @@ impl ItemWriter {
         out: &mut Vec<u8>,
         head: ItemHead,
         delay_key: &str,
-        tie: Option<Box<NewTie>>,
+        relation: Option<Box<NewRelation>>,
         store: impl FnOnce(&mut Vec<u8>),
     ) {
         let delay_key: Option<Box<str>> = (!delay_key.is_empty()).then(|| delay_key.into());
         let ItemHead { size, properties, due, dedup } = head;
         let Properties { key, expires_at, lane, priority, find } = properties;
-        let has_extensions = find.are_some() || tie.is_some();
+        let has_extensions = find.are_some() || relation.is_some();
         let flag = |given: bool, flag: u8| if given { flag } else { 0 };
         out.push(
             flag(key != 0, ITEM_HAS_KEY)
@@ -209,8 +209,8 @@ impl ItemWriter {
 
         if has_extensions {
             find.put_extension(out);
-            if let Some(tie) = &tie {
-                tie.put_extension(out);
+            if let Some(relation) = &relation {
+                relation.put_extension(out);
             }
             out.push(extension::MARK);
         }
@@ -233,7 +233,7 @@ impl ItemWriter {
             stored: offset..offset + length,
             dedup,
             delay_key,
-            tie,
+            relation,
         });
     }
 
@@ -276,12 +276,12 @@ pub(super) fn items(from: &mut Decoder<'_>) -> Result<Vec<Item>, DecodeError> {
         };
         let delay_key = if has(ITEM_HAS_DELAY_KEY) { Some(from.text()?.into()) } else { None };
         let mut find = FindHashes::NONE;
-        let mut tie = None;
+        let mut relation = None;
         if has(ITEM_HAS_EXTENSIONS) {
             extension::read_all(from, |tag, from| {
                 match tag {
                     find::EXTENSION => find = FindHashes::decode(from)?,
-                    tie::EXTENSION => tie = Some(Box::new(NewTie::from_item(from)?)),
+                    relation::EXTENSION => relation = Some(Box::new(NewRelation::from_item(from)?)),
                     _ => return Ok(false),
                 }
                 Ok(true)
@@ -298,7 +298,7 @@ pub(super) fn items(from: &mut Decoder<'_>) -> Result<Vec<Item>, DecodeError> {
             stored: start..start + length,
             dedup,
             delay_key,
-            tie,
+            relation,
         });
     }
     Ok(items)

@@ -1,7 +1,7 @@
 //! The kinds of entries, each with its byte in the journal and the format that introduced it.
 
 use super::Body;
-use crate::format::stored_kinds;
+use crate::encoding::format::stored_kinds;
 
 stored_kinds! {
     /// The kind of an entry's record. A byte is never used again. The content of an entry may need

@@ -14,14 +14,14 @@ mod moved;
 mod pseudo_settlements;
 mod rerouted;
 
-use crate::audit::Audited;
 use crate::controls::Control;
+use crate::group::stored_leases::StoredLease;
+use crate::history::audit::Audited;
+use crate::history::seen_clients::ClientKey;
 use crate::ids::{GroupId, Millis, QueueId, Seq};
 use crate::options::QueueOptions;
+use crate::queue::schema::SchemaRecord;
 use crate::schedule;
-use crate::schema::SchemaRecord;
-use crate::seen_clients::ClientKey;
-use crate::stored_leases::StoredLease;
 
 pub use cancelled::Cancelled;
 pub use finished::{Endings, Finished};

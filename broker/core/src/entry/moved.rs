@@ -2,8 +2,8 @@
 
 use super::encoding::{put_seqs, queue, seqs};
 use super::item::{Item, items};
-use crate::codec::{DecodeError, Decoder, put_varint};
 use crate::delayed::DelayedKey;
+use crate::encoding::codec::{DecodeError, Decoder, put_varint};
 use crate::ids::{GroupId, QueueId, Seq};
 use crate::schedule::Run;
 

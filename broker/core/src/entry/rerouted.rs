@@ -3,7 +3,7 @@
 
 use super::Settle;
 use super::encoding::{group, queue, seqs};
-use crate::codec::{DecodeError, Decoder, put_varint};
+use crate::encoding::codec::{DecodeError, Decoder, put_varint};
 use crate::ids::GroupId;
 
 /// A group is done with messages that do not match its filter, and they stay in their queue.

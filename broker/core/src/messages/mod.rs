@@ -4,15 +4,18 @@
 //! A plain backlog takes 1 to 8 bytes a message. `messages/chunk/mod.rs` has the columns.
 
 mod chunk;
+pub(crate) mod find;
+pub(crate) mod id_cache;
+pub(crate) mod properties;
 
 use std::collections::VecDeque;
 use std::ops::Range;
 
-use crate::codec::{DecodeError, Decoder};
-use crate::find::{Candidates, Probe};
+use crate::collections::presence::Presence;
+use crate::encoding::codec::{DecodeError, Decoder};
 use crate::ids::{Millis, Seq};
-use crate::presence::Presence;
-use crate::properties::Properties;
+use crate::messages::find::{Candidates, Probe};
+use crate::messages::properties::Properties;
 
 use chunk::Chunk;
 
@@ -381,7 +384,7 @@ fn bytes_of(chunk: &Chunk) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::properties::Priority;
+    use crate::messages::properties::Priority;
 
     fn filled(range: std::ops::Range<Seq>) -> Messages {
         let mut messages = Messages::default();

@@ -11,9 +11,9 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use crate::format::Format;
+use crate::encoding::format::Format;
 use crate::ids::{Millis, QueueId, Seq};
-use crate::properties::Priority;
+use crate::messages::properties::Priority;
 use crate::stored::key_hash;
 
 pub use agenda::{Agenda, Blocker};

@@ -7,9 +7,9 @@ use super::{
     Change, Definition, Jitter, Key, LastRun, Missed, Progress, Reason, Run, Schedule, Skip,
     Template, Timing,
 };
-use crate::codec::{DecodeError, Decoder, put_bytes, put_varint};
+use crate::encoding::codec::{DecodeError, Decoder, put_bytes, put_varint};
 use crate::ids::QueueId;
-use crate::properties::Priority;
+use crate::messages::properties::Priority;
 
 /// The version of both rows.
 const VERSION: u8 = 1;

@@ -5,18 +5,18 @@
 
 use super::{Dirty, Space, State};
 use crate::delayed::{DelayedKey, DelayedMessage};
+use crate::encoding::format::Format;
 use crate::entry::{Applied, Cancelled, Item};
-use crate::format::Format;
 use crate::ids::{MessageId, Millis, QueueId};
 use crate::options::QueueOptions;
 use crate::queue::Queue;
 
 impl State {
-    /// How many rows of delayed messages, ties and rosters the next checkpoint must write one by
+    /// How many rows of delayed messages, relations and rosters the next checkpoint must write one by
     /// one.
     #[must_use]
     pub fn unsaved_delayed(&self) -> usize {
-        self.dirty.delayed.len() + self.dirty.ties.len() + self.dirty.members.len()
+        self.dirty.delayed.len() + self.dirty.relations.len() + self.dirty.members.len()
     }
 
     pub(super) fn delayed_keys_forgotten(&mut self, id: QueueId, ids: Vec<MessageId>) -> Applied {
@@ -98,7 +98,7 @@ impl Queue {
         let is_first = self.delayed.first() == Some(key);
         let Some(message) = self.delayed.remove(key) else { return false };
         self.stored_lanes.remove(message.properties.lane);
-        dirty.ties.extend(self.ties.remove(key).then_some((self.id, key)));
+        dirty.relations.extend(self.relations.remove(key).then_some((self.id, key)));
         dirty
             .removed_rosters
             .extend(self.rosters.remove(key.number).then_some((self.id, key.number)));

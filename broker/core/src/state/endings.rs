@@ -4,10 +4,10 @@
 //! one. `records.rs` has the stream.
 
 use super::State;
+use crate::collections::interval::IntervalSet;
+use crate::encoding::format::Format;
 use crate::entry::{Applied, Endings, Finished, Moved, Origin, Settle};
-use crate::format::Format;
 use crate::ids::{Millis, QueueId, Seq};
-use crate::interval::IntervalSet;
 use crate::record::Outcome;
 
 impl State {

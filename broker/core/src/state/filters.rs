@@ -7,8 +7,8 @@
 use std::ops::Bound;
 
 use super::State;
+use crate::encoding::format::Format;
 use crate::entry::{Applied, Rerouted, Settle};
-use crate::format::Format;
 use crate::group::GroupFilter;
 use crate::ids::{GroupId, QueueId, Seq};
 

@@ -7,10 +7,10 @@
 use std::collections::BTreeSet;
 
 use super::{Dirty, State};
-use crate::handled::{self, Handled};
+use crate::encoding::row::{self, RowChange};
 use crate::ids::{GroupId, QueueId, Seq};
 use crate::queue::Queue;
-use crate::row::{self, RowChange};
+use crate::queue::handled::{self, Handled};
 
 impl State {
     /// Whether a group is known to have acknowledged, dead-lettered, dropped or expired a stored

@@ -4,10 +4,10 @@
 //! A settlement or an ended attempt removes a lease. `stored_leases.rs` has the data.
 
 use super::State;
+use crate::encoding::format::Format;
 use crate::entry::{Applied, Claimable, Leased, Origin};
-use crate::format::Format;
+use crate::group::stored_leases::{DeadLettered, StoredLease};
 use crate::ids::{Millis, QueueId, Seq};
-use crate::stored_leases::{DeadLettered, StoredLease};
 
 /// The lease of a message that is about to become a dead letter.
 pub(super) struct LastLease {

@@ -28,28 +28,28 @@ use std::sync::Arc;
 
 use rustc_hash::FxHashMap;
 
-use crate::audit::{Audit, Audited};
+use crate::collections::interval::IntervalSet;
+use crate::collections::removed_seqs::RemovedSeqs;
 use crate::controls::Controls;
+use crate::dedup::retries::ClientId;
 use crate::dedup::{Remembered, Usage};
 use crate::delayed::DelayedKey;
+use crate::encoding::format::Format;
+use crate::encoding::packed_rows::PackedReader;
+use crate::encoding::row::{self, RowChange};
 use crate::entry::{Applied, AttemptEnded, Body, Cause, Entry, Item, ItemKey, Publish, Settle};
-use crate::format::Format;
+use crate::fan_in::roster::Slot;
 use crate::group::{Attempt, Group};
-use crate::handled::Handled;
+use crate::history::audit::{Audit, Audited};
+use crate::history::seen_clients::{ClientKey, SeenClients};
+use crate::history::wall_clock::WallClock;
 use crate::ids::{GroupId, Millis, QueueId, Seq};
-use crate::interval::IntervalSet;
 use crate::messages::{CHUNK, Facts};
 use crate::options::{Mode, QueueOptions};
-use crate::packed_rows::PackedReader;
 use crate::queue::Queue;
-use crate::removed_seqs::RemovedSeqs;
-use crate::retries::ClientId;
-use crate::roster::Slot;
-use crate::row::{self, RowChange};
+use crate::queue::handled::Handled;
+use crate::queue::schema::{SchemaFile, SchemaRecord};
 use crate::schedule::{self, Schedules};
-use crate::schema::{SchemaFile, SchemaRecord};
-use crate::seen_clients::{ClientKey, SeenClients};
-use crate::wall_clock::WallClock;
 
 /// Everything durable of one shard.
 #[derive(Debug, Clone, Default)]
@@ -113,7 +113,7 @@ struct Dirty {
     /// A queue's rows of delayed messages up to this one are gone. Messages that came since then
     /// are in `delayed`.
     delayed_through: BTreeMap<QueueId, DelayedKey>,
-    ties: BTreeSet<(QueueId, DelayedKey)>,
+    relations: BTreeSet<(QueueId, DelayedKey)>,
     members: BTreeSet<(QueueId, Slot)>,
     removed_rosters: Vec<(QueueId, u64)>,
     removed: BTreeMap<(QueueId, Space), IntervalSet>,
@@ -413,12 +413,12 @@ impl State {
                 queue.delay(item, &mut self.dirty);
                 None
             };
-            if let Some(tie) = &item.tie {
+            if let Some(relation) = &item.relation {
                 let place = DelayedKey {
                     due: item.due,
                     number: seq.unwrap_or_else(|| queue.next_delayed - 1),
                 };
-                self.tie(now, id, place, tie);
+                self.build_related_item(now, id, place, relation);
                 queue = self.queues.get_mut(&id).expect("it was just used");
             }
 
@@ -767,7 +767,7 @@ impl State {
         rows.extend(self.take_handled_rows(&dirty));
         rows.extend(dirty.dropped.iter().map(|id| row::dropped(*id)));
         let gone = dirty.gone.ranges();
-        self.untie_removed(&gone, &mut rows);
+        self.drop_relations_of_removed(&gone, &mut rows);
         rows.extend(dirty.tokens.iter().map(|name| row::token(name, self.tokens.get(name))));
         self.take_key_rows(&dirty, &mut rows);
         self.take_delayed_rows(&dirty, &mut rows);
@@ -817,7 +817,10 @@ impl State {
         }
 
         rows.extend(
-            dirty.ties.into_iter().filter_map(|(id, place)| Some(row::tie(queue(id)?, place))),
+            dirty
+                .relations
+                .into_iter()
+                .filter_map(|(id, place)| Some(row::relation(queue(id)?, place))),
         );
         rows.extend(
             dirty.removed_rosters.into_iter().map(|(id, set)| row::removed_roster(id, set)),
@@ -877,7 +880,7 @@ impl State {
     /// The first delayed message of a queue may be another one than `before`.
     fn reschedule_due(&mut self, id: QueueId, before: Option<DelayedKey>) {
         if self.completed.contains(&id)
-            && self.queues.get(&id).is_none_or(|queue| queue.ties.complete().is_empty())
+            && self.queues.get(&id).is_none_or(|queue| queue.relations.complete().is_empty())
         {
             self.completed.remove(&id);
         }

@@ -199,18 +199,20 @@ impl State {
 
     pub(super) fn purged(&mut self, id: QueueId, to: Seq, delayed_to: u64) -> Applied {
         let Some(queue) = self.queues.get(&id) else { return Applied::Nothing };
-        let delayed =
-            if to >= queue.next_seq && delayed_to >= queue.next_delayed && queue.ties.is_empty() {
-                self.drop_all_delayed(id)
-            } else {
-                let keys: Vec<_> = queue
-                    .delayed
-                    .iter()
-                    .map(|(key, _)| key)
-                    .filter(|key| key.number < delayed_to)
-                    .collect();
-                self.take_delayed(id, &keys).len() as u64
-            };
+        let delayed = if to >= queue.next_seq
+            && delayed_to >= queue.next_delayed
+            && queue.relations.is_empty()
+        {
+            self.drop_all_delayed(id)
+        } else {
+            let keys: Vec<_> = queue
+                .delayed
+                .iter()
+                .map(|(key, _)| key)
+                .filter(|key| key.number < delayed_to)
+                .collect();
+            self.take_delayed(id, &keys).len() as u64
+        };
         let none_is_delayed = self.queues[&id].delayed.count() == 0;
         self.forget_keys(id, to, none_is_delayed);
         match self.floor(id, to) {

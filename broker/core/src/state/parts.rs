@@ -1,5 +1,5 @@
 //! Fan-in: links each part to the message that waits for it, preserves the link when the part
-//! moves, and records its completion. `tie.rs` defines the data.
+//! moves, and records its completion. `relation.rs` defines the data.
 //!
 //! A set that is complete does not change its place. It is only listed as due, and the leader moves
 //! it like any other delayed message.
@@ -8,24 +8,30 @@ use std::ops::Range;
 
 use super::State;
 use crate::delayed::DelayedKey;
+use crate::encoding::row::{self, RowChange};
 use crate::entry::{Endings, Origin};
+use crate::fan_in::relation::{NewRelation, Part, Relation, Set};
+use crate::fan_in::roster::{Member, Slot};
 use crate::ids::{GroupId, MessageId, Millis, QueueId, Seq};
 use crate::queue::Queue;
 use crate::record::Outcome;
-use crate::roster::{Member, Slot};
-use crate::row::{self, RowChange};
-use crate::tie::{NewTie, Part, Set, Tie};
 
 impl State {
     /// The set that a part belongs to, while its message waits.
     #[must_use]
     pub fn set_of(&self, part: &Part) -> Option<Set> {
-        self.queue(part.queue)?.ties.get(part.waiting)?.set
+        self.queue(part.queue)?.relations.get(part.waiting)?.set
     }
 
-    /// Gives a new message its tie. A part is bound to the message that holds its delay key now.
+    /// Gives a new message its relation. A part is bound to the message that holds its delay key now.
     #[cold]
-    pub(super) fn tie(&mut self, now: Millis, id: QueueId, place: DelayedKey, new: &NewTie) {
+    pub(super) fn build_related_item(
+        &mut self,
+        now: Millis,
+        id: QueueId,
+        place: DelayedKey,
+        new: &NewRelation,
+    ) {
         self.uses(new.format());
         let part = new.part.as_ref().and_then(|part| {
             let waiting = self.queue(part.queue)?.delayed.holder(&part.waiting, now)?;
@@ -41,7 +47,7 @@ impl State {
             self.reopen_part(&part, identity.id);
             self.put_member(&part, Member { identity, queue: id, place });
         }
-        self.put_tie(id, place, &Tie { latest: new.latest, set: new.set.clone(), part });
+        self.put_relation(id, place, &Relation { latest: new.latest, set: new.set.clone(), part });
     }
 
     /// Makes a set wait for a failed part that is published again as the message `id`. A message
@@ -54,17 +60,17 @@ impl State {
             return;
         }
 
-        let Some(mut tie) = queue.ties.get(part.waiting) else { return };
-        if tie.set.as_mut().is_some_and(|set| set.reopen(part.index)) {
-            self.put_tie(part.queue, part.waiting, &tie);
+        let Some(mut relation) = queue.relations.get(part.waiting) else { return };
+        if relation.set.as_mut().is_some_and(|set| set.reopen(part.index)) {
+            self.put_relation(part.queue, part.waiting, &relation);
         }
     }
 
-    fn put_tie(&mut self, id: QueueId, place: DelayedKey, tie: &Tie) {
-        let Some(queue) = self.queues.get_mut(&id).filter(|_| !tie.is_none()) else { return };
-        queue.ties.put(place, tie);
-        self.dirty.ties.insert((id, place));
-        if queue.ties.complete().is_empty() {
+    fn put_relation(&mut self, id: QueueId, place: DelayedKey, relation: &Relation) {
+        let Some(queue) = self.queues.get_mut(&id).filter(|_| !relation.is_none()) else { return };
+        queue.relations.put(place, relation);
+        self.dirty.relations.insert((id, place));
+        if queue.relations.complete().is_empty() {
             self.completed.remove(&id);
         } else {
             self.completed.insert(id);
@@ -74,7 +80,8 @@ impl State {
     /// Tells the sets of the parts among messages that end. `ending` has the indexes of those
     /// messages.
     pub(super) fn end_parts(&mut self, endings: &Endings, ending: &[usize]) {
-        let Some(queue) = self.queue(endings.queue).filter(|queue| !queue.ties.is_empty()) else {
+        let Some(queue) = self.queue(endings.queue).filter(|queue| !queue.relations.is_empty())
+        else {
             return;
         };
         let parts: Vec<Part> =
@@ -92,14 +99,15 @@ impl State {
         group: Option<GroupId>,
         is_acknowledged: bool,
     ) {
-        let Some(mut tie) = self.queue(part.queue).and_then(|queue| queue.ties.get(part.waiting))
+        let Some(mut relation) =
+            self.queue(part.queue).and_then(|queue| queue.relations.get(part.waiting))
         else {
             return;
         };
-        let Some(set) = &mut tie.set else { return };
+        let Some(set) = &mut relation.set else { return };
         let counts = self.queues[&queue].ends_parts(group, set);
         if counts && set.end(part.index, is_acknowledged) {
-            self.put_tie(part.queue, part.waiting, &tie);
+            self.put_relation(part.queue, part.waiting, &relation);
         }
     }
 
@@ -115,7 +123,7 @@ impl State {
             }
             Origin::Invalid { .. } | Origin::Scheduled(_) => return Vec::new(),
         };
-        let Some(queue) = self.queue(*id).filter(|queue| !queue.ties.is_empty()) else {
+        let Some(queue) = self.queue(*id).filter(|queue| !queue.relations.is_empty()) else {
             return Vec::new();
         };
 
@@ -127,7 +135,7 @@ impl State {
             }
             _ => true,
         };
-        places.map(|place| queue.ties.get(place)?.part.filter(stays)).collect()
+        places.map(|place| queue.relations.get(place)?.part.filter(stays)).collect()
     }
 
     /// Binds the parts among the messages that have moved to `to`, from the position `first` on.
@@ -154,7 +162,7 @@ impl State {
             };
             let Some(set) = self.set_of(&part) else { continue };
             let place = DelayedKey::of_position(seq);
-            self.put_tie(to, place, &Tie { latest: 0, set: None, part: Some(part) });
+            self.put_relation(to, place, &Relation { latest: 0, set: None, part: Some(part) });
             self.follow_member(&part, &set, to, place);
             if let Origin::PartsFailed { queue, .. } = origin {
                 // The last step of one set is a part of another one.
@@ -163,40 +171,42 @@ impl State {
         }
     }
 
-    /// Forgets the ties of the messages that were removed since the last checkpoint, and deletes
+    /// Forgets the relations of the messages that were removed since the last checkpoint, and deletes
     /// their rows.
-    pub(super) fn untie_removed(
+    pub(super) fn drop_relations_of_removed(
         &mut self,
         removed: &[(QueueId, Range<Seq>)],
         rows: &mut Vec<RowChange>,
     ) {
         for (id, seqs) in removed {
-            let Some(queue) = self.queues.get_mut(id).filter(|queue| !queue.ties.is_empty()) else {
+            let Some(queue) = self.queues.get_mut(id).filter(|queue| !queue.relations.is_empty())
+            else {
                 continue;
             };
             let places = DelayedKey::of_position(seqs.start)..DelayedKey::of_position(seqs.end);
-            let tied: Vec<_> = queue
-                .ties
+            let related: Vec<_> = queue
+                .relations
                 .places(places.start)
                 .take_while(|place| places.contains(place))
                 .collect();
             rows.extend(
-                tied.first()
-                    .zip(tied.last())
-                    .map(|(first, last)| row::ties_between(*id, *first, *last)),
+                related
+                    .first()
+                    .zip(related.last())
+                    .map(|(first, last)| row::relations_between(*id, *first, *last)),
             );
-            tied.into_iter().for_each(|place| _ = queue.ties.remove(place));
+            related.into_iter().for_each(|place| _ = queue.relations.remove(place));
         }
     }
 
     /// The queues that have a complete set.
     pub(crate) fn all_completed(&self) -> impl Iterator<Item = QueueId> {
-        self.queues().filter(|queue| !queue.ties.complete().is_empty()).map(|queue| queue.id)
+        self.queues().filter(|queue| !queue.relations.complete().is_empty()).map(|queue| queue.id)
     }
 
-    /// After a repair: drops the ties whose messages are lost, because a later message may get the
+    /// After a repair: drops the relations whose messages are lost, because a later message may get the
     /// place of a lost one.
-    pub(super) fn mend_ties(&mut self) {
+    pub(super) fn repair_relations(&mut self) {
         let mut lost = Vec::new();
         for queue in self.queues() {
             let is_lost = |place: &DelayedKey| match place.due {
@@ -204,12 +214,16 @@ impl State {
                 _ => queue.delayed.get(*place).is_none(),
             };
             lost.extend(
-                queue.ties.places(DelayedKey::FIRST).filter(is_lost).map(|place| (queue.id, place)),
+                queue
+                    .relations
+                    .places(DelayedKey::FIRST)
+                    .filter(is_lost)
+                    .map(|place| (queue.id, place)),
             );
         }
         for (id, place) in lost {
-            self.queues.get_mut(&id).expect("it was just listed").ties.remove(place);
-            self.dirty.ties.insert((id, place));
+            self.queues.get_mut(&id).expect("it was just listed").relations.remove(place);
+            self.dirty.relations.insert((id, place));
         }
     }
 }
@@ -234,10 +248,13 @@ impl Queue {
     /// The part that ends with the message at a position.
     #[inline]
     pub(super) fn part_at(&self, seq: Seq) -> Option<Part> {
-        if self.ties.is_empty() {
+        if self.relations.is_empty() {
             None
         } else {
-            self.ties.get(DelayedKey::of_position(seq))?.part.filter(|part| !part.is_dead_letter)
+            self.relations
+                .get(DelayedKey::of_position(seq))?
+                .part
+                .filter(|part| !part.is_dead_letter)
         }
     }
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::State;
 use crate::delayed::{DelayedKey, DelayedMessage};
-use crate::format::Format;
+use crate::encoding::format::Format;
 use crate::ids::{Millis, QueueId, Seq};
 use crate::messages::Facts;
 use crate::options::{Mode, QueueOptions};
@@ -89,25 +89,28 @@ impl State {
 
     /// Loads stored delayed messages that no row names, each with its number and delay key.
     ///
-    /// The key of a tie's row includes the due time, so a message with a tie continues to wait. The
+    /// The key of a relation's row includes the due time, so a message with a relation continues to wait. The
     /// others are due at once, and their numbers are returned.
     pub fn adopt_delayed(&mut self, id: QueueId, found: Vec<(u64, Facts, String)>) -> Vec<u64> {
         let Some(queue) = self.queue(id) else { return Vec::new() };
-        let tied: BTreeMap<u64, DelayedKey> =
-            queue.ties.places(DelayedKey::AFTER_POSITIONS).map(|key| (key.number, key)).collect();
+        let related: BTreeMap<u64, DelayedKey> = queue
+            .relations
+            .places(DelayedKey::AFTER_POSITIONS)
+            .map(|key| (key.number, key))
+            .collect();
 
         let mut due_at_once = Vec::new();
         for (number, mut facts, delay_key) in found {
             self.adopt_facts(id, &mut facts);
             let queue = self.queues.get_mut(&id).expect("it was just found");
-            let (key, delay_key) = if let Some(key) = tied.get(&number) {
+            let (key, delay_key) = if let Some(key) = related.get(&number) {
                 (*key, delay_key.as_str())
             } else {
                 due_at_once.push(number);
                 (DelayedKey { due: facts.at.max(1), number }, "")
             };
 
-            let set_bytes = queue.ties.set(key).map_or(0, |set| set.tally().bytes());
+            let set_bytes = queue.relations.set(key).map_or(0, |set| set.tally().bytes());
             let size = facts.size.saturating_add(set_bytes);
             let message = DelayedMessage { size, properties: facts.properties };
             queue.delayed.insert(key, message, delay_key);
@@ -122,8 +125,11 @@ impl State {
     pub fn final_steps(&self) -> BTreeSet<(QueueId, u64)> {
         let mut steps = BTreeSet::new();
         for queue in self.queues() {
-            let ties = queue.ties.places(DelayedKey::FIRST).filter_map(|key| queue.ties.get(key));
-            let parts = ties.filter_map(|tie| tie.part);
+            let relations = queue
+                .relations
+                .places(DelayedKey::FIRST)
+                .filter_map(|key| queue.relations.get(key));
+            let parts = relations.filter_map(|relation| relation.part);
             steps.extend(parts.map(|part| (part.queue, part.waiting.number)));
             steps.extend(queue.rosters.sets(0).map(|number| (queue.id, number)));
         }
@@ -178,7 +184,7 @@ impl State {
         }
 
         self.mend_schedules();
-        self.mend_ties();
+        self.repair_relations();
         self.mend_rosters();
         self.loaded();
     }
@@ -235,7 +241,7 @@ mod tests {
             stored: 0..1,
             dedup: None,
             delay_key: None,
-            tie: None,
+            relation: None,
         };
         state.apply(Entry {
             now: 5,

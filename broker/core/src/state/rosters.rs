@@ -8,10 +8,10 @@ use std::collections::BTreeSet;
 
 use super::State;
 use crate::delayed::DelayedKey;
+use crate::fan_in::relation::{Part, Set};
+use crate::fan_in::roster::{Member, Slot};
 use crate::ids::QueueId;
 use crate::queue::Queue;
-use crate::roster::{Member, Slot};
-use crate::tie::{Part, Set};
 
 /// What has become of a published part.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,7 +49,7 @@ impl State {
     fn is_queued(&self, part: &Part, set: &Set, Member { queue, place, .. }: Member) -> bool {
         let Some(queue) = self.queue(queue) else { return false };
         // After a repair, another message may have this place.
-        if queue.ties.get(place).and_then(|tie| tie.part) != Some(*part) {
+        if queue.relations.get(place).and_then(|relation| relation.part) != Some(*part) {
             return false;
         }
         let is_delayed = place.due != 0;
@@ -90,8 +90,11 @@ impl State {
     pub(super) fn mend_rosters(&mut self) {
         for id in self.names.values() {
             let Some(queue) = self.queues.get_mut(id) else { continue };
-            let waiting: BTreeSet<_> =
-                queue.ties.places(DelayedKey::AFTER_POSITIONS).map(|place| place.number).collect();
+            let waiting: BTreeSet<_> = queue
+                .relations
+                .places(DelayedKey::AFTER_POSITIONS)
+                .map(|place| place.number)
+                .collect();
             let lost: Vec<_> = queue.rosters.sets(0).filter(|set| !waiting.contains(set)).collect();
             for set in lost {
                 queue.rosters.remove(set);

@@ -2,11 +2,11 @@
 //! move, so `moves.rs` stores its message.
 
 use super::State;
-use crate::codec::{DecodeError, Decoder};
+use crate::encoding::codec::{DecodeError, Decoder};
+use crate::encoding::format::Format;
+use crate::encoding::row::QueueRow;
 use crate::entry::Applied;
-use crate::format::Format;
 use crate::ids::QueueId;
-use crate::row::QueueRow;
 use crate::schedule::{Change, Key, LastRun, Progress, Run, Schedule, Schedules, Skip};
 
 impl Progress {

@@ -5,8 +5,8 @@
 //! its later value overwrites the staged one.
 
 use super::State;
+use crate::encoding::row;
 use crate::ids::{GroupId, QueueId};
-use crate::row;
 
 impl State {
     /// Stages the rows of about `limit` changed queues, starting at `from`. Returns where to
@@ -36,9 +36,9 @@ impl State {
         }
 
         let gone = gone.ranges();
-        let mut ties = Vec::new();
-        self.untie_removed(&gone, &mut ties);
-        self.dirty.staged.extend(ties);
+        let mut relations = Vec::new();
+        self.drop_relations_of_removed(&gone, &mut relations);
+        self.dirty.staged.extend(relations);
         self.dirty.staged_gone.extend(gone);
         Some(end)
     }

@@ -2,8 +2,8 @@
 //! expired message.
 
 use super::State;
+use crate::encoding::format::Format;
 use crate::entry::Applied;
-use crate::format::Format;
 use crate::ids::{Millis, QueueId, Seq};
 
 impl State {

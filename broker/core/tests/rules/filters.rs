@@ -199,7 +199,7 @@ fn a_filter_rests_at_a_million_gaps_and_goes_on_when_consumers_close_them() {
         stored: 0..1,
         dedup: None,
         delay_key: None,
-        tie: None,
+        relation: None,
     };
     (0..2_010).for_each(|_| {
         halved.commit(Body::Publish(Publish { queue, items: vec![item.clone(); 1_000] }))

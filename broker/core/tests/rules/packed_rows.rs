@@ -35,7 +35,7 @@ fn item(due: Millis, key: Option<(String, MessageId)>) -> Item {
         stored: 0..1,
         dedup: key.map(|key| ItemKey::Own(Box::new(key))),
         delay_key: None,
-        tie: None,
+        relation: None,
     }
 }
 

@@ -50,7 +50,7 @@ impl Core {
             stored: 0..1,
             dedup: None,
             delay_key: None,
-            tie: None,
+            relation: None,
         };
         self.commit(Body::Publish(Publish { queue, items: (0..count).map(item).collect() }));
     }

@@ -4,7 +4,7 @@
 //! A seed decides everything. `cargo xtask simulate --seed N` (`QWERQ_SIM_SEED`) replays one with
 //! its steps printed, `--seeds N` (`QWERQ_SIM_SEEDS`) sets how many are tried, from
 //! `QWERQ_SIM_FIRST_SEED` on. The rules are in `model/`; `world/` holds the shell's part: batches,
-//! the journal, checkpoints and crashes. `schedules.rs`, `delay_keys.rs`, `records.rs`, `ties/` and
+//! the journal, checkpoints and crashes. `schedules.rs`, `delay_keys.rs`, `records.rs`, `relations/` and
 //! `receipts/` are small simulations of their own, and `together/` has all features at once.
 //! docs/contributing/testing.md says what is tried.
 
@@ -15,10 +15,10 @@ mod model;
 mod random;
 mod receipts;
 mod records;
+mod relations;
 #[path = "../support/rows.rs"]
 mod rows;
 mod schedules;
-mod ties;
 mod together;
 mod world;
 

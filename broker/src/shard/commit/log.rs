@@ -15,7 +15,7 @@ use crate::files::{DiskFiles, Files};
 use crate::journal::{Appended, Batch, Journal, JournalError, PipelinedSync};
 use crate::limits::{BATCH_BYTES_SOFT_MAX, BATCH_SLACK_BYTES};
 use crate::replay::MovedMessage;
-use crate::shard::publish::ties::UniqueItem;
+use crate::shard::publish::relations::UniqueItem;
 use crate::shard::records::{Drafts, Finishing};
 
 /// An entry of the batch, and where its payload begins and ends in the buffer.

@@ -12,8 +12,8 @@ use qwerq_proto::wire;
 use crate::dead_letter::{ATTEMPTS, CONTRACT_QUEUE, REASON, SOURCE_QUEUE};
 use crate::session::RESERVED_HEADER;
 use crate::shard::publish::priority_of;
+use crate::shard::publish::relations::PARTS_HEADERS;
 use crate::shard::publish::scheduled::SCHEDULE_HEADERS;
-use crate::shard::publish::ties::PARTS_HEADERS;
 
 /// The history of a message that has been a dead letter before.
 #[derive(Default)]

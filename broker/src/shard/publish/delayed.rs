@@ -5,7 +5,7 @@ use qwerq_core::entry::{ItemHead, MESSAGES_PER_ENTRY_MAX, Origin};
 use qwerq_core::stored::Fields;
 use qwerq_core::{DelayedKey, DelayedMessage, MessageId, Millis, QueueId, Set, Space};
 
-use super::ties::append_tally;
+use super::relations::append_tally;
 use crate::limits::{ATTACHMENT_BYTES_MAX, MESSAGE_BYTES_MAX, MOVED_BYTES};
 use crate::replay::MovedMessage;
 use crate::shard::{Fault, Shard};
@@ -81,7 +81,7 @@ impl Shard {
                 owner.fall_due(&mut self.leader.pending, now, *key, *message);
             message.size += tally.map_or(0, |tally| append_tally(&mut stored, tally));
             self.leader.set_retries.close(&self.state, owner, *key);
-            if let Some(set) = owner.ties().set(*key).filter(Set::is_unmet) {
+            if let Some(set) = owner.relations().set(*key).filter(Set::is_unmet) {
                 let dead_letter = self.dead_letter_of_set(owner, &set, message, stored, now);
                 bytes += dead_letter.stored.len();
                 dead_letters.push((*key, dead_letter));

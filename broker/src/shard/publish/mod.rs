@@ -8,10 +8,10 @@ pub(super) mod lane;
 mod new_queues;
 mod parts;
 mod refusals;
+pub(super) mod relations;
 pub(super) mod rules;
 pub(super) mod scheduled;
 mod set_review;
-pub(super) mod ties;
 mod upgrades;
 
 use bytes::Bytes;
@@ -42,8 +42,8 @@ use crate::policies::contract_required;
 use crate::replay::MovedMessage;
 use crate::session::check_headers;
 use lane::{assign_lanes, check_lane};
+use relations::{RelatedItem, UniqueItem};
 use rules::enforce_rules;
-use ties::{Tied, UniqueItem};
 
 impl Shard {
     pub(super) fn publish(&mut self, mut command: PublishCommand) -> Result<(), Fault> {
@@ -85,8 +85,8 @@ impl Shard {
             is_long = !self.log.has_room(bytes);
         }
 
-        let has_ties = command.publish.items.iter().any(ties::are_used);
-        if has_ties {
+        let has_relations = command.publish.items.iter().any(relations::are_used);
+        if has_relations {
             self.review_parts(queue, &mut command)?;
         }
         let mut items = Vec::with_capacity(command.publish.items.len());
@@ -148,7 +148,8 @@ impl Shard {
                         let at = writer.positioned();
                         let id = self.message_id(queue, item, now);
                         let target = self.state.queue(queue).expect("just found or created");
-                        let tied = self.tied(context, &self.leader.pending, target, item, now, id);
+                        let related =
+                            self.related_item(context, &self.leader.pending, target, item, now, id);
                         let (mut head, replaced) = accept(
                             &mut self.leader.pending,
                             target,
@@ -156,20 +157,20 @@ impl Shard {
                             now,
                             item,
                             id,
-                            tied.as_deref(),
+                            related.as_deref(),
                         );
                         let (appendix, added) =
-                            tied.as_deref().map(Tied::appendix).unwrap_or_default();
-                        let late = tied.as_ref().is_some_and(|tied| tied.is_late);
+                            related.as_deref().map(RelatedItem::appendix).unwrap_or_default();
+                        let late = related.as_ref().is_some_and(|related| related.is_late);
                         unique.extend(
-                            tied.as_ref().and_then(|tied| tied.unique_key).map(|key| UniqueItem {
-                                key,
-                                id,
-                                at,
-                            }),
+                            related
+                                .as_ref()
+                                .and_then(|related| related.unique_key)
+                                .map(|key| UniqueItem { key, id, at }),
                         );
-                        let tie =
-                            tied.filter(|tied| !tied.tie.is_none()).map(|tied| Box::new(tied.tie));
+                        let relation = related
+                            .filter(|related| !related.relation.is_none())
+                            .map(|related| Box::new(related.relation));
                         if let Some(field) = &find_field {
                             head.properties.find =
                                 field.hashes(id, version, &item.payload, &item.ordering_key);
@@ -184,7 +185,7 @@ impl Shard {
                             self.log.buffer(),
                             head,
                             &item.delay_key,
-                            tie,
+                            relation,
                             |out| {
                                 stored::attachment(out, attachment);
                                 content.encode(out);
@@ -213,7 +214,7 @@ impl Shard {
         }
 
         self.dead_letter_invalid(queue, &command, invalid)?;
-        if has_ties {
+        if has_relations {
             self.upgrade_originals(context, queue, &command.publish.items, &mut items)?;
         }
         self.reply_publish(&mut command, items);
@@ -360,8 +361,8 @@ impl Shard {
                 // A part may name the id of an earlier item.
                 let id = MessageId(item.id.as_ref().try_into().unwrap_or_default());
                 let target = self.state.queue(queue).expect("just found or created");
-                let tied = self.tied(context, &pending, target, item, now, id);
-                accept(&mut pending, target, &self.clock, now, item, id, tied.as_deref());
+                let related = self.related_item(context, &pending, target, item, now, id);
+                accept(&mut pending, target, &self.clock, now, item, id, related.as_deref());
             }
             refused += usize::from(verdict.is_err());
             verdicts.push(verdict.err());
@@ -408,8 +409,8 @@ impl Shard {
             }
             other => other.map_err(|rejection| self.view().refused(queue, now, &rejection)),
         };
-        if ties::are_used(item) {
-            self.admit_tied(context, pending, queue, item, now, plain)
+        if relations::are_used(item) {
+            self.admit_related(context, pending, queue, item, now, plain)
         } else {
             plain
         }
@@ -474,12 +475,13 @@ fn accept(
     now: Millis,
     item: &PublishItem,
     id: MessageId,
-    tied: Option<&Tied>,
+    related: Option<&RelatedItem>,
 ) -> (ItemHead, bool) {
     let size = message_size(item);
     pending.add(queue, &new_message(item, size), id);
-    let deliver_at =
-        tied.map(|tied| tied.due).or_else(|| item.deliver_at_ms.map(|wall| clock.when(wall)));
+    let deliver_at = related
+        .map(|related| related.due)
+        .or_else(|| item.deliver_at_ms.map(|wall| clock.when(wall)));
     let (due, expires_at) = times(&queue.options, item, now, deliver_at);
     let size = u32::try_from(size).expect("admission checked the size");
     let properties = properties(item, expires_at);
@@ -493,8 +495,8 @@ fn accept(
         );
     }
 
-    if let Some(tied) = tied {
-        tied.note(pending, queue.id, item, id, properties);
+    if let Some(related) = related {
+        related.note(pending, queue.id, item, id, properties);
     }
     let dedup = (!item.idempotency_key.is_empty()).then(|| (item.idempotency_key.clone(), id));
     (ItemHead { size, properties, due, dedup }, replaced.is_some())
@@ -630,7 +632,7 @@ fn batch_bytes(items: &[PublishItem]) -> usize {
             + item.idempotency_key.len()
             + item.lane.len()
             + 2 * item.delay_key.len()
-            + ties::batch_bytes(item)
+            + relations::batch_bytes(item)
     };
     items.iter().map(of).sum()
 }

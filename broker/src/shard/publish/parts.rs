@@ -15,7 +15,7 @@ use qwerq_proto::{ErrorCode, excerpt};
 use sha2::{Digest, Sha256};
 
 use super::given_id;
-use super::ties::invalid;
+use super::relations::invalid;
 use crate::shard::context::RequestContext;
 use crate::shard::lookup::group_of;
 use crate::shard::{Parts, Shard};
@@ -39,7 +39,7 @@ impl Shard {
         by_key: Option<MessageId>,
     ) -> Result<Option<MessageId>, wire::Error> {
         let Some(parts) = opening(item) else { return Ok(None) };
-        let holder = queue.tied_holder(pending, now, &item.delay_key);
+        let holder = queue.holder_relation(pending, now, &item.delay_key);
         let Some(set) = holder.set.as_ref().filter(|set| by_key.is_none_or(|id| id == set.id))
         else {
             return Ok(None);
@@ -162,7 +162,7 @@ impl Shard {
         Some(set)
     }
 
-    /// The tie of an admitted part. Returns `None` if the part is late.
+    /// The relation of an admitted part. Returns `None` if the part is late.
     pub(super) fn new_part(
         &self,
         pending: &Pending,
@@ -213,7 +213,7 @@ pub(super) fn awaiting<'a>(
     now: Millis,
 ) -> Option<(&'a Queue, Set)> {
     let queue = if part.queue.is_empty() { queue } else { state.queue_named(&part.queue)? };
-    let set = queue.tied_holder(pending, now, &part.delay_key).set?;
+    let set = queue.holder_relation(pending, now, &part.delay_key).set?;
     (part.id.is_empty() || part.id[..] == set.id.0).then_some((queue, set))
 }
 

@@ -13,7 +13,7 @@ use qwerq_proto::wire::{self, PublishItem};
 
 use super::given_id;
 use super::parts::{ADVICE, awaiting, comparable, digest, opening};
-use super::ties::invalid;
+use super::relations::invalid;
 use crate::shard::command::PublishCommand;
 use crate::shard::{Fault, Shard};
 
@@ -105,7 +105,7 @@ impl Shard {
         parts: &wire::Parts,
     ) -> Result<bool, Fault> {
         let queue = self.state.queue(request.queue).expect("just found or created");
-        let holder = queue.tied_holder(&self.leader.pending, request.now, &item.delay_key);
+        let holder = queue.holder_relation(&self.leader.pending, request.now, &item.delay_key);
         let Some(set) = &holder.set else { return Ok(false) };
         if holder.repeated_by(parts.count, &parts.group).is_none()
             || set.requires_success != parts.require_success

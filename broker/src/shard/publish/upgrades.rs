@@ -13,7 +13,7 @@ use qwerq_core::{
 };
 use qwerq_proto::wire::PublishItem;
 
-use super::ties::UniqueItem;
+use super::relations::UniqueItem;
 use super::{priority_of, times};
 use crate::limits::BATCH_ITEM_BYTES;
 use crate::replay::MovedMessage;

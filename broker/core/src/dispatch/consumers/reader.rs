@@ -8,12 +8,12 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use rustc_hash::FxHashMap;
 
+use crate::admit::rejection::Rejection;
 use crate::dispatch::consumers::subscription::Bounds;
 use crate::dispatch::inspect::consumers::Consumer;
 use crate::dispatch::{Dispatch, IsReady};
 use crate::ids::{QueueId, Seq, SessionId, SubscriptionKey};
 use crate::options::Mode;
-use crate::rejection::Rejection;
 use crate::state::State;
 
 /// One reader gets this many messages in a row while others wait. Sequential reads are cheap.

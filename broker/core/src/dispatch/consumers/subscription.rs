@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::admit::rejection::Rejection;
 use crate::dispatch::consumers::slots::SharedLimit;
 use crate::dispatch::consumers::throughput::Throughput;
 use crate::dispatch::consumers::window::Window;
@@ -13,7 +14,6 @@ use crate::dispatch::lease::table::List;
 use crate::dispatch::{Dispatch, GroupKey, Proposal};
 use crate::entry::Cause;
 use crate::ids::{Millis, SessionId, SubscriptionKey};
-use crate::rejection::Rejection;
 use crate::state::State;
 
 /// The most bytes that a delivery adds to its payload and headers in a frame: lease, ids, times,

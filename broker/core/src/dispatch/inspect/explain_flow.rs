@@ -11,7 +11,7 @@ use crate::dispatch::select::limits::has_room;
 use crate::dispatch::select::line::PlaceInLine;
 use crate::dispatch::select::meter::Meter;
 use crate::ids::Seq;
-use crate::properties::{Priority, Properties};
+use crate::messages::properties::{Priority, Properties};
 
 /// [`Obstacle::LowerPriority`] counts no further.
 pub const AHEAD_COUNTED_MAX: usize = 100_000;

@@ -2,12 +2,12 @@
 //!
 //! `lane_census.rs` and the shard's statistics use them.
 
+use crate::admit::rejection::Rejection;
 use crate::dispatch::context::Context;
 use crate::dispatch::{Dispatch, GroupKey, LeaseId};
 use crate::group::Group;
 use crate::ids::{Millis, Seq, SessionId};
 use crate::queue::Queue;
-use crate::rejection::Rejection;
 
 /// A message that a consumer holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

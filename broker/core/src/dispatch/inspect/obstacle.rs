@@ -1,8 +1,8 @@
 //! [`Obstacle`]: the reasons why a message is not being delivered.
 
 use crate::ids::{Seq, SessionId};
-use crate::properties::Priority;
-use crate::rate::Rate;
+use crate::messages::properties::Priority;
+use crate::queue::rate::Rate;
 
 /// What blocks a message, or what is happening to it.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -8,14 +8,14 @@
 
 use std::collections::BTreeMap;
 
+use crate::admit::rejection::Rejection;
 use crate::dispatch::consumers::subscription::{Bounds, Subscribe, Subscription};
 use crate::dispatch::lease::record::{Claiming, Holder, Lease, LeaseId};
 use crate::dispatch::lease::table::{Leases, List};
 use crate::dispatch::{Dispatch, GroupKey};
 use crate::entry::Claimable;
+use crate::group::stored_leases::{Claim, StoredLease};
 use crate::ids::{Millis, Seq, SessionId, SubscriptionKey};
-use crate::rejection::Rejection;
-use crate::stored_leases::{Claim, StoredLease};
 
 /// A lease is stored once its job has run this long. Shorter jobs cost no write.
 const STORE_AFTER_MS: Millis = 1_000;

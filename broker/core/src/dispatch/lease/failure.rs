@@ -1,11 +1,11 @@
 //! Handles a failed delivery: the message is retried, dead-lettered or dropped.
 
+use crate::admit::rejection::Rejection;
 use crate::dispatch::lease::record::{Holder, Lease, LeaseId};
 use crate::dispatch::{Dispatch, Ending, GroupKey, Proposal};
 use crate::entry::{Cause, Ended};
 use crate::ids::{GroupId, Millis, QueueId, Seq, SessionId};
 use crate::options::OnFailure;
-use crate::rejection::Rejection;
 use crate::state::State;
 
 /// Why a message became a dead letter.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::admit::rejection::Rejection;
 use crate::dispatch::consumers::subscription::Subscription;
 use crate::dispatch::context::Context;
 use crate::dispatch::group_dispatch::GroupDispatch;
@@ -11,7 +12,6 @@ use crate::dispatch::select::choice::Picked;
 use crate::dispatch::{Delivery, Dispatch, Ending, GroupKey, Proposal};
 use crate::ids::{Millis, QueueId, SessionId, SubscriptionKey};
 use crate::options::OnFailure;
-use crate::rejection::Rejection;
 
 impl Leases {
     /// Leases a message that its group has picked.

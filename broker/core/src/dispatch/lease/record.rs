@@ -6,7 +6,7 @@ use crate::dispatch::GroupKey;
 use crate::dispatch::lease::progress::Progress;
 use crate::dispatch::select::lanes::Slot;
 use crate::ids::{Millis, Seq, SessionId, SubscriptionKey};
-use crate::properties::Priority;
+use crate::messages::properties::Priority;
 
 /// What an ack presents. It is unguessable. In a later epoch it is void unless it is claimed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

@@ -11,9 +11,9 @@ use crate::dispatch::lease::record::{Claiming, Holder, Lease};
 use crate::dispatch::lease::table::{Leases, List};
 use crate::dispatch::{Dispatch, GroupKey, Proposal};
 use crate::entry::Leased;
+use crate::group::stored_leases::{Claim, StoredLease};
 use crate::ids::{Millis, Seq, SessionId, SubscriptionKey};
 use crate::state::State;
-use crate::stored_leases::{Claim, StoredLease};
 
 impl Dispatch {
     /// What to write before the client of a pull gets these receipts, which are of one group. Their

@@ -382,7 +382,7 @@ mod tests {
             settling: false,
             is_acked: false,
             has_returned_credit: false,
-            priority: crate::properties::Priority::DEFAULT,
+            priority: crate::messages::properties::Priority::DEFAULT,
             progress: crate::dispatch::lease::progress::Progress::WAITING,
             follows_controls: false,
             is_wanted: false,

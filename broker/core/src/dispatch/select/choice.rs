@@ -18,7 +18,7 @@ use crate::dispatch::select::line::PlaceInLine;
 use crate::dispatch::select::rank::{Next, Rank, Share};
 use crate::ids::{Millis, Seq};
 use crate::messages::Facts;
-use crate::properties::Priority;
+use crate::messages::properties::Priority;
 
 /// A message that is to be leased, and what its lease needs to know.
 #[derive(Debug, Clone, Copy)]

@@ -13,7 +13,7 @@ use crate::dispatch::select::line::PlaceInLine;
 use crate::dispatch::select::suspects::{Suspect, is_suspect};
 use crate::ids::{Millis, Seq};
 use crate::messages::Facts;
-use crate::properties::Priority;
+use crate::messages::properties::Priority;
 
 impl GroupDispatch {
     /// The earliest time at which the group-wide limits and pause allow a delivery, unless a lease

@@ -8,11 +8,11 @@ use std::collections::VecDeque;
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
+use crate::collections::partitioned_map::PartitionedMap;
 use crate::dispatch::select::held_keys::HeldKeys;
 use crate::dispatch::select::lanes::Slot;
 use crate::dispatch::select::line::PlaceInLine;
 use crate::ids::Seq;
-use crate::partitioned_map::PartitionedMap;
 
 /// The keys that are held. Messages without a key have the key 0, which nobody holds.
 #[derive(Debug, Default)]

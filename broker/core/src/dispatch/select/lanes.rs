@@ -7,6 +7,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::collections::partitioned_map::PartitionedMap;
 use crate::dispatch::context::Context;
 use crate::dispatch::select::limits::{self, Bottleneck, NEVER};
 use crate::dispatch::select::line::{Line, PlaceInLine};
@@ -14,7 +15,6 @@ use crate::dispatch::select::meter::{InitialRates, Meter};
 use crate::dispatch::select::rank::{Moment, Next, Rank, Share, next_of};
 use crate::dispatch::select::turns::Turns;
 use crate::ids::{Millis, Seq};
-use crate::partitioned_map::PartitionedMap;
 
 /// Lanes that wait for the disk at once, at most.
 const AWAITED_MAX: usize = 1_024;

@@ -6,7 +6,7 @@ use crate::controls::Limits;
 use crate::group::Group;
 use crate::ids::Millis;
 use crate::queue::Queue;
-use crate::rate::Rate;
+use crate::queue::rate::Rate;
 
 /// A time that never comes.
 pub(crate) const NEVER: Millis = Millis::MAX;

@@ -6,7 +6,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
 
 use crate::ids::Seq;
-use crate::properties::Priority;
+use crate::messages::properties::Priority;
 
 /// The bits of a [`PlaceInLine`] that hold the position.
 const SEQ_BITS: u32 = 60;

@@ -14,7 +14,7 @@ use crate::dispatch::select::limits::{NEVER, all_limits};
 use crate::group::Group;
 use crate::ids::Millis;
 use crate::queue::Queue;
-use crate::rate::Rate;
+use crate::queue::rate::Rate;
 
 /// The state of one rate.
 #[derive(Debug)]

@@ -15,13 +15,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rustc_hash::FxHashMap;
 
+use crate::collections::interval::IntervalSet;
 use crate::dispatch::context::Context;
 use crate::dispatch::lease::failure::{DeadLetter, Reason};
 use crate::dispatch::select::filtering::Filtering;
 use crate::dispatch::{Dispatch, GroupKey, Proposal};
 use crate::entry::{Applied, Origin, Rerouted, Settle};
 use crate::ids::{GroupId, Millis, QueueId, Seq};
-use crate::interval::IntervalSet;
 use crate::options::{Mode, OnUnmatched};
 use crate::queue::Queue;
 use crate::state::State;

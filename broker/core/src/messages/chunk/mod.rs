@@ -9,11 +9,11 @@ mod stored;
 use std::ops::Range;
 
 use super::{CHUNK, Facts};
-use crate::column::Column;
-use crate::find::{FindHashes, Probe};
+use crate::collections::column::Column;
+use crate::collections::presence::Presence;
 use crate::ids::{Millis, Seq};
-use crate::presence::Presence;
-use crate::properties::{Priority, Properties};
+use crate::messages::find::{FindHashes, Probe};
+use crate::messages::properties::{Priority, Properties};
 
 /// The time column's mark for a message that came too long after the chunk's first one.
 const LATE: u32 = u32::MAX;

@@ -14,11 +14,11 @@
 //! has the first format.
 
 use super::Chunk;
-use crate::codec::{DecodeError, Decoder, put_varint};
-use crate::extension;
-use crate::find::{self, FindHashes};
+use crate::encoding::codec::{DecodeError, Decoder, put_varint};
+use crate::encoding::extension;
 use crate::messages::CHUNK;
-use crate::properties::{Priority, Properties};
+use crate::messages::find::{self, FindHashes};
+use crate::messages::properties::{Priority, Properties};
 
 impl Chunk {
     pub(in crate::messages) fn encode(&self, out: &mut Vec<u8>) {

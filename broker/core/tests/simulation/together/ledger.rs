@@ -257,7 +257,9 @@ impl Ledger {
             "the stored messages"
         );
 
-        let tally = |key| work.ties().get(key).and_then(|tie| tie.set).map(|set| set.tally());
+        let tally = |key| {
+            work.relations().get(key).and_then(|relation| relation.set).map(|set| set.tally())
+        };
         let delayed: BTreeMap<_, _> = work
             .delayed()
             .iter()

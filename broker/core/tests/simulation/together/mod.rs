@@ -20,9 +20,9 @@ use qwerq_core::entry::{Cancelled, ItemHead, ItemWriter, Origin, PUBLISH_KIND};
 use qwerq_core::options::{OnExpiry, OnFailure, OnFull, OnUnmatched};
 use qwerq_core::stored::key_hash;
 use qwerq_core::{
-    Body, DelayedMessage, Delivery, Dispatch, GroupId, Holder, MessageId, Millis, NewTie, Part,
-    Pending, Priority, Properties, Queue, QueueId, QueueOptions, Rate, Seq, SessionId, Set, State,
-    SubscriptionKey,
+    Body, DelayedMessage, Delivery, Dispatch, GroupId, Holder, MessageId, Millis, NewRelation,
+    Part, Pending, Priority, Properties, Queue, QueueId, QueueOptions, Rate, Seq, SessionId, Set,
+    State, SubscriptionKey,
 };
 
 use crate::random::Random;
@@ -199,7 +199,7 @@ impl World {
         self.names += 1;
         let mut new = Published { name: self.names, ..Published::default() };
         let delay_key = self.any(&["", "", "", "", "", "", "a", "b"]);
-        let mut tie = NewTie { latest: 0, set: None, part: None };
+        let mut relation = NewRelation { latest: 0, set: None, part: None };
         if delay_key.is_empty() && self.dice.one_in(3) {
             let key = self.dice.below(2);
             if self.is_duplicate(key) {
@@ -212,13 +212,13 @@ impl World {
             let waits_under = if delay_key == "a" { "b" } else { self.any(&["a", "a", "b"]) };
             if let Some(set) = self
                 .queue(WORK)
-                .tied_holder(&self.pending, self.now, waits_under)
+                .holder_relation(&self.pending, self.now, waits_under)
                 .set
                 .filter(|_| waits_under != delay_key)
             {
                 let index = self.dice.within_u32(0, set.tally().count - 1);
                 new.part = Some((name_of(set.id), index));
-                tie.part = Some(Part {
+                relation.part = Some(Part {
                     queue: WORK,
                     waiting: waits_under.into(),
                     index,
@@ -233,10 +233,10 @@ impl World {
             };
         }
 
-        if !delay_key.is_empty() && !self.take_delay_key(delay_key, &mut new, &mut tie) {
+        if !delay_key.is_empty() && !self.take_delay_key(delay_key, &mut new, &mut relation) {
             return;
         }
-        let due = if tie.latest == 0 { new.due } else { new.due.min(tie.latest) };
+        let due = if relation.latest == 0 { new.due } else { new.due.min(relation.latest) };
         let properties = Properties {
             key: self.any(&[0, 0, 0, 1, 2]),
             expires_at: if self.dice.one_in(5) {
@@ -257,10 +257,10 @@ impl World {
                 replaced,
                 Some((due, DelayedMessage { size: new.name, properties })),
             );
-            self.pending.tie_holder(
+            self.pending.set_holder_relation(
                 WORK,
                 delay_key,
-                Holder { latest: tie.latest, set: tie.set.clone() },
+                Holder { latest: relation.latest, set: relation.set.clone() },
             );
         }
 
@@ -271,7 +271,7 @@ impl World {
             &mut payload,
             head,
             delay_key,
-            (!tie.is_none()).then(|| Box::new(tie)),
+            (!relation.is_none()).then(|| Box::new(relation)),
             |out| out.push(0),
         );
         self.write(PUBLISH_KIND, payload, Meaning::Published(new));
@@ -279,21 +279,26 @@ impl World {
 
     /// Lets a message wait for parts, or gives it a latest time. `false`: it repeats the message
     /// that waits.
-    fn take_delay_key(&mut self, delay_key: &str, new: &mut Published, tie: &mut NewTie) -> bool {
-        let holder = self.queue(WORK).tied_holder(&self.pending, self.now, delay_key);
+    fn take_delay_key(
+        &mut self,
+        delay_key: &str,
+        new: &mut Published,
+        relation: &mut NewRelation,
+    ) -> bool {
+        let holder = self.queue(WORK).holder_relation(&self.pending, self.now, delay_key);
         let mut max_delay_ms = None;
         if delay_key == "a" || self.dice.one_in(3) {
             let (count, group) = if self.dice.one_in(6) { (1, "") } else { (3, "render") };
             if holder.repeated_by(count, group).is_some() {
                 return false;
             }
-            (new.due, new.parts, tie.set) =
+            (new.due, new.parts, relation.set) =
                 (new.due + 200, Some(count), Set::new(id_of(new.name), count, group, &[]));
         } else {
             max_delay_ms = Some(self.dice.within(1, 60));
         }
         new.max_due = max_delay_ms.map(|ms| self.now + ms);
-        tie.latest = holder.limit(self.now, new.due, max_delay_ms).1;
+        relation.latest = holder.limit(self.now, new.due, max_delay_ms).1;
         true
     }
 
@@ -532,7 +537,7 @@ impl World {
     }
 
     /// Consumers acknowledge all that they get. Then the queue is empty, each unique key is free,
-    /// and no tie is left.
+    /// and no relation is left.
     fn drain(&mut self) {
         self.has_room = true;
         for _ in 0..1_000 {
@@ -560,7 +565,7 @@ impl World {
 
         self.checkpoint();
         self.crash();
-        assert!(self.queue(WORK).ties().is_empty(), "a tie outlives its message");
+        assert!(self.queue(WORK).relations().is_empty(), "a relation outlives its message");
     }
 }
 

@@ -8,7 +8,7 @@ use crate::shard::admin::committer::Committer;
 use crate::shard::audit::value;
 use crate::shard::connections::reply::Handled;
 use crate::shard::lookup::queue_of;
-use crate::shard::publish::ties::wire_parts;
+use crate::shard::publish::relations::wire_parts;
 
 impl Committer<'_> {
     pub(in crate::shard) fn release_set(
@@ -19,8 +19,8 @@ impl Committer<'_> {
         self.commit()?;
         let queue = queue_of(self.state(), &request.queue)?;
         let holder = queue.delayed().holder(&request.delay_key, self.clock().now());
-        let found =
-            holder.and_then(|key| Some((key, queue.delayed().get(key)?, queue.ties().set(key)?)));
+        let found = holder
+            .and_then(|key| Some((key, queue.delayed().get(key)?, queue.relations().set(key)?)));
         let Some((key, message, set)) = found else {
             let text = format!(
                 "no message of queue `{}` waits for parts under the delay key `{}`",

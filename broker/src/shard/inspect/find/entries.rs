@@ -17,7 +17,7 @@ use crate::shard::Fault;
 use crate::shard::dead_letters::version_in;
 use crate::shard::inspect::messages::SETTLED;
 use crate::shard::inspect::{Reader, View, records};
-use crate::shard::publish::ties::wire_parts;
+use crate::shard::publish::relations::wire_parts;
 
 /// The groups for which a message in the queue gets an entry.
 #[derive(Debug, Clone, Copy)]
@@ -50,7 +50,7 @@ impl Reader<'_> {
         Ok(match hit.place {
             Place::Delayed(key) => {
                 let due_at_ms = Some(self.view.clock.wall_at(key.due));
-                let set = queue.ties().set(key);
+                let set = queue.relations().set(key);
                 let (percent, progress_text) = set.map(|set| progress_of(&set)).unwrap_or_default();
                 vec![wire::Tracked {
                     state: state::DELAYED.to_owned(),

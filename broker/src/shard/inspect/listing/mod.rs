@@ -9,14 +9,14 @@ use std::fmt;
 use bytes::Bytes;
 use prost::Message;
 use qwerq_core::stored::split_attachment;
-use qwerq_core::{DelayedKey, DelayedMessage, Millis, QueueId, Seq, Space, Tie};
+use qwerq_core::{DelayedKey, DelayedMessage, Millis, QueueId, Relation, Seq, Space};
 use qwerq_proto::{ErrorCode, excerpt, wire};
 
 use super::{Reader, View};
 use crate::limits::LISTED_MAX;
 use crate::shard::connections::reply::Handled;
 use crate::shard::lookup::queue_of;
-use crate::shard::publish::ties::wire_parts;
+use crate::shard::publish::relations::wire_parts;
 
 /// Payload and header bytes of a page, unless it has one message only.
 const PAGE_BYTES: u64 = 2 << 20;
@@ -147,13 +147,13 @@ impl Reader<'_> {
                 _ => DelayedKey::of_position(number),
             };
             let message = Some(wire::Delivered { seq, ..message });
-            let tie = self.view.listed_tie(page.queue, place).unwrap_or_default();
+            let relation = self.view.listed_relation(page.queue, place).unwrap_or_default();
             messages.push(wire::StoredMessage {
                 message,
                 due_at_ms,
                 expires_at_ms,
                 attachment,
-                ..tie
+                ..relation
             });
         }
         let next = page.next.map(|cursor| cursor.to_string()).unwrap_or_default();
@@ -182,10 +182,10 @@ impl View<'_> {
         Ok(Page::of(queue.id, holder.into_iter().map(place), max))
     }
 
-    /// The fields of a listed message that say what it is tied to.
-    fn listed_tie(&self, queue: QueueId, place: DelayedKey) -> Option<wire::StoredMessage> {
+    /// The fields of a listed message that say what it is related to.
+    fn listed_relation(&self, queue: QueueId, place: DelayedKey) -> Option<wire::StoredMessage> {
         let holder = self.state.queue(queue)?;
-        let Tie { latest, set, part } = holder.ties().get(place)?;
+        let Relation { latest, set, part } = holder.relations().get(place)?;
         // A load of a `.dlq` is a redrive. The consumers of a named dead letter queue do not do the
         // work of a part.
         let part = part.filter(|part| !part.is_dead_letter || holder.is_dlq());

@@ -6,7 +6,7 @@ use qwerq_proto::wire;
 use crate::problems::{Problem, Report, remedy};
 use crate::quantity::{age, counted};
 use crate::shard::inspect::View;
-use crate::shard::publish::ties::wire_parts;
+use crate::shard::publish::relations::wire_parts;
 
 impl View<'_> {
     /// Describes the stuck set with the earliest deadline.
@@ -42,7 +42,7 @@ impl View<'_> {
         waiting: DelayedKey,
         explanation: &mut wire::Explanation,
     ) {
-        let Some(parts) = queue.ties().set(waiting).as_ref().map(wire_parts) else { return };
+        let Some(parts) = queue.relations().set(waiting).as_ref().map(wire_parts) else { return };
         let mut facts = vec![parts.summary()];
         let mut details = vec![
             ("parts", parts.count),

@@ -1,0 +1,292 @@
+//! The data format version, which is shared by entries, rows and the store.
+//!
+//! A value is written in the oldest format that can hold it, and every format up to the newest is
+//! read. So an older version opens the directory, and an older node follows the log, as long as no
+//! newer feature is used. docs/adr/storage/0027 explains the design.
+//!
+//! # Optional kinds
+//!
+//! A reader refuses an entry or a row of a kind that it does not know, unless the kind is in one of
+//! the ranges below. It skips those. Commits a5a4c78 and ab5d279 refuse them too. So only format 4
+//! and later may write them, and this version writes none.
+//!
+//! Use an optional kind only for data that may be lost or stale, such as a history. Data that
+//! changes a delivery, such as a priority or a schedule, needs a required kind and a new format: a
+//! node that skipped it would deliver differently.
+
+use std::ops::RangeInclusive;
+
+use crate::encoding::codec::{DecodeError, Decoder, put_varint};
+
+/// The optional kinds of entries. Kinds from 64 on are the records of a cluster.
+pub(crate) const OPTIONAL_ENTRIES: RangeInclusive<u8> = 48..=63;
+
+/// The optional kinds of rows, by the first byte of the key.
+pub(crate) const OPTIONAL_ROWS: RangeInclusive<u8> = b'a'..=b'z';
+
+/// The optional kinds of a queue's rows, by the byte after the queue's id. Such a row is deleted
+/// with its queue.
+pub(crate) const OPTIONAL_QUEUE_ROWS: RangeInclusive<u8> = 128..=255;
+
+/// A format, by its number.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Format(pub u8);
+
+impl Format {
+    /// The format of commit a5a4c78.
+    pub const FIRST: Format = Format(1);
+
+    /// Tokens with rights, since commit 41785c0. An older version would let everybody in, so it
+    /// must not open data with tokens.
+    pub const TOKENS: Format = Format(2);
+
+    /// A store that leaves large messages in the journal, since commit e17614b3.
+    ///
+    /// Only a node's own store has this format. No entry, row or snapshot does, so a leader never
+    /// demands it of another node. It must not: commit ab5d279 reads this format but announces 2.
+    pub const KEPT_MESSAGES: Format = Format(3);
+
+    /// Lanes, priorities, limits, pauses, delay keys and schedules.
+    ///
+    /// The state notes its first use in [`Format::ROW`]. The store repeats the number where older
+    /// versions look before they open it.
+    pub const FLOW_CONTROL: Format = Format(4);
+
+    /// Value rules that a queue enforces, and filters of groups.
+    pub const VALUES: Format = Format(5);
+
+    /// Queues whose groups must be declared, and tokens that are limited to a group.
+    pub const GROUPS: Format = Format(6);
+
+    /// The store of a cluster's node that leaves large messages in the journal. An older node would
+    /// reuse their segments.
+    ///
+    /// As with [`Format::KEPT_MESSAGES`], no entry, row or snapshot has this format, and no node
+    /// demands it of another one.
+    pub const KEPT_BY_NODE: Format = Format(7);
+
+    /// Queues that name their dead letter queue, have labels, or have given out receipts.
+    pub const RECEIPTS: Format = Format(8);
+
+    /// All that version 0.1.1 adds. docs/operations/upgrading.md lists it.
+    pub const V0_1_1: Format = Format(9);
+
+    /// All that version 0.1.2 adds. docs/operations/upgrading.md lists it.
+    pub const V0_1_2: Format = Format(10);
+
+    /// All that version 0.1.3 adds. docs/operations/upgrading.md lists it.
+    pub const V0_1_3: Format = Format(11);
+
+    /// The newest format of entries and rows that this version reads. A node announces it to the
+    /// other nodes.
+    pub const NEWEST: Format = Format::V0_1_3;
+
+    /// The oldest release that reads this format, as the changelog names it.
+    #[must_use]
+    pub fn oldest_release(self) -> &'static str {
+        match self.0 {
+            ..=1 => "a5a4c78",
+            2..=3 => "ab5d279",
+            4..=8 => "e62baadc",
+            9 => "0.1.1",
+            10 => "0.1.2",
+            11.. => "0.1.3",
+        }
+    }
+
+    /// Splits what is stored of a token into its format and its content. From format 6 on a 0 and
+    /// the format come first. No protobuf message begins with a 0, so an older version could not
+    /// read such a token even if it opened the data.
+    #[must_use]
+    pub fn of_token(facts: &[u8]) -> (Format, &[u8]) {
+        match facts {
+            [0, format, content @ ..] => (Format(*format), content),
+            content => (Format::TOKENS, content),
+        }
+    }
+
+    /// What comes before the content of a token of this format. [`Format::of_token`] reads it.
+    #[must_use]
+    pub fn token_prefix(self) -> Vec<u8> {
+        if self > Format::TOKENS { vec![0, self.0] } else { Vec::new() }
+    }
+}
+
+impl Default for Format {
+    fn default() -> Format {
+        Format::FIRST
+    }
+}
+
+/// Declares an enum of stored kinds from a table. Each line has a kind, its byte, and the format
+/// that introduced it.
+macro_rules! stored_kinds {
+    ($(#[$doc:meta])* $vis:vis enum $name:ident { $($kind:ident = $byte:literal, since $format:ident;)+ }) => {
+        $(#[$doc])*
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        #[repr(u8)]
+        $vis enum $name {
+            $(#[doc = concat!("Stored as `", stringify!($byte), "`.")] $kind = $byte,)+
+        }
+
+        impl $name {
+            /// The stored byte.
+            #[must_use]
+            $vis const fn byte(self) -> u8 {
+                self as u8
+            }
+
+            /// The kind with this byte, if this version knows it.
+            #[must_use]
+            $vis fn from_byte(byte: u8) -> Option<$name> {
+                match byte {
+                    $($byte => Some($name::$kind),)+
+                    _ => None,
+                }
+            }
+
+            /// The oldest format that has this kind.
+            #[must_use]
+            $vis fn format(self) -> $crate::Format {
+                match self {
+                    $($name::$kind => $crate::Format::$format,)+
+                }
+            }
+        }
+    };
+}
+pub(crate) use stored_kinds;
+
+/// A number among others that are stored one after the other.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Field {
+    value: u64,
+    /// The format that brought it.
+    since: Format,
+    /// What it is where it is not stored.
+    unset: u64,
+}
+
+impl Field {
+    /// One that every format has.
+    pub(crate) fn first(value: u64) -> Field {
+        Field::since(Format::FIRST, value)
+    }
+
+    /// One that a later format has brought. It is 0 where it is not stored.
+    pub(crate) fn since(since: Format, value: u64) -> Field {
+        Field { value, since, unset: 0 }
+    }
+
+    /// The same for one that has another value where it is not stored.
+    pub(crate) fn unless(self, unset: u64) -> Field {
+        Field { unset, ..self }
+    }
+}
+
+/// The oldest format that holds these numbers.
+pub(crate) fn needed(fields: &[Field]) -> Format {
+    fields
+        .iter()
+        .filter(|field| field.value != field.unset)
+        .map(|field| field.since)
+        .max()
+        .unwrap_or(Format::FIRST)
+}
+
+/// Appends the format and the numbers that it has.
+pub(crate) fn put_fields(out: &mut Vec<u8>, fields: &[Field]) {
+    let format = needed(fields);
+    out.push(format.0);
+    fields
+        .iter()
+        .filter(|field| field.since <= format)
+        .for_each(|field| put_varint(out, field.value));
+}
+
+/// Reads the format of what [`put_fields`] wrote.
+pub(crate) fn format(from: &mut Decoder<'_>, what: &'static str) -> Result<Format, DecodeError> {
+    from.version(what, Format::NEWEST.0).map(Format)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Applied, Body, Entry, QueueOptions, State};
+
+    /// A state with the queue 0, and no changes to write.
+    fn with_a_queue() -> State {
+        let mut state = State::default();
+        state.apply(Entry { now: 5, body: state.create_queue("orders", QueueOptions::default()) });
+        state.take_changes();
+        state
+    }
+
+    #[test]
+    fn an_entry_of_an_optional_kind_is_skipped_and_only_moves_the_clock() {
+        for kind in [48, 63] {
+            let mut state = with_a_queue();
+            let mut expected = with_a_queue();
+            // The version, the time, and content of a later format.
+            let entry = Entry::decode(kind, &[1, 9, 0xff, 0xff]).unwrap();
+            assert_eq!(entry, Entry { now: 9, body: Body::Skipped { kind } });
+            assert_eq!(state.apply(entry), Applied::Nothing);
+            expected.clock = 9;
+            assert_eq!(state.take_changes().rows, expected.take_changes().rows);
+        }
+    }
+
+    #[test]
+    fn a_row_of_an_optional_kind_is_skipped_and_no_checkpoint_changes_it() {
+        for key in [
+            b"a".to_vec(),
+            b"z and more".to_vec(),
+            b"Q\0\0\0\0\x80".to_vec(),
+            b"Q\0\0\0\0\xffmore".to_vec(),
+        ] {
+            let mut state = with_a_queue();
+            assert_eq!(state.load(&key, b"content of a later format"), Ok(()), "{key:?}");
+            assert_eq!(state.take_changes().rows, with_a_queue().take_changes().rows, "{key:?}");
+        }
+    }
+
+    #[test]
+    fn an_unknown_kind_that_is_not_optional_is_refused_with_its_number() {
+        let newer = |what, number: u8| DecodeError::Newer { what, number: u64::from(number) };
+        for kind in [41, 64] {
+            assert_eq!(Entry::decode(kind, &[1, 9]), Err(newer("entry type", kind)));
+        }
+        for kind in [b'Z', b'a' - 1, b'z' + 1] {
+            assert_eq!(with_a_queue().load(&[kind], b""), Err(newer("row type", kind)));
+        }
+        assert_eq!(with_a_queue().load(b"Q\0\0\0\0\x7f", b""), Err(newer("queue row", 127)));
+    }
+
+    #[test]
+    fn a_value_is_written_in_the_oldest_format_that_holds_it() {
+        let fields = |newer, newest| {
+            [
+                Field::first(7),
+                Field { value: newer, since: Format(2), unset: 5 },
+                Field { value: newest, since: Format(3), unset: 0 },
+            ]
+        };
+        for (newer, newest, expected) in
+            [(5, 0, &[1, 7][..]), (0, 0, &[2, 7, 0]), (5, 9, &[3, 7, 5, 9])]
+        {
+            let mut out = Vec::new();
+            put_fields(&mut out, &fields(newer, newest));
+            assert_eq!(out, expected, "{newer} {newest}");
+        }
+    }
+
+    #[test]
+    fn what_a_newer_version_had_to_write_is_refused_with_its_number() {
+        let newer = [Format::NEWEST.0 + 1, 0];
+        let refused = format(&mut Decoder::new(&newer), "queue options version").unwrap_err();
+        assert_eq!(
+            refused,
+            DecodeError::Newer { what: "queue options version", number: u64::from(newer[0]) }
+        );
+    }
+}

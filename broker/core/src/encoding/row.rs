@@ -1,0 +1,616 @@
+//! Defines and decodes the store's rows. The table below is the complete format, except for message
+//! payloads, which are stored separately.
+//!
+//! | key | value |
+//! |---|---|
+//! | `A` | the format, from the first use of format 4 on; an older version refuses this row before it reads another |
+//! | `S` | shard: clock, epoch, next queue id, next group id, a 0 that was a count |
+//! | `F` hash | a descriptor file |
+//! | `F` 32 zeros | the steps of the wall clock; commit a5a4c78 takes them for a file that no contract refers to |
+//! | `F` 11 zeros, 1, client, day | what is known of a client that was seen on that day; commit a5a4c78 takes it for such a file as well |
+//! | `F` 11 zeros, 2 or 3, time, number | a record of the audit trail, of a change or a refusal; the same is true of it |
+//! | `F` 11 zeros, 4, queue | the stored messages that a group has handled; releases before 0.1.2 take it for such a file |
+//! | `F` 11 zeros, 9, 20 zeros | the broker id; the core treats it as a file that no contract refers to |
+//! | `Q` queue `0` | queue: name, options, next_seq, active schema version |
+//! | `Q` queue `1` version | a schema version |
+//! | `Q` queue `2` group | group: filter, floor, settled intervals, attempts; from format 9 on, the leases with receipts |
+//! | `Q` queue `3` chunk | sizes, times and properties of 1,024 sequences |
+//! | `Q` queue `4` key | an idempotency key, until rows are packed |
+//! | `Q` queue `30` | contract: retired versions, how many were deleted |
+//! | `Q` queue `5` due number | a delayed message: size, properties, delay key; until rows are packed |
+//! | `Q` queue `6` client | publishes that a client may send again |
+//! | `Q` queue `7` group | controls of a group, or without one of the queue: pause, own options, exceptions for lanes |
+//! | `Q` queue `10` name | a schedule: its times, its message, whether it is paused |
+//! | `Q` queue `11` name | the progress of a schedule: its last time, its last run, its counts |
+//! | `Q` queue `12` due number | a relation of a message: its latest time, its set of parts, or the set that it is a part of; due 0: by position |
+//! | `Q` queue `13` number index | a published part of the set that waits under this number: id, digest, queue and place |
+//! | `Q` queue `14` block | tombstones for a block of 1,024 idempotency keys: see `packed_rows.rs` |
+//! | `Q` queue `14` block slot | idempotency keys of that block, from this slot on |
+//! | `Q` queue `15` block | tombstones for a block of 1,024 delayed messages |
+//! | `Q` queue `15` block slot | delayed messages of that block, starting with the one in this slot |
+//! | `T` name | a token: its format from format 6 on, a hash of its secret, and what it may do |
+//! | `a` to `z`; `Q` queue `128` to `255` | optional rows of later formats, which this version skips: see `format.rs` |
+//!
+//! The records of a queue have the rows `0` and `3`, under the queue's number with the highest bit
+//! set. They need format 9.
+//!
+//! Numbers in keys are big-endian, so that a queue's rows are neighbours and load in this order.
+
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use crate::controls::Controls;
+use crate::dedup::Remembered;
+use crate::dedup::retries::ClientId;
+use crate::delayed::DelayedKey;
+use crate::encoding::codec::{DecodeError, Decoder, put_varint};
+use crate::encoding::format::{self, Format, OPTIONAL_QUEUE_ROWS, OPTIONAL_ROWS, stored_kinds};
+use crate::encoding::packed_rows::PackedRow;
+use crate::fan_in::relation::Relation;
+use crate::fan_in::roster::{Member, Slot};
+use crate::group::Group;
+use crate::history::audit;
+use crate::history::seen_clients;
+use crate::history::wall_clock::WallClock;
+use crate::ids::{GroupId, MessageId, QueueId};
+use crate::messages::Messages;
+use crate::queue::Queue;
+use crate::queue::handled::{self, Handled};
+use crate::queue::schema::{SchemaFile, SchemaRecord};
+use crate::schedule;
+use crate::state::State;
+
+const VERSION: u8 = 1;
+
+stored_kinds! {
+    /// The kind of a row: the first byte of its key.
+    pub(crate) enum RowKind {
+        Format = b'A', since FIRST;
+        File = b'F', since FIRST;
+        Queue = b'Q', since FIRST;
+        Shard = b'S', since FIRST;
+        Token = b'T', since TOKENS;
+    }
+}
+
+stored_kinds! {
+    /// The kind of a queue's row: the byte after the queue's id. The content of a row may need a
+    /// later format than its kind.
+    pub(crate) enum QueueRow {
+        Queue = 0, since FIRST;
+        SchemaVersion = 1, since FIRST;
+        Group = 2, since FIRST;
+        Chunk = 3, since FIRST;
+        IdempotencyKey = 4, since FIRST;
+        Delayed = 5, since FIRST;
+        Retries = 6, since FIRST;
+        Controls = 7, since FLOW_CONTROL;
+        Schedule = 10, since FLOW_CONTROL;
+        ScheduleProgress = 11, since FLOW_CONTROL;
+        Relation = 12, since V0_1_1;
+        Member = 13, since V0_1_2;
+        KeyBlock = 14, since V0_1_2;
+        DelayedBlock = 15, since V0_1_2;
+        SchemaMarks = 30, since FIRST;
+    }
+}
+
+/// The pseudo hash of the wall clock's row.
+const WALL_CLOCK: [u8; 32] = [0; 32];
+
+/// A change of one row of the store.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum RowChange {
+    /// The row has this value now.
+    Put {
+        /// The key.
+        key: Vec<u8>,
+        /// The value.
+        value: Vec<u8>,
+    },
+    /// The row is gone.
+    Delete {
+        /// The key.
+        key: Vec<u8>,
+    },
+    /// All rows whose key starts so are gone. Comes before the puts of the same checkpoint.
+    DeletePrefix {
+        /// The start of their keys.
+        prefix: Vec<u8>,
+    },
+    /// All rows in a range of keys are gone. Comes before the puts of the same checkpoint into that
+    /// range.
+    DeleteRange {
+        /// The lowest key and the highest.
+        keys: Box<RangeInclusive<Vec<u8>>>,
+    },
+}
+
+fn queue_key(id: QueueId, part: QueueRow) -> Vec<u8> {
+    let mut key = Vec::with_capacity(16);
+    key.push(RowKind::Queue.byte());
+    key.extend_from_slice(&id.0.to_be_bytes());
+    key.push(part.byte());
+    key
+}
+
+pub(crate) fn keyed(id: QueueId, part: QueueRow, rest: &[u8]) -> Vec<u8> {
+    let mut key = queue_key(id, part);
+    key.extend_from_slice(rest);
+    key
+}
+
+fn put(key: Vec<u8>, encode: impl FnOnce(&mut Vec<u8>)) -> RowChange {
+    let mut value = Vec::with_capacity(64);
+    encode(&mut value);
+    RowChange::Put { key, value }
+}
+
+pub(crate) fn shard(state: &State) -> RowChange {
+    put(vec![RowKind::Shard.byte()], |out| {
+        out.push(VERSION);
+        for value in
+            [state.clock, state.epoch, u64::from(state.next_queue), u64::from(state.next_group), 0]
+        {
+            put_varint(out, value);
+        }
+    })
+}
+
+pub(crate) fn format(format: Format) -> RowChange {
+    put(Format::ROW.to_vec(), |out| out.push(format.0))
+}
+
+pub(crate) fn dropped(id: QueueId) -> RowChange {
+    let mut prefix = queue_key(id, QueueRow::Queue);
+    prefix.pop();
+    RowChange::DeletePrefix { prefix }
+}
+
+/// Deletes a queue's rows of one kind.
+pub(crate) fn delete_all(id: QueueId, kind: QueueRow) -> RowChange {
+    RowChange::DeletePrefix { prefix: queue_key(id, kind) }
+}
+
+pub(crate) fn queue(queue: &Queue) -> RowChange {
+    put(queue_key(queue.id, QueueRow::Queue), |out| queue.encode(out))
+}
+
+pub(crate) fn schema(queue: &Queue, version: u32) -> RowChange {
+    let key = keyed(queue.id, QueueRow::SchemaVersion, &version.to_be_bytes());
+    match queue.schemas.version(version) {
+        Some(record) => put(key, |out| record.encode(out)),
+        None => RowChange::Delete { key },
+    }
+}
+
+pub(crate) fn schema_marks(queue: &Queue) -> RowChange {
+    put(queue_key(queue.id, QueueRow::SchemaMarks), |out| queue.schemas.encode_marks(out))
+}
+
+pub(crate) fn group(queue: &Queue, group: GroupId) -> RowChange {
+    let key = keyed(queue.id, QueueRow::Group, &group.0.to_be_bytes());
+    match queue.groups.get(&group) {
+        Some(group) => put(key, |out| group.encode(out)),
+        None => RowChange::Delete { key },
+    }
+}
+
+pub(crate) fn controls(queue: &Queue, group: Option<GroupId>) -> RowChange {
+    let mut key = queue_key(queue.id, QueueRow::Controls);
+    key.extend(group.iter().flat_map(|group| group.0.to_be_bytes()));
+    match queue.controls(group).filter(|controls| **controls != Controls::default()) {
+        Some(controls) => put(key, |out| controls.encode(out)),
+        None => RowChange::Delete { key },
+    }
+}
+
+pub(crate) fn chunk(queue: &Queue, number: u64) -> RowChange {
+    let key = keyed(queue.id, QueueRow::Chunk, &number.to_be_bytes());
+    if queue.messages.chunk_is_live(number) {
+        put(key, |out| queue.messages.encode_chunk(number, out))
+    } else {
+        RowChange::Delete { key }
+    }
+}
+
+/// LMDB keys are at most 511 bytes, an idempotency key may be longer: the row's key is then its
+/// beginning and a hash.
+fn dedup_key(id: QueueId, text: &str) -> Vec<u8> {
+    const PLAIN_BYTES_MAX: usize = 400;
+    if text.len() <= PLAIN_BYTES_MAX {
+        return keyed(id, QueueRow::IdempotencyKey, text.as_bytes());
+    }
+    let mut key = keyed(id, QueueRow::IdempotencyKey, &text.as_bytes()[..PLAIN_BYTES_MAX]);
+    key.extend_from_slice(&crate::stored::key_hash(text).to_be_bytes());
+    key.extend_from_slice(&(text.len() as u64).to_be_bytes());
+    key
+}
+
+pub(crate) fn dedup(id: QueueId, text: &str, remembered: Option<Remembered>) -> RowChange {
+    let key = dedup_key(id, text);
+    match remembered {
+        Some(remembered) => put(key, |out| {
+            out.push(VERSION);
+            out.extend_from_slice(&remembered.id.0);
+            put_varint(out, remembered.seq.map_or(0, |seq| seq + 1));
+            put_varint(out, remembered.until);
+            out.extend_from_slice(text.as_bytes());
+        }),
+        None => RowChange::Delete { key },
+    }
+}
+
+pub(crate) fn retries(queue: &Queue, client: ClientId) -> RowChange {
+    let key = keyed(queue.id, QueueRow::Retries, &client);
+    let mut value = Vec::new();
+    if queue.retries.encode(&client, &mut value) {
+        RowChange::Put { key, value }
+    } else {
+        RowChange::Delete { key }
+    }
+}
+
+fn delayed_key(id: QueueId, at: DelayedKey) -> Vec<u8> {
+    [&queue_key(id, QueueRow::Delayed)[..], &at.due.to_be_bytes(), &at.number.to_be_bytes()]
+        .concat()
+}
+
+pub(crate) fn delayed(queue: &Queue, at: DelayedKey) -> RowChange {
+    let key = delayed_key(queue.id, at);
+    let mut value = vec![VERSION];
+    if queue.delayed.encode(at, &mut value) {
+        RowChange::Put { key, value }
+    } else {
+        RowChange::Delete { key }
+    }
+}
+
+/// Returns the single row of a delayed message from a packed row.
+pub(crate) fn encoded_delayed(id: QueueId, at: DelayedKey, message: &[u8]) -> RowChange {
+    RowChange::Put { key: delayed_key(id, at), value: [&[VERSION], message].concat() }
+}
+
+pub(crate) fn delayed_through(queue: &Queue, last: DelayedKey) -> RowChange {
+    RowChange::DeleteRange {
+        keys: Box::new(delayed_key(queue.id, DelayedKey::FIRST)..=delayed_key(queue.id, last)),
+    }
+}
+
+fn relation_key(id: QueueId, place: DelayedKey) -> Vec<u8> {
+    [&queue_key(id, QueueRow::Relation)[..], &place.due.to_be_bytes(), &place.number.to_be_bytes()]
+        .concat()
+}
+
+pub(crate) fn build_related_item(queue: &Queue, place: DelayedKey) -> RowChange {
+    let key = relation_key(queue.id, place);
+    match queue.relations.row(place) {
+        Some(row) => RowChange::Put { key, value: row.to_vec() },
+        None => RowChange::Delete { key },
+    }
+}
+
+pub(crate) fn relations_between(id: QueueId, first: DelayedKey, last: DelayedKey) -> RowChange {
+    RowChange::DeleteRange { keys: Box::new(relation_key(id, first)..=relation_key(id, last)) }
+}
+
+fn member_key(id: QueueId, slot: Slot) -> Vec<u8> {
+    [&queue_key(id, QueueRow::Member)[..], &slot.set.to_be_bytes(), &slot.index.to_be_bytes()]
+        .concat()
+}
+
+/// Returns `None` if the roster was removed. [`removed_roster`] then deletes the row.
+pub(crate) fn member(queue: &Queue, slot: Slot) -> Option<RowChange> {
+    Some(RowChange::Put {
+        value: queue.rosters.row(slot)?.to_vec(),
+        key: member_key(queue.id, slot),
+    })
+}
+
+pub(crate) fn removed_roster(id: QueueId, set: u64) -> RowChange {
+    let (first, last) = Slot::all_of(set).into_inner();
+    RowChange::DeleteRange { keys: Box::new(member_key(id, first)..=member_key(id, last)) }
+}
+
+pub(crate) fn schedule(state: &State, of: &schedule::Key) -> RowChange {
+    let key = keyed(of.0, QueueRow::Schedule, of.1.as_bytes());
+    match state.schedules.get(of) {
+        Some(schedule) => put(key, |out| schedule.encode(out)),
+        None => RowChange::Delete { key },
+    }
+}
+
+pub(crate) fn schedule_progress(state: &State, of: &schedule::Key) -> RowChange {
+    let key = keyed(of.0, QueueRow::ScheduleProgress, of.1.as_bytes());
+    match state.schedules.get(of) {
+        Some(schedule) => put(key, |out| schedule.progress.encode(out)),
+        None => RowChange::Delete { key },
+    }
+}
+
+pub(crate) fn wall_clock(clock: &WallClock) -> RowChange {
+    put([&[RowKind::File.byte()][..], &WALL_CLOCK].concat(), |out| clock.encode(out))
+}
+
+/// A row that is stored as a descriptor file, under a pseudo hash.
+pub(crate) fn noted(pseudo_hash: &[u8; 32], value: Option<Vec<u8>>) -> RowChange {
+    let key = [&[RowKind::File.byte()][..], pseudo_hash].concat();
+    match value {
+        Some(value) => RowChange::Put { key, value },
+        None => RowChange::Delete { key },
+    }
+}
+
+pub(crate) fn token(name: &str, facts: Option<&Arc<[u8]>>) -> RowChange {
+    let key = [&[RowKind::Token.byte()][..], name.as_bytes()].concat();
+    match facts {
+        Some(facts) => put(key, |out| out.extend_from_slice(facts)),
+        None => RowChange::Delete { key },
+    }
+}
+
+pub(crate) fn file(hash: [u8; 32], file: Option<&SchemaFile>) -> RowChange {
+    let mut key = vec![RowKind::File.byte()];
+    key.extend_from_slice(&hash);
+    match file {
+        Some(file) => put(key, |out| out.extend_from_slice(&file.bytes)),
+        None => RowChange::Delete { key },
+    }
+}
+
+impl Format {
+    /// The key of the row that notes the first use of a format from [`Format::FLOW_CONTROL`] on.
+    /// Its value is the format's number.
+    pub const ROW: &'static [u8] = &[RowKind::Format.byte()];
+
+    /// The oldest format that holds a row of the state. An unknown kind of row counts as one of the
+    /// newest format. [`Format::ROW`] itself needs none.
+    #[must_use]
+    pub fn of_row(key: &[u8], value: &[u8]) -> Format {
+        match (
+            key.first().copied().and_then(RowKind::from_byte),
+            key.get(5).copied().and_then(QueueRow::from_byte),
+        ) {
+            (Some(RowKind::Token), _) => Format::of_token(value).0,
+            (Some(RowKind::Queue), Some(_))
+                if QueueId(u32::from_be_bytes([key[1], key[2], key[3], key[4]])).is_records() =>
+            {
+                Format::V0_1_1
+            }
+            (Some(RowKind::Queue), Some(part)) => {
+                format_of_part(part, &mut Decoder::new(value)).unwrap_or(Format::NEWEST)
+            }
+            (Some(RowKind::Queue) | None, _) => Format::NEWEST,
+            (Some(kind), _) => kind.format(),
+        }
+    }
+}
+
+/// The oldest format that holds a row of a queue.
+fn format_of_part(part: QueueRow, from: &mut Decoder<'_>) -> Result<Format, DecodeError> {
+    let first_if = |is_plain| if is_plain { Format::FIRST } else { Format::FLOW_CONTROL };
+    Ok(match part {
+        QueueRow::Queue => Queue::decode(QueueId(0), from)?.options.format(),
+        QueueRow::Chunk => {
+            let mut messages = Messages::default();
+            messages.decode_chunk(0, from)?;
+            if messages.has_find_hashes() {
+                Format::V0_1_1
+            } else {
+                first_if(messages.plain_from() == 0)
+            }
+        }
+        QueueRow::Delayed => {
+            let version = from.byte()?;
+            let _size = from.varint()?;
+            let _key = from.array::<8>()?;
+            let _expiry = from.varint()?;
+            if from.is_empty() {
+                return Ok(first_if(version == VERSION));
+            }
+            let _lane = from.array::<8>()?;
+            let _priority = from.byte()?;
+            let _delay_key = if from.is_empty() { "" } else { from.text()? };
+            // What follows are extensions.
+            if from.is_empty() { Format::FLOW_CONTROL } else { Format::V0_1_1 }
+        }
+        QueueRow::SchemaVersion => SchemaRecord::decode(from)?.format(),
+        QueueRow::Group => format::format(from, "group version")?,
+        QueueRow::Controls => format::format(from, "controls version")?,
+        QueueRow::Schedule => schedule::Schedule::decode(from)?.definition.format(),
+        QueueRow::Relation => Relation::from_row(from)?.format(),
+        _ => part.format(),
+    })
+}
+
+impl State {
+    /// Loads one row, at start. Rows come in the order of their keys; [`State::loaded`] follows the
+    /// last.
+    ///
+    /// # Errors
+    /// [`DecodeError`] when the row is corrupt, or a newer version wrote it and its kind is not
+    /// optional.
+    pub fn load(&mut self, key: &[u8], value: &[u8]) -> Result<(), DecodeError> {
+        let mut at = Decoder::new(key);
+        let mut from = Decoder::new(value);
+        let byte = at.byte()?;
+        match RowKind::from_byte(byte) {
+            Some(RowKind::Format) => self.format = format::format(&mut from, "format")?,
+            Some(RowKind::Shard) => {
+                from.version("shard row version", VERSION)?;
+                self.clock = from.varint()?;
+                self.epoch = from.varint()?;
+                self.next_queue = from.u32("next queue")?;
+                self.next_group = from.u32("next group")?;
+                from.varint()?;
+            }
+            Some(RowKind::File) => {
+                let hash = at.array()?;
+                match (seen_clients::parse_pseudo_hash(&hash), audit::parse_pseudo_hash(&hash)) {
+                    (Some((client, day)), _) => self.seen_clients.load(client, day, &mut from)?,
+                    (_, Some((what, at, number))) => self.audit.load(what, at, number, from.rest()),
+                    _ if let Some(id) = handled::parse_pseudo_hash(&hash) => {
+                        self.handled.insert(id, Handled::decode(&mut from)?);
+                    }
+                    _ if hash == WALL_CLOCK => self.wall = WallClock::decode(&mut from)?,
+                    _ => drop(self.files.insert(hash, SchemaFile { bytes: from.rest().into() })),
+                }
+            }
+            Some(RowKind::Queue) => {
+                let id = QueueId(u32::from_be_bytes(at.array()?));
+                let part = at.byte()?;
+                if OPTIONAL_QUEUE_ROWS.contains(&part) {
+                    return Ok(());
+                }
+
+                let part = QueueRow::from_byte(part)
+                    .ok_or(DecodeError::Newer { what: "queue row", number: u64::from(part) })?;
+                if part == QueueRow::Queue {
+                    let queue = Queue::decode(id, &mut from)?;
+                    if !id.is_records() {
+                        self.names.insert(Arc::clone(&queue.name), id);
+                    }
+                    self.insert_queue(queue);
+                } else {
+                    let queue = self.queues.get_mut(&id).ok_or(DecodeError::Invalid {
+                        field: "queue of a row",
+                        value: u64::from(id.0),
+                    })?;
+                    match part {
+                        QueueRow::Schedule | QueueRow::ScheduleProgress => {
+                            self.load_schedule(id, part, at.rest(), &mut from)?
+                        }
+                        QueueRow::KeyBlock | QueueRow::DelayedBlock => {
+                            self.load_packed(id, part, &mut at, &mut from)?
+                        }
+                        _ => load_part(queue, part, &mut at, &mut from)?,
+                    }
+                }
+            }
+            Some(RowKind::Token) => {
+                let name = std::str::from_utf8(at.rest()).map_err(|_| DecodeError::Utf8)?;
+                self.tokens.insert(name.into(), from.rest().into());
+            }
+            None if OPTIONAL_ROWS.contains(&byte) => return Ok(()),
+            None => return Err(DecodeError::Newer { what: "row type", number: u64::from(byte) }),
+        }
+        from.finish()
+    }
+
+    fn load_packed(
+        &mut self,
+        id: QueueId,
+        kind: QueueRow,
+        at: &mut Decoder<'_>,
+        from: &mut Decoder<'_>,
+    ) -> Result<(), DecodeError> {
+        // A damaged store may have lost the row with its format.
+        self.uses(kind.format());
+        let queue = self.queues.get_mut(&id).expect("the caller has found it");
+        match (kind, self.packed_reader.read(id, kind, at, from)?) {
+            (QueueRow::KeyBlock, PackedRow::Tombstones { block }) => {
+                queue.dedup.load_tombstones(block)
+            }
+            (QueueRow::KeyBlock, PackedRow::Segment(segment)) => {
+                queue.dedup.load_segment(&segment, from)?
+            }
+            (_, PackedRow::Tombstones { .. }) => {}
+            (_, PackedRow::Segment(segment)) => queue.delayed.load_segment(&segment, from)?,
+        }
+        Ok(())
+    }
+
+    /// Ends the loading of rows.
+    ///
+    /// # Panics
+    /// When the rows contradict each other: going on would lose messages.
+    pub fn loaded(&mut self) {
+        self.list_dead_letter_sources();
+        self.reconcile_handled();
+        let ids: Vec<_> = self.names.values().copied().collect();
+        for id in ids {
+            let queue = self.queues.get_mut(&id).expect("every name has a queue");
+            queue.delayed.loaded();
+            queue.dedup.loaded(queue.next_seq);
+            queue.stored_lanes = queue.count_lanes(0);
+            self.keys_changed(id);
+        }
+
+        self.dues = self
+            .queues()
+            .filter_map(|queue| queue.delayed.first().map(|first| (first.due, queue.id)))
+            .collect();
+        self.completed = self.all_completed().collect();
+        self.check_invariants();
+    }
+}
+
+fn load_part(
+    queue: &mut Queue,
+    part: QueueRow,
+    at: &mut Decoder<'_>,
+    from: &mut Decoder<'_>,
+) -> Result<(), DecodeError> {
+    match part {
+        QueueRow::SchemaVersion => {
+            queue.schemas.versions.push(Arc::new(SchemaRecord::decode(from)?))
+        }
+        QueueRow::Group => {
+            let group = Group::decode(GroupId(u32::from_be_bytes(at.array()?)), from)?;
+            queue.group_names.insert(group.name.clone(), group.id);
+            queue.groups.insert(group.id, group);
+        }
+        QueueRow::Chunk => queue.messages.decode_chunk(u64::from_be_bytes(at.array()?), from)?,
+        QueueRow::IdempotencyKey => {
+            from.version("idempotency row version", VERSION)?;
+            let remembered = Remembered {
+                id: MessageId(from.array()?),
+                seq: from.varint()?.checked_sub(1),
+                until: from.varint()?,
+            };
+            let text = std::str::from_utf8(from.rest()).map_err(|_| DecodeError::Utf8)?;
+            queue.dedup.load_single(text, remembered);
+        }
+        QueueRow::SchemaMarks => queue.schemas.decode_marks(from)?,
+        QueueRow::Delayed => {
+            from.version("delayed message version", VERSION)?;
+            let key = DelayedKey {
+                due: u64::from_be_bytes(at.array()?),
+                number: u64::from_be_bytes(at.array()?),
+            };
+            queue.delayed.decode(key, from)?;
+        }
+        QueueRow::Relation => {
+            let place = DelayedKey {
+                due: u64::from_be_bytes(at.array()?),
+                number: u64::from_be_bytes(at.array()?),
+            };
+            queue.relations.put(place, &Relation::from_row(from)?);
+        }
+        QueueRow::Member => {
+            let slot = Slot {
+                set: u64::from_be_bytes(at.array()?),
+                index: u32::from_be_bytes(at.array()?),
+            };
+            queue.rosters.put(slot, Member::decode(from)?);
+        }
+        QueueRow::Retries => queue.retries.decode(at.array()?, from)?,
+        QueueRow::Controls => {
+            let group =
+                if at.is_empty() { None } else { Some(GroupId(u32::from_be_bytes(at.array()?))) };
+            let lost = DecodeError::Invalid {
+                field: "group of controls",
+                value: group.map_or(0, |group| u64::from(group.0)),
+            };
+            *queue.controls_mut(group).ok_or(lost)? = Controls::decode(from)?;
+        }
+        QueueRow::Queue
+        | QueueRow::Schedule
+        | QueueRow::ScheduleProgress
+        | QueueRow::KeyBlock
+        | QueueRow::DelayedBlock => {
+            unreachable!("`State::load` reads these rows itself")
+        }
+    }
+    Ok(())
+}

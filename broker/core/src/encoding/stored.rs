@@ -1,0 +1,369 @@
+//! The stored form of a message: fields 6 to 15 of `qwerq.v1.Delivered`, already in wire form, so
+//! that a delivery copies it verbatim.
+//!
+//! The journal, the store and the MESSAGE frame hold the same bytes. A test in the broker compares
+//! this encoder with prost's.
+//!
+//! An *attachment* may precede them, as field 14: bytes that a front end keeps with the message.
+//! Only a delivery with a receipt has it.
+
+use crate::ids::{MessageId, Millis};
+use crate::messages::properties::Priority;
+
+/// What a message consists of, borrowed from wherever it arrived.
+#[derive(Debug, Clone)]
+pub struct Content<'a, H> {
+    /// The broker's or the client's id.
+    pub id: MessageId,
+    /// Admission time.
+    pub published_at: Millis,
+    /// Version of the contract that accepted the payload; 0: none.
+    pub schema_version: u32,
+    /// Name and value pairs.
+    pub headers: H,
+    /// Empty: none.
+    pub ordering_key: &'a str,
+    /// Empty: the unnamed lane.
+    pub lane: &'a str,
+    /// How urgent it is.
+    pub priority: Priority,
+    /// Empty: none.
+    pub delay_key: &'a str,
+    /// Untouched.
+    pub payload: &'a [u8],
+}
+
+impl<'a, H: Iterator<Item = (&'a str, &'a str)>> Content<'a, H> {
+    /// Appends the stored form.
+    #[inline]
+    pub fn encode(self, out: &mut Vec<u8>) {
+        field_bytes(out, 6, &self.id.0);
+        field_varint(out, 7, self.published_at);
+        if self.schema_version != 0 {
+            field_varint(out, 8, u64::from(self.schema_version));
+        }
+
+        for (name, value) in self.headers {
+            header(out, name, value);
+        }
+        if !self.ordering_key.is_empty() {
+            field_bytes(out, 10, self.ordering_key.as_bytes());
+        }
+
+        if !self.lane.is_empty() {
+            field_bytes(out, 11, self.lane.as_bytes());
+        }
+        if self.priority != Priority::DEFAULT {
+            priority(out, self.priority);
+        }
+
+        if !self.delay_key.is_empty() {
+            field_bytes(out, 13, self.delay_key.as_bytes());
+        }
+        if !self.payload.is_empty() {
+            field_bytes(out, 15, self.payload);
+        }
+    }
+}
+
+const ATTACHMENT: u8 = 14;
+
+/// Appends an attachment, unless it is empty. The rest of the stored form follows.
+#[inline]
+pub fn attachment(out: &mut Vec<u8>, attachment: &[u8]) {
+    if !attachment.is_empty() {
+        field_bytes(out, ATTACHMENT, attachment);
+    }
+}
+
+/// The attachment of a stored form, which is mostly empty, and the rest.
+#[must_use]
+#[inline]
+pub fn split_attachment(stored: &[u8]) -> (&[u8], &[u8]) {
+    if stored.first() != Some(&(ATTACHMENT << 3 | 2)) {
+        return (&[], stored);
+    }
+    let mut rest = &stored[1..];
+    read_varint(&mut rest)
+        .and_then(|length| rest.split_at_checked(usize::try_from(length).ok()?))
+        .unwrap_or((&[], stored))
+}
+
+/// Appends a header. Behind a whole stored form it is one more header of that message.
+pub fn header(out: &mut Vec<u8>, name: &str, value: &str) {
+    let length = header_field_len(name) + header_field_len(value);
+    tagged_varint(out, 9, 2, length as u64);
+    if !name.is_empty() {
+        field_bytes(out, 1, name.as_bytes());
+    }
+    if !value.is_empty() {
+        field_bytes(out, 2, value.as_bytes());
+    }
+}
+
+/// Appends a priority to a stored form. It overrides an earlier one, as with any protobuf field.
+#[inline]
+pub fn priority(out: &mut Vec<u8>, priority: Priority) {
+    field_varint(out, 12, u64::from(priority.number()));
+}
+
+/// The field that has the value of `find_by` in a record without its payload. `qwerq.v1.Delivered`
+/// does not use this number.
+const FIND_VALUE: u64 = 2_046;
+
+/// Appends the value by which a record is found, because it leaves out the payload that has it.
+pub fn find_value(out: &mut Vec<u8>, value: &str) {
+    varint(out, FIND_VALUE << 3 | 2);
+    crate::encoding::codec::put_bytes(out, value.as_bytes());
+}
+
+fn header_field_len(text: &str) -> usize {
+    if text.is_empty() { 0 } else { 1 + varint_len(text.len() as u64) + text.len() }
+}
+
+/// Bytes that `value` takes as a varint.
+#[must_use]
+#[inline]
+pub fn varint_len(value: u64) -> usize {
+    (70 - (value | 1).leading_zeros() as usize) / 7
+}
+
+/// Appends a protobuf varint.
+#[inline]
+pub fn varint(out: &mut Vec<u8>, value: u64) {
+    crate::encoding::codec::put_varint(out, value);
+}
+
+/// Appends a tag and a value or length. The field number is at most 15, so the tag takes one byte.
+#[inline]
+fn tagged_varint(out: &mut Vec<u8>, number: u8, wire_type: u8, value: u64) {
+    debug_assert!(number < 16, "one-byte tags only");
+    let tag = number << 3 | wire_type;
+    if value < 0x80 {
+        out.extend_from_slice(&[tag, value.to_le_bytes()[0]]);
+    } else {
+        out.push(tag);
+        varint(out, value);
+    }
+}
+
+/// Appends a varint field with a number of at most 15.
+#[inline]
+pub fn field_varint(out: &mut Vec<u8>, number: u8, value: u64) {
+    tagged_varint(out, number, 0, value);
+}
+
+/// Appends a length-delimited field with a number of at most 15.
+#[inline]
+pub fn field_bytes(out: &mut Vec<u8>, number: u8, bytes: &[u8]) {
+    tagged_varint(out, number, 2, bytes.len() as u64);
+    out.extend_from_slice(bytes);
+}
+
+/// A zero-copy view of a stored form. Malformed fields read as empty.
+#[derive(Debug, Clone, Copy)]
+pub struct Fields<'a>(&'a [u8]);
+
+impl<'a> Fields<'a> {
+    /// Reads a stored form.
+    #[must_use]
+    pub fn of(stored: &'a [u8]) -> Fields<'a> {
+        Fields(stored)
+    }
+
+    /// The message's id.
+    #[must_use]
+    #[inline]
+    pub fn id(self) -> Option<[u8; 16]> {
+        // The id is the first field unless the message has an attachment.
+        if let Some(rest) = self.0.strip_prefix(&[6 << 3 | 2, 16]) {
+            return rest.first_chunk().copied();
+        }
+        self.all().find(|(number, _)| *number == 6)?.1.try_into().ok()
+    }
+
+    /// Its ordering key; empty: none.
+    #[must_use]
+    pub fn ordering_key(self) -> &'a str {
+        std::str::from_utf8(self.field(10)).unwrap_or_default()
+    }
+
+    /// The name of its lane.
+    #[must_use]
+    pub fn lane(self) -> &'a str {
+        std::str::from_utf8(self.field(11)).unwrap_or_default()
+    }
+
+    /// Its payload, and whether a version of a contract has accepted it.
+    #[must_use]
+    pub fn payload(self) -> (&'a [u8], bool) {
+        let mut is_accepted = false;
+        let payload = self
+            .all()
+            .inspect(|(number, _)| is_accepted |= *number == 8)
+            .find(|(number, _)| *number == 15);
+        (payload.map_or(&[], |(_, bytes)| bytes), is_accepted)
+    }
+
+    /// The version of the contract that has accepted its payload; 0: none.
+    #[must_use]
+    pub fn schema_version(self) -> u32 {
+        u32::try_from(self.varint(8)).unwrap_or(0)
+    }
+
+    /// When the broker accepted it, by the wall clock.
+    #[must_use]
+    pub fn published_at(self) -> Millis {
+        self.varint(7)
+    }
+
+    /// What [`find_value`] has appended; empty: nothing.
+    #[must_use]
+    pub fn find_value(self) -> &'a str {
+        std::str::from_utf8(self.field(FIND_VALUE)).unwrap_or_default()
+    }
+
+    /// A varint field with a tag of one byte; 0 without it.
+    fn varint(self, wanted: u64) -> u64 {
+        self.whole()
+            .find(|(number, ..)| *number == wanted)
+            .and_then(|(_, _, whole)| read_varint(&mut &whole[1..]))
+            .unwrap_or(0)
+    }
+
+    /// The value of a header, by its exact name.
+    #[must_use]
+    pub fn header(self, name: &str) -> Option<&'a str> {
+        let headers =
+            self.all().filter(|(number, _)| *number == 9).map(|(_, header)| Fields(header));
+        let mut named = headers.filter(|header| header.field(1) == name.as_bytes());
+        std::str::from_utf8(named.next()?.field(2)).ok()
+    }
+
+    /// A length-delimited field; empty without it.
+    pub(crate) fn field(self, wanted: u64) -> &'a [u8] {
+        self.all().find(|(number, _)| *number == wanted).map_or(&[], |(_, bytes)| bytes)
+    }
+
+    /// Appends all fields but those with one number.
+    pub(crate) fn copy_without(self, unwanted: u64, out: &mut Vec<u8>) {
+        self.whole()
+            .filter(|(number, ..)| *number != unwanted)
+            .for_each(|(_, _, whole)| out.extend_from_slice(whole));
+    }
+
+    /// Number and bytes of each field; a varint has no bytes.
+    fn all(self) -> impl Iterator<Item = (u64, &'a [u8])> {
+        self.whole().map(|(number, bytes, _)| (number, bytes))
+    }
+
+    /// The same, and each field as it is stored, with its tag.
+    fn whole(self) -> impl Iterator<Item = (u64, &'a [u8], &'a [u8])> {
+        let mut rest = self.0;
+        std::iter::from_fn(move || {
+            let start = rest;
+            let tag = read_varint(&mut rest)?;
+            let bytes = match tag & 7 {
+                0 => {
+                    read_varint(&mut rest)?;
+                    &[][..]
+                }
+                2 => {
+                    let length = usize::try_from(read_varint(&mut rest)?).ok()?;
+                    let bytes;
+                    (bytes, rest) = rest.split_at_checked(length)?;
+                    bytes
+                }
+                _ => return None,
+            };
+            Some((tag >> 3, bytes, &start[..start.len() - rest.len()]))
+        })
+    }
+}
+
+fn read_varint(from: &mut &[u8]) -> Option<u64> {
+    let mut value = 0;
+    for shift in (0..64).step_by(7) {
+        let (&byte, rest) = from.split_first()?;
+        *from = rest;
+        value |= u64::from(byte & 0x7f) << shift;
+        if byte < 0x80 {
+            return Some(value);
+        }
+    }
+    None
+}
+
+/// The hash that stands for an ordering key or a lane in state and dispatch: FNV-1a of its bytes,
+/// never 0. Two keys with the same hash are merely delivered one after the other, and two such
+/// lanes are one. It is stored, so the function must not change.
+#[must_use]
+#[inline]
+pub fn key_hash(key: &str) -> u64 {
+    if key.is_empty() {
+        return 0;
+    }
+    let hash = key.bytes().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
+        (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
+    });
+    hash.max(1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn varint_lengths() {
+        for value in [0, 1, 127, 128, 16_383, 16_384, u64::from(u32::MAX), u64::MAX] {
+            let mut out = Vec::new();
+            varint(&mut out, value);
+            assert_eq!(out.len(), varint_len(value), "{value}");
+        }
+    }
+
+    #[test]
+    fn a_stored_form_is_read_as_it_was_written() {
+        let content = Content {
+            id: MessageId([9; 16]),
+            published_at: 1_700_000_000_000,
+            schema_version: 3,
+            headers: [("empty", ""), ("trace", "1"), ("trace", "2")].into_iter(),
+            ordering_key: "k",
+            lane: "acme",
+            priority: Priority::MAX,
+            delay_key: "d",
+            payload: b"payload",
+        };
+        let mut stored = Vec::new();
+        content.encode(&mut stored);
+        let fields = Fields::of(&stored);
+        assert_eq!((fields.id(), fields.lane()), (Some([9; 16]), "acme"));
+        assert_eq!(fields.payload(), (&b"payload"[..], true));
+        assert_eq!(
+            (fields.header("trace"), fields.header("empty"), fields.header("trac")),
+            (Some("1"), Some(""), None)
+        );
+
+        let mut with_attachment = Vec::new();
+        attachment(&mut with_attachment, &[6; 200]);
+        with_attachment.extend_from_slice(&stored);
+        assert_eq!(
+            (split_attachment(&with_attachment), split_attachment(&stored)),
+            ((&[6; 200][..], &stored[..]), (&[][..], &stored[..]))
+        );
+        assert_eq!(
+            (Fields::of(&with_attachment).id(), Fields::of(&with_attachment).payload()),
+            (fields.id(), fields.payload())
+        );
+        for cut in 0..stored.len() {
+            let _ = Fields::of(&stored[..cut]).header("nothing");
+        }
+    }
+
+    #[test]
+    fn key_hash_is_pinned() {
+        assert_eq!(key_hash(""), 0);
+        assert_eq!(key_hash("a"), 0xaf63_dc4c_8601_ec8c);
+    }
+}

@@ -1,0 +1,184 @@
+//! The leases that survive a restart: those of deliveries with receipts, and those that a client
+//! can claim. A group stores them in its row.
+//!
+//! All other leases live in dispatch alone. `dispatch/lease/restore.rs` reactivates the stored
+//! ones.
+
+use std::collections::BTreeMap;
+
+use crate::encoding::codec::{DecodeError, Decoder, put_varint};
+use crate::encoding::format::Format;
+use crate::ids::{Millis, QueueId, Seq};
+
+/// How long a group remembers where a dead letter went, in milliseconds. No receipt hides a message
+/// for longer.
+const DEAD_LETTERED_KEPT_MS: Millis = 12 * 60 * 60 * 1_000;
+
+/// How many dead letters a group remembers at most.
+const DEAD_LETTERED_MAX: usize = 10_000;
+
+/// A lease that survives a restart.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct StoredLease {
+    /// The epoch and the number in its receipt or lease id.
+    pub id: (u64, u64),
+    /// 1 for the first delivery.
+    pub attempt: u32,
+    /// When the delivery began.
+    pub granted_at: Millis,
+    /// With a receipt, nobody else gets the message before then.
+    pub deadline: Millis,
+    /// `None` for a delivery with a receipt.
+    pub claim: Option<Claim>,
+}
+
+/// The data that lets a client claim a stored lease.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Claim {
+    /// The secret in the lease id.
+    pub secret: u64,
+    /// The lease's length at its delivery.
+    pub length_ms: u64,
+}
+
+/// A message whose last delivery had a receipt, and that is a dead letter now. That receipt may
+/// still remove it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct DeadLettered {
+    pub(crate) lease: (u64, u64),
+    /// When the message had got its position in its first queue.
+    pub(crate) arrived_at: Millis,
+    /// When it moved, and where it is.
+    pub(crate) moved_at: Millis,
+    pub(crate) queue: QueueId,
+    pub(crate) seq: Seq,
+}
+
+/// A group's stored leases, by the position of the message.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct StoredLeases {
+    pub(crate) running: BTreeMap<Seq, StoredLease>,
+    pub(crate) dead_lettered: BTreeMap<Seq, DeadLettered>,
+}
+
+impl StoredLease {
+    /// Appends leases with the positions of their messages. Formats before 0.1.2 have no claims.
+    pub(crate) fn encode_all(
+        leases: impl ExactSizeIterator<Item = (Seq, StoredLease)>,
+        format: Format,
+        out: &mut Vec<u8>,
+    ) {
+        put_varint(out, leases.len() as u64);
+        for (seq, StoredLease { id, attempt, granted_at, deadline, claim }) in leases {
+            [seq, id.0, id.1, attempt.into(), granted_at, deadline]
+                .into_iter()
+                .for_each(|number| put_varint(out, number));
+            if format >= Format::V0_1_2 {
+                out.push(u8::from(claim.is_some()));
+                if let Some(Claim { secret, length_ms }) = claim {
+                    put_varint(out, secret);
+                    put_varint(out, length_ms);
+                }
+            }
+        }
+    }
+
+    pub(crate) fn decode_all<All: FromIterator<(Seq, StoredLease)>>(
+        format: Format,
+        from: &mut Decoder<'_>,
+    ) -> Result<All, DecodeError> {
+        let count = from.count("leases")?;
+        let mut one = || {
+            let seq = from.varint()?;
+            let id = (from.varint()?, from.varint()?);
+            Ok((
+                seq,
+                StoredLease {
+                    id,
+                    attempt: from.u32("attempt")?,
+                    granted_at: from.varint()?,
+                    deadline: from.varint()?,
+                    claim: if format >= Format::V0_1_2 && from.byte()? != 0 {
+                        Some(Claim { secret: from.varint()?, length_ms: from.varint()? })
+                    } else {
+                        None
+                    },
+                },
+            ))
+        };
+        (0..count).map(|_| one()).collect()
+    }
+}
+
+impl StoredLeases {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.running.is_empty() && self.dead_lettered.is_empty()
+    }
+
+    /// Whether a message has a lease.
+    #[inline]
+    pub(crate) fn has(&self, seq: Seq) -> bool {
+        !self.running.is_empty() && self.running.contains_key(&seq)
+    }
+
+    /// The lease of a message ends, if it has one.
+    #[inline]
+    pub(crate) fn end(&mut self, seq: Seq) {
+        if !self.running.is_empty() {
+            self.running.remove(&seq);
+        }
+    }
+
+    /// Forgets the dead letters that are too old or too many.
+    pub(crate) fn prune(&mut self, now: Millis) {
+        let is_old = |(_, first): (&Seq, &DeadLettered)| {
+            now.saturating_sub(first.moved_at) > DEAD_LETTERED_KEPT_MS
+        };
+        while self.dead_lettered.len() > DEAD_LETTERED_MAX
+            || self.dead_lettered.first_key_value().is_some_and(is_old)
+        {
+            self.dead_lettered.pop_first();
+        }
+    }
+
+    /// Returns the oldest format that holds these leases.
+    pub(crate) fn format(&self) -> Format {
+        let has_claims = self.running.values().any(|lease| lease.claim.is_some());
+        if has_claims { Format::V0_1_2 } else { Format::V0_1_1 }
+    }
+
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
+        let running = self.running.iter().map(|(seq, lease)| (*seq, *lease));
+        StoredLease::encode_all(running, self.format(), out);
+        put_varint(out, self.dead_lettered.len() as u64);
+        for (&source, &DeadLettered { lease, arrived_at, moved_at, queue, seq }) in
+            &self.dead_lettered
+        {
+            [source, lease.0, lease.1, arrived_at, moved_at, queue.0.into(), seq]
+                .into_iter()
+                .for_each(|number| put_varint(out, number));
+        }
+    }
+
+    pub(crate) fn decode(
+        format: Format,
+        from: &mut Decoder<'_>,
+    ) -> Result<StoredLeases, DecodeError> {
+        let mut leases = StoredLeases {
+            running: StoredLease::decode_all(format, from)?,
+            dead_lettered: BTreeMap::new(),
+        };
+        for _ in 0..from.count("dead letters")? {
+            let source = from.varint()?;
+            let lease = (from.varint()?, from.varint()?);
+            let arrived_at = from.varint()?;
+            let moved_at = from.varint()?;
+            let queue = QueueId(from.u32("queue id")?);
+            let seq = from.varint()?;
+            leases
+                .dead_lettered
+                .insert(source, DeadLettered { lease, arrived_at, moved_at, queue, seq });
+        }
+        Ok(leases)
+    }
+}

@@ -1,0 +1,309 @@
+//! One queue's durable state: options, stored messages, groups, remembered idempotency keys,
+//! contract.
+
+pub(crate) mod handled;
+pub(crate) mod lane_census;
+pub(crate) mod lane_counts;
+pub(crate) mod memory;
+pub mod options;
+pub(crate) mod rate;
+pub(crate) mod schema;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
+
+use crate::controls::Controls;
+use crate::dedup::Dedup;
+use crate::dedup::retries::{Retries, RetryKey};
+use crate::delayed::Delayed;
+use crate::encoding::codec::{DecodeError, Decoder, put_bytes, put_varint};
+use crate::fan_in::relation::Relations;
+use crate::fan_in::roster::Rosters;
+use crate::group::Group;
+use crate::ids::{GroupId, MessageId, Millis, QueueId, Seq};
+use crate::messages::Messages;
+use crate::options::{OnFailure, QueueOptions};
+use crate::queue::lane_counts::LaneCounts;
+use crate::queue::schema::Schemas;
+
+const VERSION: u8 = 1;
+
+/// What the name of a queue's dead letter queue ends in.
+const DLQ_SUFFIX: &str = ".dlq";
+
+/// The invariant check recounts at most this many lanes. It runs at startup, where a second copy of
+/// the counts may not fit into memory.
+const RECOUNTED_LANES_MAX: usize = 65_536;
+
+/// A queue or stream.
+#[derive(Debug, Clone)]
+pub struct Queue {
+    /// Its number.
+    pub id: QueueId,
+    /// Its name.
+    pub name: Arc<str>,
+    /// Its options.
+    pub options: QueueOptions,
+    /// When it was created.
+    pub created_at: Millis,
+    pub(crate) next_seq: Seq,
+    pub(crate) messages: Messages,
+    /// The number that the next delayed message gets.
+    pub(crate) next_delayed: u64,
+    pub(crate) delayed: Delayed,
+    pub(crate) relations: Relations,
+    pub(crate) rosters: Rosters,
+    /// Each addition or removal of a message, delayed or not, must update it.
+    pub(crate) stored_lanes: LaneCounts,
+    pub(crate) groups: BTreeMap<GroupId, Group>,
+    pub(crate) group_names: BTreeMap<String, GroupId>,
+    pub(crate) dedup: Dedup,
+    pub(crate) retries: Retries,
+    pub(crate) schemas: Schemas,
+    pub(crate) controls: Controls,
+}
+
+impl Queue {
+    pub(crate) fn new(
+        id: QueueId,
+        name: Arc<str>,
+        options: QueueOptions,
+        created_at: Millis,
+    ) -> Queue {
+        Queue {
+            id,
+            name,
+            options,
+            created_at,
+            next_seq: 0,
+            messages: Messages::default(),
+            next_delayed: 0,
+            delayed: Delayed::default(),
+            relations: Relations::default(),
+            rosters: Rosters::default(),
+            stored_lanes: LaneCounts::default(),
+            groups: BTreeMap::new(),
+            group_names: BTreeMap::new(),
+            dedup: Dedup::default(),
+            retries: Retries::default(),
+            schemas: Schemas::default(),
+            controls: Controls::default(),
+        }
+    }
+
+    /// The position that the next message gets.
+    #[must_use]
+    pub fn next_seq(&self) -> Seq {
+        self.next_seq
+    }
+
+    /// The stored messages.
+    #[must_use]
+    pub fn messages(&self) -> &Messages {
+        &self.messages
+    }
+
+    /// The delayed messages.
+    #[must_use]
+    pub fn delayed(&self) -> &Delayed {
+        &self.delayed
+    }
+
+    /// What binds its messages to others.
+    #[must_use]
+    pub fn relations(&self) -> &Relations {
+        &self.relations
+    }
+
+    /// The number that the next delayed message gets.
+    #[must_use]
+    pub fn next_delayed(&self) -> u64 {
+        self.next_delayed
+    }
+
+    /// Whether it has or had a message. A delayed one that was cancelled does not count.
+    #[must_use]
+    pub fn has_held_messages(&self) -> bool {
+        self.next_seq > 0 || self.delayed.count() > 0
+    }
+
+    /// Whether it is the `.dlq` of another queue.
+    #[must_use]
+    pub fn is_dlq(&self) -> bool {
+        self.name.ends_with(DLQ_SUFFIX)
+    }
+
+    /// The name of the queue whose dead letters it holds.
+    #[must_use]
+    pub fn source_name(&self) -> Option<&str> {
+        self.name.strip_suffix(DLQ_SUFFIX)
+    }
+
+    /// The name of the queue that holds its dead letters, unless it [names
+    /// one](crate::State::named_dead_letter_queue).
+    #[must_use]
+    pub fn dlq_name(&self) -> String {
+        format!("{}{DLQ_SUFFIX}", self.name)
+    }
+
+    /// What happens to a message that has used up its deliveries. Dead letters never become dead
+    /// letters again.
+    #[must_use]
+    pub fn on_failure(&self) -> OnFailure {
+        if self.is_dlq() { OnFailure::RetryForever } else { self.options.on_failure }
+    }
+
+    /// The groups by number.
+    #[must_use]
+    pub fn groups(&self) -> &BTreeMap<GroupId, Group> {
+        &self.groups
+    }
+
+    /// A group by name.
+    #[must_use]
+    pub fn group(&self, name: &str) -> Option<&Group> {
+        self.groups.get(self.group_names.get(name)?)
+    }
+
+    /// The contract.
+    #[must_use]
+    pub fn schemas(&self) -> &Schemas {
+        &self.schemas
+    }
+
+    /// The controls of a group, or without one those of the queue. `None`: there is no such group.
+    #[must_use]
+    pub fn controls(&self, group: Option<GroupId>) -> Option<&Controls> {
+        group.map_or(Some(&self.controls), |group| Some(&self.groups.get(&group)?.controls))
+    }
+
+    pub(crate) fn controls_mut(&mut self, group: Option<GroupId>) -> Option<&mut Controls> {
+        group.map_or(Some(&mut self.controls), |group| {
+            Some(&mut self.groups.get_mut(&group)?.controls)
+        })
+    }
+
+    /// Whether it remembers any idempotency key.
+    #[must_use]
+    pub fn remembers_keys(&self) -> bool {
+        !self.dedup.is_empty()
+    }
+
+    /// The idempotency key of a delayed message, by the message's id.
+    #[must_use]
+    pub fn key_of_delayed(&self, id: MessageId) -> Option<&str> {
+        self.dedup.of_delayed(id)
+    }
+
+    /// Those among messages, each with its position and its id, that are gone from the queue and
+    /// whose idempotency keys are remembered.
+    #[must_use]
+    pub fn remembered_among(&self, messages: &BTreeSet<(Seq, MessageId)>) -> Vec<Seq> {
+        let Some((first, last)) = messages.first().zip(messages.last()) else { return Vec::new() };
+        let positions = self.dedup.messages(first.0..last.0.saturating_add(1));
+        let gone = positions
+            .filter(|message| messages.contains(message) && self.messages.get(message.0).is_none());
+        let mut found: Vec<_> = gone.map(|(seq, _)| seq).collect();
+        found.sort_unstable();
+        found
+    }
+
+    /// The position of the message that an idempotency key stands for, while the key is remembered;
+    /// none while the message is delayed.
+    #[must_use]
+    pub fn remembered(&self, key: &str) -> Option<Seq> {
+        match RetryKey::parse(key) {
+            Some(key) => self.retries.get(&key, 0)?.1,
+            None => self.dedup.get(self.dedup.hash(key), 0)?.seq,
+        }
+    }
+
+    /// The position of the first message in the queue; `next_seq` when it is empty.
+    #[must_use]
+    pub fn first_seq(&self) -> Seq {
+        self.messages.next_at(0).unwrap_or(self.next_seq)
+    }
+
+    /// Messages that a group has not settled; all of them are stored.
+    #[must_use]
+    pub fn lag(&self, group: &Group) -> u64 {
+        group.lag(self.next_seq)
+    }
+
+    /// The name of the group that keeps the oldest message, if one does.
+    #[must_use]
+    pub fn holder(&self) -> Option<&str> {
+        let behind = self.groups.values().filter(|group| group.floor < self.next_seq);
+        behind.min_by_key(|group| group.floor).map(|group| group.name.as_str())
+    }
+
+    /// Whether every group has settled a position, and the positions from there on that have the
+    /// same answer.
+    pub(crate) fn is_settled_by_all(&self, seq: Seq) -> (bool, Range<Seq>) {
+        let mut end = Seq::MAX;
+        for group in self.groups.values() {
+            match group.next_unsettled(seq) {
+                unsettled if unsettled == seq => {
+                    return (false, seq..group.settled.next_start(seq).unwrap_or(Seq::MAX));
+                }
+                unsettled => end = end.min(unsettled),
+            }
+        }
+        (true, seq..end)
+    }
+
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
+        out.push(VERSION);
+        put_bytes(out, self.name.as_bytes());
+        put_varint(out, self.created_at);
+        put_varint(out, self.next_seq);
+        put_varint(out, self.next_delayed);
+        put_varint(out, u64::from(self.schemas.active));
+        self.options.encode(out);
+    }
+
+    pub(crate) fn decode(id: QueueId, from: &mut Decoder<'_>) -> Result<Queue, DecodeError> {
+        from.version("queue version", VERSION)?;
+        let name = from.text()?.into();
+        let created_at = from.varint()?;
+        let next_seq = from.varint()?;
+        let next_delayed = from.varint()?;
+        let active = from.u32("active version")?;
+        let options = QueueOptions::decode(from)?;
+        let mut queue = Queue::new(id, name, options, created_at);
+        queue.next_seq = next_seq;
+        queue.next_delayed = next_delayed;
+        queue.schemas.active = active;
+        Ok(queue)
+    }
+
+    pub(crate) fn check_invariants(&self) {
+        for group in self.groups.values() {
+            group.check_invariants(self.next_seq);
+        }
+        assert_eq!(
+            self.groups.len(),
+            self.group_names.len(),
+            "queue `{}`: groups and their names differ",
+            self.name
+        );
+        assert!(
+            self.stored_lanes.lanes() > RECOUNTED_LANES_MAX
+                || self.stored_lanes == self.count_lanes(0),
+            "queue `{}`: the counts of its lanes differ from its messages",
+            self.name
+        );
+        assert_eq!(
+            self.dedup.counted,
+            self.dedup.usage(),
+            "queue `{}`: the totals of idempotency keys are out of date",
+            self.name
+        );
+        assert!(
+            self.first_seq() <= self.next_seq,
+            "queue `{}`: a message lies beyond next_seq",
+            self.name
+        );
+    }
+}

@@ -1,0 +1,709 @@
+//! A queue's options: one field each, with the names, defaults and limits that
+//! docs/reference/queue-options.md lists.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::str::FromStr;
+
+use crate::encoding::codec::{DecodeError, Decoder, put_bytes};
+use crate::encoding::format::{self, Field, Format};
+use crate::queue::rate::Rate;
+
+/// A word that an option does not know.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("`{given}` is not a {option}; expected one of {known}")]
+pub struct UnknownWord {
+    /// The option.
+    pub option: &'static str,
+    /// What was given.
+    pub given: String,
+    /// The words that it takes.
+    pub known: &'static str,
+}
+
+macro_rules! words {
+    ($(#[$doc:meta])* $name:ident, $option:literal, $known:literal { $($(#[$variant_doc:meta])* $variant:ident = $number:literal, $word:literal;)* }) => {
+        $(#[$doc])*
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+        pub enum $name {
+            $($(#[$variant_doc])* $variant,)*
+        }
+
+        impl $name {
+            /// The word that users set it by.
+            #[must_use]
+            pub fn word(self) -> &'static str {
+                match self { $($name::$variant => $word,)* }
+            }
+
+            fn number(self) -> u64 {
+                match self { $($name::$variant => $number,)* }
+            }
+
+            fn from_number(value: u64) -> Result<$name, DecodeError> {
+                match value {
+                    $($number => Ok($name::$variant),)*
+                    _ => Err(DecodeError::Invalid { field: $option, value }),
+                }
+            }
+        }
+
+        impl FromStr for $name {
+            type Err = UnknownWord;
+
+            fn from_str(word: &str) -> Result<$name, UnknownWord> {
+                match word {
+                    $($word => Ok($name::$variant),)*
+                    _ => Err(UnknownWord { option: $option, given: word.to_owned(), known: $known }),
+                }
+            }
+        }
+
+        impl fmt::Display for $name {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str(self.word())
+            }
+        }
+    };
+}
+
+words! {
+    /// How messages leave.
+    Mode, "mode", "queue, stream" {
+        /// Competing consumers; what all groups settled is removed.
+        Queue = 0, "queue";
+        /// Append-only; readers keep an offset.
+        Stream = 1, "stream";
+    }
+}
+words! {
+    /// What happens to a message that has used up its deliveries or was rejected.
+    OnFailure, "on_failure", "dlq, drop, retry-forever" {
+        /// It moves to the dead letter queue.
+        Dlq = 0, "dlq";
+        /// It is settled and gone.
+        Drop = 1, "drop";
+        /// It continues being delivered.
+        RetryForever = 2, "retry-forever";
+    }
+}
+words! {
+    /// Whether payloads without a contract, and unknown fields, pass.
+    SchemaMode, "schema_mode", "permissive, strict" {
+        /// They pass.
+        Permissive = 0, "permissive";
+        /// They are refused.
+        Strict = 1, "strict";
+    }
+}
+words! {
+    /// What happens to a payload that breaks the contract.
+    OnInvalid, "on_invalid", "reject, dlq" {
+        /// The publish is refused.
+        Reject = 0, "reject";
+        /// It goes to the dead letter queue, and the reply says so.
+        Dlq = 1, "dlq";
+    }
+}
+words! {
+    /// What the value rules of a queue's contract do.
+    Rules, "mode of the value rules", "off, warn, enforce" {
+        /// Nothing.
+        Off = 0, "off";
+        /// A message that breaks one is accepted and reported.
+        Warn = 1, "warn";
+        /// A message that breaks one breaks the contract.
+        Enforce = 2, "enforce";
+    }
+}
+words! {
+    /// Who creates the groups of a queue.
+    Groups, "way to create groups", "auto, declared" {
+        /// A group's first consumer does, too.
+        Auto = 0, "auto";
+        /// Only who manages the queue.
+        Declared = 1, "declared";
+    }
+}
+words! {
+    /// What happens to a publish into a full queue.
+    OnFull, "on_full", "reject, drop-oldest" {
+        /// It is refused.
+        Reject = 0, "reject";
+        /// The oldest message that is not leased makes room.
+        DropOldest = 1, "drop-oldest";
+    }
+}
+words! {
+    /// What happens to a message whose ttl has passed.
+    OnExpiry, "on_expiry", "drop, dlq" {
+        /// It is removed and counted.
+        Drop = 0, "drop";
+        /// It moves to the dead letter queue.
+        Dlq = 1, "dlq";
+    }
+}
+words! {
+    /// What happens to a new message that matches the filter of no group.
+    OnUnmatched, "on_unmatched", "drop, dlq" {
+        /// It is removed and counted.
+        Drop = 0, "drop";
+        /// It moves to the dead letter queue.
+        Dlq = 1, "dlq";
+    }
+}
+words! {
+    /// How much of a contract a new version must keep.
+    Level, "compatibility level", "none, wire, wire-json, source" {
+        /// Nothing.
+        None = 0, "none";
+        /// Binary payloads.
+        Wire = 1, "wire";
+        /// Binary and JSON payloads.
+        WireJson = 2, "wire-json";
+        /// Generated code too.
+        Source = 3, "source";
+    }
+}
+words! {
+    /// Which side must keep working.
+    Direction, "compatibility direction", "backward, forward, full" {
+        /// New readers read old messages.
+        Backward = 0, "backward";
+        /// Old readers read new messages.
+        Forward = 1, "forward";
+        /// Both.
+        Full = 2, "full";
+    }
+}
+words! {
+    /// Against which versions a new one is checked.
+    Against, "compatibility base", "last, all" {
+        /// The active one.
+        Last = 0, "last";
+        /// Every one that is not retired.
+        All = 1, "all";
+    }
+}
+
+/// The rule that a new version of a contract must keep.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Compatibility {
+    /// How much.
+    pub level: Level,
+    /// For whom.
+    pub direction: Direction,
+    /// Against what.
+    pub against: Against,
+}
+
+impl fmt::Display for Compatibility {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{},{},{}", self.level, self.direction, self.against)
+    }
+}
+
+impl FromStr for Compatibility {
+    type Err = UnknownWord;
+
+    /// `LEVEL[,DIRECTION[,AGAINST]]`; what is left out is `full` and `last`.
+    fn from_str(text: &str) -> Result<Compatibility, UnknownWord> {
+        let mut parts = text.splitn(3, ',').map(str::trim);
+        let level = parts.next().unwrap_or_default().parse()?;
+        let direction = parts.next().map_or(Ok(Direction::Full), str::parse)?;
+        let against = parts.next().map_or(Ok(Against::Last), str::parse)?;
+        Ok(Compatibility { level, direction, against })
+    }
+}
+
+/// Texts by name that a front end keeps with a queue. They mean nothing to the broker.
+pub type Labels = BTreeMap<String, String>;
+
+/// Every option of a queue. Durations are milliseconds, sizes bytes; 0 means none where the field
+/// says so.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct QueueOptions {
+    /// Queue or stream.
+    pub mode: Mode,
+    /// How long a lease lasts.
+    pub visibility_timeout_ms: u64,
+    /// Deliveries before failure handling.
+    pub max_deliveries: u32,
+    /// Failure handling.
+    pub on_failure: OnFailure,
+    /// Delay after the first nack; doubles with each. 0: none.
+    pub retry_backoff_first_ms: u64,
+    /// What the delay grows to at most.
+    pub retry_backoff_max_ms: u64,
+    /// Overrides the broker's mode.
+    pub schema_mode: Option<SchemaMode>,
+    /// What a contract violation leads to.
+    pub on_invalid: OnInvalid,
+    /// The rule for new versions.
+    pub compatibility: Compatibility,
+    /// Stored messages, delayed ones included. 0: no limit (streams).
+    pub max_messages: u64,
+    /// Stored bytes of payloads and headers.
+    pub max_bytes: u64,
+    /// Streams: age after which messages go. 0: none.
+    pub max_age_ms: u64,
+    /// What a publish beyond the limits leads to.
+    pub on_full: OnFull,
+    /// How long an idempotency key is remembered.
+    pub dedup_window_ms: u64,
+    /// How many keys are remembered.
+    pub dedup_max_keys: u64,
+    /// Default ttl of messages. 0: none.
+    pub message_ttl_ms: u64,
+    /// What a passed ttl leads to.
+    pub on_expiry: OnExpiry,
+    /// Default delay of messages. 0: none.
+    pub delay_ms: u64,
+    /// Largest message: payload and headers.
+    pub max_message_bytes: u32,
+    /// Groups without consumers for this long are removed. 0: never.
+    pub group_expiry_ms: u64,
+    /// Intervals of settled messages above a group's floor before its dispatch pauses.
+    pub max_unsettled: u64,
+    /// The path of the contract's field that gives a message its lane. Empty: the publisher names
+    /// the lane.
+    pub lane_by: String,
+    /// Stored messages of one lane, delayed ones included. 0: no limit.
+    pub lane_max_messages: u64,
+    /// Leases of one group. 0: no limit.
+    pub max_in_flight: u64,
+    /// Deliveries to one group.
+    pub rate: Option<Rate>,
+    /// Leases of one lane in one group. 0: no limit.
+    pub lane_max_in_flight: u64,
+    /// Deliveries of one lane to one group.
+    pub lane_rate: Option<Rate>,
+    /// Deliveries to one group beyond its rate. 0: none.
+    pub burst: u32,
+    /// Deliveries of one lane beyond its rate. 0: none.
+    pub lane_burst: u32,
+    /// What the contract's value rules do. Options that an older version has stored say `Off`.
+    pub rules: Rules,
+    /// Whether a consumer may create its group.
+    pub groups: Groups,
+    /// The queue that takes the dead letters. Empty: `<queue>.dlq` does.
+    pub dead_letter_queue: String,
+    /// What becomes of a new message that no group takes.
+    pub on_unmatched: OnUnmatched,
+    /// How long the [record](crate::record) of a finished message stays. 0: the queue keeps none.
+    pub keep_finished_ms: u64,
+    /// Stored bytes of all records. 0: no limit.
+    pub keep_finished_bytes: u64,
+    /// The path of the contract's field by which a message is found. Empty: it is found by its
+    /// ordering key.
+    pub find_by: String,
+    /// No client of the protocol sees them.
+    pub labels: Labels,
+    /// The random key with which the shard signs [receipts](crate::dispatch::Receipt). No client
+    /// sees it. `None`: there were none yet.
+    pub receipt_key: Option<[u8; 16]>,
+}
+
+/// The default of `dedup_max_keys`, which users write as `auto`. Unlike other values it yields to [`crate::KeyMemory`].
+pub(crate) const DEDUP_MAX_KEYS: u64 = 1_000_000;
+
+/// The default of `keep_finished_bytes`.
+const KEEP_FINISHED_BYTES: u64 = 1 << 30;
+
+impl Default for QueueOptions {
+    fn default() -> QueueOptions {
+        QueueOptions {
+            mode: Mode::Queue,
+            visibility_timeout_ms: 30_000,
+            max_deliveries: 5,
+            on_failure: OnFailure::Dlq,
+            retry_backoff_first_ms: 1_000,
+            retry_backoff_max_ms: 60_000,
+            schema_mode: None,
+            on_invalid: OnInvalid::Reject,
+            compatibility: Compatibility {
+                level: Level::WireJson,
+                direction: Direction::Full,
+                against: Against::Last,
+            },
+            max_messages: 1_000_000,
+            max_bytes: 1 << 30,
+            max_age_ms: 0,
+            on_full: OnFull::Reject,
+            dedup_window_ms: 5 * 60_000,
+            dedup_max_keys: DEDUP_MAX_KEYS,
+            message_ttl_ms: 0,
+            on_expiry: OnExpiry::Drop,
+            delay_ms: 0,
+            max_message_bytes: 1 << 20,
+            group_expiry_ms: 0,
+            max_unsettled: 1_000_000,
+            lane_by: String::new(),
+            lane_max_messages: 0,
+            max_in_flight: 0,
+            rate: None,
+            lane_max_in_flight: 0,
+            lane_rate: None,
+            burst: 0,
+            lane_burst: 0,
+            rules: Rules::Warn,
+            groups: Groups::Auto,
+            dead_letter_queue: String::new(),
+            on_unmatched: OnUnmatched::Drop,
+            keep_finished_ms: 0,
+            keep_finished_bytes: KEEP_FINISHED_BYTES,
+            find_by: String::new(),
+            labels: Labels::new(),
+            receipt_key: None,
+        }
+    }
+}
+
+impl QueueOptions {
+    /// The options of a dead letter queue: nothing expires, is dead-lettered again, or is refused.
+    /// Its limits only trigger a metric.
+    #[must_use]
+    pub fn for_dead_letters() -> QueueOptions {
+        QueueOptions {
+            on_failure: OnFailure::RetryForever,
+            rules: Rules::Off,
+            ..QueueOptions::default()
+        }
+    }
+
+    /// The oldest format that holds them.
+    #[must_use]
+    pub fn format(&self) -> Format {
+        format::needed(&self.fields())
+    }
+
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
+        let mode_at = out.len() + 1;
+        format::put_fields(out, &self.fields());
+        // `warn` must not need a new format, so the mode gets a second byte that adds nothing to
+        // its value. See docs/adr/contracts/0052.
+        if self.rules == Rules::Warn {
+            out[mode_at] |= 0x80;
+            out.insert(mode_at + 1, 0);
+        }
+
+        out.extend_from_slice(self.lane_by.as_bytes());
+        if self.format() >= Format::RECEIPTS {
+            put_bytes(out, self.dead_letter_queue.as_bytes());
+            out.extend(self.receipt_key.iter().flatten());
+            self.labels
+                .iter()
+                .flat_map(|(name, value)| [name, value])
+                .for_each(|text| put_bytes(out, text.as_bytes()));
+        }
+
+        if self.format() >= Format::V0_1_1 {
+            put_bytes(out, self.find_by.as_bytes());
+        }
+    }
+
+    /// As they are stored, in this order. A new one goes before the length of `lane_by`, with the
+    /// format that brings it. That text follows.
+    fn fields(&self) -> Vec<Field> {
+        let schema_mode = self.schema_mode.map_or(0, |mode| 1 + mode.number());
+        let first = [
+            self.mode.number(),
+            self.visibility_timeout_ms,
+            u64::from(self.max_deliveries),
+            self.on_failure.number(),
+            self.retry_backoff_first_ms,
+            self.retry_backoff_max_ms,
+            schema_mode,
+            self.on_invalid.number(),
+            self.compatibility.level.number(),
+            self.compatibility.direction.number(),
+            self.compatibility.against.number(),
+            self.max_messages,
+            self.max_bytes,
+            self.max_age_ms,
+            self.on_full.number(),
+            self.dedup_window_ms,
+            self.dedup_max_keys,
+            self.message_ttl_ms,
+            self.on_expiry.number(),
+            self.delay_ms,
+            u64::from(self.max_message_bytes),
+            self.group_expiry_ms,
+            self.max_unsettled,
+        ];
+        let counts = [self.lane_max_messages, self.max_in_flight, self.lane_max_in_flight];
+        let flow =
+            counts.into_iter().chain(Rate::numbers(self.rate)).chain(Rate::numbers(self.lane_rate));
+        let of_flow = |value| Field::since(Format::FLOW_CONTROL, value);
+        let rules = Field::since(
+            Format::VALUES,
+            if self.rules == Rules::Enforce { self.rules.number() } else { 0 },
+        );
+        let groups = Field::since(Format::GROUPS, self.groups.number());
+
+        // What these count follows the text of `lane_by`.
+        let counts = [
+            u64::from(!self.dead_letter_queue.is_empty()),
+            u64::from(self.receipt_key.is_some()),
+            self.labels.len() as u64,
+        ];
+        let later = [rules, groups]
+            .into_iter()
+            .chain(counts.map(|count| Field::since(Format::RECEIPTS, count)));
+        let later = later.chain([Field::since(Format::V0_1_1, self.on_unmatched.number())]);
+        let keep_bytes =
+            Field::since(Format::V0_1_1, self.keep_finished_bytes).unless(KEEP_FINISHED_BYTES);
+        let later = later.chain([Field::since(Format::V0_1_1, self.keep_finished_ms), keep_bytes]);
+        let later = later.chain(
+            [self.burst, self.lane_burst].map(|burst| Field::since(Format::V0_1_1, burst.into())),
+        );
+
+        // The text of `find_by` stands last.
+        let later =
+            later.chain([Field::since(Format::V0_1_1, u64::from(!self.find_by.is_empty()))]);
+        first
+            .into_iter()
+            .map(Field::first)
+            .chain(flow.map(of_flow))
+            .chain(later)
+            .chain([of_flow(self.lane_by.len() as u64)])
+            .collect()
+    }
+
+    pub(crate) fn decode(from: &mut Decoder<'_>) -> Result<QueueOptions, DecodeError> {
+        // An option of a later format is read only where that is there.
+        let format = format::format(from, "queue options version")?;
+        let mode_at = from.at();
+        let first = QueueOptions {
+            mode: Mode::from_number(from.varint()?)?,
+            rules: if from.at() - mode_at > 1 { Rules::Warn } else { Rules::Off },
+            visibility_timeout_ms: from.varint()?,
+            max_deliveries: from.u32("max_deliveries")?,
+            on_failure: OnFailure::from_number(from.varint()?)?,
+            retry_backoff_first_ms: from.varint()?,
+            retry_backoff_max_ms: from.varint()?,
+            schema_mode: match from.varint()? {
+                0 => None,
+                mode => Some(SchemaMode::from_number(mode - 1)?),
+            },
+            on_invalid: OnInvalid::from_number(from.varint()?)?,
+            compatibility: Compatibility {
+                level: Level::from_number(from.varint()?)?,
+                direction: Direction::from_number(from.varint()?)?,
+                against: Against::from_number(from.varint()?)?,
+            },
+            max_messages: from.varint()?,
+            max_bytes: from.varint()?,
+            max_age_ms: from.varint()?,
+            on_full: OnFull::from_number(from.varint()?)?,
+            dedup_window_ms: from.varint()?,
+            dedup_max_keys: from.varint()?,
+            message_ttl_ms: from.varint()?,
+            on_expiry: OnExpiry::from_number(from.varint()?)?,
+            delay_ms: from.varint()?,
+            max_message_bytes: from.u32("max_message_bytes")?,
+            group_expiry_ms: from.varint()?,
+            max_unsettled: from.varint()?,
+            ..QueueOptions::default()
+        };
+        if format < Format::FLOW_CONTROL {
+            return Ok(first);
+        }
+
+        let second = QueueOptions {
+            lane_max_messages: from.varint()?,
+            max_in_flight: from.varint()?,
+            lane_max_in_flight: from.varint()?,
+            rate: Rate::decode(from)?,
+            lane_rate: Rate::decode(from)?,
+            rules: match if format < Format::VALUES { 0 } else { from.varint()? } {
+                0 => first.rules,
+                rules => Rules::from_number(rules)?,
+            },
+            groups: if format < Format::GROUPS {
+                Groups::Auto
+            } else {
+                Groups::from_number(from.varint()?)?
+            },
+            ..first
+        };
+        if format < Format::RECEIPTS {
+            return Ok(QueueOptions { lane_by: from.text()?.to_owned(), ..second });
+        }
+
+        let _names_a_queue = from.varint()?;
+        let has_key = from.varint()? != 0;
+        let labels = from.count("labels")?;
+        let third = QueueOptions {
+            on_unmatched: if format < Format::V0_1_1 {
+                OnUnmatched::Drop
+            } else {
+                OnUnmatched::from_number(from.varint()?)?
+            },
+            keep_finished_ms: if format < Format::V0_1_1 { 0 } else { from.varint()? },
+            keep_finished_bytes: if format < Format::V0_1_1 {
+                KEEP_FINISHED_BYTES
+            } else {
+                from.varint()?
+            },
+            burst: if format < Format::V0_1_1 { 0 } else { from.u32("burst")? },
+            lane_burst: if format < Format::V0_1_1 { 0 } else { from.u32("lane_burst")? },
+            ..second
+        };
+        let _has_find_by = if format < Format::V0_1_1 { 0 } else { from.varint()? };
+        Ok(QueueOptions {
+            lane_by: from.text()?.to_owned(),
+            dead_letter_queue: from.text()?.to_owned(),
+            receipt_key: has_key.then(|| from.array()).transpose()?,
+            labels: (0..labels)
+                .map(|_| Ok((from.text()?.to_owned(), from.text()?.to_owned())))
+                .collect::<Result<_, DecodeError>>()?,
+            find_by: if format < Format::V0_1_1 { String::new() } else { from.text()?.to_owned() },
+            ..third
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn options_round_trip() {
+        let options = QueueOptions {
+            schema_mode: Some(SchemaMode::Strict),
+            mode: Mode::Stream,
+            ..QueueOptions::default()
+        };
+        let mut bytes = Vec::new();
+        options.encode(&mut bytes);
+        assert_eq!(
+            (options.format(), bytes[0]),
+            (Format::FIRST, 1),
+            "commit a5a4c78 knows all of them"
+        );
+        let mut from = Decoder::new(&bytes);
+        assert_eq!(QueueOptions::decode(&mut from).unwrap(), options);
+        from.finish().unwrap();
+    }
+
+    #[test]
+    fn each_option_of_flow_control_needs_its_format_and_comes_back() {
+        let plain = QueueOptions::default;
+        let rate = Some(Rate { count: 3, span_ms: 10_000 });
+        for options in [
+            QueueOptions { lane_by: "customer.id".to_owned(), ..plain() },
+            QueueOptions { lane_max_messages: 1, ..plain() },
+            QueueOptions { max_in_flight: 2, ..plain() },
+            QueueOptions { lane_max_in_flight: 3, ..plain() },
+            QueueOptions { rate, ..plain() },
+            QueueOptions { lane_rate: rate, ..plain() },
+        ] {
+            let mut bytes = Vec::new();
+            options.encode(&mut bytes);
+            assert_eq!(options.format(), Format::FLOW_CONTROL);
+            let mut from = Decoder::new(&bytes);
+            assert_eq!(QueueOptions::decode(&mut from).unwrap(), options);
+            from.finish().unwrap();
+        }
+    }
+
+    #[test]
+    fn only_enforced_rules_need_a_new_format() {
+        for (rules, lane_by, begins) in [
+            (Rules::Off, "", [1, 1, 0xb0]),
+            (Rules::Warn, "", [1, 0x81, 0]),
+            (Rules::Warn, "customer", [4, 0x81, 0]),
+            (Rules::Enforce, "", [5, 1, 0xb0]),
+            (Rules::Enforce, "customer", [5, 1, 0xb0]),
+        ] {
+            let options = QueueOptions {
+                mode: Mode::Stream,
+                rules,
+                lane_by: lane_by.to_owned(),
+                ..QueueOptions::default()
+            };
+            let mut bytes = vec![0xff];
+            options.encode(&mut bytes);
+            assert_eq!(bytes[1..4], begins, "{rules}");
+            let mut from = Decoder::new(&bytes[1..]);
+            assert_eq!(QueueOptions::decode(&mut from).unwrap(), options);
+            from.finish().unwrap();
+        }
+    }
+
+    #[test]
+    fn declared_groups_need_format_6_and_come_back_with_the_options_of_other_formats() {
+        for (rules, lane_by) in
+            [(Rules::Off, ""), (Rules::Warn, "customer"), (Rules::Enforce, "customer")]
+        {
+            let options = QueueOptions {
+                groups: Groups::Declared,
+                rules,
+                lane_by: lane_by.to_owned(),
+                ..QueueOptions::default()
+            };
+            let mut bytes = Vec::new();
+            options.encode(&mut bytes);
+            assert_eq!((options.format(), bytes[0]), (Format::GROUPS, 6));
+            let mut from = Decoder::new(&bytes);
+            assert_eq!(QueueOptions::decode(&mut from).unwrap(), options);
+            from.finish().unwrap();
+        }
+    }
+
+    #[test]
+    fn a_dead_letter_queue_labels_and_a_receipt_key_need_format_8_and_come_back() {
+        let plain = || QueueOptions { lane_by: "customer".to_owned(), ..QueueOptions::default() };
+        let labels = Labels::from([
+            ("team".to_owned(), "shop".to_owned()),
+            ("empty".to_owned(), String::new()),
+        ]);
+        for options in [
+            QueueOptions { dead_letter_queue: "failed".to_owned(), ..plain() },
+            QueueOptions { labels: labels.clone(), ..plain() },
+            QueueOptions { receipt_key: Some([7; 16]), ..plain() },
+            QueueOptions {
+                dead_letter_queue: "failed".to_owned(),
+                labels,
+                receipt_key: Some([0; 16]),
+                ..QueueOptions::default()
+            },
+        ] {
+            let mut bytes = Vec::new();
+            options.encode(&mut bytes);
+            assert_eq!((options.format(), bytes[0]), (Format::RECEIPTS, 8));
+            let mut from = Decoder::new(&bytes);
+            assert_eq!(QueueOptions::decode(&mut from).unwrap(), options);
+            from.finish().unwrap();
+        }
+    }
+
+    #[test]
+    fn keeping_unmatched_messages_needs_format_9_and_comes_back() {
+        let lane_by = "customer".to_owned();
+        let dead_letter_queue = "failed".to_owned();
+        let options = QueueOptions {
+            on_unmatched: OnUnmatched::Dlq,
+            lane_by,
+            dead_letter_queue,
+            ..QueueOptions::default()
+        };
+        let mut bytes = Vec::new();
+        options.encode(&mut bytes);
+        assert_eq!((options.format(), bytes[0]), (Format::V0_1_1, 9));
+        let mut from = Decoder::new(&bytes);
+        assert_eq!(QueueOptions::decode(&mut from).unwrap(), options);
+        from.finish().unwrap();
+    }
+
+    #[test]
+    fn compatibility_defaults_to_full_and_last() {
+        assert_eq!("wire".parse::<Compatibility>().unwrap().to_string(), "wire,full,last");
+        assert_eq!(
+            "none,forward,all".parse::<Compatibility>().unwrap().to_string(),
+            "none,forward,all"
+        );
+        assert!("wire,sideways".parse::<Compatibility>().is_err());
+    }
+}

@@ -1,0 +1,377 @@
+//! The options of a message that relate it to others: `max_delay_ms`, `unique_key`, `parts` and
+//! `part`.
+//!
+//! It checks them, and says what an admitted item becomes by them. The rules are in the core:
+//! `admit/relations.rs`, `state/parts.rs` and `dispatch/unique_keys.rs`.
+
+use std::hash::{BuildHasher, RandomState};
+
+use qwerq_core::dispatch::{Dispatch, UniqueKey, UniqueKeys};
+use qwerq_core::options::Mode;
+use qwerq_core::{
+    Admission, Format, Holder, MessageId, Millis, NewRelation, PartTally, Pending, Properties,
+    Queue, QueueId, Seq, Set, State, stored,
+};
+use qwerq_proto::parts::{
+    ACKNOWLEDGED_HEADER, COUNT_HEADER, FAILED_HEADER, MISSING_HEADER, PARTS_MAX,
+};
+use qwerq_proto::wire::{self, PublishItem};
+use qwerq_proto::{DELAY_KEY_BYTES_MAX, ErrorCode, UNIQUE_KEY_BYTES_MAX, excerpt, name};
+
+use super::check_id;
+use super::parts::duplicate_id;
+use crate::shard::Shard;
+use crate::shard::context::RequestContext;
+
+/// The headers of a message that has waited for parts. They stay with it through a dead letter and
+/// a redrive.
+pub(in crate::shard) const PARTS_HEADERS: [&str; crate::limits::PARTS_HEADERS] =
+    [COUNT_HEADER, ACKNOWLEDGED_HEADER, FAILED_HEADER, MISSING_HEADER];
+
+/// What these headers or the numbers of a relation take in a batch at most.
+const RELATION_BYTES: usize = 192;
+
+/// A set as the protocol shows it.
+pub(in crate::shard) fn wire_parts(set: &Set) -> wire::Parts {
+    wire::Parts {
+        count: set.tally().count,
+        group: set.group.to_string(),
+        ended: set.ended().to_vec().into(),
+        require_success: set.requires_success,
+    }
+}
+
+/// The unique keys of a leader, and the secret of their hashes.
+#[derive(Default)]
+pub(in crate::shard) struct Unique {
+    pub(in crate::shard) keys: UniqueKeys,
+    secret: RandomState,
+}
+
+impl Unique {
+    /// The hash of an item's unique key, if it has one.
+    pub(super) fn key_of(&self, item: &PublishItem) -> Option<UniqueKey> {
+        (!item.unique_key.is_empty())
+            .then(|| [0_u8, 1].map(|half| self.secret.hash_one((half, &item.unique_key))))
+    }
+
+    /// Notes the keys of an applied entry, whose first message has the position `first`.
+    pub(in crate::shard) fn stored(
+        &mut self,
+        state: &State,
+        dispatch: &mut Dispatch,
+        queue: QueueId,
+        first: Seq,
+        items: &[UniqueItem],
+    ) {
+        for item in items {
+            let queue = state.queue(queue).expect("it has just got messages");
+            let seq = first + u64::from(item.at);
+            let previous = self.keys.last(queue.id, item.key).map(|(_, seq)| seq);
+            dispatch.add_copy(queue, item.key, previous, seq);
+            self.keys.stored(queue, item.key, item.id, seq);
+        }
+    }
+}
+
+/// A message of an entry that has a unique key.
+#[derive(Debug)]
+pub(in crate::shard) struct UniqueItem {
+    pub(in crate::shard) key: UniqueKey,
+    pub(in crate::shard) id: MessageId,
+    /// Its position, counted from the entry's first.
+    pub(in crate::shard) at: u32,
+}
+
+/// What an admitted item becomes by these options, and by the message that it replaces.
+pub(super) struct RelatedItem {
+    /// When it falls due. That may be now or earlier.
+    pub(super) due: Millis,
+    pub(super) relation: NewRelation,
+    pub(super) unique_key: Option<UniqueKey>,
+    /// It is a part that nothing waits for.
+    pub(super) is_late: bool,
+    /// How its parts have ended, if it has some and is due at once.
+    tally: Option<PartTally>,
+}
+
+impl RelatedItem {
+    /// Tells later publishes of it, once it has its delay key.
+    pub(super) fn note(
+        &self,
+        pending: &mut Pending,
+        queue: QueueId,
+        item: &PublishItem,
+        id: MessageId,
+        properties: Properties,
+    ) {
+        if self.relation.latest != 0 || self.relation.set.is_some() {
+            pending.set_holder_relation(
+                queue,
+                &item.delay_key,
+                Holder { latest: self.relation.latest, set: self.relation.set.clone() },
+            );
+        }
+        if let Some(key) = self.unique_key {
+            pending.add_unique(queue, key, id, properties);
+        }
+        if let Some(part) = &self.relation.part {
+            pending.add_part(queue, part);
+        }
+    }
+
+    /// What stands behind its stored form, and what it adds to the size of the message.
+    pub(super) fn appendix(&self) -> (Vec<u8>, u32) {
+        let mut headers = Vec::new();
+        let size = self.tally.map_or(0, |tally| append_tally(&mut headers, tally));
+        (headers, size + self.relation.set.as_ref().map_or(0, |set| set.tally().bytes()))
+    }
+}
+
+/// Whether an item has one of these options.
+#[inline]
+pub(super) fn are_used(item: &PublishItem) -> bool {
+    item.max_delay_ms.is_some()
+        || !item.unique_key.is_empty()
+        || item.parts.is_some()
+        || item.part.is_some()
+}
+
+/// What they take in a batch at most.
+#[inline]
+pub(super) fn batch_bytes(item: &PublishItem) -> usize {
+    item.parts.as_ref().map_or(0, |parts| RELATION_BYTES + parts.group.len() + parts.ended.len())
+        + item.part.as_ref().map_or(0, |part| RELATION_BYTES + part.delay_key.len())
+}
+
+/// Appends the headers that say how the parts have ended to a stored form. Returns how many bytes
+/// they add to the message's size.
+pub(super) fn append_tally(stored: &mut Vec<u8>, tally: PartTally) -> u32 {
+    let mut size = 0;
+    for (name, number) in PARTS_HEADERS.into_iter().zip([
+        tally.count,
+        tally.acknowledged,
+        tally.failed,
+        tally.missing(),
+    ]) {
+        let value = number.to_string();
+        stored::header(stored, name, &value);
+        size += name.len() + value.len();
+    }
+    u32::try_from(size).expect("four short headers")
+}
+
+impl Shard {
+    /// Decides on an item that has one of these options. `plain` is the decision without them.
+    #[cold]
+    pub(super) fn admit_related(
+        &self,
+        context: RequestContext,
+        pending: &Pending,
+        queue: &Queue,
+        item: &PublishItem,
+        now: Millis,
+        plain: Result<Admission, wire::Error>,
+    ) -> Result<Admission, wire::Error> {
+        check(item)?;
+        let is_duplicate = duplicate_id(&plain).is_some();
+        if let Some(id) = self.repeated_set(pending, queue, item, now, duplicate_id(&plain))? {
+            return Ok(Admission::Duplicate { id, seq: None });
+        }
+
+        if is_duplicate && item.part.is_none() {
+            return plain;
+        }
+        if queue.options.mode == Mode::Stream
+            && (!item.unique_key.is_empty() || item.part.is_some())
+        {
+            let what = if item.part.is_some() { "a part" } else { "a message with a unique key" };
+            let text = format!(
+                "`{}` is a stream, whose readers do not settle each message; publish {what} to a \
+                 queue",
+                queue.name
+            );
+            return Err(invalid(text));
+        }
+
+        // A duplicate needs no room, so it comes before the limits of the queue.
+        if let Some(key) = self.leader.unique.key_of(item) {
+            if self.wanted_due(queue, item, now) > now {
+                return Err(invalid(
+                    "a message with a unique key cannot be delayed; use a delay key, or the delay \
+                     0 if the queue delays its messages",
+                ));
+            }
+            return match (
+                pending.unique(queue.id, key),
+                self.leader.unique.keys.waiting(&self.leader.dispatch, queue, now, key),
+            ) {
+                (Some((id, _)), _) => Ok(Admission::DuplicateOfPending { id }),
+                (None, Some((id, seq))) => Ok(Admission::Duplicate { id, seq: Some(seq) }),
+                (None, None) => plain,
+            };
+        }
+
+        self.formats(context).check(
+            Format::V0_1_1,
+            if item.max_delay_ms.is_some() { "a max_delay" } else { "a set of parts" },
+        )?;
+        if item.parts.as_ref().is_some_and(|parts| parts.require_success) {
+            self.formats(context).check(Format::V0_1_2, "a set that requires success")?;
+        }
+
+        match &item.part {
+            Some(part) => self.admit_part(pending, queue, item, part, now, plain),
+            None => plain,
+        }
+    }
+
+    /// What an admitted item becomes. `None`: it has none of these options, and no delay key.
+    #[inline]
+    pub(super) fn related_item(
+        &self,
+        context: RequestContext,
+        pending: &Pending,
+        queue: &Queue,
+        item: &PublishItem,
+        now: Millis,
+        id: MessageId,
+    ) -> Option<Box<RelatedItem>> {
+        (are_used(item) || !item.delay_key.is_empty())
+            .then(|| self.build_related_item(context, pending, queue, item, now, id))
+    }
+
+    #[cold]
+    fn build_related_item(
+        &self,
+        context: RequestContext,
+        pending: &Pending,
+        queue: &Queue,
+        item: &PublishItem,
+        now: Millis,
+        id: MessageId,
+    ) -> Box<RelatedItem> {
+        let holder = queue.holder_relation(pending, now, &item.delay_key);
+        let (due, latest) = holder.limit(now, self.wanted_due(queue, item, now), item.max_delay_ms);
+        let set = item.parts.as_ref().and_then(|parts| self.new_set(context, id, parts));
+        let part =
+            item.part.as_ref().and_then(|part| self.new_part(pending, queue, item, part, now, id));
+        // Only a delayed message becomes a dead letter by its parts, so one that is past its
+        // deadline waits for a moment.
+        let due = if set.as_ref().is_some_and(Set::is_unmet) { due.max(now + 1) } else { due };
+        let is_late = item.part.is_some() && part.is_none();
+        let (relation, tally) = match due > now {
+            true => (NewRelation { latest, set, part }, None),
+            false => (NewRelation { latest: 0, set: None, part }, set.map(|set| set.tally())),
+        };
+        Box::new(RelatedItem {
+            due,
+            relation,
+            unique_key: self.leader.unique.key_of(item),
+            is_late,
+            tally,
+        })
+    }
+
+    /// When an item is due by its own delay, or by that of its queue.
+    fn wanted_due(&self, queue: &Queue, item: &PublishItem, now: Millis) -> Millis {
+        let delayed = || now.saturating_add(item.delay_ms.unwrap_or(queue.options.delay_ms));
+        item.deliver_at_ms.map_or_else(delayed, |wall| self.clock.when(wall))
+    }
+}
+
+/// Checks the rules that do not depend on the queue.
+fn check(item: &PublishItem) -> Result<(), wire::Error> {
+    let has_delay_key = !item.delay_key.is_empty();
+    let is_unique = !item.unique_key.is_empty();
+    if item.unique_key.len() > UNIQUE_KEY_BYTES_MAX {
+        return Err(invalid(format!(
+            "unique_key has {} bytes, at most {UNIQUE_KEY_BYTES_MAX} are allowed",
+            item.unique_key.len()
+        )));
+    }
+
+    let pairs = [
+        (
+            is_unique && has_delay_key,
+            "a message has a unique key or a delay key, not both; a delay key also deduplicates",
+        ),
+        (
+            is_unique && item.parts.is_some(),
+            "a message that waits for parts cannot have a unique key; a repeat of it is a \
+             duplicate anyway",
+        ),
+        (
+            is_unique && item.part.is_some(),
+            "a part cannot have a unique key, because a duplicate would never end; use an \
+             idempotency key",
+        ),
+        (
+            item.max_delay_ms.is_some() && !has_delay_key,
+            "max_delay limits how long replacements can postpone a message; give a delay key too",
+        ),
+        (
+            item.max_delay_ms.is_some() && item.parts.is_some(),
+            "a message that waits for parts has no max_delay; its delay is its deadline",
+        ),
+    ];
+    if let Some((_, text)) = pairs.into_iter().find(|(is_so, _)| *is_so) {
+        return Err(invalid(text));
+    }
+
+    if let Some(parts) = &item.parts {
+        check_parts(item, parts)?;
+    }
+    let Some(part) = &item.part else { return Ok(()) };
+    if !(1..=DELAY_KEY_BYTES_MAX).contains(&part.delay_key.len()) {
+        return Err(invalid(format!(
+            "a part names its waiting message by a delay key of 1 to {DELAY_KEY_BYTES_MAX} bytes"
+        )));
+    }
+
+    if part.delay_key == item.delay_key {
+        return Err(invalid(
+            "a part cannot have the delay key of its waiting message; give it another one, or none",
+        ));
+    }
+    check_id(&part.id)
+}
+
+fn check_parts(item: &PublishItem, parts: &wire::Parts) -> Result<(), wire::Error> {
+    if parts.count > PARTS_MAX {
+        return Err(invalid(format!(
+            "{} parts, at most {PARTS_MAX} are allowed; make larger parts",
+            parts.count
+        )));
+    }
+
+    if !parts.group.is_empty() && !name::is_valid(&parts.group) {
+        return Err(invalid(format!(
+            "`{}` cannot be the name of a group; name the group that consumes the parts",
+            excerpt(&parts.group)
+        )));
+    }
+
+    if Set::new(MessageId([0; 16]), parts.count, "", &parts.ended).is_none() {
+        return Err(invalid(format!(
+            "`ended` does not fit {} parts; leave it empty unless you restore a dump",
+            parts.count
+        )));
+    }
+
+    let has_deadline = item.deliver_at_ms.is_some() || item.delay_ms.is_some_and(|ms| ms > 0);
+    match (has_deadline, item.delay_key.is_empty()) {
+        (false, _) if parts.ended.is_empty() => {
+            Err(invalid("a message that waits for parts needs a delay, which is its deadline"))
+        }
+        (true, true) if parts.ended.is_empty() => Err(invalid(
+            "a message that waits for parts needs a delay key, which the parts use to \
+                refer to it",
+        )),
+        _ => Ok(()),
+    }
+}
+
+pub(super) fn invalid(text: impl Into<String>) -> wire::Error {
+    ErrorCode::InvalidArgument.with(text)
+}
