@@ -158,6 +158,18 @@ fn the_outbox_relay_does_not_import_the_broker() {
 }
 
 #[test]
+fn contracts_and_the_compiler_do_not_depend_on_the_state_machines() {
+    for folder in ["broker/contracts", "codegen"] {
+        let dependencies = workspace_dependencies(folder);
+
+        assert!(dependencies.iter().any(|name| name == "qwerq-proto"), "{dependencies:?}");
+        for forbidden in ["qwerq-core", "qwerq-broker"] {
+            assert!(!dependencies.iter().any(|name| name == forbidden), "{folder}: {forbidden}");
+        }
+    }
+}
+
+#[test]
 fn the_text_formats_depend_on_no_other_crate_of_the_workspace() {
     assert_eq!(workspace_dependencies("broker/text"), Vec::<String>::new());
 }

@@ -32,12 +32,6 @@ impl<'a> Answer<'a> {
         reply_type.map(Answer::Reply).or(result_type.map(Answer::Result)).unwrap_or(Answer::None)
     }
 
-    /// The answer of a stored version.
-    #[must_use]
-    pub fn stored(record: &'a qwerq_core::SchemaRecord) -> Answer<'a> {
-        Answer::either(record.reply_type.as_deref(), record.result_type.as_deref())
-    }
-
     /// The name of its type.
     #[must_use]
     pub fn name(self) -> Option<&'a str> {

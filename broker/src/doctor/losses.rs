@@ -250,9 +250,11 @@ impl Examination {
         let set = qwerq_contracts::descriptor_set(
             &files.map(|file| bytes::Bytes::copy_from_slice(&file.bytes)).collect::<Vec<_>>(),
         );
-        Contract::restore(&set, &record.message_type, qwerq_contracts::Answer::stored(record))
-            .err()
-            .map(|error| error.to_string())
+        let answer = qwerq_contracts::Answer::either(
+            record.reply_type.as_deref(),
+            record.result_type.as_deref(),
+        );
+        Contract::restore(&set, &record.message_type, answer).err().map(|error| error.to_string())
     }
 
     /// A broker without tokens lets everybody in. So one that has lost all its tokens gets a token

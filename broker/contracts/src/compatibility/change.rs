@@ -1,7 +1,7 @@
 //! One change between two versions: its rule, location, old and new form, and the compatibility
 //! level and direction that it breaks.
 
-use qwerq_core::options::{Direction, Level};
+use qwerq_proto::option_value::{Direction, Level};
 
 use super::rule::Rule;
 

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use qwerq_core::options::{Compatibility, Direction, Level};
+use qwerq_proto::option_value::{Compatibility, Direction, Level};
 use qwerq_proto::{printable, wire};
 
 use super::reads::{Read, Reader};

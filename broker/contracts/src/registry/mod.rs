@@ -15,7 +15,7 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use qwerq_core::options::Rules;
+use qwerq_proto::option_value::Rules;
 use rustc_hash::FxBuildHasher;
 
 pub use self::{choice::Choice, rules::Side};

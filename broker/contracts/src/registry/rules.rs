@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use qwerq_core::options::Rules;
+use qwerq_proto::option_value::Rules;
 use qwerq_proto::wire;
 
 use super::{ContractVersion, QueueContract};

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use qwerq_contracts::compatibility::{Version, compare};
-use qwerq_core::options::{Direction, Level};
+use qwerq_proto::option_value::{Direction, Level};
 use serde::Deserialize;
 
 use crate::compile::compile_sources;

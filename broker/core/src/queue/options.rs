@@ -2,40 +2,25 @@
 //! docs/reference/queue-options.md lists.
 
 use std::collections::BTreeMap;
-use std::fmt;
-use std::str::FromStr;
+
+pub use qwerq_proto::option_value::{
+    Against, Compatibility, Direction, Groups, Level, Mode, OnExpiry, OnFailure, OnFull, OnInvalid,
+    OnUnmatched, Rules, SchemaMode, UnknownWord,
+};
 
 use crate::encoding::codec::{DecodeError, Decoder, put_bytes};
 use crate::encoding::format::{self, Field, Format};
 use crate::queue::rate::Rate;
 
-/// A word that an option does not know.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("`{given}` is not a {option}; expected one of {known}")]
-pub struct UnknownWord {
-    /// The option.
-    pub option: &'static str,
-    /// What was given.
-    pub given: String,
-    /// The words that it takes.
-    pub known: &'static str,
+/// An option value that is stored as a number.
+trait StoredValue: Sized {
+    fn number(self) -> u64;
+    fn from_number(value: u64) -> Result<Self, DecodeError>;
 }
 
-macro_rules! words {
-    ($(#[$doc:meta])* $name:ident, $option:literal, $known:literal { $($(#[$variant_doc:meta])* $variant:ident = $number:literal, $word:literal;)* }) => {
-        $(#[$doc])*
-        #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-        pub enum $name {
-            $($(#[$variant_doc])* $variant,)*
-        }
-
-        impl $name {
-            /// The word that users set it by.
-            #[must_use]
-            pub fn word(self) -> &'static str {
-                match self { $($name::$variant => $word,)* }
-            }
-
+macro_rules! stored_values {
+    ($($name:ident, $option:literal { $($variant:ident = $number:literal),* })*) => {$(
+        impl StoredValue for $name {
             fn number(self) -> u64 {
                 match self { $($name::$variant => $number,)* }
             }
@@ -47,173 +32,23 @@ macro_rules! words {
                 }
             }
         }
-
-        impl FromStr for $name {
-            type Err = UnknownWord;
-
-            fn from_str(word: &str) -> Result<$name, UnknownWord> {
-                match word {
-                    $($word => Ok($name::$variant),)*
-                    _ => Err(UnknownWord { option: $option, given: word.to_owned(), known: $known }),
-                }
-            }
-        }
-
-        impl fmt::Display for $name {
-            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str(self.word())
-            }
-        }
-    };
+    )*};
 }
 
-words! {
-    /// How messages leave.
-    Mode, "mode", "queue, stream" {
-        /// Competing consumers; what all groups settled is removed.
-        Queue = 0, "queue";
-        /// Append-only; readers keep an offset.
-        Stream = 1, "stream";
-    }
-}
-words! {
-    /// What happens to a message that has used up its deliveries or was rejected.
-    OnFailure, "on_failure", "dlq, drop, retry-forever" {
-        /// It moves to the dead letter queue.
-        Dlq = 0, "dlq";
-        /// It is settled and gone.
-        Drop = 1, "drop";
-        /// It continues being delivered.
-        RetryForever = 2, "retry-forever";
-    }
-}
-words! {
-    /// Whether payloads without a contract, and unknown fields, pass.
-    SchemaMode, "schema_mode", "permissive, strict" {
-        /// They pass.
-        Permissive = 0, "permissive";
-        /// They are refused.
-        Strict = 1, "strict";
-    }
-}
-words! {
-    /// What happens to a payload that breaks the contract.
-    OnInvalid, "on_invalid", "reject, dlq" {
-        /// The publish is refused.
-        Reject = 0, "reject";
-        /// It goes to the dead letter queue, and the reply says so.
-        Dlq = 1, "dlq";
-    }
-}
-words! {
-    /// What the value rules of a queue's contract do.
-    Rules, "mode of the value rules", "off, warn, enforce" {
-        /// Nothing.
-        Off = 0, "off";
-        /// A message that breaks one is accepted and reported.
-        Warn = 1, "warn";
-        /// A message that breaks one breaks the contract.
-        Enforce = 2, "enforce";
-    }
-}
-words! {
-    /// Who creates the groups of a queue.
-    Groups, "way to create groups", "auto, declared" {
-        /// A group's first consumer does, too.
-        Auto = 0, "auto";
-        /// Only who manages the queue.
-        Declared = 1, "declared";
-    }
-}
-words! {
-    /// What happens to a publish into a full queue.
-    OnFull, "on_full", "reject, drop-oldest" {
-        /// It is refused.
-        Reject = 0, "reject";
-        /// The oldest message that is not leased makes room.
-        DropOldest = 1, "drop-oldest";
-    }
-}
-words! {
-    /// What happens to a message whose ttl has passed.
-    OnExpiry, "on_expiry", "drop, dlq" {
-        /// It is removed and counted.
-        Drop = 0, "drop";
-        /// It moves to the dead letter queue.
-        Dlq = 1, "dlq";
-    }
-}
-words! {
-    /// What happens to a new message that matches the filter of no group.
-    OnUnmatched, "on_unmatched", "drop, dlq" {
-        /// It is removed and counted.
-        Drop = 0, "drop";
-        /// It moves to the dead letter queue.
-        Dlq = 1, "dlq";
-    }
-}
-words! {
-    /// How much of a contract a new version must keep.
-    Level, "compatibility level", "none, wire, wire-json, source" {
-        /// Nothing.
-        None = 0, "none";
-        /// Binary payloads.
-        Wire = 1, "wire";
-        /// Binary and JSON payloads.
-        WireJson = 2, "wire-json";
-        /// Generated code too.
-        Source = 3, "source";
-    }
-}
-words! {
-    /// Which side must keep working.
-    Direction, "compatibility direction", "backward, forward, full" {
-        /// New readers read old messages.
-        Backward = 0, "backward";
-        /// Old readers read new messages.
-        Forward = 1, "forward";
-        /// Both.
-        Full = 2, "full";
-    }
-}
-words! {
-    /// Against which versions a new one is checked.
-    Against, "compatibility base", "last, all" {
-        /// The active one.
-        Last = 0, "last";
-        /// Every one that is not retired.
-        All = 1, "all";
-    }
-}
-
-/// The rule that a new version of a contract must keep.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Compatibility {
-    /// How much.
-    pub level: Level,
-    /// For whom.
-    pub direction: Direction,
-    /// Against what.
-    pub against: Against,
-}
-
-impl fmt::Display for Compatibility {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{},{},{}", self.level, self.direction, self.against)
-    }
-}
-
-impl FromStr for Compatibility {
-    type Err = UnknownWord;
-
-    /// `LEVEL[,DIRECTION[,AGAINST]]`; what is left out is `full` and `last`.
-    fn from_str(text: &str) -> Result<Compatibility, UnknownWord> {
-        let mut parts = text.splitn(3, ',').map(str::trim);
-        let level = parts.next().unwrap_or_default().parse()?;
-        let direction = parts.next().map_or(Ok(Direction::Full), str::parse)?;
-        let against = parts.next().map_or(Ok(Against::Last), str::parse)?;
-        Ok(Compatibility { level, direction, against })
-    }
+// These numbers are part of the data format, and must never change.
+stored_values! {
+    Mode, "mode" { Queue = 0, Stream = 1 }
+    OnFailure, "on_failure" { Dlq = 0, Drop = 1, RetryForever = 2 }
+    SchemaMode, "schema_mode" { Permissive = 0, Strict = 1 }
+    OnInvalid, "on_invalid" { Reject = 0, Dlq = 1 }
+    Rules, "mode of the value rules" { Off = 0, Warn = 1, Enforce = 2 }
+    Groups, "way to create groups" { Auto = 0, Declared = 1 }
+    OnFull, "on_full" { Reject = 0, DropOldest = 1 }
+    OnExpiry, "on_expiry" { Drop = 0, Dlq = 1 }
+    OnUnmatched, "on_unmatched" { Drop = 0, Dlq = 1 }
+    Level, "compatibility level" { None = 0, Wire = 1, WireJson = 2, Source = 3 }
+    Direction, "compatibility direction" { Backward = 0, Forward = 1, Full = 2 }
+    Against, "compatibility base" { Last = 0, All = 1 }
 }
 
 /// Texts by name that a front end keeps with a queue. They mean nothing to the broker.
@@ -695,15 +530,5 @@ mod tests {
         let mut from = Decoder::new(&bytes);
         assert_eq!(QueueOptions::decode(&mut from).unwrap(), options);
         from.finish().unwrap();
-    }
-
-    #[test]
-    fn compatibility_defaults_to_full_and_last() {
-        assert_eq!("wire".parse::<Compatibility>().unwrap().to_string(), "wire,full,last");
-        assert_eq!(
-            "none,forward,all".parse::<Compatibility>().unwrap().to_string(),
-            "none,forward,all"
-        );
-        assert!("wire,sideways".parse::<Compatibility>().is_err());
     }
 }

@@ -6,7 +6,7 @@ use std::fmt;
 use std::path::Path;
 
 use qwerq_contracts::compatibility::{Change, Version, compare};
-use qwerq_core::options::{Direction, Level};
+use qwerq_proto::option_value::{Direction, Level};
 
 use super::mutate::{Pair, encoded};
 

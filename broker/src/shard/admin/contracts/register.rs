@@ -328,8 +328,10 @@ impl Planner<'_> {
                             StoredFiles::link(&self.view.schema_files(record)).map_err(fault)?
                         }
                     };
+                    let answer =
+                        Answer::either(record.reply_type.as_deref(), record.result_type.as_deref());
                     let contract = files
-                        .contract(&record.message_type, Answer::stored(record), record.fingerprint)
+                        .contract(&record.message_type, answer, record.fingerprint)
                         .map_err(fault)?;
                     linked = Some((&record.files, files));
                     compiled.insert(record.fingerprint, (&record.files, contract.clone()));
