@@ -13,15 +13,15 @@ use super::state::State;
 use super::status::{Cluster, Role};
 use crate::limits::{CATCH_UP_TIMEOUT, LEADER_HEARTBEAT};
 
-/// How often a node that waits looks at its status.
+/// How often a waiting node polls its status.
 const POLL_INTERVAL: Duration = LEADER_HEARTBEAT.checked_div(5).expect("5 is not 0");
 
 impl Cluster {
-    /// Waits until this node has taken every entry that was committed before the call. A leader has
-    /// them already.
+    /// Waits until this node has applied every entry that was committed before the call. A leader
+    /// has them already.
     ///
     /// # Errors
-    /// `not-leader`: the node is empty, hears no leader, or is too far behind.
+    /// `not-leader` if the node is empty, has no contact with a leader, or is too far behind.
     pub(crate) async fn catch_up(&self) -> Result<(), wire::Error> {
         let mut status = self.status();
         let until = Instant::now() + CATCH_UP_TIMEOUT;

@@ -11,22 +11,22 @@ use crate::tls::TlsConfig;
 pub struct ClusterConfig {
     /// Its id, which is unique in the cluster.
     pub node_id: u64,
-    /// Where it listens for other nodes; port 0: any free one.
+    /// The address on which it listens for other nodes. Port 0 picks a free port.
     pub bind: SocketAddr,
-    /// Where others reach it, `host` or `host:port`; the host is also what clients are told.
+    /// Its advertised address, as `host` or `host:port`. Clients are redirected to the same host.
     pub advertise: Option<String>,
     /// The ids and addresses of other nodes.
     pub peers: Vec<(u64, String)>,
     /// The directory of its hard state.
     pub dir: PathBuf,
-    /// TLS between nodes. `None`: plain TCP.
+    /// TLS between nodes, or `None` for plain TCP.
     pub tls: Option<TlsConfig>,
     /// Whether it bootstraps a cluster, if it is in none.
     pub bootstrap: bool,
 }
 
 impl ClusterConfig {
-    /// Where this node is reached, given the ports that it has got.
+    /// Returns this node's advertised addresses, given the ports that it has bound.
     pub(crate) fn address(
         &self,
         raft: u16,
@@ -38,7 +38,7 @@ impl ClusterConfig {
             IpAddr::V6(ip) => format!("[{ip}]"),
             IpAddr::V4(ip) => ip.to_string(),
         });
-        // A colon within brackets is an IPv6 address's.
+        // A colon inside brackets is part of an IPv6 address.
         let (host, port) = match advertised.rsplit_once(':') {
             Some((host, port)) if !port.contains(']') => {
                 (host.to_owned(), port.parse().unwrap_or(raft))

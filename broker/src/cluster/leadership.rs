@@ -29,7 +29,7 @@ struct Asked {
 /// The effect of an applied entry that the shard's current turn has not proposed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LeadershipChange {
-    /// Nothing.
+    /// The leadership does not change.
     None,
     /// The leadership of this term begins.
     Begins(u64),
@@ -47,7 +47,7 @@ impl Leadership {
         self.serving
     }
 
-    /// A number for the next proposal.
+    /// Returns the serial number for the next proposal.
     pub(crate) fn number(&mut self) -> u64 {
         self.serial = self.serial.wrapping_add(1);
         self.serial
@@ -74,7 +74,7 @@ impl Leadership {
         admitted == term
     }
 
-    /// What follows from a turn that was applied, given the term that this node leads in.
+    /// Returns the effect of an applied turn. `leads` is the term in which this node leads, if any.
     pub(crate) fn applied(&self, serial: u64, leads: Option<u64>) -> LeadershipChange {
         match self.asked {
             _ if self.serving.is_some() => LeadershipChange::Ends,

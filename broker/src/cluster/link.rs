@@ -35,9 +35,9 @@ use crate::store::{RowChange, Shortage, Write};
 /// The state of a node that its threads share.
 #[derive(Debug, Default)]
 pub(crate) struct NodeFlags {
-    /// The term that this node leads in, by Raft; 0: it does not.
+    /// The term in which Raft reports this node as the leader, or 0.
     pub(crate) led: AtomicU64,
-    /// The term in which its shard serves; 0: it does not.
+    /// The term in which its shard serves, or 0.
     pub(crate) serving: AtomicU64,
     /// The index after the last entry that the shard has applied.
     pub(crate) applied: AtomicU64,
@@ -53,13 +53,13 @@ pub(crate) struct NodeFlags {
     pub(crate) shortage: AtomicU8,
     /// The bytes that its disk needs for the leader's entries or snapshot, or 0.
     pub(crate) missing_bytes: AtomicU64,
-    /// Raft has stopped; the log says why.
+    /// Raft has stopped. The cause has been logged.
     pub(crate) failed: AtomicBool,
     /// Its files are obsolete: a snapshot is ready to replace them, or its cluster was superseded.
     pub(crate) replaced: AtomicBool,
     /// The commit index that leaders have announced.
     announced: Mutex<Announced>,
-    /// Whether it keeps up with that.
+    /// Whether the node keeps up with that commit index.
     pub(crate) readiness: super::readiness::Readiness,
     /// Its promise not to vote while its leader's lease holds.
     pub(crate) promise: Promise,
@@ -86,7 +86,7 @@ impl NodeFlags {
         NodeFlags { promise: Promise::at_startup(hard_state), ..NodeFlags::default() }
     }
 
-    /// The term that this node leads in, unless it hands over.
+    /// Returns the term in which this node leads, unless it is transferring the leadership.
     pub(crate) fn leads(&self) -> Option<u64> {
         let term = self.led.load(Ordering::Acquire);
         let has_drained =
@@ -105,7 +105,7 @@ impl NodeFlags {
         *self.announced.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A leader says that the entries below this index are committed.
+    /// Records a leader's announcement that the entries below this index are committed.
     pub(crate) fn announce(&self, committed_index: u64) {
         let mut announced = self.announced.lock().unwrap_or_else(PoisonError::into_inner);
         *announced = Announced {
@@ -134,11 +134,12 @@ impl Fence for TermFence {
 /// A committed entry, for the shard.
 #[derive(Debug)]
 pub(crate) struct CommittedEntry {
-    /// The journal's index of it.
+    /// Its index in the journal.
     pub(crate) index: u64,
     /// The term in which it was proposed.
     pub(crate) term: u64,
-    /// The turn's bytes and where they are in the journal; `None`: it concerns the cluster alone.
+    /// The turn's bytes and their position in the journal, or `None` for a membership or no-op
+    /// entry.
     pub(crate) turn: Option<(Bytes, Position)>,
 }
 
@@ -151,9 +152,9 @@ pub(crate) struct Link<F: Files = DiskFiles> {
     pub(crate) lease: Arc<Lease>,
     pub(crate) flags: Arc<NodeFlags>,
     pub(crate) time: Arc<ClusterTime>,
-    /// What the shard has applied.
+    /// The last entry and the membership that the shard has applied.
     pub(crate) applied_state: AppliedState,
-    /// The journal's segment with the last turn of it; 0: there was none since the start.
+    /// The journal segment with the last applied turn, or 0 if there was none since startup.
     pub(crate) segment: u32,
     /// Raft's answers to proposals. They are unused, but openraft logs a warning if their receivers
     /// are dropped.
@@ -162,7 +163,7 @@ pub(crate) struct Link<F: Files = DiskFiles> {
     pub(crate) thread: Option<JoinHandle<()>>,
 }
 
-/// Why the shard cannot go on.
+/// Why the shard must stop.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Interruption {
     /// Raft has stopped.
@@ -172,12 +173,12 @@ pub(crate) enum Interruption {
 }
 
 impl<F: Files> Link<F> {
-    /// The term that this node leads in, by Raft.
+    /// Returns the term in which this node leads, unless it is transferring the leadership.
     pub(crate) fn leads(&self) -> Option<u64> {
         self.flags.leads()
     }
 
-    /// The same, also during a leadership transfer.
+    /// Returns the term in which Raft reports this node as the leader, even during a transfer.
     pub(crate) fn raft_term(&self) -> Option<u64> {
         Some(self.flags.led.load(Ordering::Acquire)).filter(|term| *term > 0)
     }
@@ -208,8 +209,8 @@ impl<F: Files> Link<F> {
         TermFence { term, lease: Arc::clone(&self.lease), flags: Arc::clone(&self.flags) }
     }
 
-    /// Waits until the leader of `term` may serve, unless it does not lead any more or that takes
-    /// too long.
+    /// Waits until the leader of `term` may serve. Returns false if it loses the leadership or the
+    /// wait times out.
     pub(crate) fn await_lease(&self, term: u64) -> bool {
         const POLL_INTERVAL: Duration = Duration::from_millis(5);
         let until = now() + QUORUM_TIMEOUT;
@@ -232,7 +233,8 @@ impl<F: Files> Link<F> {
         }
     }
 
-    /// Publishes this node's shortage to the others. Returns what the cluster has no space for.
+    /// Publishes this node's disk shortage to its peers. Returns the kinds of writes for which the
+    /// cluster has no space.
     pub(crate) fn shortage(&self, own: Shortage) -> Shortage {
         let is_low = own.stops(Write::Publish);
         self.flags.shortage.store(own.0, Ordering::Release);
@@ -269,7 +271,8 @@ impl<F: Files> Link<F> {
         }
     }
 
-    /// The next committed entry; `None`: there is none, and the next one will wake the shard.
+    /// Takes the next committed entry. If there is none, the next one to arrive will wake the
+    /// shard.
     pub(crate) fn take(&mut self) -> Option<CommittedEntry> {
         self.queue.take().map(|committed| self.applicable(committed))
     }
@@ -279,8 +282,8 @@ impl<F: Files> Link<F> {
         self.queue.may_leave()
     }
 
-    /// Waits for the next committed entry. `None`: the node's state has changed, or `until` has
-    /// come.
+    /// Waits for the next committed entry. Returns `None` if the node's state changes or the
+    /// deadline passes first.
     pub(crate) fn wait(&mut self, until: Instant) -> Option<CommittedEntry> {
         self.queue.wait(until).map(|committed| self.applicable(committed))
     }
@@ -317,12 +320,12 @@ impl<F: Files> Link<F> {
         self.segment
     }
 
-    /// The row that a checkpoint of what was taken so far must write.
+    /// Returns the cluster's row for a checkpoint of the entries taken so far.
     pub(crate) fn row(&self) -> RowChange {
         self.applied_state.row()
     }
 
-    /// What the journal takes on the disk.
+    /// Returns the size of the journal on disk, in bytes.
     pub(crate) fn journal_bytes(&self) -> u64 {
         self.log.disk_bytes()
     }

@@ -45,49 +45,49 @@ use crate::journal::{Applied, Journal};
 use crate::store::{Store, StoreOptions};
 use crate::tls::Tls;
 
-/// Segments of the journal that stay for nodes that are behind, though a checkpoint covers them.
+/// The number of journal segments kept for lagging nodes, although a checkpoint covers them.
 const SEGMENTS_KEPT: usize = 8;
 
 /// Why a node does not start.
 #[derive(Debug, thiserror::Error)]
 pub enum MemberError {
-    /// Its votes cannot be read or written.
+    /// Its hard state or its directories cannot be read or written.
     #[error(transparent)]
     HardState(#[from] Box<dyn std::error::Error + Send + Sync>),
-    /// The directory is another node's.
+    /// The directory belongs to another node.
     #[error(
         "it belongs to node {found}, not to node {wanted}; start with --cluster-node-id {found}, \
          or choose another --data-dir"
     )]
     OtherNode {
-        /// Whose it is.
+        /// The id in the directory.
         found: u64,
-        /// What was asked for.
+        /// The id from the command line.
         wanted: u64,
     },
-    /// The directory is a member's, and the broker was to run alone.
+    /// The directory belongs to a cluster node, but the broker was started standalone.
     #[error("it belongs to a node of a cluster; start it with the --cluster flags that it had")]
     Member,
-    /// The directory holds a lone broker's data.
+    /// The directory holds the data of a standalone broker.
     #[error(
         "it holds the data of a standalone broker; add --cluster-bootstrap to make it the first \
          node of a cluster, or choose an empty --data-dir for a node that is to join one"
     )]
     Alone,
-    /// The directory holds data, and the nodes that this one was to begin a cluster with are in
-    /// one.
+    /// The directory holds data, and the peers that this node was to bootstrap with are already in
+    /// a cluster.
     #[error(
         "it holds data of its own, and node {node} of --cluster-peers is in cluster {cluster}, \
          which has other data; to join that cluster, choose an empty --data-dir; to bootstrap \
          another cluster with this data, take that cluster's nodes out of --cluster-peers"
     )]
     TwoClusters {
-        /// A member.
+        /// The member that reported the other cluster.
         node: u64,
         /// The other cluster.
         cluster: String,
     },
-    /// It has begun a cluster alone and is a member of another one.
+    /// The node has bootstrapped a cluster alone, although it is a member of another one.
     #[error(
         "it belongs to cluster {own}, which this node bootstrapped on its own although it is a \
          member of cluster {other}. Cluster {other} still has the earlier data. This directory \
@@ -95,9 +95,9 @@ pub enum MemberError {
          empty directory so that it replicates from the other nodes"
     )]
     GivesWay {
-        /// What it has begun.
+        /// The cluster that it has bootstrapped.
         own: String,
-        /// What it is a member of.
+        /// The cluster that lists it as a member.
         other: String,
     },
     /// `qwer-q cluster recover` has not finished.
@@ -109,12 +109,12 @@ pub enum MemberError {
          {other}; empty the directory, start the node, and add it with `qwer-q cluster add`"
     )]
     Recovered {
-        /// What is in the directory.
+        /// The cluster in the directory.
         own: String,
-        /// What goes on.
+        /// The recovered cluster.
         other: String,
     },
-    /// The votes of a member are gone.
+    /// The directory holds a member's data, but its hard state is missing.
     #[error(
         "it holds the data of a node of a cluster, but not the file {}, without which the node \
          could vote twice. If the other nodes are running, start this one with an empty directory \
@@ -145,7 +145,7 @@ impl From<DataDirError> for MemberError {
 
 type ChangeRequest = (Change, oneshot::Sender<Result<(), ClusterError>>);
 
-/// A node.
+/// A cluster node.
 pub(crate) struct Node {
     config: ClusterConfig,
     data_dir: PathBuf,
@@ -159,7 +159,7 @@ pub(crate) struct Node {
     beginning: OnceLock<BootstrapDecision>,
 }
 
-/// Where a node is reached.
+/// The listener and the advertised addresses of a node.
 pub(crate) struct Endpoints {
     /// The port for other nodes.
     pub(crate) listener: TcpListener,
@@ -167,11 +167,11 @@ pub(crate) struct Endpoints {
     pub(crate) front_ends: FrontEnds,
 }
 
-/// What a shard has opened.
+/// The store and the journal that a shard has opened.
 pub(crate) struct Opened {
     pub(crate) store: Arc<Store>,
     pub(crate) journal: Journal<DiskFiles>,
-    /// The last entry of the journal, if it is above what the store includes.
+    /// The term and index of the journal's last entry, if the store does not include it.
     pub(crate) last: Option<(u64, u64)>,
 }
 
@@ -179,7 +179,7 @@ pub(crate) struct Opened {
 #[derive(Default)]
 struct View {
     running: Mutex<Option<Running>>,
-    /// What the node waits for before it begins a cluster.
+    /// What the bootstrap is waiting for.
     waits: Mutex<Option<BootstrapWait>>,
 }
 
@@ -198,10 +198,10 @@ impl View {
 }
 
 impl Node {
-    /// A node, and the handle by which others see it.
+    /// Creates a node, and the handle through which the rest of the broker uses it.
     ///
     /// # Errors
-    /// When its directory cannot be had.
+    /// Fails if the cluster directory cannot be opened.
     pub(crate) fn new(
         config: ClusterConfig,
         data_dir: &Path,
@@ -259,7 +259,7 @@ impl Node {
         }
     }
 
-    /// The nodes that this one has to ask before it begins a cluster.
+    /// Returns the nodes that must be probed before this node bootstraps a cluster.
     fn peers(&self) -> Vec<(u64, String)> {
         self.config.peers.iter().filter(|(id, _)| *id != self.config.node_id).cloned().collect()
     }
@@ -293,7 +293,7 @@ impl Node {
             && !self.peers().is_empty())
     }
 
-    /// Begins to ask them. `wake` is called when there is an outcome.
+    /// Starts probing the peers. `wake` is called when there is an outcome.
     pub(crate) fn ask(&self, wake: impl Fn() + Send + 'static) -> std::io::Result<BootstrapProbe> {
         let view = Arc::clone(&self.view);
         let shows =
@@ -317,7 +317,7 @@ impl Node {
         let _ = self.beginning.set(outcome);
     }
 
-    /// Finishes interrupted work in the directories, and returns the hard state. `None`: the node
+    /// Finishes interrupted work in the directories. Returns the hard state, or `None` if the node
     /// must bootstrap a cluster.
     pub(crate) fn prepare(&self) -> Result<Option<HardState>, MemberError> {
         data_dir::settle(&self.data_dir, &self.files)?;
@@ -424,7 +424,7 @@ impl Node {
         Ok(hard_state)
     }
 
-    /// Starts Raft on what the shard has opened. `wake` tells the shard to look for committed
+    /// Starts Raft on the files that the shard has opened. `wake` notifies the shard of committed
     /// entries.
     pub(crate) fn start(
         &self,
@@ -505,7 +505,7 @@ fn founding(applied: Applied) -> LogId {
     super::raft::record::log_id(0, applied.index)
 }
 
-/// What runs on the node's thread.
+/// The state of the node's Raft thread.
 struct Task {
     name: String,
     reserve: Arc<Reserve>,
@@ -566,7 +566,7 @@ impl Task {
         });
     }
 
-    /// Everything but Raft itself, until the node stops.
+    /// Runs all tasks other than Raft itself, until the node stops.
     async fn run_background_tasks(
         &self,
         listener: TcpListener,
@@ -645,7 +645,7 @@ impl Task {
                         .ok()
                         .and_then(|cluster| cluster.clone());
                     if let Some(cluster) = cluster {
-                        // A log that has failed ends the node as well.
+                        // A failed log stops the node as well.
                         let _ = superseded::supersede(
                             &self.log,
                             &self.flags,
@@ -696,7 +696,7 @@ impl View {
         let state = State::of(&log, &flags, &lease);
         let serves = state.rights().serves && flags.serving.load(Ordering::Acquire) != 0;
 
-        // One that is not heard any more is not named: clients would wait for it.
+        // A silent leader is not reported, because clients would wait for it.
         let leader = metrics.current_leader.filter(|leader| {
             if *leader == node_id { serves } else { flags.promise.has_recent_leader() }
         });

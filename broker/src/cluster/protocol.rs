@@ -9,7 +9,7 @@ use crate::session::Caller;
 const HOST_BYTES_MAX: usize = 255;
 
 impl ClusterStatus {
-    /// CLUSTER_STATUS_RESPONSE.
+    /// Converts the status to a CLUSTER_STATUS_RESPONSE.
     pub fn to_wire(&self) -> wire::ClusterStatusResponse {
         let member = |member: &Member| wire::ClusterMember {
             name: self.name_of(member.id).unwrap_or_default().to_owned(),
@@ -37,7 +37,7 @@ impl ClusterStatus {
 }
 
 impl Member {
-    /// A member in CLUSTER_STATUS_RESPONSE.
+    /// Converts the member for a CLUSTER_STATUS_RESPONSE.
     pub fn to_wire(&self) -> wire::ClusterMember {
         wire::ClusterMember {
             id: self.id,
@@ -55,8 +55,8 @@ impl Member {
 }
 
 impl Cluster {
-    /// Carries out a change that the caller has the right for; it may take as long as a node needs
-    /// to copy everything.
+    /// Runs a change. The caller's permission must have been checked. It may take as long as a new
+    /// node needs to copy all data.
     ///
     /// # Errors
     /// The error for the client.
@@ -71,10 +71,10 @@ impl Cluster {
     }
 }
 
-/// Reads CLUSTER_CHANGE.
+/// Parses CLUSTER_CHANGE.
 ///
 /// # Errors
-/// `invalid-argument` when it says nothing that can be done.
+/// `invalid-argument` if it specifies no change, or an invalid node.
 pub(crate) fn change(change: wire::ClusterChange) -> Result<Change, wire::Error> {
     use wire::cluster_change::Change as Wire;
     match change.change {

@@ -1,8 +1,8 @@
 //! [`Readiness`]: whether a follower has caught up, for `/readyz`.
 //!
-//! Under load a follower always lacks the newest entries, and a count of entries says nothing about
-//! their size. So the measure is time: how long ago the leader announced the last position that
-//! this node has reached.
+//! Under load a follower always lacks the newest entries, and a count of entries ignores their
+//! size. So the measure is time: how long ago the leader announced the last position that this node
+//! has reached.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -25,8 +25,8 @@ struct Progress {
 }
 
 impl Readiness {
-    /// A leader says that the entries below `committed` are committed. This node has applied those
-    /// below `applied`.
+    /// Records a leader's announcement that the entries below `committed` are committed. This node
+    /// has applied those below `applied`.
     pub(crate) fn hear(&self, committed: u64, applied: u64) {
         let mut progress = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((_, at)) = progress.goal.take_if(|(goal, _)| *goal <= applied) {
@@ -39,8 +39,8 @@ impl Readiness {
         }
     }
 
-    /// Whether the node has applied all that was committed a moment ago. One that copies a snapshot
-    /// has not.
+    /// Whether the node has applied all entries that were committed a moment ago. This is false
+    /// while it copies a snapshot.
     pub(crate) fn is_current(&self) -> bool {
         let reached = self.0.lock().unwrap_or_else(PoisonError::into_inner).reached;
         reached.is_some_and(|at| now().saturating_duration_since(at) <= BEHIND_MAX)

@@ -14,16 +14,16 @@ use crate::files::Files;
 pub enum State {
     /// It was elected, and holds the lease.
     Leading,
-    /// It has just started, and has heard no leader yet. A leader's lease may still depend on it:
-    /// `raft/lease.rs`.
+    /// It has just started, and has had no contact with a leader yet. A leader's lease may still
+    /// depend on it; see `raft/lease.rs`.
     Starting,
-    /// It hears a leader.
+    /// It is in contact with a leader.
     Following,
     /// It has lost its files, and is catching up: `membership/healing.rs`.
     Filling,
     /// It has also lost its vote, and does not know the current term yet: `membership/rejoin.rs`.
     Empty,
-    /// It hears no leader.
+    /// It has no contact with a leader.
     CutOff,
     /// It was elected, and its lease has expired.
     Deposed,
@@ -37,9 +37,9 @@ pub(crate) struct Rights {
     pub(crate) votes: bool,
     /// Start an election, after a successful pre-vote.
     pub(crate) campaigns: bool,
-    /// Count for what is committed, and for the leader's lease.
+    /// Count toward the quorum for commits and for the leader's lease.
     pub(crate) counts: bool,
-    /// Answer clients: reads, deliveries, everything.
+    /// Serve clients, including reads and deliveries.
     pub(crate) serves: bool,
 }
 
@@ -62,7 +62,7 @@ impl State {
         }
     }
 
-    /// What it may do then.
+    /// Returns what a node may do in this state.
     pub(crate) const fn rights(self) -> Rights {
         let (votes, campaigns, counts, serves) = match self {
             State::Leading => (false, false, true, true),
@@ -76,7 +76,7 @@ impl State {
         Rights { votes, campaigns, counts, serves }
     }
 
-    /// As users read it.
+    /// Returns the name that users see.
     pub(crate) const fn name(self) -> &'static str {
         match self {
             State::Leading => "leading",

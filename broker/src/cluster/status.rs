@@ -23,7 +23,8 @@ pub(crate) const ANY_NODE: &str = "any-node";
 /// When a client should retry while no leader is known.
 const LEADER_UNKNOWN_RETRY_MS: u64 = 250;
 
-/// The same during an election. It can be short, because the node holds the next HELLO.
+/// When a client should retry during an election. It can be short, because the node holds the next
+/// HELLO.
 const ELECTION_RETRY_MS: u64 = 10;
 
 /// What a node does in its cluster.
@@ -40,7 +41,7 @@ pub enum Role {
 }
 
 impl Role {
-    /// As users read it.
+    /// Returns the name that users see.
     pub fn name(self) -> &'static str {
         match self {
             Role::Leader => "leader",
@@ -54,20 +55,19 @@ impl Role {
 /// The cluster as one node sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClusterStatus {
-    /// Made at the bootstrap. Empty on a node that has not been added yet.
+    /// The id generated at bootstrap. It is empty on a node that has not been added yet.
     pub cluster_id: String,
     /// The node that answers.
     pub node_id: u64,
-    /// What it does.
+    /// Its role.
     pub role: Role,
     /// Raft's term.
     pub term: u64,
-    /// Who leads, as far as this node has heard a short time ago.
+    /// The leader, if this node has had recent contact with one.
     pub leader: Option<u64>,
     /// The last entry of this node's log.
     pub last_log_index: u64,
-    /// The term of that entry. It says which of two logs is newer, which the node's own term does
-    /// not.
+    /// The term of that entry. Unlike the node's own term, it shows which of two logs is newer.
     pub last_log_term: u64,
     /// The last entry that it knows to be committed.
     pub committed_index: u64,
@@ -81,13 +81,13 @@ pub struct ClusterStatus {
     pub data_format: qwerq_core::Format,
     /// The last entry that its store includes.
     pub snapshot_index: u64,
-    /// The last entry that is gone from its log.
+    /// The last entry that was purged from its log.
     pub purged_index: u64,
     /// It has lost files and neither votes nor campaigns until it has caught up.
     pub healing: bool,
-    /// What it waits for before it begins a cluster, for users.
+    /// A description of what the bootstrap is waiting for.
     pub waits: Option<String>,
-    /// Its state. `None`: it is in no cluster yet.
+    /// Its state, or `None` until Raft has started.
     pub state: Option<State>,
     /// All nodes, by id.
     pub members: Vec<Member>,
@@ -113,29 +113,28 @@ pub(crate) struct Details {
 /// A node of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Member {
-    /// Its number.
+    /// Its id.
     pub id: u64,
-    /// Where other nodes reach it.
+    /// Its address for other nodes.
     pub raft_address: String,
-    /// Where clients reach it; empty while that is not known.
+    /// Its address for clients, or empty if unknown.
     pub client_address: String,
-    /// Where HTTP reaches it; empty while that is not known.
+    /// Its HTTP address, or empty if unknown.
     pub http_address: String,
-    /// Whether it votes. A change of that shows when it is complete.
+    /// Whether it is a voter. A promotion or removal shows only when it is complete.
     pub voter: bool,
-    /// What it does, as far as the answering node can tell.
+    /// Its role, as far as the answering node knows.
     pub role: Option<Role>,
     /// The last entry that it is known to have on its disk; only the leader knows.
     pub matched_index: Option<u64>,
-    /// Entries that it is behind the leader's log; only the leader knows.
+    /// How many entries it is behind the leader's log. Only the leader knows.
     pub lag: Option<u64>,
     /// The time since its last answer to the leader, or since the election if there was none. Only
     /// the leader knows.
     pub last_contact_ms: Option<u64>,
-    /// The newest format of stored data that it reads, as far as the answering node has heard.
+    /// The newest format of stored data that it reads, if the answering node knows it.
     pub format: Option<u8>,
-    /// The bytes that its disk lacks to catch up; 0: none. Only the node itself and the leader
-    /// know.
+    /// The bytes that its disk lacks to catch up, or 0. Only the node itself and the leader know.
     pub missing_bytes: u64,
 }
 
@@ -147,7 +146,7 @@ impl Member {
 }
 
 impl ClusterStatus {
-    /// What the node is, or waits for, as users read it.
+    /// Describes the node's state, or what it is waiting for, for users.
     pub fn state_text(&self) -> Option<String> {
         let own = self
             .members
@@ -164,7 +163,7 @@ impl ClusterStatus {
             .or_else(|| self.state.map(|state| state.name().to_owned()))
     }
 
-    /// The name that a member was started with. `None`: it only has a number.
+    /// Returns the name that a member was started with, or `None` if it only has a number.
     pub fn name_of(&self, id: u64) -> Option<&str> {
         self.details.names.get(&id).map(String::as_str)
     }
@@ -293,19 +292,19 @@ impl ClusterStatus {
 pub(crate) enum Change {
     /// Adds a node as a learner, and promotes it when it has caught up.
     Add {
-        /// The number that it was started with.
+        /// The id that it was started with.
         id: u64,
         /// Where it listens for other nodes.
         raft_address: String,
     },
     /// Removes a node, which may be dead.
     Remove {
-        /// Its number.
+        /// The id of the node to remove.
         id: u64,
     },
     /// Transfers the leadership.
     Transfer {
-        /// Its number.
+        /// The id of the successor.
         id: u64,
     },
 }
@@ -316,26 +315,26 @@ pub(crate) enum ClusterError {
     /// Another node leads, or none.
     #[error("{}", .0.message)]
     NotLeader(Box<wire::Error>),
-    /// The change is not possible now. The text says why, and what to do.
+    /// The change is not possible now. The text has the reason and the next step.
     #[error("{0}")]
     Refused(String),
-    /// It was begun and not finished in time; the text says how far it came and what to do.
+    /// The change began but did not finish in time. The text has its progress and the next step.
     #[error("{0}")]
     Unfinished(String),
 }
 
-/// Where changes go: to the node's task, which answers each of them.
+/// The channel to the node's task, which runs and answers each change.
 pub(crate) type Changes =
     mpsc::UnboundedSender<(Change, oneshot::Sender<Result<(), ClusterError>>)>;
 
-/// The cluster, for whoever shows or changes it. Clones are cheap.
+/// A handle for querying and changing the cluster. Clones are cheap.
 #[derive(Clone)]
 pub(crate) struct Cluster {
     status: Arc<dyn Fn() -> ClusterStatus + Send + Sync>,
     changes: Changes,
     /// Held by the client that polls in [`Cluster::await_leader`].
     pub(super) leader_poll: Arc<Mutex<()>>,
-    /// `None`: the node is simulated, and has no ports.
+    /// `None` on a simulated node, which has no ports.
     pub(crate) hops: Option<Arc<Hops>>,
 }
 
@@ -354,21 +353,21 @@ impl Cluster {
         Cluster { status: Arc::new(status), changes, leader_poll: Arc::default(), hops: None }
     }
 
-    /// The same for a node that has ports.
+    /// Adds the connections to the leader's front ends, for a node that has ports.
     pub(crate) fn with_hops(self, hops: Hops) -> Cluster {
         Cluster { hops: Some(Arc::new(hops)), ..self }
     }
 
-    /// How things are now, as this node sees them.
+    /// Returns the current status, as this node sees it.
     pub(crate) fn status(&self) -> ClusterStatus {
         (self.status)()
     }
 
-    /// Adds a node: as a learner first, which votes once it has caught up. Its addresses for
-    /// clients are learnt from itself.
+    /// Adds a node as a learner, and promotes it once it has caught up. The node reports its client
+    /// addresses itself.
     ///
     /// # Errors
-    /// [`ClusterError`]. If a node was only half added, a second call continues.
+    /// [`ClusterError`]. If a node was only partly added, a second call continues.
     pub(crate) async fn add(&self, id: u64, raft_address: String) -> Result<(), ClusterError> {
         self.change(Change::Add { id, raft_address }).await
     }
@@ -381,7 +380,7 @@ impl Cluster {
         self.change(Change::Remove { id }).await
     }
 
-    /// Hands leadership to a node; on return it leads.
+    /// Transfers the leadership to a node, and returns once that node is elected.
     ///
     /// # Errors
     /// [`ClusterError`]
@@ -399,7 +398,7 @@ impl Cluster {
         for successor in status.successors() {
             match self.transfer(successor).await {
                 Ok(()) => return,
-                // Nothing has happened yet; another one may take over.
+                // Clients have not been interrupted yet, so the next successor can be tried.
                 Err(ClusterError::Refused(reason)) => {
                     tracing::info!(node = successor, reason, "a node cannot become the leader")
                 }

@@ -38,7 +38,7 @@ impl Draft {
         Draft::Proposal { buffer, open: None }
     }
 
-    /// The same, for the next batch.
+    /// Returns an empty draft of the same form for the next batch, reusing `buffer`.
     pub(crate) fn next(&self, buffer: Vec<u8>) -> Draft {
         match self {
             Draft::Records(_) => Draft::Records(Batch::with_buffer(buffer)),
@@ -114,7 +114,7 @@ pub(crate) struct Turn {
 }
 
 impl Turn {
-    /// Reads the head. `None`: the bytes are too short.
+    /// Reads the head. Returns `None` if the bytes are too short.
     pub(crate) fn read(bytes: &Bytes) -> Option<Turn> {
         let mut rest = bytes.clone();
         let term = rest.try_get_u64_le().ok()?;
@@ -122,8 +122,8 @@ impl Turn {
         Some(Turn { term, serial, rest, length: bytes.len() })
     }
 
-    /// The next entry: its kind, where its payload begins in the proposal, and the payload. `None`
-    /// in it: it does not decode.
+    /// Returns the next entry: its kind, the offset of its payload in the proposal, and the
+    /// payload. A truncated entry is `Some(None)`.
     pub(crate) fn next_entry(&mut self) -> Option<Option<(u8, usize, Bytes)>> {
         if self.rest.is_empty() {
             return None;

@@ -1,7 +1,7 @@
 //! Prepares a node's data directory before anything in it is opened.
 //!
-//! A snapshot that was received is put together in `incoming/` and takes the place of `store/` and
-//! `journal/` once `incoming/complete` is there: a crash leaves the old files or the new ones.
+//! A received snapshot is assembled in `incoming/`, and replaces `store/` and `journal/` once
+//! `incoming/complete` exists. A crash therefore leaves either the old files or the new ones.
 //! Damaged files are moved to `damaged-<seconds since 1970>/`.
 
 use std::fs;
@@ -58,7 +58,7 @@ pub(crate) fn forget_incoming(data_dir: &Path) -> io::Result<()> {
     }
 }
 
-/// Tells the next start to delete store and journal.
+/// Leaves a marker that makes the next startup delete the store and the journal.
 pub(crate) fn discard_data(data_dir: &Path) -> io::Result<()> {
     let incoming = data_dir.join(INCOMING);
     fs::create_dir_all(&incoming)?;
@@ -154,7 +154,7 @@ pub(crate) fn settle(data_dir: &Path, files: &DiskFiles) -> Result<(), DataDirEr
     remove(&incoming)
 }
 
-/// A name for the folder of damaged files that the data directory does not have yet.
+/// Returns an unused name for a directory of damaged files.
 pub(crate) fn name_for_damaged(data_dir: &Path) -> String {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
     let mut names = (1_u64..).map(|number| {
@@ -165,7 +165,8 @@ pub(crate) fn name_for_damaged(data_dir: &Path) -> String {
         .expect("a directory has fewer entries than there are numbers")
 }
 
-/// Moves store and journal away, so that the node can begin empty; returns where to.
+/// Moves the store and the journal aside, so that the node can start empty. Returns their new
+/// directory.
 pub(crate) fn set_aside(data_dir: &Path) -> Result<PathBuf, DataDirError> {
     let place = data_dir.join(name_for_damaged(data_dir));
     fs::create_dir(&place).map_err(on(&place, "creating it"))?;
@@ -192,7 +193,7 @@ pub(crate) fn replace_damaged(data_dir: &Path) -> Result<PathBuf, DataDirError> 
     Ok(place)
 }
 
-/// Whether the directory has files that only a node of a cluster makes.
+/// Whether the directory has files that only a cluster node creates.
 pub(crate) fn has_node_files(data_dir: &Path) -> bool {
     [hard_state::NAME, known_members::NAME, INCOMING]
         .iter()

@@ -21,22 +21,22 @@ use tokio::task::JoinSet;
 use super::network::{Identity, Welcome, Wire, probe};
 use crate::accept::Acceptor;
 
-/// How often the others are asked.
+/// The pause between two rounds of probes.
 const ASK_AGAIN: Duration = Duration::from_millis(500);
 
 /// How long peers may be silent before the log gives advice.
 const SOON: Duration = Duration::from_secs(5);
 
-/// What the node is to do.
+/// The outcome of probing the peers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum BootstrapDecision {
     /// It bootstraps the cluster.
     Begins,
     /// A cluster exists, and the node waits to be added.
     Joins {
-        /// A member.
+        /// The member that reported the cluster.
         node: u64,
-        /// The cluster.
+        /// The id of the cluster.
         cluster: String,
     },
 }
@@ -51,7 +51,7 @@ pub(crate) enum BootstrapWait {
 }
 
 impl BootstrapWait {
-    /// As users read it.
+    /// Describes the wait for users.
     pub(crate) fn text(&self) -> String {
         match self {
             BootstrapWait::For(silent) => {
@@ -69,7 +69,7 @@ impl BootstrapWait {
     }
 }
 
-/// Decides from the answers so far, or says what to wait for.
+/// Decides from the answers so far, or returns the reason to keep waiting.
 fn check(
     own: u64,
     peers: &[(u64, String)],
@@ -104,8 +104,8 @@ struct Shared {
 }
 
 impl BootstrapProbe {
-    /// Starts to ask `peers`, and answers other nodes on `listener`. It calls `shows` with what it
-    /// waits for, and `wake` when it has decided.
+    /// Starts probing `peers`, and answers other nodes on `listener`. Calls `on_wait` whenever the
+    /// reason for waiting changes, and `wake` once it has decided.
     pub(crate) fn begin(
         identity: Arc<Identity>,
         peers: Vec<(u64, String)>,
@@ -146,7 +146,7 @@ impl BootstrapProbe {
 impl Drop for BootstrapProbe {
     fn drop(&mut self) {
         drop(self.stop.take());
-        // A thread that panicked has said so.
+        // A panic in the thread has already been logged.
         let _ = self.thread.take().map(JoinHandle::join);
     }
 }
@@ -167,7 +167,7 @@ async fn decide(
     }
 }
 
-/// Asks until it is clear what to do.
+/// Probes the peers until their answers allow a decision.
 async fn ask(
     identity: &Arc<Identity>,
     peers: &[(u64, String)],
@@ -222,8 +222,8 @@ async fn ask(
     }
 }
 
-/// Answers other nodes that this one is in no cluster. If one wants to replicate to it, a cluster
-/// exists.
+/// Replies to other nodes that this node is in no cluster. If a peer connects to replicate to it, a
+/// cluster exists.
 async fn answer(
     identity: &Arc<Identity>,
     listener: &tokio::net::TcpListener,

@@ -1,8 +1,8 @@
 //! `qwer-q cluster recover`: after the loss of a majority, makes a surviving node the only member
 //! of a new cluster.
 //!
-//! It appends a membership entry with only this node. So the node elects itself at its start, and
-//! commits its whole log. The new cluster has another id, so the old nodes cannot talk to it.
+//! It appends a membership entry with only this node, so the node elects itself at startup and
+//! commits its whole log. The new cluster has another id, so the old nodes cannot connect to it.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -22,7 +22,7 @@ use crate::store::{Replacement, Store, StoreError, StoreOptions};
 /// Why a recovery fails.
 #[derive(Debug, thiserror::Error)]
 pub enum RecoveryError {
-    /// There is no node's data.
+    /// The directory does not hold the data of a cluster node.
     #[error("{} is not the data directory of a cluster node", .0.display())]
     NoMember(PathBuf),
     /// The hard state is lost, and with it the node's id.
@@ -33,7 +33,7 @@ pub enum RecoveryError {
         .0.display()
     )]
     Nameless(PathBuf),
-    /// The given id is not a member's.
+    /// The given id does not belong to a member.
     #[error("node {node} is not a member of that cluster; its members are {members}")]
     OtherNumber {
         /// The given id.
@@ -41,7 +41,7 @@ pub enum RecoveryError {
         /// The ids of the members.
         members: String,
     },
-    /// It has an empty disk.
+    /// The node has not replicated any data yet.
     #[error(
         "node {0} has copied nothing from the others yet, so there is nothing to recover; use \
          another remaining node"
@@ -53,7 +53,7 @@ pub enum RecoveryError {
          start it and it becomes the leader"
     )]
     Alone {
-        /// The node's number.
+        /// The node's id.
         node: u64,
         /// Its cluster.
         cluster: String,
@@ -63,10 +63,10 @@ pub enum RecoveryError {
     Io {
         /// The file or directory.
         path: PathBuf,
-        /// What the system said.
+        /// The error from the operating system.
         source: std::io::Error,
     },
-    /// The node's files cannot be read or written; or a broker uses them.
+    /// The node's files cannot be read or written, or a broker is using them.
     #[error(transparent)]
     Files(#[from] Box<dyn std::error::Error + Send + Sync>),
 }
@@ -83,24 +83,24 @@ macro_rules! from_files {
 
 from_files!(DataDirError, HardStateError, StoreError, JournalError);
 
-/// What is left of a cluster in a data directory.
+/// The state of a surviving node, as read from its data directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Survivor {
-    /// The node's number.
+    /// The node's id.
     pub node_id: u64,
-    /// The cluster's name.
+    /// The id of the lost cluster.
     pub cluster_id: String,
-    /// The other members that it knows: their numbers, and where they were reached.
+    /// The ids and Raft addresses of the other members.
     pub others: Vec<(u64, String)>,
     /// The node was healing, and had not caught up.
     pub lacks_more: bool,
     /// The term of the last entry of its log.
     pub last_log_term: u64,
-    /// The number of that entry.
+    /// The index of that entry.
     pub last_log_index: u64,
 }
 
-/// A node's directory that is open; no broker can use it meanwhile.
+/// A node's data directory, opened for recovery. No broker can use it meanwhile.
 pub struct Recovery {
     data_dir: PathBuf,
     files: DiskFiles,
@@ -219,7 +219,7 @@ impl Recovery {
         })
     }
 
-    /// What is left.
+    /// Describes the surviving node and its lost cluster.
     #[must_use]
     pub fn survivor(&self) -> Survivor {
         let others = self.membership.nodes().filter(|(id, _)| **id != self.hard_state.node_id);

@@ -97,7 +97,7 @@ impl MembershipManager {
         }
     }
 
-    /// The status of the leader; an error on any other node.
+    /// Returns the status if this node is the leader, and `NotLeader` otherwise.
     fn leading(&self) -> Result<ClusterStatus, ClusterError> {
         let status = (self.status)();
         match status.leader == Some(status.node_id) {
@@ -213,7 +213,8 @@ impl MembershipManager {
         Ok(())
     }
 
-    /// Probes the nodes `ids`, and returns the status in which the dead ones have no last contact.
+    /// Probes the nodes `ids`, and returns a status in which unreachable nodes have no last
+    /// contact.
     async fn ask_again(&self, status: &ClusterStatus, ids: &BTreeSet<u64>) -> ClusterStatus {
         let mut status = status.clone();
         let own = status.node_id;

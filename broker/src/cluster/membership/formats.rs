@@ -37,7 +37,8 @@ impl Formats {
         nodes.filter_map(|node| Some((node, self.of(node)?))).collect()
     }
 
-    /// `None`: neither this node nor one of its leaders has had a handshake with it.
+    /// Returns a node's format, or `None` if neither this node nor any of its leaders has had a
+    /// handshake with it.
     pub(crate) fn of(&self, node: u64) -> Option<u8> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner).get(&node).copied()
     }

@@ -13,7 +13,8 @@ use crate::cluster::raft::log::{Log, LogError};
 use crate::cluster::raft::types::{LogId, Vote};
 use crate::files::Files;
 
-/// Call it after a leader's entries are synced. The first suitable commit index becomes the target.
+/// Records a leader's commit index. Call it after the leader's entries are synced. The first
+/// suitable commit index becomes the target.
 pub(crate) async fn heard<F: Files>(
     log: &Log<F>,
     leader: Vote,

@@ -1,8 +1,8 @@
-//! `members.json`: a copy of the voters in the data directory. If the hard state is lost, which may
-//! be on another disk, it identifies the node. If the journal or the store is damaged, it says
+//! `members.json`: a copy of the voters in the data directory. It identifies the node if the hard
+//! state, which may be on another disk, is lost. If the journal or the store is damaged, it shows
 //! whether other nodes have a copy.
 //!
-//! It is written before another node gets a vote, so it never wrongly says that this node is the
+//! It is written before another node becomes a voter, so it never wrongly lists this node as the
 //! only one.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -38,7 +38,7 @@ impl KnownMembers {
         }
     }
 
-    /// Reads the file. `None`: it is missing or damaged.
+    /// Reads the file. Returns `None` if it is missing or damaged.
     pub(crate) fn of(data_dir: &Path) -> Option<KnownMembers> {
         serde_json::from_slice(&fs::read(data_dir.join(NAME)).ok()?).ok()
     }

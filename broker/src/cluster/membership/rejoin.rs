@@ -33,7 +33,8 @@ pub(crate) fn is_term_query(request: &VoteRequest<u64>) -> bool {
 }
 
 /// Learns the lowest term in which this node may follow a leader. `led` comes from the leader's
-/// handshake; older versions do not send it. `asked` sends the query to a node. `None`: no answer.
+/// handshake; older versions do not send it. `asked` sends the query to a node, and returns `None`
+/// if there is no answer.
 ///
 /// # Errors
 /// [`RpcError::TermUnknown`] while too few of the others answer.
@@ -105,8 +106,8 @@ mod tests {
                     .copied()
                     .filter(|id| *id != 1 && answered >> (id - 1) & 1 == 1)
                     .collect();
-                // Nodes that had elected a leader together with node 1, if those that have answered
-                // were not among them.
+                // Node 1 and the silent nodes must not be a majority that could have elected a
+                // leader.
                 let rest = voters.len() - answered.len();
                 assert_eq!(
                     is_majority_of_others(&voters, 1, &answered),

@@ -9,7 +9,7 @@ use crate::cluster::raft::hard_state::Successor;
 use crate::cluster::raft::log::{Log, LogError};
 use crate::files::Files;
 
-/// Stops the node for good: its shard ends, and `Node::prepare` refuses each later start.
+/// Stops the node permanently: its shard exits, and `Node::prepare` refuses every later startup.
 pub(crate) async fn supersede<F: Files>(
     log: &Log<F>,
     flags: &NodeFlags,

@@ -13,13 +13,14 @@ use openraft::error::{ClientWriteError, RaftError};
 
 use crate::cluster::raft::types::{Address, Membership, Raft};
 
-/// Why a change did not end.
+/// The error of a failed membership change.
 type Error = RaftError<u64, ClientWriteError<u64, Address>>;
 
-/// Who votes once this leader has settled an interrupted change; `None` if there is none.
+/// Returns the voters after this leader has completed an interrupted change, or `None` if no change
+/// is pending.
 ///
-/// Those are the new voters, unless the leader itself was to leave. Then the old ones stay, so a
-/// leader always votes. That is safe even if another node holds the second entry: the two sets
+/// Those are the new voters, unless the leader itself was being removed. Then the old voters stay,
+/// so a leader always votes. That is safe even if another node holds the second entry: the two sets
 /// differ by one node, so their majorities overlap.
 pub(crate) fn unsettled(raft: &openraft::Raft<Raft>) -> Option<BTreeSet<u64>> {
     let (leader, membership) = {
@@ -31,9 +32,9 @@ pub(crate) fn unsettled(raft: &openraft::Raft<Raft>) -> Option<BTreeSet<u64>> {
     Some(if new.contains(&leader) { new } else { old }.clone())
 }
 
-/// Who counts as a voter in the cluster's status. During a change those are the old voters: nobody
-/// leads without a majority of them, so the cluster does not yet survive the loss that the new
-/// voters would.
+/// Returns the voters that the cluster's status shows. During a change these are the old voters: no
+/// node can lead without a majority of them, so the cluster does not yet tolerate the failures that
+/// the new voters would.
 pub(crate) fn shown(membership: &Membership) -> BTreeSet<u64> {
     membership.get_joint_config().first().cloned().unwrap_or_default()
 }
@@ -52,13 +53,13 @@ pub(crate) async fn settle(raft: &openraft::Raft<Raft>) -> Result<(), Error> {
     raft.change_membership(voters, true).await.map(drop)
 }
 
-/// Lets a member vote.
+/// Promotes a member to a voter.
 pub(crate) async fn add(raft: &openraft::Raft<Raft>, id: u64) -> Result<(), Error> {
     settle(raft).await?;
     raft.change_membership(ChangeMembers::AddVoterIds([id].into()), true).await.map(drop)
 }
 
-/// Removes another member, with its vote if it has one.
+/// Removes another member, whether it is a voter or a learner.
 pub(crate) async fn remove(raft: &openraft::Raft<Raft>, id: u64) -> Result<(), Error> {
     settle(raft).await?;
     let votes = raft.metrics().borrow().membership_config.voter_ids().any(|voter| voter == id);

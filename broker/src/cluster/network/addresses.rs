@@ -10,7 +10,7 @@ use crate::limits::NODE_ALIVE;
 
 #[derive(Debug, Default)]
 pub(crate) struct NodeAddresses {
-    /// What `--cluster-peers` says.
+    /// The addresses from `--cluster-peers`.
     given: BTreeMap<u64, String>,
     found: Mutex<Found>,
 }
@@ -46,7 +46,7 @@ impl NodeAddresses {
         self.found().settled.as_deref() == Some(added)
     }
 
-    /// Records that check.
+    /// Records that this node's address `added` has been checked.
     pub(crate) fn settles(&self, added: &str) {
         self.found().settled = Some(added.to_owned());
     }

@@ -10,7 +10,7 @@ use super::frames::broken;
 use crate::cluster::raft::record;
 use crate::cluster::raft::types::{LogId, Raft, Vote};
 
-/// The body of a request, in parts that are sent one after the other. The entries are not copied.
+/// Encodes the body of a request as parts to send in order. The entries are not copied.
 pub(crate) fn encode(request: &AppendEntriesRequest<Raft>) -> Vec<Bytes> {
     const HEAD_BYTES: usize = 55;
     const ENTRY_HEAD_BYTES: usize = 21;

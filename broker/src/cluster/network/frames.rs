@@ -71,7 +71,7 @@ pub(super) struct Appended {
     pub(super) response: AppendEntriesResponse<u64>,
     /// Whether the disk of the answering node is low.
     pub(super) is_low: bool,
-    /// What it has no room for.
+    /// The kinds of writes for which its disk has no space.
     #[serde(default)]
     pub(super) shortage: Shortage,
     /// The bytes that it needs for the leader's entries or snapshot.
@@ -105,7 +105,7 @@ impl Appended {
 pub(super) struct SnapshotHead {
     pub(super) vote: Vote,
     pub(super) meta: openraft::SnapshotMeta<u64, Address>,
-    /// About the size of its store; 0: an older leader does not say it.
+    /// The approximate size of the store in bytes, or 0 from an older leader.
     #[serde(default)]
     pub(super) bytes: u64,
 }
@@ -114,7 +114,7 @@ pub(super) struct SnapshotHead {
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct SnapshotWanted {
     pub(super) wanted: bool,
-    /// What the answering node has voted.
+    /// The vote of the answering node.
     pub(super) vote: Vote,
 }
 
@@ -130,7 +130,7 @@ pub(crate) struct Wire {
     pub(super) stream: Stream,
     pub(super) received: BytesMut,
     pub(super) frame_bytes_max: u32,
-    /// The next frame answers a request for which nobody waits any more.
+    /// The next frame is the reply to an abandoned request.
     pub(super) has_stale_answer: bool,
 }
 
@@ -187,10 +187,10 @@ impl Wire {
         timeout(time_limit, self.stream.flush()).await?
     }
 
-    /// The next frame. `None`: the peer has closed. It is cancel safe.
+    /// Receives the next frame, or `None` if the peer has closed the connection. It is cancel safe.
     pub(super) async fn receive(&mut self) -> io::Result<Option<(u8, Bytes)>> {
-        /// Small frames share a buffer of this size. A larger one gets its own, and at most so much
-        /// of it is copied there.
+        /// Small frames share a buffer of this size. A larger frame gets its own buffer, into which
+        /// at most this many bytes are copied.
         const READ_BYTES: usize = 16 << 10;
         loop {
             let mut whole = 5;

@@ -24,13 +24,13 @@ use crate::cluster::status::Member;
 use crate::tls::{Fingerprint, Tls, connect_pinned};
 use crate::token::{Token, new_secret};
 
-/// How long a follower uses what the leader has told it, for new connections.
+/// How long a follower reuses the leader's WELCOME for new connections.
 const FRESH: Duration = Duration::from_secs(1);
 
-/// How long it may take to open a connection, with the question to the leader.
+/// The timeout for opening a connection, including the probe of the leader.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The bytes of a connection.
+/// The byte stream of a connection.
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
@@ -54,7 +54,7 @@ pub(crate) struct Offer {
     pass: String,
 }
 
-/// Leaves out the secret.
+/// Omits the secret.
 impl std::fmt::Debug for Offer {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Offer").field("ports", &self.ports).finish_non_exhaustive()
@@ -88,7 +88,7 @@ impl Hops {
         Hops { identity, told: Mutex::default() }
     }
 
-    /// Whether this is the pass that other nodes have got from this one.
+    /// Whether `pass` is the secret that this node advertises to its peers.
     pub(crate) fn admits(&self, pass: &str) -> bool {
         Token::new(self.identity.front_ends.pass.expose()).matches(pass)
     }

@@ -48,7 +48,7 @@ pub(crate) struct Welcome {
     /// It is in no cluster, and has `--cluster-bootstrap`.
     #[serde(default)]
     pub(crate) begins: bool,
-    /// Its front ends. An older version tells none.
+    /// Its front ends. Older versions do not send them.
     #[serde(default)]
     pub(crate) front_ends: Offer,
     /// Its clocks. Only a node that reports them understands TIME frames.
@@ -161,7 +161,7 @@ impl Identity {
         wire.send_json(kind::WELCOME, &welcome).await
     }
 
-    /// Sends REFUSED, and logs the reason now and then.
+    /// Sends REFUSED, and logs the reason at a limited rate.
     pub(crate) async fn refuse(
         &self,
         hello: &Hello,

@@ -22,7 +22,7 @@ pub(crate) struct Identity {
     pub(crate) address: Address,
     pub(crate) front_ends: FrontEnds,
     pub(crate) token: Option<Secret>,
-    /// `None`: plain TCP.
+    /// `None` for plain TCP.
     pub(crate) tls: Option<Arc<Tls>>,
     pub(crate) addresses: NodeAddresses,
     /// The data format that each other node reads.
@@ -33,7 +33,7 @@ pub(crate) struct Identity {
     pub(crate) log_throttle: LogThrottle,
     /// The id of the cluster that was recovered from this one, once another node has reported it.
     pub(crate) recovered_as: watch::Sender<Option<String>>,
-    /// It has the refusals that are not in the audit trail yet.
+    /// Holds the refusal counts that are not in the audit trail yet.
     pub(crate) metrics: Arc<Metrics>,
 }
 

@@ -10,7 +10,7 @@ use super::frames::{Wire, broken, kind};
 const ELSEWHERE: &str = "this port is for the nodes of a cluster; use --port for clients and \
     --metrics-port for HTTP";
 
-/// Bytes that tell a node from a client.
+/// The number of leading bytes that distinguish a node from a client.
 const FIRST: usize = 6;
 
 impl Wire {
@@ -28,7 +28,8 @@ impl Wire {
     }
 }
 
-/// The answer to a client whose first bytes are these. `None`: it may be a node.
+/// Returns the reply for a client that begins with these bytes, or `None` if the peer may be a
+/// node.
 fn answer(first: &[u8; FIRST]) -> Option<Vec<u8>> {
     match first {
         [.., kind::HELLO, b'{'] => None,

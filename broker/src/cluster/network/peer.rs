@@ -40,11 +40,11 @@ use crate::cluster::raft::types::{Address, LogId, Raft, Vote};
 use crate::files::Files;
 use crate::limits::{NODE_FRAME_BYTES_MAX, SNAPSHOT_CHUNK_TIMEOUT};
 
-/// How long a connection may take to be made.
+/// The timeout for connecting to a node, including the handshake.
 const CONNECT: Duration = Duration::from_secs(1);
 
-/// How long a part of a request with entries may take to be sent, and then the answer, before the
-/// connection counts as lost.
+/// The timeout for sending each part of an APPEND, and then for its reply. After it, the connection
+/// counts as lost.
 const APPEND: Duration = Duration::from_secs(4);
 
 /// The send buffer of a replication connection. More would fill the buffers of a slow link, and
@@ -54,12 +54,12 @@ const LOG_BUFFER_BYTES: u32 = 512 << 10;
 /// The first and the longest backoff for an unreachable node.
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
 
-/// The pause before a node that has no room for a snapshot is asked again.
+/// The pause before retrying a node that has no disk space for a snapshot.
 const ROOM_PAUSE: Duration = Duration::from_secs(5);
 
 type Failure<E> = RPCError<u64, Address, E>;
 
-/// Makes openraft's connections.
+/// Creates openraft's connections.
 pub(crate) struct Dialler<F: Files> {
     pub(crate) identity: Arc<Identity>,
     pub(crate) log: Log<F>,

@@ -16,11 +16,11 @@ use super::identity::Identity;
 use super::peer::{Purpose, dial};
 use crate::cluster::status::ClusterStatus;
 
-/// How often the sums are passed on, and how long that may take.
+/// How often the counts are forwarded, and the timeout for doing so.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Passes the sums on until the node stops, and once more then. A sender that is gone means a stop,
-/// too.
+/// Forwards the counts until the node stops, and once more at shutdown. A dropped sender also
+/// counts as a stop.
 pub(crate) async fn pass_on_refusals(
     identity: &Identity,
     status: impl Fn() -> ClusterStatus,
@@ -56,12 +56,12 @@ async fn pass_on(identity: &Identity, status: ClusterStatus) {
         wire.expect(kind::REFUSALS_TAKEN).await
     };
     if !matches!(timeout(INTERVAL, sent).await, Ok(Ok(_))) {
-        // The leader is gone, or runs an older version. The sums wait for the next one.
+        // The leader is gone, or runs an older version. The counts are kept for the next attempt.
         identity.metrics.denials.merge(sums.records);
     }
 }
 
-/// Adds the sums of another node to those of this one.
+/// Adds the counts of another node to those of this node.
 pub(super) fn take(identity: &Identity, body: &[u8]) -> io::Result<()> {
     let sums = wire::AuditRecords::decode(body).map_err(|error| broken(error.to_string()))?;
     identity.metrics.denials.merge(sums.records);

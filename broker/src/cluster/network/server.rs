@@ -48,13 +48,13 @@ pub(crate) struct Server<F: Files> {
     pub(crate) lease: Arc<Lease>,
     pub(crate) flags: Arc<NodeFlags>,
     pub(crate) queue: Arc<ApplyQueue>,
-    /// Where a snapshot is put together.
+    /// The directory under which a snapshot is assembled.
     pub(crate) data_dir: PathBuf,
     /// Signals that a snapshot is complete, and that the node must restart from it.
     pub(crate) replaced: mpsc::UnboundedSender<()>,
     /// When the server started.
     pub(crate) since: Instant,
-    /// One snapshot is taken at a time.
+    /// Locked while a snapshot is received, so only one arrives at a time.
     pub(crate) receiving: tokio::sync::Mutex<SnapshotSpace>,
     pub(crate) reserve: Arc<Reserve>,
     /// Set when a snapshot has replaced this node's state. A handler holds the read lock until its
@@ -65,7 +65,7 @@ pub(crate) struct Server<F: Files> {
 /// Accepts connections for as long as it is polled.
 pub(crate) async fn serve<F: Files>(listener: &TcpListener, server: Arc<Server<F>>) {
     let mut connections = JoinSet::new();
-    // Nodes are not limited by the descriptors for clients.
+    // The file descriptor limit for clients does not apply to nodes.
     let mut entrance = Acceptor::new(listener, "other nodes", None);
     loop {
         tokio::select! {
@@ -93,7 +93,7 @@ async fn converse<F: Files>(stream: TcpStream, peer: SocketAddr, server: Arc<Ser
 }
 
 impl<F: Files> Server<F> {
-    /// Answers HELLO, and returns it. `None`: it is refused.
+    /// Answers HELLO. Returns it, or `None` if the peer is refused.
     async fn greet(
         &self,
         hello: Hello,
@@ -323,7 +323,7 @@ impl<F: Files> Server<F> {
         text
     }
 
-    /// Takes a snapshot if this node needs it and has room for it.
+    /// Receives a snapshot if this node needs it and has the disk space for it.
     async fn receive_snapshot(
         &self,
         wire: &mut Wire,

@@ -16,7 +16,7 @@ use super::identity::Identity;
 use crate::limits::HELLO_TIMEOUT;
 use crate::tls::is_spoken_by_node;
 
-/// What frames travel on.
+/// The transport for frames: plain TCP or TLS.
 pub(super) type Stream = Either<TcpStream, Box<TlsStream<TcpStream>>>;
 
 /// The refusal for a node that does not use TLS where it must.
@@ -50,7 +50,7 @@ impl Wire {
         }
     }
 
-    /// The connection of a node that has connected to this one, and its HELLO.
+    /// Accepts a connection from another node, and reads its HELLO.
     pub(crate) async fn from(
         identity: &Identity,
         stream: TcpStream,
@@ -107,8 +107,7 @@ fn with_nodelay(stream: TcpStream) -> TcpStream {
     stream
 }
 
-/// Whether the other side has closed in the middle of the handshake, which is what a node does that
-/// does not speak TLS.
+/// Whether the peer closed the connection during the handshake, as a node without TLS does.
 fn has_closed(error: &io::Error) -> bool {
     matches!(
         error.kind(),

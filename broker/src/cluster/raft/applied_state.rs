@@ -51,7 +51,7 @@ impl AppliedState {
         }
     }
 
-    /// Decodes the row. `None`: it is damaged.
+    /// Decodes the row. Returns `None` if it is damaged.
     pub(crate) fn read(row: &[u8]) -> Option<AppliedState> {
         serde_json::from_slice(row).ok()
     }
@@ -68,7 +68,7 @@ impl AppliedState {
         }
     }
 
-    /// Reads the row of a store. `None`: the store does not belong to a node of a cluster.
+    /// Reads the row of a store. Returns `None` if the store does not belong to a cluster node.
     pub(crate) fn of(store: &Store) -> Result<Option<AppliedState>, StoreError> {
         AppliedState::of_snapshot(&store.snapshot()?)
     }

@@ -76,7 +76,7 @@ impl ApplyQueue {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Adds items, once there is room.
+    /// Adds items, waiting first while the queue is full.
     pub(crate) async fn push(&self, items: Vec<Committed>) {
         loop {
             let taken = self.taken.notified();
@@ -135,7 +135,7 @@ impl ApplyQueue {
         !inner.attentive
     }
 
-    /// Takes the next item. `None`: there is none, and the next one will wake the shard.
+    /// Takes the next item. If there is none, the next one to arrive will wake the shard.
     pub(crate) fn take(&self) -> Option<Committed> {
         let mut inner = self.lock();
         let item = inner.items.pop_front();
@@ -190,7 +190,7 @@ mod tests {
                 woken.fetch_add(1, Ordering::Relaxed);
             })
         };
-        // As when it has proposed something and was deposed meanwhile.
+        // The shard has made a proposal, and was deposed meanwhile.
         queue.attend();
         assert!(queue.may_leave());
         queue.nudge();

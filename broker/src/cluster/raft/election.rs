@@ -32,7 +32,7 @@ use crate::files::Files;
 use crate::limits::{ELECTION_MAX, ELECTION_MIN, LEADER_HEARTBEAT};
 use crate::runtime::{now, part_of, since};
 
-/// How long others may take to say whether they would vote for this node.
+/// The timeout of a pre-vote.
 const PRE_VOTE_TIMEOUT: Duration = ELECTION_MAX;
 
 /// For this long after losing its leader, a node repeats its pre-vote quickly, because the other
@@ -51,7 +51,7 @@ const BACKOFF_MAX: Duration = ELECTION_MAX;
 /// The number of lost campaigns after which the backoff stops growing.
 const LOST_MAX: u32 = 5;
 
-/// How long a node whose disk is low lets others ask for votes before it does.
+/// How long a node with a low disk lets other nodes campaign first.
 const LOW_WAITS: Duration = ELECTION_MAX.saturating_mul(2);
 
 /// How long a leader's disk may hang before it lets others lead.
@@ -81,7 +81,7 @@ impl Rivals {
 }
 
 /// Starts elections when they are needed, for as long as it is polled. `asked` sends a pre-vote
-/// with this node's last log id. `None`: no answer.
+/// with this node's last log id, and returns `None` if there is no answer.
 pub(crate) async fn watch<F: Files, A>(
     raft: &openraft::Raft<Raft>,
     log: &Log<F>,
@@ -149,7 +149,8 @@ pub(crate) async fn watch<F: Files, A>(
     }
 }
 
-/// This node's position among the voters other than its last leader. `None`: it does not vote.
+/// Returns this node's position among the voters other than its last leader, or `None` if it is not
+/// a voter.
 fn rank(raft: &openraft::Raft<Raft>) -> Option<u32> {
     let metrics = raft.metrics();
     let metrics = metrics.borrow();
@@ -201,7 +202,7 @@ impl DiskWatchdog {
 /// The time between two campaigns.
 #[derive(Default)]
 struct Backoff {
-    /// Campaigns since a leader was heard.
+    /// The number of campaigns since the last contact with a leader.
     campaigns: u32,
     until: Option<Instant>,
 }

@@ -9,7 +9,7 @@ use openraft::AsyncRuntime;
 use super::types::Runtime;
 
 /// Passes each answer to `is_enough` until that returns true, and returns whether it did. Each
-/// request has `time_limit`, and gives `None` if it fails.
+/// request times out after `time_limit`, and returns `None` if it fails.
 pub(crate) async fn until_enough<T, A>(
     asked: impl IntoIterator<Item = (u64, A)>,
     time_limit: Duration,

@@ -25,7 +25,7 @@ const VERSION: u32 = 1;
 pub(crate) struct HardState {
     pub(crate) version: u32,
     pub(crate) node_id: u64,
-    /// `None`: the node has not joined a cluster yet.
+    /// `None` until the node has joined a cluster.
     pub(crate) cluster_id: Option<String>,
     pub(crate) vote: Option<Vote>,
     /// The last entry that was purged from the log.
@@ -54,8 +54,8 @@ pub(crate) struct HardState {
 /// How far a node that has lost its files must catch up before it votes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Healing {
-    /// The leader's last index when this node first heard from it. `None`: it has not heard from a
-    /// leader yet.
+    /// The leader's commit index that this node must reach, or `None` until a leader has sent a
+    /// suitable one.
     pub(crate) until: Option<u64>,
     /// The node has also lost its vote, and does not know yet which leaders it may follow. See
     /// `membership/rejoin.rs`.
@@ -118,7 +118,8 @@ impl HardState {
         }
     }
 
-    /// The node has lost its log: it does not vote before it has caught up, see `healing.rs`.
+    /// Records that the node has lost its log. It does not vote until it has caught up; see
+    /// `healing.rs`.
     pub(crate) fn lose_log(&mut self) {
         self.healing = Some(Healing { has_no_promises: self.vote.is_none(), ..Healing::default() });
         self.purged = None;

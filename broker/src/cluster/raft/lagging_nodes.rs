@@ -21,8 +21,8 @@ pub(crate) struct LaggingNodes {
 struct LaggingNode {
     /// The index of the last entry that it has, or will have.
     through: u64,
-    /// The time of its last progress. `None`: its snapshot is in flight, which has a timeout of its
-    /// own.
+    /// The time of its last progress, or `None` while its snapshot is in flight, which has its own
+    /// timeout.
     since: Option<Instant>,
 }
 
@@ -46,8 +46,9 @@ impl LaggingNodes {
         }
     }
 
-    /// The last entry that may be purged, which is `until` at most. `matched` gives each follower's
-    /// match index. `None`: this node does not lead, and keeps nothing for others.
+    /// Returns the last entry that may be purged, at most `until`. `matched` returns each
+    /// follower's match index. It is `None` if this node does not lead, in which case nothing is
+    /// kept for others.
     pub(crate) fn purge_limit(
         &self,
         until: u64,

@@ -39,13 +39,13 @@ struct Inner {
     ended_through: u64,
     /// Whether this node has stopped renewing the lease, so that another node can be elected.
     is_renewal_paused: bool,
-    /// When the first request of the term was sent that was answered.
+    /// The send time of the first answered request of this term.
     since: Option<Moment>,
-    /// When the last request was sent that the member has answered.
+    /// The send time of the last request that each member has answered.
     answered: BTreeMap<u64, Moment>,
     /// The voters, of both configurations while they change.
     voters: Vec<BTreeSet<u64>>,
-    /// Where the members are reached.
+    /// The Raft address of each member.
     members: BTreeMap<u64, String>,
     /// The last reported state of each member's disk.
     disks: BTreeMap<u64, Disk>,
@@ -71,7 +71,7 @@ struct Disk {
 pub(crate) struct LeaderInfo {
     /// The voters, of both configurations while they change.
     pub(crate) voters: Vec<BTreeSet<u64>>,
-    /// All members, and where other nodes reach them.
+    /// All members, with their Raft addresses.
     pub(crate) members: BTreeMap<u64, String>,
     /// It has other voters, and holds the lease.
     pub(crate) has_majority: bool,
@@ -93,7 +93,7 @@ impl Lease {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Who the members are, and who of them votes.
+    /// Updates the members and the voters.
     pub(crate) fn set_members(&self, membership: &Membership) {
         let mut inner = self.lock();
         inner.voters.clone_from(membership.get_joint_config());
@@ -106,7 +106,7 @@ impl Lease {
         self.lock().voters.iter().any(|voters| voters.iter().any(|id| *id != self.node_id))
     }
 
-    /// Where the members are reached.
+    /// Returns the Raft address of each member.
     pub(crate) fn members(&self) -> BTreeMap<u64, String> {
         self.lock().members.clone()
     }
@@ -293,7 +293,7 @@ mod tests {
         assert!(lease.holds(7, start));
         assert!(lease.holds(7, start + LEADER_LEASE.saturating_sub(Duration::from_millis(1))));
         assert!(!lease.holds(7, start + LEADER_LEASE));
-        // An answer to an older request takes nothing back.
+        // An answer to an older request does not shorten the lease.
         lease.answered(7, 2, start + LEADER_LEASE);
         lease.answered(7, 2, start);
         lease.answered(7, 4, start + LEADER_LEASE);

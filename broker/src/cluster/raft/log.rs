@@ -1,13 +1,13 @@
 //! The journal as Raft's log.
 //!
 //! One thread owns the journal and does group commit: entries that arrive during a sync share the
-//! next one. What is not yet applied stays in memory, from where it is replicated and applied. A
-//! leader keeps some more for its followers. Older entries are read back from the files.
+//! next one. Unapplied entries stay in memory, from where they are replicated and applied. A leader
+//! also keeps some applied entries for its followers. Older entries are read back from the files.
 //!
 //! A leader's own entries are reported to Raft before they are synced, so that its followers write
-//! them at the same time. Nobody is told that they are committed before this node has synced them
-//! too: the state machine waits for [`Log::synced`], and `network/` tells followers of no commit
-//! beyond it.
+//! them at the same time. They are not announced as committed until this node has synced them too:
+//! the state machine waits for [`Log::synced`], and `network/` limits the commit index that
+//! followers receive.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::fmt::Debug;
@@ -33,22 +33,22 @@ use crate::journal::{Applied, Batch, Journal, JournalError, Reader, Spare};
 use crate::limits::{LOG_CACHE_BYTES_MAX, REPLICATED_BYTES};
 use crate::runtime::blocking;
 
-/// Bytes of a batch after which it takes no more entries.
+/// The size in bytes at which a batch stops taking queued appends.
 const BATCH_BYTES_MAX: usize = 8 << 20;
 
-/// Most memory that the thread keeps for its next batch.
+/// The largest buffer that the thread keeps for its next batch.
 const BUFFER_BYTES_MAX: usize = 4 << 20;
 
-/// Memory that an entry takes besides its bytes.
+/// The memory overhead of a cached entry, in bytes.
 const ENTRY_BYTES: usize = 128;
 
-/// Why the log failed; then the node must stop.
+/// A failure of the log. The node must stop after it.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum LogError {
-    /// The files failed.
+    /// A journal operation failed.
     #[error(transparent)]
     Journal(#[from] JournalError),
-    /// The hard state failed.
+    /// The hard state cannot be saved.
     #[error(transparent)]
     HardState(#[from] HardStateError),
     /// A record cannot be read.
@@ -59,12 +59,12 @@ pub(crate) enum LogError {
     Stopped,
 }
 
-/// How far the log is on the disk.
+/// How far the log has been synced to disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Synced {
     /// Up to this entry.
     Through(Option<LogId>),
-    /// It failed.
+    /// A write failed.
     Failed,
 }
 
@@ -75,7 +75,7 @@ pub(crate) struct WriteProgress {
     jobs_finished: u64,
 }
 
-/// A Raft log; clones are the same one.
+/// A handle to the Raft log. Clones share the same log.
 pub(crate) struct Log<F: Files> {
     shared: Arc<Shared>,
     jobs: Sender<Job<F>>,
@@ -111,13 +111,14 @@ struct Shared {
 }
 
 struct Cache {
-    /// Consecutive, up to `last`.
+    /// Consecutive entries that end with `last`.
     entries: VecDeque<Entry>,
     bytes: usize,
-    /// What a leader keeps for its followers: [`LOG_CACHE_BYTES_MAX`], or less if memory is short.
+    /// The bytes that a leader caches for its followers: [`LOG_CACHE_BYTES_MAX`], or less if memory
+    /// is short.
     bytes_max: usize,
     last: Option<LogId>,
-    /// What is below this index has been applied.
+    /// All entries below this index have been applied.
     applied: u64,
     hard_state: HardState,
 }
@@ -198,7 +199,8 @@ pub(crate) fn next(log_id: Option<LogId>) -> u64 {
 }
 
 impl<F: Files> Log<F> {
-    /// Takes over an open journal whose last entry is `last`. What is applied ends below `applied`.
+    /// Takes over an open journal whose last entry is `last`. The entries below `applied` have been
+    /// applied.
     pub(crate) fn start(
         journal: Journal<F>,
         files: F,
@@ -261,7 +263,7 @@ impl<F: Files> Log<F> {
     /// Flushes the log and closes its files. Raft must have stopped.
     pub(crate) fn stop(&self) {
         let thread = self.shared.thread.lock().unwrap_or_else(PoisonError::into_inner).take();
-        // A thread that is gone has said so.
+        // If the thread has exited, the cause has been logged.
         let _ = self.jobs.send(Job::Stop);
         let _ = thread.map(JoinHandle::join);
     }
@@ -271,7 +273,7 @@ impl<F: Files> Log<F> {
         &self.shared.lagging_nodes
     }
 
-    /// How far the log is on the disk.
+    /// Subscribes to the progress of syncs.
     pub(crate) fn synced(&self) -> watch::Receiver<Synced> {
         self.shared.synced.subscribe()
     }
@@ -316,14 +318,14 @@ impl<F: Files> Log<F> {
     /// segments `kept`.
     pub(crate) fn checkpointed(&self, index: u64, kept: BTreeSet<u32>) {
         self.shared.reuse.note(Covered { index, kept });
-        // A thread that is gone has said so.
+        // If the thread has exited, the cause has been logged.
         let _ = self.jobs.send(Job::Reuse);
     }
 
     /// Sets whether the disk is low.
     pub(crate) fn set_low(&self, is_low: bool) {
         self.shared.is_low.store(is_low, Ordering::Relaxed);
-        // A thread that is gone has said so.
+        // If the thread has exited, the cause has been logged.
         let _ = self.jobs.send(Job::Reuse);
     }
 
@@ -332,7 +334,7 @@ impl<F: Files> Log<F> {
         self.shared.reuse.hold(self.reader.clone())
     }
 
-    /// Takes note that everything below `index` is applied.
+    /// Records that all entries below `index` have been applied.
     pub(crate) fn applied(&self, index: u64) {
         self.shared.cache().applied = index;
     }
@@ -357,7 +359,7 @@ impl<F: Files> Log<F> {
         self.shared.cache().bytes_max = bytes.min(LOG_CACHE_BYTES_MAX);
     }
 
-    /// What the journal takes on the disk.
+    /// Returns the size of the journal on disk, in bytes.
     pub(crate) fn disk_bytes(&self) -> u64 {
         self.shared.disk_bytes.load(Ordering::Relaxed)
     }
@@ -417,7 +419,8 @@ impl<F: Files> Log<F> {
         self.reader.last_before(segments).checked_sub(1)
     }
 
-    /// Entries from `start` until `end` or `bytes_max` bytes; at least one, if there is one.
+    /// Reads the entries from `start` up to `end`, stopping after `bytes_max` bytes. Returns at
+    /// least one entry if the range has any.
     async fn read(
         &self,
         start: u64,
@@ -603,7 +606,7 @@ struct Writer<F: Files> {
     back: Sender<Job<F>>,
     /// Memory for the next batch.
     buffer: Vec<u8>,
-    /// What writes a spare segment, while that is under way.
+    /// The thread that prepares a spare segment, if one was started.
     spare: Option<JoinHandle<()>>,
     failed: bool,
 }
@@ -627,7 +630,7 @@ impl<F: Files> Writer<F> {
         }
     }
 
-    /// Runs a job. An append takes the queued appends along. Returns the next job, if it has
+    /// Runs a job. An append is batched with the queued appends. Returns the next job, if it has
     /// already been received.
     fn work(&mut self, job: Job<F>, inbox: &Receiver<Job<F>>) -> Option<Job<F>> {
         let mut behind = None;
@@ -715,7 +718,7 @@ impl<F: Files> Writer<F> {
         behind
     }
 
-    /// Adds an entry to a batch, writing what does not fit with it first.
+    /// Adds an entry to a batch. If it does not fit, the batch is written first.
     fn add(
         &mut self,
         batch: &mut Batch,
@@ -863,7 +866,7 @@ impl<F: Files> Writer<F> {
     }
 }
 
-/// The writer of a log without a thread: the simulation says when it works.
+/// The log's writer without a thread. The simulation decides when it runs.
 #[cfg(test)]
 pub(crate) struct ManualWriter<F: Files> {
     writer: Writer<F>,

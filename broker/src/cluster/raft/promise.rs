@@ -68,13 +68,13 @@ impl Promise {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns whether a leader's lease may rest on a recent answer of this node.
+    /// Returns whether a leader's lease may depend on a recent answer of this node.
     pub(crate) fn has_recent_leader(&self) -> bool {
         let inner = self.lock();
         inner.binds(inner.heard)
     }
 
-    /// Returns whether a leader's lease may rest on an answer from before this node's restart.
+    /// Returns whether a leader's lease may depend on an answer from before this node's restart.
     pub(crate) fn is_starting(&self) -> bool {
         let inner = self.lock();
         inner.binds(inner.restarted)

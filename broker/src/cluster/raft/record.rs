@@ -20,7 +20,7 @@ const BLANK: u8 = 64;
 const MEMBERSHIP: u8 = 65;
 const TURN: u8 = 66;
 
-/// A record that is no entry of a cluster's log.
+/// A journal record that is not a valid Raft entry.
 #[derive(Debug, thiserror::Error)]
 #[error("record {index} of kind {kind} is not a valid Raft log entry: {reason}")]
 pub(crate) struct InvalidEntry {

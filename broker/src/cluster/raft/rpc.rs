@@ -36,7 +36,7 @@ pub(crate) enum RpcError {
     Following,
     #[error("this node began to vote while it handled the request")]
     Voted,
-    /// The node is empty, and too few voters have told it their term.
+    /// The node is empty, and too few voters have reported their term.
     #[error(
         "this node has no data and cannot follow a leader until a majority of its peers respond; \
          no response from {silent:?}"
@@ -74,8 +74,8 @@ pub(crate) fn heartbeat(vote: Vote) -> AppendEntriesRequest<Raft> {
     AppendEntriesRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None }
 }
 
-/// The vote that this node's heartbeats carry. `None`: it does not lead, has resigned, or has
-/// paused its heartbeats.
+/// Returns the vote that this node's heartbeats carry, or `None` if it does not lead, has resigned,
+/// or has paused its heartbeats.
 pub(crate) fn heartbeat_vote<F: Files>(log: &Log<F>, lease: &Lease) -> Option<Vote> {
     let hard_state = log.hard_state();
     let vote = hard_state.vote?;
@@ -239,8 +239,7 @@ mod tests {
         assert!(is_whole(&request(None, &[])));
         assert!(is_whole(&request(None, &[0, 1])));
         assert!(is_whole(&request(Some(6), &[7, 8, 9])));
-        // What was seen: the entries of a node that is far behind, as if there were none before
-        // them.
+        // The entries for a lagging node, sent as if they began the log.
         assert!(!is_whole(&request(None, &[7, 8, 9])));
         assert!(!is_whole(&request(Some(6), &[8, 9])));
         assert!(!is_whole(&request(Some(6), &[7, 9])));

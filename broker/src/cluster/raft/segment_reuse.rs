@@ -13,11 +13,11 @@ use crate::files::File;
 use crate::journal::{Position, Reader};
 use crate::store::{Location, Payloads};
 
-/// What a durable checkpoint says of the journal. It holds for all later checkpoints, too.
+/// The part of the journal that a durable checkpoint covers. All later checkpoints cover it too.
 #[derive(Debug, Default)]
 pub(crate) struct Covered {
-    /// The store includes the records up to this index. 0: there has been no checkpoint since the
-    /// start, and nothing is known.
+    /// The store includes the records up to this index. It is 0, for unknown, until the first
+    /// checkpoint after startup.
     pub(crate) index: u64,
     /// The only segments up to that index that the store still needs.
     pub(crate) kept: BTreeSet<u32>,
@@ -47,7 +47,7 @@ impl Reuse {
         checkpoints.push(Arc::new(covered));
     }
 
-    /// The checkpoint that says what may be reused.
+    /// Returns the checkpoint that decides which segments may be reused.
     pub(crate) fn oldest(&self) -> Arc<Covered> {
         let checkpoints = self.checkpoints();
         let held = checkpoints.iter().find(|covered| Arc::strong_count(covered) > 1);

@@ -30,7 +30,7 @@ pub(crate) fn each_chunk(
     mut take: impl FnMut(Result<Vec<u8>, StoreError>) -> bool,
 ) {
     let mut chunk = Chunk::default();
-    // An error of `None` means that nobody takes more.
+    // An error of `None` means that `take` has returned false.
     let read = snapshot.0.read(|piece| match piece {
         // The damage must not spread: another node may have a sound copy for the receiver.
         Piece::Damaged(key, _) => Err(Some(StoreError::CorruptMessage(key))),

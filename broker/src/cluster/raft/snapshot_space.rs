@@ -15,12 +15,12 @@ use crate::limits::SEGMENT_BYTES;
 /// How long the size of a snapshot that did not fit is remembered.
 const REMEMBERED: Duration = Duration::from_secs(60);
 
-/// Where a snapshot has room.
+/// Whether a snapshot fits beside the old data, or only in place of it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Fit {
     Beside,
     Instead,
-    /// So many bytes are missing.
+    /// The disk is too small by this many bytes.
     Lacks(u64),
 }
 
@@ -35,7 +35,7 @@ pub(crate) struct SnapshotSpace {
 }
 
 impl SnapshotSpace {
-    /// Where a snapshot of about so many bytes has room.
+    /// Decides where a snapshot of about `bytes` bytes fits.
     pub(crate) fn find(&mut self, data_dir: &Path, bytes: u64) -> io::Result<Fit> {
         let disk = rustix::fs::statvfs(data_dir)?;
         let free = disk.f_bavail * disk.f_frsize;
@@ -55,7 +55,7 @@ impl SnapshotSpace {
         Ok(fit(bytes.saturating_add(bytes / 16), free, old))
     }
 
-    /// The last snapshot has filled the disk.
+    /// Records that the last snapshot filled the disk.
     pub(crate) fn overflowed(&mut self) {
         self.overflowed = Some((Instant::now(), self.free));
     }

@@ -12,7 +12,7 @@ use crate::journal::Position;
 use crate::limits::{LEADER_HEARTBEAT, VOTE_TIMEOUT};
 use crate::store::Snapshot;
 
-/// What runs Raft's tasks and timers: tokio, or the simulation in unit tests.
+/// The runtime for Raft's tasks and timers: tokio, or the simulation in unit tests.
 #[cfg(not(test))]
 pub(crate) type Runtime = openraft::TokioRuntime;
 #[cfg(test)]
@@ -48,7 +48,7 @@ pub(crate) fn config(cluster: &str) -> Config {
         election_timeout_min: millis(VOTE_TIMEOUT),
         election_timeout_max: millis(VOTE_TIMEOUT) + 1,
         max_payload_entries: 1_024,
-        // Checkpoints are the snapshots, and they say what may be purged.
+        // Checkpoints serve as snapshots, and decide which entries may be purged.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
         replication_lag_threshold: u64::MAX,
@@ -62,11 +62,11 @@ pub(crate) fn config(cluster: &str) -> Config {
 /// The addresses of a node. It advertises them itself; see `network/`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Address {
-    /// By other nodes.
+    /// The address for other nodes.
     pub(crate) raft: String,
-    /// By clients.
+    /// The address for clients.
     pub(crate) client: String,
-    /// Over HTTP.
+    /// The address for HTTP.
     pub(crate) http: String,
     /// The node's name, if it has one. Older versions ignore it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -79,7 +79,7 @@ impl fmt::Display for Address {
     }
 }
 
-/// What the shard proposes: the entries of one of its turns, as `turn.rs` writes them.
+/// A proposal of the shard: the entries of one turn, as `turn.rs` encodes them.
 #[derive(Clone, Default)]
 pub(crate) struct Turn {
     pub(crate) bytes: Bytes,
@@ -111,7 +111,7 @@ impl fmt::Display for Turn {
     }
 }
 
-/// Openraft wants this of all its types; turns travel and are stored as they are, see `record.rs`.
+/// openraft requires this of all its types. Turns are sent and stored without it; see `record.rs`.
 impl Serialize for Turn {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_bytes(&self.bytes)
@@ -124,7 +124,7 @@ impl<'de> Deserialize<'de> for Turn {
     }
 }
 
-/// A snapshot: the store as of its last checkpoint. See `snapshot.rs` for how it travels.
+/// A snapshot: the store as of its last checkpoint. `snapshot.rs` transfers it.
 pub(crate) struct SnapshotData(pub(crate) Snapshot);
 
 impl fmt::Debug for SnapshotData {

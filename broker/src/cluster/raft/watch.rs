@@ -19,8 +19,7 @@ pub(crate) struct Watch<F: Files> {
     pub(crate) lease: Arc<Lease>,
     pub(crate) flags: Arc<NodeFlags>,
     pub(crate) queue: Arc<ApplyQueue>,
-    /// Segments of the journal that stay for nodes that are behind, though a checkpoint covers
-    /// them.
+    /// The number of journal segments kept for lagging nodes, although a checkpoint covers them.
     pub(crate) segments_kept: usize,
 }
 
@@ -57,7 +56,7 @@ impl<F: Files> Watch<F> {
 
                 // The last entry that a new checkpoint covers.
                 let covered = (now.snapshot > snapshot).then_some(now.snapshot).flatten();
-                // On a low disk a purge of messages must give their room back.
+                // On a low disk, purging messages must free their disk space.
                 let segments = if self.flags.low.load(Ordering::Acquire) {
                     self.segments_kept.min(1)
                 } else {
@@ -85,7 +84,7 @@ impl<F: Files> Watch<F> {
             }
 
             if let Some(purge) = purge {
-                // A Raft that has stopped says so in its metrics.
+                // A Raft that has stopped reports that in its metrics.
                 let _ = raft.trigger().purge_log(purge).await;
             }
             if metrics.changed().await.is_err() {

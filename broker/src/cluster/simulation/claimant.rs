@@ -19,7 +19,7 @@ pub(super) struct Job {
 }
 
 impl Clients {
-    /// Runs one job after another for as long as the run takes.
+    /// Runs one job after another until the run ends.
     pub(super) async fn run_long_jobs(self) {
         loop {
             let mut job = self.take_job(true).await;

@@ -28,13 +28,13 @@ const TTL_MS: u64 = 20 * 60_000;
 /// Delayed messages have ordering keys from here on, one each, because they overtake nothing.
 const DELAYED_KEYS: u64 = 1_000_000;
 
-/// What the clients share with the world.
+/// The state that the clients share with the world.
 #[derive(Clone)]
 pub(super) struct Clients {
     pub(super) net: Net,
-    /// Publishers that have not published everything.
+    /// The number of publishers that have not finished.
     pub(super) publishing: Arc<AtomicU64>,
-    /// Nothing goes wrong any more; consumers do their work.
+    /// Set when the faults have ended. Consumers then stop failing.
     pub(super) calm: Arc<AtomicBool>,
     pub(super) sessions: Arc<AtomicU64>,
 }
@@ -45,7 +45,7 @@ impl Clients {
         (!nodes.is_empty()).then(|| nodes[dice(|rng| rng.below(nodes.len()))])
     }
 
-    /// A connection to some node.
+    /// Connects to a random running node.
     pub(super) async fn connect(&self) -> Connection {
         loop {
             if let Some(node) = self.somebody() {
@@ -63,8 +63,8 @@ impl Clients {
         !self.calm.load(Ordering::Relaxed) && dice(|rng| rng.percent(percent))
     }
 
-    /// Publishes `count` messages from number `first` on, in order; each has one of a few keys of
-    /// this publisher's.
+    /// Publishes `count` messages in order, numbered from `first`. Each has one of this publisher's
+    /// few ordering keys.
     pub(super) async fn publish(self, publisher: u64, first: u64, count: u64) {
         let mut connection = self.connect().await;
         for number in first..first + count {
@@ -79,7 +79,8 @@ impl Clients {
                 format!("publisher {publisher} hears that message {number} is stored"),
             );
             self.net.ledger.acknowledges(number);
-            // Sometimes for so long that a leader that was cut off has nothing to find that out by.
+            // Some pauses are so long that a partitioned leader has no failed commit to reveal the
+            // partition.
             sleep(if self.goes_wrong(4) { up_to(1_000, 5_000) } else { up_to(0, 400) }).await;
         }
         self.publishing.fetch_sub(1, Ordering::Relaxed);
@@ -99,7 +100,7 @@ impl Clients {
         self.publishing.fetch_sub(1, Ordering::Relaxed);
     }
 
-    /// Publishes a message, and says whether that was acknowledged.
+    /// Publishes a message, and returns whether it was acknowledged.
     async fn is_stored(
         &self,
         connection: &mut Connection,
@@ -139,7 +140,8 @@ impl Clients {
         error.is_none()
     }
 
-    /// Asks for what must be fresh for as long as the run takes, the same node while it answers.
+    /// Polls the queue's counts, which must never be stale, until the run ends. It stays with one
+    /// node while that node answers.
     pub(super) async fn look(self) {
         let mut connection = self.connect().await;
         loop {
@@ -162,7 +164,7 @@ impl Clients {
         }
     }
 
-    /// Consumes for as long as the run takes.
+    /// Consumes until the run ends.
     pub(super) async fn consume(self) {
         loop {
             let mut connection = self.connect().await;
@@ -179,13 +181,13 @@ impl Clients {
         }
     }
 
-    /// Works off what comes on a connection until it ends, or nothing comes for long.
+    /// Handles the deliveries on a connection until it closes or stays idle for two seconds.
     async fn work(&self, connection: &mut Connection) {
         while let Some(message) = connection.next(Duration::from_secs(2)).await {
             let number = number_of(&message.payload);
             sleep(up_to(0, 60)).await;
             if self.goes_wrong(4) {
-                // It forgets the message; the lease runs out.
+                // The consumer abandons the message, so its lease expires.
                 continue;
             }
 
@@ -212,7 +214,7 @@ impl Clients {
                 return;
             };
 
-            // One whose lease has run out comes again.
+            // A message whose lease has expired is redelivered.
             if wire::Settled::decode(answer.payload).expect("a SETTLED").settled == 1 {
                 self.net.ledger.settles(number, &message.lease_id);
             }

@@ -23,7 +23,7 @@ use crate::shard::Command;
 /// How long a client waits for an answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(1_200);
 
-/// Where clients and the cluster reach a shard.
+/// The port through which clients and the cluster send commands to a shard.
 #[derive(Clone)]
 pub(super) struct ClientPort {
     node: u64,
@@ -69,7 +69,7 @@ impl ClientPort {
         Arc::ptr_eq(&self.writers, &other.writers)
     }
 
-    /// Sends what the writers may send by now; `see` sees it before that.
+    /// Sends the frames that the writers may send by now, passing each to `see` first.
     pub(super) fn write(&self, mut see: impl FnMut(SessionId, &Frame)) {
         let mut caught_up = Vec::new();
         self.writers.lock().unwrap().retain(|session, writer| {
@@ -117,13 +117,14 @@ impl Connection {
         Connection { session, commands, frames, requests: 0, delivered: VecDeque::new() }
     }
 
-    /// Sends what is not answered.
+    /// Sends a command that has no reply.
     pub(super) fn tell(&self, command: impl FnOnce(Requester) -> Command) {
-        // It may be broken, which shows in what does not come.
+        // A broken connection shows as missing deliveries.
         let _ = self.commands.send(command(Requester::in_tests(self.session, None)));
     }
 
-    /// The answer to a request. `None`: there is none, or this node does not serve.
+    /// Sends a request and returns the reply, or `None` after a timeout, a disconnect or an ERROR
+    /// frame.
     pub(super) async fn ask(
         &mut self,
         command: impl FnOnce(Requester) -> Command,
@@ -140,7 +141,8 @@ impl Connection {
         }
     }
 
-    /// The next message that is delivered, within some time.
+    /// Returns the next delivered message, or `None` after a timeout, a disconnect or an ERROR
+    /// frame.
     pub(super) async fn next(&mut self, time_limit: Duration) -> Option<wire::Delivered> {
         while self.delivered.is_empty() {
             let frame = timeout(time_limit, self.frames.recv()).await.ok()??;
@@ -149,7 +151,7 @@ impl Connection {
         self.delivered.pop_front()
     }
 
-    /// `None`: the node has said that it does not lead.
+    /// Queues the messages of a frame. Returns `None` for an ERROR frame, such as `not-leader`.
     fn take_in(&mut self, frame: Frame) -> Option<()> {
         if frame.opcode == Opcode::Message as u8 {
             self.delivered.extend(delivered(&frame));
@@ -178,7 +180,7 @@ async fn carry_commands(
         }
         door.put(command);
     }
-    // At once, or when the node has heard nothing for a while.
+    // The node notices the disconnect at once, or after a timeout.
     sleep(up_to(0, 1_500)).await;
     net.ledger.limits(|limits| limits.closes(session));
     door.put(Command::Closed { session, graceful: false });

@@ -15,7 +15,7 @@ use crate::cluster::leadership::Leadership;
 use crate::cluster::raft::types::LogId;
 use crate::cluster::turn::Turn;
 
-/// The ledger; clones are the same one.
+/// A handle to the ledger. Clones share the same ledger.
 #[derive(Clone)]
 pub(super) struct Ledger {
     inner: Arc<Mutex<Inner>>,
@@ -60,9 +60,11 @@ pub(super) struct Covered {
 }
 
 impl Covered {
-    /// What every run of many seeds must have seen. A turn that outlives its leadership is not
-    /// among it: Raft takes proposals in order, so that takes a term that is lost and won again
-    /// between two of its steps. The rule for it is held by the tests of `leadership.rs`.
+    /// Returns the events that every run of many seeds must reach.
+    ///
+    /// A turn that outlives its leadership is not among them. Raft takes proposals in order, so the
+    /// node would have to lose and win an election between two of Raft's steps. The tests of
+    /// `leadership.rs` check that rule.
     fn counts(&self) -> [(&'static str, u64); 28] {
         [
             ("acknowledged", self.acknowledged),
@@ -128,7 +130,7 @@ impl Covered {
         self.starts_with_kept += other.starts_with_kept;
     }
 
-    /// A fault that never comes tests nothing.
+    /// Checks that every event occurred, because a fault that never occurs tests nothing.
     pub(super) fn check_everything_happened(&self) {
         for (what, count) in self.counts() {
             assert!(count > 0, "never happened: {what}; all: {self:?}");
@@ -140,32 +142,32 @@ impl Covered {
 struct Inner {
     trace: Vec<String>,
     covered: Covered,
-    /// By index: which entry is committed there, and a hash of its bytes.
+    /// The log id and the checksum of the committed entry at each index.
     committed: BTreeMap<u64, (LogId, u32)>,
-    /// Who leads in a term.
+    /// The node that Raft elected in each term.
     leaders: BTreeMap<u64, u64>,
-    /// The node whose leadership a term is, of all terms in which one has begun.
+    /// The node whose shard began to serve in each term.
     leaderships: BTreeMap<u64, u64>,
     /// The ordering key of each message; smaller numbers of a key were published before.
     keys: BTreeMap<Number, u64>,
     /// The true time before which each delayed message must not be delivered.
     not_before: BTreeMap<Number, Duration>,
     acknowledged: BTreeSet<Number>,
-    /// At which index a message was stored.
+    /// The log index at which each message was stored.
     stored: BTreeMap<Number, u64>,
-    /// Consumers have asked to settle these.
+    /// The messages that consumers have asked to settle.
     asked_to_settle: BTreeSet<Number>,
     settled: BTreeSet<Number>,
     /// The lease id of each message's latest delivery.
     latest_leases: BTreeMap<Number, Bytes>,
-    /// `None`: the run has no lanes, priorities or limits.
+    /// `None` if the run has no lanes, priorities or limits.
     limits: Option<Limits>,
     /// Its messages are so large that they stay in the journal.
     is_large: bool,
 }
 
 impl Inner {
-    /// Notes what an entry stores when it is committed.
+    /// Records the messages that a committed entry stores.
     fn commits(&mut self, log_id: LogId, bytes: &Bytes) {
         let Some(mut turn) = Turn::read(bytes) else { return };
         if !Leadership::counts(turn.term, log_id.leader_id.term) {
@@ -210,7 +212,7 @@ impl Ledger {
         self.lock().limits.is_some()
     }
 
-    /// Gives the run messages that are so large that they stay in the journal.
+    /// Makes the run's messages so large that they stay in the journal.
     pub(super) fn enlarge(&self) {
         self.lock().is_large = true;
     }
@@ -219,7 +221,7 @@ impl Ledger {
         self.lock().is_large
     }
 
-    /// Tells the rules of the limits what happens, if the run has any.
+    /// Reports an event to the checker of the limits, if the run has limits.
     pub(super) fn limits(&self, tell: impl FnOnce(&mut Limits)) {
         if let Some(limits) = &mut self.lock().limits {
             tell(limits);
@@ -230,7 +232,7 @@ impl Ledger {
         self.inner.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
     }
 
-    /// A line of the trace; node 0 is the world.
+    /// Adds a line to the trace. Node 0 is the world.
     pub(super) fn note(&self, node: u64, what: impl AsRef<str>) {
         let line = match node {
             0 => format!("{} world {}", stamp(), what.as_ref()),
@@ -254,7 +256,7 @@ impl Ledger {
         *which(&mut self.lock().covered) += 1;
     }
 
-    /// A node applies an entry.
+    /// Records that a node applies an entry, and checks that all nodes agree on it.
     pub(super) fn applies(&self, node: u64, log_id: LogId, bytes: &Bytes) {
         let hash = crc32c::crc32c(bytes);
         let known = {
@@ -273,13 +275,13 @@ impl Ledger {
         );
     }
 
-    /// Raft says that a node leads.
+    /// Records that Raft reports a node as the leader of `term`.
     pub(super) fn leads(&self, node: u64, term: u64) {
         let leader = *self.lock().leaders.entry(term).or_insert(node);
         assert_eq!(leader, node, "two nodes lead in term {term}");
     }
 
-    /// A shard begins to serve.
+    /// Records that a shard begins to serve.
     pub(super) fn leaderships(&self, node: u64, term: u64) {
         self.note(node, format!("begins its leadership of term {term}"));
         let mut inner = self.lock();
@@ -289,7 +291,7 @@ impl Ledger {
         assert_eq!(other, node, "two nodes serve in term {term}");
     }
 
-    /// A shard says something to a client.
+    /// Checks that a shard that sends a frame to a client has the newest leadership.
     pub(super) fn serves(&self, node: u64) {
         let newest = self.lock().leaderships.last_key_value().map(|(term, node)| (*term, *node));
         assert!(
@@ -298,7 +300,7 @@ impl Ledger {
         );
     }
 
-    /// A publisher makes up a message.
+    /// Records a new message and its ordering key.
     pub(super) fn invents(&self, number: Number, key: u64) {
         self.lock().keys.insert(number, key);
     }
@@ -313,7 +315,7 @@ impl Ledger {
         inner.not_before.insert(number, now() + (delay * 19 / 20).saturating_sub(DRIFT_ALLOWANCE));
     }
 
-    /// A publisher hears that its message is stored.
+    /// Records that a publisher has received the acknowledgement of a message.
     pub(super) fn acknowledges(&self, number: Number) {
         let mut inner = self.lock();
         assert!(
@@ -324,7 +326,7 @@ impl Ledger {
         inner.acknowledged.insert(number);
     }
 
-    /// A shard lets a consumer have a message.
+    /// Records a delivery, and checks it against settlements, delays and the order of its key.
     pub(super) fn delivers(&self, node: u64, number: Number, lease_id: &Bytes) {
         let mut inner = self.lock();
         inner.latest_leases.insert(number, lease_id.clone());
@@ -354,12 +356,12 @@ impl Ledger {
         );
     }
 
-    /// A consumer asks to settle a message.
+    /// Records that a consumer asks to settle a message.
     pub(super) fn asks_to_settle(&self, number: Number) {
         self.lock().asked_to_settle.insert(number);
     }
 
-    /// A consumer hears that it is settled.
+    /// Records that a consumer has received the confirmation of a settlement.
     pub(super) fn settles(&self, number: Number, lease_id: &Bytes) {
         let mut inner = self.lock();
         assert!(

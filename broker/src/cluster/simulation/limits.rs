@@ -19,7 +19,7 @@ const LANE_RATE: Rate = Rate { count: 2, span_ms: 400 };
 /// How long the consumers' leases last.
 pub(super) const LEASE_MS: u64 = 1_500;
 
-/// Gives a queue the limits.
+/// Adds the limits to a queue's options.
 pub(super) fn limited(options: QueueOptions) -> QueueOptions {
     QueueOptions {
         max_in_flight: MAX_IN_FLIGHT,
@@ -37,7 +37,7 @@ pub(super) fn lane_and_priority(number: Number) -> (&'static str, Option<u32>) {
     (["large", "large", "", "large", "small"][pick(5)], [None, Some(9), Some(0)][pick(3)])
 }
 
-/// What a span of a node's clock is at least in the world's time.
+/// Returns the shortest true duration of a span that a node's clock measures as `ms`.
 fn at_least(ms: u64) -> Duration {
     Duration::from_millis(ms) * 9 / 10
 }
@@ -45,7 +45,7 @@ fn at_least(ms: u64) -> Duration {
 /// The deliveries of a run.
 #[derive(Default)]
 pub(super) struct Limits {
-    /// Leases that certainly go on: who holds them, and until when at least.
+    /// The leases that are certainly still held, with their session and earliest expiry.
     leases: BTreeMap<Number, (SessionId, Duration)>,
     /// Each delivery with the earliest time at which its lease may have begun.
     deliveries: Vec<(Number, Duration)>,
@@ -54,7 +54,8 @@ pub(super) struct Limits {
 }
 
 impl Limits {
-    /// A message leaves a node at `now`. Its lease has begun at `since` or later.
+    /// Records and checks a delivery that leaves a node at `now`. Its lease began at `since` or
+    /// later.
     pub(super) fn delivers(
         &mut self,
         number: Number,
@@ -89,17 +90,17 @@ impl Limits {
         }
     }
 
-    /// A consumer asks to end the lease of a message.
+    /// Records that a consumer asks to end the lease of a message.
     pub(super) fn lets_go(&mut self, number: Number) {
         self.leases.remove(&number);
     }
 
-    /// A node is about to hear that a connection has ended.
+    /// Records that a node is about to notice a closed connection.
     pub(super) fn closes(&mut self, session: SessionId) {
         self.closed.push(session);
     }
 
-    /// A leadership begins, without leases. The rates go on.
+    /// Records a new leadership, which starts without leases. The rate limits carry over.
     pub(super) fn changes_leader(&mut self) {
         self.leases.clear();
     }

@@ -1,10 +1,10 @@
-//! A seeded simulation of the whole cluster, on one thread: openraft, the log over a simulated
-//! disk, the state machine, the lease, healing and the leadership's rules are the real ones; the
-//! network, the disks, the clocks and the order of all steps follow from the seed.
+//! A seeded, single-threaded simulation of the whole cluster. openraft, the log, the state machine,
+//! the lease, healing and the leadership rules are real. The network, the disks, the clocks and the
+//! order of all steps follow from the seed.
 //!
-//! See `world/` (a run), `ledger.rs` and `limits.rs` (what must hold), `shard.rs` (what stands in
-//! for the shard) and `runtime.rs` (the executor). docs/contributing/testing.md explains what is
-//! tried; `cargo xtask simulate --cluster --seed N` (`QWERQ_SIM_SEED`) replays a seed.
+//! See `world/` (a run), `ledger.rs` and `limits.rs` (the invariants), `shard.rs` (the shard's
+//! setup) and `runtime.rs` (the executor). docs/contributing/testing.md lists the faults. `cargo
+//! xtask simulate --cluster --seed N` (`QWERQ_SIM_SEED`) replays a seed.
 
 mod claimant;
 mod clients;

@@ -50,7 +50,7 @@ pub(super) struct End {
     pub(super) flags: Arc<NodeFlags>,
     pub(super) time: Arc<ClusterTime>,
     pub(super) queue: Arc<ApplyQueue>,
-    /// Where a snapshot is put together.
+    /// The directory in which a snapshot is assembled.
     pub(super) incoming: PathBuf,
     pub(super) door: ClientPort,
 }
@@ -58,16 +58,15 @@ pub(super) struct End {
 /// How links behave.
 #[derive(Debug, Clone)]
 pub(super) struct NetworkFaults {
-    /// Percent of what is sent that is lost.
+    /// The percentage of messages that are lost.
     pub(super) loss: usize,
-    /// Percent that arrives twice.
+    /// The percentage of requests that arrive twice.
     pub(super) repeats: usize,
-    /// Milliseconds on the way, at most.
+    /// The usual maximum delay, in milliseconds.
     pub(super) delay_ms: usize,
-    /// Links, by from and to, on which nothing arrives.
+    /// The links that drop everything, as (from, to).
     pub(super) cut: BTreeSet<(u64, u64)>,
-    /// Nodes that get no answer to what they ask, since it does not arrive. They hear and answer
-    /// what they are asked.
+    /// Nodes whose own requests are dropped. They still receive and answer the requests of others.
     pub(super) mute: BTreeSet<u64>,
 }
 
@@ -83,7 +82,7 @@ impl NetworkFaults {
     }
 }
 
-/// The network; clones are the same one.
+/// A handle to the network. Clones share the same network.
 #[derive(Clone)]
 pub(super) struct Net {
     inner: Arc<Mutex<Inner>>,
@@ -141,7 +140,7 @@ impl Net {
         self.lock().faults.cut.contains(&(from, to))
     }
 
-    /// How long something is on its way; `None`: it is lost.
+    /// Returns the delay of a message, or `None` if it is lost.
     pub(super) fn travels(&self, from: u64, to: u64) -> Option<Duration> {
         let faults = self.faults();
         let lost = faults.cut.contains(&(from, to)) || dice(|rng| rng.percent(faults.loss));
@@ -149,7 +148,8 @@ impl Net {
         (!lost).then(|| up_to(0, if slow { faults.delay_ms * 20 } else { faults.delay_ms }))
     }
 
-    /// Carries something to a node and runs it there. If it is lost, `arrive` is dropped.
+    /// Delivers a message to a node and runs `arrive` there. If the message is lost, `arrive` is
+    /// dropped.
     fn carry(
         &self,
         from: u64,
@@ -168,14 +168,14 @@ impl Net {
                 && let Some(work) = arrive(end)
             {
                 spawn_on(to, async move {
-                    // It has answered, or it has not.
+                    // A missing answer shows at the sender.
                     let _ = work.await;
                 });
             }
         });
     }
 
-    /// Carries something back to whoever asked.
+    /// Delivers an answer to the node that sent the request.
     pub(super) fn carry_back<A: Send + 'static>(
         &self,
         from: u64,
@@ -193,7 +193,7 @@ impl Net {
         });
     }
 
-    /// Has a node answer something. Fails, after a while, when a message is lost on either way.
+    /// Sends a request and returns the answer. Fails after a delay if either is lost.
     async fn ask<Q, A>(
         &self,
         from: u64,
@@ -262,7 +262,7 @@ impl Net {
         }
     }
 
-    /// Travels from a client to a node.
+    /// Returns a node's client port after the network delay, or `None` if the node is unreachable.
     pub(super) async fn reach(&self, node: u64) -> Option<ClientPort> {
         sleep(self.travels(WORLD, node)?).await;
         if self.is_cut(WORLD, node) {
@@ -299,7 +299,7 @@ fn answer_elect(end: End, (): ()) -> Reply<()> {
     })
 }
 
-/// Makes openraft's connections.
+/// Creates openraft's connections.
 pub(super) struct Dialler {
     pub(super) node: u64,
     pub(super) net: Net,
@@ -346,7 +346,7 @@ fn failed(error: &io::Error) -> Failure {
     RPCError::Unreachable(Unreachable::new(error))
 }
 
-/// What a leader sends, over a connection on which it has said what it leads.
+/// A leader's request, with the data of its handshake and its clocks.
 #[derive(Clone)]
 struct FromLeader<T> {
     led: LeaderInfo,
@@ -356,7 +356,7 @@ struct FromLeader<T> {
 }
 
 impl<T> FromLeader<T> {
-    /// As `network/server.rs` does before it takes anything.
+    /// Lets an empty node learn the current term first, as `network/server.rs` does.
     async fn let_learn(&self, end: &End) -> Option<()> {
         let own = end.log.hard_state().node_id;
         let asked = |id, _| {
@@ -367,7 +367,7 @@ impl<T> FromLeader<T> {
     }
 }
 
-/// The answer, whether the node's disk is low, and its clocks.
+/// Handles AppendEntries. Returns the response, whether the node's disk is low, and its clocks.
 fn answer_append(
     end: End,
     request: FromLeader<Bytes>,
@@ -394,7 +394,7 @@ fn answer_pre_vote(end: End, (from, last): (u64, Option<LogId>)) -> Reply<bool> 
     Box::pin(async move { Some(rpc::pre_vote(&end.log, &end.flags, &end.lease, from, last)) })
 }
 
-/// A snapshot on its way.
+/// A snapshot in transit.
 #[derive(Clone)]
 struct SentSnapshot {
     vote: Vote,
@@ -402,7 +402,7 @@ struct SentSnapshot {
     chunks: Arc<Vec<Vec<u8>>>,
 }
 
-/// As `network/server.rs` takes a snapshot in.
+/// Receives a snapshot, as `network/server.rs` does.
 fn answer_snapshot(end: End, request: FromLeader<SentSnapshot>) -> Reply<Vote> {
     Box::pin(async move {
         request.let_learn(&end).await?;

@@ -52,8 +52,8 @@ fn room(is_low: bool) -> Capacity {
 }
 
 pub(super) fn store_options() -> StoreOptions {
-    // The store takes segments for smaller than they are, so one large message is enough to keep
-    // one.
+    // The store is given a smaller segment size than the real one, so one large message is enough
+    // to keep a segment.
     StoreOptions { map_bytes: 32 << 20, segment_bytes: 2 << 10, ..StoreOptions::default() }
 }
 
@@ -64,7 +64,7 @@ pub(super) struct Node {
     dir: PathBuf,
     hard_state: SimFiles,
     pub(super) journal: SimFiles,
-    /// What the journal of a fresh directory begins after.
+    /// The record after which a new journal begins.
     begins_after: Option<Applied>,
     /// Its disk is slow.
     pub(super) slow: bool,
@@ -72,7 +72,7 @@ pub(super) struct Node {
     pub(super) latency: Duration,
     /// Its disk hangs.
     pub(super) hangs: bool,
-    /// It is down to its reserve.
+    /// Its disk is full except for the reserve.
     is_low: bool,
     pub(super) up: Option<Up>,
 }
@@ -84,7 +84,7 @@ pub(super) struct Up {
     flags: Arc<NodeFlags>,
     shown: Arc<Mutex<Shown>>,
     store: Arc<Store>,
-    /// It heals, as far as the world knows.
+    /// Whether the node was still healing when the world last checked.
     healing: bool,
 }
 
@@ -115,7 +115,7 @@ impl Node {
         }
     }
 
-    /// Makes it one of those that a cluster begins with.
+    /// Makes this node a founding member of a cluster.
     pub(super) fn found(&mut self, members: &BTreeSet<u64>) {
         let last = record::log_id(0, FOUNDING.index);
         let nodes: BTreeMap<u64, Address> = members.iter().map(|id| (*id, address(*id))).collect();
@@ -138,7 +138,7 @@ impl Node {
         hard_state.save(&self.hard_state).unwrap();
     }
 
-    /// Has a snapshot that was received take the place of store and journal.
+    /// Replaces the store and the journal with a received snapshot, if there is one.
     fn settle(&mut self) {
         let incoming = self.dir.join("incoming");
         if !incoming.exists() {
@@ -176,7 +176,7 @@ impl Node {
         options.keep_from = hard_state.kept_from();
         options.kept = store.kept_segments().unwrap();
 
-        // A directory that was written to says itself what it begins after.
+        // A journal that has been written to records its own beginning.
         let written = !self.journal.list().unwrap().is_empty();
         options.begins_after = self.begins_after.filter(|_| !written);
         let mut last = None;
@@ -192,7 +192,7 @@ impl Node {
         Ok((store, journal, last))
     }
 
-    /// Starts it on what its disk holds.
+    /// Starts the node from the contents of its disk.
     pub(super) fn start(&mut self) {
         self.settle();
         let mut hard_state = match HardState::load(&self.hard_state).unwrap() {
@@ -359,7 +359,7 @@ impl Node {
         self.up = Some(up);
     }
 
-    /// Ends it where it stands. With `power`, what was not synced may be lost.
+    /// Kills the node. With `power`, unsynced writes may be lost.
     pub(super) fn crash(&mut self, power: bool) {
         self.net.unplug(self.id);
         super::runtime::kill(self.id);
@@ -370,7 +370,7 @@ impl Node {
         }
     }
 
-    /// Others fill its disk, or make room again. The shard finds out by itself.
+    /// Fills its disk or frees the space again. The shard detects the change by itself.
     pub(super) fn fill_disk(&mut self, is_low: bool) {
         self.is_low = is_low;
         if let Some(up) = &self.up {
@@ -378,7 +378,7 @@ impl Node {
         }
     }
 
-    /// Its disk is replaced by an empty one, as if a volume were not mounted.
+    /// Replaces its disk with an empty one, as if a volume were not mounted.
     pub(super) fn lose_disk(&mut self) {
         (self.hard_state, self.journal, self.begins_after) = (files(), files(), None);
         for part in ["store", "incoming"] {
@@ -389,10 +389,10 @@ impl Node {
         }
     }
 
-    /// Flips bits of what is on the disk; says whether there is something to flip.
+    /// Flips bits in the journal. Returns false if there is no suitable place.
     pub(super) fn damage(&mut self) -> bool {
-        // Damage to a message that stays in the journal is damage to the store. A start does not
-        // find it, and the message is lost.
+        // Damage to a message that stays in the journal is damage to the store. Startup does not
+        // detect it, and the message is lost.
         if self.net.ledger.is_large() {
             return false;
         }
@@ -415,7 +415,7 @@ impl Node {
         true
     }
 
-    /// Has the disk work, when there is something for it.
+    /// Starts the next disk write, if one is queued.
     pub(super) fn serve_disk(&self) {
         let Some(up) = &self.up else { return };
         let mut busy = up.busy.lock().unwrap();
@@ -445,12 +445,12 @@ impl Node {
         (term > 0).then_some(term)
     }
 
-    /// What the world may see of it.
+    /// Returns the observed state of its shard.
     pub(super) fn shown(&self) -> Shown {
         self.up.as_ref().map(|up| up.shown.lock().unwrap().clone()).unwrap_or_default()
     }
 
-    /// Has its shard show its state.
+    /// Asks its shard for a fingerprint of its state.
     pub(super) fn ask_for_state(&self) {
         if let Some(up) = &self.up {
             up.shown.lock().unwrap().wants_state = true;
@@ -458,7 +458,8 @@ impl Node {
         }
     }
 
-    /// Whether its process ends by itself: its files failed, or are to be replaced by a snapshot.
+    /// Returns the reason if its process exits by itself: its files failed, or a snapshot is about
+    /// to replace them.
     pub(super) fn is_over(&self) -> Option<&'static str> {
         use std::sync::atomic::Ordering::Acquire;
         let up = self.up.as_ref()?;

@@ -19,10 +19,10 @@ use tokio::sync::{Notify, oneshot};
 
 use crate::files::rng::Rng;
 
-/// The node of what runs beside the nodes: clients, and messages on their way.
+/// The pseudo-node that runs the clients and the messages in transit.
 pub(super) const WORLD: u64 = 0;
 
-/// What a correct wall clock shows at the beginning, in milliseconds since 1970.
+/// The time of a correct wall clock at the start of a run, in milliseconds since 1970.
 const BEGINNING_MS: u64 = 1_800_000_000_000;
 
 const NANOS: u64 = 1_000_000_000;
@@ -37,10 +37,10 @@ type Work = Pin<Box<dyn Future<Output = ()> + Send>>;
 pub(super) struct Executor {
     /// True time, in nanoseconds since the beginning.
     now: u64,
-    /// Stands for the beginning where the code under test wants the system's type.
+    /// The start of the run, for code under test that needs a `std::time::Instant`.
     origin: std::time::Instant,
     rng: Rng,
-    /// By how much each node's clock runs faster, in millionths.
+    /// How much faster each node's clock runs, in parts per million.
     drifts: BTreeMap<u64, i64>,
     /// By how many milliseconds each node's wall clock is ahead, apart from its drift.
     wall_offsets: BTreeMap<u64, i64>,
@@ -59,7 +59,7 @@ type Ready = Arc<Mutex<BTreeSet<u64>>>;
 
 struct Task {
     node: u64,
-    /// Away while it is polled.
+    /// `None` while the task is being polled.
     work: Option<Work>,
     waker: Waker,
 }
@@ -79,7 +79,7 @@ fn with<T>(work: impl FnOnce(&mut Executor) -> T) -> T {
     EXECUTOR.with_borrow_mut(|executor| work(executor.as_mut().expect("this runs in a simulation")))
 }
 
-/// Begins a simulation on this thread, in the place of any that went on.
+/// Begins a simulation on this thread, replacing any previous one.
 pub(super) fn begin(seed: u64) -> Ending {
     end();
     let executor = Executor {
@@ -110,9 +110,10 @@ impl Drop for Ending {
     }
 }
 
-/// Ends it; what still runs is dropped.
+/// Ends the simulation, and drops its remaining tasks.
 fn end() {
-    // Tasks that go stop timers and tell other tasks, so the executor must be there but not in use.
+    // Dropping a task cancels timers and wakes other tasks, so the executor must exist but not be
+    // borrowed.
     let tasks = EXECUTOR.with_borrow_mut(|executor| {
         executor.as_mut().map(|executor| std::mem::take(&mut executor.tasks))
     });
@@ -125,17 +126,17 @@ pub(super) fn now() -> Duration {
     Duration::from_nanos(with(|executor| executor.now))
 }
 
-/// What the current node's clock shows.
+/// Returns the time on the current node's clock.
 pub(super) fn local() -> Duration {
     Duration::from_nanos(with(|executor| executor.local(executor.current, executor.now)))
 }
 
-/// The same, as the system's type.
+/// Returns the current node's time as a `std::time::Instant`.
 pub(super) fn instant() -> std::time::Instant {
     instant_here().expect("this runs in a simulation")
 }
 
-/// The same, if this is a simulation.
+/// Like [`instant`], but returns `None` outside a simulation.
 pub(crate) fn instant_here() -> Option<std::time::Instant> {
     let show = |executor: &Executor| {
         executor.origin + Duration::from_nanos(executor.local(executor.current, executor.now))
@@ -143,7 +144,7 @@ pub(crate) fn instant_here() -> Option<std::time::Instant> {
     EXECUTOR.with_borrow(|executor| executor.as_ref().map(show))
 }
 
-/// What the current node's clock shows, if this is a simulation.
+/// Returns the time on the current node's clock, or `None` outside a simulation.
 pub(crate) fn shown() -> Option<Duration> {
     is_here().then(local)
 }
@@ -165,7 +166,7 @@ pub(super) fn step_wall_clock(node: u64, ms: i64) {
     with(|executor| *executor.wall_offsets.entry(node).or_default() += ms);
 }
 
-/// Any number by the seed, if this is a simulation.
+/// Returns a seeded random number, or `None` outside a simulation.
 pub(crate) fn random() -> Option<u64> {
     is_here().then(|| dice(Rng::next))
 }
@@ -174,12 +175,12 @@ fn is_here() -> bool {
     EXECUTOR.with_borrow(Option::is_some)
 }
 
-/// Gives the simulation to another thread.
+/// Takes the executor out of this thread, to pass it to another one.
 pub(super) fn hand_over() -> Executor {
     EXECUTOR.take().expect("this runs in a simulation")
 }
 
-/// Goes on with it on this thread.
+/// Continues the simulation on this thread.
 pub(super) fn take_over(executor: Executor) {
     EXECUTOR.set(Some(executor));
 }
@@ -195,7 +196,7 @@ pub(super) fn ring(node: u64) {
     bell.notify_one();
 }
 
-/// The same for the current node, if this is a simulation.
+/// Wakes the current node's thread. It does nothing outside a simulation.
 pub(crate) fn ring_here() {
     if is_here() {
         ring(with(|executor| executor.current));
@@ -207,18 +208,18 @@ pub(super) fn dice<T>(throw: impl FnOnce(&mut Rng) -> T) -> T {
     with(|executor| throw(&mut executor.rng))
 }
 
-/// A duration of so many milliseconds at most.
+/// Returns a random duration from `from_ms` to `to_ms` milliseconds.
 pub(super) fn up_to(from_ms: usize, to_ms: usize) -> Duration {
     let micros = dice(|rng| from_ms * 1_000 + rng.below((to_ms - from_ms) * 1_000 + 1));
     Duration::from_micros(u64::try_from(micros).expect("a usize fits"))
 }
 
-/// Lets a node's clock run faster by so many millionths.
+/// Makes a node's clock run faster by `millionths` parts per million.
 pub(super) fn drift(node: u64, millionths: i64) {
     with(|executor| executor.drifts.insert(node, millionths));
 }
 
-/// Stops a node where it stands, or lets it go on.
+/// Pauses or resumes a node's tasks.
 pub(super) fn pause(node: u64, stop: bool) {
     with(
         |executor| if stop { executor.paused.insert(node) } else { executor.paused.remove(&node) },
@@ -233,7 +234,7 @@ pub(super) fn kill(node: u64) {
     drop(gone);
 }
 
-/// Runs something on a node.
+/// Spawns a task on a node.
 pub(super) fn spawn_on(node: u64, work: impl Future<Output = ()> + Send + 'static) {
     with(|executor| {
         let id = executor.next_task;
@@ -252,7 +253,7 @@ pub(super) fn on_node<T>(node: u64, read: impl FnOnce() -> T) -> T {
     value
 }
 
-/// Has one task go on; says whether there was one.
+/// Polls one runnable task. Returns false if there is none.
 pub(super) fn step() -> bool {
     let picked = with(|executor| {
         let id = executor.pick()?;
@@ -277,7 +278,7 @@ pub(super) fn step() -> bool {
     true
 }
 
-/// Moves time to the next timer, at most to `until`; says whether there was a timer before that.
+/// Advances time to the next timer, but not beyond `until`. Returns whether a timer fired.
 pub(super) fn advance(until: Duration) -> bool {
     let until = u64::try_from(until.as_nanos()).expect("centuries");
     let due = with(|executor| match executor.timers.first_key_value() {
@@ -294,7 +295,7 @@ pub(super) fn advance(until: Duration) -> bool {
 }
 
 impl Executor {
-    /// One of the tasks that can go on.
+    /// Picks a random runnable task.
     fn pick(&mut self) -> Option<u64> {
         let mut ready = self.ready.lock().unwrap();
         let tasks = &self.tasks;
@@ -330,7 +331,7 @@ pub(crate) struct Instant(u64);
 
 impl openraft::Instant for Instant {
     fn now() -> Instant {
-        // Openraft's suite of tests for storage looks at the clock, too, in no simulation.
+        // openraft's storage test suite also reads the clock, outside any simulation.
         Instant(shown().map_or(0, nanos))
     }
 }
@@ -372,7 +373,7 @@ impl SubAssign<Duration> for Instant {
     }
 }
 
-/// Waits until the clock of the node that asked shows a time.
+/// A future that waits for a deadline on its node's clock.
 pub(crate) struct Sleep {
     node: u64,
     deadline: u64,
@@ -414,14 +415,14 @@ impl Future for Sleep {
 impl Drop for Sleep {
     fn drop(&mut self) {
         let Some(timer) = self.timer else { return };
-        // A thread that ends has no executor any more, and no timers.
+        // An exiting thread may have dropped its executor, and the timers with it.
         let _ = EXECUTOR.try_with(|executor| {
             executor.borrow_mut().as_mut().and_then(|executor| executor.timers.remove(&timer))
         });
     }
 }
 
-/// A task has gone without an outcome.
+/// The error for a task that was dropped before it finished.
 #[derive(Debug)]
 pub(crate) struct Gone;
 
@@ -476,7 +477,7 @@ impl<F: Future> Future for Timeout<F> {
     }
 }
 
-/// A part of `most`, by the seed.
+/// Returns a seeded random fraction of `most`.
 pub(crate) fn part_of(most: Duration) -> Duration {
     most * dice(|rng| u32::try_from(rng.next() % 1_000).expect("below a thousand")) / 1_000
 }
@@ -490,7 +491,7 @@ impl rand_core_06::RngCore for Dice {
     }
 
     fn next_u64(&mut self) -> u64 {
-        // As above.
+        // openraft's storage test suite runs outside any simulation.
         random().unwrap_or(4)
     }
 
@@ -506,7 +507,7 @@ impl rand_core_06::RngCore for Dice {
     }
 }
 
-/// What openraft runs on in a simulation.
+/// The simulation's runtime for openraft.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Runtime;
 
@@ -529,7 +530,7 @@ impl AsyncRuntime for Runtime {
     {
         let (sender, receiver) = oneshot::channel();
         let node = with(|executor| executor.current);
-        // Whoever spawned it may not care.
+        // The caller may have dropped the handle.
         spawn_on(node, async move { drop(sender.send(future.await)) });
         Outcome(receiver)
     }

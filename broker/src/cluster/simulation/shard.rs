@@ -34,12 +34,12 @@ use crate::shard::{Command, Fault, Member, Parts};
 use crate::store::{self, Checkpoint, Checkpointed, NoJournal, Store, StoreError};
 use crate::token::Tokens;
 
-/// What the world may look at.
+/// The state of a shard that the world can observe.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Shown {
-    /// The last entry that the shard has applied, as an index behind it.
+    /// The index after the last entry that the shard has applied.
     pub(super) applied: u64,
-    /// The state as of then, once somebody has asked for it.
+    /// A fingerprint of the state at that entry, once `wants_state` is set.
     pub(super) state: Option<String>,
     pub(super) wants_state: bool,
     pub(super) serving: Option<u64>,
@@ -54,7 +54,7 @@ pub(super) struct Watched {
     pub(super) shown: Arc<Mutex<Shown>>,
 }
 
-/// What the shard of a node is started with.
+/// Builds the dependencies of a node's shard.
 pub(super) fn parts(node: u64, dir: &Path, back: Sender<Command>, has_limits: bool) -> Parts {
     let metrics = Arc::new(Metrics::new());
     let registry = Arc::new(Registry::new());
@@ -89,7 +89,7 @@ pub(super) fn parts(node: u64, dir: &Path, back: Sender<Command>, has_limits: bo
     }
 }
 
-/// A node that knows nobody who leads: clients ask around.
+/// Returns a status without a leader, so that clients must try each node.
 fn status(node_id: u64) -> ClusterStatus {
     ClusterStatus {
         cluster_id: "simulated".to_owned(),
@@ -115,8 +115,8 @@ fn status(node_id: u64) -> ClusterStatus {
 }
 
 impl Watched {
-    /// Runs a shard until its node ends. Whenever it waits, its connections' writers send what it
-    /// has let out by then.
+    /// Runs a shard until its node stops. Whenever the shard waits, its connections send the frames
+    /// that it has released.
     pub(super) async fn run(self, member: Member, parts: Parts, commands: Receiver<Command>) {
         let flags = Arc::clone(&self.flags);
         let shown = Arc::clone(&self.shown);
@@ -159,8 +159,8 @@ impl Watched {
         }
     }
 
-    /// Checks changes and outgoing frames against the rules. No lease whose frame has not left
-    /// began before `unsent_since`.
+    /// Checks leadership changes and outgoing frames against the invariants. Every lease whose
+    /// frame is unsent began at `unsent_since` or later.
     fn look(&self, serving: &mut Option<u64>, unsent_since: &mut Option<Duration>) {
         if let Some(term) = self.flags.leads() {
             self.ledger.leads(self.node, term);
@@ -201,7 +201,7 @@ impl Watched {
     }
 }
 
-/// Whether a frame says something that a later leader may know better.
+/// Whether a frame depends on state that a later leader may have changed.
 fn is_from_the_state(frame: &Frame) -> bool {
     let is_refusal =
         || wire::Error::decode(frame.payload.clone()).is_ok_and(|error| error.name == "not-leader");
@@ -269,12 +269,12 @@ pub(super) fn checkpoint(
     store.checkpoint(checkpoint, payloads)
 }
 
-/// How long a node waits with its next checkpoint.
+/// Returns a random interval until a node's next checkpoint.
 pub(super) fn generation() -> Duration {
     super::runtime::up_to(100, 3_000)
 }
 
-/// What two nodes must agree on when both have applied the same.
+/// Renders the state on which two nodes must agree after they have applied the same entries.
 fn fingerprint(state: &State) -> String {
     use std::fmt::Write as _;
     let mut text =

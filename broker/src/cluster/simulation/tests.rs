@@ -11,7 +11,7 @@ use super::world::run;
 /// from here; see `xtask/src/simulate.rs`.
 const SEEDS: u64 = 4;
 
-/// So many that everything happens that may.
+/// From this many seeds on, every rare event must occur.
 const SEEDS_FOR_ALL: u64 = 500;
 
 fn variable(name: &str) -> Option<u64> {

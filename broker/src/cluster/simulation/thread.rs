@@ -14,7 +14,7 @@ use std::time::Duration;
 use super::runtime::{self, Executor};
 
 thread_local! {
-    /// Of a thread that belongs to a task.
+    /// Set on a thread that belongs to a task.
     static SEAT: RefCell<Option<Seat>> = const { RefCell::new(None) };
 }
 
@@ -24,25 +24,25 @@ struct Seat {
     waker: Waker,
 }
 
-/// What a thread needs to go on.
+/// The message that resumes a thread.
 struct Turn {
     executor: Executor,
     waker: Waker,
-    /// The task is gone: the thread is to end where it stands.
+    /// The task was dropped, so the thread must unwind.
     ends: bool,
 }
 
-/// What it gives back.
+/// The message with which a thread yields.
 struct Pause {
     executor: Executor,
-    /// It has ended, by a panic or not.
+    /// Set if the thread has exited, with its panic if there was one.
     ended: Option<Result<(), Box<dyn Any + Send>>>,
 }
 
-/// What a thread ends with whose task is gone.
+/// The panic payload that unwinds a thread whose task was dropped.
 struct Gone;
 
-/// The task of such a thread.
+/// The task that drives such a thread.
 pub(super) struct Thread {
     turns: Sender<Turn>,
     pauses: Receiver<Pause>,
@@ -75,7 +75,7 @@ impl Thread {
         Thread { turns, pauses, handle: Some(handle) }
     }
 
-    /// Has the thread go on until it waits again; gives how it ended, if it did.
+    /// Resumes the thread until it blocks again. Returns its outcome if it has exited.
     fn go_on(&mut self, waker: Waker, ends: bool) -> Option<Result<(), Box<dyn Any + Send>>> {
         self.turns
             .send(Turn { executor: runtime::hand_over(), waker, ends })
@@ -105,7 +105,7 @@ impl Future for Thread {
 impl Drop for Thread {
     fn drop(&mut self) {
         while self.handle.is_some() {
-            // Whatever it waits for while it ends takes no time.
+            // Waits take no simulated time while the thread unwinds.
             if let Some(Err(panic)) = self.go_on(Waker::noop().clone(), true)
                 && !panic.is::<Gone>()
                 && !std::thread::panicking()
@@ -121,7 +121,7 @@ pub(crate) fn is_simulated() -> bool {
     SEAT.with_borrow(Option::is_some)
 }
 
-/// Waits for a future, while others go on.
+/// Waits for a future, while other tasks run.
 fn block_on<F: Future>(future: F) -> Option<F::Output> {
     let mut future = pin!(future);
     loop {

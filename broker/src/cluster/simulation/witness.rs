@@ -30,8 +30,9 @@ impl RaftStateMachine<Raft> for Witness {
         I::IntoIter: OptionalSend,
     {
         let entries: Vec<Entry> = entries.into_iter().collect();
-        // A leader is asked to apply what a follower has and it has not synced itself. It waits,
-        // and may lose that with its power.
+        // A leader may be asked to apply an entry that its followers have but that it has not
+        // synced. It waits, and may lose the entry in a power loss, so the entry is recorded only
+        // afterwards.
         let replies = self.machine.apply(entries.clone()).await?;
         for entry in &entries {
             let bytes = if let EntryPayload::Normal(turn) = &entry.payload {

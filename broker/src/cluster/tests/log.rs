@@ -15,12 +15,12 @@ use crate::store::{Location, Payloads};
 
 type TestLog = Log<DiskFiles>;
 
-/// By Raft's index.
+/// Returns the log id for a Raft index.
 fn raft_id(term: u64, index: u64) -> LogId {
     record::log_id(term, record::journal_index(index))
 }
 
-/// Turns of one term with these indexes.
+/// Appends turns of one term with these indexes.
 async fn append(log: &mut TestLog, term: u64, indexes: impl IntoIterator<Item = u64>) {
     let entry = |index: u64| Entry {
         log_id: raft_id(term, index),
@@ -42,7 +42,7 @@ async fn held(log: &mut TestLog) -> Vec<(u64, u64)> {
     entries.iter().map(|entry| (entry.log_id.leader_id.term, entry.log_id.index)).collect()
 }
 
-/// Purges, and keeps beside the log what a checkpoint would.
+/// Purges the log, and saves the record that a checkpoint would store.
 async fn purge(path: &Path, log: &mut TestLog, term: u64, index: u64) {
     let kept = log.journal_applied(index + 1).unwrap_or(crate::store::Applied {
         term,
@@ -54,7 +54,7 @@ async fn purge(path: &Path, log: &mut TestLog, term: u64, index: u64) {
     log.purge(raft_id(term, index)).await.unwrap();
 }
 
-/// Runs `work` on a log, then opens it again and looks.
+/// Runs `work` on a log, then reopens the log and runs `look` on it.
 fn after_restart(
     work: impl AsyncFnOnce(&Path, &mut TestLog),
     look: impl AsyncFnOnce(&mut TestLog),
@@ -160,7 +160,8 @@ fn a_purged_segment_is_reused_only_when_neither_the_store_nor_a_snapshot_has_mes
         let mut end = 1;
         let mut read = Vec::new();
 
-        // Fills more than a segment, purges it, and says whether the first turn can still be read.
+        // Fills more than a segment, purges it, and returns whether the first turn can still be
+        // read.
         let mut is_there = async |log: &mut TestLog, kept: Option<&[u32]>| {
             end += 3_000;
             append(log, 1, end - 3_000..end).await;
@@ -211,7 +212,8 @@ fn a_leader_s_own_entries_are_reported_at_once_and_committed_only_once_they_are_
         log.save_vote(&Vote::new_committed(3, 1)).await.unwrap();
         let entry = Entry { log_id: raft_id(3, 0), payload: EntryPayload::Blank };
         log.blocking_append([entry]).await.unwrap();
-        // Nothing says that the disk is that far; what is told to followers waits for it.
+        // The append returns before the sync. The commit index for followers must wait for the
+        // sync.
         log.synced()
             .wait_for(|synced| {
                 *synced == crate::cluster::raft::log::Synced::Through(Some(raft_id(3, 0)))

@@ -18,7 +18,8 @@ use crate::files::DiskFiles;
 use crate::journal::{self, Journal};
 use crate::store::Applied;
 
-/// On the disk that the sources are on, where nothing that a killed test leaves is committed.
+/// Creates a temporary directory in `target/`: it is on a real disk, and git ignores the leftovers
+/// of a killed test.
 pub(super) fn home() -> TempDir {
     tempfile::tempdir_in(concat!(env!("CARGO_MANIFEST_DIR"), "/../target"))
         .or_else(|_| tempfile::tempdir())
@@ -29,7 +30,7 @@ fn run(work: impl Future<Output = ()>) {
     tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(work);
 }
 
-/// A log over small segments, whose store would have included nothing but what was purged.
+/// Opens a log with small segments, as if its store included exactly the purged entries.
 pub(super) fn open_log(path: &Path) -> Log<DiskFiles> {
     let files = DiskFiles::open(path).unwrap();
     let hard_state = HardState::load(&files).unwrap().unwrap_or_else(|| HardState::new(1));
@@ -45,7 +46,7 @@ pub(super) fn open_log(path: &Path) -> Log<DiskFiles> {
     Log::start(journal.unwrap(), files, hard_state, last, 0).unwrap()
 }
 
-/// What a store's checkpoint would say: tests keep it beside the log.
+/// Reads the record that a store's checkpoint would hold. These tests save it beside the log.
 fn purged_record(path: &Path) -> Applied {
     let text = std::fs::read_to_string(path.join("applied")).unwrap_or_default();
     let mut numbers = text.split(' ').map(|number| number.parse::<u64>().unwrap_or_default());

@@ -13,7 +13,7 @@ use crate::files::DiskFiles;
 use crate::journal::{self, Journal};
 use crate::store::{Applied, Checkpoint, NoJournal, Store, StoreOptions};
 
-/// The files of node 2 of the cluster `lost`, which had three members.
+/// Writes the files of node 2 of the cluster `lost`, which had three members.
 fn survivor(path: &Path) {
     let applied = Applied { term: 3, index: 40, crc: 0 };
     let last = Some(log_id(applied.term, applied.index));

@@ -19,7 +19,7 @@ use crate::store::{
 
 const NEW: Applied = Applied { term: 3, index: 40, crc: 0 };
 
-/// Payloads that say which message they are; one is larger than a chunk.
+/// Payloads that identify their message. One is larger than a chunk.
 struct Texts;
 
 fn text(location: Location) -> Vec<u8> {
@@ -79,7 +79,7 @@ fn rows(store: &Store) -> usize {
     count
 }
 
-/// A node's files: some rows, three records.
+/// Writes a node's old files: two rows and three records.
 fn old(path: &Path) {
     HardState::new(1).save(&DiskFiles::open(path).unwrap()).unwrap();
     let store = Store::open(&path.join("store"), StoreOptions::default()).unwrap();
@@ -95,7 +95,7 @@ fn old(path: &Path) {
     fill(&store, 2, journal.last());
 }
 
-/// A snapshot of another node in its chunks, received.
+/// Receives a snapshot of another store, in chunks.
 async fn receive(path: &Path) {
     let source = home();
     let store = Store::open(source.path(), StoreOptions::default()).unwrap();

@@ -24,7 +24,7 @@ use crate::store::{Applied, Checkpoint, NoJournal, Store, StoreOptions};
 
 struct Adapters;
 
-/// The real state machine, and a shard that is always there.
+/// The real state machine, with a fake shard that checkpoints each entry at once.
 struct Played {
     machine: StateMachine<DiskFiles>,
     log: Log<DiskFiles>,
@@ -73,7 +73,7 @@ impl RaftStateMachine<Raft> for Played {
         I::IntoIter: OptionalSend,
     {
         let entries: Vec<Entry> = entries.into_iter().collect();
-        // The suite applies what it has not appended.
+        // The suite applies entries that it has not appended.
         if let Some(last) = entries.last() {
             self.log.pretend_synced(last.log_id);
         }

@@ -24,8 +24,8 @@ impl World {
     }
 }
 
-/// One follower has not heard the leader for a while, and has the whole log. Then the others are
-/// cut off from the leader, too, and `happens` to each of them at that moment.
+/// One follower has the whole log, but has been cut off from the leader for a while. Then the other
+/// followers are cut off too, and `happens` is called for each of them at that moment.
 fn while_the_lease_holds(happens: impl Fn(&mut World, usize)) {
     for seed in 0..3 {
         let _ending = runtime::begin(seed);

@@ -22,22 +22,22 @@ use crate::cluster::membership::voters;
 use crate::cluster::raft::rpc;
 use crate::files::sim::Failure;
 
-/// What clocks may differ by, in millionths, either way.
+/// The maximum drift of a clock in either direction, in parts per million.
 const DRIFT: usize = 40_000;
 
-/// How long a run may take to do what is left once all is well.
+/// How long a run may take to finish its work after the faults have ended.
 const RECOVERY: Duration = Duration::from_secs(120);
 
-/// How long a cluster may take to find another leader, when a majority is well.
+/// How long a cluster may take to elect another leader while a majority is healthy.
 const FAILOVER_MAX: Duration = Duration::from_secs(20);
 
-/// The number of the publisher that publishes then.
+/// The number of the publisher that runs during a forced failover.
 const FAILOVER_PUBLISHER: u64 = 9;
 
 /// The number of the publisher that publishes while disks are full.
 const FILL_UP: u64 = 8;
 
-/// How long a leader may take to hear that disks are full, and to refuse publishes.
+/// How long a leader may take to learn that disks are full, and to refuse publishes.
 const FULL_DISK_NOTICE: Duration = Duration::from_secs(4);
 
 pub(super) struct World {
@@ -46,7 +46,7 @@ pub(super) struct World {
     net: Net,
     clients: Clients,
     nodes: Vec<Node>,
-    /// Nodes that are no members any more.
+    /// Nodes that have been removed from the cluster.
     removed: Arc<Mutex<BTreeSet<u64>>>,
     next_node: u64,
     /// How many delayed messages were published.
@@ -64,9 +64,9 @@ enum Return {
     Awake(u64),
     /// The second half of [`World::ambush`].
     Ambush(u64),
-    /// A disk is as fast as before.
+    /// A slow disk returns to its normal speed.
     Swift(u64),
-    /// There is room on a disk again.
+    /// A full disk has free space again.
     Room(u64),
     NetworkFaults,
 }
@@ -77,7 +77,7 @@ fn home() -> TempDir {
     if memory.is_dir() { tempfile::tempdir_in(memory) } else { tempfile::tempdir() }.unwrap()
 }
 
-/// A run of a seed: what it covered, and its trace.
+/// Runs one seed. Returns its event counts and its trace.
 pub(super) fn run(seed: u64, prints: bool, fails: bool) -> (Covered, Vec<String>) {
     let _ending = runtime::begin(seed);
     let mut world = World::new(prints, fails, seed % 4 == 3);
@@ -166,7 +166,7 @@ impl World {
         Node::new(id, &self.net, self.home.path())
     }
 
-    /// Lets time pass.
+    /// Runs the simulation for `duration`.
     fn pass(&mut self, duration: Duration) {
         let until = runtime::now() + duration;
         loop {
@@ -257,7 +257,7 @@ impl World {
     /// The phase of faults.
     fn inject_faults(&mut self) {
         let until = Duration::from_secs(dice(|rng| u64::try_from(6 + rng.below(8)).expect("few")));
-        // A cluster that has nothing yet is dull.
+        // Let the cluster store some messages first.
         self.pass(up_to(500, 2_500));
         while runtime::now() < until {
             if self.fails {
@@ -335,7 +335,7 @@ impl World {
                 self.crash(at, power);
             }
             63..70 => {
-                // All at once.
+                // All nodes lose power at once.
                 self.ledger.note(WORLD, "loses its power");
                 for at in 0..self.nodes.len() {
                     if self.nodes[at].up.is_some() {
@@ -372,8 +372,8 @@ impl World {
         self.nodes.iter().position(|node| node.up.is_some() && node.shown().serving.is_some())
     }
 
-    /// The worst moment for a node that promises what it has not synced: it has a slow disk, the
-    /// leader needs it, since another one is away; then it loses its power, and the leader is
+    /// Sets up the worst case for a node that acknowledges unsynced entries. Its disk is slow, and
+    /// the leader needs it because another node is down. Then it loses power, and the leader is
     /// killed.
     fn ambush(&mut self) {
         let Some(leader) = self.leader() else { return };
@@ -396,9 +396,9 @@ impl World {
         self.later(1_000, 4_000, Return::Swift(id));
     }
 
-    /// The leader is cut off, and the others go on without it. Then the next one is killed, and
-    /// another one comes back with an empty disk just when the old leader is heard again: the two
-    /// are a majority of three, and must not go on without what was acknowledged meanwhile.
+    /// Cuts off the leader while the others continue. Then the next leader is killed, and another
+    /// node restarts with an empty disk just as the old leader reconnects. The two are a majority
+    /// of three, but must not continue without the entries that were acknowledged meanwhile.
     fn revive_deposed_leader(&mut self) {
         if self.is_weakened() || self.changing.load(Ordering::Relaxed) {
             return;
@@ -445,7 +445,8 @@ impl World {
         self.pass(up_to(1_000, 3_000));
     }
 
-    /// A node with a slow disk loses its power, and another one is not there to say what that had.
+    /// Cuts the power of a node with a slow disk, and often takes away another node that may have
+    /// its unsynced entries.
     fn lose_what_is_not_synced(&mut self, slow: usize) {
         self.crash(slow, true);
         let Some(other) = self.somebody() else { return };
@@ -465,8 +466,8 @@ impl World {
         self.later(0, 2_500, Return::Node(id));
     }
 
-    /// Cuts a node off, or some links of it, or the links of one direction; its clients too, or
-    /// not.
+    /// Cuts some or all links of a node, in one or both directions, and sometimes those to its
+    /// clients.
     fn cut(&mut self, id: u64) {
         let mut faults = self.net.faults();
         let (to, from, all, clients) =
@@ -492,7 +493,8 @@ impl World {
         self.later(200, 4_000, Return::NetworkFaults);
     }
 
-    /// Damages a node's journal. Not two at a time: what two of three have lost is lost.
+    /// Damages a node's journal or replaces its disk. Only one node is damaged at a time, because
+    /// data that two of three nodes lose is gone.
     fn damage(&mut self, at: usize) {
         if self.is_weakened() || self.changing.load(Ordering::Relaxed) {
             return;
@@ -507,7 +509,7 @@ impl World {
         } else if node.damage() {
             self.ledger.note(id, "has damaged files");
         }
-        // At once: while it is away it counts as nobody's damage.
+        // Restart at once, because the world only learns of the damage when the node starts.
         node.start();
     }
 
@@ -549,7 +551,7 @@ impl World {
         let removed = Arc::clone(&self.removed);
         let done = Finish(Arc::clone(&self.changing));
         spawn_on(leader, async move {
-            // However it ends.
+            // Clears `changing` however the task ends.
             let _done = done;
             if let Some(id) = joins {
                 let added = end.raft.add_learner(id, address(id), false).await.is_ok();
@@ -617,7 +619,7 @@ impl World {
         self.pass(up_to(0, 3_000));
     }
 
-    /// Disks that a majority needs are full: nothing more is stored until there is room.
+    /// Fills enough disks that no majority has space, and checks that no more messages are stored.
     fn fill_up(&mut self) {
         let leader = self.settle_down();
         let mut low = self.voters(leader);
@@ -642,7 +644,8 @@ impl World {
         let stored = self.ledger.stored();
         self.pass(up_to(1_000, 3_000));
 
-        // A disk that was to fail may have done so, and another leader has to hear of it first.
+        // An armed disk failure may have replaced the leader, and the new one must first learn of
+        // the full disks.
         if before.is_some() && before == serving(self) {
             assert_eq!(
                 stored,
@@ -652,7 +655,8 @@ impl World {
         }
     }
 
-    /// Lets all be well until a node leads and all others follow; gives that node.
+    /// Ends all faults, and waits until a node leads and all voters are healthy. Returns the
+    /// leader's id.
     fn settle_down(&mut self) -> u64 {
         self.end_faults();
         let until = runtime::now() + RECOVERY;
@@ -682,8 +686,8 @@ impl World {
         }
     }
 
-    /// Whether a node is down or heals. One that was never taken up, because its leader fell in the
-    /// middle of that, does not count.
+    /// Whether a voter is down or healing. A node that was never promoted, because its leader
+    /// failed meanwhile, does not count.
     fn is_weakened(&mut self) -> bool {
         let voters = self.leader().map(|at| self.nodes[at].id).map(|leader| self.voters(leader));
         let counts = |id: u64| voters.as_ref().is_none_or(|voters| voters.contains(&id));
@@ -692,7 +696,7 @@ impl World {
             .any(|node| counts(node.id) && (node.up.is_none() || node.is_healing()))
     }
 
-    /// Who votes, as a node sees it.
+    /// Returns the voters, as node `id` sees them.
     fn voters(&self, id: u64) -> Vec<u64> {
         let Some(end) = self.net.end(id) else { return Vec::new() };
         let metrics = end.raft.metrics();
@@ -744,7 +748,7 @@ impl World {
         }
 
         let Some(members) = self.members() else { return false };
-        // Of changes that were cut short.
+        // Interrupted membership changes leave such nodes behind.
         let strangers = self.nodes.iter().map(|node| node.id).filter(|id| !members.contains(id));
         self.removed.lock().unwrap().extend(strangers);
         self.let_go();
@@ -755,7 +759,7 @@ impl World {
         shown.iter().all(|applied| *applied == shown[0] && *applied > 0)
     }
 
-    /// What must hold at the end.
+    /// Checks the invariants at the end of a run.
     fn check(&mut self) {
         let open = self.ledger.open();
         assert!(open.is_empty(), "acknowledged and not delivered: {open:?}");
@@ -786,7 +790,7 @@ impl World {
     }
 }
 
-/// Says that a change has ended when it is dropped.
+/// Clears the flag of a running change when it is dropped.
 struct Finish(Arc<AtomicBool>);
 
 impl Drop for Finish {

@@ -9,15 +9,15 @@ use super::{NetworkFaults, RECOVERY, World, runtime, spawn_on, voters};
 const A_MOMENT: Duration = Duration::from_millis(300);
 
 impl World {
-    /// Has `leader` remove a node.
+    /// Makes `leader` remove a node.
     fn remove(&mut self, leader: u64, id: u64) {
         let end = self.net.end(leader).expect("the node runs");
         spawn_on(leader, async move { drop(voters::remove(&end.raft, id).await) });
         self.pass(A_MOMENT);
     }
 
-    /// The leader begins to remove `leaving`, and restarts when only `next` has heard of it. Then
-    /// `next` is elected.
+    /// The leader begins to remove `leaving`, and restarts when only `next` has received the entry.
+    /// Then `next` is elected.
     fn interrupt_removal(&mut self, leader: u64, leaving: u64, next: u64) {
         let others: Vec<u64> = self.net.nodes().into_iter().filter(|id| *id != next).collect();
         let mut faults = NetworkFaults::fair();
@@ -43,8 +43,8 @@ impl World {
     }
 }
 
-/// In a cluster of five, the removal of one follower is interrupted. `choose` gets that follower
-/// and another one, and gives the next leader and the node that it removes. Only that node may be
+/// Interrupts the removal of one follower in a cluster of five. `choose` receives that follower and
+/// another one, and returns the next leader and the node that it removes. Only that node may be
 /// gone afterwards.
 fn after_an_interrupted_removal(choose: impl Fn(u64, u64) -> (u64, u64)) {
     for seed in 0..3 {
