@@ -1,13 +1,13 @@
-//! `qwer-q outbox`: messages that a transaction of PostgreSQL has committed go to a broker.
-//! docs/adr/clients/0066 has the reasons.
+//! `qwer-q outbox`: relays messages from committed PostgreSQL transactions to a broker.
+//! docs/adr/clients/0066 explains the design.
 //!
-//! - `tables.sql` creates the tables, and `insert.sql` is the statement by which the generated
-//!   clients fill them.
-//! - `database/` is how a command reaches PostgreSQL.
-//! - `binding.rs` ties an outbox to its broker.
+//! - `tables.sql` creates the tables, and `insert.sql` is the statement that generated clients use
+//!   to fill them.
+//! - `database/` connects to PostgreSQL.
+//! - `binding.rs` binds an outbox to its broker.
 //! - `sql.rs`, `relay/`, `status.rs` and `retry.rs` are the commands, each with its statements.
 //!
-//! It reaches the broker through the Rust client. The broker knows nothing of it.
+//! This crate reaches the broker through the Rust client. The broker does not depend on it.
 
 // `output` keeps text from clients from acting on the terminal, and `println!` would bypass it.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
@@ -61,7 +61,7 @@ enum OutboxCommand {
 /// Runs an `outbox` subcommand.
 ///
 /// # Errors
-/// What the user is told.
+/// Returns the subcommand's failure, for the caller to print.
 pub fn run(args: OutboxArgs) -> Result<(), Failure> {
     match args.command {
         OutboxCommand::Sql(args) => sql::run(&args),

@@ -1,5 +1,5 @@
-//! `qwer-q outbox status`: reports the state of the outbox tables. It asks neither a relay nor the
-//! broker, so it also answers when both are down.
+//! `qwer-q outbox status`: reports the state of the outbox tables. It contacts neither a relay nor
+//! the broker, so it works when both are down.
 
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ Examples:
 const NEEDS: Needs =
     &[(Table::Outbox, "select"), (Table::Refused, "select"), (Table::Lease, "select")];
 
-/// A check that hangs tells its monitor nothing.
+/// The timeout keeps a monitoring check from hanging.
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Args)]
@@ -63,7 +63,7 @@ struct Queue {
     queue: String,
     waiting: u64,
     oldest_ms: Option<u64>,
-    /// Why the broker takes none of its messages now.
+    /// Why the queue does not accept messages at the moment.
     held_by: Option<String>,
     refused: u64,
     last_refusal: Option<String>,
@@ -86,8 +86,8 @@ pub(crate) async fn run(args: &StatusArgs) -> Result<(), Failure> {
     if args.check && !status.troubles.is_empty() { Err(Failure::trouble()) } else { Ok(()) }
 }
 
-/// The SQL for the milliseconds since a time. It fails for no time that a row can have, not even
-/// for `infinity`.
+/// Returns an SQL expression for the milliseconds since `time`. It works for any timestamp,
+/// including `infinity`.
 pub(crate) fn ms_since(time: &str) -> String {
     format!(
         "(least(greatest(extract(epoch from clock_timestamp()) - extract(epoch from {time}), 0), \

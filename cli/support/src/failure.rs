@@ -19,18 +19,18 @@ pub enum Exit {
     /// 0: the reader of our output has exited, which is not an error
     /// (`qwer-q queue list | head -1`).
     ClosedPipe,
-    /// 1: tried and failed, or refused.
+    /// 1: the operation failed or was refused.
     Failed,
     /// 2: the command line, a variable or the settings file is wrong.
     Usage,
-    /// 3: no broker was reached.
+    /// 3: the broker is unreachable.
     Unreachable,
-    /// 4, of `gen verify`: the broker's contracts are not those of the lock, and compatible. Of
-    /// `apply --dry-run`: something would change.
+    /// 4: `gen verify` found contracts that differ from the lock but are compatible, or `apply
+    /// --dry-run` found changes.
     Differs,
     /// 4: `status --check` found problems, and has already printed them.
     Trouble,
-    /// 5, of `gen verify`: they break the code that was made from the lock.
+    /// 5: `gen verify` found contracts that break the code generated from the lock.
     Breaks,
 }
 
@@ -96,8 +96,8 @@ impl Failure {
     /// Converts an ERROR response from the broker. `queue` is used if the response does not name a
     /// queue.
     pub fn refused(refusal: &Refusal, queue: Option<&str>) -> Failure {
-        // Only this error has lines of the broker's own: it lists what breaks, indented by two
-        // blanks.
+        // Only this error spans several lines. It lists the breaking changes, indented by two
+        // spaces.
         let is_list = refusal.known() == Some(qwerq_proto::ErrorCode::SchemaIncompatible);
         let (cause, list) = refusal
             .message
@@ -215,9 +215,9 @@ impl Failure {
     }
 }
 
-/// The line of an expression that the broker has refused, and a line with a caret under the place.
+/// Returns the line of an invalid expression, and a second line with a caret under the error.
 fn place_in_expression(refusal: &Refusal) -> Option<[String; 2]> {
-    /// Characters that are shown before the place, and from it on.
+    /// Number of characters to show on each side of the error.
     const AROUND: usize = 60;
     let index = |name| refusal.detail(name)?.parse::<usize>().ok()?.checked_sub(1);
     let line = refusal.detail("expression")?.split('\n').nth(index("line")?)?;

@@ -1,11 +1,10 @@
 //! Support code shared by the `qwer-q` commands. It depends on none of them.
 //!
-//! - `input/` is what users type and how it is parsed: flags that commands share, times, payloads,
-//!   the options of a queue.
-//! - `output/` is what is printed: lines, tables, messages as JSON, progress.
-//! - `broker/` is how a command reaches a broker: connections, contracts, one GET over HTTP.
-//! - `server.rs` is how a command runs a broker in its own process.
-//! - `failure.rs` is how a command ends: exit codes, and errors with their next step.
+//! - `input/` parses user input: shared flags, times, payloads and queue options.
+//! - `output/` prints lines, tables, messages as JSON, and progress.
+//! - `broker/` connects to a broker, fetches contracts, and makes HTTP requests.
+//! - `server.rs` runs a broker in the command's own process.
+//! - `failure.rs` defines exit codes, and errors with their next step.
 
 // `output` keeps text from clients from acting on the terminal, and `println!` would bypass it.
 #![warn(clippy::print_stdout, clippy::print_stderr)]

@@ -19,8 +19,8 @@ pub const UNOPTIMISED_WARNING: Option<&str> = if cfg!(debug_assertions) {
 /// A flag of `serve` without its dashes, and its value.
 pub type Flag<'a> = (&'a str, &'a str);
 
-/// Sets a broker up as `serve` does. `serve` owns the flags and the list of front ends, so it makes
-/// this value.
+/// Configures a broker as `serve` does. `serve` creates this value, because it owns the flags and
+/// the list of front ends.
 #[derive(Debug, Clone, Copy)]
 pub struct Server {
     /// Builds the broker configuration from flags, ignoring environment variables and the settings
@@ -37,7 +37,7 @@ pub fn chain(error: &dyn std::error::Error) -> Failure {
     let mut said = error.to_string();
     while let Some(error) = cause {
         let text = error.to_string();
-        // Some errors end in their cause already.
+        // Some errors already include their source in their message.
         if !said.contains(&text) {
             failure = failure.context(&text);
         }

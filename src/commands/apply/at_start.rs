@@ -1,9 +1,9 @@
-//! `serve --apply`: applies qwerq.toml to the broker of this process, before that is ready.
+//! `serve --apply`: applies qwerq.toml to this process's broker before it reports ready.
 //!
 //! Runs the same steps as `qwer-q apply`, without `--prune`, `--force` and `--take-over`. Because
 //! no operator reviews the plan, it skips rollbacks, changes that would remove stored messages, and
-//! whatever conflicts with the broker's state (see `drift`). Only an invalid file stops the broker.
-//! Each cluster node applies its file through the leader.
+//! declarations that conflict with the broker's state (see `drift`). Only an invalid file stops the
+//! broker. Each cluster node applies its file through the leader.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -22,7 +22,7 @@ use super::report::Report;
 use super::{PLANS_MAX, drift, offline, steps, wanted};
 use crate::failure::Failure;
 
-/// How often a node of a cluster runs `apply`. A change of the leader ends a run.
+/// Maximum attempts on a cluster node. A leader change makes an attempt fail.
 const RUNS_MAX: usize = 10;
 
 /// How long a node waits before it connects or runs again.
@@ -31,7 +31,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// Only every Nth failed connection attempt is logged.
 const LOGGED_EVERY: u32 = 20;
 
-/// A file that is read and compiled.
+/// A parsed and compiled qwerq.toml.
 pub(crate) struct StartFile {
     path: PathBuf,
     queues: Vec<wanted::Queue>,
@@ -44,7 +44,7 @@ impl StartFile {
         Ok(StartFile { path: path.to_owned(), queues })
     }
 
-    /// A node of a cluster waits for a leader, for as long as it takes.
+    /// Applies the file. A cluster node waits indefinitely for a leader.
     pub(crate) async fn apply(&self, broker: Broker) -> Result<(), Failure> {
         let mut outcome = self.run(&broker).await;
         for _ in 1..RUNS_MAX {
@@ -165,7 +165,7 @@ async fn connect(broker: &Broker) -> Result<Client, Failure> {
     let token = broker.config().auth_token.as_ref().map_or("", |token| token.expose());
     let mut failures = 0;
     loop {
-        // The address is only a name in errors.
+        // The address only appears in error messages.
         let builder = Client::builder("localhost:0")
             .name(COMMAND_LINE)
             .version(env!("CARGO_PKG_VERSION"))

@@ -20,10 +20,10 @@ use crate::failure::Failure;
 /// The parts of a queue's final state that `dead_letter_queue` depends on.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Link {
-    /// Its dead letter queue. Empty: it names none.
+    /// The name of its dead letter queue, or empty if it has none.
     target: String,
     is_stream: bool,
-    /// `None`: it has no contract.
+    /// The contract's message type, or `None` if the queue has no contract.
     message_type: Option<String>,
 }
 
@@ -92,13 +92,15 @@ fn target_of(queue: &wanted::Queue) -> Option<&str> {
     values.map(|value| value.dead_letter_queue()).find(|target| !target.is_empty())
 }
 
-/// Notes the dead letter queues that the broker would refuse. `plans` has one for each of `queues`.
+/// Records a mistake for each dead letter queue that the broker would refuse. `plans` has one plan
+/// for each of `queues`.
 pub(super) async fn check(
     run: &Run<'_>,
     queues: &[wanted::Queue],
     plans: &mut [Plan],
 ) -> Result<(), Failure> {
-    // `None`: the queue does not exist. One that the token may not look at is left to the broker.
+    // `None` means that the queue does not exist. If the token may not inspect a queue, the broker
+    // checks it later.
     let mut links: BTreeMap<String, Option<Link>> =
         plans.iter().map(|plan| (plan.queue.clone(), Some(plan.link.clone()))).collect();
     let mut unknown: Vec<String> = plans.iter().map(|plan| plan.link.target.clone()).collect();
@@ -161,9 +163,9 @@ async fn is_forbidden(run: &Run<'_>, target: &str) -> Result<bool, qwerq::Error>
 /// Steps of several queues that do not depend on each other.
 pub(super) type Wave<'a> = Vec<(&'a str, &'a [(Phase, Step)])>;
 
-/// The steps of all plans in their order. A queue gets its contract before its dead letter queue
-/// does. Then the queues name their dead letter queues, from the end of each chain on, so that
-/// there is no circle in between.
+/// Orders the steps of all plans. A queue's contract is registered before that of its dead letter
+/// queue. Then the dead letter queues are set, starting from the end of each chain, so that no
+/// intermediate state has a cycle.
 pub(super) fn waves(plans: &[Plan]) -> Vec<Wave<'_>> {
     let targets: BTreeMap<&str, &str> =
         plans.iter().map(|plan| (plan.queue.as_str(), plan.link.target.as_str())).collect();

@@ -8,7 +8,7 @@ use super::plan::{Kind, Loss, Plan};
 use super::wanted::{Group, Queue, Schedule};
 use crate::input::setting::Setting;
 
-/// The subject for a queue of which nothing is applied.
+/// The subject reported when a whole queue is skipped.
 const WHOLE_QUEUE: &str = "all of its settings";
 
 /// Removes the cause of each plan's first conflict, and appends it to `skipped`. Later conflicts

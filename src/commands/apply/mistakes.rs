@@ -11,8 +11,8 @@ impl Mistakes {
             .push(Diagnostic { place: Some(place.clone()), ..Diagnostic::error(what) }.help(help));
     }
 
-    /// Notes an error of a parser or of the broker. These put their advice behind a semicolon;
-    /// `otherwise` is for one that has none.
+    /// Records an error from a parser or the broker. Text after the last semicolon becomes the
+    /// help, and `otherwise` is used if there is none.
     pub(super) fn note_sentence(&mut self, place: &Place, sentence: &str, otherwise: &str) {
         let (what, help) = sentence.rsplit_once("; ").unwrap_or((sentence, otherwise));
         self.note(place, what, help);
@@ -30,7 +30,7 @@ impl Mistakes {
         self.0.is_empty()
     }
 
-    /// In the order of the file.
+    /// Returns the mistakes in file order, without duplicates.
     pub(super) fn sorted(mut self) -> Diagnostics {
         self.0.sort_by(|a, b| a.place.cmp(&b.place));
         self.0.dedup();

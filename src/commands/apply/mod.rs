@@ -55,7 +55,7 @@ Examples:
   qwer-q apply --force orders                   # an intended break
   qwer-q apply --take-over orders               # become its owner";
 
-/// How often a run makes a plan, if others change the same queues meanwhile.
+/// Maximum number of times to plan when other clients change the same queues concurrently.
 const PLANS_MAX: usize = 8;
 
 #[derive(Debug, Args)]
@@ -194,7 +194,7 @@ async fn apply(
     Ok(client.close().await?)
 }
 
-/// The last line of a run that has nothing to change.
+/// Returns the summary line for a run without changes.
 fn unchanged(file: &str, plans: &[Plan], others: &[String]) -> String {
     let mut undeclared = plans.iter().flat_map(|plan| &plan.undeclared).peekable();
     if undeclared.peek().is_none() && others.is_empty() {
@@ -208,8 +208,8 @@ fn unchanged(file: &str, plans: &[Plan], others: &[String]) -> String {
     format!("nothing to change, but the broker has more than {file} names{advice}")
 }
 
-/// The plans of all queues and the broker's state, unless the broker would refuse a
-/// step. `consequence` ends the sentence of that failure.
+/// Returns the plans of all queues and the broker's state. Fails if the broker would refuse a step,
+/// with a message that ends in `consequence`.
 async fn judged(
     client: &Client,
     run: &Run<'_>,
@@ -272,7 +272,7 @@ fn take_mistakes(plans: &mut [Plan]) -> Mistakes {
     mistakes
 }
 
-/// Checks the limits that hold for all schedules of a broker together. It has `stored` ones now.
+/// Checks the broker-wide limits on schedules. `stored` is the current number of schedules.
 fn check_room(plans: &mut [Plan], stored: usize) {
     let changes =
         plans.iter().flat_map(|plan| &plan.changes).filter(|change| change.kind == Kind::Schedule);
@@ -300,8 +300,8 @@ fn check_room(plans: &mut [Plan], stored: usize) {
     }
 }
 
-/// Takes the steps of all queues. Returns the first error with its queue; a conflict only if there
-/// is no other error.
+/// Executes the steps of all plans. Returns the first error with its queue, preferring other errors
+/// to conflicts.
 async fn first_error(client: &Client, plans: &[Plan]) -> Option<(String, qwerq::Error)> {
     for wave in dead_letter_queues::waves(plans) {
         let outcomes =

@@ -1,7 +1,7 @@
-//! The names of the tables, and the check that a user may work with them.
+//! The table names, and the check of the user's privileges on them.
 //!
-//! The check comes before any work. A relay that could publish and not delete would send rows again
-//! and again, and row security hides rows without an error.
+//! The check runs before any work. A relay that could publish but not delete would resend rows
+//! forever, and row security hides rows without an error.
 
 use qwerq_cli_support::failure::Failure;
 use tokio_postgres::types::Type;
@@ -17,10 +17,10 @@ pub(crate) enum Table {
     Lease,
 }
 
-/// The privileges that a command needs on each table, with `, ` between them.
+/// The privileges that a command needs on each table, separated by `, `.
 pub(crate) type Needs = &'static [(Table, &'static str)];
 
-/// The tables as statements name them.
+/// The table names, as written in statements.
 #[derive(Debug)]
 pub(crate) struct Tables {
     pub(crate) outbox: String,
@@ -73,8 +73,8 @@ const FACTS: &str = "\
         array_to_string(array(select kind from unnest(string_to_array($2, ', ')) kind where not has_table_privilege(found, kind)), ', ')
     from to_regclass($1) found";
 
-/// Fails unless the tables are there, the user has the privileges and sees all rows, and the server
-/// takes writes if those are needed.
+/// Fails unless the tables exist, the user has the privileges and can see all rows, and the server
+/// is writable if `needs` includes writes.
 pub(super) async fn check(database: &Database, needs: Needs) -> Result<(), Problem> {
     let mut grants = Vec::new();
     for (table, rights) in needs {

@@ -1,5 +1,5 @@
-//! TLS to PostgreSQL: what each `sslmode` checks, and the stream that the driver gets. `qwerq-tls`
-//! reads and verifies the certificates.
+//! TLS for PostgreSQL connections: the checks of each `sslmode`, and the stream for the driver.
+//! `qwerq-tls` reads and verifies the certificates.
 
 use std::fmt::Display;
 use std::io;
@@ -21,7 +21,7 @@ use tokio_rustls::TlsConnector;
 use super::url::Server;
 use super::{Problem, Socket};
 
-/// `sslmode`, the weakest first.
+/// The values of `sslmode`, from weakest to strongest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Mode {
     Disable,
@@ -37,7 +37,7 @@ pub(super) enum Mode {
 pub(super) struct IdentityFiles {
     pub(super) certificate: PathBuf,
     pub(super) key: PathBuf,
-    /// They were found in `~/.postgresql`, so they may be meant for another database.
+    /// Whether the files were found in `~/.postgresql`. Those may be meant for another database.
     pub(super) is_default: bool,
 }
 
@@ -45,11 +45,11 @@ pub(super) struct IdentityFiles {
 #[derive(Debug)]
 pub(super) struct TlsSettings {
     pub(super) mode: Mode,
-    /// The trusted authorities. `None`: those of the system.
+    /// The CA file, or `None` to trust the system's CAs.
     pub(super) authorities: Option<PathBuf>,
     /// The client's own certificate and key.
     pub(super) identity: Option<IdentityFiles>,
-    /// The login must be bound to the connection.
+    /// Whether the login requires channel binding.
     pub(super) binds_channel: bool,
 }
 
@@ -100,7 +100,7 @@ pub(super) fn system_trust() -> Result<Trust, Problem> {
     })
 }
 
-/// The problem of a certificate or key file that cannot be used.
+/// Returns the error for a certificate or key file that cannot be used.
 pub(super) fn unusable(why: impl Display) -> Problem {
     let failure = Failure::usage(why.to_string());
     Problem::lasting(failure.next_step("check sslrootcert, sslcert and sslkey of the URL"))

@@ -18,8 +18,8 @@ use super::environment::{self, VARIABLES, Variables, home_file};
 use super::target::Target;
 use super::tls::{IdentityFiles, Mode, TlsSettings};
 
-/// The beginnings of parameters that tune another tool's pool or driver, or ask for what is done
-/// anyway. They need no warning.
+/// Prefixes of parameters that are ignored without a warning, because they tune another tool's pool
+/// or driver, or request the default behaviour.
 const HARMLESS: [&str; 13] = [
     "client_encoding",
     "connection_limit",
@@ -39,12 +39,12 @@ const HARMLESS: [&str; 13] = [
 /// Where Debian and Red Hat put the server's socket.
 pub(super) const SOCKET_FOLDER: &str = "/var/run/postgresql";
 
-/// Names in lower case, and their values.
+/// Parameter values by lower-case name.
 pub(super) type Parameters = BTreeMap<String, String>;
 
-/// All that is needed to connect.
+/// The parsed connection settings.
 pub(crate) struct Settings {
-    /// At least one.
+    /// The servers to try, in order. Never empty.
     pub(super) servers: Vec<Server>,
     /// The user, the password and the database.
     pub(super) config: Config,
@@ -60,7 +60,7 @@ pub(crate) struct Settings {
     pub(super) ignored: Vec<String>,
 }
 
-/// A host, or the folder of a socket.
+/// A host and port, or the directory of a Unix socket.
 #[derive(Debug, Clone)]
 pub(super) struct Server {
     pub(super) host: String,
@@ -83,7 +83,8 @@ impl fmt::Display for Server {
 }
 
 impl Settings {
-    /// Reads an address. The error continues the sentence "the URL of the database".
+    /// Parses a connection string. An error completes a sentence that starts with "the database
+    /// URL".
     pub(super) fn parse(text: &str, variable: Variables<'_>) -> Result<Settings, String> {
         let text = text.trim_start_matches('\u{feff}').trim();
         // `docker run --env-file` keeps the quotes of a value.
@@ -110,7 +111,7 @@ impl Settings {
                 .to_owned());
         }
 
-        // libpq still takes this older way to ask for TLS, as a parameter and as a variable.
+        // libpq still accepts this legacy way to require TLS, as a parameter and as a variable.
         let older = |value: Option<String>| {
             value.filter(|value| value != "0" && value != "false").map(|_| "require".to_owned())
         };
@@ -164,7 +165,7 @@ impl Settings {
             .filter(|name| !HARMLESS.iter().any(|harmless| name.starts_with(harmless)))
             .collect();
 
-        // To ignore one of these could mean less protection than the user has asked for.
+        // Ignoring one of these could give less protection than the user asked for.
         if let Some(name) = ignored.iter().find(|name| {
             name.starts_with("ssl") || name.starts_with("tls") || *name == "require_auth"
         }) {
@@ -202,7 +203,7 @@ fn of_url(scheme: &str, rest: &str) -> Result<Parameters, String> {
         return Err("does not begin with postgres://".to_owned());
     }
 
-    // A password may have a `?`, an `@` or a `/` that nobody has encoded.
+    // A password may contain an unencoded `?`, `@` or `/`.
     let begins_query =
         |at: &usize| rest[at + 1..].split_once('=').is_some_and(|(name, _)| is_name(name));
     let (address, query) = rest
@@ -227,7 +228,7 @@ fn of_url(scheme: &str, rest: &str) -> Result<Parameters, String> {
     let mut given: Parameters =
         parts.into_iter().map(|(name, value)| (name.to_owned(), decoded(value))).collect();
 
-    // SQLAlchemy names its driver in the scheme. It and JDBC encode a query as a form.
+    // SQLAlchemy names its driver in the scheme. Both it and JDBC form-encode the query.
     let is_form = scheme.contains(['+', ':']);
     let mut query_hosts = Vec::new();
     for pair in query.split('&').filter(|pair| !pair.is_empty()) {
@@ -235,8 +236,8 @@ fn of_url(scheme: &str, rest: &str) -> Result<Parameters, String> {
             .split_once('=')
             .filter(|(name, _)| is_name(name))
             .ok_or("has a parameter that is not NAME=VALUE")?;
-        // Elsewhere an @ may be the end of a password, whose pieces would be shown as a host and as
-        // the name of a parameter.
+        // In other parameters an `@` may end a password, whose pieces would then be printed as a
+        // host and a parameter name.
         let is_free_text =
             ["application_name", "options", "host", "sslrootcert", "sslcert", "sslkey"]
                 .contains(&name);
@@ -248,7 +249,7 @@ fn of_url(scheme: &str, rest: &str) -> Result<Parameters, String> {
 
         let name = name.to_ascii_lowercase();
         let plus_is_space = match name.as_str() {
-            // `-c+` is never valid for libpq, so it reveals a form behind a plain scheme.
+            // `-c+` is never valid for libpq, so it indicates form encoding despite a plain scheme.
             "options" => is_form || value.contains("-c+") || value.contains("+-"),
             "application_name" | "currentschema" | "search_path" => is_form,
             _ => false,
@@ -291,7 +292,7 @@ fn host_and_port(address: &str) -> (&str, &str) {
     }
 }
 
-/// Reads `host=db password='it\'s'`.
+/// Parses libpq's pairs, such as `host=db password='it\'s'`.
 fn of_words(mut rest: &str) -> Option<Parameters> {
     let mut given = Parameters::new();
     while !rest.is_empty() {

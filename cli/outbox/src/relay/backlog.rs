@@ -1,5 +1,5 @@
-//! Measures the tables for the metrics. Every relay does so while it reaches the database, also on
-//! standby and while the broker is down.
+//! Samples the tables for the metrics. Every relay that is connected to the database does this,
+//! even on standby or while the broker is down.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::status::ms_since;
 
 const INTERVAL: Duration = Duration::from_secs(2);
 
-/// Counting stops here, which bounds the time that a sample takes from relaying.
+/// Counting stops at this limit, so that sampling cannot hold up relaying for long.
 const REFUSED_ROWS_MAX: u32 = 100_000;
 
 /// Samples the age of the oldest row and the number of refused rows.

@@ -14,7 +14,7 @@ use super::contracts::Contracts;
 use super::message::{self, Outgoing};
 use super::rows::{Claimed, Refused};
 
-/// How long the broker may take to answer.
+/// How long to wait for the broker's reply.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The broker, and the conditions for publishing to it.
@@ -30,20 +30,20 @@ pub(super) struct Destination<'a> {
 /// The outcome of a batch. Rows that are not listed stay in the outbox.
 #[derive(Debug, Default)]
 pub(super) struct Outcome {
-    /// The ids and keys of the rows that the broker has.
+    /// The ids and keys of the rows that the broker has stored.
     pub(super) sent: Vec<(i64, String)>,
     pub(super) refused: Vec<Refused>,
-    /// Why the others were not sent.
+    /// Why the remaining rows were not sent.
     pub(super) stop: Option<Stop>,
 }
 
 #[derive(Debug)]
 pub(super) enum Stop {
-    /// The queue takes no messages now, for this reason.
+    /// The queue does not accept messages at the moment, for this reason.
     Held(String),
-    /// The lease has run out, so another relay may be far ahead.
+    /// The lease has expired, so another relay may be far ahead.
     Late,
-    /// The connection is of no more use.
+    /// The connection is no longer usable.
     Lost(Error),
 }
 
@@ -151,9 +151,9 @@ async fn publish(
 /// The classification of the broker's response to one row.
 #[derive(Debug)]
 enum Verdict {
-    /// It is in the queue, or among its dead letters.
+    /// The message is in the queue, or in its dead letter queue.
     Stored,
-    /// Only other rows of its publish were refused.
+    /// The row was refused only because of other rows in the same atomic publish.
     Fine,
     /// The same row would be refused again.
     Refused(Error),
@@ -191,11 +191,11 @@ fn refused(row: &Outgoing, error: &Error) -> Refused {
     Refused { id: row.id, code: refusal.name.clone(), error: refusal.message.clone() }
 }
 
-/// Splits the rows that have a verdict into smaller publishes. Neighbours that are fine stay
-/// together, and each other row goes alone.
+/// Splits the rows that have a verdict into smaller publishes. Adjacent rows that are not at fault
+/// stay together, and every other row is published alone.
 fn parts<'a, T>(run: &'a [T], verdicts: &[Verdict]) -> Vec<&'a [T]> {
     let is_fine = |verdict: &Verdict| matches!(verdict, Verdict::Fine);
-    // An answer that blames no row must not bring the same publish back.
+    // If the reply blames no row, split anyway, so that the same publish is not repeated forever.
     let blames_none = verdicts.len() == run.len() && verdicts.iter().all(is_fine);
     let mut rest = run;
     let lengths =

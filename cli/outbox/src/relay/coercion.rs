@@ -10,7 +10,7 @@ use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
 use qwerq_text::timestamp;
 use serde_json::value::{RawValue, to_raw_value};
 
-/// Messages below this depth are left as they are. Each level parses its text again.
+/// Messages nested deeper than this are not converted, because each level parses its text again.
 const DEPTH_MAX: usize = 16;
 
 type Raw = Box<RawValue>;

@@ -17,10 +17,10 @@ use super::rows::Claimed;
 /// queue and registers the contract in two steps.
 const CONTRACT_GRACE: Duration = Duration::from_secs(3);
 
-/// A version of a contract, by its content.
+/// The hash that identifies a contract version by its content.
 pub(super) type Fingerprint = [u8; 32];
 
-/// The relay's knowledge of a queue's contract.
+/// The cached contract versions of one queue.
 #[derive(Debug, Default)]
 pub(super) struct Contracts {
     /// The versions that accept publishes, oldest first. Empty if the queue has no contract.

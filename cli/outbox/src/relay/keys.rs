@@ -6,8 +6,8 @@
 
 use qwerq_proto::RETRY_NUMBERS_MAX;
 
-/// How far back the broker is asked to remember: as far as it can. A database that crashes brings
-/// deleted rows back.
+/// The deduplication window that the relay requests. It is the maximum, because a database crash
+/// can bring deleted rows back.
 pub(super) const LOOK_BACK: u64 = RETRY_NUMBERS_MAX - 1;
 
 /// Numbers the rows of one queue. Each queue has its own numbers, so that a busy queue does not
@@ -27,7 +27,8 @@ impl Keys {
             .map(|byte| char::from(ALPHABET[usize::from(byte) % ALPHABET.len()]))
             .iter()
             .collect();
-        // To the broker a number below its look-back makes an ordinary key.
+        // Start at the look-back, because the broker treats a key with a lower number as an
+        // ordinary key.
         Keys { name, next: LOOK_BACK.cast_signed() }
     }
 
@@ -39,7 +40,7 @@ impl Keys {
     }
 }
 
-/// The idempotency key of a row, by its `sent_as`.
+/// Returns the idempotency key for a row's `sent_as`.
 pub(super) fn idempotency_key(sent_as: &str) -> String {
     format!("\u{1}{sent_as}")
 }

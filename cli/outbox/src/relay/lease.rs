@@ -12,11 +12,11 @@ use super::Lost;
 use crate::binding;
 use crate::database::{Database, Parameters, Problem, shape};
 
-/// The longest lease. One that ends much later than that is from a clock that was set back, and
-/// does not count.
+/// The maximum lease length. A lease that expires much later than this is ignored, because the
+/// clock must have been set back.
 pub(super) const LENGTH_MS_MAX: u64 = 60_000;
 
-/// How often the holder renews the lease, and the others ask for it, within its length.
+/// How often per lease length the holder renews the lease and standby relays try to take it.
 const ATTEMPTS: u32 = 5;
 
 pub(super) struct Lease {
@@ -24,7 +24,7 @@ pub(super) struct Lease {
     holder: String,
     length: Duration,
     due: Instant,
-    /// `None`: this relay does not have it.
+    /// When the lease expires, or `None` if this relay does not hold it.
     until: Option<Instant>,
     /// The last logged state: whether this relay is active.
     said: Option<bool>,
@@ -50,12 +50,12 @@ impl Lease {
         }
     }
 
-    /// When to renew it, or to ask for it again.
+    /// Returns when to renew the lease, or to try to take it again.
     pub(super) fn due(&self) -> Instant {
         self.due
     }
 
-    /// Until when this relay may publish.
+    /// Returns the time until which this relay may publish.
     pub(super) fn until(&self) -> Option<Instant> {
         self.until
     }
@@ -137,7 +137,8 @@ impl Lease {
         )
     }
 
-    /// The connection is lost. The next one may lead to another server, which must be asked.
+    /// Forgets the lease after a lost connection. The next connection may reach another server, so
+    /// the lease must be requested again.
     pub(super) fn doubt(&mut self) {
         (self.until, self.due) = (None, Instant::now());
         self.is_migrated = false;
@@ -148,7 +149,7 @@ impl Lease {
         if self.until.is_some() {
             let statement =
                 format!("update {} set until = now() where holder = $1", database.tables.lease);
-            // If this fails, the lease ends by itself.
+            // If this fails, the lease still expires.
             let _ = database.execute(&statement, &[(&self.holder, Type::TEXT)]).await;
         }
         self.doubt();

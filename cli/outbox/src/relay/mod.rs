@@ -1,9 +1,9 @@
-//! `qwer-q outbox relay`: flags, and the loop that connects and reconnects.
+//! `qwer-q outbox relay`: the flags, and the loop that connects and reconnects.
 //!
 //! `rounds.rs` processes the queues while `lease.rs` holds the lease. `rows.rs` has the statements,
-//! `keys.rs` deduplicates resends, `message.rs` turns a row into a message, `batch.rs` publishes,
-//! and `monitor.rs` answers HTTP with the measurements of `backlog.rs`. `options.rs` and
-//! `contracts.rs` read the JSON columns, for which `coercion.rs` converts SQL's value formats.
+//! `keys.rs` deduplicates resends, `message.rs` turns a row into a message, and `batch.rs`
+//! publishes. `monitor.rs` serves the metrics that `backlog.rs` samples. `options.rs` and
+//! `contracts.rs` read the JSON columns, and `coercion.rs` converts SQL's value formats for them.
 
 mod backlog;
 mod batch;
@@ -58,7 +58,7 @@ const NEEDS: Needs = &[
     (Table::Lease, "select, insert, update"),
 ];
 
-/// The first and the longest wait before the relay connects again.
+/// The initial and maximum delay before the relay reconnects.
 const RETRY: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_secs(2);
 
 /// How often the log repeats a warning.
@@ -178,11 +178,13 @@ struct Relay<'a> {
     rounds: Rounds,
     sampler: Sampler,
     database: Option<Database>,
-    /// It does not reconnect by itself: it would send a batch again after the lease has ended.
+    /// The client does not reconnect automatically, because it could resend a batch after the lease
+    /// has expired.
     broker: Option<Client>,
-    /// The settings have worked once, so no problem ends the relay any more.
+    /// Whether the settings have worked once. From then on, the relay retries instead of exiting.
     has_worked: bool,
-    /// The last warning about a connection, until the relay has worked for a while.
+    /// The last connection warning and its time. It is cleared once the relay has worked for a
+    /// while.
     warned: Option<(String, Instant)>,
 }
 
@@ -252,7 +254,7 @@ impl Relay<'_> {
         }
     }
 
-    /// Relays, or waits for the lease, until a signal comes or a connection fails.
+    /// Relays rows, or waits for the lease, until a signal arrives or a connection fails.
     async fn work(&mut self) -> Result<(), Lost> {
         let (database, broker) =
             self.database.as_ref().zip(self.broker.as_ref()).expect("it has connected");

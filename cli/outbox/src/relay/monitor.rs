@@ -20,10 +20,10 @@ use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 
-/// It follows the three ports of a broker.
+/// The next port after the broker's three.
 const DEFAULT_PORT: u16 = 9879;
 
-/// The most connections at a time, and how long each may last.
+/// The maximum number of concurrent connections, and how long each may last.
 const CONNECTIONS_MAX: usize = 64;
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -60,8 +60,8 @@ pub(super) struct Metrics {
 }
 
 impl Metrics {
-    /// Why the relay is not ready. One that stands by is ready, so that a rollout can replace the
-    /// one that works.
+    /// Returns why the relay is not ready, if it is not. A standby relay is ready, so that a
+    /// rollout can replace the active one.
     fn lack(&self) -> Option<&'static str> {
         match (self.has_database.load(Relaxed), self.has_broker.load(Relaxed)) {
             (false, _) => Some("no connection to the database\n"),
@@ -139,7 +139,7 @@ pub(super) async fn serve(
 ) -> Result<SocketAddr, Failure> {
     let address = SocketAddr::new(host, port.unwrap_or(DEFAULT_PORT));
     let listener = match TcpListener::bind(address).await {
-        // A second relay on this machine.
+        // Another relay on this machine probably has the default port.
         Err(error) if port.is_none() && error.kind() == io::ErrorKind::AddrInUse => {
             TcpListener::bind((host, 0)).await
         }
@@ -159,7 +159,7 @@ async fn accept(listener: TcpListener, metrics: Arc<Metrics>) {
     let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     while let Ok(place) = Arc::clone(&places).acquire_owned().await {
         let Ok((socket, _)) = listener.accept().await else {
-            // The process may have no descriptor left.
+            // The process may be out of file descriptors.
             sleep(Duration::from_millis(100)).await;
             continue;
         };

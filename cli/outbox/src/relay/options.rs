@@ -12,7 +12,7 @@ use serde_json::value::RawValue;
 
 use super::coercion;
 
-/// The column `options`. The names are those of REST.
+/// The column `options`. Its field names match the REST API.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct Options {

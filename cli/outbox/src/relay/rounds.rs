@@ -1,7 +1,7 @@
 //! The relay's main loop. Each round sends one batch per non-empty queue, in name order, so that no
 //! queue starves another.
 //!
-//! It decides what is sent when. `rows.rs` speaks to the database, and `batch.rs` to the broker.
+//! This module only schedules the work. `rows.rs` accesses the database, and `batch.rs` the broker.
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
@@ -26,29 +26,31 @@ use crate::database::{Database, Problem};
 /// How long a statement waits for a lock. It is long enough for PostgreSQL's internal locks.
 const LOCK_TIMEOUT_MS: u32 = 50;
 
-/// The same for a queue that is already on hold, whose retries must not slow down the others.
+/// The lock timeout for a queue that is already on hold, whose retries must not slow down the
+/// others.
 const HELD_LOCK_TIMEOUT_MS: u32 = 1;
 
-/// The relay reads no larger row. A message has at most half as much, and its JSON may be longer.
+/// Larger rows are refused without being read. This is twice the maximum message size, because JSON
+/// can be longer than the payload.
 const ROW_BYTES_MAX: u64 = 32 << 20;
 
-/// The first and the longest wait of a queue that takes no messages.
+/// The initial and maximum backoff for a queue that does not accept messages.
 const HOLD: RangeInclusive<Duration> = Duration::from_millis(20)..=Duration::from_secs(1);
 
-/// The longest wait that slow polls cause.
+/// The maximum delay that slow polls add between rounds.
 const SLOW_POLL_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// After this time without rows the relay forgets a queue.
 const QUEUE_KEPT: Duration = Duration::from_secs(600);
 
-/// The most held queues that the lease names.
+/// Maximum number of held queues listed in the lease row.
 const HELD_QUEUES_NAMED_MAX: usize = 100;
 
 pub(super) struct Rounds {
     poll: Duration,
     metrics: Arc<Metrics>,
     queues: BTreeMap<String, Queue>,
-    /// `None`: the next step begins one.
+    /// The current round, or `None` if the next step starts one.
     round: Option<Round>,
 }
 
@@ -57,7 +59,7 @@ struct Round {
     began: Instant,
     /// The last queue that had its turn.
     after: Option<String>,
-    /// Some queue has more rows than its batch took.
+    /// Whether any queue has more rows than fitted in its batch.
     has_more: bool,
     slowest_look: Duration,
     oldest_ms: u64,
@@ -69,15 +71,16 @@ struct Queue {
     contracts: Contracts,
     /// Rows that the broker has stored, but that are not deleted yet.
     sent: Vec<(i64, String)>,
-    /// It is small after a hold, so that the attempts on a full queue read and write little.
+    /// The batch size limit. It is small after a hold, so that attempts on a full queue read and
+    /// write little.
     rows_max: usize,
     hold: Option<Hold>,
     warned_at: Option<Instant>,
-    /// When it last had rows.
+    /// When the queue last had rows.
     seen_at: Instant,
 }
 
-/// A queue takes no messages.
+/// The backoff of a queue that does not accept messages.
 struct Hold {
     reason: String,
     wait: Duration,
@@ -115,18 +118,18 @@ impl Rounds {
         round.has_more |= turn.as_ref().is_ok_and(|has_more| *has_more);
         round.oldest_ms = round.oldest_ms.max(head.age_ms);
 
-        // The round goes on after a failure. So a queue whose statements always fail starves no
-        // other.
+        // Continue the round after a failure, so that a queue whose statements always fail cannot
+        // starve the others.
         self.round = Some(Round { after: Some(head.queue), ..round });
         turn.map(|_| Duration::ZERO)
     }
 
-    /// This relay does not work for now.
+    /// Resets the held queues metric while this relay is not active.
     pub(super) fn rest(&self) {
         self.metrics.held_queues.store(0, Relaxed);
     }
 
-    /// A line for each queue that takes no messages: its name, a space and the reason.
+    /// Returns one line per held queue: its name, a space and the reason.
     pub(super) fn held_queues(&self) -> String {
         let held = self.queues.iter().filter_map(|(name, queue)| {
             Some(rows::storable(&format!("{name} {}", queue.hold.as_ref()?.reason)) + "\n")
@@ -134,10 +137,11 @@ impl Rounds {
         held.take(HELD_QUEUES_NAMED_MAX).collect()
     }
 
-    /// Returns how long to wait before the next round.
+    /// Ends the round, and returns how long to wait before the next one.
     fn end(&mut self, round: &Round) -> Duration {
         self.queues.retain(|_, queue| queue.seen_at.elapsed() < QUEUE_KEPT);
-        // Somebody else has removed their rows.
+        // These queues had no rows in this round, so something else has removed the rows that were
+        // on hold.
         for queue in self.queues.values_mut().filter(|queue| queue.seen_at < round.began) {
             queue.hold = None;
             queue.contracts.stop_waiting();
@@ -155,7 +159,7 @@ impl Rounds {
             return Duration::ZERO;
         }
 
-        // Dead rows that an old snapshot keeps make each look slow. Then the relay looks less
+        // Dead rows that an old snapshot retains make each poll slow. In that case, poll less
         // often.
         self.poll
             .saturating_sub(round.began.elapsed())
@@ -271,7 +275,7 @@ impl Queue {
     }
 }
 
-/// The first rows, as many as one batch takes.
+/// Returns the leading rows that fit in one batch.
 fn batch_of(rows: &[Seen], rows_max: usize) -> &[Seen] {
     let mut bytes = 0;
     let fitting = rows.iter().take(rows_max).take_while(|row| {
@@ -281,7 +285,8 @@ fn batch_of(rows: &[Seen], rows_max: usize) -> &[Seen] {
     &rows[..fitting.count().max(1).min(rows.len())]
 }
 
-/// The rows that are refused whatever they hold.
+/// Returns the rows to refuse without reading their content: those with an invalid queue name, and
+/// those that are too large.
 fn refused_unread(head: &Head) -> Vec<Refused> {
     let refused = |row: &Seen, code: ErrorCode, error: String| Refused {
         id: row.id,

@@ -1,8 +1,8 @@
-//! The statements by which rows leave the outbox: look, claim, then delete or refuse.
+//! The statements that move rows out of the outbox: find, claim, then delete or refuse.
 //!
-//! None depends on the ids that were seen before, because a lower id can commit later. None joins,
-//! and each names a range of ids: the table is mostly empty, so its statistics are wrong just when
-//! it is large.
+//! No statement depends on previously seen ids, because a lower id can commit later. They avoid
+//! joins and always name a range of ids, because the table is usually empty, so its statistics are
+//! wrong exactly when it is large.
 
 use qwerq_proto::printable;
 use tokio_postgres::types::Type;
@@ -11,10 +11,10 @@ use super::keys::{Keys, LOOK_BACK};
 use crate::database::{Database, Parameters, Problem, Tables};
 use crate::status::ms_since;
 
-/// The most rows of a batch.
+/// Maximum rows per batch.
 pub(super) const BATCH_ROWS_MAX: usize = 500;
 
-/// The most bytes of a batch, unless it is one row.
+/// Maximum bytes per batch, unless the batch is a single row.
 pub(super) const BATCH_BYTES_MAX: u64 = 4 << 20;
 
 /// The settings for a read of the outbox.
@@ -27,7 +27,7 @@ pub(super) const READ_SETTINGS: &str = "\
     set local enable_seqscan = off; set local enable_bitmapscan = off; set local enable_sort = off;
     set local jit = off; set local row_security = off;";
 
-/// The most characters of an error that a table keeps.
+/// Maximum length of a stored error, in characters.
 const ERROR_CHARS_MAX: usize = 2_000;
 
 /// The queue whose rows a statement changes.
@@ -55,9 +55,9 @@ impl Scope<'_> {
 #[derive(Debug)]
 pub(super) struct Head {
     pub(super) queue: String,
-    /// How long the first has waited.
+    /// The age of the first row.
     pub(super) age_ms: u64,
-    /// In the order of their ids.
+    /// The rows, ordered by id.
     pub(super) rows: Vec<Seen>,
 }
 
@@ -69,7 +69,7 @@ pub(super) struct Seen {
     has_key: bool,
 }
 
-/// A row that has its key.
+/// A row with its content and its deduplication key.
 #[derive(Debug)]
 pub(super) struct Claimed {
     pub(super) id: i64,
@@ -83,7 +83,7 @@ pub(super) struct Claimed {
     pub(super) created_at_ms: u64,
 }
 
-/// A row that no further attempt would help.
+/// A row that was refused permanently.
 #[derive(Debug)]
 pub(super) struct Refused {
     pub(super) id: i64,
@@ -99,8 +99,8 @@ pub(super) async fn look(
     held: Option<&str>,
 ) -> Result<Option<Head>, Problem> {
     let outbox = &database.tables.outbox;
-    // The settings must come before the planner, in the same transaction. That needs one text,
-    // which can have no parameters.
+    // The settings must take effect before planning, in the same transaction. That requires a
+    // single simple query, which cannot have parameters.
     let literal = |text: &str| format!("E'{}'", text.replace('\\', "\\\\").replace('\'', "''"));
     let is_next = after.map_or_else(
         || "queue is not null".to_owned(),
@@ -149,10 +149,10 @@ pub(super) async fn look(
     }))
 }
 
-/// Gives a key to each of these rows that has none, and reads them, in the order of their ids.
+/// Assigns a key to each of these rows that has none, and returns the rows ordered by id.
 ///
-/// It waits for the disk even where writers do not. So their commits are durable too, and no crash
-/// takes back a row that was published.
+/// The statement commits synchronously even if the writers do not. That makes their commits durable
+/// too, so a crash cannot undo a row that was published.
 pub(super) async fn claim(
     scope: Scope<'_>,
     rows: &[Seen],
@@ -172,8 +172,8 @@ pub(super) async fn claim(
     );
     let ids: Vec<i64> = rows.iter().map(|row| row.id).collect();
 
-    // Only these use up numbers. Otherwise a queue that is held for long would leave its old keys
-    // beyond the look-back.
+    // Only rows without a key use up numbers. Otherwise the keys of a queue that is held for long
+    // would fall out of the look-back.
     let without_key: Vec<i64> = rows.iter().filter(|row| !row.has_key).map(|row| row.id).collect();
     let (first, last) = range(&ids);
     let number = keys.take(without_key.len());
@@ -188,7 +188,7 @@ pub(super) async fn claim(
     ];
     let mut claimed = Vec::with_capacity(ids.len());
     for row in database.query(&statement, parameters).await? {
-        // A failover since the look has taken back a key. The next look sees that.
+        // A failover since the poll has lost this row's key. The next poll will notice.
         let Some(sent_as) = row.try_get::<_, Option<String>>(1)? else { return Ok(Vec::new()) };
         claimed.push(Claimed {
             id: row.try_get(0)?,
@@ -205,10 +205,10 @@ pub(super) async fn claim(
     Ok(claimed)
 }
 
-/// Deletes rows that the broker has. Each is named by its id and its key: after a failover or a
-/// restore another row may have the id.
+/// Deletes rows that the broker has stored. Each is matched by id and key, because after a failover
+/// or a restore another row may have the same id.
 ///
-/// It does not wait for the disk. A row that a crash brings back still has its key.
+/// The statement commits asynchronously. A row that a crash brings back still has its key.
 pub(super) async fn delete(scope: Scope<'_>, sent: &[(i64, String)]) -> Result<(), Problem> {
     if sent.is_empty() {
         return Ok(());
@@ -237,7 +237,7 @@ pub(super) async fn delete(scope: Scope<'_>, sent: &[(i64, String)]) -> Result<(
     Ok(())
 }
 
-/// Moves rows to the table of refused ones.
+/// Moves rows to the table of refused rows.
 pub(super) async fn refuse(scope: Scope<'_>, rows: &[Refused]) -> Result<(), Problem> {
     let Scope { database, queue, .. } = scope;
     let in_scope = scope.condition();
@@ -269,8 +269,8 @@ fn range(ids: &[i64]) -> (i64, i64) {
     (ids.iter().copied().min().unwrap_or_default(), ids.iter().copied().max().unwrap_or_default())
 }
 
-/// An error as one short line of ASCII. It may quote a row, and no character in it may make the
-/// database refuse the statement.
+/// Formats an error as one short line of ASCII. The error may quote a row, and its characters must
+/// not make the database refuse the statement.
 pub(super) fn storable(error: &str) -> String {
     let mut text = String::new();
     for character in printable::line(error).chars().take(ERROR_CHARS_MAX) {

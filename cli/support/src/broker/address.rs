@@ -40,7 +40,8 @@ pub fn without_secret(text: &str) -> Result<&str, String> {
     }
 }
 
-/// Clap names the flag only, also for a value that a variable had.
+/// Returns a suffix that names the environment variable if the value came from it. clap's errors
+/// name only the flag.
 fn origin(text: &str) -> &'static str {
     if std::env::var("QWERQ_BROKER").is_ok_and(|value| value == text) {
         " (from QWERQ_BROKER)"
@@ -58,7 +59,7 @@ fn broker(text: &str) -> Result<String, String> {
             .map(|address| format!("{TLS_SCHEME}{address}"));
     }
 
-    // The port of HTTP is none of the broker's.
+    // Clients cannot use the HTTP port, so leave it out of the suggestion.
     let rest = rest.split(['/', '#']).next().unwrap_or_default();
     let host = rest.strip_suffix(&format!(":{}", qwerq_proto::HTTP_PORT)).unwrap_or(rest);
     match with_port(host, qwerq_proto::BROKER_PORT) {
@@ -85,8 +86,8 @@ pub fn with_port(text: &str, port: u16) -> Result<String, String> {
             (ipv6_host(inside), Some(behind.strip_prefix(':').unwrap_or(behind)))
         }
         None => match text.rsplit_once(':') {
-            // `$HOST:9876` has no brackets where HOST is an IPv6 address, so a number behind one is
-            // a port.
+            // If HOST is an IPv6 address, `$HOST:9876` has no brackets, so a trailing number is
+            // treated as the port.
             Some((host, given))
                 if is_ipv6(host) && (matches!(given.parse::<u16>(), Ok(1..)) || !is_ipv6(text)) =>
             {
@@ -117,13 +118,13 @@ pub fn with_port(text: &str, port: u16) -> Result<String, String> {
     }
 }
 
-/// Whether it is an IPv6 address, with a zone such as `%eth0` or without.
+/// Returns whether `text` is an IPv6 address, with an optional zone such as `%eth0`.
 fn is_ipv6(text: &str) -> bool {
     text.split_once('%').map_or(text, |(address, _)| address).parse::<Ipv6Addr>().is_ok()
 }
 
-/// The address as it stands in front of a port. One with a zone is looked up by the system, which
-/// knows no brackets.
+/// Formats an IPv6 address for use before a port. An address with a zone goes to the system
+/// resolver, which does not accept brackets.
 fn ipv6_host(address: &str) -> String {
     if address.contains('%') { address.to_owned() } else { format!("[{address}]") }
 }

@@ -1,7 +1,7 @@
-//! A queue's contract as the command line uses it: JSON to payload and back.
+//! Converts between JSON and payloads with a queue's contract.
 //!
-//! It does not check payloads (the broker does) and does not compile .proto files (`qwerq-codegen`
-//! does).
+//! This module neither validates payloads (the broker does) nor compiles .proto files
+//! (`qwerq-codegen` does).
 
 use prost_reflect::MessageDescriptor;
 use qwerq::{Client, SchemaVersion};

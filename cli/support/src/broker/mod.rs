@@ -224,7 +224,7 @@ pub fn failure(error: qwerq::Error, queue: Option<&str>) -> Failure {
     }
 }
 
-/// The certificate that was not trusted, if that is what a connection failed with.
+/// Returns the certificate error that caused a connection failure, if any.
 fn certificate_refused(error: &io::Error) -> Option<&CertificateRefused> {
     error.get_ref()?.downcast_ref()
 }

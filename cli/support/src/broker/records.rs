@@ -9,12 +9,12 @@ use crate::failure::Failure;
 use crate::output::note;
 use crate::output::search::SearchReport;
 
-/// Records of one request.
+/// Records per request.
 const PAGE: u32 = 256;
 
 /// A paginated listing of finished-message records.
 pub struct RecordPages {
-    /// `None`: the last page was read.
+    /// The next request, or `None` after the last page.
     list: Option<wire::RecordList>,
     /// How many records are still wanted.
     left: u64,

@@ -1,7 +1,7 @@
-//! How the queues of a broker are set up: options, active contract, groups and schedules. `apply`
-//! compares this with qwerq.toml, and `export` writes it.
+//! Reads the configuration of a broker's queues: options, active contract, groups and schedules.
+//! `apply` compares it with qwerq.toml, and `export` writes it out.
 //!
-//! It only reads, and knows no file.
+//! This module changes nothing on the broker, and does not access files.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -101,7 +101,7 @@ pub async fn read(client: &Client, wants: impl Fn(&str) -> bool) -> Result<Found
             .await
     {
         let info = match info {
-            // It was deleted meanwhile.
+            // The schedule was deleted after the listing.
             Err(error)
                 if matches!(
                     error.code(),

@@ -10,10 +10,10 @@ use similar::get_close_matches;
 use crate::broker::{self, BrokerArgs};
 use crate::failure::Failure;
 
-/// Names that are suggested at most.
+/// Maximum number of names to suggest.
 const NAMES_MAX: usize = 3;
 
-/// How alike, from 0 to 1: one letter of four may be wrong.
+/// Minimum similarity, from 0 to 1. One letter in four may differ.
 const ALIKE_MIN: f32 = 0.75;
 
 /// Adds similar names or a router's job queues to a failure about a missing queue. `matches` holds
@@ -22,7 +22,7 @@ pub fn add_to(failure: Failure, matches: &ArgMatches) -> Failure {
     let Some(missing) = failure.missing_queue().map(str::to_owned) else {
         return failure;
     };
-    // Without an answer the failure stands as it is.
+    // If the queues cannot be listed, the failure is left unchanged.
     let queues = queues(matches).unwrap_or_default();
     let names: Vec<String> = queues.iter().map(|queue| queue.name.clone()).collect();
     if names.contains(&missing) {

@@ -15,7 +15,7 @@ pub struct ConfirmationArgs {
 }
 
 impl ConfirmationArgs {
-    /// Prompts for confirmation, and fails unless the user confirms or passed `--yes`. `deed`
+    /// Prompts for confirmation, and fails unless the user confirms or passed `--yes`. `action`
     /// completes "this would ...", such as `delete queue jobs`.
     pub fn ask(self, deed: &str) -> Result<(), Failure> {
         if self.yes {

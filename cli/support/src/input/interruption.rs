@@ -14,13 +14,13 @@ use tokio::sync::watch;
 
 use crate::output;
 
-/// The signals that ask a command to end.
+/// The signals that start a graceful shutdown.
 const ENDING: [SignalKind; 2] = [SignalKind::terminate(), SignalKind::interrupt()];
 
 /// A SIGTERM within this interval of another signal is treated as a duplicate.
 const SAME_SIGNAL: Duration = Duration::from_secs(1);
 
-/// How long the last line may take to be written.
+/// How long to wait for the final log line before exiting.
 const LAST_WORDS: Duration = Duration::from_millis(300);
 
 /// Tracks whether a shutdown signal has been received.
@@ -33,7 +33,7 @@ impl Interruption {
         Interruption::by(&ENDING, Vec::new(), None)
     }
 
-    /// Like [`Self::catch`], but prints `why` and exits if shutdown takes longer than `patience`.
+    /// Like [`Self::catch`], but prints `why` and exits if shutdown takes longer than `timeout`.
     pub fn catch_within(patience: Duration, why: &'static str) -> Interruption {
         Interruption::by(&ENDING, Vec::new(), Some((patience, why)))
     }
@@ -64,7 +64,7 @@ impl Interruption {
                 let is_overdue = async {
                     match overdue {
                         Some((patience, why)) => {
-                            // The first one starts the clock.
+                            // The timeout starts at the first signal.
                             let _ = told.wait_for(|told| *told).await;
                             tokio::time::sleep(patience).await;
                             why
@@ -102,7 +102,7 @@ impl Interruption {
     pub async fn happened(&self) {
         let mut interrupted = self.0.clone();
         if interrupted.wait_for(|interrupted| *interrupted).await.is_err() {
-            // No signal is caught.
+            // The signal handlers could not be installed, so no signal will arrive.
             std::future::pending().await
         }
     }

@@ -1,5 +1,5 @@
-//! The JSON values in lines of text: one on each line, indented over several, or as the elements of
-//! an array. Each value is yielded as soon as its last line is read.
+//! Splits lines of text into JSON values. Values may be one per line, pretty-printed over several
+//! lines, or the elements of an array. Each is yielded as soon as its last line is read.
 //!
 //! A malformed value is yielded as one item rather than as separate lines. Values are not
 //! interpreted.
@@ -11,19 +11,19 @@ use qwerq_proto::size;
 use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
 
-/// A text, and the number of the line on which it begins.
+/// The number of the line on which a value begins, and its text.
 pub type Numbered = (u64, io::Result<String>);
 
 /// The expected format of the input.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Form {
-    /// Each line stands alone.
+    /// Each line is one item.
     Lines,
-    /// The same, unless the input begins with JSON that has several lines.
+    /// Like `Lines`, unless the input begins with a multi-line JSON value.
     LinesOrJson,
-    /// JSON values. An array stands for its elements.
+    /// JSON values. A top-level array yields its elements.
     Json,
-    /// JSON values, of which an array is one.
+    /// JSON values. A top-level array is a single value.
     JsonWithArrays,
 }
 
@@ -32,21 +32,21 @@ pub struct JsonTexts<L> {
     form: Form,
     bytes_max: usize,
     open: Option<Open>,
-    /// The first line of the last value and its indentation, if that value is broken.
+    /// The first line number and the indentation of the previous value, if it was malformed.
     broken: Option<(u64, usize)>,
     ready: VecDeque<Numbered>,
 }
 
-/// The lines of a value that has not ended.
+/// A value whose last line has not been read yet.
 #[derive(Default)]
 struct Open {
     number: u64,
     text: String,
     lines: u64,
     indentation: usize,
-    /// Its first line has only a bracket.
+    /// Whether the value is pretty-printed, with only a bracket on its first line.
     is_laid_out: bool,
-    /// The brackets that are open, and the last character that is not blank.
+    /// The stack of open brackets, and the last non-whitespace byte.
     brackets: Vec<u8>,
     last: u8,
     failure: Option<io::Error>,
@@ -81,7 +81,7 @@ impl<L: Iterator<Item = Numbered>> JsonTexts<L> {
         let Some(open) = &mut self.open else { return };
         open.add(&line, self.bytes_max);
 
-        // Text that only looks like JSON at first must not wait for an end.
+        // Plain text that merely starts like JSON must not wait for a closing bracket.
         let is_text = self.form == Form::LinesOrJson
             && open.lines.is_power_of_two()
             && !is_unfinished(&open.text);
@@ -90,7 +90,7 @@ impl<L: Iterator<Item = Numbered>> JsonTexts<L> {
         }
     }
 
-    /// Opens a value, or deals with a line that begins none.
+    /// Starts a value, or handles a line that does not start one. Returns whether a value is open.
     fn begin(&mut self, number: u64, line: &str) -> bool {
         let content = line.trim();
         let indentation = indentation(line);
@@ -179,7 +179,7 @@ impl<L: Iterator<Item = Numbered>> Iterator for JsonTexts<L> {
 }
 
 impl Open {
-    /// Whether a line begins the next value, because this one was cut off.
+    /// Returns whether `line` starts the next value, which means that this one was truncated.
     fn ends_before(&self, line: &str) -> bool {
         let wants_value = matches!(self.last, b':' | b'[')
             || self.last == b',' && self.brackets.last() == Some(&b'[');
@@ -205,7 +205,7 @@ impl Open {
             self.last = if is_in_string { b'"' } else { byte };
         }
 
-        // A first line that is broken in itself has no further ones.
+        // If the first line is already malformed, do not wait for further lines.
         if self.lines == 0 && !self.brackets.is_empty() && (is_in_string || !is_unfinished(line)) {
             self.brackets.clear();
         }
@@ -225,7 +225,7 @@ impl Open {
     }
 }
 
-/// The values of a text, as parts of it. With `unpacks`, an array gives its elements.
+/// Splits `text` into its JSON values. With `unpacks`, an array is replaced by its elements.
 fn values(text: &str, unpacks: bool) -> serde_json::Result<Vec<&str>> {
     let mut values = Vec::new();
     for value in serde_json::Deserializer::from_str(text).into_iter::<&RawValue>() {
@@ -241,7 +241,7 @@ fn values(text: &str, unpacks: bool) -> serde_json::Result<Vec<&str>> {
     Ok(values)
 }
 
-/// Whether a text is JSON so far, and lacks its end.
+/// Returns whether `text` is a valid but incomplete prefix of JSON.
 fn is_unfinished(text: &str) -> bool {
     serde_json::Deserializer::from_str(text)
         .into_iter::<IgnoredAny>()
@@ -261,8 +261,8 @@ fn invalid(why: String) -> io::Error {
 mod tests {
     use super::*;
 
-    /// Each text after the number of its line, without its blanks. `!` is an error, or a text that
-    /// is refused later.
+    /// Formats each item as its line number and its text without whitespace. `!` stands for an
+    /// error, or for a text that would be refused later.
     fn read(form: Form, input: &str) -> String {
         let lines = (1..).zip(input.lines().map(|line| Ok(line.to_owned())));
         let is_fit = |text: &String| {

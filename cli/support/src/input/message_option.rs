@@ -1,5 +1,5 @@
-//! The lane, the priority and the keys of a message, as flags take them. A wrong value is refused
-//! before anything is read or sent.
+//! Flag parsers for a message's lane, priority and keys. They reject an invalid value before
+//! anything is read or sent.
 
 use qwerq_proto::{DELAY_KEY_BYTES_MAX, LANE_BYTES_MAX, PRIORITY_MAX, UNIQUE_KEY_BYTES_MAX, name};
 

@@ -1,7 +1,7 @@
-//! The options of a group or a lane as flags. Each takes what the same flag of `queue update`
-//! takes, or `inherit`.
+//! The option flags of a group or a lane. Each accepts the same values as in `queue update`, and
+//! also `inherit`.
 //!
-//! The table of [`qwerq_proto::queue_option`] says which options these are. `queue_option.rs`
+//! The table in [`qwerq_proto::queue_option`] defines which options these are. `queue_option.rs`
 //! parses their values.
 
 use clap::{ArgMatches, Args, Command, FromArgMatches};

@@ -1,6 +1,6 @@
-//! Payloads and headers as flags carry them: `--hex`, `--raw`, `--header`.
+//! Parsers for `--hex`, `--raw` and `--header`.
 //!
-//! JSON becomes a payload by the queue's contract, in `broker/contract.rs`.
+//! JSON payloads are encoded with the queue's contract, in `broker/contract.rs`.
 
 use std::fs::File;
 use std::io::Read;
@@ -11,8 +11,7 @@ use qwerq_proto::size;
 use super::text::MESSAGE_BYTES_MAX;
 use crate::failure::Failure;
 
-/// Bytes of a command line argument; a type of its own, because clap takes a Vec for a repeated
-/// argument.
+/// The bytes of one argument. This is a newtype because clap treats a `Vec` as a repeated argument.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Bytes(pub Vec<u8>);
 

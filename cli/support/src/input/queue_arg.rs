@@ -1,10 +1,9 @@
-//! The queue that a command is about, by its position or by `-q`: `consume orders` is
-//! `consume -q orders`. Commands that send one message take it behind the queue:
-//! `publish orders '{"id": "o-1"}'`.
+//! The queue argument, given by position or with `-q`: `consume orders` equals `consume -q orders`.
+//! Commands that send one message accept it after the queue: `publish orders '{"id": "o-1"}'`.
 //!
-//! In a command that takes a group, the word beside `-q` is the group: `consume billing -q orders`
-//! is `consume orders -g billing`. In other commands it could be a queue or a message, so it is
-//! refused.
+//! In a command that takes a group, a positional argument next to `-q` is the group: `consume
+//! billing -q orders` equals `consume orders -g billing`. In other commands it could be a queue or
+//! a message, so it is refused.
 
 use std::fmt;
 use std::ops::Deref;
@@ -22,7 +21,7 @@ mod id {
     pub(super) const POSITION: &str = "queue_by_position";
     pub(super) const GROUP: &str = "group";
     pub(super) const BODY: &str = "body_by_position";
-    /// Other arguments that bring a message.
+    /// The other arguments that supply a message.
     pub(super) const SOURCES: &[&str] = &["body", "hex", "raw"];
 }
 
@@ -121,7 +120,7 @@ fn add_queue_and_group(command: Command) -> Command {
     add_queue(command, true, "Name of the queue, or of the group if -q is used").arg(flag)
 }
 
-/// The queue and the group, in either order.
+/// Returns the queue and the group, which may be given in either order.
 fn queue_and_group(matches: &ArgMatches) -> Result<(String, Option<String>), clap::Error> {
     let named = |id| matches.get_one::<String>(id);
     if let (Some(group), Some(queue), None) =
@@ -172,7 +171,7 @@ fn required(queue: Option<String>) -> Result<String, clap::Error> {
         .ok_or_else(|| error(ErrorKind::MissingRequiredArgument, "the queue is missing".to_owned()))
 }
 
-/// The parts of `Args` that are the same for all.
+/// Implements `Args` for a type, given a function that adds its arguments.
 macro_rules! arguments {
     ($type:ty, $add:expr) => {
         impl Args for $type {
@@ -221,8 +220,8 @@ impl FromArgMatches for OptionalQueueArg {
 impl FromArgMatches for QueueAndGroupArgs {
     fn from_arg_matches(matches: &ArgMatches) -> Result<QueueAndGroupArgs, clap::Error> {
         let (queue, group) = queue_and_group(matches)?;
-        // `consume orders -q orders` names the queue twice. Taken for a group, it would create one
-        // that keeps all messages.
+        // `consume orders -q orders` names the queue twice. Treating the first as a group would
+        // create a group that retains all messages.
         if group.as_ref() == Some(&queue) && !matches.contains_id(id::GROUP) {
             let message = format!(
                 "'{queue}' is named twice; give the queue once, and a group of the same name by \
@@ -268,7 +267,7 @@ impl FromArgMatches for QueueAndBodyArgs {
         let queue = required(queue(matches, how)?)?;
         let body = matches.get_one::<String>(id::BODY).cloned();
 
-        // A command need not have all of them.
+        // Not every command defines all of these arguments.
         let source = id::SOURCES.iter().find(|id| matches.try_contains_id(id).unwrap_or(false));
         match source {
             Some(source) if body.is_some() => {

@@ -1,5 +1,5 @@
-//! The options of a queue as flags: `queue create` takes them for that queue, `serve` for the
-//! queues that it will make.
+//! Queue options as flags. `queue create` applies them to one queue, and `serve` uses them as
+//! defaults for new queues.
 //!
 //! The options and their help text are defined in [`qwerq_proto::queue_option`].
 
@@ -60,7 +60,7 @@ fn word(kind: ValueKind, text: &str) -> Result<String, String> {
             rate::parse(text).map(|(count, span_ms)| rate::format(count, span_ms))
         }
         ValueKind::QueueName => crate::broker::valid_name(text),
-        // Only the broker has the contract.
+        // The broker validates a field path, because only it has the contract.
         ValueKind::Rate | ValueKind::FieldPath => Ok(text.to_owned()),
         _ => one_of(text, &kind.words().collect::<Vec<_>>()),
     }
@@ -68,7 +68,7 @@ fn word(kind: ValueKind, text: &str) -> Result<String, String> {
 
 fn number(kind: ValueKind, text: &str) -> Result<u64, String> {
     match kind {
-        // In the field 0 means none.
+        // The wire format encodes `none` as 0.
         ValueKind::CountOrNone | ValueKind::DurationOrNone if text == "none" => Ok(0),
         ValueKind::DurationAboveZero if duration::parse_ms(text)? == 0 => {
             Err("it must be longer than 0".to_owned())
@@ -142,8 +142,8 @@ impl FromArgMatches for QueueChangeArgs {
     }
 }
 
-/// The options as `queue info` shows them: name and value, in the table's order; those that the
-/// broker did not state are left out.
+/// Returns the name and value of each option as `queue info` shows them, in table order. Options
+/// that the broker did not report are omitted.
 pub fn shown(options: &QueueOptions) -> Vec<(String, String)> {
     let with_flag = given(options).into_iter().filter(|(option, _)| option.flag.is_some());
     let written = |option: &QueueOption, first: &Value| match (option.kind, first) {
@@ -167,12 +167,12 @@ fn retry_backoff(options: &mut QueueOptions, text: &str) -> Result<(), String> {
         return Err(format!("'{text}': the maximum delay is shorter than the initial delay"));
     }
     options.retry_backoff_first_ms = Some(first);
-    // A first wait beyond the default longest one would otherwise never be kept.
+    // Otherwise the default maximum would cap an initial delay that exceeds it.
     options.retry_backoff_max_ms = max.or((first > 60_000).then_some(first));
     Ok(())
 }
 
-/// The full form `LEVEL,DIRECTION,AGAINST` of what may be abbreviated.
+/// Expands an abbreviated compatibility rule to `LEVEL,DIRECTION,AGAINST`.
 fn compatibility(text: &str) -> Result<String, String> {
     let mut parts = text.split(',');
     let level = one_of(parts.next().unwrap_or_default(), &["none", "wire", "wire-json", "source"])?;
@@ -279,8 +279,8 @@ mod tests {
     fn the_defaults_in_the_table_are_the_defaults_in_force() {
         let in_force = qwerq_core::QueueOptions::default();
         for option in flags().filter(|option| option.name != "schema_mode") {
-            // What a stream has instead stands behind a comma; the parts of a compatibility rule
-            // have none around them.
+            // The default for streams follows a comma and a space. The commas in a compatibility
+            // rule have no spaces.
             let default = option.default.split(", ").next().unwrap_or_default();
             let given = set(option.flag(), default).expect(option.name);
             let [(_, text)] = &shown(&given)[..] else { panic!("{} is not shown", option.name) };

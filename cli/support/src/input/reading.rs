@@ -13,7 +13,7 @@ use super::text;
 /// Maximum number of lines read ahead of the publisher.
 pub const LINES_AHEAD: usize = 1024;
 
-/// Bytes of lines that are read and not yet done with. One line may have as many.
+/// Maximum bytes of lines that are read but not yet processed. A single line may use all of it.
 const BYTES_AHEAD: u32 = 64 << 20;
 
 /// A line that is not blank, or a JSON value that begins on it.
@@ -101,7 +101,7 @@ mod tests {
         drop(first);
         assert_eq!(lines.recv().await.expect("there is room again").number, 3);
         drop(second);
-        // A line that is longer than all the room has it for itself.
+        // A line that exceeds the whole budget is read once nothing else is held.
         assert_eq!(lines.recv().await.expect("it is alone").number, 4);
         assert_eq!(lines.recv().await.expect("the long one is gone").number, 5);
     }

@@ -1,8 +1,7 @@
-//! A setting, defined once: its flag, its variable, its key in the settings file, its parser and
-//! its help text.
+//! Defines a setting once: its flag, environment variable, settings file key, parser and help text.
 //!
-//! The settings of `serve` are in `commands/serve/settings.rs`, where their values come from in
-//! `commands/serve/sources.rs`. The options of a queue are settings, too: `input/queue_option.rs`.
+//! The settings of `serve` are in `commands/serve/settings.rs`, and their sources in
+//! `commands/serve/sources.rs`. Queue options are settings too, in `input/queue_option.rs`.
 
 use clap::Arg;
 
@@ -31,18 +30,18 @@ pub trait Setting: Sync + 'static {
     /// Parses the text and stores the value; the error is a sentence for the user.
     fn set(&self, target: &mut Self::Target, text: &str) -> Result<(), String>;
 
-    /// `QWERQ_VISIBILITY_TIMEOUT`.
+    /// Returns the environment variable, such as `QWERQ_VISIBILITY_TIMEOUT`.
     fn variable(&self) -> String {
         format!("QWERQ_{}", self.flag().replace('-', "_").to_ascii_uppercase())
     }
 
-    /// `visibility_timeout`.
+    /// Returns the key in the settings file, such as `visibility_timeout`.
     fn key(&self) -> String {
         self.flag().replace('-', "_")
     }
 
-    /// The flag for clap, which refuses what the parser refuses. `with_variable` mentions the
-    /// environment variable in the help.
+    /// Returns the clap argument, which validates values with [`Setting::set`]. `with_variable`
+    /// mentions the environment variable in the help.
     fn argument(&'static self, with_variable: bool) -> Arg {
         let mut help = self.doc().to_owned();
         if !self.default().is_empty() {
@@ -54,7 +53,8 @@ pub trait Setting: Sync + 'static {
         argument(self, help)
     }
 
-    /// The flag where leaving it out means that nothing changes.
+    /// Returns the argument for update commands. It shows no default, because omitting it changes
+    /// nothing.
     fn change(&'static self) -> Arg {
         argument(self, self.doc().to_owned())
     }

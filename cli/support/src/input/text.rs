@@ -19,7 +19,7 @@ pub const MESSAGE_BYTES_MAX: usize = (MAX_FRAME_BYTES - FRAME_OVERHEAD_BYTES) as
 /// larger than protobuf.
 pub const JSON_BYTES_MAX: usize = 4 * MESSAGE_BYTES_MAX;
 
-/// Bytes that are read at once.
+/// Size of the read buffer.
 const CHUNK_BYTES: usize = 64 * 1024;
 
 /// A value parser for text on the command line, such as `--body "$(cat order.json)"`.
@@ -57,7 +57,7 @@ pub fn all(input: impl Read, bytes_max: usize) -> io::Result<String> {
 pub struct Lines {
     input: io::Result<Box<dyn BufRead>>,
     bytes_max: usize,
-    /// The end was seen. A terminal would be asked again, and wait for another Ctrl-D.
+    /// Whether EOF was reached. Reading a terminal again would wait for another Ctrl-D.
     is_over: bool,
 }
 
@@ -67,7 +67,7 @@ impl Lines {
         Lines { input: decoded(input), bytes_max, is_over: false }
     }
 
-    /// The bytes of the next line; `None`: there is no more.
+    /// Returns the bytes of the next line, or `None` at the end of the input.
     fn next_bytes(&mut self) -> io::Result<Option<Vec<u8>>> {
         let input = match &mut self.input {
             Ok(input) => input,
@@ -154,7 +154,8 @@ fn decoded<'a>(mut input: impl Read + 'a) -> io::Result<Box<dyn BufRead + 'a>> {
     let mut start = Vec::new();
     let mut is_over = input.by_ref().take(2).read_to_end(&mut start)? < 2;
     if matches!(start[..], [0, 1..=255] | [1..=255, 0]) {
-        // Without a mark, text of Western letters shows by its zeros (RFC 4627, section 3).
+        // Without a BOM, UTF-16 text in Latin letters is recognised by its zero bytes (RFC 4627,
+        // section 3).
         is_over = input.by_ref().take(2).read_to_end(&mut start)? < 2;
     }
 
@@ -184,19 +185,19 @@ enum Order {
     Big,
 }
 
-/// Reads UTF-16 as UTF-8. What is no character becomes bytes that UTF-8 never has, so that only its
-/// line is refused.
+/// Transcodes UTF-16 to UTF-8. Invalid input becomes invalid UTF-8, so that only its line is
+/// refused.
 struct Utf16<R> {
     input: BufReader<R>,
     order: Order,
-    /// The unit behind half a character.
+    /// The code unit that followed an unpaired surrogate, to be decoded next.
     next: Option<u16>,
     /// Bytes of a character that did not fit into the caller's buffer.
     ready: Vec<u8>,
 }
 
 impl<R: Read> Utf16<R> {
-    /// `None` at the end.
+    /// Reads one code unit, or returns `None` at the end of the input.
     fn unit(&mut self) -> io::Result<Option<u16>> {
         let mut bytes = Vec::with_capacity(2);
         self.input.by_ref().take(2).read_to_end(&mut bytes)?;
@@ -204,14 +205,14 @@ impl<R: Read> Utf16<R> {
             (Ok(bytes), Order::Little) => Ok(Some(u16::from_le_bytes(bytes))),
             (Ok(bytes), Order::Big) => Ok(Some(u16::from_be_bytes(bytes))),
             (Err(_), _) => {
-                // Half a unit at the end.
+                // The input ends with half a code unit.
                 self.ready.extend(bytes.iter().map(|_| 0xff));
                 Ok(None)
             }
         }
     }
 
-    /// Makes the next character ready; whether there was one.
+    /// Decodes the next character into `ready`. Returns `false` at the end of the input.
     fn character(&mut self) -> io::Result<bool> {
         let Some(first) = self.next.take().map_or_else(|| self.unit(), |unit| Ok(Some(unit)))?
         else {
@@ -223,7 +224,7 @@ impl<R: Read> Utf16<R> {
                 self.ready.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes())
             }
             _ => {
-                // As UTF-8 would write it, if it might.
+                // Encode the unpaired surrogate as three bytes, which is invalid UTF-8.
                 let [high, low] = first.to_be_bytes();
                 self.ready.extend([0xed, 0x80 | (high & 0x0f) << 2 | low >> 6, 0x80 | low & 0x3f]);
                 self.next = second;
@@ -235,7 +236,7 @@ impl<R: Read> Utf16<R> {
 
 impl<R: Read> Read for Utf16<R> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        // A whole line is handed on as soon as it is there: the next one may be typed later.
+        // Return what is available instead of blocking, because the next line may be typed later.
         while self.ready.len() < out.len()
             && (self.ready.is_empty() || self.input.buffer().len() >= 4)
         {
@@ -333,7 +334,7 @@ mod tests {
         assert_eq!(lines(odd, 100), [Some("a".to_owned()), None]);
     }
 
-    /// Says its end once, as a terminal does after Ctrl-D.
+    /// Reports EOF only once, as a terminal does after Ctrl-D.
     struct Terminal(Vec<&'static [u8]>);
 
     impl Read for Terminal {

@@ -1,5 +1,5 @@
-//! Options and schedules as keys of qwerq.toml, for the plan of `apply` and the file of `export`.
-//! `commands/apply/wanted.rs` reads them.
+//! Formats options and schedules as qwerq.toml keys, for the plan of `apply` and the output of
+//! `export`. `commands/apply/wanted.rs` parses them.
 
 use qwerq_proto::queue_option::{Value as OptionValue, ValueKind, given};
 use qwerq_proto::{PRIORITY_DEFAULT, duration, wire};
@@ -23,7 +23,7 @@ pub fn of_options(options: &wire::QueueOptions, longest_wait_ms: u64) -> Keys {
                 longest if *first > longest && longest == longest_wait_ms && *first <= 60_000 => {
                     duration::format_ms(*first).into()
                 }
-                // The longest wait caps the first one, and a range must not fall.
+                // Cap the initial delay at the maximum, because a descending range is invalid.
                 longest => format!(
                     "{}..{}",
                     duration::format_ms(longest.min(*first)),

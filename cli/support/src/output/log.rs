@@ -16,13 +16,13 @@ use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
 use super::secrets;
 use crate::failure::Failure;
 
-/// Bytes of lines that wait at most.
+/// Maximum bytes of queued lines.
 const WAITING_BYTES_MAX: usize = 1 << 20;
 
-/// At the end: how long the reader may take for the next line.
+/// How long a flush waits for each line before it gives up on the reader.
 const LAST_LINES: Duration = Duration::from_millis(500);
 
-/// The log of this process, once it has one.
+/// The process's log, once it has been started.
 static LOG: OnceLock<Log> = OnceLock::new();
 
 /// A log whose lines are written by a thread of its own.
@@ -32,7 +32,7 @@ pub struct Log(Arc<Shared>);
 #[derive(Debug, Default)]
 struct Shared {
     lines: Mutex<Lines>,
-    /// A line came, or was written.
+    /// Notified when a line is queued or written.
     changed: Condvar,
     dropped: Arc<AtomicU64>,
 }
@@ -41,11 +41,11 @@ struct Shared {
 struct Lines {
     waiting: VecDeque<Vec<u8>>,
     bytes: usize,
-    /// Lines that were lost behind those that wait.
+    /// Number of dropped lines that no notice has reported yet.
     missing: u64,
-    /// Lines that the system has refused since it last took one.
+    /// Number of failed writes since the last successful one.
     lost: u64,
-    /// The thread writes one.
+    /// Whether the writer thread is writing a line.
     writing: bool,
     written: u64,
 }
@@ -70,7 +70,7 @@ impl Log {
     /// Starts the log writer thread.
     ///
     /// # Errors
-    /// The system refuses a thread.
+    /// Fails if the thread cannot be spawned.
     pub fn begin() -> io::Result<Log> {
         let log = Log::to(io::stderr())?;
         Ok(LOG.get_or_init(|| log).clone())
@@ -122,7 +122,7 @@ impl Log {
 
 impl Shared {
     fn lock(&self) -> MutexGuard<'_, Lines> {
-        // Nothing in here can be half done.
+        // A panic cannot leave this state inconsistent, so ignore poisoning.
         self.lines.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -179,7 +179,7 @@ pub fn to_stderr_with(default: &str) -> Result<Log, Failure> {
     let lines = log.clone();
     let format = tracing_subscriber::fmt().fmt_fields(OneLine).with_ansi(super::colour_on_stderr());
     format.with_env_filter(filter).with_writer(move || lines.clone()).init();
-    // A panic prints to stderr by itself, which may be full.
+    // The default panic hook writes directly to stderr, which may block.
     std::panic::set_hook(Box::new(|panic| tracing::error!("{panic}")));
     Ok(log)
 }
@@ -211,13 +211,13 @@ impl<'writer> FormatFields<'writer> for OneLine {
     }
 }
 
-/// Writes a line of the process that is none of the log's, such as an error that ends it: through
-/// the log if there is one.
+/// Writes a line that is not a log event, such as a fatal error. It goes through the log's queue if
+/// there is one.
 pub(super) fn note(text: &str) {
     let text = secrets::hidden(text);
     match LOG.get() {
         Some(log) => log.line(format!("{text}\n").as_bytes()),
-        // A stderr that is gone has no reader to tell.
+        // If stderr is closed, there is nowhere to report the error.
         None => drop(writeln!(io::stderr(), "{text}")),
     }
 }
@@ -236,7 +236,7 @@ mod tests {
 
     use super::*;
 
-    /// A reader that takes a line when it is let.
+    /// A log destination that blocks each write until the test releases it.
     struct Reader {
         let_go: Receiver<()>,
         read: Sender<String>,
@@ -282,7 +282,7 @@ mod tests {
             log.line(&long);
         }
 
-        // Nobody reads: this returns all the same.
+        // The flush returns even though the reader is stalled.
         log.flush();
         let dropped = log.dropped().load(Ordering::Relaxed);
         assert!((5..=6).contains(&dropped), "{dropped}");

@@ -1,7 +1,6 @@
-//! Messages of the Rust client as lines of JSON, in the same format as the REST API.
+//! Formats the Rust client's messages as JSON lines, in the same format as the REST API.
 //!
-//! It fetches each version of a contract once, to decode the payloads that this version has
-//! accepted.
+//! Each contract version is fetched once, and decodes the payloads that were published with it.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -24,7 +23,7 @@ pub struct MessageLines {
     results: HashMap<u32, Option<JsonContract>>,
 }
 
-/// The fields that a `Delivery` and a `Peeked` have in common, as on the wire.
+/// Converts the fields that `Delivery` and `Peeked` share to their wire form.
 macro_rules! delivered {
     ($message:expr) => {
         wire::Delivered {

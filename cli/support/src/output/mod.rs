@@ -27,7 +27,7 @@ use tokio::sync::oneshot;
 
 use crate::failure::Failure;
 
-/// Buffered stdout; call [`Output::flush`] when what was written must be seen.
+/// Buffered stdout. Call [`Output::flush`] to make the output visible.
 pub struct Output {
     out: io::BufWriter<Box<dyn Write + Send + Sync>>,
 }
@@ -111,10 +111,10 @@ pub async fn stdout_closed() -> Failure {
     let (gone, closed) = oneshot::channel();
     std::thread::spawn(move || {
         let stdout = io::stdout();
-        // No event is asked for, so only an error or a hang-up ends the poll; a file or a terminal
-        // has neither.
+        // With no events requested, only an error or a hang-up ends the poll. A file or a terminal
+        // reports neither.
         if retry_on_intr(|| poll(&mut [PollFd::new(&stdout, PollFlags::empty())], None)).is_ok() {
-            // The command may have ended by itself.
+            // The command may have finished already.
             let _ = gone.send(());
         }
     });
@@ -135,7 +135,7 @@ pub fn columns() -> Option<usize> {
     if !stdout.is_terminal() {
         return None;
     }
-    // A terminal that was never told its size says 0.
+    // A terminal whose size was never set reports 0.
     tcgetwinsize(&stdout).ok().map(|size| usize::from(size.ws_col)).filter(|columns| *columns > 0)
 }
 

@@ -1,5 +1,5 @@
-//! Keeps secrets out of errors and the log. People put them where a name, a file or an address
-//! belongs, and errors quote those.
+//! Keeps secrets out of errors and the log. Users sometimes pass a secret where a name, a file or
+//! an address belongs, and errors quote those.
 //!
 //! Redacts the tokens passed to this process, and any text that has [the form of a
 //! secret](qwerq_proto::secret::hidden). Results on stdout are not redacted.
@@ -9,7 +9,7 @@ use std::sync::{LazyLock, PoisonError, RwLock};
 use clap::error::{ContextKind, ContextValue};
 use qwerq_proto::secret::{self, Secret};
 
-/// What stands before a password in a connection string.
+/// The text that precedes a password in a connection string.
 const PASSWORD_KEY: &str = "password=";
 
 /// The tokens that this process was given.
@@ -40,7 +40,7 @@ pub fn hidden(text: &str) -> String {
 pub fn hidden_in_usage(error: &clap::Error) -> Option<String> {
     let said = error.render().to_string();
     let mut shown = said.clone();
-    // A connection string of PostgreSQL that has lost its quotes, or stands in the wrong place.
+    // Redact a PostgreSQL connection string that was unquoted or passed in the wrong position.
     for word in std::env::args_os().map(|word| word.to_string_lossy().into_owned()) {
         if let Some(at) =
             word.to_ascii_lowercase().find(PASSWORD_KEY).filter(|_| !word.contains("://"))

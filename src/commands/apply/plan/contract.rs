@@ -45,7 +45,7 @@ impl Typed {
     }
 }
 
-/// The contracts of a run. Many queues may have the same one.
+/// A cache of compiled contracts for one run, because many queues may share a contract.
 #[derive(Default)]
 pub(in crate::commands::apply) struct Compiled {
     contracts: RefCell<BTreeMap<Identity, Rc<Typed>>>,
@@ -54,7 +54,7 @@ pub(in crate::commands::apply) struct Compiled {
     printed: RefCell<BTreeMap<Bytes, Rc<[SourceFile]>>>,
 }
 
-/// A fingerprint, and the predefined rules that it lacks.
+/// A fingerprint, and the predefined rules, which the fingerprint does not cover.
 type Identity = (Vec<u8>, predefined::Rules);
 
 impl Compiled {
@@ -151,8 +151,8 @@ impl Planner<'_> {
         }
     }
 
-    /// Notes a mistake if the file gives a predefined rule another expression than the version with
-    /// the same fingerprint has.
+    /// Records a mistake and returns `true` if a predefined rule's expression differs from that in
+    /// the stored version with the same fingerprint.
     fn changes_predefined_rule(
         &mut self,
         run: &Run<'_>,
@@ -252,8 +252,8 @@ impl Planner<'_> {
                     file_diffs((&old.sources, old.version.version), (&new.sources, number));
             }
 
-            // The broker also names the clients that a change breaks, but it judges by the rule
-            // that the queue has now.
+            // Prefer the broker's findings, which also name the affected clients. They only apply
+            // if the queue's compatibility rule stays the same.
             change.findings = match checked {
                 Some(checked)
                     if self.options.compatibility == self.options_before.compatibility =>
@@ -268,14 +268,14 @@ impl Planner<'_> {
                 }
             };
 
-            // The other parts of the plan clear these out of the way.
+            // Other steps of the plan resolve these findings.
             change.findings.retain(|finding| {
                 ![DEAD_LETTER_RULE, LANE_RULE, FIND_RULE, FILTER_RULE, SCHEDULE_RULE]
                     .contains(&finding.rule.as_str())
             });
         }
 
-        // A stale checkout still has the approval of its own time, which must not force a rollback.
+        // A stale checkout still contains its old approval, which must not force a rollback.
         let may_be_stale = match self.plan.rolls_back {
             Some((_, older)) => self.needed_approval(run, &versions, older).await?,
             None => false,
@@ -328,8 +328,8 @@ impl Planner<'_> {
         Ok(())
     }
 
-    /// Whether the file's contract, which is the stored version `number`, broke the version before
-    /// it. In doubt, it did.
+    /// Returns whether the file's contract, which is the stored version `number`, broke the version
+    /// before it. Returns `true` if that cannot be determined.
     async fn needed_approval(
         &self,
         run: &Run<'_>,
@@ -350,7 +350,8 @@ impl Planner<'_> {
         Ok(verdict.findings(&[previous], self.options.compatibility).iter().any(is_break))
     }
 
-    /// Registers the contract as a dry run. Returns `None` if no broker gives a verdict.
+    /// Registers the contract as a dry run. Returns `None` if there is no broker, or if it does not
+    /// check the contract.
     async fn ask_broker(
         &self,
         run: &Run<'_>,
@@ -364,7 +365,7 @@ impl Planner<'_> {
         match client.register_contract(&request).await {
             Ok(checked) => Ok(Some(checked)),
             Err(error) if run.is_dry && error.code() == Some(ErrorCode::Forbidden) => Ok(None),
-            // `plan_options` names each senseless rule.
+            // `plan_options` reports each of the invalid rules.
             Err(error)
                 if error.code() == Some(ErrorCode::SchemaInvalid) && self.has_senseless_rules() =>
             {

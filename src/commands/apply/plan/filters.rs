@@ -10,7 +10,7 @@ use super::options::on_wire;
 use super::{Kind, Loss, Planner};
 use crate::commands::apply::steps::{Phase, Step};
 
-/// The most groups of one request.
+/// Maximum number of groups per request.
 const GROUPS_MAX: usize = qwerq_broker::shard::preview::LIST_ENTRIES_MAX;
 
 /// Whether a step creates a group or sets a filter.
@@ -21,7 +21,8 @@ fn routes(step: &Step) -> bool {
 }
 
 impl Planner<'_> {
-    /// Adds the counts to the plan.
+    /// Counts the stored messages that the new limits and filters would remove, and adds notes to
+    /// the plan.
     pub(super) async fn count_losses(&mut self, client: &Client) {
         let Some(found) = self.found.filter(|found| found.info.depth > 0) else { return };
         let preview = || wire::ChangePreview {
@@ -106,7 +107,7 @@ impl Planner<'_> {
         }
     }
 
-    /// Makes one step of all that create a group or set a filter.
+    /// Merges all steps that create a group or set a filter into one step.
     pub(super) fn change_groups_together(&mut self) {
         let is_late = |(phase, step): &(Phase, Step)| {
             matches!(phase, Phase::NewGroups | Phase::Members) && routes(step)
@@ -123,7 +124,7 @@ impl Planner<'_> {
             return;
         }
 
-        // The groups exist from one moment on, so none must keep the messages for the others.
+        // The groups are created atomically, so no holding group is needed to retain the messages.
         if steps.iter().any(is_held) {
             steps.retain(|(_, step)| !matches!(step, Step::Hold | Step::Release));
         }
@@ -134,7 +135,7 @@ impl Planner<'_> {
         steps.push((Phase::NewGroups, Step::UpdateGroups(groups)));
     }
 
-    /// Whether a queue with a filter on each group drops new messages.
+    /// Returns whether the queue drops new messages that match no group's filter.
     pub(super) fn drops_unmatched(&self) -> bool {
         self.options.mode == qwerq_core::options::Mode::Queue
             && self.options.on_unmatched == OnUnmatched::Drop

@@ -61,7 +61,7 @@ impl Table {
         Ok(())
     }
 
-    /// `room` is `None` where lines may have any length.
+    /// Renders the table within `max_width` characters, or without a limit if that is `None`.
     fn lines(&self, colour: bool, room: Option<usize>) -> Vec<String> {
         let natural: Vec<usize> = (0..self.head.len())
             .map(|column| {
@@ -108,7 +108,7 @@ pub fn age(ms: u64) -> String {
     format!("{}{unit}", ms / unit_ms)
 }
 
-/// A cell in the width of its column.
+/// Truncates a cell to the width of its column.
 fn shortened(cell: &str, shown: &Shown) -> String {
     let Some(over) = cell.chars().count().checked_sub(shown.width).filter(|over| *over > 0) else {
         return cell.to_owned();

@@ -5,12 +5,12 @@
 /// How a column is reduced when the table is too wide.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Way {
-    /// It is left out.
+    /// The column is hidden.
     Out,
-    /// Its cells are shortened at the end, to no fewer characters than this.
+    /// Cells are truncated at the end, to no fewer than this many characters.
     KeepStart(usize),
-    /// Its cells are shortened at the beginning, to no fewer characters than this: the end tells
-    /// more, as with a full name.
+    /// Cells are truncated at the start, to no fewer than this many characters. This suits
+    /// qualified names, whose end is the most informative part.
     KeepEnd(usize),
 }
 
@@ -61,8 +61,8 @@ fn total(shown: &[Option<Shown>]) -> usize {
 mod tests {
     use super::*;
 
-    /// Three columns that take 10 + 2 + 20 + 2 + 30 = 64 characters; the middle one is left out
-    /// after the last was shortened.
+    /// Returns the widths of three columns that need 10 + 2 + 20 + 2 + 30 = 64 characters. The last
+    /// is truncated first, and then the middle one is hidden.
     fn widths(room: usize) -> [Option<usize>; 3] {
         let ways = [(2, Way::KeepEnd(12)), (1, Way::Out), (0, Way::KeepStart(5))];
         let shown = fit(&[10, 20, 30], &ways, room);
@@ -79,7 +79,7 @@ mod tests {
     fn columns_give_way_in_their_order_and_no_further_than_needed() {
         assert_eq!(widths(63), [Some(10), Some(20), Some(29)]);
         assert_eq!(widths(46), [Some(10), Some(20), Some(12)]);
-        // What was left out makes room for what was shortened before.
+        // Hiding a column frees width for the column that was truncated earlier.
         assert_eq!(widths(45), [Some(10), None, Some(30)]);
         assert_eq!(widths(24), [Some(10), None, Some(12)]);
         assert_eq!(widths(23), [Some(9), None, Some(12)]);
