@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leadership_begins_with_its_own_epoch_and_ends_with_anybody_elses_turn() {
+    fn leadership_begins_with_own_epoch_and_ends_with_another_leaders_turn() {
         let mut leadership = Leadership::new(u64::MAX);
         let now = Instant::now();
         let (term, serial) = leadership.seeks(Some(4), now).expect("it leads and does not serve");
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn an_epoch_is_sought_once_until_patience_ends_or_the_term_changes() {
+    fn epoch_is_proposed_again_only_after_a_timeout_or_in_a_new_term() {
         let mut leadership = Leadership::new(0);
         let now = Instant::now();
         assert_eq!(leadership.seeks(None, now), None);

@@ -242,7 +242,7 @@ impl<F: Files> Link<F> {
             self.log.set_low(is_low);
         }
         Shortage::find(|write| {
-            own.stops(write) || self.lease.lacks_room(write, false, Moment::now())
+            own.stops(write) || self.lease.lacks_space(write, false, Moment::now())
         })
     }
 

@@ -229,8 +229,9 @@ impl Node {
         let view = Arc::new(View::default());
         let (sender, receiver) = mpsc::unbounded_channel();
         let cluster = {
-            let (view, identity, hops) =
-                (Arc::clone(&view), Arc::clone(&identity), Hops::new(Arc::clone(&identity)));
+            let view = Arc::clone(&view);
+            let identity = Arc::clone(&identity);
+            let hops = Hops::new(Arc::clone(&identity));
             Cluster::new(move || view.status(&identity), sender).with_hops(hops)
         };
         let changes = Arc::new(tokio::sync::Mutex::new(receiver));
@@ -265,7 +266,7 @@ impl Node {
     }
 
     /// Whether the directory holds a member's data. Call it when the hard state is missing.
-    fn has_lost_votes(&self) -> bool {
+    fn has_lost_hard_state(&self) -> bool {
         let has_mark = || {
             let store = Store::open(&self.data_dir.join("store"), StoreOptions::default());
             // A node whose bootstrap was interrupted has not voted yet.
@@ -285,7 +286,7 @@ impl Node {
     pub(crate) fn must_ask(&self) -> Result<bool, MemberError> {
         let is_member = match HardState::load(&self.files)? {
             Some(hard_state) => hard_state.cluster_id.is_some(),
-            None => self.has_lost_votes(),
+            None => self.has_lost_hard_state(),
         };
         Ok(self.config.bootstrap
             && !is_member
@@ -296,13 +297,13 @@ impl Node {
     /// Starts probing the peers. `wake` is called when there is an outcome.
     pub(crate) fn ask(&self, wake: impl Fn() + Send + 'static) -> std::io::Result<BootstrapProbe> {
         let view = Arc::clone(&self.view);
-        let shows =
+        let on_wait =
             move |waits| *view.waits.lock().unwrap_or_else(PoisonError::into_inner) = Some(waits);
         BootstrapProbe::begin(
             Arc::clone(&self.identity),
             self.peers(),
             self.listener.try_clone()?,
-            shows,
+            on_wait,
             wake,
         )
     }
@@ -350,7 +351,7 @@ impl Node {
             && !matches!(self.beginning.get(), Some(BootstrapDecision::Joins { .. }));
         match found {
             Some(hard_state) if hard_state.cluster_id.is_some() || !begins => Ok(Some(hard_state)),
-            None if self.has_lost_votes() => Err(MemberError::NoVotes),
+            None if self.has_lost_hard_state() => Err(MemberError::NoVotes),
             _ if begins => Ok(None),
             _ if data_dir::holds_data(&self.data_dir) => match self.beginning.get().cloned() {
                 Some(BootstrapDecision::Joins { node, cluster }) => {
@@ -633,8 +634,8 @@ impl Task {
                 self.identity.time.keep_saved(&self.log, &self.lease),
                 watch.follow(raft),
                 election::watch(raft, &self.log, &self.flags, &self.lease, |id, address, last| {
-                    let (identity, cluster) =
-                        (Arc::clone(&self.identity), self.log.hard_state().cluster_id);
+                    let identity = Arc::clone(&self.identity);
+                    let cluster = self.log.hard_state().cluster_id;
                     async move { pre_vote(&identity, cluster, id, &address.raft, last).await.ok() }
                 }),
                 async {
@@ -694,7 +695,7 @@ impl View {
         let hard_state = log.hard_state();
         let now = Moment::now();
         let state = State::of(&log, &flags, &lease);
-        let serves = state.rights().serves && flags.serving.load(Ordering::Acquire) != 0;
+        let serves = state.capabilities().serves && flags.serving.load(Ordering::Acquire) != 0;
 
         // A silent leader is not reported, because clients would wait for it.
         let leader = metrics.current_leader.filter(|leader| {

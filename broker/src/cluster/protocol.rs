@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_change_is_checked_by_its_form_before_anybody_is_asked() {
+    fn change_with_an_invalid_id_or_address_is_refused() {
         let add = |id, address: &str| {
             let node = wire::ClusterNode { id, raft_address: address.to_owned() };
             change(wire::ClusterChange { change: Some(wire::cluster_change::Change::Add(node)) })

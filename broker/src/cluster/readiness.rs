@@ -27,7 +27,7 @@ struct Progress {
 impl Readiness {
     /// Records a leader's announcement that the entries below `committed` are committed. This node
     /// has applied those below `applied`.
-    pub(crate) fn hear(&self, committed: u64, applied: u64) {
+    pub(crate) fn note_commit_index(&self, committed: u64, applied: u64) {
         let mut progress = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((_, at)) = progress.goal.take_if(|(goal, _)| *goal <= applied) {
             progress.reached = Some(at);
@@ -52,11 +52,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_follower_is_current_when_it_has_reached_what_was_announced_although_more_has_come() {
+    fn follower_is_current_once_it_reaches_a_recently_announced_index() {
         let readiness = Readiness::default();
         assert!(!readiness.is_current());
         for (committed, applied, is_current) in [(30, 2, false), (35, 29, false), (40, 30, true)] {
-            readiness.hear(committed, applied);
+            readiness.note_commit_index(committed, applied);
             assert_eq!(readiness.is_current(), is_current, "{applied} of {committed}");
         }
     }

@@ -32,7 +32,7 @@ pub enum State {
 /// What a member may do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "it is a row of a table")]
-pub(crate) struct Rights {
+pub(crate) struct Capabilities {
     /// Vote for a node whose log is at least as new as its own.
     pub(crate) votes: bool,
     /// Start an election, after a successful pre-vote.
@@ -63,7 +63,7 @@ impl State {
     }
 
     /// Returns what a node may do in this state.
-    pub(crate) const fn rights(self) -> Rights {
+    pub(crate) const fn capabilities(self) -> Capabilities {
         let (votes, campaigns, counts, serves) = match self {
             State::Leading => (false, false, true, true),
             State::Following => (false, false, true, false),
@@ -73,7 +73,7 @@ impl State {
             State::Deposed => (true, false, true, false),
             State::Starting => (false, false, true, false),
         };
-        Rights { votes, campaigns, counts, serves }
+        Capabilities { votes, campaigns, counts, serves }
     }
 
     /// Returns the name that users see.

@@ -469,7 +469,7 @@ mod tests {
     }
 
     #[test]
-    fn those_that_are_the_least_behind_succeed_first_if_they_live() {
+    fn successors_are_the_live_voters_ordered_by_lag() {
         let mut status = status(Some(1), "");
         let third = Member { id: 3, ..status.members[1].clone() };
         status.members.push(third);
@@ -502,7 +502,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_node_cannot_read_is_refused_with_its_name() {
+    fn format_that_a_node_cannot_read_is_refused_and_names_the_node() {
         let mut status = status(Some(1), "");
         assert!(status.check_format(1, "the option").is_ok());
         status.members[0].format = Some(2);
@@ -525,7 +525,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_leader_clients_hear_when_to_ask_again() {
+    fn not_leader_error_has_a_retry_delay_if_no_leader_is_known() {
         let alone =
             ClusterStatus { cluster_id: String::new(), members: Vec::new(), ..status(None, "") };
         assert!(alone.not_leader().message.contains("`qwer-q cluster add 1=HOST:PORT`"));

@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn entries_of_a_proposal_come_back_with_their_places() {
+    fn proposal_entries_round_trip_with_their_offsets() {
         let mut draft = Draft::proposal(vec![9; 3]);
         assert_eq!(draft.len(), HEAD);
         for (kind, payload) in [(1, &b"one"[..]), (2, b""), (7, b"seven")] {

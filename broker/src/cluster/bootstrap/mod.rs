@@ -22,10 +22,10 @@ use super::network::{Identity, Welcome, Wire, probe};
 use crate::accept::Acceptor;
 
 /// The pause between two rounds of probes.
-const ASK_AGAIN: Duration = Duration::from_millis(500);
+const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long peers may be silent before the log gives advice.
-const SOON: Duration = Duration::from_secs(5);
+const ADVICE_AFTER: Duration = Duration::from_secs(5);
 
 /// The outcome of probing the peers.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -47,7 +47,7 @@ pub(crate) enum BootstrapWait {
     /// These nodes have not answered.
     For(Vec<(u64, String)>),
     /// This other node bootstraps the cluster.
-    ForTheFirst(u64),
+    ForBootstrapper(u64),
 }
 
 impl BootstrapWait {
@@ -62,7 +62,7 @@ impl BootstrapWait {
                     nodes.join(" and ")
                 )
             }
-            BootstrapWait::ForTheFirst(id) => {
+            BootstrapWait::ForBootstrapper(id) => {
                 format!("waiting for node {id} to bootstrap the cluster")
             }
         }
@@ -86,7 +86,7 @@ fn check(
         return Err(BootstrapWait::For(silent));
     }
     match answers.iter().find(|(id, answer)| answer.begins && **id < own) {
-        Some((first, _)) => Err(BootstrapWait::ForTheFirst(*first)),
+        Some((first, _)) => Err(BootstrapWait::ForBootstrapper(*first)),
         None => Ok(BootstrapDecision::Begins),
     }
 }
@@ -110,7 +110,7 @@ impl BootstrapProbe {
         identity: Arc<Identity>,
         peers: Vec<(u64, String)>,
         listener: TcpListener,
-        shows: impl Fn(BootstrapWait) + Send + 'static,
+        on_wait: impl Fn(BootstrapWait) + Send + 'static,
         wake: impl Fn() + Send + 'static,
     ) -> io::Result<BootstrapProbe> {
         let shared = Arc::new(Shared::default());
@@ -122,7 +122,7 @@ impl BootstrapProbe {
                 let outcome = runtime.and_then(|runtime| {
                     runtime.block_on(async {
                         tokio::select! {
-                            outcome = decide(&identity, &peers, listener, shows) => outcome.map(Some),
+                            outcome = decide(&identity, &peers, listener, on_wait) => outcome.map(Some),
                             _ = stopped => Ok(None),
                         }
                     })
@@ -155,13 +155,13 @@ async fn decide(
     identity: &Arc<Identity>,
     peers: &[(u64, String)],
     listener: TcpListener,
-    shows: impl Fn(BootstrapWait),
+    on_wait: impl Fn(BootstrapWait),
 ) -> io::Result<BootstrapDecision> {
     listener.set_nonblocking(true)?;
     let listener = tokio::net::TcpListener::from_std(listener)?;
     let (found, mut finds) = mpsc::unbounded_channel();
     tokio::select! {
-        beginning = ask(identity, peers, shows) => Ok(beginning),
+        beginning = ask(identity, peers, on_wait) => Ok(beginning),
         () = answer(identity, &listener, &found) => unreachable!("it answers for as long as it is polled"),
         Some(beginning) = finds.recv() => Ok(beginning),
     }
@@ -171,7 +171,7 @@ async fn decide(
 async fn ask(
     identity: &Arc<Identity>,
     peers: &[(u64, String)],
-    shows: impl Fn(BootstrapWait),
+    on_wait: impl Fn(BootstrapWait),
 ) -> BootstrapDecision {
     let begun = tokio::time::Instant::now();
     let mut waited = None;
@@ -200,12 +200,12 @@ async fn ask(
         };
         if waited.as_ref() != Some(&waits) {
             tracing::info!(?reasons, "{}", waits.text());
-            shows(waits.clone());
+            on_wait(waits.clone());
         }
 
         if let BootstrapWait::For(silent) = &waits
             && !advised
-            && begun.elapsed() >= SOON
+            && begun.elapsed() >= ADVICE_AFTER
         {
             advised = true;
             let ids: Vec<String> = silent.iter().map(|(id, _)| id.to_string()).collect();
@@ -218,7 +218,7 @@ async fn ask(
             );
         }
         waited = Some(waits);
-        tokio::time::sleep(ASK_AGAIN).await;
+        tokio::time::sleep(PROBE_INTERVAL).await;
     }
 }
 
@@ -234,7 +234,8 @@ async fn answer(
     loop {
         tokio::select! {
             accepted = entrance.next() => {
-                let (identity, found) = (Arc::clone(identity), found.clone());
+                let identity = Arc::clone(identity);
+                let found = found.clone();
                 connections.spawn(async move {
                     if let Err(error) = greet(&identity, accepted.socket, accepted.address, &found).await {
                         tracing::debug!(peer = %accepted.address, %error, "peer connection closed");
@@ -271,7 +272,7 @@ mod tests {
     use crate::cluster::raft::types::Address;
 
     #[test]
-    fn a_cluster_begins_when_all_say_that_there_is_none() {
+    fn bootstrap_requires_all_peers_to_report_no_cluster() {
         let peers = [(2, "b:1".to_owned()), (3, "c:1".to_owned())];
         let says = |id, cluster: Option<&str>, begins| {
             (
@@ -301,7 +302,7 @@ mod tests {
         );
         assert_eq!(
             checked(4, &[says(2, None, false), says(3, None, true)]),
-            Err(BootstrapWait::ForTheFirst(3))
+            Err(BootstrapWait::ForBootstrapper(3))
         );
 
         let silent = checked(1, &[says(2, None, false)]).unwrap_err();

@@ -262,8 +262,9 @@ impl Recovery {
         }
         let lost = self.hard_state.cluster_id.replace(format!("{:032x}", rand::random::<u128>()));
         self.hard_state.recovered_from.extend(lost);
-        (self.hard_state.healing, self.hard_state.gives_way_to, self.hard_state.invited) =
-            (None, None, Vec::new());
+        self.hard_state.healing = None;
+        self.hard_state.gives_way_to = None;
+        self.hard_state.invited = Vec::new();
         self.hard_state.is_recovering = true;
         self.hard_state.save(&self.files)?;
         Ok(())

@@ -25,7 +25,7 @@ use crate::files::DiskFiles;
 use crate::limits::LEADER_HEARTBEAT;
 
 /// How long a new node may take to catch up.
-const CATCH_UP: Duration = Duration::from_secs(30 * 60);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
 /// How many entries a node may be behind and still count as caught up.
 const LAG_MAX: u64 = 64;
@@ -59,7 +59,7 @@ type Requests = mpsc::UnboundedReceiver<(Change, oneshot::Sender<Result<(), Clus
 
 /// Runs the changes that operators request, and adds the nodes that the bootstrap has named.
 pub(crate) async fn change_members(manager: &MembershipManager, requests: &mut Requests) {
-    let mut said = BTreeSet::new();
+    let mut logged = BTreeSet::new();
     let mut bad_since = None;
     // Requests must not postpone this deadline. A script may retry a command that can only succeed
     // after the next round of maintenance.
@@ -74,7 +74,7 @@ pub(crate) async fn change_members(manager: &MembershipManager, requests: &mut R
             }
             () = tokio::time::sleep_until(maintenance_due.into()) => {
                 manager.note_members().await;
-                manager.add_invited(&mut said).await;
+                manager.add_invited(&mut logged).await;
                 manager.transfer_if_disk_is_bad(&mut bad_since).await;
                 maintenance_due = Instant::now() + MAINTENANCE_INTERVAL;
             }
@@ -177,12 +177,12 @@ impl MembershipManager {
         };
         let otherwise =
             || format!("node {id} has not caught up yet, and does not vote; run the command again");
-        self.until(CATCH_UP, otherwise(), |status| close(status).is_some()).await?;
+        self.until(CATCH_UP_TIMEOUT, otherwise(), |status| close(status).is_some()).await?;
         let since = Instant::now();
         let after = |contact_ms: u64| {
             Duration::from_millis(contact_ms) + LEADER_HEARTBEAT < since.elapsed()
         };
-        self.until(CATCH_UP, otherwise(), |status| close(status).is_some_and(after)).await
+        self.until(CATCH_UP_TIMEOUT, otherwise(), |status| close(status).is_some_and(after)).await
     }
 
     async fn remove(&self, status: &ClusterStatus, id: u64) -> Result<(), ClusterError> {
@@ -202,7 +202,7 @@ impl MembershipManager {
                 .filter(|other| other.voter && other.id != id)
                 .map(|other| other.id)
                 .collect();
-            self.ask_again(status, &left).await.check_majority(&left)?;
+            self.reprobe(status, &left).await.check_majority(&left)?;
         }
 
         voters::remove(&self.raft, id)
@@ -215,7 +215,7 @@ impl MembershipManager {
 
     /// Probes the nodes `ids`, and returns a status in which unreachable nodes have no last
     /// contact.
-    async fn ask_again(&self, status: &ClusterStatus, ids: &BTreeSet<u64>) -> ClusterStatus {
+    async fn reprobe(&self, status: &ClusterStatus, ids: &BTreeSet<u64>) -> ClusterStatus {
         let mut status = status.clone();
         let own = status.node_id;
         let cluster = Some(status.cluster_id.clone());
@@ -311,7 +311,7 @@ impl MembershipManager {
             true => ("almost full", status.successors()),
             false => ("unhealthy", status.successors_better_than(&disk)),
         };
-        candidates.retain(|id| self.lease.has_ample_room(*id, Moment::now()));
+        candidates.retain(|id| self.lease.has_ample_space(*id, Moment::now()));
         let Some(&id) = candidates.first() else { return };
         tracing::warn!(
             node = id,
@@ -380,7 +380,7 @@ impl MembershipManager {
         Ok(())
     }
 
-    async fn add_invited(&self, said: &mut BTreeSet<u64>) {
+    async fn add_invited(&self, logged: &mut BTreeSet<u64>) {
         let Ok(status) = self.leading() else { return self.delegate_to_leader().await };
         if let Err(error) = voters::settle(&self.raft).await {
             tracing::warn!(error = %chain(&error), "the membership change is not finished yet");
@@ -391,7 +391,7 @@ impl MembershipManager {
             let Ok(status) = self.leading() else { return };
             match self.add(&status, id, &address).await {
                 Ok(()) => self.forget_invited(id).await,
-                Err(error) if said.insert(id) => {
+                Err(error) if logged.insert(id) => {
                     tracing::info!(
                         node = id,
                         address,
@@ -492,7 +492,7 @@ impl MembershipManager {
     /// Whether this node is reachable at its advertised address, and no longer at `added`.
     async fn has_moved(&self, status: &ClusterStatus, added: &str) -> bool {
         let own = self.identity.address.raft.as_str();
-        if added == own || self.identity.addresses.is_settled(added) {
+        if added == own || self.identity.addresses.is_checked(added) {
             return false;
         }
         let reaches = |address| {
@@ -500,7 +500,7 @@ impl MembershipManager {
         };
         let has_moved = reaches(added).await.is_err() && reaches(own).await.is_ok();
         if !has_moved {
-            self.identity.addresses.settles(added);
+            self.identity.addresses.mark_checked(added);
         }
         has_moved
     }
@@ -512,10 +512,10 @@ impl MembershipManager {
             status.members.iter().filter(|member| member.id != status.node_id && !member.answers())
         {
             let addresses = &self.identity.addresses;
-            let Some(address) = addresses.may_be_at(member.id, &member.raft_address) else {
+            let Some(address) = addresses.new_address(member.id, &member.raft_address) else {
                 continue;
             };
-            let before = addresses.moves(member.id, Some(address.raft.clone()));
+            let before = addresses.set_override(member.id, Some(address.raft.clone()));
             match probe(&self.identity, Some(status.cluster_id.clone()), member.id, &address.raft)
                 .await
             {
@@ -528,7 +528,7 @@ impl MembershipManager {
                     );
                     self.set_address(member.id, address).await;
                 }
-                Err(_) => drop(addresses.moves(member.id, before)),
+                Err(_) => drop(addresses.set_override(member.id, before)),
             }
         }
     }

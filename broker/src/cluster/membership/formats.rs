@@ -16,7 +16,7 @@ pub(crate) struct Formats {
 
 impl Formats {
     /// The format of a node whose handshake has none.
-    pub(crate) fn of_silent() -> u8 {
+    pub(crate) fn when_omitted() -> u8 {
         Format::FIRST.0
     }
 

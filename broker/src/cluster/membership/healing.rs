@@ -15,7 +15,7 @@ use crate::files::Files;
 
 /// Records a leader's commit index. Call it after the leader's entries are synced. The first
 /// suitable commit index becomes the target.
-pub(crate) async fn heard<F: Files>(
+pub(crate) async fn note_commit_index<F: Files>(
     log: &Log<F>,
     leader: Vote,
     commit: Option<LogId>,
@@ -38,11 +38,11 @@ pub(crate) async fn heard<F: Files>(
         })
         .await?;
     }
-    look(log).await
+    finish_if_caught_up(log).await
 }
 
 /// Ends the healing if the node has reached its target. It needs no leader for that.
-pub(crate) async fn look<F: Files>(log: &Log<F>) -> Result<(), LogError> {
+pub(crate) async fn finish_if_caught_up<F: Files>(log: &Log<F>) -> Result<(), LogError> {
     if !log.is_healing() {
         return Ok(());
     }

@@ -80,7 +80,8 @@ where
     tracing::info!(term, "this node has no data; learned the minimum leader term from its peers");
     log.change_hard_state(move |hard_state| {
         if let Some(healing) = &mut hard_state.healing {
-            (healing.has_no_promises, healing.last) = (false, last);
+            healing.has_no_promises = false;
+            healing.last = last;
         }
     })
     .await?;
@@ -97,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_majority_of_the_others_meets_every_majority_that_the_node_was_in() {
+    fn majority_of_other_voters_overlaps_every_majority_with_this_node() {
         for size in 2..=7_u64 {
             let voters: BTreeSet<u64> = (1..=size).collect();
             for answered in 0..1_u64 << size {

@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_change_of_voters_shows_when_it_is_complete() {
+    fn status_shows_the_old_voters_during_a_change() {
         let two = BTreeSet::from([1, 2]);
         let three = BTreeSet::from([1, 2, 3]);
         let shown = |configurations: &[&BTreeSet<u64>]| {

@@ -22,7 +22,7 @@ struct Found {
     /// Nodes that have answered at a new address.
     moved: BTreeMap<u64, String>,
     /// This node's address in the membership, once it is checked.
-    settled: Option<String>,
+    checked: Option<String>,
 }
 
 impl NodeAddresses {
@@ -42,17 +42,17 @@ impl NodeAddresses {
     }
 
     /// Whether this node has already checked that it is reachable at `added`.
-    pub(crate) fn is_settled(&self, added: &str) -> bool {
-        self.found().settled.as_deref() == Some(added)
+    pub(crate) fn is_checked(&self, added: &str) -> bool {
+        self.found().checked.as_deref() == Some(added)
     }
 
     /// Records that this node's address `added` has been checked.
-    pub(crate) fn settles(&self, added: &str) {
-        self.found().settled = Some(added.to_owned());
+    pub(crate) fn mark_checked(&self, added: &str) {
+        self.found().checked = Some(added.to_owned());
     }
 
     /// Records the address that a node advertises.
-    pub(crate) fn claims(&self, node: u64, address: Address) {
+    pub(crate) fn note_claim(&self, node: u64, address: Address) {
         self.found().claimed.insert(node, (address, Instant::now()));
     }
 
@@ -60,12 +60,12 @@ impl NodeAddresses {
     /// looking for a leader.
     pub(crate) fn recently_claimed(&self) -> BTreeMap<u64, Address> {
         let found = self.found();
-        let of_late = found.claimed.iter().filter(|(_, (_, at))| at.elapsed() < NODE_ALIVE);
-        of_late.map(|(node, (address, _))| (*node, address.clone())).collect()
+        let recent = found.claimed.iter().filter(|(_, (_, at))| at.elapsed() < NODE_ALIVE);
+        recent.map(|(node, (address, _))| (*node, address.clone())).collect()
     }
 
     /// The address that a node has advertised, if it differs from the one in use.
-    pub(crate) fn may_be_at(&self, node: u64, added: &str) -> Option<Address> {
+    pub(crate) fn new_address(&self, node: u64, added: &str) -> Option<Address> {
         let known = self.of(node, added);
         self.found()
             .claimed
@@ -76,7 +76,7 @@ impl NodeAddresses {
     }
 
     /// Overrides a node's address, or with `None` removes the override. Returns the previous one.
-    pub(crate) fn moves(&self, node: u64, to: Option<String>) -> Option<String> {
+    pub(crate) fn set_override(&self, node: u64, to: Option<String>) -> Option<String> {
         let mut found = self.found();
         match to {
             Some(address) => found.moved.insert(node, address),
@@ -90,21 +90,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_that_has_moved_is_looked_for_where_it_says() {
+    fn moved_node_is_dialled_at_its_advertised_address() {
         let addresses = NodeAddresses::new(BTreeMap::from([(2, "given:1".to_owned())]));
         assert_eq!(
             (addresses.of(2, "added:1"), addresses.of(3, "added:1")),
             ("given:1".to_owned(), "added:1".to_owned())
         );
-        assert_eq!(addresses.may_be_at(2, "added:1"), None);
+        assert_eq!(addresses.new_address(2, "added:1"), None);
         let address = |raft: &str| Address { raft: raft.to_owned(), ..Address::default() };
-        addresses.claims(2, address("given:1"));
-        assert_eq!(addresses.may_be_at(2, "added:1"), None);
-        addresses.claims(2, address("new:1"));
-        assert_eq!(addresses.may_be_at(2, "added:1"), Some(address("new:1")));
-        addresses.moves(2, Some("new:1".to_owned()));
+        addresses.note_claim(2, address("given:1"));
+        assert_eq!(addresses.new_address(2, "added:1"), None);
+        addresses.note_claim(2, address("new:1"));
+        assert_eq!(addresses.new_address(2, "added:1"), Some(address("new:1")));
+        addresses.set_override(2, Some("new:1".to_owned()));
         assert_eq!(addresses.of(2, "added:1"), "new:1");
-        addresses.moves(2, None);
+        addresses.set_override(2, None);
         assert_eq!(addresses.of(2, "added:1"), "given:1");
     }
 }

@@ -106,7 +106,7 @@ mod tests {
     use crate::cluster::raft::types::{Entry, Membership, Turn};
 
     #[test]
-    fn a_request_comes_as_it_was_sent_and_never_half() {
+    fn append_round_trips_and_truncated_input_is_refused() {
         let id = |term, index| LogId::new(CommittedLeaderId::new(term, 0), index);
         let membership = Membership::new(vec![BTreeSet::from([1])], BTreeSet::from([1, 2]));
         let request = AppendEntriesRequest::<Raft> {

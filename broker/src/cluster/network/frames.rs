@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn the_answer_of_an_older_version_says_nothing_of_its_disk() {
+    fn append_reply_of_an_older_node_decodes_without_disk_state() {
         let read = |answer: &[u8]| {
             Appended::read(answer).map(|appended| (appended.response, appended.is_low)).unwrap()
         };

@@ -26,7 +26,7 @@ pub(crate) struct Hello {
     /// The connection is only a probe.
     pub(crate) probe: bool,
     /// The newest format of stored data that it reads.
-    #[serde(default = "Formats::of_silent")]
+    #[serde(default = "Formats::when_omitted")]
     pub(super) format: u8,
     /// Set by a leader that replicates its log. Older versions do not send it.
     #[serde(default)]
@@ -43,7 +43,7 @@ pub(crate) struct Welcome {
     pub(crate) cluster: Option<String>,
     pub(crate) address: Address,
     /// The newest format of stored data that it reads.
-    #[serde(default = "Formats::of_silent")]
+    #[serde(default = "Formats::when_omitted")]
     pub(crate) format: u8,
     /// It is in no cluster, and has `--cluster-bootstrap`.
     #[serde(default)]
@@ -184,7 +184,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_of_an_older_version_says_less() {
+    fn handshake_of_an_older_node_decodes_with_defaults() {
         let hello: Hello =
             json(br#"{"version":1,"from":2,"to":1,"cluster":null,"token":"","probe":false}"#)
                 .expect("a HELLO of a5a4c78");
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_leader_says_of_its_cluster_comes_as_it_was_said() {
+    fn leader_info_round_trips() {
         let led = LeaderInfo {
             voters: vec![BTreeSet::from([1, 2]), BTreeSet::from([2, 3])],
             members: BTreeMap::from([(1, "a:1".to_owned()), (3, "b:1".to_owned())]),

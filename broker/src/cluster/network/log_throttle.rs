@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_same_is_said_once_a_minute() {
+    fn repeated_key_is_logged_once_a_minute() {
         let throttle = LogThrottle::default();
         let now = Instant::now();
         assert!(throttle.allows_at("a", now));

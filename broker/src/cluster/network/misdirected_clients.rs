@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nodes_are_told_from_clients_whatever_the_length_of_their_hello() {
+    fn node_hello_of_any_length_is_not_mistaken_for_a_client() {
         for length in 2..2_000 {
             let mut frame = Vec::new();
             begin(&mut frame, kind::HELLO);

@@ -41,7 +41,7 @@ use crate::files::Files;
 use crate::limits::{NODE_FRAME_BYTES_MAX, SNAPSHOT_CHUNK_TIMEOUT};
 
 /// The timeout for connecting to a node, including the handshake.
-const CONNECT: Duration = Duration::from_secs(1);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The timeout for sending each part of an APPEND, and then for its reply. After it, the connection
 /// counts as lost.
@@ -55,7 +55,7 @@ const LOG_BUFFER_BYTES: u32 = 512 << 10;
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
 
 /// The pause before retrying a node that has no disk space for a snapshot.
-const ROOM_PAUSE: Duration = Duration::from_secs(5);
+const DISK_FULL_PAUSE: Duration = Duration::from_secs(5);
 
 type Failure<E> = RPCError<u64, Address, E>;
 
@@ -182,7 +182,7 @@ pub(super) async fn dial(
         wire.frame_bytes_max = NODE_FRAME_BYTES_MAX;
         Ok((wire, welcome))
     };
-    timeout(CONNECT, greeted).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
+    timeout(CONNECT_TIMEOUT, greeted).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
 }
 
 async fn connect_for_log(address: &str) -> io::Result<TcpStream> {
@@ -253,7 +253,7 @@ impl Transport for Members {
     async fn tell_to_elect(self, to: u64) -> io::Result<()> {
         let mut wire = self.dial(to).await?;
         wire.send(kind::ELECT, &[]).await?;
-        timeout(CONNECT, wire.expect(kind::ELECTING)).await?.map(drop)
+        timeout(CONNECT_TIMEOUT, wire.expect(kind::ELECTING)).await?.map(drop)
     }
 }
 
@@ -267,7 +267,7 @@ pub(crate) async fn delegate(
 ) -> io::Result<()> {
     let (mut wire, _) = dial(identity, cluster, to, address, Purpose::Request).await?;
     wire.send_json(kind::LEAVE, left).await?;
-    timeout(CONNECT, wire.expect(kind::LEFT)).await?.map(drop)
+    timeout(CONNECT_TIMEOUT, wire.expect(kind::LEFT)).await?.map(drop)
 }
 
 /// Asks a node whether it would vote for this one, whose log ends with `last`.
@@ -422,7 +422,7 @@ impl<F: Files> RaftNetwork<Raft> for Peer<F> {
             let error = io::Error::other("not sending log entries while this node's disk hangs");
             return Err(failure(self.target, &error));
         }
-        if !rpc::is_whole(&request) {
+        if !rpc::is_contiguous(&request) {
             return Err(failure(
                 self.target,
                 &broken("not sending log entries that were read incompletely"),
@@ -446,7 +446,7 @@ impl<F: Files> RaftNetwork<Raft> for Peer<F> {
         }
 
         self.lease.note_shortage(self.target, shortage, missing_bytes);
-        if self.lease.notes_disk(self.target, is_low, sent) {
+        if self.lease.note_low_disk(self.target, is_low, sent) {
             tracing::warn!(
                 node = self.target,
                 low = is_low,
@@ -493,7 +493,7 @@ impl<F: Files> RaftNetwork<Raft> for Peer<F> {
                 Err(error) => {
                     tracing::warn!(node = target, %error, "snapshot transfer failed; retrying");
                     if Refused::of(&error).is_some() && self.lease.missing_bytes(target) > 0 {
-                        sleep(ROOM_PAUSE).await;
+                        sleep(DISK_FULL_PAUSE).await;
                     }
                     Err(StreamingError::Unreachable(Unreachable::new(&error)))
                 }

@@ -125,7 +125,7 @@ impl<F: Files> Server<F> {
         if let Some(address) =
             hello.address.clone().filter(|_| own.is_some() && own == hello.cluster)
         {
-            self.identity.addresses.claims(hello.from, address);
+            self.identity.addresses.note_claim(hello.from, address);
         }
         self.identity.welcome(&hello, own, false, wire).await?;
         Ok(Some(hello))
@@ -287,7 +287,7 @@ impl<F: Files> Server<F> {
                 let Delegation { mut invited, claimed } = json(&body)?;
                 claimed
                     .into_iter()
-                    .for_each(|(node, address)| self.identity.addresses.claims(node, address));
+                    .for_each(|(node, address)| self.identity.addresses.note_claim(node, address));
                 let noted = self.log.change_hard_state(move |hard_state| {
                     invited
                         .retain(|(id, _)| hard_state.invited.iter().all(|(known, _)| known != id));

@@ -182,7 +182,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_shard_that_waits_elsewhere_is_woken_whatever_it_did_before() {
+    fn nudge_wakes_a_shard_that_has_left_the_queue() {
         let woken = Arc::new(AtomicU32::new(0));
         let queue = {
             let woken = Arc::clone(&woken);

@@ -52,7 +52,7 @@ const BACKOFF_MAX: Duration = ELECTION_MAX;
 const LOST_MAX: u32 = 5;
 
 /// How long a node with a low disk lets other nodes campaign first.
-const LOW_WAITS: Duration = ELECTION_MAX.saturating_mul(2);
+const LOW_DISK_DELAY: Duration = ELECTION_MAX.saturating_mul(2);
 
 /// How long a leader's disk may hang before it lets others lead.
 const DISK_HANG_TIMEOUT: Duration = Duration::from_secs(3);
@@ -96,7 +96,7 @@ pub(crate) async fn watch<F: Files, A>(
     let mut disk = DiskWatchdog::default();
     let mut hung = false;
     loop {
-        if let Err(error) = healing::look(log).await {
+        if let Err(error) = healing::finish_if_caught_up(log).await {
             tracing::warn!(error = %chain(&error), "cannot record that this node has caught up");
         }
         // A leader whose disk hangs lets its lease expire, so that the others elect a new one.
@@ -121,7 +121,7 @@ pub(crate) async fn watch<F: Files, A>(
             backoff = Backoff::default();
         }
 
-        let Some(rank) = rank(raft).filter(|_| !hangs && state.rights().campaigns) else {
+        let Some(rank) = rank(raft).filter(|_| !hangs && state.capabilities().campaigns) else {
             let until_expiry = flags.promise.silence().and_then(|it| ELECTION_MAX.checked_sub(it));
             let pause = until_expiry.unwrap_or(LEADER_HEARTBEAT);
             Runtime::sleep(pause.clamp(Duration::from_millis(1), LEADER_HEARTBEAT)).await;
@@ -169,13 +169,13 @@ fn may_campaign<F: Files>(
     waited: Duration,
 ) -> bool {
     // Nothing can be published while a node with a low disk leads.
-    let goes_last = flags.low.load(Ordering::Acquire) && waited < LOW_WAITS;
+    let goes_last = flags.low.load(Ordering::Acquire) && waited < LOW_DISK_DELAY;
     // During a leadership transfer, the other nodes let the chosen successor campaign first. They
     // stop waiting once they have heard from a new leader, so they can replace it without delay.
     let awaits_successor = flags.transfer.recent().is_some_and(|notice| {
         notice.has_resigned && !flags.promise.has_followed_after(notice.term)
     });
-    State::of(log, flags, lease).rights().campaigns
+    State::of(log, flags, lease).capabilities().campaigns
         && !flags.promise.is_busy()
         && !flags.rivals.go_first(waited)
         && !goes_last

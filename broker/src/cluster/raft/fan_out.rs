@@ -19,19 +19,19 @@ where
     T: Send + 'static,
     A: Future<Output = Option<T>> + Send + 'static,
 {
-    let (says, mut answers) = mpsc::unbounded_channel();
+    let (sender, mut answers) = mpsc::unbounded_channel();
     for (id, answer) in asked {
-        let says = says.clone();
+        let sender = sender.clone();
         // The tasks are detached, and end at their timeout.
         Runtime::spawn(async move {
             if let Ok(Some(answer)) = Runtime::timeout(time_limit, answer).await {
                 // Enough others may have answered already.
-                let _ = says.send((id, answer));
+                let _ = sender.send((id, answer));
             }
         });
     }
 
-    drop(says);
+    drop(sender);
     while let Some((id, answer)) = answers.recv().await {
         if is_enough(id, answer) {
             return true;

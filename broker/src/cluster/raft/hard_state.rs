@@ -212,7 +212,7 @@ mod tests {
     use crate::files::DiskFiles;
 
     #[test]
-    fn points_come_back_and_a_damaged_file_is_refused() {
+    fn hard_state_round_trips_and_a_damaged_file_is_refused() {
         let home = tempfile::tempdir().unwrap();
         let files = DiskFiles::open(home.path()).unwrap();
         assert_eq!(HardState::load(&files).unwrap(), None);

@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_stands_still_or_fails_is_not_waited_for() {
+    fn stalled_or_failed_follower_does_not_block_purging() {
         let lagging_nodes = LaggingNodes::default();
         let now = Instant::now();
         lagging_nodes.snapshot_started(2, 100);
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn who_does_not_lead_keeps_nothing_for_others() {
+    fn non_leader_keeps_no_log_for_lagging_nodes() {
         let lagging_nodes = LaggingNodes::default();
         let now = Instant::now();
         lagging_nodes.snapshot_started(2, 100);

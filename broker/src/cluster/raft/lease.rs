@@ -22,7 +22,7 @@ use crate::store::{Shortage, Write};
 
 /// How long a disk must not have been low before its node may take over from a leader with a low
 /// disk.
-const AMPLE: Duration = Duration::from_secs(30);
+const AMPLE_SPACE_AFTER: Duration = Duration::from_secs(30);
 
 /// The last answers of the members, from which the lease follows.
 #[derive(Debug)]
@@ -181,7 +181,7 @@ impl Lease {
 
     /// Records whether a member's disk is low, from its answer to a request sent at `sent`. Returns
     /// whether that has changed.
-    pub(crate) fn notes_disk(&self, node: u64, is_low: bool, sent: Moment) -> bool {
+    pub(crate) fn note_low_disk(&self, node: u64, is_low: bool, sent: Moment) -> bool {
         let mut inner = self.lock();
         let disk = inner.disks.entry(node).or_default();
         if is_low {
@@ -194,7 +194,8 @@ impl Lease {
     pub(crate) fn note_shortage(&self, node: u64, shortage: Shortage, missing_bytes: u64) {
         let mut inner = self.lock();
         let disk = inner.disks.entry(node).or_default();
-        (disk.shortage, disk.missing_bytes) = (shortage, missing_bytes);
+        disk.shortage = shortage;
+        disk.missing_bytes = missing_bytes;
     }
 
     /// The bytes that a member's disk needs to catch up, or 0.
@@ -208,14 +209,14 @@ impl Lease {
     }
 
     /// Whether a member's disk has not been low recently.
-    pub(crate) fn has_ample_room(&self, node: u64, now: Moment) -> bool {
+    pub(crate) fn has_ample_space(&self, node: u64, now: Moment) -> bool {
         let was_low = self.lock().disks.get(&node).and_then(|disk| disk.was_low);
-        was_low.is_none_or(|at| now.since(at) >= AMPLE)
+        was_low.is_none_or(|at| now.since(at) >= AMPLE_SPACE_AFTER)
     }
 
     /// Whether full disks leave no quorum for this write. `own_is_low` is the state of this node's
     /// disk.
-    pub(crate) fn lacks_room(&self, write: Write, own_is_low: bool, now: Moment) -> bool {
+    pub(crate) fn lacks_space(&self, write: Write, own_is_low: bool, now: Moment) -> bool {
         let inner = self.lock();
         let lacks =
             |disk: &Disk| disk.shortage.stops(write) || disk.is_low && write == Write::Publish;
@@ -283,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_holds_while_a_quorum_has_answered_of_late() {
+    fn lease_holds_while_a_quorum_has_answered_recently() {
         let lease = lease(&[&[1, 2, 3, 4, 5]]);
         let start = Moment::now();
         assert!(!lease.holds(7, start));
@@ -313,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_has_never_answered_is_silent_for_as_long_as_others_have() {
+    fn last_contact_of_a_silent_member_is_the_first_answer_of_the_term() {
         let lease = lease(&[&[1, 2, 3]]);
         let start = Moment::now();
         assert_eq!(lease.last_contact(3), None);
@@ -328,33 +329,35 @@ mod tests {
     }
 
     #[test]
-    fn a_quorum_needs_room_when_too_few_others_have_some() {
+    fn publish_needs_disk_space_on_a_responsive_majority() {
         let lease = lease(&[&[1, 2, 3]]);
         let start = Moment::now();
         assert!(
-            !lease.lacks_room(Write::Publish, false, start),
+            !lease.lacks_space(Write::Publish, false, start),
             "that they are silent does not mean that they are low"
         );
 
         lease.answered(7, 2, start);
         lease.answered(7, 3, start);
-        assert!(!lease.lacks_room(Write::Publish, true, start), "the others are a quorum");
+        assert!(!lease.lacks_space(Write::Publish, true, start), "the others are a quorum");
         assert!(
-            lease.notes_disk(2, true, start) && !lease.notes_disk(2, true, start),
+            lease.note_low_disk(2, true, start) && !lease.note_low_disk(2, true, start),
             "it has changed once"
         );
-        assert!(!lease.lacks_room(Write::Publish, false, start));
-        assert!(lease.lacks_room(Write::Publish, true, start));
+        assert!(!lease.lacks_space(Write::Publish, false, start));
+        assert!(lease.lacks_space(Write::Publish, true, start));
         assert!(
-            lease.lacks_room(Write::Publish, false, start + NODE_ALIVE),
+            lease.lacks_space(Write::Publish, false, start + NODE_ALIVE),
             "node 3 is silent, so node 2 is needed"
         );
 
-        lease.notes_disk(3, true, start);
-        assert!(lease.lacks_room(Write::Publish, false, start));
-        lease.notes_disk(3, false, start);
-        assert!(!lease.lacks_room(Write::Publish, false, start));
-        assert!(!lease.has_ample_room(3, start) && lease.has_ample_room(3, start + AMPLE));
+        lease.note_low_disk(3, true, start);
+        assert!(lease.lacks_space(Write::Publish, false, start));
+        lease.note_low_disk(3, false, start);
+        assert!(!lease.lacks_space(Write::Publish, false, start));
+        assert!(
+            !lease.has_ample_space(3, start) && lease.has_ample_space(3, start + AMPLE_SPACE_AFTER)
+        );
     }
 
     #[test]
@@ -369,7 +372,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_is_alone_needs_nobody_and_one_without_a_cluster_holds_nothing() {
+    fn lone_voter_holds_the_lease_and_a_node_without_voters_does_not() {
         assert!(lease(&[&[1]]).holds(3, Moment::now()));
         assert!(!lease(&[]).holds(3, Moment::now()));
     }

@@ -51,7 +51,7 @@ pub(crate) fn committed<F: Files>(log: &Log<F>, commit: Option<LogId>) -> Option
 
 /// Whether a request's entries follow `prev_log_id` without a gap. A leader that cannot read its
 /// log may send a gap, and a follower that accepted it would lose entries (openraft issue 1795).
-pub(crate) fn is_whole(request: &AppendEntriesRequest<Raft>) -> bool {
+pub(crate) fn is_contiguous(request: &AppendEntriesRequest<Raft>) -> bool {
     let indexes = next(request.prev_log_id)..;
     request.entries.iter().zip(indexes).all(|(entry, index)| entry.log_id.index == index)
 }
@@ -96,7 +96,7 @@ pub(crate) async fn append<F: Files>(
     flags: &NodeFlags,
     request: AppendEntriesRequest<Raft>,
 ) -> Result<AppendEntriesResponse<u64>, RpcError> {
-    if !is_whole(&request) {
+    if !is_contiguous(&request) {
         return Err(RpcError::Gap);
     }
     let vote = request.vote;
@@ -118,11 +118,13 @@ pub(crate) async fn append<F: Files>(
             // A new leader knows the whole commit index only after it has committed an entry of its
             // own term.
             if commit.leader_id.term == vote.leader_id.term {
-                flags.readiness.hear(commit.index + 1, flags.applied.load(Ordering::Acquire));
+                flags
+                    .readiness
+                    .note_commit_index(commit.index + 1, flags.applied.load(Ordering::Acquire));
             }
         }
         // A deposed leader does not get here: its commit index may be too low.
-        healing::heard(log, vote, commit).await?;
+        healing::note_commit_index(log, vote, commit).await?;
     }
     Ok(response)
 }
@@ -135,7 +137,7 @@ pub(crate) fn pre_vote<F: Files>(
     candidate: u64,
     last: Option<LogId>,
 ) -> bool {
-    let is_free = State::of(log, flags, lease).rights().votes && !flags.promise.is_busy();
+    let is_free = State::of(log, flags, lease).capabilities().votes && !flags.promise.is_busy();
     let would_vote = is_free && last >= log.last();
     if would_vote && candidate < log.hard_state().node_id {
         flags.rivals.note_preferred();
@@ -163,7 +165,7 @@ pub(crate) async fn vote<F: Files>(
 
     let is_current = request.last_log_id >= log.last()
         && log.hard_state().vote.is_none_or(|own| request.vote >= own);
-    if !is_current || !State::of(log, flags, lease).rights().votes {
+    if !is_current || !State::of(log, flags, lease).capabilities().votes {
         return Ok(not_granted(raft, log));
     }
 
@@ -226,7 +228,7 @@ mod tests {
     use crate::cluster::raft::types::Entry;
 
     #[test]
-    fn a_request_whose_entries_do_not_follow_is_neither_sent_nor_taken() {
+    fn request_with_a_gap_in_its_entries_is_detected() {
         let request = |prev: Option<u64>, indexes: &[u64]| AppendEntriesRequest::<Raft> {
             vote: Vote::new_committed(3, 1),
             prev_log_id: prev.map(|index| log_id(2, index + 1)),
@@ -236,13 +238,13 @@ mod tests {
                 .collect(),
             leader_commit: None,
         };
-        assert!(is_whole(&request(None, &[])));
-        assert!(is_whole(&request(None, &[0, 1])));
-        assert!(is_whole(&request(Some(6), &[7, 8, 9])));
+        assert!(is_contiguous(&request(None, &[])));
+        assert!(is_contiguous(&request(None, &[0, 1])));
+        assert!(is_contiguous(&request(Some(6), &[7, 8, 9])));
         // The entries for a lagging node, sent as if they began the log.
-        assert!(!is_whole(&request(None, &[7, 8, 9])));
-        assert!(!is_whole(&request(Some(6), &[8, 9])));
-        assert!(!is_whole(&request(Some(6), &[7, 9])));
-        assert!(!is_whole(&request(Some(6), &[6, 7])));
+        assert!(!is_contiguous(&request(None, &[7, 8, 9])));
+        assert!(!is_contiguous(&request(Some(6), &[8, 9])));
+        assert!(!is_contiguous(&request(Some(6), &[7, 9])));
+        assert!(!is_contiguous(&request(Some(6), &[6, 7])));
     }
 }

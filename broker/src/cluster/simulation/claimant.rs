@@ -23,8 +23,8 @@ impl Clients {
     pub(super) async fn run_long_jobs(self) {
         loop {
             let mut job = self.take_job(true).await;
-            while self.goes_wrong(85) {
-                let misses_window = self.goes_wrong(5);
+            while self.misbehaves(85) {
+                let misses_window = self.misbehaves(5);
                 sleep(if misses_window { up_to(9_000, 15_000) } else { up_to(300, 900) }).await;
                 self.claim(&mut job, Opcode::ExtendVisibility).await;
             }

@@ -40,7 +40,7 @@ pub(super) struct Clients {
 }
 
 impl Clients {
-    fn somebody(&self) -> Option<u64> {
+    fn random_node(&self) -> Option<u64> {
         let nodes = self.net.nodes();
         (!nodes.is_empty()).then(|| nodes[dice(|rng| rng.below(nodes.len()))])
     }
@@ -48,7 +48,7 @@ impl Clients {
     /// Connects to a random running node.
     pub(super) async fn connect(&self) -> Connection {
         loop {
-            if let Some(node) = self.somebody() {
+            if let Some(node) = self.random_node() {
                 return Connection::new(
                     &self.net,
                     node,
@@ -59,7 +59,7 @@ impl Clients {
         }
     }
 
-    pub(super) fn goes_wrong(&self, percent: usize) -> bool {
+    pub(super) fn misbehaves(&self, percent: usize) -> bool {
         !self.calm.load(Ordering::Relaxed) && dice(|rng| rng.percent(percent))
     }
 
@@ -69,7 +69,7 @@ impl Clients {
         let mut connection = self.connect().await;
         for number in first..first + count {
             let key = publisher * 100 + dice(|rng| u64::try_from(rng.below(3)).expect("small")) + 1;
-            self.net.ledger.invents(number, key);
+            self.net.ledger.registers(number, key);
             while !self.is_stored(&mut connection, number, key, None).await {
                 sleep(up_to(5, 120)).await;
                 connection = self.connect().await;
@@ -81,7 +81,7 @@ impl Clients {
             self.net.ledger.acknowledges(number);
             // Some pauses are so long that a partitioned leader has no failed commit to reveal the
             // partition.
-            sleep(if self.goes_wrong(4) { up_to(1_000, 5_000) } else { up_to(0, 400) }).await;
+            sleep(if self.misbehaves(4) { up_to(1_000, 5_000) } else { up_to(0, 400) }).await;
         }
         self.publishing.fetch_sub(1, Ordering::Relaxed);
     }
@@ -89,7 +89,7 @@ impl Clients {
     /// Publishes one message with a delay, and waits until it is acknowledged.
     pub(super) async fn publish_delayed(self, number: u64, delay: Duration) {
         let key = DELAYED_KEYS + number;
-        self.net.ledger.invents(number, key);
+        self.net.ledger.registers(number, key);
         self.net.ledger.delays(number, delay);
 
         let delay_ms = Some(u64::try_from(delay.as_millis()).expect("it is short"));
@@ -186,24 +186,24 @@ impl Clients {
         while let Some(message) = connection.next(Duration::from_secs(2)).await {
             let number = number_of(&message.payload);
             sleep(up_to(0, 60)).await;
-            if self.goes_wrong(4) {
+            if self.misbehaves(4) {
                 // The consumer abandons the message, so its lease expires.
                 continue;
             }
 
-            self.net.ledger.limits(|limits| limits.lets_go(number));
+            self.net.ledger.limits(|limits| limits.releases(number));
             let settle = |confirm| wire::Settle {
                 lease_ids: vec![message.lease_id.clone()],
                 confirm,
                 ..wire::Settle::default()
             };
-            if self.goes_wrong(4) {
+            if self.misbehaves(4) {
                 connection
                     .tell(|requester| Command::Settle(requester, Opcode::Nack, settle(false)));
                 continue;
             }
 
-            if self.goes_wrong(2) {
+            if self.misbehaves(2) {
                 return;
             }
             self.net.ledger.asks_to_settle(number);

@@ -172,18 +172,18 @@ async fn carry_commands(
     mut sent: UnboundedReceiver<Command>,
     written: UnboundedSender<Frame>,
 ) {
-    let Some(door) = net.reach(node).await else { return };
-    door.open(session, written);
+    let Some(port) = net.reach(node).await else { return };
+    port.open(session, written);
     while let Some(command) = sent.recv().await {
-        if !net.reach(node).await.is_some_and(|found| found.is(&door)) {
+        if !net.reach(node).await.is_some_and(|found| found.is(&port)) {
             break;
         }
-        door.put(command);
+        port.put(command);
     }
     // The node notices the disconnect at once, or after a timeout.
     sleep(up_to(0, 1_500)).await;
     net.ledger.limits(|limits| limits.closes(session));
-    door.put(Command::Closed { session, graceful: false });
+    port.put(Command::Closed { session, graceful: false });
 }
 
 async fn carry_frames(

@@ -51,7 +51,7 @@ pub(super) struct Covered {
     pub(super) slow_disks: u64,
     pub(super) joined: u64,
     pub(super) left: u64,
-    pub(super) sieges: u64,
+    pub(super) forced_failovers: u64,
     pub(super) lost_disks: u64,
     pub(super) old_leaders: u64,
     pub(super) full_disks: u64,
@@ -89,7 +89,7 @@ impl Covered {
             ("slow disks", self.slow_disks),
             ("joined", self.joined),
             ("left", self.left),
-            ("sieges", self.sieges),
+            ("forced failovers", self.forced_failovers),
             ("lost disks", self.lost_disks),
             ("old leaders beside an empty disk", self.old_leaders),
             ("full disks", self.full_disks),
@@ -122,7 +122,7 @@ impl Covered {
         self.slow_disks += other.slow_disks;
         self.joined += other.joined;
         self.left += other.left;
-        self.sieges += other.sieges;
+        self.forced_failovers += other.forced_failovers;
         self.lost_disks += other.lost_disks;
         self.old_leaders += other.old_leaders;
         self.full_disks += other.full_disks;
@@ -301,7 +301,7 @@ impl Ledger {
     }
 
     /// Records a new message and its ordering key.
-    pub(super) fn invents(&self, number: Number, key: u64) {
+    pub(super) fn registers(&self, number: Number, key: u64) {
         self.lock().keys.insert(number, key);
     }
 

@@ -91,7 +91,7 @@ impl Limits {
     }
 
     /// Records that a consumer asks to end the lease of a message.
-    pub(super) fn lets_go(&mut self, number: Number) {
+    pub(super) fn releases(&mut self, number: Number) {
         self.leases.remove(&number);
     }
 

@@ -52,7 +52,7 @@ pub(super) struct End {
     pub(super) queue: Arc<ApplyQueue>,
     /// The directory in which a snapshot is assembled.
     pub(super) incoming: PathBuf,
-    pub(super) door: ClientPort,
+    pub(super) port: ClientPort,
 }
 
 /// How links behave.
@@ -268,7 +268,7 @@ impl Net {
         if self.is_cut(WORLD, node) {
             return None;
         }
-        self.end(node).filter(|end| !end.flags.replaced.load(Ordering::Acquire)).map(|end| end.door)
+        self.end(node).filter(|end| !end.flags.replaced.load(Ordering::Acquire)).map(|end| end.port)
     }
 }
 
@@ -406,10 +406,10 @@ struct SentSnapshot {
 fn answer_snapshot(end: End, request: FromLeader<SentSnapshot>) -> Reply<Vote> {
     Box::pin(async move {
         request.let_learn(&end).await?;
-        let parcel = request.sent;
+        let sent_snapshot = request.sent;
         let vote = end.raft.metrics().borrow().vote;
-        let last = parcel.meta.last_log_id.expect("a snapshot of something");
-        let wanted = parcel.vote >= vote && !end.log.holds(last).await.ok()?;
+        let last = sent_snapshot.meta.last_log_id.expect("a snapshot of something");
+        let wanted = sent_snapshot.vote >= vote && !end.log.holds(last).await.ok()?;
         if !wanted || end.flags.replaced.load(Ordering::Acquire) {
             return Some(vote);
         }
@@ -419,7 +419,7 @@ fn answer_snapshot(end: End, request: FromLeader<SentSnapshot>) -> Reply<Vote> {
         }
         std::fs::create_dir_all(&end.incoming).unwrap();
         let mut incoming = Incoming::begin(&end.incoming).unwrap();
-        for chunk in parcel.chunks.iter() {
+        for chunk in sent_snapshot.chunks.iter() {
             incoming.add(chunk).unwrap();
         }
 
@@ -448,7 +448,7 @@ impl RaftNetwork<Raft> for Peer {
         let answered = self.net.ask(self.node, self.target, request_bytes, answer_append).await;
         let (response, is_low, clock) = answered.map_err(|error| failed(&error))?;
         self.time.note(self.target, Some(clock));
-        self.lease.notes_disk(self.target, is_low, sent);
+        self.lease.note_low_disk(self.target, is_low, sent);
         rpc::appended(&self.lease, request.vote.leader_id.term, self.target, sent, &response);
         Ok(response)
     }
@@ -483,15 +483,15 @@ impl RaftNetwork<Raft> for Peer {
                 self.target, snapshot.meta.last_log_id
             ),
         );
-        let parcel = SentSnapshot { vote, meta: snapshot.meta, chunks: Arc::new(chunks) };
+        let sent_snapshot = SentSnapshot { vote, meta: snapshot.meta, chunks: Arc::new(chunks) };
         drop(snapshot.snapshot);
         self.log
             .lagging_nodes()
-            .snapshot_started(self.target, next(parcel.meta.last_log_id).saturating_sub(1));
+            .snapshot_started(self.target, next(sent_snapshot.meta.last_log_id).saturating_sub(1));
         let outcome = tokio::select! {
             biased;
             closed = cancel => Err(StreamingError::Closed(closed)),
-            sent = self.net.ask(self.node, self.target, self.sends(parcel), answer_snapshot) => match sent {
+            sent = self.net.ask(self.node, self.target, self.sends(sent_snapshot), answer_snapshot) => match sent {
                 Ok(vote) => Ok(SnapshotResponse::new(vote)),
                 Err(error) => Err(StreamingError::Unreachable(Unreachable::new(&error))),
             },

@@ -229,10 +229,10 @@ impl Node {
         let flags = Arc::new(on_node(self.id, || NodeFlags::new(&log.hard_state())));
         let lease = Arc::new(Lease::new(self.id));
         let (back, commands) = channel();
-        let door = ClientPort::new(self.id, back.clone());
+        let port = ClientPort::new(self.id, back.clone());
         let queue = ApplyQueue::new({
-            let door = door.clone();
-            move || door.put(Command::Committed)
+            let port = port.clone();
+            move || port.put(Command::Committed)
         });
         let shown = Arc::new(Mutex::new(Shown::default()));
         store.simulate_room(room(self.is_low));
@@ -282,7 +282,7 @@ impl Node {
                 time: Arc::clone(&time),
                 queue: Arc::clone(&queue),
                 incoming,
-                door: door.clone(),
+                port: port.clone(),
             };
             spawn_on(id, net.clone().send_heartbeats(id, end.clone()));
             spawn_on(id, {
@@ -330,7 +330,7 @@ impl Node {
                 node: id,
                 ledger: net.ledger.clone(),
                 flags: Arc::clone(&flags),
-                door,
+                port,
                 shown,
             };
             let link = Link {
@@ -380,7 +380,9 @@ impl Node {
 
     /// Replaces its disk with an empty one, as if a volume were not mounted.
     pub(super) fn lose_disk(&mut self) {
-        (self.hard_state, self.journal, self.begins_after) = (files(), files(), None);
+        self.hard_state = files();
+        self.journal = files();
+        self.begins_after = None;
         for part in ["store", "incoming"] {
             let path = self.dir.join(part);
             if path.exists() {

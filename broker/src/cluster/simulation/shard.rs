@@ -50,7 +50,7 @@ pub(super) struct Watched {
     pub(super) node: u64,
     pub(super) ledger: Ledger,
     pub(super) flags: Arc<NodeFlags>,
-    pub(super) door: ClientPort,
+    pub(super) port: ClientPort,
     pub(super) shown: Arc<Mutex<Shown>>,
 }
 
@@ -179,7 +179,7 @@ impl Watched {
         }
 
         let since = unsent_since.unwrap_or_default();
-        self.door.write(|session, frame| {
+        self.port.write(|session, frame| {
             if is_from_the_state(frame) {
                 self.ledger.serves(self.node);
             }

@@ -20,7 +20,7 @@ fn variable(name: &str) -> Option<u64> {
         .map(|text| text.parse().unwrap_or_else(|_| panic!("{name} is a number, not `{text}`")))
 }
 
-fn said(panic: &(dyn std::any::Any + Send)) -> String {
+fn panic_message(panic: &(dyn std::any::Any + Send)) -> String {
     panic
         .downcast_ref::<String>()
         .cloned()
@@ -56,7 +56,7 @@ fn a_cluster_keeps_its_promises_through_anything() {
                         Err(panic) => {
                             let mut failed = failed.lock().unwrap();
                             if failed.as_ref().is_none_or(|(lower, _)| seed < *lower) {
-                                *failed = Some((seed, said(&*panic)));
+                                *failed = Some((seed, panic_message(&*panic)));
                             }
                         }
                     }
@@ -90,7 +90,7 @@ fn the_same_seed_takes_the_same_steps() {
 }
 
 #[test]
-fn without_faults_nothing_is_in_doubt() {
+fn run_without_faults_has_no_failover_or_duplicate() {
     let (covered, trace) = run(1, false, false);
     assert_eq!(
         (covered.deposed, covered.duplicates, covered.crashes),

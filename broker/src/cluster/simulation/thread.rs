@@ -76,7 +76,7 @@ impl Thread {
     }
 
     /// Resumes the thread until it blocks again. Returns its outcome if it has exited.
-    fn go_on(&mut self, waker: Waker, ends: bool) -> Option<Result<(), Box<dyn Any + Send>>> {
+    fn resume(&mut self, waker: Waker, ends: bool) -> Option<Result<(), Box<dyn Any + Send>>> {
         self.turns
             .send(Turn { executor: runtime::hand_over(), waker, ends })
             .expect("the thread waits for it");
@@ -94,7 +94,7 @@ impl Future for Thread {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
-        match self.go_on(context.waker().clone(), false) {
+        match self.resume(context.waker().clone(), false) {
             None => Poll::Pending,
             Some(Ok(())) => Poll::Ready(()),
             Some(Err(panic)) => resume_unwind(panic),
@@ -106,7 +106,7 @@ impl Drop for Thread {
     fn drop(&mut self) {
         while self.handle.is_some() {
             // Waits take no simulated time while the thread unwinds.
-            if let Some(Err(panic)) = self.go_on(Waker::noop().clone(), true)
+            if let Some(Err(panic)) = self.resume(Waker::noop().clone(), true)
                 && !panic.is::<Gone>()
                 && !std::thread::panicking()
             {

@@ -83,7 +83,7 @@ fn votes_survive_a_restart() {
 }
 
 #[test]
-fn a_leader_that_comes_back_does_not_go_on_in_its_term() {
+fn restarted_leader_does_not_continue_its_term() {
     after_restart(
         async |_, log| log.save_vote(&Vote::new_committed(7, 1)).await.unwrap(),
         async |log| assert_eq!(log.read_vote().await.unwrap(), Some(Vote::new(7, 1))),
@@ -126,7 +126,7 @@ fn a_purge_survives_a_restart() {
 }
 
 #[test]
-fn purged_entries_make_room_in_the_files() {
+fn purging_entries_frees_disk_space() {
     let home = home();
     run(async {
         let mut log = open_log(home.path());
@@ -187,7 +187,7 @@ fn a_purged_segment_is_reused_only_when_neither_the_store_nor_a_snapshot_has_mes
 }
 
 #[test]
-fn entries_that_are_not_in_memory_any_more_are_read_from_the_files_together_with_those_that_are() {
+fn read_spans_the_files_and_the_cache() {
     after_restart(
         async |_, log| append(log, 1, 0..50).await,
         async |log| {
@@ -205,7 +205,7 @@ fn entries_that_are_not_in_memory_any_more_are_read_from_the_files_together_with
 }
 
 #[test]
-fn a_leader_s_own_entries_are_reported_at_once_and_committed_only_once_they_are_synced() {
+fn leaders_commit_index_is_limited_to_synced_entries() {
     let home = home();
     run(async {
         let mut log = open_log(home.path());

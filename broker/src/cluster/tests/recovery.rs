@@ -45,7 +45,7 @@ fn survivor(path: &Path) {
 }
 
 #[test]
-fn a_node_that_has_lost_its_votes_is_recovered_by_the_names_that_its_user_knows() {
+fn node_without_hard_state_is_recovered_from_given_ids() {
     let home = home();
     survivor(home.path());
     std::fs::remove_file(home.path().join("cluster.json")).unwrap();
@@ -67,7 +67,7 @@ fn a_node_that_has_lost_its_votes_is_recovered_by_the_names_that_its_user_knows(
 }
 
 #[test]
-fn a_recovery_that_was_cut_short_goes_on_and_forgets_nothing() {
+fn interrupted_recovery_resumes_and_keeps_the_lost_cluster_id() {
     let home = home();
     survivor(home.path());
     let open = || Recovery::open(home.path(), home.path(), None, None);

@@ -80,7 +80,7 @@ fn rows(store: &Store) -> usize {
 }
 
 /// Writes a node's old files: two rows and three records.
-fn old(path: &Path) {
+fn write_old_files(path: &Path) {
     HardState::new(1).save(&DiskFiles::open(path).unwrap()).unwrap();
     let store = Store::open(&path.join("store"), StoreOptions::default()).unwrap();
     let files = DiskFiles::open(&path.join("journal")).unwrap();
@@ -143,7 +143,7 @@ fn assert_new(path: &Path) {
 #[test]
 fn a_complete_snapshot_takes_the_place_of_store_and_journal() {
     let home = home();
-    old(home.path());
+    write_old_files(home.path());
     run(receive(home.path()));
     complete_incoming(home.path()).unwrap();
     settle_in(home.path());
@@ -153,9 +153,9 @@ fn a_complete_snapshot_takes_the_place_of_store_and_journal() {
 }
 
 #[test]
-fn an_incomplete_snapshot_is_forgotten() {
+fn an_incomplete_snapshot_is_deleted() {
     let home = home();
-    old(home.path());
+    write_old_files(home.path());
     run(receive(home.path()));
     settle_in(home.path());
     let store = Store::open(&home.path().join("store"), StoreOptions::default()).unwrap();
@@ -164,7 +164,7 @@ fn an_incomplete_snapshot_is_forgotten() {
 }
 
 #[test]
-fn a_crash_while_a_snapshot_takes_its_place_is_made_good_by_the_next_start() {
+fn interrupted_snapshot_install_is_finished_at_startup() {
     type Step = fn(&Path);
     let steps: [(&str, Step); 3] = [
         ("the old store is gone", |path| fs::remove_dir_all(path.join("store")).unwrap()),
@@ -175,7 +175,7 @@ fn a_crash_while_a_snapshot_takes_its_place_is_made_good_by_the_next_start() {
     ];
     for crash in 1..=steps.len() {
         let home = home();
-        old(home.path());
+        write_old_files(home.path());
         run(receive(home.path()));
         complete_incoming(home.path()).unwrap();
         steps[..crash].iter().for_each(|(_, step)| step(home.path()));

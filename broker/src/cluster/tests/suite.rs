@@ -25,7 +25,7 @@ use crate::store::{Applied, Checkpoint, NoJournal, Store, StoreOptions};
 struct Adapters;
 
 /// The real state machine, with a fake shard that checkpoints each entry at once.
-struct Played {
+struct FakeShard {
     machine: StateMachine<DiskFiles>,
     log: Log<DiskFiles>,
     queue: Arc<ApplyQueue>,
@@ -35,11 +35,11 @@ struct Played {
     installed: u32,
 }
 
-impl Played {
-    fn new(log: Log<DiskFiles>, store: Arc<Store>, directory: TempDir) -> Played {
+impl FakeShard {
+    fn new(log: Log<DiskFiles>, store: Arc<Store>, directory: TempDir) -> FakeShard {
         let queue = ApplyQueue::new(|| ());
         let machine = StateMachine::new(log.clone(), Arc::clone(&queue), Arc::clone(&store));
-        Played {
+        FakeShard {
             machine,
             log,
             queue,
@@ -60,7 +60,7 @@ impl Played {
     }
 }
 
-impl RaftStateMachine<Raft> for Played {
+impl RaftStateMachine<Raft> for FakeShard {
     type SnapshotBuilder = Builder;
 
     async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), StorageError> {
@@ -128,14 +128,14 @@ impl RaftStateMachine<Raft> for Played {
     }
 }
 
-impl StoreBuilder<Raft, Log<DiskFiles>, Played, TempDir> for Adapters {
-    async fn build(&self) -> Result<(TempDir, Log<DiskFiles>, Played), StorageError> {
+impl StoreBuilder<Raft, Log<DiskFiles>, FakeShard, TempDir> for Adapters {
+    async fn build(&self) -> Result<(TempDir, Log<DiskFiles>, FakeShard), StorageError> {
         let log_home = home();
         let store_home = home();
         let log = open_log(log_home.path());
         let store = store_home.path().join("store");
         let store = Arc::new(Store::open(&store, StoreOptions::default()).unwrap());
-        Ok((log_home, log.clone(), Played::new(log, store, store_home)))
+        Ok((log_home, log.clone(), FakeShard::new(log, store, store_home)))
     }
 }
 

@@ -30,7 +30,7 @@ impl World {
         let leader = self.leader().expect("a node leads");
         self.nodes[leader].crash(false);
         self.pass(Duration::from_secs(3));
-        self.settle_down();
+        self.await_healthy_leader();
     }
 }
 
@@ -40,7 +40,7 @@ fn is_acknowledged(seed: u64, is_late: bool) -> bool {
     let _ending = runtime::begin(seed);
     let mut world = World::new(false, false, false);
     runtime::kill(WORLD);
-    world.settle_down();
+    world.await_healthy_leader();
     world.clients.publishing.store(1, Ordering::Relaxed);
     world.complete(|clients| clients.publish(1, 0, 1));
     let mut job = world.complete(|clients| async move { clients.take_job(true).await });

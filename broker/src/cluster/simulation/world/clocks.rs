@@ -52,7 +52,7 @@ fn check_delay_across(interrupt: impl Fn(&mut World)) {
         let _ending = runtime::begin(seed);
         let mut world = World::of(3, false, false, false);
         runtime::kill(WORLD);
-        world.settle_down();
+        world.await_healthy_leader();
         let published_at = runtime::now();
         world.publish_delayed(DELAY);
 
@@ -76,7 +76,7 @@ fn downtime_of_all_nodes_counts_although_one_clock_was_set_meanwhile() {
         world.nodes.iter_mut().for_each(|node| node.crash(true));
         runtime::step_wall_clock(UNSTEADY_NODE, 2 * HOUR_MS);
         world.pass(Duration::from_secs(20));
-        world.settle_down();
+        world.await_healthy_leader();
     });
 }
 
@@ -85,6 +85,6 @@ fn a_pause_of_all_nodes_counts() {
     check_delay_across(|world| {
         world.nodes.iter().for_each(|node| runtime::pause(node.id, true));
         world.pass(Duration::from_secs(20));
-        world.settle_down();
+        world.await_healthy_leader();
     });
 }

@@ -31,7 +31,7 @@ fn while_the_lease_holds(happens: impl Fn(&mut World, usize)) {
         let _ending = runtime::begin(seed);
         let mut world = World::new(false, false, false);
         world.recover();
-        let leader = world.settle_down();
+        let leader = world.await_healthy_leader();
         let followers: Vec<usize> =
             (0..world.nodes.len()).filter(|at| world.nodes[*at].id != leader).collect();
         world.part(leader, world.nodes[followers[0]].id);
@@ -78,7 +78,7 @@ fn a_follower_keeps_its_promise_when_it_is_told_to_ask_for_votes() {
 }
 
 #[test]
-fn a_follower_keeps_its_promise_when_it_is_told_so_after_a_restart() {
+fn a_follower_keeps_its_promise_when_told_to_campaign_after_a_restart() {
     while_the_lease_holds(|world, at| {
         restart(world, at);
         tell_to_elect(world, at);
@@ -99,12 +99,12 @@ fn a_follower_keeps_its_promise_when_an_earlier_resignation_arrives_late() {
 
 /// The ledger sees each frame that leaves, and fails the run if the old leader answers.
 #[test]
-fn a_leader_that_wakes_behind_a_cut_answers_nothing() {
+fn leader_that_resumes_in_a_partition_answers_no_request() {
     for seed in 0..3 {
         let _ending = runtime::begin(seed);
         let mut world = World::new(false, false, false);
         world.recover();
-        let leader = world.settle_down();
+        let leader = world.await_healthy_leader();
         // Without other clients the leader has nothing to commit, so only its lease can stop it.
         runtime::kill(WORLD);
         let connection = Connection::new(&world.net, leader, u64::MAX);

@@ -65,7 +65,7 @@ enum Return {
     /// The second half of [`World::ambush`].
     Ambush(u64),
     /// A slow disk returns to its normal speed.
-    Swift(u64),
+    FastDisk(u64),
     /// A full disk has free space again.
     Room(u64),
     NetworkFaults,
@@ -171,15 +171,15 @@ impl World {
         let until = runtime::now() + duration;
         loop {
             while runtime::step() {
-                self.look_after_nodes();
+                self.service_nodes();
             }
-            self.look_after_nodes();
+            self.service_nodes();
             if runtime::step() {
                 continue;
             }
             let at = self.returns.iter().map(|(at, _)| *at).min();
             if at.is_some_and(|at| at <= runtime::now()) {
-                self.come_back();
+                self.end_due_faults();
                 continue;
             }
             if !runtime::advance(at.map_or(until, |at| at.min(until))) && runtime::now() >= until {
@@ -188,7 +188,7 @@ impl World {
         }
     }
 
-    fn look_after_nodes(&mut self) {
+    fn service_nodes(&mut self) {
         self.check_single_lease();
         for at in 0..self.nodes.len() {
             self.nodes[at].serve_disk();
@@ -210,7 +210,7 @@ impl World {
         }
     }
 
-    fn come_back(&mut self) {
+    fn end_due_faults(&mut self) {
         let now = runtime::now();
         let due: Vec<Return> =
             self.returns.extract_if(.., |(at, _)| *at <= now).map(|(_, what)| what).collect();
@@ -236,7 +236,7 @@ impl World {
                         }
                     }
                 }
-                Return::Swift(id) => self
+                Return::FastDisk(id) => self
                     .nodes
                     .iter_mut()
                     .filter(|node| node.id == id)
@@ -247,7 +247,7 @@ impl World {
                     .filter(|node| node.id == id)
                     .for_each(|node| node.fill_disk(false)),
                 Return::NetworkFaults => {
-                    self.ledger.note(WORLD, "has fair weather");
+                    self.ledger.note(WORLD, "has a healthy network");
                     self.net.set_faults(NetworkFaults::fair());
                 }
             }
@@ -262,7 +262,7 @@ impl World {
         while runtime::now() < until {
             if self.fails {
                 self.disturb_time();
-                self.go_wrong();
+                self.inject_fault();
             }
             self.pass(up_to(50, 900));
         }
@@ -273,14 +273,14 @@ impl World {
     }
 
     /// A random running node.
-    fn somebody(&self) -> Option<usize> {
+    fn random_node(&self) -> Option<usize> {
         let up: Vec<usize> =
             (0..self.nodes.len()).filter(|at| self.nodes[*at].up.is_some()).collect();
         (!up.is_empty()).then(|| up[dice(|rng| rng.below(up.len()))])
     }
 
     /// Shuts down removed nodes, as an operator would.
-    fn let_go(&mut self) {
+    fn stop_removed_nodes(&mut self) {
         let removed = std::mem::take(&mut *self.removed.lock().unwrap());
         self.nodes.retain_mut(|node| {
             let stays = !removed.contains(&node.id);
@@ -292,9 +292,9 @@ impl World {
         });
     }
 
-    fn go_wrong(&mut self) {
-        self.let_go();
-        let Some(at) = self.somebody() else { return };
+    fn inject_fault(&mut self) {
+        self.stop_removed_nodes();
+        let Some(at) = self.random_node() else { return };
         let id = self.nodes[at].id;
         if let Some(slow) = self.nodes.iter().position(|node| node.slow && node.up.is_some())
             && dice(|rng| rng.percent(30))
@@ -313,7 +313,7 @@ impl World {
                 self.ledger.note(id, "has a slow disk");
                 self.ledger.count(|covered| &mut covered.slow_disks);
                 self.nodes[at].slow = true;
-                self.later(500, 4_000, Return::Swift(id));
+                self.later(500, 4_000, Return::FastDisk(id));
             }
             26..31 => self.ambush(),
             31..37 => {
@@ -393,7 +393,7 @@ impl World {
         self.nodes[slow].slow = true;
         self.crash(away, false);
         self.later(50, 900, Return::Ambush(id));
-        self.later(1_000, 4_000, Return::Swift(id));
+        self.later(1_000, 4_000, Return::FastDisk(id));
     }
 
     /// Cuts off the leader while the others continue. Then the next leader is killed, and another
@@ -449,7 +449,7 @@ impl World {
     /// its unsynced entries.
     fn lose_what_is_not_synced(&mut self, slow: usize) {
         self.crash(slow, true);
-        let Some(other) = self.somebody() else { return };
+        let Some(other) = self.random_node() else { return };
         match dice(|rng| rng.below(3)) {
             0 => self.crash(other, false),
             1 => self.cut(self.nodes[other].id),
@@ -575,7 +575,7 @@ impl World {
     /// Cuts off the leader, mutes it, or hangs its disk, while the three logs differ in length.
     /// Another node must lead soon.
     fn force_failover(&mut self) {
-        let leader = self.settle_down();
+        let leader = self.await_healthy_leader();
         let others: Vec<u64> = self.voters(leader).into_iter().filter(|id| *id != leader).collect();
         self.clients.publishing.fetch_add(1, Ordering::Relaxed);
         spawn_on(
@@ -601,7 +601,7 @@ impl World {
         }
 
         self.ledger.note(leader, format!("must be replaced: {faults:?}"));
-        self.ledger.count(|covered| &mut covered.sieges);
+        self.ledger.count(|covered| &mut covered.forced_failovers);
         self.net.set_faults(faults);
         // A disk that was to fail may do so now; the node is back within a second.
         let until = runtime::now() + FAILOVER_MAX;
@@ -621,7 +621,7 @@ impl World {
 
     /// Fills enough disks that no majority has space, and checks that no more messages are stored.
     fn fill_up(&mut self) {
-        let leader = self.settle_down();
+        let leader = self.await_healthy_leader();
         let mut low = self.voters(leader);
         let needed = low.len() - low.len() / 2;
         while low.len() > needed {
@@ -657,7 +657,7 @@ impl World {
 
     /// Ends all faults, and waits until a node leads and all voters are healthy. Returns the
     /// leader's id.
-    fn settle_down(&mut self) -> u64 {
+    fn await_healthy_leader(&mut self) -> u64 {
         self.end_faults();
         let until = runtime::now() + RECOVERY;
         loop {
@@ -667,7 +667,7 @@ impl World {
             {
                 return self.nodes[leader].id;
             }
-            assert!(runtime::now() < until, "no node leads, though all is well");
+            assert!(runtime::now() < until, "no node leads, although the faults have ended");
             self.pass(Duration::from_millis(100));
         }
     }
@@ -678,7 +678,8 @@ impl World {
         self.net.set_faults(NetworkFaults::fair());
         for node in &mut self.nodes {
             runtime::pause(node.id, false);
-            (node.slow, node.hangs) = (false, false);
+            node.slow = false;
+            node.hangs = false;
             node.fill_disk(false);
             if node.up.is_none() {
                 node.start();
@@ -706,7 +707,7 @@ impl World {
 
     /// Runs without faults until all work is done.
     fn recover(&mut self) {
-        self.ledger.note(WORLD, "is well from now on");
+        self.ledger.note(WORLD, "has no more faults");
         self.clients.calm.store(true, Ordering::Relaxed);
         self.end_faults();
         let until = runtime::now() + RECOVERY;
@@ -751,7 +752,7 @@ impl World {
         // Interrupted membership changes leave such nodes behind.
         let strangers = self.nodes.iter().map(|node| node.id).filter(|id| !members.contains(id));
         self.removed.lock().unwrap().extend(strangers);
-        self.let_go();
+        self.stop_removed_nodes();
         if !self.ledger.undelivered().is_empty() {
             return false;
         }

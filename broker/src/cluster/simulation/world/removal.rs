@@ -51,14 +51,14 @@ fn after_an_interrupted_removal(choose: impl Fn(u64, u64) -> (u64, u64)) {
         let _ending = runtime::begin(seed);
         let mut world = World::of(5, false, false, false);
         world.recover();
-        let leader = world.settle_down();
+        let leader = world.await_healthy_leader();
         let followers: Vec<u64> = (1..=5).filter(|id| *id != leader).collect();
         let (next, removed) = choose(followers[0], followers[1]);
         world.interrupt_removal(leader, followers[0], next);
         world.remove(next, removed);
         world.recover();
         let left: Vec<u64> = (1..=5).filter(|id| *id != removed).collect();
-        assert_eq!(world.settle_down(), next, "seed {seed}");
+        assert_eq!(world.await_healthy_leader(), next, "seed {seed}");
         assert_eq!(world.voters(next), left, "seed {seed}");
         assert_eq!(world.members(), Some(left.into_iter().collect()), "seed {seed}");
         world.check();
