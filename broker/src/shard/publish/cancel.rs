@@ -23,7 +23,7 @@ struct CancelById {
     id: [u8; MESSAGE_ID_BYTES],
     /// Messages from this number on were published after the cancel.
     end: u64,
-    /// The last message that it has looked at.
+    /// The last message that the search examined.
     after: Option<DelayedKey>,
 }
 
@@ -78,7 +78,8 @@ impl Shard {
 
     fn cancel_by_key(&mut self, requester: Requester, queue: QueueId, delay_key: &str) {
         let now = self.clock.now();
-        // A message has a delay key only if all nodes read format 4, so nobody needs to be asked.
+        // A message can only have a delay key if all nodes read format 4, so no format check is
+        // needed.
         let gone = self.state.queue(queue).expect("just found").holder_of(
             &self.leader.pending,
             now,
@@ -94,8 +95,8 @@ impl Shard {
         self.answer_cancel(requester, gone.is_some());
     }
 
-    /// Removes a message that has the id, unless it is due or gone by now. Returns whether the
-    /// cancel is answered.
+    /// Removes the message that the search found, unless it is due or gone by now. Returns whether
+    /// the cancel has been answered.
     fn cancel_at(&mut self, search: &CancelById, key: DelayedKey) -> Result<bool, Fault> {
         // A pending entry may remove it.
         self.commit()?;
@@ -110,7 +111,7 @@ impl Shard {
             self.leader.replies.push(reply::error(search.requester, &error));
             return Ok(true);
         }
-        // Admission does not know of this entry, so it is committed at once.
+        // Admission does not account for this entry, so commit it at once.
         self.log.push(now, Body::Cancelled { queue: search.queue, which: Cancelled::At(key) });
         self.answer_cancel(search.requester, true);
         self.commit()?;

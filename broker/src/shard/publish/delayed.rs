@@ -1,5 +1,5 @@
-//! Delayed messages that fall due: they move into their queue with their payloads, and get their
-//! sequence there.
+//! Moves delayed messages that are due into their queue with their payloads, where they get their
+//! sequence numbers.
 
 use qwerq_core::entry::{ItemHead, MESSAGES_PER_ENTRY_MAX, Origin};
 use qwerq_core::stored::Fields;
@@ -18,7 +18,7 @@ impl Shard {
         !self.leader.pipeline.moves_due() && !self.awaits_checkpoint_for_memory()
     }
 
-    /// Moves what is due, up to the limits of a turn.
+    /// Moves the messages that are due, up to the limits of a turn.
     pub(in crate::shard) fn fall_due(&mut self, now: Millis) -> Result<(), Fault> {
         if !self.may_move_due() {
             return Ok(());
@@ -53,8 +53,8 @@ impl Shard {
         (without_attachment + ATTACHMENT_BYTES_MAX).min(MESSAGE_BYTES_MAX as usize)
     }
 
-    /// Moves delayed messages into their queue, or to its dead letters if they required a success
-    /// that their parts did not have.
+    /// Moves delayed messages into their queue. A message that required all its parts to succeed is
+    /// dead-lettered instead if they did not.
     pub(in crate::shard) fn move_due(
         &mut self,
         now: Millis,
@@ -106,8 +106,8 @@ impl Shard {
         Ok(())
     }
 
-    /// The idempotency key of a delayed message. The entry carries it, so that the state can store
-    /// the message's position with the key.
+    /// Returns the idempotency key of a delayed message. The entry carries it, so that the state
+    /// can store the message's position with the key.
     fn key_of(&self, queue: QueueId, stored: &[u8]) -> Option<(String, MessageId)> {
         let id = MessageId(Fields::of(stored).id()?);
         Some((self.state.queue(queue)?.key_of_delayed(id)?.to_owned(), id))

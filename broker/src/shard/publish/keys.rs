@@ -23,7 +23,7 @@ impl Shard {
         }
     }
 
-    /// Tells admission how much memory is left for keys.
+    /// Updates the level of free key memory that admission uses.
     pub(super) fn update_key_memory(&mut self) {
         let budget = self.parts.config.key_memory;
         if self.state.key_memory(budget) == KeyMemory::Low {

@@ -1,9 +1,9 @@
 //! How a new message gets its lane and priority: from its publisher, or from the field that the
 //! queue's `lane_by` names.
 //!
-//! Whoever stores a message calls [`assign_lane`] or [`assign_lanes`], then [`check_lane`], then
-//! the core's admission. This module does not know the limits of a lane.
-//! `admin/queues/field_options.rs` keeps the option and the contract in agreement.
+//! All code that stores a message calls [`assign_lane`] or [`assign_lanes`], then [`check_lane`],
+//! then the core's admission, which enforces the limits of a lane. `admin/queues/field_options.rs`
+//! keeps the option consistent with the contract.
 
 use qwerq_contracts::registry::QueueContract;
 use qwerq_core::options::Mode;
@@ -23,7 +23,7 @@ pub(super) fn assign_lanes(
     if queue.options.lane_by.is_empty() {
         return Ok(());
     }
-    // The option may have changed since the connection has read the lanes.
+    // The option may have changed since the connection read the lanes.
     let lanes = match command.lanes.take().filter(|read| *read.path == *queue.options.lane_by) {
         Some(read) => read.lanes,
         None => read_lanes(parts, queue, |contract, path| command.read_lanes(contract, path))?,
@@ -32,8 +32,8 @@ pub(super) fn assign_lanes(
     Ok(())
 }
 
-/// Replaces the lane of one message, if the queue has `lane_by`. `version` of the queue's contract
-/// has accepted the payload.
+/// Replaces the lane of one message, if the queue has `lane_by`. `version` is the contract version
+/// that validated the payload.
 pub(in crate::shard) fn assign_lane(
     parts: &Parts,
     queue: &Queue,
@@ -66,7 +66,7 @@ fn read_lanes(
     })
 }
 
-/// Refuses a lane or priority that the queue or a node of the cluster cannot take.
+/// Refuses a lane or priority that the queue or a node of the cluster does not support.
 #[inline]
 pub(in crate::shard) fn check_lane(
     formats: FormatGate<'_>,

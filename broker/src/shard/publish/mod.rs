@@ -233,8 +233,8 @@ impl Shard {
         }
     }
 
-    /// Whether an item that breaks the contract becomes a dead letter instead of being refused. One
-    /// of a set would leave the set waiting.
+    /// Whether an item that violates the contract is dead-lettered instead of refused. Members of a
+    /// fan-in set are always refused, because a dead letter would leave the set waiting.
     fn is_dead_letter(
         &self,
         context: RequestContext,
@@ -254,7 +254,7 @@ impl Shard {
             && message_size(item) <= u64::from(options.max_message_bytes)
     }
 
-    /// Writes the items that break the contract as dead letters.
+    /// Adds the items that violate the contract to the batch as dead letters.
     fn dead_letter_invalid(
         &mut self,
         queue: QueueId,
@@ -284,7 +284,7 @@ impl Shard {
         Ok(())
     }
 
-    /// The queue that a publish goes to; `None`: it is to be created.
+    /// Returns the target queue of a publish, or `None` if it must be created first.
     pub(super) fn publish_target(
         &self,
         command: &PublishCommand,
@@ -311,8 +311,8 @@ impl Shard {
         }
     }
 
-    /// The connection checked the payloads by the contract that it saw. When the queue had none
-    /// then and has one now, they are checked here.
+    /// Validates the payloads if the queue had no contract when the connection checked them, but
+    /// has one now.
     fn check_again(&self, queue: QueueId, command: &mut PublishCommand) -> Result<(), wire::Error> {
         if command.schema_version != 0 {
             return Ok(());
@@ -416,7 +416,7 @@ impl Shard {
         }
     }
 
-    /// The id that the client has given, or a new one.
+    /// Returns the id that the client chose, or generates one.
     fn message_id(&mut self, queue: QueueId, item: &PublishItem, now: Millis) -> MessageId {
         given_id(&item.id).unwrap_or_else(|| self.ids.next(now, queue))
     }
@@ -433,7 +433,7 @@ impl Shard {
     }
 
     fn reply_publish(&mut self, command: &mut PublishCommand, items: Vec<ItemReply>) {
-        // A queue without a contract knows no fingerprint either.
+        // For a queue without a contract, every fingerprint is unknown.
         if command.contract_unknown
             || (command.schema_version == 0 && !command.publish.contract.is_empty())
         {
@@ -466,7 +466,7 @@ impl Shard {
     }
 }
 
-/// Counts an admitted item as pending. Gives its head, and whether it replaces a delayed message.
+/// Counts an admitted item as pending. Returns its head, and whether it replaces a delayed message.
 #[inline]
 fn accept(
     pending: &mut Pending,
@@ -502,7 +502,7 @@ fn accept(
     (ItemHead { size, properties, due, dedup }, replaced.is_some())
 }
 
-/// The dead letter of an item that breaks the contract. `now` is the time of the wall clock.
+/// Builds the dead letter of an item that violates the contract. `now` is wall-clock time.
 fn invalid_message(
     command: &PublishCommand,
     position: usize,
@@ -548,7 +548,7 @@ fn invalid_message(
     }
 }
 
-/// An atomic publish is stored in one batch or not at all.
+/// Returns the error for an atomic publish that does not fit into one batch.
 fn too_long(publish: &wire::Publish, bytes: usize) -> wire::Error {
     let text = format!(
         "{} messages take {bytes} bytes in the journal, which is more than can be stored at once; \
@@ -577,7 +577,7 @@ fn content(
     }
 }
 
-/// The properties that an item begins with.
+/// Returns the initial properties of an item.
 #[inline]
 fn properties(item: &PublishItem, expires_at: Millis) -> Properties {
     Properties {
@@ -589,14 +589,14 @@ fn properties(item: &PublishItem, expires_at: Millis) -> Properties {
     }
 }
 
-/// A priority that was checked.
+/// Converts a validated priority.
 #[inline]
 pub(crate) fn priority_of(number: Option<u32>) -> Priority {
     number.and_then(Priority::new).unwrap_or(Priority::DEFAULT)
 }
 
-/// When an item falls due (0: at once) and when it expires (0: never). A ttl counts from being due.
-/// All times are logical ones.
+/// Returns the logical times at which an item is due (0 for immediately) and expires (0 for never).
+/// The TTL counts from the due time.
 fn times(
     options: &QueueOptions,
     item: &PublishItem,
@@ -612,14 +612,14 @@ fn times(
     (if due > now { due } else { 0 }, expires_at)
 }
 
-/// Payload and headers: what limits count.
+/// Returns the size that counts against limits: the payload and the headers.
 fn message_size(item: &PublishItem) -> u64 {
     let headers: usize =
         item.headers.iter().map(|header| header.name.len() + header.value.len()).sum();
     (item.payload.len() + headers) as u64
 }
 
-/// What items take in a batch at most.
+/// Returns an upper bound for the encoded size of `items` in a batch.
 fn batch_bytes(items: &[PublishItem]) -> usize {
     let of = |item: &PublishItem| {
         let headers: usize =
@@ -679,7 +679,7 @@ fn check_item(item: &PublishItem) -> Result<(), wire::Error> {
     check_id(&item.id)
 }
 
-/// The id in a field of a request, unless the field is empty.
+/// Parses an optional message id of a request.
 fn given_id(id: &[u8]) -> Option<MessageId> {
     id.try_into().ok().map(MessageId)
 }

@@ -17,7 +17,7 @@ use crate::shard::waiting::Reason;
 use crate::shard::{Command, Fault, Shard};
 
 impl Shard {
-    /// Whether a first publish or consume may create this queue.
+    /// Checks whether a first publish or consume may create this queue.
     pub(in crate::shard) fn may_create(
         &self,
         context: RequestContext,
@@ -40,14 +40,14 @@ impl Shard {
         }
 
         self.formats(context).check_options(&self.parts.config.queue_defaults)?;
-        // Strict mode wants a contract first, and registering it makes the queue.
+        // Strict mode requires a contract first, and registering it creates the queue.
         match self.parts.policies.mode(queue) {
             SchemaMode::Strict => Err(contract_required(queue)),
             SchemaMode::Permissive => Ok(()),
         }
     }
 
-    /// Adds a new queue to the batch, and lets the command that needs it wait for the commit.
+    /// Adds a new queue to the batch, and makes the command that needs it wait for the commit.
     pub(in crate::shard) fn wait_for_queue(
         &mut self,
         command: Command,
@@ -63,8 +63,8 @@ impl Shard {
     fn push_queue(&mut self, context: RequestContext, name: String, mut body: Body) {
         let before = u32::try_from(self.leader.waiting.new_queues.len()).expect("a batch is small");
         if self.leader.waiting.new_queues.insert(name) {
-            // Each entry names its queue's id, so that a journal that has lost one entry still
-            // gives the others the right ids.
+            // Each entry names its queue's id, so that the other queues keep their ids if the
+            // journal loses one entry.
             if let Body::QueueCreated { queue, .. } = &mut body {
                 queue.0 += before;
             }
@@ -104,9 +104,9 @@ impl Shard {
         }
     }
 
-    /// Handles the commands that have waited, now that the batch with the queues is committed.
+    /// Runs the commands that waited for a new queue or group, once the batch is committed.
     pub(in crate::shard) fn serve_new_queues(&mut self) -> Result<(), Fault> {
-        // A command that deletes a queue may stand before one that wants it again.
+        // Repeat, because a command that deletes a queue may precede one that needs it again.
         while self.leader.waiting.has(Reason::Creation) {
             self.leader.waiting.new_queues.clear();
             let mut waiting = self.leader.waiting.take(Reason::Creation).into_iter();

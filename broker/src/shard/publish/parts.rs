@@ -20,7 +20,7 @@ use crate::shard::context::RequestContext;
 use crate::shard::lookup::group_of;
 use crate::shard::{Parts, Shard};
 
-/// Ends each refusal of a retry.
+/// The advice at the end of each error about a retry.
 pub(super) const ADVICE: &str = "repeat the set with the same parts in the same order, or cancel \
     its waiting message to start over";
 
@@ -29,7 +29,7 @@ impl Shard {
     /// the item's idempotency key.
     ///
     /// # Errors
-    /// The item describes another set than the open one, and cannot replace it.
+    /// When the item describes a set that differs from the open one, and cannot replace it.
     pub(super) fn repeated_set(
         &self,
         pending: &Pending,
@@ -95,7 +95,7 @@ impl Shard {
         {
             match known.verdict(queue.id, given_id(&item.id), digest(&self.parts, queue, item)) {
                 _ if by_key == Some(known.identity.id) && !known.is_lost() => return plain,
-                // A duplicate needs no room, so this also holds if the queue is full.
+                // A duplicate takes no space, so this also applies if the queue is full.
                 PartVerdict::Skip => {
                     return Ok(Admission::Duplicate { id: known.identity.id, seq: known.seq });
                 }
@@ -136,7 +136,7 @@ impl Shard {
             self.leader.set_retries.closed_part(waits_in.id, &part.delay_key, set, part.index)
         };
         match self.state.queue_named(waits_in).and_then(closed) {
-            // A message with the same id is a loaded dump, and no retry.
+            // A message with the same id comes from loading a dump, and is not a retry.
             Some(first)
                 if given_id(&item.id) != Some(first.id)
                     && first.digest == digest(&self.parts, queue, item) =>
@@ -147,8 +147,8 @@ impl Shard {
         }
     }
 
-    /// The set of an admitted waiting message. It has no roster if it comes from a dump, or if a
-    /// node of the cluster is too old.
+    /// Builds the set of an admitted waiting message. It has no roster if it comes from a dump, or
+    /// if a node of the cluster is too old.
     pub(super) fn new_set(
         &self,
         context: RequestContext,
@@ -191,7 +191,7 @@ impl Shard {
     }
 }
 
-/// The id of the first message, if the decision is a duplicate.
+/// Returns the id of the original message, if the decision is a duplicate.
 pub(super) fn duplicate_id(decision: &Result<Admission, wire::Error>) -> Option<MessageId> {
     match decision {
         Ok(Admission::Duplicate { id, .. } | Admission::DuplicateOfPending { id }) => Some(*id),

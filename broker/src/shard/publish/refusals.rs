@@ -10,7 +10,8 @@ use crate::shard::connections::reply::{Handled, ItemReply};
 use crate::shard::lookup::queue_of;
 
 impl Shard {
-    /// REFUSALS_GET. A name that is no queue can have refusals too, such as `queue-not-found`.
+    /// Handles REFUSALS_GET. A name without a queue can have refusals too, such as
+    /// `queue-not-found`.
     pub(in crate::shard) fn refusals_get(&self, queue: &str) -> Handled<wire::Refusals> {
         let refusals = self.parts.metrics.refusals_of(queue);
         if refusals.is_empty() {
@@ -19,7 +20,7 @@ impl Shard {
         Ok(wire::Refusals { refusals })
     }
 
-    /// Who has sent a publish, and to which queue.
+    /// Returns the sender and the target queue of a publish.
     pub(super) fn sent<'a>(&'a self, command: &'a PublishCommand) -> Sent<'a> {
         let session = self.sessions.get(command.requester.session);
         let sender = session.map_or_else(Sender::default, |session| Sender {
@@ -30,8 +31,8 @@ impl Shard {
         Sent { queue, exists: self.state.queue_named(queue).is_some(), sender }
     }
 
-    /// Notes the items that were refused or became dead letters. In an atomic publish only the
-    /// causes count, not their neighbours.
+    /// Records the items that were refused or dead-lettered. In an atomic publish, only the items
+    /// that caused the refusal count.
     #[cold]
     pub(super) fn note_refusals(&self, command: &PublishCommand, replies: &[ItemReply]) {
         let refusals =
@@ -52,7 +53,7 @@ impl Shard {
         self.parts.metrics.note_refusals(self.sent(command), refusals);
     }
 
-    /// Notes the accepted items of a publisher whose contract the queue does not have.
+    /// Records the accepted items of a publisher whose contract the queue does not have.
     #[cold]
     pub(super) fn note_unknown_contract(&self, command: &PublishCommand, replies: &[ItemReply]) {
         let contract = self.parts.registry.get(&command.publish.queue);
@@ -73,8 +74,8 @@ impl Shard {
         }
     }
 
-    /// Notes that the message of a schedule was refused, or was accepted although it breaks a value
-    /// rule.
+    /// Records that the message of a schedule was refused, or was accepted although it violates a
+    /// value rule.
     pub(in crate::shard) fn note_run(&self, key: &Key, outcome: Outcome, error: &wire::Error) {
         let (Some(queue), Some(schedule)) =
             (self.state.queue(key.0), self.state.schedules().get(key))

@@ -1,6 +1,6 @@
-//! The shard's part of value rules for a publish. The connection has evaluated them
-//! (`net/rules.rs`), so the shard evaluates only if the queue has begun to enforce other rules
-//! meanwhile. No message that breaks them is stored after the reply to that change.
+//! The shard's share of enforcing value rules on a publish. The connection has already evaluated
+//! them (`net/rules.rs`), so the shard does so only if the enforced rules have changed meanwhile.
+//! No message that violates them is stored after the reply to that change.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,8 +20,8 @@ use crate::shard::connections::reply::ItemReply;
 use crate::shard::context::RequestContext;
 use crate::shard::{Parts, Shard};
 
-/// How long the shard evaluates rules for publishes in each [`PERIOD`]. Further publishes must be
-/// sent again.
+/// The maximum time that the shard spends on evaluating rules in each [`PERIOD`]. Further publishes
+/// must be retried.
 const ALLOWED: Duration = Duration::from_millis(100);
 const PERIOD: Duration = Duration::from_secs(1);
 
@@ -33,7 +33,7 @@ pub(in crate::shard) struct RuleTime {
 }
 
 impl RuleTime {
-    /// Does the work, unless the time of this period is spent.
+    /// Runs `work`, unless the time for this period is used up.
     fn spend<T>(&mut self, work: impl FnOnce() -> T) -> Option<T> {
         let began = runtime::now();
         if self.began.is_none_or(|period| began - period >= PERIOD) {
@@ -45,8 +45,8 @@ impl RuleTime {
     }
 }
 
-/// Checks the payloads by the rules that the queue enforces now, unless the connection has done
-/// that.
+/// Checks the payloads against the rules that the queue enforces now, unless the connection already
+/// has.
 pub(super) fn enforce_rules(
     parts: &Parts,
     time: &mut RuleTime,
@@ -85,8 +85,9 @@ pub(super) fn enforce_rules(
 }
 
 impl Shard {
-    /// Whether an item that breaks a value rule repeats a stored message. It kept the rules when it
-    /// was stored, so a refusal would make its publisher believe that it is not there.
+    /// Whether an item that violates a value rule is a duplicate of a stored message. The original
+    /// satisfied the rules when it was stored, and a refusal would make its publisher believe that
+    /// it was not.
     #[cold]
     pub(super) fn is_repeat(
         &self,
@@ -103,7 +104,7 @@ impl Shard {
                 .is_ok_and(|admission| !matches!(admission, Admission::New))
     }
 
-    /// Reports the new messages of a publish that break a rule of which the queue only warns.
+    /// Reports the new messages of a publish that violate a rule which the queue only warns about.
     #[cold]
     pub(super) fn note_broken_rules(&self, command: &PublishCommand, replies: &[ItemReply]) {
         let stored = command.rules.warnings.iter().filter(|(at, _)| {

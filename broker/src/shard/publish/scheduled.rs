@@ -1,7 +1,7 @@
-//! The message of a schedule: it is checked and admitted like a publish, and gets headers that say
-//! which time it is for.
+//! Publishes the message of a schedule. It is validated and admitted like any publish, and gets
+//! headers with its scheduled time.
 //!
-//! This module does not know when a schedule runs. See `schedules/mod.rs`.
+//! `schedules/mod.rs` decides when a schedule runs.
 
 use std::sync::Arc;
 
@@ -26,19 +26,19 @@ use crate::shard::format::FormatGate;
 use crate::shard::{Parts, Shard};
 use crate::timestamp;
 
-/// The time that the message is for.
+/// The header with the time of the run.
 const SCHEDULED_FOR: &str = "qwerq-scheduled-for";
 
-/// How many earlier times have got no message; absent: none.
+/// The header with the number of earlier runs that were missed. It is omitted if there are none.
 const MISSED: &str = "qwerq-missed";
 
 /// The headers that a run adds. A dead letter and its redrive keep them.
 pub(in crate::shard) const SCHEDULE_HEADERS: [&str; 2] = [SCHEDULED_FOR, MISSED];
 
-/// The most bytes of their names and values.
+/// The maximum total size of their names and values.
 const SCHEDULE_HEADER_BYTES: u64 = (SCHEDULED_FOR.len() + 24 + MISSED.len() + 20) as u64;
 
-/// A schedule's message as a client would publish it.
+/// Converts a schedule's message to the item that a client would publish.
 pub(in crate::shard) fn item_of(message: &Template) -> PublishItem {
     PublishItem {
         payload: Bytes::from_owner(Arc::clone(&message.payload)),
@@ -89,12 +89,12 @@ pub(in crate::shard) fn template_of(item: PublishItem) -> Result<Template, wire:
     })
 }
 
-/// The most bytes that a schedule's message has when it is published.
+/// Returns the maximum size of a schedule's message when it is published.
 pub(in crate::shard) fn size_of_run(item: &PublishItem) -> u64 {
     message_size(item) + SCHEDULE_HEADER_BYTES
 }
 
-/// Checks that a queue takes a schedule's message whenever it has room.
+/// Checks that a queue accepts a schedule's message whenever it is not full.
 pub(in crate::shard) fn check_message(
     parts: &Parts,
     formats: FormatGate<'_>,
@@ -118,9 +118,9 @@ pub(in crate::shard) fn check_message(
 pub(in crate::shard) struct Accepted {
     /// The message with its lane.
     item: PublishItem,
-    /// The version of the contract; 0: there is none.
+    /// The contract version, or 0 if the queue has no contract.
     version: u32,
-    /// A value rule that it breaks, of which the queue only warns.
+    /// A violated value rule that the queue only warns about.
     warning: Option<wire::Error>,
 }
 
@@ -155,8 +155,8 @@ fn accepted(
 }
 
 impl Shard {
-    /// The message of a run, unless the queue refuses it now. The schedule must exist. It changes
-    /// nothing.
+    /// Returns the message of a run, unless the queue would refuse it now. The schedule must exist.
+    /// Changes nothing.
     pub(in crate::shard) fn admit_run(&self, run: &Run) -> Result<Accepted, wire::Error> {
         self.check_space()?;
         let queue = self.state.queue(run.key.0).expect("a schedule has its queue");
@@ -178,7 +178,8 @@ impl Shard {
         Ok(Accepted { item, version, warning })
     }
 
-    /// Puts a run into the batch, which has room for it, if it is [admitted](Shard::admit_run).
+    /// Adds a run to the batch if it is [admitted](Shard::admit_run). The batch must have space for
+    /// it.
     pub(in crate::shard) fn publish_run(&mut self, run: Run) -> Result<(), wire::Error> {
         let Accepted { item, version, warning } = self.admit_run(&run)?;
         if let Some(warning) = &warning {

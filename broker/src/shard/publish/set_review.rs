@@ -67,8 +67,7 @@ impl Shard {
         Ok(())
     }
 
-    /// Records the waiting messages and the repeated parts of a request, and returns its new and
-    /// changed parts.
+    /// Whether the set has no part at this index yet.
     fn find_candidates<'a>(
         &mut self,
         request: Request,
@@ -200,7 +199,7 @@ impl Shard {
     }
 }
 
-/// Whether the user has given the item an idempotency key. Clients generate one for other items.
+/// Whether the user chose the item's idempotency key. Clients generate one for other items.
 fn has_own_key(item: &PublishItem) -> bool {
     !item.idempotency_key.is_empty() && RetryKey::parse(&item.idempotency_key).is_none()
 }

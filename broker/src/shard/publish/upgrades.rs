@@ -21,11 +21,11 @@ use crate::shard::connections::reply::ItemReply;
 use crate::shard::context::RequestContext;
 use crate::shard::{Fault, Shard};
 
-/// A message that expires within this time is upgraded before the shard goes on, so that it cannot
-/// expire while the batch is written.
+/// A message that expires within this time is upgraded before the shard continues, so that it
+/// cannot expire while the batch is written.
 const URGENT_MS: u64 = 10_000;
 
-/// Returns `properties` with the later expiry and the higher priority. An expiry of 0 is never.
+/// Returns `properties` with the later expiry and the higher priority. An expiry of 0 means never.
 fn upgraded(properties: Properties, expires_at: Millis, priority: Priority) -> Properties {
     let expires_at = if properties.expires_at == 0 || expires_at == 0 {
         0
@@ -100,7 +100,7 @@ impl Shard {
 
         // Older nodes of a cluster cannot change an expiry in place.
         let in_place = self.formats(context).check(Format::V0_1_2, "a later expiry").is_ok();
-        // No delivery may come between the look at a message and its move.
+        // No delivery may happen between reading a message and moving it.
         let is_exclusive = is_urgent || !in_place;
         if is_exclusive {
             self.apply_pending()?;
@@ -145,8 +145,8 @@ impl Shard {
         Ok(())
     }
 
-    /// The stored message that holds a unique key. Admission has found it alive, so the time that
-    /// has passed since then does not count.
+    /// Returns the stored message that holds a unique key. Admission found it unexpired, so the
+    /// time that has passed since then is ignored.
     fn original(&self, queue: QueueId, key: UniqueKey) -> Option<(MessageId, Seq, Facts)> {
         let queue = self.state.queue(queue)?;
         let (id, seq) = self.leader.unique.keys.waiting(&self.leader.dispatch, queue, 0, key)?;
