@@ -80,7 +80,7 @@ fn kill_and_look() {
 fn run_and_kill(mut writer: Command, dir: &Path, random: &mut StdRng) -> Option<u64> {
     let mut writer =
         writer.env(WRITER_DIR, dir).stdout(Stdio::piped()).spawn().expect("this program runs");
-    let stdout = patience::Patient::new(
+    let stdout = patience::TimeoutReader::new(
         "the writer reports a checkpoint",
         writer.stdout.take().expect("it is piped"),
     );

@@ -7,7 +7,7 @@ use qwerq_proto::{Opcode, wire};
 
 use crate::support::broker::Broker;
 use crate::support::child::Finish;
-use crate::support::cli::{done, json_lines, stderr, stdout};
+use crate::support::cli::{json_lines, run_ok, stderr, stdout};
 use crate::support::raw::Raw;
 use crate::support::terminal::shown;
 
@@ -75,18 +75,18 @@ fn a_client_s_name_and_a_contract_s_comment_stay_text() {
 
     shows_it_as_text(&register(&broker, &breaking, &["--force"]));
     shows_it_as_text(&broker.run(&["schema", "diff", "orders", "--from", "1"]));
-    assert_eq!(done(&broker, &["schema", "get", "orders"]), breaking);
+    assert_eq!(run_ok(&broker, &["schema", "get", "orders"]), breaking);
 }
 
 #[test]
 fn a_key_and_a_reason_stay_text_and_json_has_them_as_they_are() {
     let broker = Broker::start(&[]);
-    done(&broker, &["publish", "jobs", "--body", TEXT, "--key", TEXT]);
-    done(&broker, &["group", "create", "workers", "-q", "jobs"]);
+    run_ok(&broker, &["publish", "jobs", "--body", TEXT, "--key", TEXT]);
+    run_ok(&broker, &["group", "create", "workers", "-q", "jobs"]);
     shows_it_as_text(&broker.run(&["explain", "jobs", "--key", TEXT]));
     let as_json = serde_json::to_string(TEXT).expect("a text");
-    assert!(done(&broker, &["peek", "jobs"]).contains(&format!("\"payload_text\":{as_json}")));
-    done(&broker, &["consume", "jobs", "-g", "workers", "-n", "1", "--reject", TEXT]);
+    assert!(run_ok(&broker, &["peek", "jobs"]).contains(&format!("\"payload_text\":{as_json}")));
+    run_ok(&broker, &["consume", "jobs", "-g", "workers", "-n", "1", "--reject", TEXT]);
     shows_it_as_text(&broker.run(&["dlq", "list", "jobs"]));
     assert!(
         json_lines(&broker, &["dlq", "list", "jobs", "--json"])[0]["error"]
@@ -98,7 +98,7 @@ fn a_key_and_a_reason_stay_text_and_json_has_them_as_they_are() {
 #[test]
 fn a_message_on_a_terminal_is_the_same_json_without_controls() {
     let broker = Broker::start(&[]);
-    done(&broker, &["publish", "jobs", "--body", TEXT, "--key", TEXT]);
+    run_ok(&broker, &["publish", "jobs", "--body", TEXT, "--key", TEXT]);
     for command in [&["peek", "jobs"][..], &["consume", "jobs", "-n", "1"]] {
         let lines = shown(broker.command(command), 80);
         let line = lines.iter().find(|line| line.starts_with('{')).expect("the message");

@@ -16,9 +16,9 @@ use std::sync::mpsc;
 use crate::support::broker::{Broker, binary};
 use crate::support::child::Finish;
 use crate::support::cli::{
-    contains_all, data, done, fails, json_lines, payload, stderr, stdout, with_stdin,
+    contains_all, data, fails, json_lines, payload, run_ok, stderr, stdout, with_stdin,
 };
-use crate::support::patience::{Patient, next, until};
+use crate::support::patience::{TimeoutReader, next, until};
 use crate::support::raw::Raw;
 use crate::support::signal::signal;
 use qwerq_proto::{Frame, Opcode, wire};
@@ -34,7 +34,7 @@ fn every_way_to_publish_arrives_as_it_was_given() {
     let broker = Broker::start(&[]);
     let file = broker.data().with_file_name("payload.bin");
     fs::write(&file, [0, 1, 0xff]).expect("the directory is ours");
-    let said = done(
+    let said = run_ok(
         &broker,
         &[
             "publish",
@@ -51,14 +51,14 @@ fn every_way_to_publish_arrives_as_it_was_given() {
         ],
     );
     contains_all(&said, &["published ", "position 0", "fsync"]);
-    done(&broker, &["publish", "-q", "plain", "--hex", "00ff"]);
+    run_ok(&broker, &["publish", "-q", "plain", "--hex", "00ff"]);
     let receipt = json_lines(&broker, &["publish", "-q", "plain", "--hex", "", "--json"]).remove(0);
     assert_eq!(
         (&receipt["seq"], &receipt["duplicate"], &receipt["durability"]),
         (&json!(2), &json!(false), &json!("fsync"))
     );
 
-    done(&broker, &["publish", "-q", "plain", "--raw", &file.display().to_string()]);
+    run_ok(&broker, &["publish", "-q", "plain", "--raw", &file.display().to_string()]);
     let lines = with_stdin(&broker, &["publish", "-q", "plain"], "one\n\ntwo\n");
     assert_eq!((lines.status.code(), stdout(&lines).as_str()), (Some(0), "published 2 messages\n"));
 
@@ -82,7 +82,7 @@ fn every_way_to_publish_arrives_as_it_was_given() {
         "{first}"
     );
     assert_eq!(
-        done(&broker, &["consume", "-q", "plain", "--wait", "1ms"]),
+        run_ok(&broker, &["consume", "-q", "plain", "--wait", "1ms"]),
         "",
         "all were acknowledged; none is not an error"
     );
@@ -91,7 +91,7 @@ fn every_way_to_publish_arrives_as_it_was_given() {
 #[test]
 fn a_queue_that_nobody_serves_may_be_mistyped() {
     let broker = Broker::start(&[]);
-    done(&broker, &["queue", "create", "pricing"]);
+    run_ok(&broker, &["queue", "create", "pricing"]);
     for (queue, said) in [("pricng", Some("did you mean pricing?")), ("pricing", None)] {
         let refused = stderr(&broker.run(&["call", queue, "x"]));
         assert!(
@@ -125,26 +125,26 @@ fn a_flag_that_does_nothing_is_told_of() {
 #[test]
 fn through_a_contract_json_goes_in_and_comes_out() {
     let broker = Broker::start(&[]);
-    let said = done(
+    let said = run_ok(
         &broker,
         &["schema", "register", "-q", "orders", "-p", &data("order.proto"), "-m", "t.Order"],
     );
     assert_eq!(said, "orders: t.Order is version 1 (new)\n");
 
-    let again = done(
+    let again = run_ok(
         &broker,
         &["schema", "register", "-q", "orders", "-p", &data("order.proto"), "-m", "t.Order"],
     );
     assert_eq!(again, "orders: t.Order is version 1 (known before, now active)\n");
 
-    contains_all(&done(&broker, &["schema", "list"]), &["QUEUE", "orders", "t.Order", "active"]);
+    contains_all(&run_ok(&broker, &["schema", "list"]), &["QUEUE", "orders", "t.Order", "active"]);
     let listed = json_lines(&broker, &["schema", "list", "--json"]);
     assert_eq!(
         (listed.len(), &listed[0]["queue"], &listed[0]["version"]),
         (1, &json!("orders"), &json!(1))
     );
     assert_eq!(
-        done(&broker, &["schema", "get", "-q", "orders"]),
+        run_ok(&broker, &["schema", "get", "-q", "orders"]),
         fs::read_to_string(data("order.proto")).expect("it is there")
     );
 
@@ -162,7 +162,7 @@ fn through_a_contract_json_goes_in_and_comes_out() {
     );
     contains_all(&wrong, &["no message `t.Oder`", "t.Order"]);
 
-    done(
+    run_ok(
         &broker,
         &[
             "publish",
@@ -180,7 +180,7 @@ fn through_a_contract_json_goes_in_and_comes_out() {
 #[test]
 fn a_refused_message_is_explained_and_the_others_go_on() {
     let broker = Broker::start(&[]);
-    done(
+    run_ok(
         &broker,
         &["schema", "register", "-q", "legacy", "-p", &data("legacy.proto"), "-m", "t2.R"],
     );
@@ -230,11 +230,11 @@ fn a_refused_message_is_explained_and_the_others_go_on() {
 #[test]
 fn queues_are_made_shown_and_deleted() {
     let broker = Broker::start(&[]);
-    done(
+    run_ok(
         &broker,
         &["queue", "create", "jobs", "--max-deliveries", "9", "--visibility-timeout", "2m"],
     );
-    done(
+    run_ok(
         &broker,
         &["queue", "create", "jobs", "--max-deliveries", "9", "--visibility-timeout", "2m"],
     );
@@ -242,21 +242,21 @@ fn queues_are_made_shown_and_deleted() {
         &fails(&broker, 1, &["queue", "create", "jobs", "--max-deliveries", "8"]),
         &["queue-exists", "`qwer-q queue info jobs`"],
     );
-    done(&broker, &["publish", "-q", "jobs", "--body", "x"]);
-    contains_all(&done(&broker, &["queue", "list"]), &["QUEUE", "BACKLOG", "jobs"]);
+    run_ok(&broker, &["publish", "-q", "jobs", "--body", "x"]);
+    contains_all(&run_ok(&broker, &["queue", "list"]), &["QUEUE", "BACKLOG", "jobs"]);
     let listed = json_lines(&broker, &["queue", "list", "--json"]);
     assert_eq!(
         (listed.len(), &listed[0]["name"], &listed[0]["depth"]),
         (1, &json!("jobs"), &json!(1))
     );
 
-    contains_all(&done(&broker, &["queue", "info", "jobs"]), &["backlog", "max_deliveries", "9"]);
+    contains_all(&run_ok(&broker, &["queue", "info", "jobs"]), &["backlog", "max_deliveries", "9"]);
     assert_eq!(
         json_lines(&broker, &["queue", "info", "jobs", "--json"])[0]["options"]["max_deliveries"],
         9
     );
 
-    done(&broker, &["queue", "delete", "jobs", "--yes"]);
+    run_ok(&broker, &["queue", "delete", "jobs", "--yes"]);
     contains_all(
         &fails(&broker, 1, &["queue", "info", "jobs"]),
         &["queue-not-found", "jobs", "qwer-q queue create jobs"],
@@ -334,7 +334,7 @@ fn a_node_that_waits_for_its_cluster_is_live_and_not_ready() {
     let node = Broker::start(&["--cluster-node-id", "2", "--cluster-bind", "127.0.0.1:0"]);
     let address = node.http.to_string();
     assert!(fails(&node, 1, &["health", "--address", &address]).contains("/readyz says 503"));
-    assert_eq!(done(&node, &["health", "--live", "--address", &address]), "live\n");
+    assert_eq!(run_ok(&node, &["health", "--live", "--address", &address]), "live\n");
 }
 
 #[test]
@@ -348,7 +348,7 @@ fn a_token_closes_the_broker_and_health_stays_open() {
         json_lines(&broker, &["queue", "list", "--json", "--auth-token", "secret"]),
         Vec::<Value>::new()
     );
-    assert_eq!(done(&broker, &["health", "--address", &broker.http.to_string()]), "ready\n");
+    assert_eq!(run_ok(&broker, &["health", "--address", &broker.http.to_string()]), "ready\n");
     let nobody = fails(&broker, 1, &["health", "--address", "127.0.0.1:1"]);
     contains_all(&nobody, &["no answer from http://127.0.0.1:1/readyz", "next: "]);
 }
@@ -399,7 +399,7 @@ fn a_typing_mistake_is_answered_with_what_was_meant() {
 #[test]
 fn a_closed_pipe_is_not_an_error() {
     let broker = Broker::start(&[]);
-    done(&broker, &["publish", "-q", "piped", "--body", "x"]);
+    run_ok(&broker, &["publish", "-q", "piped", "--body", "x"]);
     for args in [&["consume", "-q", "piped"][..], &["queue", "list"]] {
         let mut child = broker
             .command(args)
@@ -409,8 +409,10 @@ fn a_closed_pipe_is_not_an_error() {
             .expect("the binary starts");
         // As `| head -1` does: one line, then nobody reads.
         let mut line = String::new();
-        let stdout =
-            Patient::new("the command says a line", child.stdout.take().expect("stdout is piped"));
+        let stdout = TimeoutReader::new(
+            "the command says a line",
+            child.stdout.take().expect("stdout is piped"),
+        );
         BufReader::new(stdout).read_line(&mut line).expect("text");
         assert_ne!(line, "");
         let output = child.finish();
@@ -430,7 +432,7 @@ fn a_second_broker_on_the_same_directory_is_refused_and_an_injected_port_only_wa
     assert_eq!((second.status.code(), stdout(&second).as_str()), (Some(1), ""));
     contains_all(&stderr(&second), &["error: ", &directory, &broker.pid().to_string()]);
     contains_all(&stderr(&second), &["WARN", "QWERQ_PORT starts with tcp://"]);
-    done(&broker, &["publish", "-q", "still", "--body", "x"]);
+    run_ok(&broker, &["publish", "-q", "still", "--body", "x"]);
 }
 
 #[test]
@@ -514,7 +516,7 @@ fn flags_win_over_variables_and_variables_over_the_file() {
         ("QWERQ_VISIBILITY_TIMEOUT", "8s"),
     ];
     let broker = Broker::start_with(&["--visibility-timeout", "9s"], &environment);
-    done(&broker, &["queue", "create", "q"]);
+    run_ok(&broker, &["queue", "create", "q"]);
     let options = json_lines(&broker, &["queue", "info", "q", "--json"])[0]["options"].clone();
     assert_eq!(
         (&options["max_deliveries"], &options["max_messages"]),
@@ -632,7 +634,7 @@ fn an_empty_directory_is_small_and_a_message_survives_a_kill() {
 fn four_consumers_in_two_groups_see_every_message_once_a_group() {
     const MESSAGES: usize = 40;
     let broker = Broker::start(&[]);
-    done(&broker, &["queue", "create", "orders"]);
+    run_ok(&broker, &["queue", "create", "orders"]);
     let (sender, lines) = mpsc::channel();
     let mut consumers = Vec::new();
     for group in ["billing", "billing", "mail", "mail"] {

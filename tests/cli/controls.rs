@@ -4,7 +4,7 @@ use qwerq_proto::{Opcode, wire};
 use serde_json::{Value, json};
 
 use crate::support::broker::Broker;
-use crate::support::cli::{contains_all, done, fails, json_lines, words};
+use crate::support::cli::{contains_all, fails, json_lines, run_ok, words};
 use crate::support::patience::until;
 use crate::support::raw::Raw;
 
@@ -13,7 +13,7 @@ fn with_groups() -> Broker {
     let broker = Broker::start(&[]);
     for line in ["queue create orders", "group create crm -q orders", "group create mail -q orders"]
     {
-        done(&broker, &words(line));
+        run_ok(&broker, &words(line));
     }
     broker
 }
@@ -44,10 +44,10 @@ fn fetch(raw: &mut Raw, group: &str, max: u32, wait_ms: u64) -> Vec<wire::Delive
 #[test]
 fn a_group_has_its_own_options_until_it_inherits_again() {
     let broker = with_groups();
-    done(&broker, &words("queue update orders --max-in-flight 9 --rate 5/s"));
+    run_ok(&broker, &words("queue update orders --max-in-flight 9 --rate 5/s"));
     let update = "group update crm -q orders --rate 100/s --max-in-flight none --max-deliveries 2 \
         --retry-backoff 2s";
-    assert_eq!(done(&broker, &words(update)), "group crm of orders is updated\n");
+    assert_eq!(run_ok(&broker, &words(update)), "group crm of orders is updated\n");
 
     let crm = group(&broker, "crm");
     let options = json!({"rate": "100/s", "max_in_flight": 0, "lane_rate": "none", "lane_max_in_flight": 0, "max_deliveries": 2,
@@ -65,7 +65,7 @@ fn a_group_has_its_own_options_until_it_inherits_again() {
         ])
     );
 
-    let info = done(&broker, &words("group info crm -q orders"))
+    let info = run_ok(&broker, &words("group info crm -q orders"))
         .split_whitespace()
         .collect::<Vec<_>>()
         .join(" ");
@@ -74,11 +74,11 @@ fn a_group_has_its_own_options_until_it_inherits_again() {
         &["rate 100/s group", "retry_backoff 2s..1m group", "visibility_timeout 30s queue"],
     );
     contains_all(
-        &done(&broker, &words("queue info orders")),
+        &run_ok(&broker, &words("queue info orders")),
         &["max_in_flight none (own), rate 100/s (own)", "max_in_flight 9, rate 5/s"],
     );
 
-    done(&broker, &words("group update crm -q orders --rate inherit --retry-backoff inherit"));
+    run_ok(&broker, &words("group update crm -q orders --rate inherit --retry-backoff inherit"));
     let crm = group(&broker, "crm");
     assert_eq!(
         (&crm["options"]["rate"], &crm["own_options"]),
@@ -97,7 +97,7 @@ fn a_group_has_its_own_options_until_it_inherits_again() {
 #[test]
 fn a_wrong_value_changes_nothing_and_creates_no_group() {
     let broker = with_groups();
-    done(&broker, &words("queue create log --mode stream"));
+    run_ok(&broker, &words("queue create log --mode stream"));
     for (exit, line, says) in [
         (2, "group update crm -q orders --max-in-flight 5 --rate 1/h", "less than one a minute"),
         (2, "group update crm -q orders --max-deliveries none", "whole number"),
@@ -119,8 +119,8 @@ fn a_wrong_value_changes_nothing_and_creates_no_group() {
 
     let crm = group(&broker, "crm");
     assert_eq!((&crm["own_options"], &crm["paused"]), (&json!([]), &json!(false)));
-    assert_eq!(done(&broker, &words("group list log --json")), "");
-    done(&broker, &words("group create reader -q log --rate 1/s"));
+    assert_eq!(run_ok(&broker, &words("group list log --json")), "");
+    run_ok(&broker, &words("group create reader -q log --rate 1/s"));
     assert_eq!(
         json_lines(&broker, &words("group list log --json"))[0]["own_options"],
         json!(["rate"])
@@ -130,10 +130,10 @@ fn a_wrong_value_changes_nothing_and_creates_no_group() {
 #[test]
 fn a_resume_names_the_pauses_that_remain_and_repeating_is_no_error() {
     let broker = with_groups();
-    assert_eq!(done(&broker, &words("queue resume orders")), "queue orders is resumed\n");
+    assert_eq!(run_ok(&broker, &words("queue resume orders")), "queue orders is resumed\n");
     for _ in 0..2 {
         assert_eq!(
-            done(&broker, &words("queue pause orders")),
+            run_ok(&broker, &words("queue pause orders")),
             "queue orders is paused until resumed\n"
         );
     }
@@ -142,7 +142,7 @@ fn a_resume_names_the_pauses_that_remain_and_repeating_is_no_error() {
         (recorded(&broker, "queue.pause").len(), recorded(&broker, "queue.resume").len()),
         (1, 0)
     );
-    let said = done(&broker, &words("group pause crm -q orders --for 1h"));
+    let said = run_ok(&broker, &words("group pause crm -q orders --for 1h"));
     let pauses = group(&broker, "crm")["pauses"].clone();
     assert_eq!(
         (&pauses[0], &pauses[1]["group"]),
@@ -160,14 +160,14 @@ fn a_resume_names_the_pauses_that_remain_and_repeating_is_no_error() {
                 + 3_500_000
     );
 
-    contains_all(&done(&broker, &words("queue list")), &["PAUSED", "until resumed"]);
-    contains_all(&done(&broker, &words("group list orders")), &["until resumed (queue)"]);
+    contains_all(&run_ok(&broker, &words("queue list")), &["PAUSED", "until resumed"]);
+    contains_all(&run_ok(&broker, &words("group list orders")), &["until resumed (queue)"]);
     contains_all(
-        &done(&broker, &words("group resume mail -q orders")),
+        &run_ok(&broker, &words("group resume mail -q orders")),
         &["queue orders is still paused until resumed", "queue resume orders"],
     );
     contains_all(
-        &done(&broker, &words("queue resume orders")),
+        &run_ok(&broker, &words("queue resume orders")),
         &["group crm of orders is still paused until 2"],
     );
     assert_eq!(
@@ -179,18 +179,18 @@ fn a_resume_names_the_pauses_that_remain_and_repeating_is_no_error() {
 #[test]
 fn a_pause_ends_by_itself_and_goes_with_its_group() {
     let broker = with_groups();
-    done(&broker, &words("group pause crm -q orders"));
+    run_ok(&broker, &words("group pause crm -q orders"));
     contains_all(
-        &done(&broker, &words("group pause crm -q orders --for 1ms")),
+        &run_ok(&broker, &words("group pause crm -q orders --for 1ms")),
         &["replaces its pause until resumed"],
     );
     until("the pause ends", || group(&broker, "crm")["paused"] == false);
     for line in ["group pause crm -q orders", "group seek crm -q orders --from end"] {
-        done(&broker, &words(line));
+        run_ok(&broker, &words(line));
     }
     assert_eq!(group(&broker, "crm")["paused"], true);
     for line in ["group delete crm -q orders", "group create crm -q orders"] {
-        done(&broker, &words(line));
+        run_ok(&broker, &words(line));
     }
     assert_eq!(group(&broker, "crm")["paused"], false);
 }
@@ -198,7 +198,7 @@ fn a_pause_ends_by_itself_and_goes_with_its_group() {
 #[test]
 fn a_pause_outlives_a_kill_stops_only_its_group_and_a_resume_wakes_its_consumer() {
     let mut broker = with_groups();
-    done(&broker, &words("group pause crm -q orders"));
+    run_ok(&broker, &words("group pause crm -q orders"));
     broker.kill();
     broker.restart();
     let mut raw = Raw::hello(broker.address);
@@ -207,15 +207,15 @@ fn a_pause_outlives_a_kill_stops_only_its_group_and_a_resume_wakes_its_consumer(
     worker.consume("orders", "crm", 10);
     assert_eq!((fetch(&mut raw, "crm", 10, 0).len(), fetch(&mut raw, "mail", 10, 0).len()), (0, 2));
     assert_eq!(group(&broker, "crm")["in_flight"], 0);
-    done(&broker, &words("group resume crm -q orders"));
+    run_ok(&broker, &words("group resume crm -q orders"));
     assert_eq!(worker.take(2).len(), 2);
 }
 
 #[test]
 fn the_limits_and_retry_rules_of_a_group_outlive_a_kill_and_reach_no_other_group() {
     let mut broker = with_groups();
-    done(&broker, &words("queue update orders --retry-backoff none --visibility-timeout 1h"));
-    done(
+    run_ok(&broker, &words("queue update orders --retry-backoff none --visibility-timeout 1h"));
+    run_ok(
         &broker,
         &words("group update crm -q orders --rate 10/s --max-deliveries 1 --visibility-timeout 2h"),
     );
@@ -251,7 +251,7 @@ fn a_burst_of_a_queue_a_group_or_a_lane_comes_at_once_and_is_stored() {
         "group create lanes -q slow --rate none --lane-rate 1/m",
         "lane update a -q slow -g lanes --burst 3",
     ] {
-        done(&broker, &words(line));
+        run_ok(&broker, &words(line));
     }
 
     let mut raw = Raw::hello(broker.address);

@@ -10,9 +10,9 @@ use rustix::process::Signal;
 
 use crate::support::broker::{Broker, binary};
 use crate::support::child::Finish;
-use crate::support::cli::{contains_all, done, json_lines, stderr};
+use crate::support::cli::{contains_all, json_lines, run_ok, stderr};
 use crate::support::http::ask;
-use crate::support::patience::Patient;
+use crate::support::patience::TimeoutReader;
 use crate::support::signal::signal;
 
 fn entries(folder: &std::path::Path) -> usize {
@@ -43,11 +43,11 @@ fn the_demo_has_a_past_ignores_the_users_settings_and_leaves_nothing() {
     let first = &json_lines(&demo, &["peek", "visits", "-n", "1"])[0];
     assert!(age_s(first) >= 29 * 60, "{first}");
 
-    done(&demo, &["publish", "fresh", "{}"]);
+    run_ok(&demo, &["publish", "fresh", "{}"]);
     let fresh = &json_lines(&demo, &["peek", "fresh"])[0];
     assert!(age_s(fresh) + 29 * 60 <= age_s(first), "{fresh}");
     contains_all(
-        &done(&demo, &["dlq", "list", "refunds", "--json"]),
+        &run_ok(&demo, &["dlq", "list", "refunds", "--json"]),
         &["partner answered 502", "timeout after", "no such payment"],
     );
     let order = [
@@ -57,12 +57,12 @@ fn the_demo_has_a_past_ignores_the_users_settings_and_leaves_nothing() {
         "inv-",
         "payments",
     ];
-    contains_all(&done(&demo, &["find", "4711"]), &order);
-    contains_all(&done(&demo, &["message", "list", "invoices"]), &["in-flight 40%"]);
+    contains_all(&run_ok(&demo, &["find", "4711"]), &order);
+    contains_all(&run_ok(&demo, &["message", "list", "invoices"]), &["in-flight 40%"]);
 
     assert_eq!((entries(demo.data()), entries(own.path())), (1, 0));
     demo.signal(Signal::INT);
-    assert!(demo.ended().success());
+    assert!(demo.wait_for_exit().success());
     assert_eq!(entries(demo.data()), 0);
 }
 
@@ -88,8 +88,10 @@ fn the_demo_prints_its_url_first_and_then_its_progress() {
         .stdout(Stdio::null())
         .stderr(Stdio::piped());
     let mut demo = command.spawn().expect("the binary starts");
-    let log =
-        Patient::new("the demo reports progress", demo.stderr.take().expect("stderr is piped"));
+    let log = TimeoutReader::new(
+        "the demo reports progress",
+        demo.stderr.take().expect("stderr is piped"),
+    );
     let mut lines = BufReader::new(log).lines().map(|line| line.expect("stderr is text"));
 
     let first = lines.next().expect("a first line");

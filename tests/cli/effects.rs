@@ -4,7 +4,7 @@ use qwerq_proto::{Opcode, wire};
 use serde_json::{Value, json};
 
 use crate::support::broker::Broker;
-use crate::support::cli::{contains_all, done, json_lines};
+use crate::support::cli::{contains_all, json_lines, run_ok};
 use crate::support::patience::until;
 use crate::support::raw::Raw;
 
@@ -12,7 +12,7 @@ use crate::support::raw::Raw;
 fn with_backlog(broker: &Broker) -> Raw {
     let mut raw = Raw::hello(broker.address);
     raw.publish_payloads("orders", &[&b"x"[..]; 10]);
-    done(broker, &["group", "create", "mail", "-q", "orders", "--from", "offset=6"]);
+    run_ok(broker, &["group", "create", "mail", "-q", "orders", "--from", "offset=6"]);
     let fetched = fetch(&mut raw, "billing", 3);
     raw.ack(&fetched[0]);
     raw.ack(&fetched[2]);
@@ -48,13 +48,13 @@ fn a_deletion_of_a_group_counts_its_messages_and_a_dry_run_changes_nothing() {
     let mut info = || wire::QueueInfo { oldest_wait_ms: None, ..raw.info("orders") };
     let before = info();
     assert_eq!(
-        done(&broker, &["group", "delete", "billing", "-q", "orders", "--dry-run"]),
+        run_ok(&broker, &["group", "delete", "billing", "-q", "orders", "--dry-run"]),
         "group billing of orders would be deleted\nit would drop 8 messages that it has not \
          settled; the queue would remove 4 messages\n"
     );
     assert_eq!((info(), recorded(&broker, "group.delete")), (before, Vec::new()));
     assert_eq!(
-        done(&broker, &["group", "delete", "billing", "-q", "orders"]),
+        run_ok(&broker, &["group", "delete", "billing", "-q", "orders"]),
         "group billing of orders is deleted\nit drops 8 messages that it has not settled; the \
          queue removes 4 messages\n"
     );
@@ -65,7 +65,7 @@ fn a_deletion_of_a_group_counts_its_messages_and_a_dry_run_changes_nothing() {
 
     // A queue without groups keeps its messages.
     contains_all(
-        &done(&broker, &["group", "delete", "mail", "-q", "orders"]),
+        &run_ok(&broker, &["group", "delete", "mail", "-q", "orders"]),
         &["drops 4 messages", "removes 0 messages"],
     );
     assert_eq!(raw.info("orders").depth, 4);
@@ -76,7 +76,7 @@ fn a_seek_counts_what_it_skips_and_what_comes_again() {
     let broker = Broker::start(&[]);
     let mut raw = with_backlog(&broker);
     let seek = |group, from, more: &[&str]| {
-        done(&broker, &[&["group", "seek", group, "-q", "orders", "--from", from], more].concat())
+        run_ok(&broker, &[&["group", "seek", group, "-q", "orders", "--from", from], more].concat())
     };
     contains_all(
         &seek("billing", "offset=7", &["--dry-run"]),
@@ -97,7 +97,7 @@ fn a_seek_counts_what_it_skips_and_what_comes_again() {
 fn a_group_stays_while_it_holds_a_lease_and_its_expiry_is_recorded_with_the_count() {
     let broker = Broker::start(&[]);
     let mut raw = with_backlog(&broker);
-    done(&broker, &["queue", "update", "orders", "--group-expiry", "1ms"]);
+    run_ok(&broker, &["queue", "update", "orders", "--group-expiry", "1ms"]);
     until("the group without a lease expires", || raw.info("orders").groups.len() < 2);
     assert_eq!(raw.info("orders").groups[0].name, "billing");
     let expired = recorded(&broker, "group.delete").remove(0);
@@ -122,7 +122,8 @@ fn an_update_says_which_stored_messages_it_does_not_reach_or_removes() {
         &failed,
         wire::Settle { delay_ms: Some(3_600_000), ..wire::Settle::default() },
     );
-    let update = |flags: &[&str]| done(&broker, &[&["queue", "update", "orders"], flags].concat());
+    let update =
+        |flags: &[&str]| run_ok(&broker, &[&["queue", "update", "orders"], flags].concat());
     assert_eq!(update(&["--delay", "1h", "--max-messages", "2"]), "queue orders is updated\n");
     for (flags, note) in [
         (

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::support::broker::{Broker, binary};
 use crate::support::child::Finish;
-use crate::support::cli::{contains_all, done, fails, json_lines, stdout, words};
+use crate::support::cli::{contains_all, fails, json_lines, run_ok, stdout, words};
 use crate::support::raw::Raw;
 
 /// Gives `orders` a dead letter of the group `billing` for each error.
@@ -70,7 +70,7 @@ fn kinds_are_counted_over_many_steps_and_one_is_listed_redriven_or_purged() {
         json!([[1_908, "order <*> not in region <*>"], [212, "partner answered 502"]])
     );
 
-    let listed = done(&broker, &words("dlq list orders --by-error -g billing"));
+    let listed = run_ok(&broker, &words("dlq list orders --by-error -g billing"));
     contains_all(
         &listed,
         &[
@@ -89,16 +89,16 @@ fn kinds_are_counted_over_many_steps_and_one_is_listed_redriven_or_purged() {
 
     reject(&broker, &["partner answered 503".to_owned()]);
     contains_all(
-        &done(&broker, &["dlq", "purge", "orders", "--error", "partner answered 502"]),
+        &run_ok(&broker, &["dlq", "purge", "orders", "--error", "partner answered 502"]),
         &["removed 212 "],
     );
-    contains_all(&done(&broker, &["dlq", "purge", "orders", "--error", ""]), &["removed 0 "]);
+    contains_all(&run_ok(&broker, &["dlq", "purge", "orders", "--error", ""]), &["removed 0 "]);
     contains_all(
-        &done(&broker, &["dlq", "redrive", "orders", "--error", "order <*> not in region <*>"]),
+        &run_ok(&broker, &["dlq", "redrive", "orders", "--error", "order <*> not in region <*>"]),
         &["redrove 1908 "],
     );
     assert_eq!(kinds(&broker), json!([[1, "partner answered 503"]]));
-    contains_all(&done(&broker, &words("audit")), &["dlq.purge", "partner answered 502"]);
+    contains_all(&run_ok(&broker, &words("audit")), &["dlq.purge", "partner answered 502"]);
 }
 
 #[test]
@@ -112,14 +112,14 @@ fn the_printed_command_works_in_a_shell_whatever_the_error_is() {
         "注文<*>",
     ];
     reject(&broker, &errors.map(str::to_owned));
-    let listed = done(&broker, &words("dlq list orders --by-error"));
+    let listed = run_ok(&broker, &words("dlq list orders --by-error"));
     assert!(listed.lines().count() == 11 && !listed.contains(['\u{1b}', '\u{202e}']), "{listed}");
     for command in listed.lines().filter_map(|line| line.strip_prefix("    qwer-q ")) {
         let mut shell = Command::new("sh");
-        broker.tell(shell.args(["-c", &format!("\"$0\" {command}"), binary()]));
+        broker.configure_client(shell.args(["-c", &format!("\"$0\" {command}"), binary()]));
         contains_all(&stdout(&shell.finish()), &["redrove 1 "]);
     }
-    assert_eq!(done(&broker, &words("dlq list orders --by-error")), "no dead letters\n");
+    assert_eq!(run_ok(&broker, &words("dlq list orders --by-error")), "no dead letters\n");
 }
 
 #[test]
@@ -151,8 +151,8 @@ fn a_redrive_keeps_its_rate_and_ends_although_its_messages_fail_again() {
                 );
             }
         });
-        contains_all(&done(&broker, &words("dlq redrive orders --rate 20/s")), &["redrove 12 "]);
+        contains_all(&run_ok(&broker, &words("dlq redrive orders --rate 20/s")), &["redrove 12 "]);
     });
     assert!(began.elapsed() >= Duration::from_millis(500), "six steps of two have five pauses");
-    contains_all(&done(&broker, &words("dlq redrive orders --rate 20/s -n 3")), &["redrove 3 "]);
+    contains_all(&run_ok(&broker, &words("dlq redrive orders --rate 20/s -n 3")), &["redrove 3 "]);
 }

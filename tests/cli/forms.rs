@@ -7,7 +7,7 @@ use std::process::{Command, Output, Stdio};
 
 use crate::support::broker::{Broker, binary};
 use crate::support::child::Finish;
-use crate::support::cli::{contains_all, data, done, fails, json_lines, stderr};
+use crate::support::cli::{contains_all, data, fails, json_lines, run_ok, stderr};
 use serde_json::json;
 
 /// What Notepad, Excel and PowerShell make of a text.
@@ -40,7 +40,7 @@ fn with_bytes(broker: &Broker, args: &[&str], input: &[u8]) -> Output {
 #[test]
 fn lines_are_the_same_messages_in_every_form() {
     let broker = Broker::start(&[]);
-    done(&broker, &["schema", "register", "orders", "-p", &data("order.proto"), "-m", "t.Order"]);
+    run_ok(&broker, &["schema", "register", "orders", "-p", &data("order.proto"), "-m", "t.Order"]);
     for (queue, member) in [("orders", "body"), ("plain", "payload_text")] {
         for input in forms("{\"id\": \"Käse\"}\n{\"id\": \"b\"}\n") {
             for atomic in [&[][..], &["--atomic"]] {
@@ -113,7 +113,7 @@ fn settings_and_tokens_are_read_in_every_form() {
             "--auth-token-file",
             &write("token", &token),
         ]);
-        done(&broker, &["queue", "create", "q", "--auth-token", "s3cret"]);
+        run_ok(&broker, &["queue", "create", "q", "--auth-token", "s3cret"]);
         // As `$(cat token)` gives it.
         let variable = String::from_utf8(token).unwrap_or_else(|_| "s3cret".to_owned());
         let mut info = broker.command(&["queue", "info", "q"]);
@@ -127,7 +127,7 @@ fn settings_and_tokens_are_read_in_every_form() {
 #[test]
 fn one_reason_is_told_once_with_the_lines_that_it_is_about() {
     let broker = Broker::start(&[]);
-    done(&broker, &["schema", "register", "orders", "-p", &data("order.proto"), "-m", "t.Order"]);
+    run_ok(&broker, &["schema", "register", "orders", "-p", &data("order.proto"), "-m", "t.Order"]);
     let lines = "{\"idd\": 1}\n".repeat(500) + "{\"id\": \"a\"}\n" + &"{\"idd\": 1}\n".repeat(500);
     let refused = with_bytes(&broker, &["publish", "orders", "--atomic"], lines.as_bytes());
     let said = stderr(&refused);

@@ -4,7 +4,7 @@ use qwerq_proto::{Opcode, wire};
 use serde_json::{Value, json};
 
 use crate::support::broker::Broker;
-use crate::support::cli::{contains_all, done, fails, json_lines, words};
+use crate::support::cli::{contains_all, fails, json_lines, run_ok, words};
 use crate::support::patience::until;
 use crate::support::raw::{Raw, header};
 
@@ -75,7 +75,7 @@ fn a_list_says_who_holds_a_message_since_when_and_why_another_has_failed() {
 
     worker.settle(Opcode::ExtendVisibility, &delivered[1], wire::Settle::default());
     assert_eq!(json(&broker, "message list orders -g billing --state in-flight"), all[1..]);
-    let table = done(&broker, &words("message list orders -g billing"));
+    let table = run_ok(&broker, &words("message list orders -g billing"));
     contains_all(
         &table,
         &["HELD SINCE", "NEXT ATTEMPT", "ada", r"partner answered 502\n\u001b[2J"],
@@ -86,21 +86,21 @@ fn a_list_says_who_holds_a_message_since_when_and_why_another_has_failed() {
         &fails(&broker, 1, &words("message list orders -g biling")),
         &["group-not-found", "billing"],
     );
-    done(&broker, &words("queue purge orders --yes"));
+    run_ok(&broker, &words("queue purge orders --yes"));
     assert_eq!(json(&broker, "message list orders"), Vec::<Value>::new());
 }
 
 #[test]
 fn a_message_is_shown_with_each_way_in_which_it_has_failed_until_it_is_settled() {
     let broker = Broker::start(PATIENT);
-    done(&broker, &words("queue create orders"));
-    done(&broker, &words("group create audit -q orders"));
+    run_ok(&broker, &words("queue create orders"));
+    run_ok(&broker, &words("group create audit -q orders"));
     publish(&broker, ["ada"]);
     let mut worker = consumer(&broker, "billing", 1);
     let first = worker.take_one();
     nack(&mut worker, &first, &"no such customer ".repeat(1_000));
     for attempt in [2, 3] {
-        done(&broker, &words("message retry orders -g billing --seq 0"));
+        run_ok(&broker, &words("message retry orders -g billing --seq 0"));
         assert_eq!(worker.take_one().attempt, attempt);
     }
 
@@ -151,15 +151,15 @@ fn a_message_is_shown_with_each_way_in_which_it_has_failed_until_it_is_settled()
 
     let id = shown["id"].as_str().expect("an id");
     contains_all(
-        &done(&broker, &words(&format!("message show orders --id {id}"))),
+        &run_ok(&broker, &words(&format!("message show orders --id {id}"))),
         &["paid", "group audit: waiting", "attempt 5 is due", "timeout"],
     );
     contains_all(
-        &done(&broker, &words("message retry orders -g billing --seq 0")),
+        &run_ok(&broker, &words("message retry orders -g billing --seq 0")),
         &["is due now", "no consumer"],
     );
 
-    done(&broker, &words(&format!("message drop orders -g billing --id {id}")));
+    run_ok(&broker, &words(&format!("message drop orders -g billing --id {id}")));
     assert_eq!(
         fields(&[state("message show orders -g billing --seq 0")], &["state", "failures"]),
         json!([["settled", []]])
@@ -169,8 +169,8 @@ fn a_message_is_shown_with_each_way_in_which_it_has_failed_until_it_is_settled()
 #[test]
 fn a_hanging_handler_loses_its_message_for_good_and_nothing_else_changes() {
     let mut broker = Broker::start(PATIENT);
-    done(&broker, &words("queue create orders --max-in-flight 1 --on-failure retry-forever"));
-    done(&broker, &words("group create audit -q orders"));
+    run_ok(&broker, &words("queue create orders --max-in-flight 1 --on-failure retry-forever"));
+    run_ok(&broker, &words("group create audit -q orders"));
     publish(&broker, ["ada"; 4]);
     let mut worker = consumer(&broker, "billing", 1);
     let hanging = worker.take_one();
@@ -183,10 +183,10 @@ fn a_hanging_handler_loses_its_message_for_good_and_nothing_else_changes() {
     let (late, _) = worker.settle(Opcode::Ack, &hanging, wire::Settle::default());
     assert_eq!((next.seq, late.settled, late.refused.len()), (1, 0, 1));
     nack(&mut worker, &next, "no such customer");
-    done(&broker, &words("message reject orders -g billing --seq 1"));
+    run_ok(&broker, &words("message reject orders -g billing --seq 1"));
     assert_eq!(worker.take_one().seq, 2);
-    done(&broker, &words("message reject orders -g billing --seq 3 --reason duplicate"));
-    done(&broker, &words("message retry orders -g billing --seq 2"));
+    run_ok(&broker, &words("message reject orders -g billing --seq 3 --reason duplicate"));
+    run_ok(&broker, &words("message retry orders -g billing --seq 2"));
 
     broker.kill();
     broker.restart();
@@ -194,7 +194,7 @@ fn a_hanging_handler_loses_its_message_for_good_and_nothing_else_changes() {
     assert_eq!((again.seq, again.attempt), (2, 2));
     assert_eq!(json(&broker, "group info audit -q orders")[0]["lag"], 4);
 
-    let letters = Raw::hello(broker.address).letters("orders");
+    let letters = Raw::hello(broker.address).dead_letters("orders");
     let told: Vec<_> = letters
         .iter()
         .map(|letter| {
@@ -210,7 +210,7 @@ fn a_hanging_handler_loses_its_message_for_good_and_nothing_else_changes() {
         ]
     );
 
-    let audit = done(&broker, &words("audit"));
+    let audit = run_ok(&broker, &words("audit"));
     contains_all(
         &audit,
         &["message.drop", "message.reject", "message.retry", "billing", "in-flight", "duplicate"],
@@ -220,16 +220,16 @@ fn a_hanging_handler_loses_its_message_for_good_and_nothing_else_changes() {
 #[test]
 fn a_change_that_does_not_apply_says_why_and_changes_nothing() {
     let broker = Broker::start(PATIENT);
-    done(&broker, &words("queue create orders"));
-    done(&broker, &words("group create billing -q orders"));
+    run_ok(&broker, &words("queue create orders"));
+    run_ok(&broker, &words("group create billing -q orders"));
     publish(&broker, ["", ""]);
-    done(&broker, &words("message reject orders --seq 0"));
-    done(&broker, &words("group create audit -q orders"));
+    run_ok(&broker, &words("message reject orders --seq 0"));
+    run_ok(&broker, &words("group create audit -q orders"));
     contains_all(
         &fails(&broker, 1, &words("message drop orders.dlq --seq 0")),
         &["group-required", "no group", "group create"],
     );
-    done(&broker, &words("group create repair -q orders.dlq"));
+    run_ok(&broker, &words("group create repair -q orders.dlq"));
     for (line, said) in [
         (
             "message reject orders -g billing --seq 0",
@@ -273,12 +273,12 @@ fn a_change_that_does_not_apply_says_why_and_changes_nothing() {
     assert_eq!(
         (
             json(&broker, "group info billing -q orders")[0]["lag"].clone(),
-            raw.letters("orders").len()
+            raw.dead_letters("orders").len()
         ),
         (json!(1), 1)
     );
-    done(&broker, &words("message drop orders.dlq --seq 0"));
-    assert_eq!(raw.letters("orders").len(), 0);
+    run_ok(&broker, &words("message drop orders.dlq --seq 0"));
+    assert_eq!(raw.dead_letters("orders").len(), 0);
 }
 
 #[test]
@@ -298,14 +298,14 @@ fn an_ack_that_is_being_written_wins() {
     qwerq_proto::encode_frame(&mut frames, Opcode::MessageReject, None, &name);
     assert!(worker.write(&frames));
     assert_eq!(worker.expect_error("wrong-message-state").details["state"], "settled");
-    assert_eq!(worker.letters("orders").len(), 0);
+    assert_eq!(worker.dead_letters("orders").len(), 0);
 }
 
 #[test]
 fn lists_and_searches_go_on_over_pages_and_groups() {
     let broker = Broker::start(PATIENT);
-    done(&broker, &words("queue create orders"));
-    done(&broker, &words("group create mail -q orders"));
+    run_ok(&broker, &words("queue create orders"));
+    run_ok(&broker, &words("group create mail -q orders"));
     publish(&broker, [""; 2_100]);
     let mut workers = [consumer(&broker, "billing", 1_500), consumer(&broker, "mail", 700)];
     let held = workers[0].take(1_500);

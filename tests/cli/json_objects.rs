@@ -3,20 +3,23 @@
 use serde_json::Value;
 
 use crate::support::broker::Broker;
-use crate::support::cli::{data, done, json_lines, words};
+use crate::support::cli::{data, json_lines, run_ok, words};
 use crate::support::http::ask;
 
 #[test]
 fn an_object_of_the_command_line_has_all_that_rest_has() {
     let broker = Broker::start(&[]);
-    done(&broker, &["contract", "register", "orders", "-p", &data("order.proto"), "-m", "t.Order"]);
-    done(&broker, &words("group create orders -g billing"));
+    run_ok(
+        &broker,
+        &["contract", "register", "orders", "-p", &data("order.proto"), "-m", "t.Order"],
+    );
+    run_ok(&broker, &words("group create orders -g billing"));
     for flags in ["--key a", "--lane b --priority 7", "--delay 1h --delay-key c"] {
-        done(&broker, &words(&format!("publish orders {{}} {flags}")));
+        run_ok(&broker, &words(&format!("publish orders {{}} {flags}")));
     }
 
-    done(&broker, &words("message reject orders --seq 0"));
-    done(&broker, &words("schedule create nightly -q orders --cron @yearly --body {}"));
+    run_ok(&broker, &words("message reject orders --seq 0"));
+    run_ok(&broker, &words("schedule create nightly -q orders --cron @yearly --body {}"));
     for (line, path, pointer, except) in [
         ("queue info orders --json", "queues/orders", "", "oldest_wait_ms"),
         ("group info orders -g billing --json", "queues/orders/groups/billing", "", ""),

@@ -5,7 +5,7 @@ use qwerq_proto::{Opcode, wire};
 use serde_json::{Value, json};
 
 use crate::support::broker::Broker;
-use crate::support::cli::{contains_all, done, fails, json_lines, words};
+use crate::support::cli::{contains_all, fails, json_lines, run_ok, words};
 use crate::support::project::register;
 use crate::support::raw::Raw;
 
@@ -48,9 +48,9 @@ fn the_largest_lanes_are_listed_for_one_group_or_for_all() {
         json!([["a", 3, 0], ["b", 2, 0], ["", 1, 0]])
     );
 
-    contains_all(&done(&broker, &words("lane list -q mails -n 2")), &["2 of 3 lanes"]);
-    done(&broker, &words("group create late -q mails --from offset=5"));
-    done(&broker, &words("group create sender -q mails"));
+    contains_all(&run_ok(&broker, &words("lane list -q mails -n 2")), &["2 of 3 lanes"]);
+    run_ok(&broker, &words("group create late -q mails --from offset=5"));
+    run_ok(&broker, &words("group create sender -q mails"));
     let leased = fetch(&mut raw, "sender", 6);
     raw.ack(leased.iter().find(|message| message.lane.is_empty()).expect("all are leased"));
     assert_eq!(
@@ -64,9 +64,9 @@ fn the_largest_lanes_are_listed_for_one_group_or_for_all() {
 #[test]
 fn a_list_says_that_delayed_messages_fill_lanes() {
     let broker = Broker::start(&["--lane-max-messages", "1"]);
-    done(&broker, &words("publish mails --lane a --delay 1h later"));
+    run_ok(&broker, &words("publish mails --lane a --delay 1h later"));
     contains_all(
-        &done(&broker, &words("lane list mails")),
+        &run_ok(&broker, &words("lane list mails")),
         &["delayed messages (1)", "`qwer-q peek mails --delayed`"],
     );
 }
@@ -79,7 +79,7 @@ fn a_count_of_many_turns_finds_the_largest_lanes_and_those_with_an_exception() {
         (0..30_000).map(|n| if n % 100 == 99 { 7 } else { n % 10_000 }),
     );
     for lane in ["9998", "nobody"] {
-        done(&broker, &["lane", "pause", lane, "-q", "mails"]);
+        run_ok(&broker, &["lane", "pause", lane, "-q", "mails"]);
     }
     assert_eq!(
         listed(&broker, "lane list mails -n 2 --json"),
@@ -100,7 +100,7 @@ fn an_exception_of_a_group_wins_over_one_for_all_groups() {
         "lane update -7 -q mails -g sender --max-in-flight none",
         "lane pause -7 -q mails -g sender",
     ] {
-        done(&broker, &words(line));
+        run_ok(&broker, &words(line));
     }
 
     let lane = |group: &str| {
@@ -118,14 +118,14 @@ fn an_exception_of_a_group_wins_over_one_for_all_groups() {
     );
 
     contains_all(
-        &done(&broker, &words("lane list mails")),
+        &run_ok(&broker, &words("lane list mails")),
         &["max_in_flight 20 (own), rate 9/s", "group sender has own limits"],
     );
     contains_all(
-        &done(&broker, &words("lane resume -7 -q mails")),
+        &run_ok(&broker, &words("lane resume -7 -q mails")),
         &["lane -7 of group sender of mails is still paused"],
     );
-    done(&broker, &words("lane update -7 -q mails --max-in-flight inherit"));
+    run_ok(&broker, &words("lane update -7 -q mails --max-in-flight inherit"));
     assert_eq!(listed(&broker, "lane list mails -g audit --json"), json!([]));
 }
 
@@ -136,12 +136,12 @@ fn a_paused_lane_holds_up_no_other_and_its_name_may_be_any_text() {
     let odd = "a\u{1b}[2J\nforged";
     publish(&mut raw, [odd, "", "b"]);
     assert_eq!(
-        done(&broker, &["lane", "pause", "", "-q", "mails"]),
+        run_ok(&broker, &["lane", "pause", "", "-q", "mails"]),
         "lane '' of mails is paused until resumed\n"
     );
 
     let said = [&["lane", "pause", odd, "-q", "mails"][..], &["lane", "list", "mails"], &["audit"]]
-        .map(|args| done(&broker, args));
+        .map(|args| run_ok(&broker, args));
     for said in said {
         assert!(said.contains(r#""a\u001b[2J\nforged""#) && !said.contains('\u{1b}'), "{said}");
     }
@@ -150,7 +150,7 @@ fn a_paused_lane_holds_up_no_other_and_its_name_may_be_any_text() {
         fetch(&mut raw, "sender", 3).iter().map(|message| &message.lane).collect::<Vec<_>>(),
         ["b"]
     );
-    done(&broker, &["lane", "resume", odd, "-q", "mails"]);
+    run_ok(&broker, &["lane", "resume", odd, "-q", "mails"]);
     assert_eq!(
         fetch(&mut raw, "sender", 3).iter().map(|message| &message.lane).collect::<Vec<_>>(),
         [odd]
@@ -164,7 +164,7 @@ fn streams_dead_letters_long_names_and_too_many_exceptions_are_refused() {
     publish(&mut raw, ["a"]);
     let failed = fetch(&mut raw, "sender", 1).remove(0);
     raw.settle(Opcode::Reject, &failed, wire::Settle::default());
-    done(&broker, &words("queue create log --mode stream"));
+    run_ok(&broker, &words("queue create log --mode stream"));
     for queue in ["log", "mails.dlq"] {
         for line in
             ["lane list -q", "lane pause a -q", "lane resume a -q", "lane update a --rate 1/s -q"]
@@ -198,7 +198,7 @@ fn streams_dead_letters_long_names_and_too_many_exceptions_are_refused() {
         "lane resume 6 -q mails",
         "lane pause new -q mails",
     ] {
-        done(&broker, &words(line));
+        run_ok(&broker, &words(line));
     }
 }
 
@@ -206,7 +206,7 @@ fn streams_dead_letters_long_names_and_too_many_exceptions_are_refused() {
 fn a_lane_from_an_enum_or_an_integer_is_found_by_what_people_write() {
     let broker = Broker::start(&["--visibility-timeout", "1h"]);
     let mut raw = Raw::hello(broker.address);
-    let run = |line: &str| done(&broker, &words(line));
+    let run = |line: &str| run_ok(&broker, &words(line));
     register(
         &broker,
         "mails",

@@ -6,7 +6,7 @@ use std::process::Stdio;
 use crate::support::broker::Broker;
 use crate::support::child::Finish;
 use crate::support::cli::{
-    contains_all, data, done, fails, json_lines, payload, stderr, stdout, with_stdin,
+    contains_all, data, fails, json_lines, payload, run_ok, stderr, stdout, with_stdin,
 };
 use crate::support::patience::until;
 use serde_json::{Value, json};
@@ -35,7 +35,7 @@ fn a_known_idempotency_key_stores_nothing_and_says_so() {
     assert_eq!((&first["duplicate"], &second["duplicate"]), (&json!(false), &json!(true)));
     assert_eq!((&second["id"], &second["seq"]), (&first["id"], &json!(0)));
 
-    let said = done(&broker, &["publish", "-q", "q", "--body", "c", "--idempotency-key", "k-1"]);
+    let said = run_ok(&broker, &["publish", "-q", "q", "--body", "c", "--idempotency-key", "k-1"]);
     contains_all(&said, &["was published before", "position 0", "idempotency key"]);
     let lines =
         with_stdin(&broker, &["publish", "-q", "q", "--idempotency-key", "k-2"], "a\nb\nc\n");
@@ -46,8 +46,8 @@ fn a_known_idempotency_key_stores_nothing_and_says_so() {
 #[test]
 fn lane_and_priority_are_printed_by_peek_consume_and_dlq() {
     let broker = Broker::start(&[]);
-    done(&broker, &["publish", "q", "plain"]);
-    done(&broker, &["publish", "q", "last", "--lane", "acme", "--priority", "0"]);
+    run_ok(&broker, &["publish", "q", "plain"]);
+    run_ok(&broker, &["publish", "q", "last", "--lane", "acme", "--priority", "0"]);
     let told = |args: &[&str]| -> Vec<Value> {
         json_lines(&broker, args)
             .iter()
@@ -57,11 +57,11 @@ fn lane_and_priority_are_printed_by_peek_consume_and_dlq() {
     let expected = [json!([null, null]), json!(["acme", 0])];
     assert_eq!(told(&["peek", "q"]), expected);
     assert_eq!(told(&["consume", "q", "-n", "1", "--reject", "no"]), expected[..1]);
-    assert!(!done(&broker, &["dlq", "list", "q"]).contains("LANE"));
+    assert!(!run_ok(&broker, &["dlq", "list", "q"]).contains("LANE"));
     assert_eq!(told(&["consume", "q", "-n", "1", "--reject", "no"]), expected[1..]);
     assert_eq!(told(&["dlq", "peek", "q"]), expected);
     assert_eq!(told(&["dlq", "list", "q", "--json"]), [json!([null, 4]), json!(["acme", 0])]);
-    contains_all(&done(&broker, &["dlq", "list", "q"]), &["LANE", "PRIORITY", "acme"]);
+    contains_all(&run_ok(&broker, &["dlq", "list", "q"]), &["LANE", "PRIORITY", "acme"]);
 }
 
 #[test]
@@ -76,7 +76,7 @@ fn publish_says_when_it_has_replaced_a_delayed_message() {
         "published 2 messages, 2 of them in place of a delayed message\n"
     );
     contains_all(
-        &done(&broker, &["publish", "q", "now", "--delay-key", "k"]),
+        &run_ok(&broker, &["publish", "q", "now", "--delay-key", "k"]),
         &["position 0", "it replaced the message with the same delay key"],
     );
     assert_eq!(json_lines(&broker, &["peek", "q"])[0]["delay_key"], "k");
@@ -106,7 +106,7 @@ fn the_version_of_the_contract_is_told() {
     let receipt =
         json_lines(&broker, &["publish", "-q", "plain", "--body", "x", "--json"]).remove(0);
     assert_eq!(receipt["version"], Value::Null);
-    done(
+    run_ok(
         &broker,
         &["schema", "register", "-q", "orders", "-p", &data("order.proto"), "-m", "t.Order"],
     );
@@ -119,7 +119,7 @@ fn the_version_of_the_contract_is_told() {
 #[test]
 fn atomic_lines_are_stored_all_or_none() {
     let broker = Broker::start(&[]);
-    done(
+    run_ok(
         &broker,
         &["schema", "register", "-q", "legacy", "-p", &data("legacy.proto"), "-m", "t2.R"],
     );
@@ -186,8 +186,8 @@ fn atomic_lines_are_stored_all_or_none() {
 #[test]
 fn a_nacked_message_comes_again_after_the_delay_that_was_given() {
     let broker = Broker::start(&[]);
-    done(&broker, &["queue", "create", "jobs", "--retry-backoff", "1h..2h"]);
-    done(&broker, &["publish", "-q", "jobs", "--body", "x"]);
+    run_ok(&broker, &["queue", "create", "jobs", "--retry-backoff", "1h..2h"]);
+    run_ok(&broker, &["publish", "-q", "jobs", "--body", "x"]);
     assert_eq!(
         json_lines(&broker, &["consume", "-q", "jobs", "-n", "1", "--nack", "--delay", "0"])[0]["attempt"],
         1
@@ -204,7 +204,7 @@ fn from_decides_where_a_new_group_begins_and_is_ignored_for_one_that_exists() {
     let broker = Broker::start(&[]);
     assert_eq!(with_stdin(&broker, &["publish", "-q", "q"], "a\nb\nc\n").status.code(), Some(0));
     // Without it the messages go when the first group is done.
-    done(&broker, &["group", "create", "keeper", "-q", "q"]);
+    run_ok(&broker, &["group", "create", "keeper", "-q", "q"]);
     let from = |group: &'static str, from: &'static str, n: &'static str| {
         ["consume", "-q", "q", "-g", group, "--from", from, "-n", n]
     };
@@ -266,8 +266,8 @@ fn what_does_not_go_together_is_wrong_usage() {
 fn a_rejected_message_goes_where_the_queue_sends_failures() {
     let broker = Broker::start(&[]);
     for (queue, on_failure, letters) in [("kept", "dlq", 1), ("gone", "drop", 0)] {
-        done(&broker, &["queue", "create", queue, "--on-failure", on_failure]);
-        done(&broker, &["publish", "-q", queue, "--body", "x"]);
+        run_ok(&broker, &["queue", "create", queue, "--on-failure", on_failure]);
+        run_ok(&broker, &["publish", "-q", queue, "--body", "x"]);
         assert_eq!(
             json_lines(
                 &broker,
@@ -292,7 +292,7 @@ fn a_rejected_message_goes_where_the_queue_sends_failures() {
 #[test]
 fn a_message_that_is_left_stays_leased_after_the_command_has_ended() {
     let broker = Broker::start(&[]);
-    done(&broker, &["queue", "create", "held", "--visibility-timeout", "1h"]);
+    run_ok(&broker, &["queue", "create", "held", "--visibility-timeout", "1h"]);
     let lines = with_stdin(&broker, &["publish", "-q", "held"], "a\nb\n");
     assert_eq!(lines.status.code(), Some(0));
     let left = json_lines(&broker, &["consume", "-q", "held", "-n", "1", "--leave"]).remove(0);
@@ -308,23 +308,23 @@ fn a_message_that_is_left_stays_leased_after_the_command_has_ended() {
     let next = json_lines(&broker, &["consume", "-q", "held", "-n", "1"]).remove(0);
     assert_eq!((&next["seq"], next.get("lease_id")), (&json!(1), None));
 
-    done(&broker, &["queue", "create", "brief", "--visibility-timeout", "2s"]);
-    done(&broker, &["publish", "-q", "brief", "--body", "x"]);
+    run_ok(&broker, &["queue", "create", "brief", "--visibility-timeout", "2s"]);
+    run_ok(&broker, &["publish", "-q", "brief", "--body", "x"]);
     json_lines(&broker, &["consume", "-q", "brief", "-n", "1", "--leave"]);
     assert_eq!(
         json_lines(&broker, &["consume", "-q", "brief", "-n", "1"])[0]["attempt"],
         2,
         "its lease has run out"
     );
-    assert_eq!(done(&broker, &["consume", "-q", "brief", "--leave", "--wait", "1ms"]), "");
+    assert_eq!(run_ok(&broker, &["consume", "-q", "brief", "--leave", "--wait", "1ms"]), "");
 }
 
 #[test]
 fn a_tail_shows_what_comes_and_leaves_no_trace() {
     let broker = Broker::start(&[]);
     for (queue, mode) in [("jobs", "queue"), ("events", "stream")] {
-        done(&broker, &["queue", "create", queue, "--mode", mode]);
-        done(&broker, &["publish", "-q", queue, "--body", "before"]);
+        run_ok(&broker, &["queue", "create", queue, "--mode", mode]);
+        run_ok(&broker, &["publish", "-q", queue, "--body", "before"]);
         let mut tail = broker
             .command(&["consume", "-q", queue, "--tail", "-n", "1"])
             .stdout(Stdio::piped())
@@ -335,7 +335,7 @@ fn a_tail_shows_what_comes_and_leaves_no_trace() {
         until("the tail has shown one and ended", || {
             let has_ended = tail.try_wait().expect("it is ours").is_some();
             if !has_ended {
-                done(&broker, &["publish", "-q", queue, "--body", "x"]);
+                run_ok(&broker, &["publish", "-q", queue, "--body", "x"]);
             }
             has_ended
         });
@@ -355,7 +355,7 @@ fn a_tail_shows_what_comes_and_leaves_no_trace() {
 #[test]
 fn a_reader_of_a_stream_begins_where_it_is_told_and_leaves_nothing_behind() {
     let broker = Broker::start(&[]);
-    done(&broker, &["queue", "create", "events", "--mode", "stream"]);
+    run_ok(&broker, &["queue", "create", "events", "--mode", "stream"]);
     let lines: String = (0..300).map(|number| format!("m{number}\n")).collect();
     assert_eq!(with_stdin(&broker, &["publish", "-q", "events"], &lines).status.code(), Some(0));
     for _ in 0..2 {
@@ -381,7 +381,7 @@ fn a_reader_of_a_stream_begins_where_it_is_told_and_leaves_nothing_behind() {
         ["m0"]
     );
     assert_eq!(
-        done(&broker, &["consume", "-q", "events", "--wait", "100ms"]),
+        run_ok(&broker, &["consume", "-q", "events", "--wait", "100ms"]),
         "",
         "it begins at the end"
     );
@@ -401,21 +401,21 @@ fn a_delayed_message_has_no_seq_yet_and_comes_when_it_is_due() {
     assert_eq!(later["seq"], Value::Null);
 
     contains_all(
-        &done(
+        &run_ok(
             &broker,
             &["publish", "-q", "q", "--body", "much later", "--deliver-at", "2999-01-01T00:00:00Z"],
         ),
         &["delayed"],
     );
     for when in [["--delay", "1ms"], ["--deliver-at", "1970-01-01T00:00:00Z"]] {
-        done(&broker, &["publish", "-q", "q", "--body", "soon", when[0], when[1]]);
+        run_ok(&broker, &["publish", "-q", "q", "--body", "soon", when[0], when[1]]);
         assert_eq!(texts(&json_lines(&broker, &["consume", "-q", "q", "-n", "1"])), ["soon"]);
     }
 
     let facts = info(&broker, "q");
     assert_eq!((&facts["delayed"], &facts["depth"]), (&json!(2), &json!(2)));
     assert_eq!(
-        done(&broker, &["queue", "purge", "q", "--yes"]),
+        run_ok(&broker, &["queue", "purge", "q", "--yes"]),
         "removed 2 messages from queue q\n"
     );
 }
@@ -423,9 +423,9 @@ fn a_delayed_message_has_no_seq_yet_and_comes_when_it_is_due() {
 #[test]
 fn an_expired_message_becomes_a_dead_letter_where_the_queue_says_so() {
     let broker = Broker::start(&[]);
-    done(&broker, &["queue", "create", "q", "--on-expiry", "dlq"]);
-    done(&broker, &["group", "create", "g", "-q", "q"]);
-    done(&broker, &["publish", "-q", "q", "--body", "x", "--ttl", "1ms"]);
+    run_ok(&broker, &["queue", "create", "q", "--on-expiry", "dlq"]);
+    run_ok(&broker, &["group", "create", "g", "-q", "q"]);
+    run_ok(&broker, &["publish", "-q", "q", "--body", "x", "--ttl", "1ms"]);
     until("the message has expired", || info(&broker, "q")["depth"] == 0);
     assert_eq!(json_lines(&broker, &["dlq", "list", "-q", "q", "--json"])[0]["reason"], "expired");
 }
@@ -433,8 +433,8 @@ fn an_expired_message_becomes_a_dead_letter_where_the_queue_says_so() {
 #[test]
 fn an_invalid_message_may_go_to_the_dead_letters_and_the_receipt_says_so() {
     let broker = Broker::start(&[]);
-    done(&broker, &["queue", "create", "legacy", "--on-invalid", "dlq"]);
-    done(
+    run_ok(&broker, &["queue", "create", "legacy", "--on-invalid", "dlq"]);
+    run_ok(
         &broker,
         &["schema", "register", "-q", "legacy", "-p", &data("legacy.proto"), "-m", "t2.R"],
     );
@@ -443,7 +443,7 @@ fn an_invalid_message_may_go_to_the_dead_letters_and_the_receipt_says_so() {
     assert!(receipt["dead_lettered"].as_str().is_some_and(|why| why.contains("id")), "{receipt}");
 
     contains_all(
-        &done(&broker, &["publish", "-q", "legacy", "--hex", ""]),
+        &run_ok(&broker, &["publish", "-q", "legacy", "--hex", ""]),
         &["went to the dead letter queue"],
     );
     let lines =

@@ -8,14 +8,14 @@ use serde_json::{Value, json};
 
 use crate::support::broker::Broker;
 use crate::support::child::Finish;
-use crate::support::cli::{contains_all, done, fails, json_lines, stderr, stdout, with_stdin};
+use crate::support::cli::{contains_all, fails, json_lines, run_ok, stderr, stdout, with_stdin};
 
 fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()
 }
 
 fn run(broker: &Broker, line: &str) -> String {
-    done(broker, &words(line))
+    run_ok(broker, &words(line))
 }
 
 /// Runs `queue load` with a file on its stdin.
@@ -67,7 +67,7 @@ fn a_load_keeps_all_of_a_message_whatever_the_defaults_of_its_queue_and_the_form
     );
     run(&old, "publish q early --deliver-at 2999-01-01T00:00:00Z");
     run(&old, "publish q --hex 00ff0d0a -H z=1 -H a=ü --key k --priority 9");
-    done(&old, &["publish", "q", "--hex", ""]);
+    run_ok(&old, &["publish", "q", "--hex", ""]);
     let dump = run(&old, "queue dump q");
     let expected = messages(&dump);
     assert!(dump.is_ascii());
@@ -217,7 +217,7 @@ fn groups_dead_letters_contracts_and_expired_messages_are_reported() {
     let proto = tempfile::Builder::new().suffix(".proto").tempfile().expect("a temporary file");
     std::fs::write(&proto, "syntax = \"proto3\"; message A { bool b = 1; }")
         .expect("it is writable");
-    done(
+    run_ok(
         &broker,
         &[
             "schema",

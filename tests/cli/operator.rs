@@ -7,7 +7,7 @@
 use crate::support::broker::Broker;
 use crate::support::child::Finish;
 use crate::support::cli::{
-    contains_all, data, done, fails, json_lines, payload, stderr, stdout, with_stdin,
+    contains_all, data, fails, json_lines, payload, run_ok, stderr, stdout, with_stdin,
 };
 use crate::support::raw::Raw;
 use qwerq_proto::{Opcode, wire};
@@ -73,7 +73,7 @@ const OPTIONS: &[Case] = &[
 
 /// The facts of `queue info`, as a person reads them.
 fn shown(broker: &Broker, queue: &str) -> Vec<(String, String)> {
-    let text = done(broker, &["queue", "info", queue]);
+    let text = run_ok(broker, &["queue", "info", queue]);
     text.lines()
         .filter_map(|line| line.split_once(' '))
         .map(|(name, value)| (name.to_owned(), value.trim().to_owned()))
@@ -104,7 +104,7 @@ fn every_option_is_set_shown_changed_and_kept() {
     let run = |broker: &Broker, verb: &str, flags: &[String]| {
         let mut args = vec!["queue", verb, "jobs"];
         args.extend(flags.iter().map(String::as_str));
-        done(broker, &args)
+        run_ok(broker, &args)
     };
     assert_eq!(run(&broker, "create", &flags), "queue jobs is ready\n");
     assert_shown(&broker, "jobs", OPTIONS.iter().map(|option| (option.fact, option.first)));
@@ -122,7 +122,7 @@ fn every_option_is_set_shown_changed_and_kept() {
     broker.restart();
     assert_shown(&broker, "jobs", OPTIONS.iter().map(|option| (option.fact, option.changed)));
 
-    done(
+    run_ok(
         &broker,
         &[
             "queue",
@@ -166,15 +166,15 @@ fn what_cannot_be_undone_needs_yes_where_nobody_can_be_asked() {
 
     assert_eq!(info(&broker, "jobs")["depth"], 2, "nothing was done");
     assert_eq!(
-        done(&broker, &["queue", "purge", "jobs", "--yes"]),
+        run_ok(&broker, &["queue", "purge", "jobs", "--yes"]),
         "removed 2 messages from queue jobs\n"
     );
     assert_eq!(info(&broker, "jobs")["depth"], 0);
     assert_eq!(
-        done(&broker, &["queue", "purge", "-q", "jobs", "-y"]),
+        run_ok(&broker, &["queue", "purge", "-q", "jobs", "-y"]),
         "removed 0 messages from queue jobs\n"
     );
-    assert_eq!(done(&broker, &["queue", "delete", "jobs", "-y"]), "queue jobs is deleted\n");
+    assert_eq!(run_ok(&broker, &["queue", "delete", "jobs", "-y"]), "queue jobs is deleted\n");
     for verb in ["purge", "delete"] {
         contains_all(
             &fails(&broker, 1, &["queue", verb, "jobs", "--yes"]),
@@ -197,25 +197,25 @@ fn a_deleted_queue_leaves_its_dead_letters_unless_they_are_meant_too() {
     let kept =
         "queue jobs.dlq stays, with 1 dead letter; `qwer-q queue delete jobs.dlq` deletes it";
     assert_eq!(
-        done(&broker, &["queue", "delete", "jobs", "-y"]),
+        run_ok(&broker, &["queue", "delete", "jobs", "-y"]),
         format!("queue jobs is deleted\n{kept}\n")
     );
     assert_eq!(info(&broker, "jobs.dlq")["depth"], 1);
 
     with_a_letter();
     assert_eq!(
-        done(&broker, &["queue", "delete", "jobs", "-y", "--json"]),
+        run_ok(&broker, &["queue", "delete", "jobs", "-y", "--json"]),
         "{\"deleted\":[\"jobs\"],\"kept\":[\"jobs.dlq\"]}\n"
     );
     // The queue itself is gone already.
     assert_eq!(
-        done(&broker, &["queue", "delete", "jobs", "-y", "--with-dead-letters"]),
+        run_ok(&broker, &["queue", "delete", "jobs", "-y", "--with-dead-letters"]),
         "queue jobs.dlq is deleted\n"
     );
 
     with_a_letter();
     let both = "queue jobs is deleted\nqueue jobs.dlq is deleted\n";
-    assert_eq!(done(&broker, &["queue", "delete", "jobs", "-y", "--with-dead-letters"]), both);
+    assert_eq!(run_ok(&broker, &["queue", "delete", "jobs", "-y", "--with-dead-letters"]), both);
     contains_all(
         &fails(&broker, 1, &["queue", "delete", "jobs", "-y", "--with-dead-letters"]),
         &["queue-not-found", "jobs"],
@@ -234,12 +234,12 @@ fn groups_begin_where_they_are_told_and_are_listed_and_deleted() {
     ] {
         let mut args = vec!["group", "create", name, "-q", "orders"];
         args.extend(from.iter().flat_map(|from| ["--from", from]));
-        assert_eq!(done(&broker, &args), format!("group {name} of orders is ready\n"));
+        assert_eq!(run_ok(&broker, &args), format!("group {name} of orders is ready\n"));
         assert_eq!(group(&broker, "orders", name)["lag"], lag, "{name}");
     }
 
     contains_all(
-        &done(&broker, &["group", "list", "-q", "orders"]),
+        &run_ok(&broker, &["group", "list", "-q", "orders"]),
         &["GROUP", "BACKLOG", "all", "new", "two"],
     );
     let names: Vec<_> = json_lines(&broker, &["group", "list", "-q", "orders", "--json"])
@@ -251,14 +251,14 @@ fn groups_begin_where_they_are_told_and_are_listed_and_deleted() {
         texts(&json_lines(&broker, &["consume", "-q", "orders", "-g", "two", "-n", "2"])),
         ["b", "c"]
     );
-    contains_all(&done(&broker, &["group", "info", "two", "-q", "orders"]), &["POSITION", "two"]);
+    contains_all(&run_ok(&broker, &["group", "info", "two", "-q", "orders"]), &["POSITION", "two"]);
 
     contains_all(
         &fails(&broker, 1, &["group", "create", "all", "-q", "orders"]),
         &["group-exists", "next: "],
     );
     contains_all(
-        &done(&broker, &["group", "delete", "all", "-q", "orders"]),
+        &run_ok(&broker, &["group", "delete", "all", "-q", "orders"]),
         &["group all of orders is deleted\n"],
     );
     for verb in ["info", "delete"] {
@@ -300,11 +300,11 @@ fn peek_shows_and_takes_nothing() {
     );
     assert_eq!(json_lines(&broker, &["consume", "-q", "plain", "-n", "1"])[0]["attempt"], 1);
 
-    done(
+    run_ok(
         &broker,
         &["schema", "register", "-q", "orders", "-p", &data("order.proto"), "-m", "t.Order"],
     );
-    done(&broker, &["publish", "-q", "orders", "--body", r#"{"id": "o-1"}"#]);
+    run_ok(&broker, &["publish", "-q", "orders", "--body", r#"{"id": "o-1"}"#]);
     assert_eq!(json_lines(&broker, &["peek", "-q", "orders"])[0]["body"], json!({"id": "o-1"}));
 
     contains_all(
@@ -317,19 +317,19 @@ fn peek_shows_and_takes_nothing() {
 #[test]
 fn a_group_of_a_stream_is_moved_by_seek() {
     let broker = Broker::start(&[]);
-    done(&broker, &["queue", "create", "events", "--mode", "stream"]);
+    run_ok(&broker, &["queue", "create", "events", "--mode", "stream"]);
     publish(&broker, "events", "a\nb\nc\n");
     let consume =
         |n: &str| texts(&json_lines(&broker, &["consume", "-q", "events", "-g", "audit", "-n", n]));
     assert_eq!(consume("3"), ["a", "b", "c"]);
     for (from, next) in [("beginning", "a"), ("offset=2", "c"), ("time=1970-01-01T00:00:00Z", "a")]
     {
-        let said = done(&broker, &["group", "seek", "audit", "-q", "events", "--from", from]);
+        let said = run_ok(&broker, &["group", "seek", "audit", "-q", "events", "--from", from]);
         assert_eq!(said.lines().next(), Some("group audit of events goes on from there"));
         assert_eq!(consume("1"), [next], "{from}");
     }
 
-    done(&broker, &["group", "seek", "audit", "-q", "events", "--from", "end"]);
+    run_ok(&broker, &["group", "seek", "audit", "-q", "events", "--from", "end"]);
     assert_eq!(group(&broker, "events", "audit")["lag"], 0);
     let missing = fails(&broker, 1, &["group", "seek", "g", "-q", "events", "--from", "end"]);
     contains_all(&missing, &["group-not-found", "`qwer-q group list -q events`"]);
@@ -344,11 +344,11 @@ fn letters(broker: &Broker, filter: &[&str]) -> Vec<Value> {
 /// Three orders that the group billing has rejected and the group mail has not seen.
 fn rejected() -> Broker {
     let broker = Broker::start(&[]);
-    done(
+    run_ok(
         &broker,
         &["schema", "register", "-q", "orders", "-p", &data("order.proto"), "-m", "t.Order"],
     );
-    done(&broker, &["group", "create", "mail", "-q", "orders"]);
+    run_ok(&broker, &["group", "create", "mail", "-q", "orders"]);
     publish(&broker, "orders", "{\"id\": \"o-1\"}\n{\"id\": \"o-2\"}\n{\"id\": \"o-3\"}\n");
     for (n, reason) in [("2", "no such customer"), ("1", "out of stock")] {
         json_lines(
@@ -394,7 +394,7 @@ fn dead_letters_say_why_and_are_chosen_by_what_they_say() {
         assert_eq!(letters(&broker, filter).len(), count, "{filter:?}");
     }
 
-    let table = done(&broker, &["dlq", "list", "-q", "orders.dlq"]);
+    let table = run_ok(&broker, &["dlq", "list", "-q", "orders.dlq"]);
     contains_all(
         &table,
         &["REASON", "ATTEMPTS", "FAILED AT", id, "billing", "no such customer", "out of stock"],
@@ -416,7 +416,7 @@ fn dead_letters_go_back_to_their_group_or_elsewhere_or_away() {
     let broker = rejected();
     let id = letters(&broker, &[])[1]["id"].as_str().expect("an id").to_owned();
     assert_eq!(
-        done(&broker, &["dlq", "redrive", "-q", "orders", "--id", &id]),
+        run_ok(&broker, &["dlq", "redrive", "-q", "orders", "--id", &id]),
         "redrove 1 dead letter of orders to where they come from\n"
     );
 
@@ -430,8 +430,8 @@ fn dead_letters_go_back_to_their_group_or_elsewhere_or_away() {
         &fails(&broker, 1, &to_repaired),
         &["queue-not-found", "qwer-q queue create repaired"],
     );
-    done(&broker, &["queue", "create", "repaired"]);
-    let said = done(&broker, &to_repaired);
+    run_ok(&broker, &["queue", "create", "repaired"]);
+    let said = run_ok(&broker, &to_repaired);
     assert_eq!(said, "redrove 1 dead letter of orders to queue repaired\n");
     assert_eq!(info(&broker, "repaired")["depth"], 1);
 
@@ -446,11 +446,11 @@ fn dead_letters_go_back_to_their_group_or_elsewhere_or_away() {
         &["consume", "-q", "orders", "-g", "mail", "-n", "4", "--reject", "hopeless"],
     );
     assert_eq!(
-        done(&broker, &["dlq", "purge", "-q", "orders", "-g", "billing"]),
+        run_ok(&broker, &["dlq", "purge", "-q", "orders", "-g", "billing"]),
         "removed 0 dead letters of orders\n"
     );
     assert_eq!(
-        done(&broker, &["dlq", "purge", "-q", "orders", "-n", "1", "--yes"]),
+        run_ok(&broker, &["dlq", "purge", "-q", "orders", "-n", "1", "--yes"]),
         "removed 1 dead letter of orders\n"
     );
     assert_eq!(
@@ -466,7 +466,7 @@ fn a_dead_letter_that_is_refused_stays_and_the_command_fails() {
     let file = broker.data().with_file_name("other.proto");
     std::fs::write(&file, "syntax = \"proto3\"; package t; message Other { int32 id = 1; }")
         .expect("the directory is ours");
-    done(
+    run_ok(
         &broker,
         &["schema", "register", "-q", "others", "-p", &file.display().to_string(), "-m", "t.Other"],
     );
@@ -480,7 +480,7 @@ fn a_dead_letter_that_is_refused_stays_and_the_command_fails() {
         &stderr(&output),
         &["3 dead letters stay", "schema-violation", "next: `qwer-q dlq peek -q orders`"],
     );
-    done(&broker, &["group", "delete", "billing", "-q", "orders"]);
+    run_ok(&broker, &["group", "delete", "billing", "-q", "orders"]);
     let output = broker.run(&["dlq", "redrive", "-q", "orders", "--json"]);
     assert_eq!(output.status.code(), Some(1));
 
@@ -505,12 +505,12 @@ fn bulk_work_on_dead_letters_goes_on_until_all_is_done() {
     assert_eq!(consume(&["--reject", "x"]), LETTERS);
     assert_eq!(letters(&broker, &[]).len(), LETTERS);
     assert_eq!(
-        done(&broker, &["dlq", "redrive", "-q", "orders"]),
+        run_ok(&broker, &["dlq", "redrive", "-q", "orders"]),
         format!("redrove {LETTERS} dead letters of orders to where they come from\n")
     );
     assert_eq!(consume(&["--reject", "x"]), LETTERS);
     assert_eq!(
-        done(&broker, &["dlq", "purge", "-q", "orders"]),
+        run_ok(&broker, &["dlq", "purge", "-q", "orders"]),
         format!("removed {LETTERS} dead letters of orders\n")
     );
     assert_eq!(letters(&broker, &[]).len(), 0);

@@ -11,7 +11,7 @@ use rustix::process::Signal;
 use crate::support::broker::{Broker, binary};
 use crate::support::child::Finish;
 use crate::support::cli::{contains_all, json_lines, stderr};
-use crate::support::patience::{Patient, next, until};
+use crate::support::patience::{TimeoutReader, next, until};
 use crate::support::raw::Raw;
 use crate::support::signal::signal;
 
@@ -19,7 +19,7 @@ use crate::support::signal::signal;
 struct Publisher {
     child: Child,
     stdin: ChildStdin,
-    stdout: BufReader<Patient<ChildStdout>>,
+    stdout: BufReader<TimeoutReader<ChildStdout>>,
 }
 
 impl Publisher {
@@ -41,7 +41,7 @@ impl Publisher {
         Publisher {
             child,
             stdin,
-            stdout: BufReader::new(Patient::new("the publisher has a receipt", stdout)),
+            stdout: BufReader::new(TimeoutReader::new("the publisher has a receipt", stdout)),
         }
     }
 
@@ -175,7 +175,7 @@ fn consumer_of_a_broker_that_hangs() -> (Broker, Child) {
         .stderr(Stdio::piped())
         .spawn()
         .expect("the binary starts");
-    let mut stdout = BufReader::new(Patient::new(
+    let mut stdout = BufReader::new(TimeoutReader::new(
         "a message is shown",
         consumer.stdout.take().expect("stdout is piped"),
     ));

@@ -2,14 +2,14 @@
 //! need, and what a dump keeps of them.
 
 use crate::support::broker::Broker;
-use crate::support::cli::{contains_all, done, fails, json_lines, stderr, with_stdin};
+use crate::support::cli::{contains_all, fails, json_lines, run_ok, stderr, with_stdin};
 
 fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()
 }
 
 fn run(broker: &Broker, line: &str) -> String {
-    done(broker, &words(line))
+    run_ok(broker, &words(line))
 }
 
 /// Runs a command that must succeed with this input. Gives what it says aside.

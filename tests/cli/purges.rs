@@ -3,7 +3,7 @@
 use qwerq_proto::{Opcode, wire};
 
 use crate::support::broker::Broker;
-use crate::support::cli::{contains_all, done, fails, words};
+use crate::support::cli::{contains_all, fails, run_ok, words};
 use crate::support::project::register;
 use crate::support::raw::Raw;
 
@@ -45,7 +45,7 @@ fn a_lane_goes_with_its_delayed_and_leased_messages_and_their_keys() {
     assert_eq!(raw.ask::<wire::Fetched>(Opcode::Fetch, &fetch, Opcode::Fetched).messages.len(), 10);
 
     contains_all(
-        &done(&broker, &words("queue purge mails --lane acme --dry-run")),
+        &run_ok(&broker, &words("queue purge mails --lane acme --dry-run")),
         &["would remove", "502 messages"],
     );
     contains_all(
@@ -55,10 +55,10 @@ fn a_lane_goes_with_its_delayed_and_leased_messages_and_their_keys() {
     assert_eq!(raw.stored("mails").len(), 5_002);
 
     contains_all(
-        &done(&broker, &words("queue purge mails --lane acme --yes")),
+        &run_ok(&broker, &words("queue purge mails --lane acme --yes")),
         &["removed", "502 messages"],
     );
-    contains_all(&done(&broker, &["audit"]), &["messages.purge"]);
+    contains_all(&run_ok(&broker, &["audit"]), &["messages.purge"]);
 
     broker.kill();
     broker.restart();
@@ -71,7 +71,7 @@ fn a_lane_goes_with_its_delayed_and_leased_messages_and_their_keys() {
         publish(&mut raw, with_keys()).iter().map(|result| result.duplicate).collect();
     assert_eq!(duplicates, [false, false, true, true]);
     contains_all(
-        &done(&broker, &["queue", "purge", "mails", "--lane", "", "--yes"]),
+        &run_ok(&broker, &["queue", "purge", "mails", "--lane", "", "--yes"]),
         &["removed 2 messages"],
     );
 }
@@ -108,14 +108,14 @@ fn a_filter_selects_alone_or_within_a_lane() {
     for (id, flags) in
         [("1", "--lane a"), ("1", "--lane b"), ("1", "--lane b --delay 1h"), ("2", "--lane b")]
     {
-        done(
+        run_ok(
             &broker,
             &[&["publish", "orders", &format!(r#"{{"id":"{id}"}}"#)], &words(flags)[..]].concat(),
         );
     }
 
     let purge = |flags: &str| {
-        done(
+        run_ok(
             &broker,
             &[&["queue", "purge", "orders", "--where", "id == '1'"], &words(flags)[..]].concat(),
         )
@@ -134,8 +134,8 @@ fn a_filter_selects_alone_or_within_a_lane() {
 #[test]
 fn a_purge_that_selects_nothing_by_mistake_is_refused() {
     let broker = Broker::start(&[]);
-    done(&broker, &words("queue create log --mode stream"));
-    done(&broker, &words("publish log kept"));
+    run_ok(&broker, &words("queue create log --mode stream"));
+    run_ok(&broker, &words("publish log kept"));
     contains_all(&fails(&broker, 1, &words("queue purge log --lane a --yes")), &["has no lanes"]);
     contains_all(&fails(&broker, 2, &words("queue purge log --dry-run")), &["--lane"]);
     fails(&broker, 2, &["queue", "purge", "log", "--yes", "--where", ""]);

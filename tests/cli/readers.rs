@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use crate::support::broker::Broker;
 use crate::support::child::Finish;
-use crate::support::cli::{contains_all, done, json_lines, stderr, with_stdin};
-use crate::support::patience::{Patient, until};
+use crate::support::cli::{contains_all, json_lines, run_ok, stderr, with_stdin};
+use crate::support::patience::{TimeoutReader, until};
 use crate::support::signal::signal;
 use rustix::io::ioctl_fionread;
 use rustix::process::Signal;
@@ -60,7 +60,7 @@ fn head(broker: &Broker, args: &[&str], lines: usize) -> (Output, u64) {
     let mut last = Instant::now();
     let mut consumer = consumer(broker, args);
     let mut stdout =
-        Patient::new("the consumer prints", consumer.stdout.take().expect("stdout is piped"));
+        TimeoutReader::new("the consumer prints", consumer.stdout.take().expect("stdout is piped"));
     let mut taken = 0;
     let mut buffer = [0; 8192];
     let mut slowest = Duration::ZERO;
@@ -103,7 +103,7 @@ fn a_reader_that_has_read_much_gets_all_and_loses_nothing_when_it_leaves() {
     let (depth, in_flight) = left(&broker);
     assert_eq!((depth, in_flight), (MANY - taken, 0));
     assert_eq!(
-        done(&broker, &["consume", "jobs", "-n", &depth.to_string()]).lines().count() as u64,
+        run_ok(&broker, &["consume", "jobs", "-n", &depth.to_string()]).lines().count() as u64,
         depth
     );
     assert_eq!(left(&broker), (0, 0));
@@ -215,7 +215,7 @@ fn a_reader_that_waits_for_an_interrupted_consumer_gets_what_has_come() {
     let mut consumer = consumer(&broker, &[]);
     // Scripts start a consumer, publish, end it, and then look at what it has said.
     for number in 1..=3 {
-        done(&broker, &["publish", "jobs", "x"]);
+        run_ok(&broker, &["publish", "jobs", "x"]);
         until("the message is with the consumer", || left(&broker).1 == number);
     }
     signal(&consumer, Signal::TERM);
@@ -253,7 +253,7 @@ fn nothing_is_printed_behind_a_line_that_an_interrupt_has_cut() {
 fn an_interrupt_in_the_middle_loses_nothing() {
     let broker = broker();
     let mut consumer = consumer(&broker, &[]);
-    let mut stdout = BufReader::new(Patient::new(
+    let mut stdout = BufReader::new(TimeoutReader::new(
         "the consumer prints",
         consumer.stdout.take().expect("stdout is piped"),
     ));
@@ -279,5 +279,5 @@ fn what_a_full_disk_does_not_take_stays_in_the_queue() {
     assert_eq!(ended.status.code(), Some(1));
     contains_all(&stderr(&ended), &["error: cannot write to stdout: No space left on device"]);
     assert_eq!(left(&broker), (MESSAGES, 0));
-    assert_eq!(done(&broker, &["consume", "jobs", "-n", "100"]).lines().count(), 100);
+    assert_eq!(run_ok(&broker, &["consume", "jobs", "-n", "100"]).lines().count(), 100);
 }

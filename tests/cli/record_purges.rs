@@ -3,11 +3,11 @@
 use qwerq_proto::wire;
 
 use crate::support::broker::Broker;
-use crate::support::cli::{contains_all, done, fails, stderr, stdout, words};
+use crate::support::cli::{contains_all, fails, run_ok, stderr, stdout, words};
 use crate::support::find::{Order, item, register};
 use crate::support::http::ask;
 use crate::support::raw::Raw;
-use crate::support::records::{keeping, message, records};
+use crate::support::records::{message, record_options, records};
 use crate::support::regions::{fetch, publish_items};
 
 fn order(customer: &str, lane: &str, padding_bytes: usize) -> wire::PublishItem {
@@ -21,7 +21,7 @@ fn order(customer: &str, lane: &str, padding_bytes: usize) -> wire::PublishItem 
 fn with_records(orders: &[wire::PublishItem]) -> (Broker, Raw) {
     let broker = Broker::start(&["--durability", "none"]);
     let mut raw = Raw::hello(broker.address);
-    raw.create("q", keeping());
+    raw.create("q", record_options());
     register(&mut raw, "q");
     publish_items(&mut raw, "q", orders.to_vec());
     while raw.info("q").depth > 0 {
@@ -39,13 +39,16 @@ fn a_filter_erases_the_records_of_one_customer_for_good_and_leaves_waiting_messa
     let (mut broker, _) = with_records(&orders);
     let purge = "queue purge q --finished --where customer=='chen'";
     assert_eq!(
-        done(&broker, &words(&format!("{purge} --dry-run"))),
+        run_ok(&broker, &words(&format!("{purge} --dry-run"))),
         "would erase 550 records of queue q\n"
     );
 
     contains_all(&fails(&broker, 2, &words(purge)), &["erase the selected records", "--yes"]);
-    assert_eq!(done(&broker, &words(&format!("{purge} --yes"))), "erased 550 records of queue q\n");
-    contains_all(&done(&broker, &["audit"]), &["records.purge"]);
+    assert_eq!(
+        run_ok(&broker, &words(&format!("{purge} --yes"))),
+        "erased 550 records of queue q\n"
+    );
+    contains_all(&run_ok(&broker, &["audit"]), &["records.purge"]);
 
     broker.kill();
     broker.restart();
@@ -86,9 +89,9 @@ fn a_lane_also_selects_the_records_that_a_filter_cannot_evaluate() {
 #[test]
 fn a_queue_without_records_keeps_its_messages() {
     let broker = Broker::start(&[]);
-    done(&broker, &words("publish q hello --lane acme"));
+    run_ok(&broker, &words("publish q hello --lane acme"));
     assert_eq!(
-        done(&broker, &words("queue purge q --finished --lane acme --yes")),
+        run_ok(&broker, &words("queue purge q --finished --lane acme --yes")),
         "erased 0 records of queue q\n"
     );
     assert_eq!(Raw::hello(broker.address).info("q").depth, 1);

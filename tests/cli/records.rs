@@ -4,7 +4,7 @@ use qwerq_proto::{Opcode, wire};
 use serde_json::{Value, json};
 
 use crate::support::broker::Broker;
-use crate::support::cli::{contains_all, data, done, fails, json_lines, stderr, stdout, words};
+use crate::support::cli::{contains_all, data, fails, json_lines, run_ok, stderr, stdout, words};
 use crate::support::http::ask;
 use crate::support::patience::until;
 use crate::support::raw::Raw;
@@ -13,7 +13,7 @@ use crate::support::raw::Raw;
 const INVOICE: &[u8] = b"\x0a\x05inv-1";
 
 fn run(broker: &Broker, line: &str) -> String {
-    done(broker, &words(line))
+    run_ok(broker, &words(line))
 }
 
 fn json(broker: &Broker, line: &str) -> Vec<Value> {
@@ -41,7 +41,7 @@ fn fetch(worker: &mut Raw) -> wire::Delivered {
 fn shop() -> (Broker, Raw) {
     let broker = Broker::start(&["--visibility-timeout", "1h", "--retry-backoff", "none"]);
     run(&broker, "queue create orders --keep-finished 7d --find-by id");
-    done(
+    run_ok(
         &broker,
         &[
             "contract",
@@ -371,10 +371,10 @@ fn a_contract_with_a_result_is_registered_checked_and_listed() {
         [&["contract", verb, "jobs", "-p", file.as_str(), "-m", "t.Order"], flags].concat()
     };
     contains_all(
-        &done(&broker, &with("register", &["--result", "t.Line"])),
+        &run_ok(&broker, &with("register", &["--result", "t.Line"])),
         &["version 1", "--keep-finished"],
     );
-    contains_all(&done(&broker, &with("check", &["--result", "t.Line"])), &["which is known"]);
+    contains_all(&run_ok(&broker, &with("check", &["--result", "t.Line"])), &["which is known"]);
     contains_all(&stdout(&broker.run(&with("check", &[]))), &["result-type-removed"]);
     contains_all(
         &fails(&broker, 1, &with("register", &["--result", "t.Lime"])),

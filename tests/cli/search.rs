@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::support::broker::Broker;
 use crate::support::child::Finish;
-use crate::support::cli::{contains_all, done, fails, json_lines, stderr, stdout};
+use crate::support::cli::{contains_all, fails, json_lines, run_ok, stderr, stdout};
 use crate::support::patience::until;
 use crate::support::raw::Raw;
 use crate::support::regions::{DIVIDING, EU, drain, numbers, publish, register, reject_all};
@@ -33,7 +33,7 @@ fn seqs(lines: &str) -> Vec<u64> {
 fn peek_searches_in_bounded_steps_and_says_what_it_could_not_evaluate() {
     let (broker, mut raw) = with_orders(40_000);
     let peek =
-        |args: &[&str]| seqs(&done(&broker, &[&["peek", "orders", "--where"], args].concat()));
+        |args: &[&str]| seqs(&run_ok(&broker, &[&["peek", "orders", "--where"], args].concat()));
     assert_eq!(peek(&[r#"customer.region == "EU" && total_cents > 3999500"#]), [39_996, 39_998]);
     assert_eq!(peek(&[EU, "-n", "3", "--from-seq", "5"]), [6, 8, 10]);
 
@@ -59,7 +59,7 @@ fn peek_searches_in_bounded_steps_and_says_what_it_could_not_evaluate() {
 #[test]
 fn a_wrong_expression_is_refused_with_its_place_and_an_empty_one_selects_nothing() {
     let (broker, _raw) = with_orders(0);
-    done(&broker, &["queue", "create", "plain"]);
+    run_ok(&broker, &["queue", "create", "plain"]);
     let commands: [&[&str]; 5] = [
         &["peek"],
         &["consume", "--tail"],
@@ -134,16 +134,19 @@ fn dead_letters_are_listed_counted_redriven_and_purged_by_their_payloads() {
     reject_all(&mut raw, "orders", "billing");
     let last = r#"customer.region == "EU" && total_cents > 249400"#;
     assert_eq!(
-        seqs(&done(&broker, &["dlq", "list", "orders", "--json", "--where", last])),
+        seqs(&run_ok(&broker, &["dlq", "list", "orders", "--json", "--where", last])),
         [2_496, 2_498]
     );
     assert_eq!(
-        seqs(&done(&broker, &["dlq", "peek", "orders", "--where", last, "-n", "1"])),
+        seqs(&run_ok(&broker, &["dlq", "peek", "orders", "--where", last, "-n", "1"])),
         [2_496]
     );
-    assert_eq!(seqs(&done(&broker, &["peek", "orders.dlq", "--where", last])), [2_496, 2_498]);
+    assert_eq!(seqs(&run_ok(&broker, &["peek", "orders.dlq", "--where", last])), [2_496, 2_498]);
     assert_eq!(
-        done(&broker, &["dlq", "list", "orders", "--json", "--where", last, "--error", "another"]),
+        run_ok(
+            &broker,
+            &["dlq", "list", "orders", "--json", "--where", last, "--error", "another"]
+        ),
         ""
     );
 
@@ -181,7 +184,7 @@ fn dead_letters_are_listed_counted_redriven_and_purged_by_their_payloads() {
 
     contains_all(&stderr(&output), &["1 message could not be evaluated"]);
     assert_eq!(raw.info("orders.dlq").depth, 2_496);
-    contains_all(&done(&broker, &["audit", "--json"]), &[DIVIDING, "total_cents > 249400"]);
+    contains_all(&run_ok(&broker, &["audit", "--json"]), &[DIVIDING, "total_cents > 249400"]);
 }
 
 #[test]

@@ -4,7 +4,7 @@ use qwerq_proto::{Opcode, wire};
 use serde_json::{Value, json};
 
 use crate::support::broker::Broker;
-use crate::support::cli::{contains_all, done, fails, json_lines, with_stdin, words};
+use crate::support::cli::{contains_all, fails, json_lines, run_ok, with_stdin, words};
 use crate::support::raw::Raw;
 
 fn json(broker: &Broker, line: &str) -> Vec<Value> {
@@ -23,13 +23,13 @@ fn listed(broker: &Broker, flags: &str) -> Value {
 /// state.
 fn one_in_each_state() -> (Broker, Raw) {
     let broker = Broker::start(&["--visibility-timeout", "1h", "--retry-backoff", "1h..1h"]);
-    done(&broker, &words("queue create orders"));
-    done(&broker, &words("group create orders -g billing"));
+    run_ok(&broker, &words("queue create orders"));
+    run_ok(&broker, &words("group create orders -g billing"));
     for key in ["dead", "retrying", "in-flight"] {
-        done(&broker, &["publish", "orders", key, "--key", key]);
+        run_ok(&broker, &["publish", "orders", key, "--key", key]);
     }
 
-    done(&broker, &words("message reject orders --seq 0 --reason hopeless"));
+    run_ok(&broker, &words("message reject orders --seq 0 --reason hopeless"));
     let mut worker = Raw::hello(broker.address);
     let fetch = wire::Fetch {
         queue: "orders".to_owned(),
@@ -39,8 +39,8 @@ fn one_in_each_state() -> (Broker, Raw) {
     };
     let fetched: wire::Fetched = worker.ask(Opcode::Fetch, &fetch, Opcode::Fetched);
     worker.settle(Opcode::Nack, &fetched.messages[0], wire::Settle::default());
-    done(&broker, &words("publish orders waiting --key waiting"));
-    done(&broker, &words("publish orders delayed --key delayed --delay 1h --delay-key soon"));
+    run_ok(&broker, &words("publish orders waiting --key waiting"));
+    run_ok(&broker, &words("publish orders delayed --key delayed --delay 1h --delay-key soon"));
     (broker, worker)
 }
 
@@ -54,7 +54,7 @@ fn each_state_lists_its_own_messages_and_each_of_them_can_be_shown() {
             [[state, state]]
         );
         assert_eq!(
-            done(&broker, &words(&format!("message list orders -g billing --state {state}")))
+            run_ok(&broker, &words(&format!("message list orders -g billing --state {state}")))
                 .lines()
                 .count(),
             2,
@@ -64,7 +64,7 @@ fn each_state_lists_its_own_messages_and_each_of_them_can_be_shown() {
         let show = format!("message show orders --id {}", found[0]["id"].as_str().expect("an id"));
         assert_eq!(json(&broker, &show)[0]["payload_text"], state);
         assert!(
-            done(&broker, &words(&show)).lines().skip(1).any(|line| line.contains(state)),
+            run_ok(&broker, &words(&show)).lines().skip(1).any(|line| line.contains(state)),
             "{state}"
         );
     }
@@ -74,7 +74,7 @@ fn each_state_lists_its_own_messages_and_each_of_them_can_be_shown() {
         json!([["billing", "retrying"], ["billing", "in-flight"]])
     );
     contains_all(
-        &done(&broker, &words("message show orders --seq 0")),
+        &run_ok(&broker, &words("message show orders --seq 0")),
         &["group billing: dead since ", "(rejected): hopeless"],
     );
     assert!(json(&broker, "message show orders --delay-key soon")[0]["due_at"].is_string());
@@ -96,15 +96,15 @@ fn each_state_lists_its_own_messages_and_each_of_them_can_be_shown() {
 #[test]
 fn a_message_that_is_dead_in_one_group_and_waits_in_another_is_shown_with_both() {
     let (broker, _worker) = one_in_each_state();
-    done(&broker, &words("group create orders -g audit"));
-    done(&broker, &words("message reject orders -g billing --seq 3 --reason twice"));
+    run_ok(&broker, &words("group create orders -g audit"));
+    run_ok(&broker, &words("message reject orders -g billing --seq 3 --reason twice"));
     assert_eq!(
         listed(&broker, "--state waiting -n 2"),
         json!([["audit", "retrying"], ["audit", "in-flight"]])
     );
     assert_eq!(listed(&broker, "--state waiting -g billing"), json!([]));
     assert_eq!(listed(&broker, "--state dead -g audit"), json!([]));
-    let shown = done(&broker, &words("message show orders --seq 3"));
+    let shown = run_ok(&broker, &words("message show orders --seq 3"));
     contains_all(&shown, &["group audit: waiting", "group billing: dead", "twice"]);
     assert!(!shown.contains("settled"), "{shown}");
 }

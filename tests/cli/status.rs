@@ -12,9 +12,9 @@ use serde_json::{Value, json};
 
 use crate::support::broker::{Broker, binary};
 use crate::support::child::Finish;
-use crate::support::cli::{contains_all, done, fails, json_lines, stderr, stdout, words};
+use crate::support::cli::{contains_all, fails, json_lines, run_ok, stderr, stdout, words};
 use crate::support::http::ask;
-use crate::support::patience::{Patient, until};
+use crate::support::patience::{TimeoutReader, until};
 use crate::support::raw::Raw;
 use crate::support::signal::signal;
 
@@ -47,14 +47,14 @@ fn paste(broker: Option<&Broker>, line: &str) {
         .env("PATH", Path::new(binary()).parent().expect("a folder"))
         .env_remove("QWERQ_BROKER");
     if let Some(broker) = broker {
-        broker.tell(&mut shell);
+        broker.configure_client(&mut shell);
     }
     let output = shell.finish();
     assert!(output.status.success(), "{line}: {}", stderr(&output));
 }
 
 fn next_step(broker: &Broker, args: &[&str]) -> String {
-    let said = done(broker, &[&["explain"], args].concat());
+    let said = run_ok(broker, &[&["explain"], args].concat());
     said.lines()
         .last()
         .and_then(|line| line.strip_prefix("next: "))
@@ -78,7 +78,7 @@ fn named(broker: &Broker, client: &str) -> Raw {
 fn each_trouble_of_the_demo_has_its_queue_its_age_its_cause_and_a_remedy() {
     let demo = Broker::demo(&[]);
     let found = troubles(&demo);
-    let printed = done(&demo, &["status"]);
+    let printed = run_ok(&demo, &["status"]);
     let of_rest = ask(demo.http, "GET", "/api/v1/status", &[], b"").ok();
     for (queue, kind, minutes, cause, remedy) in [
         (
@@ -158,11 +158,11 @@ fn each_trouble_of_the_demo_has_its_queue_its_age_its_cause_and_a_remedy() {
     );
     assert_eq!(demo.run(&["status", "--check"]).status.code(), Some(4));
     assert!(
-        done(&demo, &["status", "orders", "--check"]).starts_with("All is well with orders.\n")
+        run_ok(&demo, &["status", "orders", "--check"]).starts_with("All is well with orders.\n")
     );
 
     contains_all(
-        &done(&demo, &words("status -n 2")),
+        &run_ok(&demo, &words("status -n 2")),
         &["6 things need you", "4 more troubles are not shown"],
     );
 
@@ -202,9 +202,9 @@ fn each_trouble_of_the_demo_has_its_queue_its_age_its_cause_and_a_remedy() {
 #[test]
 fn a_healthy_broker_says_so_and_an_unknown_queue_is_an_error() {
     let broker = Broker::start(&[]);
-    done(&broker, &words("queue create orders"));
-    done(&broker, &words("group create billing -q orders"));
-    let said = done(&broker, &["status", "--check"]);
+    run_ok(&broker, &words("queue create orders"));
+    run_ok(&broker, &words("group create billing -q orders"));
+    let said = run_ok(&broker, &["status", "--check"]);
     let [first, second] = said.lines().collect::<Vec<_>>()[..] else { panic!("two lines: {said}") };
     assert_eq!(first, "All is well: 1 queue checked.");
 
@@ -220,18 +220,18 @@ fn a_healthy_broker_says_so_and_an_unknown_queue_is_an_error() {
     );
 
     let folder = tempfile::tempdir().expect("a temporary directory");
-    done(&broker, &["backup", "--to", folder.path().join("backup").to_str().expect("UTF-8")]);
-    until("the backup is known", || done(&broker, &["status"]).contains(" ago; "));
+    run_ok(&broker, &["backup", "--to", folder.path().join("backup").to_str().expect("UTF-8")]);
+    until("the backup is known", || run_ok(&broker, &["status"]).contains(" ago; "));
 }
 
 #[test]
 fn a_delayed_message_does_not_wait_for_a_consumer() {
     let broker = Broker::start(&[]);
-    done(&broker, &words("publish reminders {} --delay 1h"));
-    done(&broker, &["status", "--check"]);
-    done(&broker, &words("publish reminders {}"));
+    run_ok(&broker, &words("publish reminders {} --delay 1h"));
+    run_ok(&broker, &["status", "--check"]);
+    run_ok(&broker, &words("publish reminders {}"));
     contains_all(
-        &done(&broker, &["status"]),
+        &run_ok(&broker, &["status"]),
         &["reminders has never had a consumer: 1 message waits for "],
     );
 }
@@ -239,8 +239,8 @@ fn a_delayed_message_does_not_wait_for_a_consumer() {
 #[test]
 fn a_dead_letter_queue_has_the_troubles_of_its_source() {
     let broker = Broker::start(&[]);
-    done(&broker, &words("publish orders {}"));
-    done(&broker, &words("consume orders -n 1 --reject broken"));
+    run_ok(&broker, &words("publish orders {}"));
+    run_ok(&broker, &words("consume orders -n 1 --reject broken"));
     let status = broker.run(&words("status orders.dlq --check"));
     assert_eq!(status.status.code(), Some(4));
     contains_all(&stdout(&status), &["orders has 1 dead letter"]);
@@ -250,7 +250,7 @@ fn a_dead_letter_queue_has_the_troubles_of_its_source() {
 fn a_token_sees_only_the_troubles_of_its_queues() {
     let broker = Broker::protected(&[]);
     for queue in ["orders", "secret"] {
-        done(&broker, &["publish", queue, "{}"]);
+        run_ok(&broker, &["publish", queue, "{}"]);
     }
     broker.limit(&["--look", "orders"]);
     let status = &json_lines(&broker, &["status", "--json"])[0];
@@ -269,7 +269,7 @@ fn each_remedy_ends_a_blocked_key_whatever_its_key_its_error_and_its_consumer_ar
     let broker = Broker::start(&[]);
     for (at, queue) in ["rejected", "retried", "dropped"].into_iter().enumerate() {
         for _ in 0..3 {
-            done(&broker, &["publish", queue, "{}", "--key", HOSTILE]);
+            run_ok(&broker, &["publish", queue, "{}", "--key", HOSTILE]);
         }
         let mut worker = named(&broker, HOSTILE);
         worker.consume(queue, "workers", 1);
@@ -331,8 +331,8 @@ fn the_next_step_of_a_paused_lane_works_whatever_the_lane_is_called() {
             ..wire::Publish::default()
         });
         assert_eq!(results[0].error, None);
-        done(&broker, &["group", "create", "senders", "-q", queue]);
-        done(&broker, &["lane", "pause", "-q", queue, "--", lane]);
+        run_ok(&broker, &["group", "create", "senders", "-q", queue]);
+        run_ok(&broker, &["lane", "pause", "-q", queue, "--", lane]);
         let next = next_step(&broker, &[queue]);
         paste(Some(&broker), &next);
         let is_resumed =
@@ -347,7 +347,7 @@ fn the_next_step_of_a_limit_doubles_it() {
     for (queue, limit, doubled) in
         [("few", "--max-in-flight 1", "--max-in-flight 2"), ("seldom", "--rate 1/m", "--rate 2/m")]
     {
-        done(&broker, &words(&format!("queue create {queue} {limit}")));
+        run_ok(&broker, &words(&format!("queue create {queue} {limit}")));
         let mut worker = Raw::hello(broker.address);
         worker.publish_payloads(queue, &[b"1", b"2"]);
         worker.consume(queue, "crm", 9);
@@ -368,10 +368,10 @@ fn a_pause_comes_after_serious_troubles_and_each_remedy_ends_its_trouble() {
         "group create crm -q half",
         "group pause crm -q half",
     ] {
-        done(&broker, &words(line));
+        run_ok(&broker, &words(line));
     }
 
-    done(&broker, &words("queue create tight --max-messages 2"));
+    run_ok(&broker, &words("queue create tight --max-messages 2"));
     let mut worker = Raw::hello(broker.address);
     worker.publish_payloads("tight", &[b"1", b"2"]);
     worker.consume("tight", "crm", 9);
@@ -379,7 +379,7 @@ fn a_pause_comes_after_serious_troubles_and_each_remedy_ends_its_trouble() {
     for trouble in troubles(&broker) {
         paste(Some(&broker), text(&trouble["remedies"][0]["command"]));
     }
-    done(&broker, &["status", "--check"]);
+    run_ok(&broker, &["status", "--check"]);
 }
 
 #[test]
@@ -405,21 +405,21 @@ fn a_publisher_without_its_queue_or_its_contract_is_a_trouble_until_they_are_the
     for remedy in missing["remedies"].as_array().expect("a list") {
         paste(Some(&broker), text(&remedy["command"]));
     }
-    done(&broker, &["status", "--check"]);
+    run_ok(&broker, &["status", "--check"]);
 
-    done(&broker, &words("group create billing -q orders"));
+    run_ok(&broker, &words("group create billing -q orders"));
     shop.publish(&publish);
-    done(&broker, &words("consume orders -g billing -n 1"));
+    run_ok(&broker, &words("consume orders -g billing -n 1"));
     assert_eq!(kinds(&broker), ["orders unregistered-contract"]);
     contains_all(
-        &done(&broker, &["explain", "orders"]),
+        &run_ok(&broker, &["explain", "orders"]),
         &["shop-1", "its contract is not registered"],
     );
-    done(
+    run_ok(
         &broker,
         &["schema", "register", "orders", "-p", file.to_str().expect("UTF-8"), "-m", "Order"],
     );
-    done(&broker, &["status", "--check"]);
+    run_ok(&broker, &["status", "--check"]);
     shop.publish(&publish);
     assert_eq!(kinds(&broker), ["orders unregistered-contract"], "that was another contract");
 }
@@ -433,7 +433,7 @@ fn watch_shows_changes_and_outlasts_the_end_of_the_broker() {
         .stderr(Stdio::piped())
         .spawn()
         .expect("it starts");
-    let mut lines = BufReader::new(Patient::new(
+    let mut lines = BufReader::new(TimeoutReader::new(
         "status is printed",
         watch.stdout.take().expect("it is piped"),
     ))
@@ -445,10 +445,10 @@ fn watch_shows_changes_and_outlasts_the_end_of_the_broker() {
     };
     assert_eq!(total(), 0);
 
-    done(&broker, &words("publish orders {}"));
+    run_ok(&broker, &words("publish orders {}"));
     until("the trouble is shown", || total() == 1);
     broker.kill();
-    let mut errors = BufReader::new(Patient::new(
+    let mut errors = BufReader::new(TimeoutReader::new(
         "the loss is reported",
         watch.stderr.take().expect("it is piped"),
     ))

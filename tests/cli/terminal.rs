@@ -1,7 +1,7 @@
 //! What the commands show on a terminal: tables that fit it. What goes elsewhere is whole.
 
 use crate::support::broker::Broker;
-use crate::support::cli::{contains_all, done, stdout, with_stdin};
+use crate::support::cli::{contains_all, run_ok, stdout, with_stdin};
 use crate::support::terminal::{shown, without_colours};
 
 const QUEUE: &str = "warehouse.parcels-to-be-labelled";
@@ -26,13 +26,13 @@ fn broker() -> Broker {
     let broker = Broker::start(&[]);
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/orders/rust/proto");
     let proto = format!("{folder}/shop/v1/order.proto");
-    done(
+    run_ok(
         &broker,
         &["schema", "register", "-q", QUEUE, "-p", &proto, "-m", "shop.v1.Order", "-I", folder],
     );
     let published = with_stdin(&broker, &["publish", "-q", QUEUE, "--json"], "{}\n{}\n");
     assert!(published.status.success(), "{published:?}");
-    done(&broker, &["consume", "-q", QUEUE, "-g", GROUP, "-n", "1", "--reject", REASON]);
+    run_ok(&broker, &["consume", "-q", QUEUE, "-g", GROUP, "-n", "1", "--reject", REASON]);
     broker
 }
 
@@ -113,7 +113,7 @@ fn a_consumer_says_what_it_has_made_and_how_to_remove_it() {
         }
     }
 
-    done(&broker, &["queue", "create", "events", "--mode", "stream"]);
+    run_ok(&broker, &["queue", "create", "events", "--mode", "stream"]);
     let said = said(&["events", "-g", "audit"]);
     assert!(
         said.contains("audit was created and will persist;")

@@ -3,7 +3,7 @@
 
 use crate::support::broker::{Broker, binary};
 use crate::support::child::Finish;
-use crate::support::cli::{contains_all, done, fails, stderr, stdout};
+use crate::support::cli::{contains_all, fails, run_ok, stderr, stdout};
 use crate::support::http::ask;
 use crate::support::patience::until;
 use crate::support::raw::Raw;
@@ -32,7 +32,7 @@ fn refused(broker: &Broker, secret: &str, args: &[&str], parts: &[&str]) {
 #[test]
 fn the_first_token_closes_the_broker_and_others_give_each_service_what_it_needs() {
     let mut broker = Broker::start(&[]);
-    done(&broker, &["publish", "orders", "before"]);
+    run_ok(&broker, &["publish", "orders", "before"]);
     let mut without = Raw::hello(broker.address);
     contains_all(
         &fails(&broker, 2, &["token", "create", "billing"]),
@@ -48,9 +48,9 @@ fn the_first_token_closes_the_broker_and_others_give_each_service_what_it_needs(
         &fails(&broker, 2, &["token", "create", "ops", "--admin"]),
         &["refuse all clients without a token", "--yes"],
     );
-    done(&broker, &["queue", "list"]);
+    run_ok(&broker, &["queue", "list"]);
 
-    let ops = done(&broker, &["token", "create", "ops", "--admin", "--yes"]).trim().to_owned();
+    let ops = run_ok(&broker, &["token", "create", "ops", "--admin", "--yes"]).trim().to_owned();
     assert!(ops.starts_with("qwerq_ops_") && ops.len() == "qwerq_ops_".len() + 48, "{ops}");
     without.expect_error("unauthorized");
     assert!(without.next().is_none(), "a connection without a token is closed");

@@ -18,7 +18,7 @@ use std::process::{Child, Command, Stdio};
 use crate::support::broker::Broker;
 use crate::support::child::Finish;
 use crate::support::conversation::{LANGUAGES, broker, data};
-use crate::support::patience::{Patient, awaited};
+use crate::support::patience::{TimeoutReader, awaited};
 use crate::support::report::say;
 use crate::support::{go, node, python};
 use prost_reflect::{
@@ -257,7 +257,7 @@ impl Programs {
             let mut child =
                 command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("it starts");
             let mut line = String::new();
-            BufReader::new(Patient::new(
+            BufReader::new(TimeoutReader::new(
                 "the program serves",
                 child.stdout.as_mut().expect("piped"),
             ))

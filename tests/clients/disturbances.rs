@@ -111,7 +111,7 @@ pub(crate) fn survives(worker: impl Fn() -> Command) {
 
     publish(&broker);
     let link = Link::new();
-    link.lead_to(broker.address);
+    link.forward_to(broker.address);
     let (say, said) = mpsc::channel();
     let mut orders = Orders::default();
     let mut current = Worker::start(worker(), &link, &say);
@@ -119,7 +119,7 @@ pub(crate) fn survives(worker: impl Fn() -> Command) {
         orders.until_acked((number + 1) * ORDERS / (DISTURBANCES + 2), &said);
         match number % 4 {
             // Mending ends the connections that are open.
-            0 => link.mend(),
+            0 => link.heal(),
             1 => {
                 let newer = Worker::start(worker(), &link, &say);
                 std::mem::replace(&mut current, newer).stop();
@@ -131,7 +131,7 @@ pub(crate) fn survives(worker: impl Fn() -> Command) {
                     assert!(broker.terminate().success())
                 }
                 broker.restart();
-                link.lead_to(broker.address);
+                link.forward_to(broker.address);
             }
         }
     }

@@ -11,7 +11,7 @@ use std::process::{Command, Output};
 use crate::disturbances;
 use crate::support::broker::Broker;
 use crate::support::child::Finish;
-use crate::support::examples::{self, WAYS, with_contract};
+use crate::support::examples::{self, START_MODES, with_contract};
 use crate::support::go;
 use crate::support::page::Page;
 use crate::support::program::Program;
@@ -208,7 +208,7 @@ fn a_consumer_bills_published_orders_and_retries_a_failure() {
         .current_dir(programs.path())
         .status();
     assert!(built.expect("go starts").success());
-    for start in WAYS {
+    for start in START_MODES {
         let broker = with_contract(start);
         let mut consumer = Program::start(
             &mut broker.service(programs.path().join("consumer"), &["--consume", "orders"]),

@@ -22,7 +22,7 @@ impl Project {
     fn new(broker: &Broker) -> Project {
         let project = Project { folder: tempfile::tempdir().expect("a temporary directory") };
         fs::create_dir(project.path("shop")).expect("the folder is ours");
-        project.done(project.go(&["mod", "init", "example.com/orders"]));
+        project.expect_success(project.go(&["mod", "init", "example.com/orders"]));
         let mut generate =
             broker.command(&["gen", "--lang", "go", "--out", "queues", "--runtime", "package"]);
         let generated = generate.current_dir(project.path("shop")).finish();
@@ -66,7 +66,7 @@ impl Project {
     }
 
     #[track_caller]
-    fn done(&self, output: Output) {
+    fn expect_success(&self, output: Output) {
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     }
 }
@@ -90,9 +90,9 @@ fn a_program_runs_on_the_module_and_does_not_compile_with_one_that_does_not_fit(
         fs::write(project.path("shop").join(program).join("main.go"), text).expect("written");
     }
 
-    project.done(project.go(&["get", &format!("{MODULE}@v0.1.2")]));
-    project.done(project.go(&["mod", "tidy"]));
-    project.done(project.go(&["build", "-o", "bin/", "./publisher", "./consumer"]));
+    project.expect_success(project.go(&["get", &format!("{MODULE}@v0.1.2")]));
+    project.expect_success(project.go(&["mod", "tidy"]));
+    project.expect_success(project.go(&["build", "-o", "bin/", "./publisher", "./consumer"]));
     let bin = project.path("shop/bin");
     let mut consumer = Program::start(&mut Command::new(bin.join("consumer")), &broker);
     assert_eq!(consumer.line(), "waiting for orders");
@@ -115,7 +115,7 @@ fn a_program_runs_on_the_module_and_does_not_compile_with_one_that_does_not_fit(
 
     fs::write(later.join("generation.go"), changed).expect("written");
     project.pack(&later, "v0.2.0");
-    project.done(project.go(&["get", &format!("{MODULE}@v0.2.0")]));
+    project.expect_success(project.go(&["get", &format!("{MODULE}@v0.2.0")]));
     let refused = project.go(&["build", "./..."]);
     let said = String::from_utf8_lossy(&refused.stderr).into_owned();
     assert!(

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use crate::support::broker::Broker;
 use crate::support::child::Finish;
-use crate::support::cli::{contains_all, done, json_lines, stderr, stdout};
+use crate::support::cli::{contains_all, json_lines, run_ok, stderr, stdout};
 use crate::support::examples::copy_sources;
 use crate::support::link::Link;
 use crate::support::node::{compile, node_modules, project};
@@ -63,7 +63,7 @@ fn succeeds(command: &mut Command, folder: &Path, broker: &Broker) {
 /// Restarts the broker under two jobs. One finishes while it is down, and the other afterwards.
 fn keeps_its_jobs(command: &mut Command, folder: &Path, mut broker: Broker) {
     let link = Link::new();
-    link.lead_to(broker.address);
+    link.forward_to(broker.address);
     let mut worker = Program::start_with(command.current_dir(folder), &link.address.to_string());
     let finish = |photo: &str| fs::write(folder.join(photo), "").expect("the folder is writable");
     let jobs = ["early", "late"].map(|photo| {
@@ -78,8 +78,8 @@ fn keeps_its_jobs(command: &mut Command, folder: &Path, mut broker: Broker) {
     assert_eq!(worker.line(), "ends early");
 
     broker.restart();
-    link.lead_to(broker.address);
-    done(&broker, &["publish", "photos.erase", r#"{"photoId": "next"}"#]);
+    link.forward_to(broker.address);
+    run_ok(&broker, &["publish", "photos.erase", r#"{"photoId": "next"}"#]);
     assert_eq!(worker.line(), "erases next");
     finish("late");
     assert_eq!([worker.line(), worker.line()], ["ends late", "erases late"]);
@@ -87,6 +87,6 @@ fn keeps_its_jobs(command: &mut Command, folder: &Path, mut broker: Broker) {
     worker.terminate();
     assert_eq!(worker.rest(), Vec::<String>::new());
     for (photo, id) in jobs {
-        contains_all(&done(&broker, &["find", &id, "--json"]), &[&format!("cdn/{photo}")]);
+        contains_all(&run_ok(&broker, &["find", &id, "--json"]), &[&format!("cdn/{photo}")]);
     }
 }

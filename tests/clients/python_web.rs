@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use crate::support::child::Finish;
 use crate::support::examples::{broker_with_contract, copy_sources};
 use crate::support::link::Link;
-use crate::support::patience::Patient;
+use crate::support::patience::TimeoutReader;
 use crate::support::report::{in_target, installed};
 
 const GUNICORN: &str =
@@ -29,7 +29,7 @@ fn each_answered_order_is_stored_once(server: &str) {
         .finish();
     assert!(generated.status.success(), "{generated:?}");
     let link = Link::new();
-    link.lead_to(broker.address);
+    link.forward_to(broker.address);
 
     let mut command = Command::new(gunicorn.with_file_name("python"));
     command
@@ -42,12 +42,14 @@ fn each_answered_order_is_stored_once(server: &str) {
         .stderr(Stdio::piped())
         .spawn()
         .expect("Python starts");
-    let said =
-        Patient::new("an order is answered", customers.stdout.as_mut().expect("stdout is piped"));
+    let said = TimeoutReader::new(
+        "an order is answered",
+        customers.stdout.as_mut().expect("stdout is piped"),
+    );
     if BufReader::new(said).lines().map_while(Result::ok).any(|line| line == "restart") {
         broker.kill();
         broker.restart();
-        link.lead_to(broker.address);
+        link.forward_to(broker.address);
     }
     let ended = customers.finish();
     assert!(ended.status.success(), "{}", String::from_utf8_lossy(&ended.stderr));

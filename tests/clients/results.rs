@@ -9,7 +9,7 @@ use std::process::Command;
 
 use crate::support::broker::Broker;
 use crate::support::child::Finish;
-use crate::support::cli::done;
+use crate::support::cli::run_ok;
 use crate::support::examples::{broker_with_contract, register_reports};
 use crate::support::node::{compile, node_modules, project};
 use crate::support::python::{check_types, interpreter};
@@ -19,7 +19,7 @@ use crate::support::python::{check_types, interpreter};
 fn prepare(language: &str, folder: &Path, file: &str) -> Broker {
     let broker = broker_with_contract();
     register_reports(&broker);
-    done(
+    run_ok(
         &broker,
         &[
             "gen",

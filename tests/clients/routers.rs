@@ -9,7 +9,7 @@ use tokio::sync::Semaphore;
 
 use crate::support::broker::Broker;
 use crate::support::child::Finish;
-use crate::support::cli::{done, stderr, stdout};
+use crate::support::cli::{run_ok, stderr, stdout};
 use crate::support::patience::{awaited, until_awaited};
 use crate::support::program::Program;
 use crate::support::project::Project;
@@ -81,7 +81,7 @@ async fn a_rust_router_is_paused_counted_and_run() {
     let total = photos.counts().await.unwrap().total;
     assert_eq!((total.dead, total.paused), (2, false));
 
-    done(&broker, &["queue", "delete", "photos.erase", "--yes"]);
+    run_ok(&broker, &["queue", "delete", "photos.erase", "--yes"]);
     assert_eq!(photos.pause().await.unwrap_err().code(), Some(ErrorCode::QueueNotFound));
     assert!(photos.resize().counts().await.unwrap().paused);
 }

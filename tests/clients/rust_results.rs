@@ -13,7 +13,7 @@ use tokio::sync::Semaphore;
 
 use crate::support::broker::{Broker, binary};
 use crate::support::child::Finish;
-use crate::support::cli::{done, stderr};
+use crate::support::cli::{run_ok, stderr};
 use crate::support::patience::{awaited, until_awaited};
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -68,7 +68,7 @@ fn fixture() -> PathBuf {
 /// A broker with the fixture's contracts, on which `reports` keeps records.
 fn broker() -> Broker {
     let broker = Broker::start(&[]);
-    done(&broker, &["queue", "create", "reports", "--keep-finished", "1h"]);
+    run_ok(&broker, &["queue", "create", "reports", "--keep-finished", "1h"]);
     let pushed = broker.command(&["gen", "push"]).current_dir(fixture()).finish();
     assert!(pushed.status.success(), "{}", stderr(&pushed));
     broker
@@ -100,7 +100,7 @@ fn the_fixture_is_what_gen_makes_of_its_files() {
 #[tokio::test]
 async fn a_worker_does_not_start_on_a_strict_queue_without_its_result_type() {
     let broker = Broker::start(&[]);
-    done(&broker, &["queue", "create", "reports", "--schema-mode", "strict"]);
+    run_ok(&broker, &["queue", "create", "reports", "--schema-mode", "strict"]);
     let app = App::new(connect(&broker).await).state(Arc::new(Semaphore::new(0))).worker(build);
     let error = awaited("the app ends", app.run_until(std::future::pending()))
         .await
@@ -206,7 +206,7 @@ async fn a_wait_ends_however_its_message_does() {
 
         // A result that is too large makes a dead letter also where failed messages are retried for
         // ever.
-        done(&broker, &["queue", "update", "reports", "--on-failure", "retry-forever"]);
+        run_ok(&broker, &["queue", "update", "reports", "--on-failure", "retry-forever"]);
         let (id, request) = next().await;
         request.delivery.ack_with(vec![0; 70_000]).expect_err("it is too large");
         let failed = reports.wait(id, HOUR, None).await.expect_err("it is a dead letter");

@@ -12,7 +12,7 @@ use std::process::Command;
 use crate::disturbances;
 use crate::support::broker::Broker;
 use crate::support::child::Finish;
-use crate::support::examples::{self, WAYS, broker_with_contract, with_contract};
+use crate::support::examples::{self, START_MODES, broker_with_contract, with_contract};
 use crate::support::node::{compile, node_modules, project, try_compile};
 use crate::support::page::Page;
 use crate::support::program::Program;
@@ -296,7 +296,7 @@ fn a_consumer_bills_published_orders_and_retries_a_failure() {
     let project = project(&modules);
     examples::generate(&examples::orders_fixture("typescript"), project.path());
     compile(&modules, project.path());
-    for start in WAYS {
+    for start in START_MODES {
         let broker = with_contract(start);
         let start = |service: &str, argument: &str, rights: &[&str]| {
             let mut command = broker.service("node", rights);

@@ -86,12 +86,12 @@ fn whoever_leads_takes_up_the_nodes_that_a_cluster_was_to_begin_with() {
 #[test]
 fn a_first_node_that_has_moved_since_takes_up_others() {
     let mut nodes = Nodes::new(3, 1);
-    nodes.begin_alone(1);
+    nodes.bootstrap_alone(1);
     publish(&nodes, nodes.leader(), 5);
     nodes.kill(1);
     // Where it was, nobody has ever reached it.
     nodes.advertise(1, nodes.link(2, 1).address);
-    nodes.begin_alone(1);
+    nodes.bootstrap_alone(1);
     nodes.leader();
     for id in [2, 3] {
         nodes.start_alone(id);
@@ -124,7 +124,7 @@ fn a_first_node_that_has_lost_only_its_votes_does_not_start() {
     let mut nodes = Nodes::formed(3);
     nodes.kill(1);
     std::fs::remove_file(nodes.data(1).join("cluster.json")).expect("it was a member");
-    nodes.begin_alone_in_vain(1);
+    nodes.expect_bootstrap_failure(1);
     assert!(nodes.log(1).contains("but not the file cluster.json"), "{}", nodes.log(1));
 }
 
@@ -135,11 +135,11 @@ fn a_node_that_has_begun_a_cluster_alone_stops_when_it_is_a_member_of_another() 
     nodes.kill(1);
     let leader = nodes.leader();
     nodes.lose_disk(1);
-    nodes.begin_alone(1);
-    nodes.until_ended(1);
+    nodes.bootstrap_alone(1);
+    nodes.until_failed(1);
     assert_eq!(nodes.leader(), leader, "whoever has a majority goes on");
     // For good, whatever starts it again.
-    nodes.begin_alone_in_vain(1);
+    nodes.expect_bootstrap_failure(1);
     assert!(nodes.log(1).contains("move it away"), "{}", nodes.log(1));
     nodes.lose_disk(1);
     nodes.start(1);

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use qwerq_proto::{Opcode, wire};
 
-use crate::support::patience::{Wait, give_up, until_count};
+use crate::support::patience::{Wait, timed_out, until_count};
 use crate::support::session::{Ended, Session};
 
 const QUEUE: &str = "orders";
@@ -26,7 +26,7 @@ const PUBLISHERS: u64 = 4;
 type Message = (u64, u64);
 
 #[derive(Default)]
-struct Books {
+struct Ledger {
     acknowledged: BTreeSet<Message>,
     delivered: BTreeSet<Message>,
     /// Acked, and the ack confirmed.
@@ -59,15 +59,15 @@ impl Drop for End {
 
 struct Shared {
     nodes: Mutex<Vec<SocketAddr>>,
-    books: Mutex<Books>,
+    ledger: Mutex<Ledger>,
     acknowledged: AtomicU64,
     enough: AtomicBool,
     done: AtomicBool,
 }
 
 impl Shared {
-    fn books(&self) -> std::sync::MutexGuard<'_, Books> {
-        self.books.lock().expect("no panic")
+    fn ledger(&self) -> std::sync::MutexGuard<'_, Ledger> {
+        self.ledger.lock().expect("no panic")
     }
 
     /// A session with whoever leads. `None`: nobody is asked any more.
@@ -103,12 +103,12 @@ impl Shared {
                 };
                 match session.publish(QUEUE, item) {
                     Ok(_) => {
-                        let mut books = self.books();
+                        let mut ledger = self.ledger();
                         let now = Instant::now();
                         let since =
-                            books.last.replace(now).map_or(Duration::ZERO, |last| now - last);
-                        books.gap = books.gap.max(since);
-                        books.acknowledged.insert((publisher, number));
+                            ledger.last.replace(now).map_or(Duration::ZERO, |last| now - last);
+                        ledger.gap = ledger.gap.max(since);
+                        ledger.acknowledged.insert((publisher, number));
                         number += 1;
                         self.acknowledged.fetch_add(1, Ordering::AcqRel);
                     }
@@ -155,7 +155,7 @@ impl Shared {
                             prost::Message::decode(frame.payload).expect("a SETTLED");
                         let message = acking.pop_front().expect("a SETTLED answers an ACK");
                         if settled.settled == 1 {
-                            self.books().settled.insert(message);
+                            self.ledger().settled.insert(message);
                         }
                     }
                     Some(Opcode::ConsumeAck) => {}
@@ -173,22 +173,22 @@ impl Shared {
         let (publisher, number) = text.split_once(' ').expect("two numbers");
         let message: Message =
             (publisher.parse().expect("a number"), number.parse().expect("a number"));
-        let mut books = self.books();
+        let mut ledger = self.ledger();
         let mut violations = Vec::new();
-        if books.settled.contains(&message) {
+        if ledger.settled.contains(&message) {
             violations.push(format!("{message:?} came back after its ack was confirmed"));
         }
 
-        if message.1 > 0 && !books.delivered.contains(&(message.0, message.1 - 1)) {
+        if message.1 > 0 && !ledger.delivered.contains(&(message.0, message.1 - 1)) {
             violations.push(format!("{message:?} was delivered before the number before it"));
         }
-        let id = books.ids.entry(message).or_insert_with(|| delivered.id.to_vec());
+        let id = ledger.ids.entry(message).or_insert_with(|| delivered.id.to_vec());
         if *id != delivered.id {
             violations.push(format!("{message:?} was stored twice"));
         }
 
-        books.violations.extend(violations);
-        books.delivered.insert(message);
+        ledger.violations.extend(violations);
+        ledger.delivered.insert(message);
         message
     }
 }
@@ -198,7 +198,7 @@ impl Load {
     pub(crate) fn begin(nodes: Vec<SocketAddr>) -> Load {
         let shared = Arc::new(Shared {
             nodes: Mutex::new(nodes),
-            books: Mutex::default(),
+            ledger: Mutex::default(),
             acknowledged: AtomicU64::new(0),
             enough: AtomicBool::new(false),
             done: AtomicBool::new(false),
@@ -225,7 +225,7 @@ impl Load {
     }
 
     /// Waits until so many more publishes were acknowledged.
-    pub(crate) fn go_on_for(&self, more: u64) {
+    pub(crate) fn wait_for_acks(&self, more: u64) {
         let until = self.acknowledged() + more;
         until_count("so many publishes are acknowledged", until, || self.acknowledged());
     }
@@ -239,15 +239,15 @@ impl Load {
         }
         let mut wait = Wait::default();
         loop {
-            let books = self.shared.books();
+            let ledger = self.shared.ledger();
             let missing: Vec<Message> =
-                books.acknowledged.difference(&books.delivered).copied().collect();
-            drop(books);
+                ledger.acknowledged.difference(&ledger.delivered).copied().collect();
+            drop(ledger);
             if missing.is_empty() {
                 break;
             }
-            if !wait.goes_on(missing.len() as u64) {
-                give_up(&format!(
+            if !wait.keep_waiting(missing.len() as u64) {
+                timed_out(&format!(
                     "everything that was acknowledged is delivered; this is not: {missing:?}"
                 ));
             }
@@ -257,8 +257,8 @@ impl Load {
         for consumer in self.consumers {
             consumer.join().expect("no panic");
         }
-        let books = self.shared.books();
-        assert!(books.violations.is_empty(), "{:#?}", books.violations);
-        books.gap
+        let ledger = self.shared.ledger();
+        assert!(ledger.violations.is_empty(), "{:#?}", ledger.violations);
+        ledger.gap
     }
 }

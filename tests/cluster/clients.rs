@@ -29,14 +29,14 @@ fn root() -> &'static Path {
 }
 
 /// A program that publishes and consumes, and says what was acknowledged.
-struct Speaker {
+struct ClientProgram {
     program: Program,
     acked: BTreeSet<String>,
 }
 
-impl Speaker {
-    fn start(mut command: Command, seeds: &str) -> Speaker {
-        Speaker {
+impl ClientProgram {
+    fn start(mut command: Command, seeds: &str) -> ClientProgram {
+        ClientProgram {
             program: Program::start_with(command.args(["log", &COUNT.to_string()]), seeds),
             acked: BTreeSet::new(),
         }
@@ -74,7 +74,7 @@ fn copy(from: &Path, to: &Path, wanted: impl Fn(&str) -> bool) {
     }
 }
 
-fn typescript(seeds: &str) -> Option<(Speaker, tempfile::TempDir)> {
+fn typescript(seeds: &str) -> Option<(ClientProgram, tempfile::TempDir)> {
     let modules = node::node_modules()?;
     let folder = node::project(&modules);
     let src = folder.path().join("src");
@@ -86,10 +86,10 @@ fn typescript(seeds: &str) -> Option<(Speaker, tempfile::TempDir)> {
     node::compile(&modules, folder.path());
     let mut command = Command::new("node");
     command.arg(folder.path().join("build/failover.js"));
-    Some((Speaker::start(command, seeds), folder))
+    Some((ClientProgram::start(command, seeds), folder))
 }
 
-fn go(seeds: &str) -> Option<(Speaker, tempfile::TempDir)> {
+fn go(seeds: &str) -> Option<(ClientProgram, tempfile::TempDir)> {
     if go::is_missing() {
         return None;
     }
@@ -105,7 +105,7 @@ fn go(seeds: &str) -> Option<(Speaker, tempfile::TempDir)> {
         .output();
     let built = built.expect("go starts");
     assert!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));
-    Some((Speaker::start(Command::new(folder.path().join("failover")), seeds), folder))
+    Some((ClientProgram::start(Command::new(folder.path().join("failover")), seeds), folder))
 }
 
 /// The same as the programs do, by the crate: publishes, and consumes in a group of its own.

@@ -41,7 +41,7 @@ fn a_leader_with_a_fast_clock_ends_nothing_early_and_is_reported() {
     nodes.preload(FAST_NODE, library);
     nodes.form();
 
-    let leader = nodes.led_by_the_first();
+    let leader = nodes.make_first_node_leader();
     nodes.succeed(leader, &["queue", "create", "payments", "--dedup-window", "1h"]);
     nodes.succeed(leader, &PAYMENT);
     nodes.succeed(leader, &["publish", "reminders", "later", "--delay", "1h30m"]);

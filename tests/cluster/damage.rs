@@ -125,7 +125,7 @@ fn damage_journal(nodes: &Nodes, id: u64, bits: u8) {
 fn a_node_whose_journal_is_damaged_says_so_and_heals() {
     let mut nodes = Nodes::formed(3);
     let load = Load::begin(nodes.clients());
-    load.go_on_for(300);
+    load.wait_for_acks(300);
     let leader = nodes.leader();
     let damaged = nodes.followers(leader)[0];
 
@@ -139,7 +139,7 @@ fn a_node_whose_journal_is_damaged_says_so_and_heals() {
     let before = caught_up(&nodes);
     nodes.kill(damaged);
     damage_journal(&nodes, damaged, 0x55);
-    load.go_on_for(50);
+    load.wait_for_acks(50);
     nodes.start(damaged);
     load.nodes(nodes.clients());
     nodes.until("the node heals", |nodes| caught_up(nodes) > before);
@@ -150,7 +150,7 @@ fn a_node_whose_journal_is_damaged_says_so_and_heals() {
     // Without the leader, the two that are left need each other.
     nodes.kill(leader);
     load.nodes(nodes.clients());
-    load.go_on_for(50);
+    load.wait_for_acks(50);
     load.check();
 }
 

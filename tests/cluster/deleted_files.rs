@@ -3,7 +3,7 @@
 use std::fs;
 
 use crate::support::broker::Broker;
-use crate::support::cli::{contains_all, done, stderr, stdout};
+use crate::support::cli::{contains_all, run_ok, stderr, stdout};
 use crate::support::nodes::Nodes;
 use crate::support::patience::until;
 use crate::support::raw::Raw;
@@ -15,7 +15,7 @@ fn a_leader_hands_over_and_copies_the_data_after_a_restart() {
     nodes.succeed(leader, &["publish", "q", "before"]);
     fs::remove_file(nodes.data(leader).join("store/data.mdb")).expect("it exists");
 
-    nodes.leader_but(&[leader]);
+    nodes.leader_except(&[leader]);
     until("`status` names the file", || {
         stdout(&nodes.run_anywhere(&["status"])).contains("data.mdb")
     });
@@ -30,20 +30,20 @@ fn a_leader_hands_over_and_copies_the_data_after_a_restart() {
 fn a_single_broker_refuses_publishes_and_can_still_be_backed_up() {
     for folder in ["store", "journal"] {
         let broker = Broker::start(&[]);
-        done(&broker, &["publish", "q", "before"]);
+        run_ok(&broker, &["publish", "q", "before"]);
         until("it is deleted", || fs::remove_dir_all(broker.data().join(folder)).is_ok());
 
         until("it is not ready", || broker.get("/readyz").1.contains("data file lost"));
         contains_all(&stderr(&broker.run(&["publish", "q", "after"])), &["was deleted"]);
-        contains_all(&done(&broker, &["status", "--json"]), &["data-file-lost", folder]);
+        contains_all(&run_ok(&broker, &["status", "--json"]), &["data-file-lost", folder]);
 
         let rescue = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
         let backup = rescue.path().join("backup");
         let data = rescue.path().join("data");
         let backup = backup.to_string_lossy();
-        done(&broker, &["backup", "--to", &backup]);
-        done(&broker, &["restore", "--from", &backup, "--data-dir", &data.to_string_lossy()]);
-        contains_all(&done(&Broker::start_by(Vec::new(), data), &["peek", "q"]), &["before"]);
+        run_ok(&broker, &["backup", "--to", &backup]);
+        run_ok(&broker, &["restore", "--from", &backup, "--data-dir", &data.to_string_lossy()]);
+        contains_all(&run_ok(&Broker::start_via(Vec::new(), data), &["peek", "q"]), &["before"]);
     }
 }
 
@@ -59,19 +59,19 @@ fn large_messages_in_a_deleted_journal_do_not_take_the_others_with_them() {
     for _ in 0..LARGE_MESSAGES {
         assert_eq!(raw.publish_payloads("large", &[&vec![7; 900_000]])[0].error, None);
     }
-    done(&broker, &["publish", "small", "before"]);
+    run_ok(&broker, &["publish", "small", "before"]);
 
     // A backup forces a checkpoint, which leaves the large messages in the journal.
-    done(&broker, &["backup", "--to", &backup]);
+    run_ok(&broker, &["backup", "--to", &backup]);
     until("it is deleted", || fs::remove_dir_all(broker.data().join("journal")).is_ok());
     raw.consume("large", "workers", 1);
     assert!(raw.take_one().seq > 0, "the first message was in a closed file");
 
     let data = rescue.path().join("data");
     broker.run(&["backup", "--to", &backup]);
-    done(&broker, &["restore", "--from", &backup, "--data-dir", &data.to_string_lossy()]);
-    let restored = Broker::start_by(Vec::new(), data);
-    contains_all(&done(&restored, &["peek", "small"]), &["before"]);
+    run_ok(&broker, &["restore", "--from", &backup, "--data-dir", &data.to_string_lossy()]);
+    let restored = Broker::start_via(Vec::new(), data);
+    contains_all(&run_ok(&restored, &["peek", "small"]), &["before"]);
     let mut raw = Raw::hello(restored.address);
     assert_eq!(raw.info("large").depth + raw.info("large.dlq").depth, LARGE_MESSAGES as u64);
 }

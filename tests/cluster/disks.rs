@@ -21,7 +21,7 @@ fn formed(small: &[u64]) -> Option<Nodes> {
     nodes.start(3);
     nodes.start_with(1, &["--cluster-bootstrap"]);
     nodes.until_members_are(&[1, 2, 3]);
-    nodes.led_by_the_first();
+    nodes.make_first_node_leader();
     Some(nodes)
 }
 
@@ -34,7 +34,7 @@ fn publish(nodes: &Nodes, id: u64) -> Result<wire::PublishResult, Ended> {
 fn a_leader_whose_disk_is_low_lets_another_node_lead() {
     let Some(nodes) = formed(&[1]) else { return };
     publish(&nodes, 1).expect("it leads and has room");
-    nodes.disk(1).fill_but(LEFT);
+    nodes.disk(1).fill_leaving(LEFT);
     nodes.until("another node leads", |nodes| {
         nodes.status_anywhere().is_some_and(|status| status.leader != Some(1))
     });
@@ -52,7 +52,7 @@ fn publishes_are_refused_while_a_majority_has_no_room_for_them() {
     let Some(nodes) = formed(&[2, 3]) else { return };
     publish(&nodes, 1).expect("it leads, and all have room");
     for id in [2, 3] {
-        nodes.disk(id).fill_but(LEFT);
+        nodes.disk(id).fill_leaving(LEFT);
     }
 
     nodes.until(

@@ -35,15 +35,15 @@ fn what_a_killed_leader_has_acknowledged_is_delivered_by_the_next() {
     let mut nodes = Nodes::formed(3);
     let load = Load::begin(nodes.clients());
     for _ in 0..3 {
-        load.go_on_for(200);
+        load.wait_for_acks(200);
         let leader = nodes.leader();
         nodes.kill(leader);
         load.nodes(nodes.clients());
-        load.go_on_for(100);
+        load.wait_for_acks(100);
         nodes.start(leader);
         load.nodes(nodes.clients());
     }
-    load.go_on_for(100);
+    load.wait_for_acks(100);
     let gap = load.check();
     println!("the longest gap between two acknowledgements was {gap:?}");
 }
@@ -53,12 +53,12 @@ fn all_nodes_may_be_killed_at_once() {
     let mut nodes = Nodes::formed(3);
     let load = Load::begin(nodes.clients());
     for _ in 0..2 {
-        load.go_on_for(200);
+        load.wait_for_acks(200);
         (1..=3).for_each(|id| nodes.kill(id));
         (1..=3).for_each(|id| nodes.start(id));
         load.nodes(nodes.clients());
     }
-    load.go_on_for(100);
+    load.wait_for_acks(100);
     load.check();
 }
 
@@ -66,12 +66,12 @@ fn all_nodes_may_be_killed_at_once() {
 fn five_nodes_go_on_without_two() {
     let mut nodes = Nodes::formed(5);
     let load = Load::begin(nodes.clients());
-    load.go_on_for(100);
+    load.wait_for_acks(100);
     for _ in 0..2 {
         let leader = nodes.leader();
         nodes.kill(leader);
         load.nodes(nodes.clients());
-        load.go_on_for(100);
+        load.wait_for_acks(100);
     }
     load.check();
 }
@@ -83,7 +83,7 @@ fn a_leader_that_was_paused_serves_nobody_when_it_wakes() {
     let mut stale = Session::open(nodes.client(leader), &[]).expect("it leads");
     stale.publish("orders", payload("before")).expect("it leads");
     nodes.pause(leader);
-    let next = nodes.leader_but(&[leader]);
+    let next = nodes.leader_except(&[leader]);
     let mut session = Session::open(nodes.client(next), &[]).expect("it leads");
     session.publish("orders", payload("meanwhile")).expect("it leads");
     nodes.resume(leader);
@@ -135,7 +135,7 @@ fn a_leader_that_wakes_does_not_send_the_deliveries_that_it_had_prepared() {
     }
 
     nodes.pause(leader);
-    nodes.leader_but(&[leader]);
+    nodes.leader_except(&[leader]);
     nodes.resume(leader);
     let bytes: usize =
         std::iter::from_fn(|| slow.next().ok()).map(|frame| frame.payload.len()).sum();
@@ -154,7 +154,7 @@ fn a_leader_that_wakes_answers_nothing_from_its_old_state() {
     stale
         .send(Opcode::QueueInfo, &wire::QueueName { name: "orders".to_owned() })
         .expect("the system takes it");
-    let next = nodes.leader_but(&[leader]);
+    let next = nodes.leader_except(&[leader]);
     Session::open(nodes.client(next), &[])
         .expect("it leads")
         .publish("orders", payload("meanwhile"))
@@ -174,13 +174,13 @@ fn nothing_is_lost_while_leaders_are_paused() {
     let nodes = Nodes::formed(3);
     let load = Load::begin(nodes.clients());
     for _ in 0..3 {
-        load.go_on_for(100);
+        load.wait_for_acks(100);
         let leader = nodes.leader();
         nodes.pause(leader);
-        nodes.leader_but(&[leader]);
-        load.go_on_for(50);
+        nodes.leader_except(&[leader]);
+        load.wait_for_acks(50);
         nodes.resume(leader);
     }
-    load.go_on_for(100);
+    load.wait_for_acks(100);
     load.check();
 }

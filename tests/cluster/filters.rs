@@ -2,7 +2,7 @@
 //! when it leads.
 
 use crate::support::broker::Broker;
-use crate::support::cli::done;
+use crate::support::cli::run_ok;
 use crate::support::nodes::Nodes;
 use crate::support::raw::Raw;
 use crate::support::regions::{EU, drain, publish, register};
@@ -12,11 +12,11 @@ fn the_next_leader_has_the_filters() {
     let mut nodes = Nodes::new(2, 2);
     // The log of a cluster begins after the data of its first node, so the second one needs a
     // snapshot.
-    let mut alone = Broker::start_by(Vec::new(), nodes.data(1));
+    let mut alone = Broker::start_via(Vec::new(), nodes.data(1));
     register(alone.address, "orders");
-    done(&alone, &["group", "create", "all", "-q", "orders"]);
-    done(&alone, &["group", "create", "eu", "-q", "orders", "--where", EU]);
-    done(&alone, &["group", "create", "large", "-q", "orders"]);
+    run_ok(&alone, &["group", "create", "all", "-q", "orders"]);
+    run_ok(&alone, &["group", "create", "eu", "-q", "orders", "--where", EU]);
+    run_ok(&alone, &["group", "create", "large", "-q", "orders"]);
     publish(&mut Raw::hello(alone.address), "orders", 0..4);
     alone.kill();
     nodes.form();

@@ -105,8 +105,8 @@ fn lanes_and_priorities_survive_a_snapshot() {
     let mut nodes = Nodes::new(2, 2);
     // The log of a cluster begins after the data of its first node, so the second one needs a
     // snapshot.
-    let mut alone = Broker::start_by(Vec::new(), nodes.data(1));
-    lanes::furnish(alone.address);
+    let mut alone = Broker::start_via(Vec::new(), nodes.data(1));
+    lanes::create_backlog(alone.address);
     alone.kill();
     nodes.form();
     nodes.until("the snapshot is in its place", |nodes| {
@@ -151,8 +151,8 @@ fn a_named_dead_letter_queue_needs_to_hear_from_every_member() {
 #[test]
 fn declared_groups_and_a_token_for_one_group_survive_a_snapshot() {
     let mut nodes = Nodes::protected(2, 2);
-    let mut alone = Broker::start_by(Vec::new(), nodes.data(1));
-    groups::furnish(alone.address);
+    let mut alone = Broker::start_via(Vec::new(), nodes.data(1));
+    groups::use_both_features(alone.address);
     alone.kill();
     nodes.form();
     nodes.until("the snapshot is in its place", |nodes| {

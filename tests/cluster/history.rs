@@ -8,7 +8,7 @@ use crate::support::nodes::Nodes;
 #[test]
 fn a_node_that_leads_again_has_its_own_past_without_deleted_queues() {
     let nodes = Nodes::formed(3);
-    let first = nodes.led_by_the_first();
+    let first = nodes.make_first_node_leader();
     let lead = |id: u64| {
         nodes.until("the node leads", |nodes| {
             nodes.run(id, &["cluster", "transfer", &id.to_string()]).status.success()

@@ -5,7 +5,7 @@ use qwerq_proto::{Opcode, wire};
 use crate::checker::Load;
 use crate::support::child::Finish;
 use crate::support::nodes::Nodes;
-use crate::support::patience::Patient;
+use crate::support::patience::TimeoutReader;
 use crate::support::session::Session;
 
 #[test]
@@ -23,7 +23,7 @@ fn a_broker_that_ran_alone_grows_to_three_nodes_with_all_that_it_has() {
             .spawn()
             .expect("the binary starts");
         let mut line = String::new();
-        let stdout = Patient::new("the broker is ready", alone.stdout.take().expect("piped"));
+        let stdout = TimeoutReader::new("the broker is ready", alone.stdout.take().expect("piped"));
         std::io::BufRead::read_line(&mut std::io::BufReader::new(stdout), &mut line).expect("text");
         let address = line
             .split_once("broker ")
@@ -75,10 +75,10 @@ fn a_dead_node_is_replaced_under_load() {
     nodes.start_with(1, &["--cluster-bootstrap"]);
     nodes.until_members_are(&[1, 2, 3]);
     let load = Load::begin(nodes.clients());
-    load.go_on_for(100);
+    load.wait_for_acks(100);
     let dead = nodes.followers(nodes.leader())[0];
     nodes.kill(dead);
-    load.go_on_for(50);
+    load.wait_for_acks(50);
     let leader = nodes.leader();
 
     // It is a member still, so it need not be added: what is wrong with it is said.
@@ -108,12 +108,12 @@ fn a_dead_node_is_replaced_under_load() {
     expected.sort_unstable();
     nodes.until_members_are(&expected);
     load.nodes(nodes.clients());
-    load.go_on_for(50);
+    load.wait_for_acks(50);
 
     // The new node has all of it: with the old leader gone, a quorum needs it.
     nodes.kill(leader);
     load.nodes(nodes.clients());
-    load.go_on_for(50);
+    load.wait_for_acks(50);
     load.check();
 }
 
@@ -132,9 +132,9 @@ fn a_living_node_is_not_removed_while_a_dead_one_is_a_member() {
     );
 
     let load = Load::begin(nodes.clients());
-    load.go_on_for(50);
+    load.wait_for_acks(50);
     nodes.succeed(leader, &["cluster", "remove", &dead.to_string(), "--yes"]);
-    load.go_on_for(50);
+    load.wait_for_acks(50);
     load.check();
 }
 
@@ -156,7 +156,7 @@ fn a_node_that_was_removed_and_runs_on_is_not_ready() {
 #[test]
 fn a_node_that_has_moved_is_found_although_it_does_not_reach_the_leader() {
     let mut nodes = Nodes::formed(3);
-    nodes.led_by_the_first();
+    nodes.make_first_node_leader();
     nodes.kill(3);
     // Others reach it at the new place only, and it reaches node 2 only.
     nodes.advertise(3, nodes.link(2, 3).address);
@@ -172,13 +172,13 @@ fn leadership_is_handed_over_without_a_loss() {
     let nodes = Nodes::formed(3);
     let load = Load::begin(nodes.clients());
     for _ in 0..2 {
-        load.go_on_for(100);
+        load.wait_for_acks(100);
         let leader = nodes.leader();
         let next = nodes.followers(leader)[0];
         nodes.succeed(leader, &["cluster", "transfer", &next.to_string()]);
         assert_eq!(nodes.leader(), next);
     }
-    load.go_on_for(100);
+    load.wait_for_acks(100);
     load.check();
 }
 
@@ -186,11 +186,11 @@ fn leadership_is_handed_over_without_a_loss() {
 fn a_leader_that_is_told_to_stop_hands_over_first() {
     let mut nodes = Nodes::formed(3);
     let load = Load::begin(nodes.clients());
-    load.go_on_for(100);
+    load.wait_for_acks(100);
     let leader = nodes.leader();
     nodes.stop(leader);
     load.nodes(nodes.clients());
-    load.go_on_for(100);
+    load.wait_for_acks(100);
     let told = nodes
         .followers(leader)
         .into_iter()
@@ -200,7 +200,7 @@ fn a_leader_that_is_told_to_stop_hands_over_first() {
 
     nodes.start(leader);
     load.nodes(nodes.clients());
-    load.go_on_for(50);
+    load.wait_for_acks(50);
     load.check();
 }
 
@@ -238,11 +238,11 @@ fn one_node_alone_is_a_cluster_too() {
     let mut nodes = Nodes::new(1, 1);
     nodes.start_with(1, &["--cluster-bootstrap"]);
     let load = Load::begin(nodes.clients());
-    load.go_on_for(100);
+    load.wait_for_acks(100);
     nodes.kill(1);
     nodes.start(1);
     load.nodes(nodes.clients());
-    load.go_on_for(100);
+    load.wait_for_acks(100);
     load.check();
 }
 

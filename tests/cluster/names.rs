@@ -1,7 +1,7 @@
 //! Nodes with names instead of numbers.
 
 use crate::support::broker::Broker;
-use crate::support::cli::{contains_all, done, stdout};
+use crate::support::cli::{contains_all, run_ok, stdout};
 use crate::support::nodes::Nodes;
 use crate::support::patience::until;
 
@@ -22,7 +22,7 @@ fn flags_and_commands_accept_names() {
     let third = format!("node-3={}", nodes.raft(3));
     until("node-3 means node 3", || succeeds(&["cluster", "add", &third]));
     until("the named node leads", || succeeds(&["cluster", "transfer", "eu-west-a"]));
-    contains_all(&done(&first, &["cluster", "status"]), &["node-1 (1)", "eu-west-a ("]);
+    contains_all(&run_ok(&first, &["cluster", "status"]), &["node-1 (1)", "eu-west-a ("]);
     until("the headline names the leader", || {
         // On a busy machine, the node may have lost its leadership again.
         first.run(&["cluster", "transfer", "eu-west-a"]);

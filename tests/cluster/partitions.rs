@@ -27,10 +27,10 @@ fn a_leader_that_is_cut_off_acknowledges_nothing_and_another_takes_over() {
         Ok(result) => panic!("a leader without a quorum acknowledges {result:?}"),
     }
 
-    let next = nodes.leader_but(&[leader]);
+    let next = nodes.leader_except(&[leader]);
     let mut session = Session::open(nodes.client(next), &[]).expect("it leads");
     session.publish("orders", item()).expect("it leads");
-    nodes.mend_all();
+    nodes.heal_all();
     nodes.until("the old leader follows", |nodes| {
         nodes.status(leader).is_some_and(|status| status.leader == Some(next))
     });
@@ -41,14 +41,14 @@ fn nothing_is_lost_while_leaders_are_cut_off() {
     let nodes = Nodes::formed(3);
     let load = Load::begin(nodes.clients());
     for _ in 0..3 {
-        load.go_on_for(100);
+        load.wait_for_acks(100);
         let leader = nodes.leader();
         nodes.isolate(leader);
-        nodes.leader_but(&[leader]);
-        load.go_on_for(50);
-        nodes.mend_all();
+        nodes.leader_except(&[leader]);
+        load.wait_for_acks(50);
+        nodes.heal_all();
     }
-    load.go_on_for(100);
+    load.wait_for_acks(100);
     load.check();
 }
 
@@ -56,15 +56,15 @@ fn nothing_is_lost_while_leaders_are_cut_off() {
 fn a_leader_that_hears_nobody_makes_way() {
     let nodes = Nodes::formed(3);
     let load = Load::begin(nodes.clients());
-    load.go_on_for(100);
+    load.wait_for_acks(100);
     let leader = nodes.leader();
     // It is heard: the others' ways to it are open. But what it sends, and so their answers, are
     // lost.
     nodes.followers(leader).into_iter().for_each(|follower| nodes.link(leader, follower).cut());
-    nodes.leader_but(&[leader]);
-    load.go_on_for(50);
-    nodes.mend_all();
-    load.go_on_for(100);
+    nodes.leader_except(&[leader]);
+    load.wait_for_acks(50);
+    nodes.heal_all();
+    load.wait_for_acks(100);
     load.check();
 }
 
@@ -117,9 +117,9 @@ fn a_follower_that_hears_nobody_does_not_disturb_the_others() {
     let before = warnings(&nodes);
     nodes.link(leader, deaf).cut();
     nodes.until("the deaf node misses its leader", |nodes| warnings(nodes) > before);
-    load.go_on_for(400);
-    nodes.mend_all();
-    load.go_on_for(100);
+    load.wait_for_acks(400);
+    nodes.heal_all();
+    load.wait_for_acks(100);
     load.check();
     for id in [1, 2, 3] {
         let status = nodes.status(id).expect("it answers");

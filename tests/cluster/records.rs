@@ -4,7 +4,7 @@ use qwerq_proto::Opcode;
 
 use crate::support::nodes::Nodes;
 use crate::support::raw::Raw;
-use crate::support::records::{finish, keeping, records};
+use crate::support::records::{finish, record_options, records};
 
 #[test]
 fn the_next_leader_has_the_records_and_so_has_one_that_was_filled_by_a_snapshot() {
@@ -12,7 +12,7 @@ fn the_next_leader_has_the_records_and_so_has_one_that_was_filled_by_a_snapshot(
     let at_leader = |nodes: &Nodes| Raw::hello(nodes.client(nodes.leader()));
     let old = nodes.leader();
     let mut raw = at_leader(&nodes);
-    raw.create("q", keeping());
+    raw.create("q", record_options());
     finish(&mut raw, "q", b"first", Opcode::Ack);
     finish(&mut raw, "q", b"second", Opcode::Reject);
     let before = records(&mut raw, "q");

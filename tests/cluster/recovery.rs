@@ -80,7 +80,7 @@ fn a_survivor_that_was_restarted_becomes_the_first_node_of_a_new_cluster() {
 
     // A node of the old cluster does not go on by itself.
     nodes.start(3);
-    nodes.until_ended(3);
+    nodes.until_failed(3);
     nodes.lose_disk(3);
     for id in [1, 3] {
         nodes.start(id);
@@ -137,10 +137,10 @@ fn old_nodes_that_have_a_majority_again_stop_when_they_find_the_recovered_one() 
     nodes.isolate(2);
     nodes.start(1);
     nodes.start(3);
-    nodes.leader_but(&[2]);
-    nodes.mend_all();
-    nodes.until_ended(1);
-    nodes.until_ended(3);
+    nodes.leader_except(&[2]);
+    nodes.heal_all();
+    nodes.until_failed(1);
+    nodes.until_failed(3);
     assert!(nodes.succeed(2, &["queue", "info", "q", "--json"]).contains("\"depth\":5"));
 }
 
@@ -154,7 +154,7 @@ fn a_cluster_that_has_its_majority_goes_on_when_a_node_is_recovered_by_mistake()
     nodes.stop(mistaken);
     assert!(recover(&nodes, mistaken, Some(&name)).status.success());
     nodes.start(mistaken);
-    nodes.until_ended(mistaken);
+    nodes.until_failed(mistaken);
     assert_eq!(nodes.leader(), leader);
     // It comes back as any node that has lost its disk.
     nodes.lose_disk(mistaken);

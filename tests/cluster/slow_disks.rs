@@ -8,7 +8,7 @@ use qwerq_proto::{Opcode, wire};
 
 use crate::support::broker::Broker;
 use crate::support::child::Finish;
-use crate::support::cli::{contains_all, done, stdout};
+use crate::support::cli::{contains_all, run_ok, stdout};
 use crate::support::nodes::Nodes;
 use crate::support::patience::until;
 use crate::support::session::Session;
@@ -45,7 +45,7 @@ impl Disk {
         let mut nodes = Nodes::new(3, 3);
         ids.iter().for_each(|id| nodes.preload(*id, self.library()));
         nodes.form();
-        nodes.led_by_the_first();
+        nodes.make_first_node_leader();
         nodes
     }
 }
@@ -107,7 +107,7 @@ fn a_single_broker_is_not_ready_while_its_disk_is_stalled() {
     session.send(Opcode::Publish, &publish).expect("it is connected");
 
     until("it is not ready", || broker.get("/readyz").1.contains("disk stalled"));
-    contains_all(&done(&broker, &["status"]), &["stalled", &broker.data().to_string_lossy()]);
+    contains_all(&run_ok(&broker, &["status"]), &["stalled", &broker.data().to_string_lossy()]);
     contains_all(&broker.get("/api/v1/status").1, &["disk-stalled"]);
     assert_eq!(broker.get("/healthz").0, 200);
 

@@ -27,13 +27,13 @@ fn round(rng: &mut Rng, nodes: &mut Nodes, load: &Load) -> String {
         0 => {
             nodes.kill(leader);
             load.nodes(nodes.clients());
-            load.go_on_for(50);
+            load.wait_for_acks(50);
             nodes.start(leader);
             format!("kill -9 of {leader}, which leads")
         }
         1 => {
             nodes.kill(follower);
-            load.go_on_for(100);
+            load.wait_for_acks(100);
             nodes.start(follower);
             format!("kill -9 of {follower}")
         }
@@ -44,43 +44,43 @@ fn round(rng: &mut Rng, nodes: &mut Nodes, load: &Load) -> String {
         }
         3 => {
             nodes.pause(leader);
-            nodes.leader_but(&[leader]);
-            load.go_on_for(30);
+            nodes.leader_except(&[leader]);
+            load.wait_for_acks(30);
             nodes.resume(leader);
             format!("SIGSTOP of {leader}, which leads")
         }
         4 => {
             nodes.pause(follower);
-            load.go_on_for(100);
+            load.wait_for_acks(100);
             nodes.resume(follower);
             format!("SIGSTOP of {follower}")
         }
         5 => {
             nodes.isolate(leader);
-            nodes.leader_but(&[leader]);
-            load.go_on_for(30);
+            nodes.leader_except(&[leader]);
+            load.wait_for_acks(30);
             format!("{leader}, which leads, is cut off")
         }
         6 => {
             nodes.isolate(leader);
-            nodes.leader_but(&[leader]);
+            nodes.leader_except(&[leader]);
             nodes.kill(leader);
             load.nodes(nodes.clients());
-            load.go_on_for(30);
+            load.wait_for_acks(30);
             nodes.start(leader);
             format!("{leader}, which leads, is cut off and killed")
         }
         7 => {
             followers.iter().for_each(|follower| nodes.link(leader, *follower).cut());
-            nodes.leader_but(&[leader]);
-            load.go_on_for(30);
+            nodes.leader_except(&[leader]);
+            load.wait_for_acks(30);
             format!("{leader}, which leads, hears nobody")
         }
         8 => {
             let other =
                 rng.pick(&all.iter().copied().filter(|id| *id != follower).collect::<Vec<_>>());
             nodes.link(follower, other).cut();
-            load.go_on_for(100);
+            load.wait_for_acks(100);
             format!("{follower} does not reach {other}")
         }
         _ => {
@@ -100,14 +100,14 @@ fn nothing_is_lost_whatever_happens() {
     let mut rng = Rng::new(seed);
     let mut nodes = Nodes::formed(count);
     let load = Load::begin(nodes.clients());
-    load.go_on_for(100);
+    load.wait_for_acks(100);
     let began = Instant::now();
     let mut rounds = 0;
     while seconds.map_or(rounds < ROUNDS, |seconds| began.elapsed() < seconds) {
         let what = round(&mut rng, &mut nodes, &load);
-        nodes.mend_all();
+        nodes.heal_all();
         load.nodes(nodes.clients());
-        load.go_on_for(50);
+        load.wait_for_acks(50);
         rounds += 1;
         println!("{:>6.1} s  {what}", began.elapsed().as_secs_f64());
     }

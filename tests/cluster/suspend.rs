@@ -26,7 +26,7 @@ fn a_leader_that_wakes_from_suspend_does_not_trust_its_lease() {
     let fetch = wire::Fetch { queue: "orders".to_owned(), ..wire::Fetch::default() };
     let mut stale = None;
     until("node 1 has a group and a message", || {
-        stale = Session::open(nodes.client(nodes.led_by_the_first()), &[]).ok();
+        stale = Session::open(nodes.client(nodes.make_first_node_leader()), &[]).ok();
         stale.as_mut().is_some_and(|session| {
             session.ask::<wire::Fetched>(Opcode::Fetch, &fetch, Opcode::Fetched).is_ok()
                 && session.publish("orders", wire::PublishItem::default()).is_ok()
@@ -35,7 +35,7 @@ fn a_leader_that_wakes_from_suspend_does_not_trust_its_lease() {
     let mut stale = stale.expect("it is open");
     nodes.pause(1);
     nodes.isolate(1);
-    nodes.leader_but(&[1]);
+    nodes.leader_except(&[1]);
     let sent = stale.send(Opcode::Fetch, &fetch);
     nodes.resume(1);
     let answer = sent.and_then(|()| stale.next());

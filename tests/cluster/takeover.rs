@@ -14,7 +14,7 @@ use crate::support::nodes::Nodes;
 
 /// What happens to the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Fate {
+enum Cause {
     Stopped,
     Transferred,
     Killed,
@@ -26,12 +26,12 @@ enum Fate {
 const PROMISED: Duration = Duration::from_secs(4);
 
 /// Each fate with the limit of its median gap.
-const FATES: [(Fate, Duration); 5] = [
-    (Fate::Stopped, Duration::from_millis(100)),
-    (Fate::Transferred, Duration::from_millis(100)),
-    (Fate::Killed, Duration::from_millis(1_300)),
-    (Fate::Paused, PROMISED),
-    (Fate::CutOff, PROMISED),
+const CAUSES: [(Cause, Duration); 5] = [
+    (Cause::Stopped, Duration::from_millis(100)),
+    (Cause::Transferred, Duration::from_millis(100)),
+    (Cause::Killed, Duration::from_millis(1_300)),
+    (Cause::Paused, PROMISED),
+    (Cause::CutOff, PROMISED),
 ];
 
 #[test]
@@ -44,18 +44,18 @@ fn clients_go_on_whatever_becomes_of_their_leader() {
         .build()
         .expect("a runtime");
     let mut nodes = Nodes::formed(3);
-    let fates = FATES.into_iter().cycle().take(tries.unwrap_or(0).max(FATES.len()));
+    let causes = CAUSES.into_iter().cycle().take(tries.unwrap_or(0).max(CAUSES.len()));
     let mut gaps: Vec<_> =
-        fates.map(|(fate, _)| (measure(&runtime, &mut nodes, fate), fate)).collect();
+        causes.map(|(cause, _)| (measure(&runtime, &mut nodes, cause), cause)).collect();
     gaps.sort_by_key(|(gap, _)| *gap);
 
     let mut too_slow = Vec::new();
-    for (fate, limit) in FATES {
-        let own: Vec<_> = gaps.iter().filter(|it| it.1 == fate).map(|(gap, _)| *gap).collect();
+    for (cause, limit) in CAUSES {
+        let own: Vec<_> = gaps.iter().filter(|it| it.1 == cause).map(|(gap, _)| *gap).collect();
         let median = own[own.len() / 2];
         let longest = own[own.len() - 1];
-        println!("{fate:?}: median {median:.2?}, longest {longest:.2?}, {} tries", own.len());
-        too_slow.extend((median > limit).then_some(fate));
+        println!("{cause:?}: median {median:.2?}, longest {longest:.2?}, {} tries", own.len());
+        too_slow.extend((median > limit).then_some(cause));
     }
 
     let late: Vec<_> = gaps.iter().filter(|(gap, _)| *gap > PROMISED).collect();
@@ -65,7 +65,7 @@ fn clients_go_on_whatever_becomes_of_their_leader() {
 }
 
 /// Replaces the leader under a publisher, restores the cluster, and returns the longest gap.
-fn measure(runtime: &Runtime, nodes: &mut Nodes, fate: Fate) -> Duration {
+fn measure(runtime: &Runtime, nodes: &mut Nodes, cause: Cause) -> Duration {
     let leader = nodes.leader();
     let client = runtime.block_on(Client::connect(&nodes.seeds())).expect("a node leads");
     runtime.block_on(client.publish("orders", Message::new("before"))).expect("it leads");
@@ -73,26 +73,26 @@ fn measure(runtime: &Runtime, nodes: &mut Nodes, fate: Fate) -> Duration {
     let publisher = runtime.spawn(publish_until(client, Arc::clone(&is_replaced)));
 
     let successor = nodes.followers(leader)[0].to_string();
-    match fate {
-        Fate::Stopped => nodes.stop(leader),
+    match cause {
+        Cause::Stopped => nodes.stop(leader),
         // The leader refuses while the successor lags.
-        Fate::Transferred => nodes.until("the transfer succeeds", |nodes| {
+        Cause::Transferred => nodes.until("the transfer succeeds", |nodes| {
             nodes.run_anywhere(&["cluster", "transfer", &successor]).status.success()
         }),
-        Fate::Killed => nodes.kill(leader),
-        Fate::Paused => nodes.pause(leader),
-        Fate::CutOff => nodes.isolate(leader),
+        Cause::Killed => nodes.kill(leader),
+        Cause::Paused => nodes.pause(leader),
+        Cause::CutOff => nodes.isolate(leader),
     }
 
-    nodes.leader_but(&[leader]);
+    nodes.leader_except(&[leader]);
     is_replaced.store(true, Ordering::Relaxed);
     let gap = runtime.block_on(publisher).expect("no publish fails");
 
-    match fate {
-        Fate::Stopped | Fate::Killed => nodes.start(leader),
-        Fate::Transferred => {}
-        Fate::Paused => nodes.resume(leader),
-        Fate::CutOff => nodes.mend_all(),
+    match cause {
+        Cause::Stopped | Cause::Killed => nodes.start(leader),
+        Cause::Transferred => {}
+        Cause::Paused => nodes.resume(leader),
+        Cause::CutOff => nodes.heal_all(),
     }
 
     nodes.until("the old leader is ready", |nodes| nodes.get(leader, "/readyz").status == 200);

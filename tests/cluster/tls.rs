@@ -10,7 +10,7 @@ use crate::support::certificates::Certificates;
 use crate::support::child::Finish;
 use crate::support::http::ask;
 use crate::support::nodes::Nodes;
-use crate::support::patience::{Patient, connect};
+use crate::support::patience::{TimeoutReader, connect};
 
 /// So many nodes that know of one another and have these flags. The first is to begin the cluster.
 fn cluster(count: u64, members: u64, flags: &[String]) -> Nodes {
@@ -23,20 +23,20 @@ fn cluster(count: u64, members: u64, flags: &[String]) -> Nodes {
 #[test]
 fn a_cluster_that_speaks_tls_forms_loses_its_leader_and_grows() {
     let certificates = Certificates::new();
-    let mut nodes = cluster(4, 3, &certificates.flags_of_node());
+    let mut nodes = cluster(4, 3, &certificates.cluster_only_flags());
     let load = Load::begin(nodes.clients());
-    load.go_on_for(100);
+    load.wait_for_acks(100);
     let lost = nodes.leader();
     nodes.kill(lost);
     load.nodes(nodes.clients());
-    load.go_on_for(50);
+    load.wait_for_acks(50);
     let leader = nodes.leader();
     nodes.start(4);
     nodes.succeed(leader, &["cluster", "add", &format!("4={}", nodes.link(leader, 4).address)]);
     nodes.start(lost);
     nodes.until_members_are(&[1, 2, 3, 4]);
     load.nodes(nodes.clients());
-    load.go_on_for(50);
+    load.wait_for_acks(50);
     load.check();
 }
 
@@ -45,13 +45,13 @@ fn a_running_cluster_changes_to_tls_by_two_rolling_restarts() {
     let certificates = Certificates::new();
     let mut nodes = cluster(3, 3, &[]);
     let load = Load::begin(nodes.clients());
-    let required = certificates.flags_of_node();
+    let required = certificates.cluster_only_flags();
     let optional = [required.clone(), vec!["--tls".to_owned(), "optional".to_owned()]].concat();
     for flags in [optional, required] {
         nodes.set(&flags);
         let leader = nodes.leader();
         for id in nodes.followers(leader).into_iter().chain([leader]) {
-            load.go_on_for(20);
+            load.wait_for_acks(20);
             nodes.stop(id);
             nodes.start(id);
             load.nodes(nodes.clients());
@@ -59,7 +59,7 @@ fn a_running_cluster_changes_to_tls_by_two_rolling_restarts() {
         }
     }
 
-    load.go_on_for(50);
+    load.wait_for_acks(50);
     load.check();
     for id in 1..=3 {
         assert_eq!(
@@ -74,7 +74,7 @@ fn a_running_cluster_changes_to_tls_by_two_rolling_restarts() {
 fn a_node_with_a_foreign_certificate_stays_out_and_both_logs_say_why() {
     let certificates = Certificates::new();
     let others = Certificates::new();
-    let mut nodes = cluster(3, 1, &certificates.flags_of_node());
+    let mut nodes = cluster(3, 1, &certificates.cluster_only_flags());
     let both_say = |nodes: &Nodes, id: u64, own: &str, of_the_first: &str| {
         nodes.until("both logs say why the node stays out", |nodes| {
             nodes.log(id).contains(own) && nodes.log(1).contains(of_the_first)
@@ -83,7 +83,7 @@ fn a_node_with_a_foreign_certificate_stays_out_and_both_logs_say_why() {
     };
 
     // This one trusts other nodes than it meets.
-    nodes.set(&others.flags_of_node());
+    nodes.set(&others.cluster_only_flags());
     nodes.start(2);
     let added = nodes.run(1, &["cluster", "add", &format!("2={}", nodes.link(1, 2).address)]);
     assert!(!added.status.success(), "{added:?}");
@@ -99,7 +99,7 @@ fn a_node_with_a_foreign_certificate_stays_out_and_both_logs_say_why() {
     let authorities = [certificates.path("ca.pem"), others.path("ca.pem")]
         .map(|path| std::fs::read(path).expect("an authority"));
     std::fs::write(others.path("all.pem"), authorities.concat()).expect("a written file");
-    let mut flags = others.flags_of_node();
+    let mut flags = others.cluster_only_flags();
     *flags.last_mut().expect("its authority") = others.text("all.pem");
     nodes.set(&flags);
     nodes.start_with(3, &["--cluster-bootstrap"]);
@@ -111,7 +111,7 @@ fn a_node_with_a_foreign_certificate_stays_out_and_both_logs_say_why() {
 #[test]
 fn whoever_does_not_speak_tls_to_a_node_hears_that_it_must() {
     let certificates = Certificates::new();
-    let mut nodes = cluster(2, 1, &certificates.flags_of_node());
+    let mut nodes = cluster(2, 1, &certificates.cluster_only_flags());
     nodes.set(&[]);
     nodes.start_with(2, &["--cluster-bootstrap"]);
     let why = "this node accepts only TLS";
@@ -147,7 +147,7 @@ fn a_node_whose_certificate_the_others_would_refuse_does_not_start() {
 fn commands_reach_a_cluster_whose_ports_all_speak_tls() {
     let certificates = Certificates::new();
     let mut nodes = Nodes::new(2, 1);
-    nodes.set(&certificates.flags_of_member());
+    nodes.set(&certificates.flags_with_cluster_ca());
     nodes.start_with(1, &["--cluster-bootstrap"]);
     nodes.start(2);
     let run = |args: &[&str]| {
@@ -185,7 +185,7 @@ fn the_dashboard_of_a_node_links_to_the_leader_by_https() {
 fn no_port_speaks_a_protocol_below_tls_1_2_or_uses_a_weak_cipher() {
     let certificates = Certificates::new();
     let mut nodes = Nodes::new(1, 1);
-    nodes.set(&certificates.flags_of_member());
+    nodes.set(&certificates.flags_with_cluster_ca());
     nodes.start_with(1, &["--cluster-bootstrap"]);
     // ECDHE with AES-GCM; then RSA without forward secrecy, 3DES, RC4, and CBC with SHA-1.
     let strong: &[u16] = &[0xc02b, 0xc02c];
@@ -232,7 +232,7 @@ fn first_answer(port: SocketAddr, said: &[u8]) -> [u8; 5] {
     stream.write_all(said).expect("the port listens");
     let mut first = [0; 5];
     let mut read = 0;
-    let mut stream = Patient::new("the port answers", stream);
+    let mut stream = TimeoutReader::new("the port answers", stream);
     while read < first.len() {
         match stream.read(&mut first[read..]) {
             Ok(more @ 1..) => read += more,

@@ -17,10 +17,10 @@ use qwerq_proto::wire::{self, PublishItem};
 use qwerq_proto::{ErrorCode, Opcode};
 use serde_json::{Value, json};
 
-use crate::support::broker::{Broker, binary, instead};
+use crate::support::broker::{Broker, binary, other_binary};
 use crate::support::child::Finish;
 use crate::support::disk::SmallDisk;
-use crate::support::find::{find, status_with, waiting, with_result};
+use crate::support::find::{find, status_with, wait_request, with_result};
 use crate::support::nodes::Nodes;
 use crate::support::patience::{until, until_count};
 use crate::support::raw::{Raw, header};
@@ -383,10 +383,10 @@ fn kill_under_load(nodes: &mut Nodes, shop: &mut Shop) {
 
 /// Handles a round while a majority has no room, and kills a node meanwhile.
 fn fill_disks(nodes: &mut Nodes, shop: &mut Shop) {
-    let leader = nodes.led_by_the_first();
+    let leader = nodes.make_first_node_leader();
     at_leader(|| nodes.clients(), |session| shop.publish(session));
     shop.without_room = shop.rounds;
-    [2, 3].into_iter().for_each(|id| nodes.disk(id).fill_but(LEFT));
+    [2, 3].into_iter().for_each(|id| nodes.disk(id).fill_leaving(LEFT));
     until("publishes are refused", || {
         let published = Session::open(nodes.client(leader), &[])
             .and_then(|mut session| session.publish("other", PublishItem::default()));
@@ -440,7 +440,7 @@ fn no_message_record_or_last_step_is_lost_or_doubled_by_kills_a_full_disk_or_a_r
         .finish();
     assert!(restore.status.success(), "{restore:?}");
 
-    let restored = Broker::start_by(instead(binary(), "--sqs-port 0"), data);
+    let restored = Broker::start_via(other_binary(binary(), "--sqs-port 0"), data);
     delete(restored.sqs, &received);
     restored_shop.drain(&[restored.address]);
     restored_shop.judge(restored.address);

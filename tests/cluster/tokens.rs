@@ -107,7 +107,7 @@ fn a_node_that_may_lack_a_token_does_not_call_it_wrong() {
     nodes.start(behind);
     is_unsure(&nodes);
 
-    nodes.mend_all();
+    nodes.heal_all();
     until("the node has caught up", || {
         let status = status(&nodes, behind, &billing);
         assert_ne!(status, 401, "a valid token is refused while the node catches up");

@@ -40,7 +40,7 @@ impl Rollout {
     /// Waits for progress of the load, adds a message to the backlog, and checks that the leader
     /// has the whole backlog.
     fn publish_and_check(&mut self) {
-        self.load.go_on_for(100);
+        self.load.wait_for_acks(100);
         let text = format!("message-{}", self.backlog.len());
         let published =
             self.nodes.run_anywhere(&["publish", "backlog", &text, "--idempotency-key", &text]);

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::support::broker::{Broker, binary};
 use crate::support::child::Finish;
-use crate::support::cli::{contains_all, done, stderr, stdout};
+use crate::support::cli::{contains_all, run_ok, stderr, stdout};
 use crate::support::repository::{Repository, git};
 
 const CONFIG: &str =
@@ -71,7 +71,7 @@ fn a_break_has_the_words_of_schema_check_and_an_exit_code() {
     let new = repository.path().join("proto/shop/v1/order.proto");
     let [old, new, root] = [old.path().join("order.proto"), new, repository.path().join("proto")]
         .map(|path| path.display().to_string());
-    done(&broker, &["schema", "register", "orders", "-p", &old, "-m", "shop.v1.Order"]);
+    run_ok(&broker, &["schema", "register", "orders", "-p", &old, "-m", "shop.v1.Order"]);
     let checked = stdout(&broker.run(&[
         "schema",
         "check",
@@ -228,7 +228,7 @@ fn a_repository_that_follows_a_broker_compares_its_lock() {
         let folder = tempfile::tempdir().expect("a folder");
         let path = folder.path().join("order.proto");
         fs::write(&path, text).expect("the file can be written");
-        done(
+        run_ok(
             &broker,
             &[
                 "schema",

@@ -6,7 +6,7 @@ use std::fs;
 use serde_json::json;
 
 use crate::support::broker::Broker;
-use crate::support::cli::{contains_all, done, fails, json_lines};
+use crate::support::cli::{contains_all, fails, json_lines, run_ok};
 use crate::support::http::ask;
 
 const TEXT: &str = include_str!("../data/contracts/editions.proto");
@@ -35,7 +35,7 @@ fn file(broker: &Broker, name: &str, content: impl AsRef<[u8]>) -> String {
 fn text_is_the_version_that_protoc_and_buf_make_of_it() {
     let broker = Broker::start(&[]);
     let register = |path: String| {
-        done(&broker, &["schema", "register", "orders", "-p", &path, "-m", "ed.Doc"])
+        run_ok(&broker, &["schema", "register", "orders", "-p", &path, "-m", "ed.Doc"])
     };
     register(file(&broker, "editions.proto", TEXT));
     for set in [OF_PROTOC, OF_BUF] {
@@ -55,9 +55,9 @@ fn text_over_http_checks_messages_by_its_features_and_comes_back() {
         body.as_bytes(),
     )
     .ok();
-    assert_eq!(done(&broker, &["schema", "get", "orders"]), ORDER);
+    assert_eq!(run_ok(&broker, &["schema", "get", "orders"]), ORDER);
 
-    done(&broker, &["publish", "orders", r#"{"id": "a", "units": 0, "line": {"n": 0}}"#]);
+    run_ok(&broker, &["publish", "orders", r#"{"id": "a", "units": 0, "line": {"n": 0}}"#]);
     assert_eq!(
         json_lines(&broker, &["peek", "orders"])[0]["body"],
         json!({"id": "a", "units": 0, "line": {}})

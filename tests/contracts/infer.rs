@@ -7,7 +7,7 @@ use std::process::Output;
 use serde_json::{Value, json};
 
 use crate::support::broker::Broker;
-use crate::support::cli::{contains_all, done, fails, json_lines, stderr, stdout, with_stdin};
+use crate::support::cli::{contains_all, fails, json_lines, run_ok, stderr, stdout, with_stdin};
 
 const ORDERS: &str = r#"{"id": "17", "total_cents": 1200, "paidAt": "2026-01-31T09:30:00Z", "lines": [{"share": 1, "gift": false}], "note": null}
 
@@ -56,7 +56,7 @@ fn tried(broker: &Broker, queue: &str, samples: &str) -> (Value, Vec<Value>) {
         json_lines(broker, &["schema", "infer", &file(broker, "samples.jsonl", samples), "--json"])
             .remove(0);
     let proto = file(broker, "inferred.proto", inferred["proto"].as_str().expect("a text"));
-    done(
+    run_ok(
         broker,
         &[
             "schema",
@@ -248,7 +248,7 @@ fn a_sample_that_no_contract_takes_is_named_and_can_be_left_out() {
         );
     }
 
-    done(&broker, &["publish", "bytes", "--hex", "0aff"]);
+    run_ok(&broker, &["publish", "bytes", "--hex", "0aff"]);
     contains_all(
         &fails(&broker, 1, &["schema", "infer", "-q", "bytes", "--skip-invalid"]),
         &["position 0 of bytes: not JSON"],

@@ -10,7 +10,7 @@ use crate::support::find::{
     CONTRACT, ask, billed, order, publish, register, registration, status, with_result,
 };
 use crate::support::raw::{Raw, header};
-use crate::support::records::keeping;
+use crate::support::records::record_options;
 use crate::support::regions::fetch;
 
 fn start(options: wire::QueueOptions) -> (Broker, Raw) {
@@ -39,7 +39,7 @@ fn handle(raw: &mut Raw, ack: wire::Settle) -> (Option<wire::Error>, wire::Messa
 
 #[test]
 fn a_result_type_is_stored_has_its_own_fingerprint_and_makes_no_service() {
-    let (mut broker, mut raw) = start(keeping());
+    let (mut broker, mut raw) = start(record_options());
     let version = register(&mut raw, "q").version.expect("a version");
     assert_eq!((&*version.result_type, &*version.reply_type), ("Billed", ""));
     let both =
@@ -70,7 +70,7 @@ fn a_result_type_is_stored_has_its_own_fingerprint_and_makes_no_service() {
 
 #[test]
 fn a_result_type_may_be_added_and_is_then_compared() {
-    let (_broker, mut raw) = start(keeping());
+    let (_broker, mut raw) = start(record_options());
     let without =
         wire::SchemaRegister { result_type: String::new(), ..registration("q", CONTRACT) };
     try_register(&mut raw, &without).expect("a first version");
@@ -88,7 +88,7 @@ fn a_result_type_may_be_added_and_is_then_compared() {
 
 #[test]
 fn a_record_keeps_a_valid_result_an_empty_one_and_none() {
-    let (_broker, mut raw) = start(keeping());
+    let (_broker, mut raw) = start(record_options());
     register(&mut raw, "q");
     let largest = billed(&"i".repeat(RESULT_BYTES_MAX - 4));
     assert_eq!(largest.len(), RESULT_BYTES_MAX);
@@ -123,7 +123,9 @@ fn a_wrong_or_too_large_result_makes_a_dead_letter_at_once_whatever_on_failure_s
         }
 
         assert_eq!(
-            Vec::from_iter(raw.letters("q").iter().map(|letter| header(letter, "qwerq-reason"))),
+            Vec::from_iter(
+                raw.dead_letters("q").iter().map(|letter| header(letter, "qwerq-reason"))
+            ),
             [Some("rejected"); 2]
         );
     }
@@ -227,7 +229,7 @@ fn a_strict_queue_keeps_the_added_fields_of_a_worker_that_is_ahead_of_its_contra
 
 #[test]
 fn a_result_needs_one_lease_that_is_in_force() {
-    let (_broker, mut raw) = start(keeping());
+    let (_broker, mut raw) = start(record_options());
     let ids = [1, 2].map(|number| publish(&mut raw, "q", order(number)));
     let delivered = fetch(&mut raw, "q", "g");
     let lease_ids = delivered.iter().map(|delivered| delivered.lease_id.clone()).collect();
@@ -255,6 +257,6 @@ fn a_queue_without_records_says_that_it_drops_results() {
     let (refused, status) = handle(&mut raw, with_result(billed("inv-1")));
     assert_eq!((refused, &*status.state), (None, "unknown"));
     contains_all(&status.note, &["keeps no records", "--keep-finished"]);
-    raw.create("kept", keeping());
+    raw.create("kept", record_options());
     assert!(register(&mut raw, "kept").notes.is_empty());
 }

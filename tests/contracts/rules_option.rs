@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use crate::support::broker::{Broker, binary};
 use crate::support::child::Finish;
-use crate::support::cli::{contains_all, done, fails, json_lines, stderr, stdout};
+use crate::support::cli::{contains_all, fails, json_lines, run_ok, stderr, stdout};
 use crate::support::http::{Answer, ask};
 use crate::support::patience::until;
 use crate::support::raw::{Raw, header};
@@ -143,7 +143,7 @@ fn a_new_queue_accepts_a_violation_and_shows_it_with_client_and_field() {
     // Neither a message that was refused for another reason nor one under `off` counts.
     let atomic = wire::Publish { atomic: true, ..publish("orders", &[order(0), vec![0x12, 0]]) };
     assert_eq!(errors(&raw.publish(&atomic)), ["atomic-refused", "schema-violation"]);
-    done(&broker, &["queue", "update", "orders", "--rules", "off"]);
+    run_ok(&broker, &["queue", "update", "orders", "--rules", "off"]);
     assert_eq!(errors(&raw.publish(&publish("orders", &[order(0)]))), [""]);
     assert_eq!(warnings(&broker, "orders"), 2.0);
 }
@@ -205,7 +205,7 @@ fn a_violation_becomes_a_dead_letter_and_a_redrive_checks_it_again() {
     let mut raw = Raw::hello(broker.address);
     assert!(raw.publish(&publish("orders", &[order(0)]))[0].dead_lettered);
     contains_all(
-        header(&raw.letters("orders")[0], "qwerq-error").expect("it says why"),
+        header(&raw.dead_letters("orders")[0], "qwerq-error").expect("it says why"),
         &["total_cents", "int64.gt"],
     );
     assert_eq!(rules_of(&broker, "orders.dlq"), "off");
@@ -220,7 +220,7 @@ fn a_violation_becomes_a_dead_letter_and_a_redrive_checks_it_again() {
         (0, "int64.gt")
     );
 
-    done(&broker, &["queue", "update", "orders", "--rules", "warn"]);
+    run_ok(&broker, &["queue", "update", "orders", "--rules", "warn"]);
     assert_eq!(raw.ask::<wire::Redriven>(Opcode::Redrive, &redrive, Opcode::Redriven).redriven, 1);
     assert_eq!(warnings(&broker, "orders"), 1.0);
 }
@@ -262,7 +262,7 @@ fn a_publish_that_follows_the_update_is_refused_although_its_connection_saw_the_
     register(&broker, "orders", ORDER, &[]);
     let mut raw = Raw::hello(broker.address);
     for before in ["off", "warn"] {
-        done(&broker, &["queue", "update", "orders", "--rules", before]);
+        run_ok(&broker, &["queue", "update", "orders", "--rules", before]);
         let options = Some(wire::QueueOptions {
             rules: Some("enforce".to_owned()),
             ..wire::QueueOptions::default()
@@ -302,7 +302,7 @@ fn a_repeated_publish_is_a_duplicate_although_it_breaks_a_rule_by_now() {
     let mut once = publish("orders", &[order(0)]);
     once.items[0].idempotency_key = "o-1".to_owned();
     raw.publish(&once);
-    done(&broker, &["queue", "update", "orders", "--rules", "enforce"]);
+    run_ok(&broker, &["queue", "update", "orders", "--rules", "enforce"]);
     assert!(raw.publish(&once)[0].duplicate);
     assert!(raw.publish(&wire::Publish { atomic: true, ..once })[0].duplicate);
 }
@@ -362,7 +362,7 @@ fn requests_and_replies_of_calls_keep_the_rules() {
     let _: wire::CallResponse = caller.expect(Opcode::CallResponse);
     assert_eq!(warnings(&broker, "quotes"), 2.0);
 
-    done(&broker, &["queue", "update", "quotes", "--rules", "enforce"]);
+    run_ok(&broker, &["queue", "update", "quotes", "--rules", "enforce"]);
     caller.send(Opcode::Call, Some(2), &call(0));
     assert_eq!(caller.expect_error("schema-violation").details["side"], "request");
     caller.send(Opcode::Call, Some(3), &call(1));
@@ -386,8 +386,8 @@ fn no_change_makes_the_queue_refuse_the_message_of_a_schedule() {
         "--body",
         r#"{"email": "a@b.c"}"#,
     ];
-    done(&broker, &create);
-    done(&broker, &["schedule", "run", "tick", "-q", "orders"]);
+    run_ok(&broker, &create);
+    run_ok(&broker, &["schedule", "run", "tick", "-q", "orders"]);
     assert_eq!(refusals(&broker, "orders")[0].client, "schedule tick");
 
     contains_all(
@@ -486,7 +486,7 @@ fn a_predefined_rule_keeps_the_expression_that_its_queue_got_first() {
         &said(&with_file(&broker, "register", "wide", &file(10), &["--force"]), 1),
         &["(small)", "another field number"],
     );
-    done(&broker, &["queue", "update", "narrow", "--rules", "enforce"]);
+    run_ok(&broker, &["queue", "update", "narrow", "--rules", "enforce"]);
     for _ in 0..2 {
         let mut raw = Raw::hello(broker.address);
         assert_eq!(errors(&raw.publish(&publish("narrow", &[order(50)]))), ["schema-violation"]);
@@ -540,7 +540,7 @@ fn validate_lists_all_violations_and_fails_only_under_enforce() {
             .map(|one| one["rule"].clone())
             .collect::<Vec<_>>()
     };
-    contains_all(&done(&broker, &validate), &["accepted", "string.email", "int64.gt"]);
+    contains_all(&run_ok(&broker, &validate), &["accepted", "string.email", "int64.gt"]);
     let verdict = &json_lines(&broker, &[&validate[..], &["--json"]].concat())[0];
     assert_eq!((&verdict["accepted"], &verdict["violation"]), (&json!(true), &Value::Null));
     assert_eq!(rules(verdict), ["string.email", "int64.gt"]);
@@ -549,7 +549,7 @@ fn validate_lists_all_violations_and_fails_only_under_enforce() {
         ["string.email", "int64.gt"]
     );
 
-    done(&broker, &["queue", "update", "orders", "--rules", "enforce"]);
+    run_ok(&broker, &["queue", "update", "orders", "--rules", "enforce"]);
     contains_all(&fails(&broker, 1, &validate), &["schema-violation", "string.email", "int64.gt"]);
     assert_eq!(
         rules(&post(&broker, "/schemas/orders/validate", &body).problem(422, "schema-violation")),
@@ -581,7 +581,7 @@ fn a_stricter_rule_is_reported_and_refuses_a_version_only_under_enforce() {
         (&json!(true), &json!("value-rule-stricter"))
     );
 
-    done(&broker, &["queue", "update", "orders", "--rules", "enforce"]);
+    run_ok(&broker, &["queue", "update", "orders", "--rules", "enforce"]);
     contains_all(
         &said(&with_file(&broker, "check", "orders", &stricter, &["--last", "10"]), 1),
         &report,
@@ -691,7 +691,7 @@ fn contracts_of_an_older_version_load_as_before_and_only_enforce_needs_a_new_for
             .success()
     );
 
-    let mut broker = Broker::start_by(Vec::new(), home.path().to_owned());
+    let mut broker = Broker::start_via(Vec::new(), home.path().to_owned());
     let format = |broker: &mut Broker| {
         broker.kill();
         let compacted = Command::new(binary())
@@ -702,8 +702,8 @@ fn contracts_of_an_older_version_load_as_before_and_only_enforce_needs_a_new_for
         serde_json::from_str::<Value>(&stdout(&compacted)).expect("JSON")["format"].clone()
     };
     for queue in ["wrong-type", "pattern", "cel", "sound", "reserved"] {
-        done(&broker, &["queue", "create", queue]);
-        done(&broker, &["publish", queue, "{}"]);
+        run_ok(&broker, &["queue", "create", queue]);
+        run_ok(&broker, &["publish", queue, "{}"]);
         assert_eq!(
             (rules_of(&broker, queue), Raw::hello(broker.address).info(queue).depth),
             ("off".to_owned(), 2)
@@ -718,12 +718,12 @@ fn contracts_of_an_older_version_load_as_before_and_only_enforce_needs_a_new_for
         );
     }
 
-    done(&broker, &["queue", "create", "new"]);
+    run_ok(&broker, &["queue", "create", "new"]);
     assert_eq!((format(&mut broker), rules_of(&broker, "new")), (json!(1), "warn".to_owned()));
-    done(&broker, &["queue", "update", "reserved", "--rules", "enforce", "--max-in-flight", "5"]);
+    run_ok(&broker, &["queue", "update", "reserved", "--rules", "enforce", "--max-in-flight", "5"]);
     assert_eq!(format(&mut broker), 5);
     contains_all(&fails(&broker, 1, &["publish", "reserved", "{}"]), &["string.min_len"]);
-    done(&broker, &["queue", "update", "reserved", "--rules", "warn"]);
+    run_ok(&broker, &["queue", "update", "reserved", "--rules", "warn"]);
     assert_eq!((format(&mut broker), rules_of(&broker, "reserved")), (json!(4), "warn".to_owned()));
 }
 

@@ -8,7 +8,7 @@ use qwerq_proto::{Opcode, wire};
 use serde_json::Value;
 
 use crate::support::broker::Broker;
-use crate::support::cli::{contains_all, done, stderr, stdout};
+use crate::support::cli::{contains_all, run_ok, stderr, stdout};
 use crate::support::raw::Raw;
 
 const ORDER: &str = r#"syntax = "proto3";
@@ -135,7 +135,10 @@ impl Scene {
         let scene =
             Scene { broker: Broker::start(args), folder: tempfile::tempdir().expect("a folder") };
         let path = scene.candidate(ORDER);
-        done(&scene.broker, &["schema", "register", "orders", "-p", &path, "-m", "shop.v1.Order"]);
+        run_ok(
+            &scene.broker,
+            &["schema", "register", "orders", "-p", &path, "-m", "shop.v1.Order"],
+        );
         scene
     }
 
@@ -280,7 +283,7 @@ fn a_check_says_it_in_one_line_and_a_registration_names_whom_it_trusted() {
     let register = ["schema", "register", "orders", "-p", &path, "-m", "shop.v1.Order"];
     assert!(!scene.broker.run(&register).status.success(), "the rule refuses it");
     let said =
-        done(&scene.broker, &[&register[..], &["--compatibility-for", "known-clients"]].concat());
+        run_ok(&scene.broker, &[&register[..], &["--compatibility-for", "known-clients"]].concat());
     contains_all(
         &said,
         &[
@@ -342,10 +345,10 @@ fn clients_are_known_after_a_restart_and_decide_only_when_they_are_known_for_lon
     scene.broker.terminate();
     scene.broker.restart();
     contains_all(
-        &done(&scene.broker, &["schema", "clients", "orders"]),
+        &run_ok(&scene.broker, &["schema", "clients", "orders"]),
         &["READS\n", " total_cents\n"],
     );
-    let clients = done(&scene.broker, &["schema", "clients", "orders", "--json"]);
+    let clients = run_ok(&scene.broker, &["schema", "clients", "orders", "--json"]);
     let client: Value =
         serde_json::from_str(clients.lines().next().expect("a client")).expect("JSON");
     assert_eq!(
@@ -360,8 +363,8 @@ fn clients_are_known_after_a_restart_and_decide_only_when_they_are_known_for_lon
 #[test]
 fn whoever_has_looked_with_the_command_line_holds_no_change_up() {
     let scene = Scene::new(&["--clients-known-after", "0"]);
-    done(&scene.broker, &["publish", "orders", "{\"id\": \"o-1\"}"]);
-    done(&scene.broker, &["consume", "orders", "-g", "a-look", "-n", "1"]);
+    run_ok(&scene.broker, &["publish", "orders", "{\"id\": \"o-1\"}"]);
+    run_ok(&scene.broker, &["consume", "orders", "-g", "a-look", "-n", "1"]);
     let checked = scene.check(
         &ORDER.replace("  string note = 8;\n", ""),
         &["--compatibility-for", "known-clients"],

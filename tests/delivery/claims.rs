@@ -3,7 +3,7 @@
 use qwerq_proto::{Opcode, wire};
 
 use crate::support::broker::Broker;
-use crate::support::cli::{done, stdout};
+use crate::support::cli::{run_ok, stdout};
 use crate::support::raw::Raw;
 
 const ADMIN: &str = "the-admin-token-of-this-test";
@@ -34,7 +34,7 @@ fn stop_during_a_job(broker: &Broker, token: &str, claims: bool) -> (Raw, wire::
         ..wire::Consume::default()
     });
     let job = worker.take_one();
-    broker.ask_to_stop();
+    broker.send_sigterm();
     worker.expect::<wire::Recall>(Opcode::Recall);
     (worker, job)
 }
@@ -42,7 +42,7 @@ fn stop_during_a_job(broker: &Broker, token: &str, claims: bool) -> (Raw, wire::
 fn leave(broker: &mut Broker, mut worker: Raw) {
     worker.expect::<wire::GoAway>(Opcode::GoAway);
     drop(worker);
-    assert!(broker.ended().success());
+    assert!(broker.wait_for_exit().success());
 }
 
 fn claim(job: &wire::Delivered) -> wire::Settle {
@@ -79,7 +79,7 @@ fn a_lease_survives_a_compaction_and_a_kill_and_keeps_its_id() {
 
     let mut worker = Raw::hello(broker.address);
     assert_eq!(worker.settle(Opcode::ExtendVisibility, &job, claim(&job)).0.settled, 1);
-    done(&broker, &["queue", "purge", "jobs", "--yes"]);
+    run_ok(&broker, &["queue", "purge", "jobs", "--yes"]);
     assert_eq!(worker.expect::<wire::Recall>(Opcode::Recall).lease_ids, [job.lease_id]);
 }
 

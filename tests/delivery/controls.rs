@@ -5,7 +5,7 @@ use bytes::Bytes;
 use qwerq_proto::{Opcode, wire};
 
 use crate::support::broker::Broker;
-use crate::support::cli::done;
+use crate::support::cli::run_ok;
 use crate::support::raw::Raw;
 
 const QUEUE: &str = "orders";
@@ -64,13 +64,13 @@ fn a_pause_recalls_what_has_not_begun_and_the_worker_goes_on_afterwards() {
     let mut worker = worker(&broker, 5, true);
     let held = worker.take(5);
     begin(&mut worker, &held[0]);
-    done(&broker, &["queue", "pause", "orders"]);
+    run_ok(&broker, &["queue", "pause", "orders"]);
     let recall: wire::Recall = worker.expect(Opcode::Recall);
     assert_eq!(recall, wire::Recall { lease_ids: leases(&held[1..]), ..wire::Recall::default() });
 
     release(&mut worker, recall.lease_ids);
     assert_eq!(begin(&mut worker, &held[0]), []);
-    done(&broker, &["queue", "resume", "orders"]);
+    run_ok(&broker, &["queue", "resume", "orders"]);
     assert!(worker.take(4).iter().map(|again| (again.seq, again.attempt)).eq([
         (1, 1),
         (2, 1),
@@ -96,7 +96,7 @@ fn a_worker_hears_that_an_operator_has_taken_a_message_before_it_gets_it_again()
     );
 
     let second = worker.take(1);
-    done(&broker, &["queue", "purge", "orders", "--yes"]);
+    run_ok(&broker, &["queue", "purge", "orders", "--yes"]);
     let recall: wire::Recall = worker.expect(Opcode::Recall);
     assert_eq!(
         (recall.lease_ids, recall.ended.is_empty(), recall.cancel),
@@ -109,7 +109,7 @@ fn an_older_client_hears_nothing() {
     let (broker, mut operator) = five_orders();
     let mut worker = worker(&broker, 5, false);
     let held = worker.take(5);
-    done(&broker, &["queue", "pause", "orders"]);
+    run_ok(&broker, &["queue", "pause", "orders"]);
     let _: wire::Done = operator.ask(Opcode::MessageDrop, &message(3), Opcode::Done);
     assert_eq!(worker.ack(&held[0]), []);
 }
@@ -139,7 +139,7 @@ fn an_urgent_message_gets_the_room_of_those_that_wait() {
 #[test]
 fn under_a_rate_the_next_message_comes_when_the_last_one_has_begun() {
     let (broker, _operator) = five_orders();
-    done(&broker, &["queue", "update", "orders", "--rate", "100000/s"]);
+    run_ok(&broker, &["queue", "update", "orders", "--rate", "100000/s"]);
     let mut worker = worker(&broker, 32, true);
     let first: wire::Deliver = worker.expect(Opcode::Message);
     assert_eq!((first.report_begun, first.messages.len()), (true, 1));

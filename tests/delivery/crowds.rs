@@ -278,7 +278,7 @@ fn pages_lead_to_all_queues_however_long_their_list_is() {
 fn a_broker_without_file_descriptors_for_more_connections_takes_them_later() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let runner = ["sh", "-c", "ulimit -n 80 && exec \"$@\"", "sh"].map(str::to_owned).to_vec();
-    let broker = Broker::start_by(runner, directory.path().join("data"));
+    let broker = Broker::start_via(runner, directory.path().join("data"));
     let mut client = Raw::hello(broker.address);
     let waiting: Vec<Raw> = (0..100).map(|_| Raw::connect(broker.address)).collect();
 
@@ -299,7 +299,7 @@ fn a_broker_without_file_descriptors_for_more_connections_takes_them_later() {
 fn probes_are_answered_while_clients_have_all_file_descriptors_and_more_wait() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let runner = ["sh", "-c", "ulimit -n 80 && exec \"$@\"", "sh"].map(str::to_owned).to_vec();
-    let broker = Broker::start_by(runner, directory.path().join("data"));
+    let broker = Broker::start_via(runner, directory.path().join("data"));
     let _clients: Vec<Raw> = (0..40).map(|_| Raw::connect(broker.address)).collect();
     let waiting = |request: &[u8]| {
         let mut socket = connect(broker.http);
@@ -318,7 +318,7 @@ fn probes_are_answered_while_clients_have_all_file_descriptors_and_more_wait() {
 fn the_broker_raises_its_soft_limit_of_files() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let runner = ["sh", "-c", "ulimit -Sn 80 && exec \"$@\"", "sh"].map(str::to_owned).to_vec();
-    let broker = Broker::start_by(runner, directory.path().join("data"));
+    let broker = Broker::start_via(runner, directory.path().join("data"));
     let mut clients: Vec<Raw> = (0..100).map(|_| Raw::hello(broker.address)).collect();
     assert!(clients[99].publish_payloads("orders", &[b"one"])[0].error.is_none());
 }

@@ -5,14 +5,14 @@ use qwerq_proto::{Opcode, wire};
 use serde_json::{Value, json};
 
 use crate::support::broker::Broker;
-use crate::support::cli::{contains_all, done, fails, json_lines, stderr, stdout};
+use crate::support::cli::{contains_all, fails, json_lines, run_ok, stderr, stdout};
 use crate::support::project::register;
 use crate::support::raw::{Raw, header};
 use crate::support::{groups, http, regions};
 
 /// Runs a command without quotes that must succeed.
 fn run(broker: &Broker, command: &str) -> String {
-    done(broker, &command.split(' ').collect::<Vec<_>>())
+    run_ok(broker, &command.split(' ').collect::<Vec<_>>())
 }
 
 /// The same for one that the broker must refuse.
@@ -40,7 +40,7 @@ fn reject_all(raw: &mut Raw, queue: &str) {
     }
 }
 
-fn give_up(raw: &mut Raw, queue: &str, payloads: &[&[u8]]) {
+fn make_dead_letters(raw: &mut Raw, queue: &str, payloads: &[&[u8]]) {
     raw.publish_payloads(queue, payloads);
     reject_all(raw, queue);
 }
@@ -52,8 +52,8 @@ fn payloads(messages: Vec<wire::Delivered>) -> Vec<String> {
 #[test]
 fn a_shared_queue_takes_dead_letters_and_publishes_and_each_source_sees_only_its_own() {
     let (mut broker, mut raw) = sharing("");
-    give_up(&mut raw, "orders", &[b"o1", b"o2"]);
-    give_up(&mut raw, "mails", &[b"m1"]);
+    make_dead_letters(&mut raw, "orders", &[b"o1", b"o2"]);
+    make_dead_letters(&mut raw, "mails", &[b"m1"]);
     raw.publish_payloads("failed", &[b"direct"]);
     broker.kill();
     broker.restart();
@@ -61,7 +61,7 @@ fn a_shared_queue_takes_dead_letters_and_publishes_and_each_source_sees_only_its
     assert_eq!(payloads(raw.stored("failed")), ["o1", "o2", "m1", "direct"]);
     assert_eq!(
         (
-            payloads(raw.letters("orders")),
+            payloads(raw.dead_letters("orders")),
             json_lines(&broker, &["dlq", "list", "mails", "--json"]).len()
         ),
         (vec!["o1".into(), "o2".into()], 1)
@@ -143,7 +143,7 @@ fn a_chain_keeps_the_message_adds_up_its_attempts_and_names_the_last_source_once
 #[test]
 fn a_full_queue_still_takes_dead_letters_and_its_time_to_live_ends_with_a_redrive() {
     let (broker, mut raw) = sharing("--max-messages 1 --message-ttl 1h");
-    give_up(&mut raw, "orders", &[b"a", b"b"]);
+    make_dead_letters(&mut raw, "orders", &[b"a", b"b"]);
     assert_eq!(
         raw.publish_payloads("failed", &[b"c"])[0].error.as_ref().map(|error| &*error.name),
         Some("queue-full")
@@ -167,11 +167,11 @@ fn a_full_queue_still_takes_dead_letters_and_its_time_to_live_ends_with_a_redriv
 fn in_both_places(named: &[&[u8]]) -> (Broker, Raw) {
     let (broker, mut raw) = sharing("");
     run(&broker, "queue update orders --dead-letter-queue none");
-    give_up(&mut raw, "orders", &[b"a", b"b", b"c"]);
+    make_dead_letters(&mut raw, "orders", &[b"a", b"b", b"c"]);
     run(&broker, "queue update orders --dead-letter-queue failed");
-    give_up(&mut raw, "mails", &[b"other"]);
+    make_dead_letters(&mut raw, "mails", &[b"other"]);
     if !named.is_empty() {
-        give_up(&mut raw, "orders", named);
+        make_dead_letters(&mut raw, "orders", named);
     }
     (broker, raw)
 }
@@ -179,8 +179,8 @@ fn in_both_places(named: &[&[u8]]) -> (Broker, Raw) {
 #[test]
 fn lists_show_the_dead_letters_of_both_places() {
     let (broker, mut raw) = in_both_places(&[]);
-    assert_eq!(payloads(raw.letters("orders")), ["a", "b", "c"]);
-    give_up(&mut raw, "orders", &[b"x"]);
+    assert_eq!(payloads(raw.dead_letters("orders")), ["a", "b", "c"]);
+    make_dead_letters(&mut raw, "orders", &[b"x"]);
     let listed = json_lines(&broker, &["dlq", "list", "orders", "--json"]);
     assert_eq!(
         listed.iter().map(|letter| json!([letter["seq"], letter["source_seq"]])).collect::<Value>(),
@@ -287,14 +287,14 @@ fn while_the_named_queue_is_missing_the_own_one_takes_the_dead_letters_and_its_n
  {
     let (broker, mut raw) = sharing("");
     run(&broker, "queue delete failed --yes");
-    give_up(&mut raw, "orders", &[b"meanwhile"]);
+    make_dead_letters(&mut raw, "orders", &[b"meanwhile"]);
     run(&broker, "queue update orders --max-deliveries 2");
-    assert_eq!(payloads(raw.letters("orders")), ["meanwhile"]);
+    assert_eq!(payloads(raw.dead_letters("orders")), ["meanwhile"]);
 
     run(&broker, "queue create failed");
-    give_up(&mut raw, "orders", &[b"later"]);
+    make_dead_letters(&mut raw, "orders", &[b"later"]);
     assert_eq!(
-        (payloads(raw.letters("orders")), payloads(raw.letters("orders.dlq"))),
+        (payloads(raw.dead_letters("orders")), payloads(raw.dead_letters("orders.dlq"))),
         (vec!["later".into()], vec!["meanwhile".into()])
     );
 
@@ -344,7 +344,7 @@ fn a_missing_queue_a_stream_a_dlq_and_a_circle_are_refused() {
 #[test]
 fn naming_a_queue_needs_the_right_to_publish_to_it() {
     let (broker, _) = sharing("");
-    groups::limit_a_token(broker.address);
+    groups::create_tokens(broker.address);
     let create = |name: &str, rights: &[&str]| {
         let made = json_lines(
             &broker,
@@ -421,10 +421,10 @@ fn a_named_queue_with_a_contract_gets_its_own_number_of_a_version_and_no_invalid
     ["orders", "mails", "failed"]
         .into_iter()
         .for_each(|queue| register(&broker, queue, "  bool paid = 2;\n", &[]));
-    give_up(&mut raw, "orders", &[b"\xffsecond", b"\x10\x01"]);
+    make_dead_letters(&mut raw, "orders", &[b"\xffsecond", b"\x10\x01"]);
     assert_eq!((raw.info("failed").depth, raw.info("orders.dlq").depth), (2, 1));
     assert_eq!(
-        (raw.stored("failed")[1].schema_version, raw.letters("orders")[1].schema_version),
+        (raw.stored("failed")[1].schema_version, raw.dead_letters("orders")[1].schema_version),
         (1, 2)
     );
 }

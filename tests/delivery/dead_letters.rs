@@ -65,7 +65,7 @@ fn a_message_that_uses_up_its_deliveries_becomes_a_dead_letter_that_says_why() {
     let first = raw.take_one();
     assert_eq!(nack_to_the_end(&mut raw, first), [1, 2, 3, 4, 5]);
 
-    let letters = raw.letters("orders");
+    let letters = raw.dead_letters("orders");
     assert_eq!(letters.len(), 1);
     let letter = &letters[0];
     assert_eq!(
@@ -99,7 +99,7 @@ fn a_rejected_message_goes_at_once_and_the_other_group_keeps_it() {
     other.consume("orders", "audit", 1);
     let delivered = raw.take_one();
     raw.settle(Opcode::Reject, &delivered, reject("no such customer"));
-    let letters = raw.letters("orders");
+    let letters = raw.dead_letters("orders");
     assert_eq!(header(&letters[0], "qwerq-reason"), Some("rejected"));
     assert_eq!(header(&letters[0], "qwerq-error"), Some("no such customer"));
     let kept = other.take_one();
@@ -173,7 +173,7 @@ fn letters_survive_a_kill_and_are_read_like_any_queue() {
     broker.kill();
     broker.restart();
     let mut raw = Raw::hello(broker.address);
-    assert_eq!(raw.letters("orders").len(), 2);
+    assert_eq!(raw.dead_letters("orders").len(), 2);
     assert_eq!(raw.info("orders").depth, 0);
 
     raw.consume("orders.dlq", "repair", 2);
@@ -213,7 +213,7 @@ fn a_redriven_letter_goes_to_its_group_alone_with_attempts_anew() {
         (b"m".as_slice(), 1, delivered.id)
     );
     assert!(again.headers.is_empty(), "{again:?}");
-    assert!(raw.letters("orders").is_empty());
+    assert!(raw.dead_letters("orders").is_empty());
 
     // The next that audit gets is the next that is published: it never sees the letter again.
     raw.publish_payloads("orders", &[b"next"]);
@@ -236,7 +236,7 @@ fn a_letter_can_be_redriven_to_all_groups_or_another_queue_but_never_to_dead_let
     }
 
     let mut admin = Raw::hello(broker.address);
-    let letters = admin.letters("orders");
+    let letters = admin.dead_letters("orders");
     let one = wire::DeadLetters { id: letters[0].id.clone(), ..of("orders") };
     let outcome = redrive(
         &mut admin,
@@ -280,7 +280,7 @@ fn one_letter_can_be_redriven_with_another_payload() {
     }
 
     let mut admin = Raw::hello(broker.address);
-    let letters = admin.letters("orders");
+    let letters = admin.dead_letters("orders");
     let repaired = |letters| wire::Redrive {
         letters: Some(letters),
         payload: Some("repaired".into()),
@@ -299,7 +299,7 @@ fn one_letter_can_be_redriven_with_another_payload() {
         (again.payload.as_ref(), again.attempt, again.id),
         (b"repaired".as_slice(), 1, letters[1].id.clone())
     );
-    assert_eq!(admin.letters("orders").len(), 1);
+    assert_eq!(admin.dead_letters("orders").len(), 1);
 }
 
 #[test]
@@ -325,7 +325,7 @@ fn letters_are_chosen_by_group_reason_time_and_number() {
         }
     }
 
-    let all = raw.letters("orders");
+    let all = raw.dead_letters("orders");
     assert_eq!(all.len(), 6);
     let mut count = |wanted: wire::DeadLetters| {
         raw.ask::<wire::Fetched>(Opcode::DeadLetters, &wanted, Opcode::Fetched)
@@ -354,7 +354,7 @@ fn letters_are_chosen_by_group_reason_time_and_number() {
     assert_eq!(count(wire::DeadLetters { from_seq: 4, ..of("orders") }).messages.len(), 2);
     let purge = wire::DeadLetters { group: "audit".to_owned(), ..of("orders") };
     let purged: wire::Purged = raw.ask(Opcode::DeadLettersPurge, &purge, Opcode::QueuePurged);
-    assert_eq!((purged.messages, raw.letters("orders").len()), (3, 3));
+    assert_eq!((purged.messages, raw.dead_letters("orders").len()), (3, 3));
 }
 
 #[test]
@@ -412,7 +412,7 @@ fn ten_bad_messages_hold_up_no_good_ones() {
         );
     }
 
-    assert_eq!(raw.letters("orders").len(), 10);
+    assert_eq!(raw.dead_letters("orders").len(), 10);
     // The acks were not confirmed, and on a slow disk a read does not wait for them.
     until("the queue is empty", || raw.info("orders").depth == 0);
 }
@@ -460,7 +460,7 @@ fn with_on_invalid_dlq_a_message_that_breaks_the_contract_is_kept_with_the_viola
     );
     assert_eq!((results[0].seq, results[2].seq), (Some(0), Some(1)));
 
-    let letters = raw.letters("orders");
+    let letters = raw.dead_letters("orders");
     assert_eq!((letters[0].payload.as_ref(), &letters[0].id), (invalid, &results[1].id));
     assert_eq!(header(&letters[0], "qwerq-reason"), Some("invalid"));
     assert_eq!(header(&letters[0], "qwerq-group"), None);
@@ -540,7 +540,11 @@ fn two_queues_redriven_into_each_other_never_loop_and_lose_nothing() {
             assert_eq!((outcome.redriven, outcome.refused), (1, 0), "round {round}");
         }
         for queue in ["a", "b"] {
-            assert_eq!((raw.info(queue).depth, raw.letters(queue).len()), (1, 0), "round {round}");
+            assert_eq!(
+                (raw.info(queue).depth, raw.dead_letters(queue).len()),
+                (1, 0),
+                "round {round}"
+            );
         }
     }
 }
@@ -567,7 +571,7 @@ fn a_dead_letter_queue_beyond_its_limits_refuses_nothing_and_a_metric_says_so() 
             assert_eq!(over(&broker), 0.0);
         }
     }
-    assert_eq!(raw.letters("orders").len(), 3);
+    assert_eq!(raw.dead_letters("orders").len(), 3);
     assert_eq!(over(&broker), 1.0);
 }
 
@@ -597,7 +601,7 @@ fn a_full_queue_refuses_a_redrive_and_the_letter_stays() {
     let all = || wire::Redrive { letters: Some(of("orders")), ..wire::Redrive::default() };
     let outcome = redrive(&mut admin, &all());
     assert_eq!((outcome.refused, outcome.refusal.expect("why").name.as_str()), (1, "queue-full"));
-    assert_eq!(admin.letters("orders").len(), 1);
+    assert_eq!(admin.dead_letters("orders").len(), 1);
 
     let other = raw.take_one();
     raw.ack(&other);

@@ -3,7 +3,7 @@
 use qwerq_proto::{Opcode, wire};
 
 use crate::support::broker::Broker;
-use crate::support::cli::{contains_all, done, fails};
+use crate::support::cli::{contains_all, fails, run_ok};
 use crate::support::http::ask;
 use crate::support::raw::Raw;
 
@@ -23,7 +23,7 @@ fn groups(raw: &mut Raw, queue: &str) -> Vec<String> {
 #[test]
 fn no_consumer_creates_a_group_and_the_error_says_what_to_do() {
     let broker = Broker::start(&[]);
-    done(&broker, &["queue", "create", "orders", "--groups", "declared"]);
+    run_ok(&broker, &["queue", "create", "orders", "--groups", "declared"]);
     let mut raw = Raw::hello(broker.address);
     raw.publish_payloads("orders", &[b"before the first group"]);
     raw.send(Opcode::Consume, None, &consume("orders", ""));
@@ -32,8 +32,8 @@ fn no_consumer_creates_a_group_and_the_error_says_what_to_do() {
         &["no group `default`", "`qwer-q group create default -q orders`"],
     );
 
-    done(&broker, &["group", "create", "billing", "-q", "orders"]);
-    done(&broker, &["group", "create", "mailer", "-q", "orders"]);
+    run_ok(&broker, &["group", "create", "billing", "-q", "orders"]);
+    run_ok(&broker, &["group", "create", "mailer", "-q", "orders"]);
     raw.send(Opcode::Consume, None, &consume("orders", "biling"));
     let error = raw.expect_error("group-not-declared");
     contains_all(
@@ -90,14 +90,14 @@ fn a_consumer_that_waits_behind_the_change_of_the_option_creates_nothing() {
     let _: wire::QueueInfo = raw.expect(Opcode::QueueInfoResponse);
     raw.expect_error("group-not-declared");
     assert_eq!(groups(&mut raw, "orders"), ["early"]);
-    done(&broker, &["queue", "update", "orders", "--groups", "auto"]);
+    run_ok(&broker, &["queue", "update", "orders", "--groups", "auto"]);
     assert!(!raw.consume_as(&consume("orders", "late")).group_existed);
 }
 
 #[test]
 fn readers_without_a_group_and_consumers_of_dead_letters_need_no_declaration() {
     let broker = Broker::start(&["--groups", "declared"]);
-    done(&broker, &["queue", "create", "events", "--mode", "stream"]);
+    run_ok(&broker, &["queue", "create", "events", "--mode", "stream"]);
     let mut reader = Raw::hello(broker.address);
     reader.send(Opcode::Consume, None, &consume("events", "billing"));
     reader.expect_error("group-not-declared");
@@ -107,11 +107,11 @@ fn readers_without_a_group_and_consumers_of_dead_letters_need_no_declaration() {
     assert_eq!(reader.take_one().payload, "read");
 
     raw.publish_payloads("orders", &[b"bad"]);
-    done(&broker, &["group", "create", "billing", "-q", "orders"]);
+    run_ok(&broker, &["group", "create", "billing", "-q", "orders"]);
     raw.consume("orders", "billing", 1);
     let bad = raw.take_one();
     raw.settle(Opcode::Reject, &bad, wire::Settle::default());
-    assert_eq!(raw.letters("orders").len(), 1);
+    assert_eq!(raw.dead_letters("orders").len(), 1);
     raw.consume_as(&consume("orders.dlq", "triage"));
     assert_eq!(raw.take_one().payload, "bad");
 }

@@ -184,7 +184,7 @@ fn with_on_expiry_dlq_an_expired_message_becomes_a_letter() {
     raw.create("jobs", options);
     publish(&mut raw, "jobs", vec![item("m")]);
     until("the message has expired", || raw.info("jobs").depth == 0);
-    let letters = raw.letters("jobs");
+    let letters = raw.dead_letters("jobs");
     assert_eq!(
         (header(&letters[0], "qwerq-reason"), header(&letters[0], "qwerq-group")),
         (Some("expired"), None)

@@ -6,7 +6,7 @@ use qwerq_proto::{Opcode, wire};
 use serde_json::{Value, json};
 
 use crate::support::broker::Broker;
-use crate::support::cli::{contains_all, done, fails, json_lines, stderr};
+use crate::support::cli::{contains_all, fails, json_lines, run_ok, stderr};
 use crate::support::patience::{until, until_count};
 use crate::support::raw::Raw;
 use crate::support::regions::{
@@ -66,17 +66,20 @@ fn each_group_gets_what_matches_and_the_rest_is_settled_and_counted_without_a_co
     assert_eq!(broker.metric("qwerq_messages_filtered_total"), 12.0);
     assert_eq!(broker.metric("qwerq_group_filtered_total{queue=\"orders\",group=\"large\"}"), 7.0);
 
-    contains_all(&done(&broker, &["group", "list", "orders"]), &[EU, "where total_cents > 600"]);
-    contains_all(&done(&broker, &["group", "info", "eu", "-q", "orders"]), &[EU, "filtered     5"]);
+    contains_all(&run_ok(&broker, &["group", "list", "orders"]), &[EU, "where total_cents > 600"]);
     contains_all(
-        &done(&broker, &["explain", "orders", "-g", "eu"]),
+        &run_ok(&broker, &["group", "info", "eu", "-q", "orders"]),
+        &[EU, "filtered     5"],
+    );
+    contains_all(
+        &run_ok(&broker, &["explain", "orders", "-g", "eu"]),
         &["it gets only messages where", EU],
     );
     contains_all(
-        &done(&broker, &["explain", "orders", "-g", "eu", "--seq", "7"]),
+        &run_ok(&broker, &["explain", "orders", "-g", "eu", "--seq", "7"]),
         &["does not match the filter"],
     );
-    contains_all(&done(&broker, &["audit", "--json"]), &["group.update", "total_cents > 600"]);
+    contains_all(&run_ok(&broker, &["audit", "--json"]), &["group.update", "total_cents > 600"]);
 
     assert_eq!(drain(&mut raw, "orders", "large"), [7, 8, 9]);
     raw.consume("orders", "eu", 10);
@@ -108,7 +111,7 @@ fn a_filter_changes_while_messages_wait_and_are_leased_and_is_removed() {
     publish(&mut raw, "orders", 0..4);
     let held = fetch(&mut raw, "orders", "eu");
     publish(&mut raw, "orders", 4..8);
-    done(&broker, &update(r#"customer.region == "EU" && number > 5u"#));
+    run_ok(&broker, &update(r#"customer.region == "EU" && number > 5u"#));
     assert_eq!(
         raw.settle(Opcode::Ack, &held[0], wire::Settle::default()).0.settled,
         1,
@@ -122,7 +125,7 @@ fn a_filter_changes_while_messages_wait_and_are_leased_and_is_removed() {
     );
     assert_eq!(drain(&mut raw, "orders", "eu"), [6]);
 
-    done(&broker, &update("none"));
+    run_ok(&broker, &update("none"));
     publish(&mut raw, "orders", 8..10);
     assert_eq!(drain(&mut raw, "orders", "eu"), [8, 9]);
     assert_eq!((&group(&broker, "eu")["where"], raw.info("orders").depth), (&Value::Null, 0));
@@ -137,7 +140,7 @@ fn delayed_and_scheduled_messages_are_filtered_and_the_schedule_goes_on() {
         ..order(number)
     };
     publish_items(&mut raw, "orders", vec![later(1), later(2)]);
-    done(
+    run_ok(
         &broker,
         &[
             "schedule",
@@ -160,13 +163,13 @@ fn delayed_and_scheduled_messages_are_filtered_and_the_schedule_goes_on() {
 #[test]
 fn a_seek_in_a_stream_applies_the_filter_of_today() {
     let broker = Broker::start(&[]);
-    done(&broker, &["queue", "create", "orders", "--mode", "stream"]);
+    run_ok(&broker, &["queue", "create", "orders", "--mode", "stream"]);
     let mut raw = register(broker.address, "orders");
     assert_eq!(create(&broker, "eu", EU), "", "a stream keeps its messages");
     publish(&mut raw, "orders", 0..6);
     assert_eq!(drain(&mut raw, "orders", "eu"), [0, 2, 4]);
-    done(&broker, &update("number >= 3u"));
-    done(&broker, &["group", "seek", "eu", "-q", "orders", "--from", "beginning"]);
+    run_ok(&broker, &update("number >= 3u"));
+    run_ok(&broker, &["group", "seek", "eu", "-q", "orders", "--from", "beginning"]);
     assert_eq!(drain(&mut raw, "orders", "eu"), [3, 4, 5]);
     assert_eq!(raw.info("orders").depth, 6);
 }
@@ -175,7 +178,7 @@ fn a_seek_in_a_stream_applies_the_filter_of_today() {
 fn the_first_fetch_finds_the_one_match_behind_a_long_backlog_also_after_a_restart() {
     let mut broker = Broker::start(&[]);
     let mut raw = register(broker.address, "orders");
-    done(&broker, &["group", "create", "all", "-q", "orders"]);
+    run_ok(&broker, &["group", "create", "all", "-q", "orders"]);
     publish(&mut raw, "orders", 0..60_000);
     let creation = wire::Control {
         create_at: Some(wire::StartAt::default()),
@@ -194,7 +197,7 @@ fn the_first_fetch_finds_the_one_match_behind_a_long_backlog_also_after_a_restar
 #[test]
 fn every_second_message_passes_a_low_max_unsettled() {
     let (broker, mut raw) = routed();
-    done(&broker, &["queue", "update", "orders", "--max-unsettled", "2"]);
+    run_ok(&broker, &["queue", "update", "orders", "--max-unsettled", "2"]);
     publish(&mut raw, "orders", 0..1_000);
     until("the other half has left", || raw.info("orders").depth == 500);
     assert_eq!(drain(&mut raw, "orders", "eu"), Vec::from_iter((0..1_000).step_by(2)));
@@ -222,7 +225,7 @@ fn each_of_many_groups_gets_its_own_messages() {
 #[test]
 fn a_wrong_filter_is_refused_and_creates_no_group() {
     let (broker, mut raw) = routed();
-    done(&broker, &["queue", "create", "plain"]);
+    run_ok(&broker, &["queue", "create", "plain"]);
     let refusal = |exit, queue, filter| {
         fails(&broker, exit, &["group", "create", "new", "-q", queue, "--where", filter])
     };
@@ -319,10 +322,10 @@ fn a_version_that_breaks_a_filter_is_refused_and_names_the_group() {
     let added = CONTRACT.replace("int64 total_cents = 3;", "int64 total_cents = 3; bool gift = 4;");
     let _: wire::SchemaResponse =
         raw.ask(Opcode::SchemaRegister, &registration("orders", &added), Opcode::SchemaResponse);
-    done(&broker, &update("!gift && number > 0u"));
+    run_ok(&broker, &update("!gift && number > 0u"));
     assert_eq!(drain(&mut raw, "orders", "eu"), [2]);
-    done(&broker, &update("none"));
-    done(&broker, &["schema", "delete", "orders"]);
+    run_ok(&broker, &update("none"));
+    run_ok(&broker, &["schema", "delete", "orders"]);
 }
 
 #[test]
@@ -331,8 +334,8 @@ fn a_group_of_dead_letters_filters_by_the_contract_of_their_queue_and_gets_all_w
     let mut raw = register(broker.address, "orders");
     publish(&mut raw, "orders", 0..4);
     crate::support::regions::reject_all(&mut raw, "orders", "billing");
-    done(&broker, &["group", "create", "all", "-q", "orders.dlq"]);
-    done(&broker, &["group", "create", "eu", "-q", "orders.dlq", "--where", EU]);
+    run_ok(&broker, &["group", "create", "all", "-q", "orders.dlq"]);
+    run_ok(&broker, &["group", "create", "eu", "-q", "orders.dlq", "--where", EU]);
     assert_eq!(drain(&mut raw, "orders.dlq", "eu"), [0, 2]);
 
     contains_all(
@@ -341,11 +344,11 @@ fn a_group_of_dead_letters_filters_by_the_contract_of_their_queue_and_gets_all_w
     );
     let _: wire::Done =
         raw.ask(Opcode::QueueDelete, &wire::QueueName { name: "orders".to_owned() }, Opcode::Done);
-    done(&broker, &["group", "seek", "eu", "-q", "orders.dlq", "--from", "beginning"]);
+    run_ok(&broker, &["group", "seek", "eu", "-q", "orders.dlq", "--from", "beginning"]);
     assert_eq!(drain(&mut raw, "orders.dlq", "eu"), [0, 1, 2, 3]);
 
     contains_all(
-        &done(&broker, &["group", "info", "eu", "-q", "orders.dlq"]),
+        &run_ok(&broker, &["group", "info", "eu", "-q", "orders.dlq"]),
         &["the filter does not compile, so the group gets all"],
     );
 }
@@ -355,7 +358,7 @@ fn another_client_does_not_wait_behind_many_purges_with_a_costly_filter() {
     const PURGES: usize = 500;
     let broker = Broker::start(&[]);
     let mut raw = register(broker.address, "orders");
-    done(
+    run_ok(
         &broker,
         &[
             "publish",
@@ -394,9 +397,9 @@ fn another_client_does_not_wait_behind_many_purges_with_a_costly_filter() {
 fn a_purge_leaves_a_dead_letter_that_the_contract_has_refused() {
     let broker = Broker::start(&[]);
     let mut raw = register(broker.address, "orders");
-    done(&broker, &["queue", "update", "orders", "--on-invalid", "dlq"]);
+    run_ok(&broker, &["queue", "update", "orders", "--on-invalid", "dlq"]);
     // A message of another type: its field 2 is a number, and it has no field 3.
-    done(&broker, &["publish", "orders", "--hex", "1001"]);
+    run_ok(&broker, &["publish", "orders", "--hex", "1001"]);
     let purge = wire::DeadLetters {
         queue: "orders".to_owned(),
         filter: "total_cents == 0".to_owned(),
@@ -407,7 +410,7 @@ fn a_purge_leaves_a_dead_letter_that_the_contract_has_refused() {
         (purged.messages, purged.searched.map(|searched| searched.unevaluated)),
         (0, Some(1))
     );
-    assert_eq!(raw.letters("orders").len(), 1);
+    assert_eq!(raw.dead_letters("orders").len(), 1);
 }
 
 #[test]

@@ -10,7 +10,7 @@ use crate::support::find::{
 };
 use crate::support::patience::until;
 use crate::support::raw::Raw;
-use crate::support::records::{keeping, message};
+use crate::support::records::{message, record_options};
 use crate::support::regions::{fetch, publish_items};
 
 const HOUR_MS: u64 = 3_600_000;
@@ -329,7 +329,7 @@ fn find_by_and_the_contract_agree_whichever_changes() {
 
 #[test]
 fn explain_tells_how_a_finished_message_has_ended() {
-    let (_broker, mut raw) = start(keeping());
+    let (_broker, mut raw) = start(record_options());
     ["a", "b"].into_iter().for_each(|group| drop(fetch(&mut raw, "q", group)));
     let id = publish(&mut raw, "q", order(7));
     let explain = |raw: &mut Raw, id: &[u8]| {

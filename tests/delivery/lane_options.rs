@@ -5,7 +5,7 @@ use qwerq_proto::{Opcode, wire};
 use serde_json::json;
 
 use crate::support::broker::Broker;
-use crate::support::cli::{contains_all, done, fails, json_lines, stderr};
+use crate::support::cli::{contains_all, fails, json_lines, run_ok, stderr};
 use crate::support::http::ask;
 use crate::support::patience::until;
 use crate::support::raw::Raw;
@@ -140,16 +140,16 @@ fn the_field_gives_the_lane_from_the_next_publish_on_and_after_a_start() {
     );
 
     contains_all(
-        &done(&broker, &words("queue update mails --lane-by region")),
+        &run_ok(&broker, &words("queue update mails --lane-by region")),
         &["9 messages are stored", "keep their lanes"],
     );
-    contains_all(&done(&broker, &words("audit -q mails")), &["lane_by", "customer.id", "region"]);
+    contains_all(&run_ok(&broker, &words("audit -q mails")), &["lane_by", "customer.id", "region"]);
 }
 
 #[test]
 fn a_wrong_path_is_refused_and_changes_nothing() {
     let broker = Broker::start(&[]);
-    done(&broker, &words("queue create mails"));
+    run_ok(&broker, &words("queue create mails"));
     contains_all(
         &fails(&broker, 1, &words("queue update mails --lane-by customer.id")),
         &["has none", "qwer-q contract register -q mails"],
@@ -183,7 +183,7 @@ fn a_wrong_path_is_refused_and_changes_nothing() {
 fn a_queue_that_is_created_with_the_option_waits_for_a_contract_with_the_field() {
     let broker = Broker::start(&[]);
     contains_all(
-        &done(&broker, &words("queue create mails --lane-by custmer.id")),
+        &run_ok(&broker, &words("queue create mails --lane-by custmer.id")),
         &["is ready", "qwer-q contract register -q mails"],
     );
     let mut raw = Raw::hello(broker.address);
@@ -194,10 +194,10 @@ fn a_queue_that_is_created_with_the_option_waits_for_a_contract_with_the_field()
 
     let refused = schema(&broker, "register mails", FIRST).expect_err("it has no such field");
     contains_all(&refused, &["did you mean `customer.id`?", "qwer-q queue update mails --lane-by"]);
-    done(&broker, &words("queue update mails --lane-by customer.id"));
+    run_ok(&broker, &words("queue update mails --lane-by customer.id"));
     schema(&broker, "register mails", FIRST).expect("it has the field");
     assert_eq!(
-        done(&broker, &words("queue create mails --lane-by customer.id")),
+        run_ok(&broker, &words("queue create mails --lane-by customer.id")),
         "queue mails is ready\n"
     );
     raw.publish(&request("mails", [mail("acme", "eu")]));
@@ -219,7 +219,7 @@ fn the_contract_keeps_the_field_and_publishers_of_older_versions_get_their_lanes
         fingerprints.push(raw.info("mails").contract.expect("a contract").fingerprint);
     }
 
-    done(&broker, &words("queue update mails --lane-by region"));
+    run_ok(&broker, &words("queue update mails --lane-by region"));
     for contract in fingerprints {
         let item = wire::PublishItem {
             payload: b"\x12\x03two\x1a\x05three".as_slice().into(),
@@ -259,9 +259,9 @@ fn the_contract_keeps_the_field_and_publishers_of_older_versions_get_their_lanes
         contains_all(refusal, &["`region`", "qwer-q queue update mails --lane-by"])
     });
     assert_eq!(raw.info("mails").contract.expect("a contract").version, 3);
-    done(&broker, &words("queue update mails --lane-by none"));
-    done(&broker, &words("schema rollback mails --version 1 --force"));
-    done(&broker, &words("schema delete mails"));
+    run_ok(&broker, &words("queue update mails --lane-by none"));
+    run_ok(&broker, &words("schema rollback mails --version 1 --force"));
+    run_ok(&broker, &words("schema delete mails"));
 }
 
 #[test]
@@ -270,7 +270,7 @@ fn a_full_lane_refuses_while_others_take_messages() {
     let mut raw = Raw::hello(broker.address);
     let delayed = |lane| wire::PublishItem { delay_ms: Some(3_600_000), ..in_lane(lane) };
     raw.publish(&request("q", [in_lane("a"), delayed("a"), in_lane("")]));
-    done(&broker, &words("queue update q --lane-max-messages 2"));
+    run_ok(&broker, &words("queue update q --lane-max-messages 2"));
     let results = raw.publish(&request(
         "q",
         [in_lane("a"), in_lane(""), in_lane(""), delayed("b"), in_lane("b"), in_lane("b")],
@@ -312,14 +312,14 @@ fn a_full_lane_refuses_while_others_take_messages() {
 
     settle(&mut raw, "q", Opcode::Ack, 8);
     assert_eq!(outcomes(&raw.publish(&each)), ["ok", "queue-full", "ok", "ok", "ok"]);
-    done(&broker, &words("queue purge q --yes"));
+    run_ok(&broker, &words("queue purge q --yes"));
     assert_eq!(outcomes(&raw.publish(&each)), ["ok"; 5]);
 }
 
 #[test]
 fn lane_and_priority_survive_a_delay_a_dead_letter_and_its_redrive() {
     let broker = Broker::start(&[]);
-    done(&broker, &words("queue create q --lane-max-messages 2"));
+    run_ok(&broker, &words("queue create q --lane-max-messages 2"));
     let mut raw = Raw::hello(broker.address);
     let item = |priority| wire::PublishItem {
         lane: "a".to_owned(),
@@ -333,7 +333,7 @@ fn lane_and_priority_survive_a_delay_a_dead_letter_and_its_redrive() {
     let marks = |messages: Vec<wire::Delivered>| {
         messages.into_iter().map(|message| (message.lane, message.priority)).collect::<Vec<_>>()
     };
-    let mut letters = marks(raw.letters("q"));
+    let mut letters = marks(raw.dead_letters("q"));
     let first = letters[0].clone();
     letters.sort();
     assert_eq!(letters, [("a".to_owned(), Some(0)), ("a".to_owned(), Some(9))]);
@@ -342,9 +342,9 @@ fn lane_and_priority_survive_a_delay_a_dead_letter_and_its_redrive() {
         &fails(&broker, 1, &words("queue update q.dlq --lane-rate 5/s")),
         &["ignores lanes", "`q`"],
     );
-    done(&broker, &words("queue update q.dlq --rate 5/s"));
+    run_ok(&broker, &words("queue update q.dlq --rate 5/s"));
 
-    done(&broker, &words("queue create events --mode stream"));
+    run_ok(&broker, &words("queue create events --mode stream"));
     let refused = redrive(&mut raw, "q", "events");
     assert_eq!(
         (refused.redriven, refused.refusal.expect("a reason").name.as_str()),
@@ -358,7 +358,7 @@ fn lane_and_priority_survive_a_delay_a_dead_letter_and_its_redrive() {
     assert_eq!(marks(raw.stored("q")), [("a".to_owned(), None), first.clone()]);
 
     schema(&broker, "register mails", FIRST).expect("a first version");
-    done(&broker, &words("queue update mails --lane-by customer.id"));
+    run_ok(&broker, &words("queue update mails --lane-by customer.id"));
     assert_eq!(redrive(&mut raw, "q", "mails").redriven, 1);
     assert_eq!(
         marks(raw.stored("mails")),
@@ -370,7 +370,7 @@ fn lane_and_priority_survive_a_delay_a_dead_letter_and_its_redrive() {
 fn an_invalid_message_is_a_dead_letter_with_its_lane_and_takes_no_place_in_it() {
     let broker = Broker::start(&[]);
     schema(&broker, "register mails", FIRST).expect("a first version");
-    done(
+    run_ok(
         &broker,
         &words("queue update mails --lane-by customer.id --on-invalid dlq --lane-max-messages 1"),
     );
@@ -385,14 +385,14 @@ fn an_invalid_message_is_a_dead_letter_with_its_lane_and_takes_no_place_in_it() 
         results.iter().map(|result| (result.dead_lettered, result.seq)).collect::<Vec<_>>(),
         [(true, None), (true, None), (false, Some(0))]
     );
-    let letters = raw.letters("mails");
+    let letters = raw.dead_letters("mails");
     assert_eq!((lanes(&letters), letters[0].priority), (vec!["acme", ""], Some(7)));
 }
 
 #[test]
 fn a_stream_refuses_lanes_and_priorities_and_takes_no_default_about_them() {
     let broker = Broker::start(&words("--lane-max-messages 7 --lane-rate 5/s --rate 100/s"));
-    done(&broker, &words("queue create events --mode stream --max-in-flight 5"));
+    run_ok(&broker, &words("queue create events --mode stream --max-in-flight 5"));
     let mut raw = Raw::hello(broker.address);
     let stream = raw.info("events").options.expect("options");
     let queue = raw.create("q", Default::default()).options.expect("options");

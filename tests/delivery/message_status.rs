@@ -5,11 +5,13 @@ use bytes::Bytes;
 use qwerq_proto::{Opcode, wire};
 
 use crate::support::broker::Broker;
-use crate::support::cli::{contains_all, done};
-use crate::support::find::{ask, asking, publish, status, status_with, waiting, with_result};
+use crate::support::cli::{contains_all, run_ok};
+use crate::support::find::{
+    ask, publish, status, status_request, status_with, wait_request, with_result,
+};
 use crate::support::patience::until;
 use crate::support::raw::Raw;
-use crate::support::records::keeping;
+use crate::support::records::record_options;
 use crate::support::regions::{EU, fetch, order, publish_items, register};
 
 fn start(options: wire::QueueOptions) -> (Broker, Raw) {
@@ -46,7 +48,7 @@ fn in_group(raw: &mut Raw, id: &Bytes, group: &str) -> Result<String, String> {
 
 #[test]
 fn the_status_follows_a_message_to_its_result() {
-    let (_broker, mut raw) = start(keeping());
+    let (_broker, mut raw) = start(record_options());
     let later = publish(&mut raw, "q", wire::PublishItem { delay_ms: Some(3_600_000), ..plain() });
     let delayed = status(&mut raw, "q", &later);
     assert_eq!(
@@ -56,7 +58,7 @@ fn the_status_follows_a_message_to_its_result() {
 
     let id = publish(&mut raw, "q", plain());
     let now = |raw: &mut Raw| {
-        let status = status_with(raw, waiting("q", &id)).expect("it may still succeed");
+        let status = status_with(raw, wait_request("q", &id)).expect("it may still succeed");
         format!("{} {} {:?} {}", status.state, status.attempt, status.percent, status.error)
     };
     assert_eq!(now(&mut raw), "waiting 1 None ");
@@ -133,11 +135,12 @@ fn the_reports_of_running_handlers_outlast_those_of_many_others() {
 
 #[test]
 fn a_client_that_waits_hears_at_once_when_that_is_of_no_use() {
-    let (_broker, mut raw) = start(keeping());
+    let (_broker, mut raw) = start(record_options());
     let rejected = publish(&mut raw, "q", plain());
     let delivered = fetch(&mut raw, "q", "g").remove(0);
     raw.settle(Opcode::Reject, &delivered, because("no card"));
-    let failed = status_with(&mut raw, waiting("q", &rejected)).expect_err("it is a dead letter");
+    let failed =
+        status_with(&mut raw, wait_request("q", &rejected)).expect_err("it is a dead letter");
     assert_eq!(
         (&*failed.name, &*failed.details["error"], &*failed.details["reason"]),
         ("message-failed", "no card", "rejected")
@@ -146,21 +149,21 @@ fn a_client_that_waits_hears_at_once_when_that_is_of_no_use() {
     let expired = publish(&mut raw, "q", wire::PublishItem { ttl_ms: Some(1), ..plain() });
     until("the message expires", || status(&mut raw, "q", &expired).outcome == "expired");
     contains_all(
-        &status_with(&mut raw, waiting("q", &expired)).expect_err("it has expired").message,
+        &status_with(&mut raw, wait_request("q", &expired)).expect_err("it has expired").message,
         &["has expired"],
     );
 
     let purged = publish(&mut raw, "q", plain());
     let _: wire::Purged =
         raw.ask(Opcode::QueuePurge, &wire::QueueName { name: "q".to_owned() }, Opcode::QueuePurged);
-    let unknown = status_with(&mut raw, waiting("q", &purged)).expect_err("it is gone");
+    let unknown = status_with(&mut raw, wait_request("q", &purged)).expect_err("it is gone");
     assert!(
         unknown.name == "message-not-found" && unknown.message.contains("reach back to"),
         "{unknown:?}"
     );
     assert_eq!(status(&mut raw, "q", &purged).state, "unknown");
     assert_eq!(
-        status_with(&mut raw, asking("q", &"short".into())).expect_err("it is no id").name,
+        status_with(&mut raw, status_request("q", &"short".into())).expect_err("it is no id").name,
         "invalid-argument"
     );
 
@@ -168,21 +171,21 @@ fn a_client_that_waits_hears_at_once_when_that_is_of_no_use() {
         || wire::PublishItem { delay_key: "k".to_owned(), delay_ms: Some(3_600_000), ..plain() };
     let [replaced, _] = [(); 2].map(|()| publish(&mut raw, "q", debounced()));
     contains_all(
-        &status_with(&mut raw, waiting("q", &replaced))
+        &status_with(&mut raw, wait_request("q", &replaced))
             .expect_err("another one has its key")
             .message,
         &["replaced"],
     );
 
     let unrecorded = publish(&mut raw, "plain", plain());
-    let off = status_with(&mut raw, waiting("plain", &unrecorded))
+    let off = status_with(&mut raw, wait_request("plain", &unrecorded))
         .expect_err("its end would leave no trace");
     assert!(off.name == "records-off" && off.message.contains("--keep-finished"), "{off:?}");
 }
 
 #[test]
 fn each_group_has_its_own_status() {
-    let (_broker, mut raw) = start(keeping());
+    let (_broker, mut raw) = start(record_options());
     let id = publish(&mut raw, "q", plain());
     assert_eq!(in_group(&mut raw, &id, "not-started-yet"), Ok("waiting".to_owned()));
     let [of_a, of_b] = ["a", "b"].map(|group| fetch(&mut raw, "q", group).remove(0));
@@ -209,14 +212,14 @@ fn each_group_has_its_own_status() {
 
 #[test]
 fn without_a_group_the_status_is_that_of_default_or_else_of_the_oldest_group() {
-    let (_broker, mut raw) = start(keeping());
+    let (_broker, mut raw) = start(record_options());
     let id = publish(&mut raw, "q", plain());
     for (new_group, expected) in
         [("billing", "billing"), ("audit", "billing"), ("default", "default")]
     {
         fetch(&mut raw, "q", new_group);
         assert_eq!(
-            status_with(&mut raw, waiting("q", &id)).expect("it is in flight").group,
+            status_with(&mut raw, wait_request("q", &id)).expect("it is in flight").group,
             expected
         );
     }
@@ -224,7 +227,7 @@ fn without_a_group_the_status_is_that_of_default_or_else_of_the_oldest_group() {
 
 #[test]
 fn a_dead_letter_does_not_hide_what_its_group_does_after_a_seek() {
-    let (_broker, mut raw) = start(keeping());
+    let (_broker, mut raw) = start(record_options());
     let id = publish(&mut raw, "q", plain());
     // The other group keeps the message in the queue.
     let [first, _] = ["a", "b"].map(|group| fetch(&mut raw, "q", group).remove(0));
@@ -248,17 +251,17 @@ fn a_dead_letter_does_not_hide_what_its_group_does_after_a_seek() {
 
 #[test]
 fn a_message_that_the_filter_of_another_group_rejects_after_a_restart_keeps_its_result() {
-    let (mut broker, _) = start(keeping());
+    let (mut broker, _) = start(record_options());
     let mut raw = register(broker.address, "q");
     let id = publish(&mut raw, "q", order(1));
     let [of_a, _] = ["a", "b"].map(|group| fetch(&mut raw, "q", group).remove(0));
     raw.settle(Opcode::Ack, &of_a, with_result("done".into()));
     broker.kill();
     broker.restart();
-    done(&broker, &["group", "update", "b", "-q", "q", "--where", EU]);
+    run_ok(&broker, &["group", "update", "b", "-q", "q", "--where", EU]);
     let mut raw = Raw::hello(broker.address);
     until("the filter has settled it", || raw.info("q").depth == 0);
-    assert_eq!(raw.letters("q"), []);
+    assert_eq!(raw.dead_letters("q"), []);
     let ended =
         status_with(&mut raw, wire::MessageStatus { group: "a".to_owned(), ..waiting("q", &id) });
     assert_eq!(ended.expect("it was acknowledged").result, Some("done".into()));
@@ -266,7 +269,7 @@ fn a_message_that_the_filter_of_another_group_rejects_after_a_restart_keeps_its_
 
 #[test]
 fn of_several_messages_with_one_id_the_newest_counts_whichever_ends_last() {
-    let (_broker, mut raw) = start(keeping());
+    let (_broker, mut raw) = start(record_options());
     let twin = || wire::PublishItem { id: vec![7; 16].into(), ..plain() };
     let id = publish(&mut raw, "q", twin());
     let older = fetch(&mut raw, "q", "g").remove(0);

@@ -3,14 +3,14 @@
 use qwerq_proto::{Opcode, wire};
 
 use crate::support::broker::Broker;
-use crate::support::cli::{contains_all, done};
+use crate::support::cli::{contains_all, run_ok};
 use crate::support::patience::until;
 use crate::support::raw::{Raw, header};
-use crate::support::records::{endings, finish, keeping, listed, message, records};
+use crate::support::records::{endings, finish, listed, message, record_options, records};
 use crate::support::regions::{self, fetch, publish_items};
 
 fn run(broker: &Broker, line: &str) -> String {
-    done(broker, &line.split(' ').collect::<Vec<_>>())
+    run_ok(broker, &line.split(' ').collect::<Vec<_>>())
 }
 
 fn start(options: wire::QueueOptions) -> (Broker, Raw) {
@@ -43,7 +43,7 @@ fn of_q() -> wire::RecordList {
 
 #[test]
 fn a_record_has_the_message_its_times_its_consumer_and_the_errors_of_its_attempts() {
-    let (_broker, mut raw) = start(keeping());
+    let (_broker, mut raw) = start(record_options());
     let item = wire::PublishItem {
         payload: "order 4711".into(),
         headers: vec![wire::Header { name: "trace".to_owned(), value: "7".to_owned() }],
@@ -108,7 +108,7 @@ fn a_record_has_the_message_its_times_its_consumer_and_the_errors_of_its_attempt
 
 #[test]
 fn each_group_leaves_a_record_for_each_kind_of_ending() {
-    let (broker, mut raw) = start(keeping());
+    let (broker, mut raw) = start(record_options());
     publish_items(&mut raw, "q", vec![expiring()]);
     until("it expires without a group", || endings(&mut raw, "q") == ["0  expired"]);
     ["a", "b"]
@@ -146,7 +146,7 @@ fn each_group_leaves_a_record_for_each_kind_of_ending() {
             ("", "dropped by an operator", 0)
         ]
     );
-    assert_eq!((raw.letters("q").len(), header(message(&all[2]), "qwerq-reason")), (2, None));
+    assert_eq!((raw.dead_letters("q").len(), header(message(&all[2]), "qwerq-reason")), (2, None));
 
     for (on_expiry, count) in [("drop", 8), ("dlq", 10)] {
         update(
@@ -186,11 +186,11 @@ fn filters_seeks_and_purges_leave_no_record_and_a_filter_finds_records() {
     let (broker, _) =
         start(wire::QueueOptions { on_unmatched: Some("dlq".to_owned()), ..keeping() });
     let mut raw = regions::register(broker.address, "q");
-    done(&broker, &["group", "create", "eu", "-q", "q", "--where", regions::EU]);
+    run_ok(&broker, &["group", "create", "eu", "-q", "q", "--where", regions::EU]);
     regions::publish(&mut raw, "q", 0..6);
     assert_eq!(regions::drain(&mut raw, "q", "eu"), [0, 2, 4]);
 
-    until("no group takes the others", || raw.letters("q").len() == 3);
+    until("no group takes the others", || raw.dead_letters("q").len() == 3);
     regions::publish(&mut raw, "q", 6..7);
     run(&broker, "group seek q -g eu --from end");
     regions::publish(&mut raw, "q", 8..9);
@@ -221,7 +221,7 @@ fn filters_seeks_and_purges_leave_no_record_and_a_filter_finds_records() {
 
 #[test]
 fn a_payload_above_16_kib_is_left_out_and_matches_no_filter() {
-    let (broker, mut raw) = start(keeping());
+    let (broker, mut raw) = start(record_options());
     for bytes in [16 << 10, (16 << 10) + 1, 1 << 20] {
         finish(&mut raw, "q", &vec![b'x'; bytes], Opcode::Ack);
     }
@@ -246,7 +246,7 @@ fn a_payload_above_16_kib_is_left_out_and_matches_no_filter() {
 #[test]
 fn one_ack_of_more_records_than_a_batch_takes_is_confirmed_with_all_of_them() {
     const MESSAGES: usize = 1_500;
-    let (_broker, mut raw) = start(keeping());
+    let (_broker, mut raw) = start(record_options());
     let payload = vec![b'x'; 16 << 10];
     (0..3).for_each(|_| drop(raw.publish_payloads("q", &[&payload[..]; MESSAGES / 3])));
     raw.consume_as(&wire::Consume {
@@ -300,14 +300,14 @@ fn records_go_by_bytes_by_a_purge_by_age_with_the_option_and_with_their_queue() 
             },
         );
         until("the record goes", || raw.info("q").records == left);
-        update(&mut raw, keeping());
+        update(&mut raw, record_options());
         assert_eq!(records(&mut raw, "q"), []);
     }
 
     finish(&mut raw, "q", b"x", Opcode::Ack);
     assert_eq!(endings(&mut raw, "q"), ["7 g acknowledged"]);
     run(&broker, "queue delete q --yes");
-    raw.create("q", keeping());
+    raw.create("q", record_options());
     assert_eq!(records(&mut raw, "q"), []);
 }
 
@@ -343,7 +343,7 @@ fn records_are_no_queue_count_for_no_limit_and_make_no_publish_a_duplicate() {
 
 #[test]
 fn streams_and_dead_letter_queues_refuse_the_option() {
-    let (_broker, mut raw) = start(keeping());
+    let (_broker, mut raw) = start(record_options());
     let stream = wire::QueueOptions { mode: Some("stream".to_owned()), ..keeping() };
     raw.send(
         Opcode::QueueCreate,
@@ -354,7 +354,7 @@ fn streams_and_dead_letter_queues_refuse_the_option() {
     finish(&mut raw, "q", b"x", Opcode::Reject);
     let update = wire::QueueUpdate {
         name: "q.dlq".to_owned(),
-        options: Some(keeping()),
+        options: Some(record_options()),
         ..wire::QueueUpdate::default()
     };
     raw.send(Opcode::QueueUpdate, None, &update);

@@ -8,7 +8,7 @@ use qwerq_proto::parts::{ACKNOWLEDGED_HEADER, COUNT_HEADER, FAILED_HEADER, MISSI
 use qwerq_proto::wire::{self, PublishItem};
 
 use crate::support::broker::Broker;
-use crate::support::cli::done;
+use crate::support::cli::run_ok;
 use crate::support::patience::until;
 use crate::support::raw::{Raw, header};
 
@@ -105,7 +105,7 @@ pub(crate) fn tally(raw: &mut Raw) -> String {
 }
 
 pub(crate) fn run(broker: &Broker, line: &str) -> String {
-    done(broker, &line.split(' ').collect::<Vec<_>>())
+    run_ok(broker, &line.split(' ').collect::<Vec<_>>())
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use qwerq_proto::{Opcode, wire};
 
 use crate::support::broker::Broker;
-use crate::support::cli::done;
+use crate::support::cli::run_ok;
 use crate::support::raw::Raw;
 
 fn consume(subscription: u32, queue: &str) -> wire::Consume {
@@ -36,7 +36,7 @@ fn settle(worker: &mut Raw, opcode: Opcode, message: &wire::Delivered) {
 fn a_retry_goes_to_another_worker_which_knows_the_last_attempt() {
     for (on_failure, is_last) in [("dlq", true), ("retry-forever", false)] {
         let broker = Broker::start(&[]);
-        done(
+        run_ok(
             &broker,
             &["queue", "create", "jobs", "--max-deliveries", "2", "--on-failure", on_failure],
         );
@@ -70,7 +70,7 @@ fn the_copy_of_a_unique_job_waits_for_the_leased_one() {
     let mut operator = Raw::hello(broker.address);
     let mut worker = worker(&broker, &consume(1, "jobs"));
     let publish = |priority| {
-        done(&broker, &["publish", "jobs", "--unique-key", "7", "--priority", priority, "a"])
+        run_ok(&broker, &["publish", "jobs", "--unique-key", "7", "--priority", priority, "a"])
     };
     publish("4");
     let first = worker.take_one();
@@ -103,7 +103,7 @@ fn a_shared_slot_is_freed_by_an_ack_or_the_deletion_of_a_queue() {
 
     settle(&mut worker, Opcode::Ack, &video);
     assert_eq!(worker.take_one().payload, "scan");
-    done(&broker, &["queue", "delete", "scans", "--yes"]);
+    run_ok(&broker, &["queue", "delete", "scans", "--yes"]);
     worker.expect::<wire::SubscriptionEnded>(Opcode::SubscriptionEnded);
     assert_eq!(worker.take_one().payload, "video 2");
 }

@@ -37,7 +37,7 @@ fn broker_with_orders(lease_ms: u64) -> Broker {
 fn messages_behind_a_slow_proxy_are_delivered_once() {
     let broker = broker_with_orders(LEASE_MS);
     let link = Link::new();
-    link.lead_to(broker.address);
+    link.forward_to(broker.address);
     link.slow_down(BYTES_PER_SECOND);
     let mut worker = Raw::hello(link.address);
     worker.consume("orders", "g", 32);

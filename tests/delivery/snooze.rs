@@ -84,7 +84,7 @@ fn a_failure_after_a_snooze_is_the_first_attempt_and_its_dead_letter_has_the_sta
         &again,
         wire::Settle { stack: "€".repeat(2_000), ..wire::Settle::default() },
     );
-    let dead_letters = Raw::hello(broker.address).letters(QUEUE);
+    let dead_letters = Raw::hello(broker.address).dead_letters(QUEUE);
     assert_eq!(header(&dead_letters[0], "qwerq-attempts"), Some("1"));
     assert_eq!(header(&dead_letters[0], "qwerq-stack"), Some("€".repeat(1_365).as_str()));
 }

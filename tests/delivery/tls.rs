@@ -16,12 +16,12 @@ use crate::support::certificates::Certificates;
 use crate::support::child::Finish;
 use crate::support::cli::{contains_all, stderr, stdout};
 use crate::support::http::ask;
-use crate::support::patience::{Patient, connect, until};
+use crate::support::patience::{TimeoutReader, connect, until};
 use crate::support::raw::Raw;
 
 /// GETs a page by TLS. The certificate that was shown, and the answer.
 fn get(address: SocketAddr, certificates: &Certificates, path: &str) -> (Vec<u8>, String) {
-    let mut stream = certificates.speak(connect(address));
+    let mut stream = certificates.wrap_tls(connect(address));
     stream
         .write_all(
             format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")
@@ -258,7 +258,8 @@ fn whoever_has_not_shown_a_token_yet_may_take_little_room_and_time() {
     const HANDSHAKE: [u8; 3] = [0x16, 3, 1];
     let certificates = Certificates::new();
     let broker = certificates.broker(&["--http-connections", "2"]);
-    let connected = || Patient::new("the broker ends the connection", connect(broker.address));
+    let connected =
+        || TimeoutReader::new("the broker ends the connection", connect(broker.address));
     let rest = |mut stream: Box<dyn Read>| {
         let mut said = Vec::new();
         // A broken end is an end.
@@ -283,7 +284,7 @@ fn whoever_has_not_shown_a_token_yet_may_take_little_room_and_time() {
         ..wire::Hello::default()
     };
     encode_frame(&mut hello, Opcode::Hello, None, &talkative);
-    let mut stream = certificates.speak(connected());
+    let mut stream = certificates.wrap_tls(connected());
     stream.write_all(&hello).expect("the broker reads");
     assert!(says(&rest(Box::new(stream)), "frame-too-large"));
 
@@ -291,7 +292,7 @@ fn whoever_has_not_shown_a_token_yet_may_take_little_room_and_time() {
     let silent = connected();
     let mut hesitant = connected();
     hesitant.write_all(&HANDSHAKE).expect("the broker reads");
-    let mut shaken = certificates.speak(connected());
+    let mut shaken = certificates.wrap_tls(connected());
     shaken.conn.complete_io(&mut shaken.sock).expect("a handshake");
     assert!(says(&rest(Box::new(silent)), "hello-timeout"));
     assert_eq!(rest(Box::new(hesitant)), b"");
@@ -301,7 +302,7 @@ fn whoever_has_not_shown_a_token_yet_may_take_little_room_and_time() {
     let resting: Vec<_> = [(); 2]
         .into_iter()
         .map(|()| {
-            let mut stream = certificates.speak(connect(broker.http));
+            let mut stream = certificates.wrap_tls(connect(broker.http));
             stream.conn.complete_io(&mut stream.sock).expect("a handshake");
             stream
         })
@@ -330,7 +331,7 @@ fn a_certificate_that_is_not_valid_yet_is_shown_and_named_at_the_start() {
         command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the binary starts");
     let mut ready = String::new();
     let stdout =
-        Patient::new("the broker is ready", broker.stdout.take().expect("stdout is piped"));
+        TimeoutReader::new("the broker is ready", broker.stdout.take().expect("stdout is piped"));
     BufReader::new(stdout).read_line(&mut ready).expect("stdout is text");
     assert!(ready.contains("is ready"), "{ready}");
 

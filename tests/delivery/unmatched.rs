@@ -5,7 +5,7 @@ use qwerq_proto::{Opcode, wire};
 use serde_json::{Value, json};
 
 use crate::support::broker::Broker;
-use crate::support::cli::{contains_all, done, json_lines, stderr, stdout};
+use crate::support::cli::{contains_all, json_lines, run_ok, stderr, stdout};
 use crate::support::http::ask;
 use crate::support::patience::until_count;
 use crate::support::project::Project;
@@ -26,7 +26,10 @@ fn routed(groups: &[(&str, &str)]) -> (Broker, Raw) {
 }
 
 fn update(broker: &Broker, group: &str, filter: &str, flags: &[&str]) -> String {
-    done(broker, &[&["group", "update", group, "-q", "orders", "--where", filter], flags].concat())
+    run_ok(
+        broker,
+        &[&["group", "update", group, "-q", "orders", "--where", filter], flags].concat(),
+    )
 }
 
 /// Runs `apply` with a file, and gives what it prints.
@@ -90,7 +93,7 @@ fn a_typing_error_in_a_filter_is_counted_and_its_messages_come_back_with_a_redri
     assert_eq!(unmatched(&broker).len(), 40);
 
     update(&broker, "all", "none", &[]);
-    done(&broker, &["dlq", "redrive", "orders"]);
+    run_ok(&broker, &["dlq", "redrive", "orders"]);
     assert_eq!(drain(&mut raw, "orders", "all"), Vec::from_iter(0..40));
 }
 
@@ -119,7 +122,7 @@ fn orders_that_were_billed_before_a_restart_are_not_unmatched() {
     publish(&mut raw, "orders", 0..4);
     assert_eq!(drain(&mut raw, "orders", "billing"), [0, 2]);
     // The backup forces a checkpoint. The later ack is only in the journal.
-    done(&broker, &["backup", "--to", "/dev/null"]);
+    run_ok(&broker, &["backup", "--to", "/dev/null"]);
     publish(&mut raw, "orders", 4..6);
     assert_eq!(drain(&mut raw, "orders", "billing"), [4]);
     broker.kill();
@@ -132,7 +135,7 @@ fn orders_that_were_billed_before_a_restart_are_not_unmatched() {
     );
     until_count("the filter has read the backlog", 6, || 6 - raw.info("orders").depth);
     update(&broker, "billing", "none", &[]);
-    done(&broker, &["dlq", "redrive", "orders"]);
+    run_ok(&broker, &["dlq", "redrive", "orders"]);
     assert_eq!(drain(&mut raw, "orders", "billing"), [1, 3, 5]);
 }
 
@@ -142,12 +145,12 @@ fn a_redriven_message_that_becomes_unmatched_still_belongs_to_its_group() {
     publish(&mut raw, "orders", 0..1);
     assert_eq!(drain(&mut raw, "orders", "billing"), [0]);
     reject_all(&mut raw, "orders", "statistics");
-    done(&broker, &["dlq", "redrive", "orders"]);
+    run_ok(&broker, &["dlq", "redrive", "orders"]);
     update(&broker, "statistics", US, &[]);
     await_unmatched(&broker, 1);
 
     update(&broker, "statistics", EU, &[]);
-    done(&broker, &["dlq", "redrive", "orders"]);
+    run_ok(&broker, &["dlq", "redrive", "orders"]);
     assert_eq!(
         ["billing", "statistics"].map(|group| drain(&mut raw, "orders", group)),
         [vec![], vec![0]]
@@ -229,7 +232,7 @@ fn a_version_that_a_filter_reads_differently_needs_force_and_keeps_what_no_longe
             .success()
     );
 
-    done(&broker, &["publish", "orders", r#"{"discount": 0}"#]);
+    run_ok(&broker, &["publish", "orders", r#"{"discount": 0}"#]);
     raw.send(Opcode::SchemaRegister, None, &version("int32 discount = 1;"));
     contains_all(
         &raw.expect_error("schema-incompatible").message,
@@ -261,7 +264,7 @@ fn a_dead_letter_that_its_group_no_longer_matches_stays() {
     );
 
     contains_all(&answer.to_string(), &["does not match the filter of group `eu`"]);
-    done(&broker, &["dlq", "redrive", "orders", "--all-groups"]);
+    run_ok(&broker, &["dlq", "redrive", "orders", "--all-groups"]);
     assert_eq!(drain(&mut raw, "orders", "rest"), [0]);
 }
 
@@ -275,7 +278,7 @@ fn a_dead_letter_that_no_group_of_its_dead_letter_queue_matches_stays_there() {
         &["no group matches 2 waiting"],
     );
     assert_eq!(drain(&mut raw, "orders.dlq", "eu"), [0, 2]);
-    done(&broker, &["dlq", "redrive", "orders"]);
+    run_ok(&broker, &["dlq", "redrive", "orders"]);
     assert_eq!(drain(&mut raw, "orders", "all"), [1, 3]);
 }
 
@@ -284,12 +287,12 @@ fn a_new_message_without_a_group_is_counted_and_shown_and_an_option_keeps_it() {
     let (broker, mut raw) = routed(&[("eu", EU)]);
     publish(&mut raw, "orders", 0..6);
     until_count("the others are dropped", 3, || raw.info("orders").unmatched_dropped);
-    contains_all(&done(&broker, &["queue", "info", "orders"]), &["3 (3 dropped)"]);
+    contains_all(&run_ok(&broker, &["queue", "info", "orders"]), &["3 (3 dropped)"]);
     contains_all(
         &stdout(&broker.run(&["status"])),
         &["has dropped 3 messages", "qwer-q queue update orders --on-unmatched dlq"],
     );
-    done(&broker, &["queue", "update", "orders", "--on-unmatched", "dlq"]);
+    run_ok(&broker, &["queue", "update", "orders", "--on-unmatched", "dlq"]);
     publish(&mut raw, "orders", 6..10);
     await_unmatched(&broker, 2);
     let metric = |outcome| {
@@ -322,8 +325,8 @@ fn a_filter_that_reads_a_key_without_a_guard_is_warned_of_and_status_shows_what_
         r#"labels["tenant"] == "acme""#,
     ]);
     contains_all(&stderr(&created), &[r#""tenant" in labels"#]);
-    done(&broker, &["publish", "orders", "{}"]);
-    done(&broker, &["consume", "orders", "-g", "acme", "-n", "1"]);
+    run_ok(&broker, &["publish", "orders", "{}"]);
+    run_ok(&broker, &["consume", "orders", "-g", "acme", "-n", "1"]);
     contains_all(
         &stdout(&broker.run(&["status"])),
         &["(group acme) gets messages that its filter cannot evaluate: 1 message"],
@@ -333,19 +336,19 @@ fn a_filter_that_reads_a_key_without_a_guard_is_warned_of_and_status_shows_what_
 #[test]
 fn a_lower_limit_of_a_stream_counts_what_it_takes_from_each_group() {
     let broker = Broker::start(&[]);
-    done(&broker, &["queue", "create", "orders", "--mode", "stream"]);
+    run_ok(&broker, &["queue", "create", "orders", "--mode", "stream"]);
     let mut raw = register(broker.address, "orders");
     publish(&mut raw, "orders", 0..10);
-    done(&broker, &["group", "create", "audit", "-q", "orders", "--from", "offset=4"]);
+    run_ok(&broker, &["group", "create", "audit", "-q", "orders", "--from", "offset=4"]);
     let counts =
         ["the new limits remove 7 stored messages", "group audit loses 3 waiting messages"];
     contains_all(
-        &done(&broker, &["queue", "update", "orders", "--max-messages", "3", "--dry-run"]),
+        &run_ok(&broker, &["queue", "update", "orders", "--max-messages", "3", "--dry-run"]),
         &counts,
     );
     let file = "[[queue]]\nname = 'orders'\nmode = 'stream'\nmax_messages = 3\n";
     contains_all(&apply(&broker, file, &["--dry-run"]), &counts);
     assert_eq!(raw.info("orders").depth, 10);
-    contains_all(&done(&broker, &["queue", "update", "orders", "--max-messages", "3"]), &counts);
+    contains_all(&run_ok(&broker, &["queue", "update", "orders", "--max-messages", "3"]), &counts);
     until_count("the stream has dropped them", 7, || 10 - raw.info("orders").depth);
 }

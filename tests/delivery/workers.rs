@@ -62,7 +62,7 @@ fn a_consumer_that_dies_on_one_message_sends_only_that_one_to_the_dead_letters()
         }
 
         until("everything is settled", || admin.info("orders").depth == 0);
-        let letters = admin.letters("orders");
+        let letters = admin.dead_letters("orders");
         assert_eq!(
             letters.iter().map(|letter| letter.payload.clone()).collect::<Vec<_>>(),
             ["7"],
@@ -91,7 +91,7 @@ fn rolling_restarts_with_full_prefetch_blame_nobody() {
         assert!(raw.take(32).iter().all(|delivered| delivered.attempt == 1));
         unsubscribe(&mut raw);
     }
-    assert!(admin.letters("orders").is_empty());
+    assert!(admin.dead_letters("orders").is_empty());
     assert_eq!(admin.info("orders").depth, 32);
 }
 
@@ -170,7 +170,7 @@ fn a_stopped_consumer_beside_a_healthy_one_dead_letters_nothing() {
     seen.sort_unstable();
     assert_eq!(seen, (0..20).map(|seq| (seq, 2)).collect::<Vec<_>>());
     until("everything is settled", || admin.info("orders").depth == 0);
-    assert!(admin.letters("orders").is_empty());
+    assert!(admin.dead_letters("orders").is_empty());
     signal(&stopped, Signal::CONT);
     stopped.kill().expect("it runs");
     stopped.wait().expect("it was ours");
@@ -211,16 +211,16 @@ fn a_held_key_stops_no_other_while_consumers_come_and_go() {
     });
     let mut acked: BTreeMap<String, Vec<u64>> = BTreeMap::new();
     let mut round = 0_u32;
-    let done = |acked: &BTreeMap<String, Vec<u64>>| {
+    let is_complete = |acked: &BTreeMap<String, Vec<u64>>| {
         acked.values().map(Vec::len).sum::<usize>() == KEYS * EACH
     };
-    while !done(&acked) {
+    while !is_complete(&acked) {
         round += 1;
         let mut raw = Raw::hello(broker.address);
         raw.consume("orders", "g", 7);
         let mut waiting = VecDeque::new();
         for taken in 0..7 + round % 5 {
-            if done(&acked) {
+            if is_complete(&acked) {
                 break;
             }
             let delivered =

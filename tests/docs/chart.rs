@@ -204,7 +204,7 @@ fn the_relay_moves_rows_to_the_broker_of_its_release() {
     pods.write("secrets/shop/url", postgres.url().as_bytes());
     start_all(&mut pods);
     postgres.sql("insert into qwerq_outbox (queue, payload) values ('orders', 'paid')");
-    let relay = Relay::start_by(&mut pods.relay());
+    let relay = Relay::start_via(&mut pods.relay());
     relay.until("the row has left", || postgres.count("qwerq_outbox") == 0);
     assert_eq!((messages(&pods), relay.get("/readyz").0), (1, 200));
 }

@@ -8,7 +8,7 @@ use std::process::{Command, Output};
 use crate::support::broker::Broker;
 use crate::support::child::Finish;
 use crate::support::examples::{
-    WAYS, broker_with_contract, copy_sources, folder, generate, orders_fixture, register,
+    START_MODES, broker_with_contract, copy_sources, folder, generate, orders_fixture, register,
     with_contract, with_service, with_shop,
 };
 use crate::support::patience::until;
@@ -52,7 +52,7 @@ fn build(package: &str) {
 #[test]
 fn the_consumer_bills_what_the_publisher_sent_and_what_failed_comes_again() {
     let services = services("example-orders");
-    for start in WAYS {
+    for start in START_MODES {
         let broker = with_contract(start);
         let mut consumer = Program::start(
             &mut broker.service(services.join("consumer"), &["--consume", "orders"]),
@@ -98,7 +98,7 @@ fn the_consumer_bills_what_the_publisher_sent_and_what_failed_comes_again() {
 #[test]
 fn the_quickstart_program_publishes_an_order_and_bills_it() {
     let services = services("example-orders");
-    for start in WAYS {
+    for start in START_MODES {
         let broker = with_contract(start);
         let said = Program::start(
             &mut broker
@@ -116,7 +116,7 @@ fn the_quickstart_program_publishes_an_order_and_bills_it() {
 #[test]
 fn the_desk_answers_whoever_asks_and_finishes_when_it_closes() {
     let services = services("example-pricing");
-    for start in WAYS {
+    for start in START_MODES {
         let broker = with_service(start);
         let ask = |args: &[&str]| {
             let mut asker = broker.service(services.join("ask"), &["--call", "pricing.*"]);
@@ -144,7 +144,7 @@ fn the_desk_answers_whoever_asks_and_finishes_when_it_closes() {
 fn two_groups_handle_what_was_ordered_at_the_price_that_a_service_said() {
     let services = services("example-shop-consumer");
     build("example-shop-publisher");
-    for start in WAYS {
+    for start in START_MODES {
         let broker = with_shop(start);
         let order = |wishes: &[&str]| {
             let rights = ["--publish", "orders.created", "--call", "pricing.*"];
@@ -260,7 +260,7 @@ with TestClient(shop.app) as client:
     let Some(python) = python::interpreter() else { return };
     let project = tempfile::tempdir().expect("a temporary directory");
     generate(&folder("python-fastapi"), project.path());
-    for start in WAYS {
+    for start in START_MODES {
         let broker = with_contract(start);
         let service = |rights: &[&str], args: &[&str]| {
             let mut service = broker.service(&python, rights);

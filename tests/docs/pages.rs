@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use crate::support::broker::Broker;
-use crate::support::examples::WAYS;
+use crate::support::examples::START_MODES;
 use crate::support::http::ask;
 use crate::support::page::{Block, Page, without_ids_and_times};
 use crate::support::patience::until;
@@ -286,7 +286,7 @@ fn a_contract_evolves_as_the_example_shows() {
     if !tool::are_installed(&["jq"]) {
         return;
     }
-    for start in WAYS {
+    for start in START_MODES {
         let broker = start(&[]);
         broker.limit(&["--contract", "orders", "--publish", "orders", "--consume", "orders"]);
         let compared = Page::read("examples/schema-evolution/README.md").run(
@@ -303,7 +303,7 @@ fn a_stream_is_read_again_as_the_example_shows() {
     if !tool::are_installed(&["jq"]) {
         return;
     }
-    for start in WAYS {
+    for start in START_MODES {
         let broker = start(&[]);
         broker.limit(&[
             "--contract",

@@ -14,11 +14,11 @@ use tempfile::TempDir;
 
 use crate::support::broker::{Broker, binary};
 use crate::support::child::Finish;
-use crate::support::cli::{contains_all, done, stderr, stdout};
+use crate::support::cli::{contains_all, run_ok, stderr, stdout};
 use crate::support::examples::{copy_sources, folder};
 use crate::support::http::{Answer, ask};
 use crate::support::link::Link;
-use crate::support::patience::{Patient, until};
+use crate::support::patience::{TimeoutReader, until};
 use crate::support::postgres::Postgres;
 use crate::support::project::NOBODY;
 use crate::support::relay::Relay;
@@ -68,7 +68,7 @@ fn succeeds(command: &mut Command) -> String {
 /// A `run.sh` that runs. It is killed with all its programs when dropped.
 struct Shop {
     child: Child,
-    lines: Lines<BufReader<Patient<ChildStdout>>>,
+    lines: Lines<BufReader<TimeoutReader<ChildStdout>>>,
     said: Vec<String>,
 }
 
@@ -80,8 +80,10 @@ impl Shop {
             .stdout(Stdio::piped())
             .spawn()
             .expect("the shell starts");
-        let stdout =
-            Patient::new("the shop says something", child.stdout.take().expect("stdout is piped"));
+        let stdout = TimeoutReader::new(
+            "the shop says something",
+            child.stdout.take().expect("stdout is piped"),
+        );
         let mut shop = Shop { child, lines: BufReader::new(stdout).lines(), said: Vec::new() };
         for beginning in ["open ", "the backend is ready", "the mailer is ready"] {
             shop.says(beginning);
@@ -179,7 +181,7 @@ fn the_shop_bills_what_it_saves_once_also_while_the_broker_is_down_and_its_page_
         folder("shop").join("qwerq.toml").to_str().expect("a path in UTF-8"),
     ]);
     let link = Link::new();
-    link.lead_to(broker.address);
+    link.forward_to(broker.address);
     let url = postgres.url();
     let address = link.address.to_string();
     let _relay = Relay::start(&url, &address, &[]);
@@ -197,7 +199,7 @@ fn the_shop_bills_what_it_saves_once_also_while_the_broker_is_down_and_its_page_
     assert_eq!(shop.order(1, 5).text(), "order 1 exists already\n");
 
     // As if its ack had been lost.
-    done(
+    run_ok(
         &broker,
         &[
             "publish",
@@ -206,16 +208,16 @@ fn the_shop_bills_what_it_saves_once_also_while_the_broker_is_down_and_its_page_
         ],
     );
     until("both copies are handled", || {
-        done(&broker, &["find", "1", "-q", "orders"]).matches("acknowledged").count() == 2
+        run_ok(&broker, &["find", "1", "-q", "orders"]).matches("acknowledged").count() == 2
     });
 
     assert!(broker.terminate().success());
     shop.order(3, 500).ok();
     broker.restart();
-    link.lead_to(broker.address);
+    link.forward_to(broker.address);
     shop.says("billed 3");
     until("the relay has sent the mails", || postgres.count("qwerq_outbox") == 0);
-    assert_eq!(done(&broker, &["find", "1", "-q", "mails"]).matches("published").count(), 1);
+    assert_eq!(run_ok(&broker, &["find", "1", "-q", "mails"]).matches("published").count(), 1);
     assert_eq!(shop.stop(), ["1: 990 cents", "3: 500 cents"]);
     assert_eq!(
         postgres.sql(

@@ -50,7 +50,7 @@ struct Original {
 
 /// How a directory came to be.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Past {
+enum Origin {
     /// It had a checkpoint, and was stopped in order.
     Stopped,
     /// It had a checkpoint that left large messages in the journal, and was killed.
@@ -144,10 +144,10 @@ pub(crate) fn copy(from: &Path, to: &Path) {
 impl Original {
     /// Has a broker store something, some of it in the store and some in the journal, and ends it
     /// in order or by a kill.
-    fn make(run: &mut Run, client: u64, past: Past) -> Original {
+    fn make(run: &mut Run, client: u64, past: Origin) -> Original {
         let folder = run.folder().join(format!("original-{past:?}"));
-        let mut broker = Broker::start_by(runner(""), folder.clone());
-        for number in (0..SCANS.1).filter(|_| past == Past::Large) {
+        let mut broker = Broker::start_via(runner(""), folder.clone());
+        for number in (0..SCANS.1).filter(|_| past == Origin::Large) {
             assert!(
                 Raw::hello(broker.address)
                     .publish_payloads(SCANS.0, &[&vec![number + 1; 256 << 10]])[0]
@@ -164,7 +164,7 @@ impl Original {
             });
         };
         work_until(&broker, ANSWERS);
-        if past == Past::Compacted {
+        if past == Origin::Compacted {
             broker.kill();
             compact(&folder);
             broker.restart();
@@ -180,14 +180,14 @@ impl Original {
             .contents()
             .keys()
             .map(String::as_str)
-            .chain((past == Past::Large).then_some(SCANS.0));
+            .chain((past == Origin::Large).then_some(SCANS.0));
         let messages = names
             .flat_map(|name| {
                 raw.stored(name).into_iter().map(move |message| (name.to_owned(), message))
             })
             .collect();
         drop(raw);
-        if past == Past::Stopped {
+        if past == Origin::Stopped {
             assert_eq!(broker.terminate().code(), Some(0));
         } else {
             broker.kill();
@@ -285,7 +285,7 @@ fn start_as_it_is(original: &Original, data: &Path, file: &Path) -> bool {
     let log = data.with_extension("log");
     let said = || fs::read_to_string(&log).expect("the broker has a log");
     let broker =
-        match Broker::try_start_by(runner(&format!("2>'{}'", log.display())), data.to_owned()) {
+        match Broker::try_start_via(runner(&format!("2>'{}'", log.display())), data.to_owned()) {
             Ok(broker) => broker,
             Err(status) => {
                 let said = said();
@@ -318,7 +318,7 @@ fn start_as_it_is(original: &Original, data: &Path, file: &Path) -> bool {
 
     let mut raw = Raw::hello(broker.address);
     until("each missing message is a dead letter", || {
-        let letters: usize = found.keys().map(|queue| raw.letters(queue).len()).sum();
+        let letters: usize = found.keys().map(|queue| raw.dead_letters(queue).len()).sum();
         letters as u64 == difference.missing
     });
     true
@@ -363,7 +363,7 @@ fn repair(original: &Original, data: &Path, damage: Damage) -> bool {
 
     let (code, after) = doctor(data, &[]);
     assert_eq!((code, after["findings"].as_array().map(Vec::len)), (Some(0), Some(0)), "{after}");
-    let broker = Broker::start_by(runner(""), data.to_owned());
+    let broker = Broker::start_via(runner(""), data.to_owned());
     if findings.iter().all(|finding| finding["lost"].is_null()) {
         let difference = Difference::between(
             original.client.contents(),
@@ -412,13 +412,13 @@ fn repair(original: &Original, data: &Path, damage: Damage) -> bool {
 #[test]
 fn whatever_the_disk_damages_is_found_and_said_and_repaired() {
     let mut run = Run::begin("QWERQ_CRASH_DAMAGES", 16);
-    let mut originals = [Past::Stopped, Past::Large, Past::Compacted]
+    let mut originals = [Origin::Stopped, Origin::Large, Origin::Compacted]
         .map(|past| Original::make(&mut run, 1 + past as u64, past));
     let data = run.folder().join("data");
     for original in &mut originals {
         // What a kill has left unanswered is in the queues or is not.
         copy(&original.folder, &data);
-        original.client.check(Broker::start_by(runner(""), data.clone()).address);
+        original.client.check(Broker::start_via(runner(""), data.clone()).address);
     }
 
     let mut refused = 0;

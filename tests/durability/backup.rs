@@ -9,10 +9,10 @@ use std::process::{Command, Output, Stdio};
 
 use serde_json::{Value, json};
 
-use crate::damage::{doctor, findings, places, spoil};
+use crate::damage::{doctor, find_in_files, findings, flip_bits};
 use crate::support::broker::{Broker, binary};
 use crate::support::child::Finish;
-use crate::support::cli::{contains_all, done, fails, json_lines, stderr, stdout};
+use crate::support::cli::{contains_all, fails, json_lines, run_ok, stderr, stdout};
 use crate::support::http::{Answer, ask};
 use crate::support::memory::own_bytes;
 use crate::support::patience::until;
@@ -76,7 +76,7 @@ fn rest(broker: &Broker, token: &str, method: &str, path: &str, body: &Value) ->
 }
 
 /// A broker with something of every kind that is stored, and the secret of its token `shop`.
-fn furnished() -> (Broker, String) {
+fn populated_broker() -> (Broker, String) {
     let broker = Broker::start_with(&[], &[("QWERQ_AUTH_TOKEN", ADMIN)]);
     let send = |method, path: &str, body: Value| rest(&broker, ADMIN, method, path, &body).ok();
     send(
@@ -115,7 +115,7 @@ fn furnished() -> (Broker, String) {
     (broker, secret)
 }
 
-/// Restores a backup of [`furnished`], and finds everything in it.
+/// Restores a backup of [`populated_broker`], and finds everything in it.
 fn restores_whole(file: &[u8]) {
     let home = tempfile::tempdir().expect("a temporary directory");
     // The root of a new file system.
@@ -126,7 +126,7 @@ fn restores_whole(file: &[u8]) {
     assert_eq!(counts, [json!(4), json!(5), json!(1), json!(0), json!([])], "{said}");
     assert_eq!(findings(&doctor(home.path(), &[], 0)), &[] as &[Value]);
 
-    let broker = Broker::start_by(
+    let broker = Broker::start_via(
         crate::run::runner(&format!("--auth-token {ADMIN}")),
         home.path().to_owned(),
     );
@@ -162,7 +162,7 @@ fn restores_whole(file: &[u8]) {
 
 #[test]
 fn a_backup_by_rest_needs_an_admin_and_holds_everything() {
-    let (broker, shop) = furnished();
+    let (broker, shop) = populated_broker();
     rest(&broker, &shop, "GET", "/backup", &Value::Null).problem(403, "forbidden");
     let backup = rest(&broker, ADMIN, "GET", "/backup", &Value::Null);
     assert_eq!(
@@ -180,7 +180,7 @@ fn a_backup_by_rest_needs_an_admin_and_holds_everything() {
 fn the_backup_of_the_first_format_restores_whole() {
     let sample = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/data/stored/format-1.qwerq");
     if !sample.exists() && std::env::var_os("QWERQ_BLESS").is_some() {
-        fs::write(&sample, rest(&furnished().0, ADMIN, "GET", "/backup", &Value::Null).body)
+        fs::write(&sample, rest(&populated_broker().0, ADMIN, "GET", "/backup", &Value::Null).body)
             .expect("writable");
     }
     restores_whole(&fs::read(sample).expect("the sample is there"));
@@ -195,13 +195,13 @@ fn a_file_appears_whole_and_private_and_the_time_of_it_outlives_a_restart() {
     assert_eq!(broker.metric(LAST_BACKUP), 0.0);
 
     contains_all(
-        &done(&broker, &["backup", "--to", text(&file)]),
+        &run_ok(&broker, &["backup", "--to", text(&file)]),
         &["1 queue with 1 message", "shop.qwerq"],
     );
     assert_eq!(fs::metadata(&file).expect("it is there").permissions().mode() & 0o777, 0o600);
 
     contains_all(
-        &done(&broker, &["restore", "--from", text(&file), "--check"]),
+        &run_ok(&broker, &["restore", "--from", text(&file), "--check"]),
         &["1 message", "0 messages will expire", "is whole"],
     );
     let at = broker.metric(LAST_BACKUP);
@@ -269,7 +269,7 @@ fn a_bad_file_is_refused_with_the_place_and_no_broker_starts_on_an_unfinished_re
     assert_eq!(contents(&file, &into)["messages"], 4);
     contains_all(&refused(&file, &into), &["has the data of a broker"]);
     contains_all(&refused(&file, &["--data-dir", text(broker.data())]), &["in use"]);
-    assert_eq!(Raw::hello(Broker::start_by(Vec::new(), data).address).stored("orders").len(), 4);
+    assert_eq!(Raw::hello(Broker::start_via(Vec::new(), data).address).stored("orders").len(), 4);
 }
 
 #[test]
@@ -292,7 +292,7 @@ fn restore_and_compact_leave_other_files_where_they_are() {
     assert_eq!(contents(&piped(&broker), &into)["messages"], 1);
     assert!(compact().status.success());
     assert_eq!(
-        Raw::hello(Broker::start_by(Vec::new(), home.path().to_owned()).address)
+        Raw::hello(Broker::start_via(Vec::new(), home.path().to_owned()).address)
             .stored("orders")
             .len(),
         1
@@ -307,7 +307,7 @@ fn a_backup_follows_a_link_to_a_file_that_is_not_there_yet() {
     let home = tempfile::tempdir().expect("a temporary directory");
     let link = home.path().join("latest.qwerq");
     std::os::unix::fs::symlink("monday.qwerq", &link).expect("writable");
-    done(&broker, &["backup", "--to", text(&link)]);
+    run_ok(&broker, &["backup", "--to", text(&link)]);
     assert!(link.is_symlink() && home.path().join("monday.qwerq").is_file());
     contains_all(
         &fails(&broker, 2, &["backup", "--to", text(&home.path().join("new/"))]),
@@ -325,9 +325,9 @@ fn a_damaged_message_is_listed_and_becomes_a_dead_letter_and_one_flipped_bit_is_
     piped(&broker);
     assert_eq!(broker.terminate().code(), Some(0));
     for (payload, mask) in [(payloads[1], 0x01), (payloads[2], 0xff)] {
-        places(&broker.data().join("store"), payload)
+        find_in_files(&broker.data().join("store"), payload)
             .into_iter()
-            .for_each(|(path, at)| spoil(&path, at as u64, mask));
+            .for_each(|(path, at)| flip_bits(&path, at as u64, mask));
     }
 
     broker.restart();
@@ -348,13 +348,13 @@ fn a_damaged_message_is_listed_and_becomes_a_dead_letter_and_one_flipped_bit_is_
     );
     assert_eq!(fs::read_dir(home.path()).expect("a folder").count(), 2, "no old files stay");
 
-    let restored = Broker::start_by(Vec::new(), home.path().to_owned());
+    let restored = Broker::start_via(Vec::new(), home.path().to_owned());
     let mut raw = Raw::hello(restored.address);
     assert_eq!(
         raw.stored("orders").iter().map(|message| &message.payload[..]).collect::<Vec<_>>(),
         payloads[..2]
     );
-    assert_eq!(header(&raw.letters("orders")[0], "qwerq-reason"), Some("damaged"));
+    assert_eq!(header(&raw.dead_letters("orders")[0], "qwerq-reason"), Some("damaged"));
 }
 
 #[test]
@@ -365,7 +365,7 @@ fn the_check_counts_the_messages_that_have_expired_since_the_backup() {
         let messages = json!([{"payload_text": "brief", "ttl_ms": 500 << doubled}, {"payload_text": "lasting", "ttl_ms": LONG_MS}]);
         rest(&broker, "", "POST", "/queues/orders/messages", &messages).ok();
         let file = piped(&broker);
-        done(&broker, &["queue", "purge", "orders", "--yes"]);
+        run_ok(&broker, &["queue", "purge", "orders", "--yes"]);
         (contents(&file, &["--check"])["messages"] == 2).then_some(file)
     });
     let file = with_both.expect("it went on until the backup had both");
@@ -375,7 +375,7 @@ fn the_check_counts_the_messages_that_have_expired_since_the_backup() {
 #[test]
 fn a_restore_names_the_schedules_that_would_run_again_and_can_prevent_it() {
     let broker = Broker::start(&[]);
-    done(
+    run_ok(
         &broker,
         &[
             "schedule", "create", "payout", "-q", "jobs", "--every", "1s", "--missed", "all",
@@ -392,13 +392,13 @@ fn a_restore_names_the_schedules_that_would_run_again_and_can_prevent_it() {
     for (how, is_paused) in [("pause", true), ("from-now", false)] {
         let home = tempfile::tempdir().expect("a temporary directory");
         let said = contents(&file, &["--data-dir", text(home.path()), "--schedules", how]);
-        let restored = Broker::start_by(Vec::new(), home.path().to_owned());
+        let restored = Broker::start_via(Vec::new(), home.path().to_owned());
         let schedule =
             json_lines(&restored, &["schedule", "info", "payout", "-q", "jobs", "--json"])
                 .remove(0);
         assert_eq!(schedule["paused"], is_paused, "{schedule}");
         assert!(is_paused || schedule["dropped"].as_u64() >= Some(due(&said)), "{schedule}");
-        contains_all(&done(&restored, &["audit", "--json"]), &["backup.restore", how]);
+        contains_all(&run_ok(&restored, &["audit", "--json"]), &["backup.restore", how]);
     }
 }
 
@@ -418,7 +418,7 @@ fn restored_data_takes_what_the_check_has_said_and_little_more_than_the_backup()
     };
     let (store, all) = (taken("store"), taken("store") + taken("journal"));
     assert!(all <= said && store < file.len() as u64 * 103 / 100, "{store} and {all} of {said}");
-    let restored = Broker::start_by(Vec::new(), home.path().to_owned());
+    let restored = Broker::start_via(Vec::new(), home.path().to_owned());
     assert_eq!(rest(&restored, "", "GET", "/queues/orders", &Value::Null).ok()["depth"], 1_024);
 }
 
@@ -431,7 +431,7 @@ fn repeated_backups_reuse_their_memory() {
         raw.publish_payloads("q", &[&[b'.'; 500][..]; 1_000]);
     }
     let memory_after = |backups: usize| {
-        (0..backups).for_each(|_| drop(done(&broker, &["backup", "--to", "/dev/null"])));
+        (0..backups).for_each(|_| drop(run_ok(&broker, &["backup", "--to", "/dev/null"])));
         own_bytes(&broker)
     };
 

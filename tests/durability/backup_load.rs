@@ -126,7 +126,7 @@ fn judge(mut run: Run, address: &str, last_flags: &str) {
 
         let restored = qwer_q(&["restore", "--from"], &[&file, Path::new("--data-dir"), &data]);
         assert!(restored.status.success(), "{}", stderr(&restored));
-        let broker = Broker::start_by(
+        let broker = Broker::start_via(
             runner(if round == run.rounds { last_flags } else { "" }),
             data.clone(),
         );

@@ -13,9 +13,9 @@ use serde_json::Value;
 
 use crate::damage::{doctor, findings};
 use crate::stored::{OLDER, snapshot, use_everything};
-use crate::support::broker::{Broker, binary, instead};
+use crate::support::broker::{Broker, binary, other_binary};
 use crate::support::child::Finish;
-use crate::support::cli::{contains_all, done, stderr, stdout};
+use crate::support::cli::{contains_all, run_ok, stderr, stdout};
 use crate::support::compaction::{has_compacted, killed_at};
 use crate::support::disk::SmallDisk;
 use crate::support::patience::until;
@@ -98,15 +98,15 @@ fn a_compaction_writes_the_oldest_format_that_holds_the_data() {
     broker.kill();
 
     let data = broker.data().to_owned();
-    let mut open = Broker::start_by(Vec::new(), data.clone());
+    let mut open = Broker::start_via(Vec::new(), data.clone());
     use_everything(&open);
     let stored = snapshot(&open, |_| true);
     open.kill();
     assert_eq!(compact(&data)["format"], 1);
 
     // `cargo xtask older` names a released binary.
-    let older = std::env::var(OLDER).map(|older| instead(&older, "")).unwrap_or_default();
-    assert_eq!(snapshot(&Broker::start_by(older, data), |_| true), stored);
+    let older = std::env::var(OLDER).map(|older| other_binary(&older, "")).unwrap_or_default();
+    assert_eq!(snapshot(&Broker::start_via(older, data), |_| true), stored);
 }
 
 #[test]
@@ -176,7 +176,7 @@ fn a_start_compacts_a_store_that_is_mostly_empty_if_there_is_room_for_a_copy() {
     let bloated = fs::copy(&outside, &inside).expect("a copy");
     let length = || fs::metadata(&inside).expect("a store").len();
 
-    disk.fill_but(4 << 20);
+    disk.fill_leaving(4 << 20);
     let refused = disk.command(binary()).args(["compact", "--data-dir"]).arg(disk.data()).finish();
     contains_all(&stderr(&refused), &["a compact copy needs", "MiB are free"]);
     broker.restart();
@@ -217,7 +217,7 @@ fn the_room_of_a_purged_backlog_comes_back_while_the_broker_runs() {
     let on_disk =
         || std::os::unix::fs::MetadataExt::blocks(&fs::metadata(&store).expect("a store")) * 512;
     let full = on_disk();
-    done(&broker, &["queue", "purge", "orders", "--yes"]);
+    run_ok(&broker, &["queue", "purge", "orders", "--yes"]);
     until("the disk has most of the room back", || on_disk() < full / 2);
     until("the broker takes messages again", || broker.metric("qwerq_storage_full") < 0.5);
 

@@ -13,7 +13,7 @@ use crate::any_damage::messages_of_last_write;
 use crate::run::runner;
 use crate::support::broker::{Broker, binary};
 use crate::support::child::Finish;
-use crate::support::cli::{contains_all, done, json_lines, stderr, stdout};
+use crate::support::cli::{contains_all, json_lines, run_ok, stderr, stdout};
 use crate::support::patience::until;
 use crate::support::raw::{Raw, header};
 
@@ -34,7 +34,7 @@ fn publish(broker: &Broker, queue: &str) {
 }
 
 /// The files of a folder in which these bytes are, and where.
-pub(crate) fn places(folder: &Path, bytes: &[u8]) -> Vec<(PathBuf, usize)> {
+pub(crate) fn find_in_files(folder: &Path, bytes: &[u8]) -> Vec<(PathBuf, usize)> {
     let files =
         fs::read_dir(folder).expect("a folder").map(|entry| entry.expect("an entry").path());
     let place = |path: PathBuf| {
@@ -46,7 +46,7 @@ pub(crate) fn places(folder: &Path, bytes: &[u8]) -> Vec<(PathBuf, usize)> {
 }
 
 /// Flips bits of one byte.
-pub(crate) fn spoil(path: &Path, at: u64, mask: u8) {
+pub(crate) fn flip_bits(path: &Path, at: u64, mask: u8) {
     let file = fs::OpenOptions::new().read(true).write(true).open(path).expect("a file");
     let mut byte = [0];
     file.read_exact_at(&mut byte, at).expect("it is as long");
@@ -66,7 +66,9 @@ fn with_a_store(queues: &[&str]) -> Broker {
     queues.iter().for_each(|queue| publish(&broker, queue));
     let store = broker.data().join("store");
     until("a checkpoint has taken the messages over", || {
-        queues.iter().all(|queue| !places(&store, text(queue, MESSAGES - 1).as_bytes()).is_empty())
+        queues
+            .iter()
+            .all(|queue| !find_in_files(&store, text(queue, MESSAGES - 1).as_bytes()).is_empty())
     });
     broker
 }
@@ -109,8 +111,8 @@ fn take_all(broker: &Broker, queue: &str, count: u64) -> Vec<u64> {
 #[test]
 fn a_damaged_message_becomes_a_dead_letter_and_all_others_are_delivered() {
     let mut broker = stopped_with_a_store(&["sick", "healthy"]);
-    for (path, at) in places(&broker.data().join("store"), text("sick", 50).as_bytes()) {
-        spoil(&path, at as u64 + 100, 0x11);
+    for (path, at) in find_in_files(&broker.data().join("store"), text("sick", 50).as_bytes()) {
+        flip_bits(&path, at as u64 + 100, 0x11);
     }
     let report = doctor(broker.data(), &[], 1);
     let [finding] = findings(&report) else { panic!("one is damaged: {report}") };
@@ -129,8 +131,8 @@ fn a_damaged_message_becomes_a_dead_letter_and_all_others_are_delivered() {
     assert!(!take_all(&broker, "sick", MESSAGES - 1).contains(&50));
     assert_eq!(take_all(&broker, "healthy", MESSAGES).len() as u64, MESSAGES);
     let mut raw = Raw::hello(broker.address);
-    until("the damaged one is a dead letter", || raw.letters("sick").len() == 1);
-    let letter = raw.letters("sick").remove(0);
+    until("the damaged one is a dead letter", || raw.dead_letters("sick").len() == 1);
+    let letter = raw.dead_letters("sick").remove(0);
     assert_eq!(
         (header(&letter, "qwerq-reason"), header(&letter, "qwerq-source-seq")),
         (Some("damaged"), Some("50")),
@@ -139,10 +141,10 @@ fn a_damaged_message_becomes_a_dead_letter_and_all_others_are_delivered() {
     assert!(letter.payload.is_empty(), "a wrong payload is not shown as if it were right");
     assert!((broker.metric("qwerq_messages_damaged_total") - 1.0).abs() < 0.1);
 
-    contains_all(&done(&broker, &["explain", "-q", "sick", "--seq", "50"]), &["damaged"]);
+    contains_all(&run_ok(&broker, &["explain", "-q", "sick", "--seq", "50"]), &["damaged"]);
     // Nobody knows what it was, so it does not go back by itself.
     contains_all(&fails_with_output(&broker, &["dlq", "redrive", "-q", "sick"]), &["damaged"]);
-    assert_eq!(raw.letters("sick").len(), 1);
+    assert_eq!(raw.dead_letters("sick").len(), 1);
 }
 
 #[test]
@@ -158,8 +160,9 @@ fn one_bit_that_flips_in_the_journal_while_the_broker_runs_is_corrected_and_two_
     }
 
     for (number, mask) in [(2, 0x04), (3, 0x06)] {
-        let (segment, at) = places(&broker.data().join("journal"), &payload(number)).remove(0);
-        spoil(&segment, at as u64 + 30_000, mask);
+        let (segment, at) =
+            find_in_files(&broker.data().join("journal"), &payload(number)).remove(0);
+        flip_bits(&segment, at as u64 + 30_000, mask);
     }
     raw.consume_as(&wire::Consume {
         queue: "orders".to_owned(),
@@ -175,7 +178,7 @@ fn one_bit_that_flips_in_the_journal_while_the_broker_runs_is_corrected_and_two_
         );
     }
     let mut raw = Raw::hello(broker.address);
-    until("the damaged one is a dead letter", || !raw.letters("orders").is_empty());
+    until("the damaged one is a dead letter", || !raw.dead_letters("orders").is_empty());
 }
 
 /// What a command says that does only a part of what it was asked for.
@@ -192,7 +195,8 @@ fn the_warning_of_a_damaged_last_write_counts_the_messages_behind_a_lost_record_
     publish(&broker, "orders");
     broker.kill();
     let (segment, at) =
-        places(&broker.data().join("journal"), text("orders", MESSAGES - 1).as_bytes()).remove(0);
+        find_in_files(&broker.data().join("journal"), text("orders", MESSAGES - 1).as_bytes())
+            .remove(0);
     let mut bytes = fs::read(&segment).expect("a file");
     let batch = bytes[..at]
         .windows(4)
@@ -202,7 +206,7 @@ fn the_warning_of_a_damaged_last_write_counts_the_messages_behind_a_lost_record_
     fs::write(&segment, bytes).expect("writable");
 
     let log = tempfile::NamedTempFile::new().expect("a temporary file");
-    let again = Broker::start_by(
+    let again = Broker::start_via(
         runner(&format!("2>'{}'", log.path().display())),
         broker.data().to_owned(),
     );
@@ -217,7 +221,7 @@ fn a_journal_that_was_cut_short_is_refused_and_repaired_without_what_is_gone() {
     publish(&broker, "orders");
     broker.kill();
     let [(segment, at)] =
-        &places(&broker.data().join("journal"), text("orders", 100).as_bytes())[..]
+        &find_in_files(&broker.data().join("journal"), text("orders", 100).as_bytes())[..]
     else {
         panic!("in one segment")
     };
@@ -301,7 +305,7 @@ fn a_journal_that_is_gone_as_a_whole_is_missed() {
 
 #[test]
 fn whatever_a_start_refuses_the_doctor_finds_and_repairs() {
-    let spoil: [fn(&Path); 4] = [
+    let damages: [fn(&Path); 4] = [
         |segment| fs::write(segment, "hello").expect("writable"),
         |segment| fs::write(segment, vec![0; 1 << 20]).expect("writable"),
         |segment| fs::remove_file(segment).expect("it was there"),
@@ -311,9 +315,9 @@ fn whatever_a_start_refuses_the_doctor_finds_and_repairs() {
             )
         },
     ];
-    for spoil in spoil {
+    for damage in damages {
         let mut broker = stopped_with_a_store(&["orders"]);
-        spoil(&broker.data().join("journal/0001.seg"));
+        damage(&broker.data().join("journal/0001.seg"));
         contains_all(&refusal(broker.data()), &["qwer-q doctor --data-dir"]);
         assert!(!findings(&doctor(broker.data(), &[], 1)).is_empty());
         doctor(broker.data(), &["--repair"], 0);
@@ -396,14 +400,15 @@ fn any_flipped_bit_is_found_and_put_right() {
     let mut broker = stopped_with_a_store(&["orders"]);
     broker.restart();
     publish(&broker, "later");
-    done(&broker, &["group", "create", "-q", "orders", "billing"]);
+    run_ok(&broker, &["group", "create", "-q", "orders", "billing"]);
     assert_eq!(broker.terminate().code(), Some(0));
 
     let whole = doctor(broker.data(), &[], 0);
     let messages = 2 * MESSAGES;
     assert_eq!(whole["messages"], messages, "{whole}");
     let data = broker.data();
-    let (segment, start) = places(&data.join("journal"), text("later", 0).as_bytes()).remove(0);
+    let (segment, start) =
+        find_in_files(&data.join("journal"), text("later", 0).as_bytes()).remove(0);
     let store = data.join("store/data.mdb");
     let pages = fs::metadata(&store).expect("a file").len();
     let mut seed = 0x2545_f491_4f6c_dd1d_u64;
@@ -415,7 +420,7 @@ fn any_flipped_bit_is_found_and_put_right() {
             _ => (&store, 8_192 + number % (pages - 8_192)),
         };
         let mask = 1 << (seed >> 60 & 7);
-        spoil(path, at, mask);
+        flip_bits(path, at, mask);
         let output =
             Command::new(binary()).args(["doctor", "--json", "--data-dir"]).arg(data).finish();
         let report: Value =
@@ -425,7 +430,7 @@ fn any_flipped_bit_is_found_and_put_right() {
         assert!(findings(&report).iter().all(|finding| finding["lost"].is_null()), "{place}");
         // Free pages of the store are nobody's.
         assert!(round % 2 == 1 || !findings(&report).is_empty(), "{place}");
-        spoil(path, at, mask);
+        flip_bits(path, at, mask);
     }
 
     assert_eq!(doctor(data, &[], 0), whole);

@@ -4,10 +4,10 @@
 use qwerq_proto::{Opcode, wire};
 
 use crate::compaction::compact;
-use crate::damage::{doctor, places, spoil};
+use crate::damage::{doctor, find_in_files, flip_bits};
 use crate::support::broker::Broker;
-use crate::support::cli::done;
-use crate::support::find::{asking, status_with};
+use crate::support::cli::run_ok;
+use crate::support::find::{status_request, status_with};
 use crate::support::patience::until;
 use crate::support::raw::Raw;
 use crate::support::regions::fetch;
@@ -26,8 +26,8 @@ enum Finder {
 /// group, and whom a redrive reaches.
 fn check(queue_flags: &[&str], acks: usize, finder: &Finder) {
     let mut broker = Broker::start(&[]);
-    done(&broker, &["queue", "create", "failed"]);
-    done(&broker, &[&["queue", "create", "q"], queue_flags].concat());
+    run_ok(&broker, &["queue", "create", "failed"]);
+    run_ok(&broker, &[&["queue", "create", "q"], queue_flags].concat());
     let mut raw = Raw::hello(broker.address);
     assert!(GROUPS.iter().all(|group| fetch(&mut raw, "q", group).is_empty()));
 
@@ -39,16 +39,18 @@ fn check(queue_flags: &[&str], acks: usize, finder: &Finder) {
 
     broker.kill();
     compact(broker.data());
-    places(&broker.data().join("store"), PAYLOAD)
+    find_in_files(&broker.data().join("store"), PAYLOAD)
         .into_iter()
-        .for_each(|(file, at)| spoil(&file, at as u64, 0xff));
+        .for_each(|(file, at)| flip_bits(&file, at as u64, 0xff));
     if *finder == Finder::Doctor {
         doctor(broker.data(), &["--repair"], 0);
     }
 
     broker.restart();
     let mut raw = Raw::hello(broker.address);
-    until("it is a dead letter", || raw.stored("q").is_empty() && !raw.letters("q").is_empty());
+    until("it is a dead letter", || {
+        raw.stored("q").is_empty() && !raw.dead_letters("q").is_empty()
+    });
     assert_eq!(raw.info("q").depth, 0);
 
     let was_waiting = [0, 1, 2].map(|index| index >= acks);

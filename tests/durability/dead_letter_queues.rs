@@ -4,10 +4,10 @@
 use std::process::Command;
 
 use crate::compaction::compact;
-use crate::damage::{doctor, places, spoil};
+use crate::damage::{doctor, find_in_files, flip_bits};
 use crate::support::broker::{Broker, binary};
 use crate::support::child::Finish;
-use crate::support::cli::done;
+use crate::support::cli::run_ok;
 use crate::support::raw::{Raw, header};
 
 fn check(broker: &Broker) {
@@ -22,8 +22,8 @@ fn the_option_survives_a_kill_a_backup_a_compaction_and_a_repair_and_needs_forma
  {
     let mut broker = Broker::start(&[]);
     let home = tempfile::tempdir().expect("a temporary directory");
-    done(&broker, &["queue", "create", "failed"]);
-    done(&broker, &["queue", "create", "orders", "--dead-letter-queue", "failed"]);
+    run_ok(&broker, &["queue", "create", "failed"]);
+    run_ok(&broker, &["queue", "create", "orders", "--dead-letter-queue", "failed"]);
     Raw::hello(broker.address).publish_payloads("orders", &[b"a payload that gets damaged"]);
     broker.kill();
     broker.restart();
@@ -31,7 +31,7 @@ fn the_option_survives_a_kill_a_backup_a_compaction_and_a_repair_and_needs_forma
 
     let backup = home.path().join("backup");
     let data = home.path().join("data");
-    done(&broker, &["backup", "--to", backup.to_str().expect("a plain name")]);
+    run_ok(&broker, &["backup", "--to", backup.to_str().expect("a plain name")]);
     let restored = Command::new(binary())
         .args(["restore", "--from"])
         .arg(&backup)
@@ -39,12 +39,12 @@ fn the_option_survives_a_kill_a_backup_a_compaction_and_a_repair_and_needs_forma
         .arg(&data)
         .finish();
     assert!(restored.status.success(), "{restored:?}");
-    check(&Broker::start_by(Vec::new(), data));
+    check(&Broker::start_via(Vec::new(), data));
 
     broker.kill();
     assert_eq!(compact(broker.data())["format"], 8);
-    let (file, at) = places(&broker.data().join("store"), b"gets damaged").remove(0);
-    spoil(&file, at as u64, 0xff);
+    let (file, at) = find_in_files(&broker.data().join("store"), b"gets damaged").remove(0);
+    flip_bits(&file, at as u64, 0xff);
     doctor(broker.data(), &["--repair"], 0);
     broker.restart();
     check(&broker);
@@ -54,7 +54,7 @@ fn the_option_survives_a_kill_a_backup_a_compaction_and_a_repair_and_needs_forma
         (0, Some("damaged"))
     );
 
-    done(&broker, &["queue", "update", "orders", "--dead-letter-queue", "none"]);
+    run_ok(&broker, &["queue", "update", "orders", "--dead-letter-queue", "none"]);
     broker.kill();
     assert_eq!(compact(broker.data())["format"], 1);
 }

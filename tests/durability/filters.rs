@@ -5,20 +5,20 @@ use std::path::Path;
 use std::process::Command;
 
 use crate::compaction::compact;
-use crate::damage::{doctor, places, spoil};
+use crate::damage::{doctor, find_in_files, flip_bits};
 use crate::support::broker::{Broker, binary};
 use crate::support::child::Finish;
-use crate::support::cli::{contains_all, done, json_lines};
+use crate::support::cli::{contains_all, json_lines, run_ok};
 use crate::support::patience::until;
 use crate::support::raw::Raw;
 use crate::support::regions::{EU, drain, publish, register};
 
 /// The group `all` has no filter. That of the group `eu` has settled two of four orders.
-fn furnished() -> Broker {
+fn populated_broker() -> Broker {
     let broker = Broker::start(&[]);
     let mut raw = register(broker.address, "orders");
-    done(&broker, &["group", "create", "all", "-q", "orders"]);
-    done(&broker, &["group", "create", "eu", "-q", "orders", "--where", EU]);
+    run_ok(&broker, &["group", "create", "all", "-q", "orders"]);
+    run_ok(&broker, &["group", "create", "eu", "-q", "orders", "--where", EU]);
     publish(&mut raw, "orders", 0..4);
     until("two are settled", || {
         json_lines(&broker, &["group", "info", "eu", "-q", "orders", "--json"])[0]["filtered"] == 2
@@ -27,7 +27,7 @@ fn furnished() -> Broker {
 }
 
 fn has_the_filter(data: &Path) {
-    let broker = Broker::start_by(Vec::new(), data.to_owned());
+    let broker = Broker::start_via(Vec::new(), data.to_owned());
     let mut raw = Raw::hello(broker.address);
     publish(&mut raw, "orders", 4..6);
     assert_eq!(drain(&mut raw, "orders", "eu"), [0, 2, 4]);
@@ -39,18 +39,18 @@ fn has_the_filter(data: &Path) {
 
 #[test]
 fn a_filter_survives_a_kill() {
-    let mut broker = furnished();
+    let mut broker = populated_broker();
     broker.kill();
     has_the_filter(broker.data());
 }
 
 #[test]
 fn a_filter_survives_a_checkpoint_a_backup_and_a_compaction() {
-    let mut broker = furnished();
+    let mut broker = populated_broker();
     let home = tempfile::tempdir().expect("a temporary directory");
     let backup = home.path().join("backup");
     let data = home.path().join("data");
-    done(&broker, &["backup", "--to", backup.to_str().expect("a plain name")]);
+    run_ok(&broker, &["backup", "--to", backup.to_str().expect("a plain name")]);
     broker.kill();
     assert_eq!(compact(broker.data())["format"], 5);
 
@@ -67,8 +67,8 @@ fn a_filter_survives_a_checkpoint_a_backup_and_a_compaction() {
 
 #[test]
 fn data_whose_filters_are_removed_has_the_first_format_again() {
-    let mut broker = furnished();
-    done(&broker, &["group", "update", "eu", "-q", "orders", "--where", "none"]);
+    let mut broker = populated_broker();
+    run_ok(&broker, &["group", "update", "eu", "-q", "orders", "--where", "none"]);
     broker.kill();
     assert_eq!(compact(broker.data())["format"], 1);
 }
@@ -78,8 +78,8 @@ fn data_whose_filters_are_removed_has_the_first_format_again() {
 fn repaired_after_damage(broker: &mut Broker, bytes: &[u8]) -> String {
     broker.kill();
     compact(broker.data());
-    let (file, at) = places(&broker.data().join("store"), bytes).remove(0);
-    spoil(&file, at as u64 + 3, 0xff);
+    let (file, at) = find_in_files(&broker.data().join("store"), bytes).remove(0);
+    flip_bits(&file, at as u64 + 3, 0xff);
     let report = doctor(broker.data(), &["--repair"], 0).to_string();
     broker.restart();
     report
@@ -87,7 +87,7 @@ fn repaired_after_damage(broker: &mut Broker, bytes: &[u8]) -> String {
 
 #[test]
 fn a_repair_never_leaves_a_group_without_its_filter() {
-    let mut broker = furnished();
+    let mut broker = populated_broker();
     let row = [&[5, u8::try_from(EU.len()).expect("it is short")], EU.as_bytes()].concat();
     contains_all(
         &repaired_after_damage(&mut broker, &row),
@@ -102,7 +102,7 @@ fn a_repair_never_leaves_a_group_without_its_filter() {
 
 #[test]
 fn a_filter_whose_contract_is_lost_delivers_everything_and_warns_until_the_contract_is_back() {
-    let mut broker = furnished();
+    let mut broker = populated_broker();
     contains_all(
         &repaired_after_damage(&mut broker, b"total_cents"),
         &["the filter of group `eu` has no contract"],
@@ -110,7 +110,7 @@ fn a_filter_whose_contract_is_lost_delivers_everything_and_warns_until_the_contr
     let mut raw = Raw::hello(broker.address);
     publish(&mut raw, "orders", 4..6);
     assert_eq!(drain(&mut raw, "orders", "eu"), [0, 2, 4, 5]);
-    contains_all(&done(&broker, &["group", "list", "orders"]), &["(broken)"]);
+    contains_all(&run_ok(&broker, &["group", "list", "orders"]), &["(broken)"]);
     publish(&mut raw, "orders", 6..8);
     assert_eq!(drain(&mut register(broker.address, "orders"), "orders", "eu"), [6]);
 }

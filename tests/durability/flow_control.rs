@@ -12,24 +12,24 @@ use qwerq_core::stored::key_hash;
 use qwerq_proto::{Opcode, wire};
 
 use crate::compaction::compact;
-use crate::damage::{doctor, places, spoil};
+use crate::damage::{doctor, find_in_files, flip_bits};
 use crate::stored::{NoPayloads, OLDER, snapshot, use_everything};
-use crate::support::broker::{Broker, binary, instead};
+use crate::support::broker::{Broker, binary, other_binary};
 use crate::support::child::Finish;
-use crate::support::cli::{contains_all, done, stderr};
+use crate::support::cli::{contains_all, run_ok, stderr};
 use crate::support::lanes::{self, item};
 use crate::support::raw::Raw;
 
 /// A broker with the backlog of `support/lanes.rs`.
-fn furnished() -> Broker {
+fn populated_broker() -> Broker {
     let broker = Broker::start(&[]);
-    lanes::furnish(broker.address);
+    lanes::create_backlog(broker.address);
     broker
 }
 
 /// Starts a broker on the directory, which must still have that backlog.
 fn has_the_backlog(data: &Path) {
-    lanes::check(Broker::start_by(Vec::new(), data.to_owned()).address);
+    lanes::check(Broker::start_via(Vec::new(), data.to_owned()).address);
 }
 
 fn store(data: &Path) -> Store {
@@ -61,12 +61,12 @@ fn restores_the_backlog(backup: &Path) {
 }
 
 fn back_up(broker: &Broker, to: &Path) {
-    done(broker, &["backup", "--to", to.to_str().expect("a plain name")]);
+    run_ok(broker, &["backup", "--to", to.to_str().expect("a plain name")]);
 }
 
 #[test]
 fn lanes_and_priorities_survive_a_kill() {
-    let mut broker = furnished();
+    let mut broker = populated_broker();
     broker.kill();
     assert_eq!(formats(broker.data()).0, 4, "the store says so before any checkpoint");
     has_the_backlog(broker.data());
@@ -74,7 +74,7 @@ fn lanes_and_priorities_survive_a_kill() {
 
 #[test]
 fn lanes_and_priorities_survive_a_checkpoint_and_a_backup() {
-    let mut broker = furnished();
+    let mut broker = populated_broker();
     let home = tempfile::tempdir().expect("a temporary directory");
     // A backup waits for a checkpoint.
     back_up(&broker, &home.path().join("backup"));
@@ -89,19 +89,20 @@ fn lanes_and_priorities_survive_a_checkpoint_and_a_backup() {
 fn the_stored_backup_of_format_4_restores_whole() {
     let sample = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/data/stored/format-4.qwerq");
     if !sample.exists() && std::env::var_os("QWERQ_BLESS").is_some() {
-        back_up(&furnished(), &sample);
+        back_up(&populated_broker(), &sample);
     }
     restores_the_backlog(&sample);
 }
 
 #[test]
 fn a_repair_finds_lanes_and_priorities_in_the_messages_and_makes_the_row_of_the_format_again() {
-    let mut broker = furnished();
+    let mut broker = populated_broker();
     broker.kill();
     compact(broker.data());
     let (file, at) =
-        places(&broker.data().join("store"), &key_hash(lanes::STORED_ONLY).to_le_bytes()).remove(0);
-    spoil(&file, at as u64, 0xff);
+        find_in_files(&broker.data().join("store"), &key_hash(lanes::STORED_ONLY).to_le_bytes())
+            .remove(0);
+    flip_bits(&file, at as u64, 0xff);
     let store = store(broker.data());
     let rows = vec![RowChange::Delete { key: Format::ROW.to_vec() }];
     let applied = store.applied().expect("it is sound");
@@ -120,10 +121,10 @@ fn a_repair_finds_lanes_and_priorities_in_the_messages_and_makes_the_row_of_the_
 #[test]
 fn a_repair_drops_the_pause_of_a_lost_group_and_keeps_the_others() {
     let mut broker = Broker::start(&[]);
-    done(&broker, &["queue", "create", "orders"]);
+    run_ok(&broker, &["queue", "create", "orders"]);
     for group in ["the-group-that-is-lost", "crm"] {
-        done(&broker, &["group", "create", "-q", "orders", group]);
-        done(&broker, &["group", "pause", group, "-q", "orders"]);
+        run_ok(&broker, &["group", "create", "-q", "orders", group]);
+        run_ok(&broker, &["group", "pause", group, "-q", "orders"]);
     }
 
     lanes::publish(&mut Raw::hello(broker.address), "orders", vec![item("", 4)]);
@@ -131,8 +132,9 @@ fn a_repair_drops_the_pause_of_a_lost_group_and_keeps_the_others() {
     compact(broker.data());
     // The name has its length before it, and the floor and the intervals behind it.
     let (file, at) =
-        places(&broker.data().join("store"), b"\x01\x16the-group-that-is-lost\0\0").remove(0);
-    spoil(&file, at as u64 + 5, 0xff);
+        find_in_files(&broker.data().join("store"), b"\x01\x16the-group-that-is-lost\0\0")
+            .remove(0);
+    flip_bits(&file, at as u64 + 5, 0xff);
     contains_all(
         &doctor(broker.data(), &["--repair"], 0).to_string(),
         &["a consumer group and what", "a pause, the own options of a group"],
@@ -149,7 +151,7 @@ fn a_repair_drops_the_pause_of_a_lost_group_and_keeps_the_others() {
         raw.ask::<wire::Fetched>(Opcode::Fetch, &fetch, Opcode::Fetched).messages.len()
     };
     assert_eq!(fetch("crm"), 0);
-    done(&broker, &["group", "resume", "crm", "-q", "orders"]);
+    run_ok(&broker, &["group", "resume", "crm", "-q", "orders"]);
     assert_eq!(fetch("crm"), 1);
 }
 
@@ -176,9 +178,9 @@ fn a_compaction_leaves_format_4_when_the_last_use_of_it_is_gone() {
         "later",
         vec![wire::PublishItem { delay_ms: Some(3_600_000), ..item("", 0) }],
     );
-    done(&broker, &["queue", "create", "limited", "--max-in-flight", "5"]);
-    done(&broker, &["group", "create", "-q", "limited", "crm"]);
-    done(&broker, &["group", "pause", "crm", "-q", "limited"]);
+    run_ok(&broker, &["queue", "create", "limited", "--max-in-flight", "5"]);
+    run_ok(&broker, &["group", "create", "-q", "limited", "crm"]);
+    run_ok(&broker, &["group", "pause", "crm", "-q", "limited"]);
     let ends: [fn(&Broker); 4] = [
         |broker| {
             let mut raw = Raw::hello(broker.address);
@@ -186,10 +188,10 @@ fn a_compaction_leaves_format_4_when_the_last_use_of_it_is_gone() {
             let fetched: wire::Fetched = raw.ask(Opcode::Fetch, &fetch, Opcode::Fetched);
             raw.ack(&fetched.messages[0]);
         },
-        |broker| drop(done(broker, &["queue", "update", "limited", "--max-in-flight", "none"])),
-        |broker| drop(done(broker, &["queue", "purge", "later", "--yes"])),
+        |broker| drop(run_ok(broker, &["queue", "update", "limited", "--max-in-flight", "none"])),
+        |broker| drop(run_ok(broker, &["queue", "purge", "later", "--yes"])),
         // This pause ends by itself. Its row stays until something forgets it.
-        |broker| drop(done(broker, &["group", "pause", "crm", "-q", "limited", "--for", "1ms"])),
+        |broker| drop(run_ok(broker, &["group", "pause", "crm", "-q", "limited", "--for", "1ms"])),
     ];
     for end in ends {
         broker.kill();
@@ -203,8 +205,8 @@ fn a_compaction_leaves_format_4_when_the_last_use_of_it_is_gone() {
     assert_eq!(compact(broker.data())["format"], 1);
     assert_eq!(formats(broker.data()), (1, None));
     // `cargo xtask older` names a released binary.
-    let older = std::env::var(OLDER).map(|older| instead(&older, "")).unwrap_or_default();
-    assert_eq!(snapshot(&Broker::start_by(older, broker.data().to_owned()), |_| true), stored);
+    let older = std::env::var(OLDER).map(|older| other_binary(&older, "")).unwrap_or_default();
+    assert_eq!(snapshot(&Broker::start_via(older, broker.data().to_owned()), |_| true), stored);
 }
 
 /// The store's data and the journal.
@@ -226,7 +228,7 @@ fn an_older_version_refuses_format_4_and_changes_nothing() {
         );
     };
 
-    let mut broker = furnished();
+    let mut broker = populated_broker();
     broker.kill();
     let has_doctor = Command::new(&older).args(["doctor", "--help"]).finish().status.success();
     for is_in_store in [false, true] {

@@ -12,7 +12,7 @@ use crate::support::broker::Broker;
 use crate::support::disk::SmallDisk;
 use crate::support::patience::until;
 use crate::support::raw::Raw;
-use crate::support::records::{endings, keeping, message, records};
+use crate::support::records::{endings, message, record_options, records};
 
 const MIB: u64 = 1 << 20;
 
@@ -133,7 +133,7 @@ fn a_reject_without_room_is_not_confirmed_and_its_consumer_goes_on() {
     assert!(status(&broker).contains("1 dead letter waits for disk space"), "{}", status(&broker));
     disk.empty();
     let mut operator = Raw::hello(broker.address);
-    until("the dead letter is written", || operator.letters("orders").len() == 1);
+    until("the dead letter is written", || operator.dead_letters("orders").len() == 1);
 }
 
 #[test]
@@ -141,7 +141,7 @@ fn an_ack_without_room_is_confirmed_and_its_missing_record_is_counted() {
     let Some(disk) = SmallDisk::mount() else { return };
     let broker = disk.broker();
     let mut raw = Raw::hello(broker.address);
-    raw.create("orders", keeping());
+    raw.create("orders", record_options());
     assert!((0..3).all(|number| publish(&mut raw, "orders", item(number, 100))));
 
     let messages = fetch(&mut raw, "orders", "g");
@@ -170,7 +170,7 @@ fn the_oldest_records_of_all_queues_make_way_for_new_messages() {
     let Some(disk) = SmallDisk::mount() else { return };
     let broker = disk.broker();
     let mut raw = Raw::hello(broker.address);
-    QUEUES.into_iter().for_each(|queue| drop(raw.create(queue, keeping())));
+    QUEUES.into_iter().for_each(|queue| drop(raw.create(queue, record_options())));
 
     // The records take 76 MiB, and less than that is free above the reserve.
     fill(&disk, 100 * MIB);

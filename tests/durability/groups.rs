@@ -6,11 +6,11 @@ use std::process::Command;
 use qwerq_proto::{Opcode, wire};
 
 use crate::compaction::compact;
-use crate::damage::{doctor, places, spoil};
+use crate::damage::{doctor, find_in_files, flip_bits};
 use crate::support::broker::{Broker, binary};
 use crate::support::child::Finish;
-use crate::support::cli::done;
-use crate::support::groups::{OPS, check, connected, declared, furnish, limit_a_token};
+use crate::support::cli::run_ok;
+use crate::support::groups::{OPS, check, connected, create_tokens, declared, use_both_features};
 use crate::support::raw::Raw;
 
 #[test]
@@ -18,14 +18,17 @@ fn both_survive_a_kill_a_backup_a_compaction_and_a_repair() {
     let mut broker = Broker::start(&[]);
     let home = tempfile::tempdir().expect("a temporary directory");
     Raw::hello(broker.address).publish_payloads("other", &[b"a payload that gets damaged"]);
-    furnish(broker.address);
+    use_both_features(broker.address);
     let backup = home.path().join("backup");
     let data = home.path().join("data");
     broker.kill();
     broker.restart();
     check(broker.address);
 
-    done(&broker, &["backup", "--to", backup.to_str().expect("a plain name"), "--auth-token", OPS]);
+    run_ok(
+        &broker,
+        &["backup", "--to", backup.to_str().expect("a plain name"), "--auth-token", OPS],
+    );
     let restored = Command::new(binary())
         .args(["restore", "--from"])
         .arg(&backup)
@@ -33,12 +36,12 @@ fn both_survive_a_kill_a_backup_a_compaction_and_a_repair() {
         .arg(&data)
         .finish();
     assert!(restored.status.success(), "{restored:?}");
-    check(Broker::start_by(Vec::new(), data).address);
+    check(Broker::start_via(Vec::new(), data).address);
 
     broker.kill();
     assert_eq!(compact(broker.data())["format"], 6);
-    let (file, at) = places(&broker.data().join("store"), b"gets damaged").remove(0);
-    spoil(&file, at as u64, 0xff);
+    let (file, at) = find_in_files(&broker.data().join("store"), b"gets damaged").remove(0);
+    flip_bits(&file, at as u64, 0xff);
     doctor(broker.data(), &["--repair"], 0);
     broker.restart();
     check(broker.address);
@@ -55,10 +58,10 @@ fn each_needs_format_6_only_while_it_is_used() {
     };
     Raw::hello(broker.address).create("orders", declared());
     assert_eq!(format(&mut broker), 6);
-    done(&broker, &["queue", "update", "orders", "--groups", "auto"]);
+    run_ok(&broker, &["queue", "update", "orders", "--groups", "auto"]);
     assert_eq!(format(&mut broker), 1);
 
-    limit_a_token(broker.address);
+    create_tokens(broker.address);
     let rotate = wire::TokenRotate {
         name: "mailer".to_owned(),
         secret_hash: vec![7; 32].into(),

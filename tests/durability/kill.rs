@@ -14,7 +14,7 @@ const KILLED_STARTS: usize = 20;
 fn nothing_acknowledged_is_lost_and_nothing_settled_returns_at_any_moment() {
     let mut run = Run::begin("QWERQ_CRASH_KILLS", 15);
     let data = run.folder().join("data");
-    let mut broker = Broker::start_by(runner(""), data.clone());
+    let mut broker = Broker::start_via(runner(""), data.clone());
     let mut load = Load::on(broker.address, &mut run.rng);
     for _ in 0..run.rounds {
         load.until_crash(&mut broker, &mut run.rng, Broker::kill);
@@ -26,7 +26,7 @@ fn nothing_acknowledged_is_lost_and_nothing_settled_returns_at_any_moment() {
         }
         // A killed process loses nothing in any mode.
         let durability = run.rng.pick(&["fsync", "fsync", "interval", "none"]);
-        broker = Broker::start_by(runner(&format!("--durability {durability}")), data.clone());
+        broker = Broker::start_via(runner(&format!("--durability {durability}")), data.clone());
         load.check(broker.address);
     }
 

@@ -5,7 +5,7 @@ use std::fs;
 
 use serde_json::Value;
 
-use crate::damage::{doctor, findings, places, spoil};
+use crate::damage::{doctor, find_in_files, findings, flip_bits};
 use crate::support::broker::Broker;
 use crate::support::patience::until;
 use crate::support::raw::{Raw, header};
@@ -50,8 +50,8 @@ fn large_messages_outlive_a_kill_in_the_journal_and_one_that_is_damaged_there_co
     assert_eq!(stored(&broker), (0..=MESSAGES).collect::<Vec<_>>());
 
     assert_eq!(broker.terminate().code(), Some(0));
-    for (path, at) in places(&broker.data().join("journal"), &payload(7)[..100]) {
-        spoil(&path, at as u64 + 50, 0x11);
+    for (path, at) in find_in_files(&broker.data().join("journal"), &payload(7)[..100]) {
+        flip_bits(&path, at as u64 + 50, 0x11);
     }
     let report = doctor(broker.data(), &[], 1);
     let [finding] = findings(&report) else { panic!("one is damaged: {report}") };
@@ -65,7 +65,7 @@ fn large_messages_outlive_a_kill_in_the_journal_and_one_that_is_damaged_there_co
 
     broker.restart();
     assert_eq!(stored(&broker), (0..=MESSAGES).filter(|seq| *seq != 7).collect::<Vec<_>>());
-    let letters = || Raw::hello(broker.address).letters("files");
+    let letters = || Raw::hello(broker.address).dead_letters("files");
     until("the damaged message is a dead letter", || letters().len() == 1);
     assert_eq!(header(&letters()[0], "qwerq-reason"), Some("damaged"));
 }

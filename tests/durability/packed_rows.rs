@@ -9,11 +9,11 @@ use qwerq_broker::store::{Store, StoreOptions};
 use qwerq_proto::{Opcode, wire};
 
 use crate::compaction::compact;
-use crate::damage::{doctor, places, spoil};
+use crate::damage::{doctor, find_in_files, flip_bits};
 use crate::stored::OLDER;
-use crate::support::broker::{Broker, binary, instead};
+use crate::support::broker::{Broker, binary, other_binary};
 use crate::support::child::Finish;
-use crate::support::cli::{contains_all, done};
+use crate::support::cli::{contains_all, run_ok};
 use crate::support::raw::Raw;
 
 /// Just enough keys for the next publish to start the migration.
@@ -73,7 +73,7 @@ fn check_status(broker: &Broker, first: &[wire::PublishResult]) {
 
 /// A backup waits for a checkpoint.
 fn back_up(broker: &Broker, to: &Path) {
-    done(broker, &["backup", "--to", to.to_str().expect("a plain name")]);
+    run_ok(broker, &["backup", "--to", to.to_str().expect("a plain name")]);
 }
 
 /// Restores a backup into a new directory beside it.
@@ -101,16 +101,16 @@ fn keys_and_delays_of_an_older_version_survive_the_migration_and_the_way_back() 
     let home = tempfile::tempdir().expect("a temporary directory");
     let data = home.path().join("data");
     // Up to this number of keys, this version writes the same rows.
-    let older = std::env::var(OLDER).map(|older| instead(&older, "")).unwrap_or_default();
-    let mut broker = Broker::start_by(older.clone(), data.clone());
-    done(&broker, &["queue", "create", "payments", "--dedup-window", "1d"]);
+    let older = std::env::var(OLDER).map(|older| other_binary(&older, "")).unwrap_or_default();
+    let mut broker = Broker::start_via(older.clone(), data.clone());
+    run_ok(&broker, &["queue", "create", "payments", "--dedup-window", "1d"]);
     let mut first = publish(&broker, 0..KEYS);
     broker.kill();
     assert_eq!(compact(&data)["format"], 1);
     assert!(count_rows(&data) > KEYS);
 
     // The kill comes between the entry that starts the migration and its checkpoint.
-    let mut broker = Broker::start_by(Vec::new(), data.clone());
+    let mut broker = Broker::start_via(Vec::new(), data.clone());
     first.extend(publish(&broker, KEYS..KEYS + 100));
     broker.kill();
     broker.restart();
@@ -119,12 +119,12 @@ fn keys_and_delays_of_an_older_version_survive_the_migration_and_the_way_back() 
     assert!(count_rows(&data) < 100);
     doctor(&data, &[], 0);
 
-    let broker = Broker::start_by(Vec::new(), restore(&home.path().join("backup")));
+    let broker = Broker::start_via(Vec::new(), restore(&home.path().join("backup")));
     check_keys(&broker, &first);
     check_status(&broker, &first);
 
     assert_eq!(compact(&data)["format"], 1);
-    check_keys(&Broker::start_by(older, data), &first);
+    check_keys(&Broker::start_via(older, data), &first);
 }
 
 #[test]
@@ -138,10 +138,10 @@ fn a_repair_loses_only_the_keys_of_the_damaged_row() {
 
     // A restored directory has no journal from which the doctor could rebuild the row.
     let data = restore(&home.path().join("backup"));
-    let (file, at) = places(&data.join("store"), b"payment-12000").remove(0);
-    spoil(&file, at as u64, 0xff);
+    let (file, at) = find_in_files(&data.join("store"), b"payment-12000").remove(0);
+    flip_bits(&file, at as u64, 0xff);
     contains_all(&doctor(&data, &["--repair"], 0).to_string(), &["idempotency keys"]);
-    let broker = Broker::start_by(Vec::new(), data);
+    let broker = Broker::start_via(Vec::new(), data);
     check_status(&broker, &first);
     let lost = publish(&broker, 0..13_000).iter().filter(|again| !again.duplicate).count();
     assert!((1..=1_024).contains(&lost), "{lost} keys");

@@ -1,13 +1,13 @@
 //! Sets of parts and latest times survive a kill, a checkpoint, a backup and a repair. Unique keys
 //! do not, and then let one more copy in.
 
-use crate::damage::{places, spoil};
+use crate::damage::{find_in_files, flip_bits};
 use crate::support::broker::{Broker, binary};
 use crate::support::child::Finish;
-use crate::support::cli::{contains_all, done, json_lines, stderr};
+use crate::support::cli::{contains_all, json_lines, run_ok, stderr};
 
 fn run(broker: &Broker, line: &str) -> String {
-    done(broker, &line.split(' ').collect::<Vec<_>>())
+    run_ok(broker, &line.split(' ').collect::<Vec<_>>())
 }
 
 /// Runs a command that needs no broker.
@@ -68,9 +68,9 @@ fn a_set_survives_a_kill_a_checkpoint_a_backup_and_a_repair() {
 
     offline(&["restore", "--from", &path("backup"), "--data-dir", &path("restored")]);
     let restored = home.path().join("restored");
-    for (file, at) in places(&restored.join("store"), b"a-payload-that-is-damaged-later") {
-        spoil(&file, at as u64, 0xff);
+    for (file, at) in find_in_files(&restored.join("store"), b"a-payload-that-is-damaged-later") {
+        flip_bits(&file, at as u64, 0xff);
     }
     offline(&["doctor", "--repair", "--data-dir", &path("restored")]);
-    finish(&Broker::start_by(crate::run::runner(""), restored));
+    finish(&Broker::start_via(crate::run::runner(""), restored));
 }

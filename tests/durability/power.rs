@@ -23,7 +23,7 @@ fn nothing_acknowledged_is_lost_when_the_power_goes() {
             if ends_by_itself {
                 broker.signal(Signal::CONT);
             }
-            assert!(!broker.ended().success(), "a broker whose disk is gone has failed");
+            assert!(!broker.wait_for_exit().success(), "a broker whose disk is gone has failed");
         });
         drop(broker);
         disk.mount_again();

@@ -8,21 +8,21 @@ use std::process::Command;
 use qwerq_proto::{Opcode, wire};
 
 use crate::compaction::compact;
-use crate::damage::{doctor, findings, places, spoil};
+use crate::damage::{doctor, find_in_files, findings, flip_bits};
 use crate::support::broker::{Broker, binary};
 use crate::support::child::Finish;
-use crate::support::cli::done;
-use crate::support::find::{status_with, waiting};
+use crate::support::cli::run_ok;
+use crate::support::find::{status_with, wait_request};
 use crate::support::patience::until;
 use crate::support::raw::Raw;
-use crate::support::records::{endings, finish, keeping, message, records};
+use crate::support::records::{endings, finish, message, record_options, records};
 use crate::support::regions::fetch;
 
 /// A broker whose queue `q` has the records of two acks and a dead letter.
 fn with_records() -> (Broker, Raw) {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
-    raw.create("q", keeping());
+    raw.create("q", record_options());
     for (payload, opcode) in [
         ("the first order", Opcode::Ack),
         ("the second order", Opcode::Reject),
@@ -35,7 +35,7 @@ fn with_records() -> (Broker, Raw) {
 
 /// A backup also forces a checkpoint.
 fn back_up(broker: &Broker, file: &Path) {
-    done(broker, &["backup", "--to", file.to_str().expect("a plain name")]);
+    run_ok(broker, &["backup", "--to", file.to_str().expect("a plain name")]);
 }
 
 fn restarted(broker: &mut Broker) -> Raw {
@@ -44,9 +44,9 @@ fn restarted(broker: &mut Broker) -> Raw {
 }
 
 fn damage(folder: &Path, text: &str) {
-    let found = places(folder, text.as_bytes());
+    let found = find_in_files(folder, text.as_bytes());
     assert!(!found.is_empty(), "no file has `{text}`");
-    found.into_iter().for_each(|(file, at)| spoil(&file, at as u64, 0xff));
+    found.into_iter().for_each(|(file, at)| flip_bits(&file, at as u64, 0xff));
 }
 
 #[test]
@@ -67,7 +67,7 @@ fn records_survive_a_kill_a_backup_and_a_compaction_and_need_format_9_while_they
         .arg(&data)
         .finish();
     assert!(restored.status.success(), "{restored:?}");
-    let restored = Broker::start_by(Vec::new(), data);
+    let restored = Broker::start_via(Vec::new(), data);
     assert_eq!(records(&mut Raw::hello(restored.address), "q"), before);
 
     // Three are in the store now, and one is in the journal.
@@ -84,7 +84,7 @@ fn records_survive_a_kill_a_backup_and_a_compaction_and_need_format_9_while_they
     );
 
     // The dead letter came under the option, so it needs format 9 too.
-    done(&broker, &["queue", "purge", "q.dlq", "--yes"]);
+    run_ok(&broker, &["queue", "purge", "q.dlq", "--yes"]);
     let off = wire::QueueOptions { keep_finished_ms: Some(0), ..wire::QueueOptions::default() };
     let update = wire::QueueUpdate {
         name: "q".to_owned(),
@@ -94,7 +94,7 @@ fn records_survive_a_kill_a_backup_and_a_compaction_and_need_format_9_while_they
     let _: wire::QueueInfo = raw.ask(Opcode::QueueUpdate, &update, Opcode::QueueInfoResponse);
     broker.kill();
     assert_eq!(compact(broker.data())["format"], 1);
-    assert_eq!(places(&broker.data().join("store"), b"the first order"), []);
+    assert_eq!(find_in_files(&broker.data().join("store"), b"the first order"), []);
     assert_eq!(restarted(&mut broker).info("q").records, None);
 }
 
@@ -102,11 +102,11 @@ fn records_survive_a_kill_a_backup_and_a_compaction_and_need_format_9_while_they
 fn a_compaction_removes_the_bytes_of_erased_records_from_the_data_directory() {
     let (mut broker, _) = with_records();
     back_up(&broker, Path::new("/dev/null"));
-    done(&broker, &["queue", "purge", "q", "--finished", "--lane", "", "--yes"]);
+    run_ok(&broker, &["queue", "purge", "q", "--finished", "--lane", "", "--yes"]);
     broker.kill();
     let is_in = |folder: &str| {
         broker.data().join(folder).exists()
-            && !places(&broker.data().join(folder), b"the first order").is_empty()
+            && !find_in_files(&broker.data().join(folder), b"the first order").is_empty()
     };
     assert_eq!(["store", "journal"].map(is_in), [true; 2]);
     compact(broker.data());
@@ -135,13 +135,13 @@ fn a_damaged_record_is_left_out_by_a_repair_and_by_a_running_broker_and_makes_no
     let mut raw = restarted(&mut broker);
     assert_eq!(endings(&mut raw, "q"), ["1 g dead-lettered"]);
     until("it is removed", || raw.info("q").records.is_some_and(|records| records.count == 1));
-    assert_eq!(raw.letters("q").len(), 1);
+    assert_eq!(raw.dead_letters("q").len(), 1);
 }
 
 #[test]
 fn a_repair_keeps_the_records_behind_a_gap_in_the_journal_and_those_of_a_lost_store() {
     let (mut broker, mut raw) = with_records();
-    done(&broker, &["queue", "create", "a-name-that-is-damaged"]);
+    run_ok(&broker, &["queue", "create", "a-name-that-is-damaged"]);
     finish(&mut raw, "q", b"the fourth order", Opcode::Ack);
     finish(&mut raw, "q", b"the fifth order", Opcode::Reject);
     let before = records(&mut raw, "q");
@@ -150,7 +150,7 @@ fn a_repair_keeps_the_records_behind_a_gap_in_the_journal_and_those_of_a_lost_st
     fs::remove_file(broker.data().join("store/data.mdb")).expect("it was there");
     doctor(broker.data(), &["--repair"], 0);
     let mut raw = restarted(&mut broker);
-    assert_eq!((records(&mut raw, "q"), raw.letters("q").len()), (before, 2));
+    assert_eq!((records(&mut raw, "q"), raw.dead_letters("q").len()), (before, 2));
 }
 
 #[test]
@@ -166,7 +166,7 @@ fn a_message_that_is_damaged_after_its_delivery_is_acknowledged_without_a_record
     assert_eq!(endings(&mut raw, "q")[3..], ["4 g acknowledged"]);
     let info = raw.info("q");
     assert_eq!(
-        (info.depth, info.records.map(|records| records.missed), raw.letters("q").len()),
+        (info.depth, info.records.map(|records| records.missed), raw.dead_letters("q").len()),
         (0, Some(1), 1)
     );
     assert!((broker.metric("qwerq_records_missed_total") - 1.0).abs() < 0.1);
@@ -176,7 +176,7 @@ fn a_message_that_is_damaged_after_its_delivery_is_acknowledged_without_a_record
 fn a_message_that_is_damaged_later_stays_acknowledged_for_the_group_that_has_finished_it() {
     let broker = &mut Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
-    raw.create("q", keeping());
+    raw.create("q", record_options());
     assert!(["early", "late"].iter().all(|group| fetch(&mut raw, "q", group).is_empty()));
     // A record leaves out so large a payload, so the damage hits only the message.
     raw.publish_payloads("q", &[&[b"a large order".as_slice(), &[0; 20_000]].concat()]);
@@ -188,7 +188,7 @@ fn a_message_that_is_damaged_later_stays_acknowledged_for_the_group_that_has_fin
 
     let mut raw = restarted(broker);
     until("it is a dead letter", || {
-        fetch(&mut raw, "q", "late").is_empty() && raw.letters("q").len() == 1
+        fetch(&mut raw, "q", "late").is_empty() && raw.dead_letters("q").len() == 1
     });
     let mut wait = |group: &str| {
         status_with(

@@ -13,10 +13,10 @@ use qwerq_proto::wire::start_at::At;
 use qwerq_proto::{Opcode, wire};
 
 use crate::compaction::compact;
-use crate::damage::{doctor, findings, places, spoil};
+use crate::damage::{doctor, find_in_files, findings, flip_bits};
 use crate::support::broker::{Broker, binary};
 use crate::support::child::Finish;
-use crate::support::cli::{contains_all, done, stderr, stdout};
+use crate::support::cli::{contains_all, run_ok, stderr, stdout};
 use crate::support::patience::until;
 use crate::support::raw::Raw;
 
@@ -44,7 +44,7 @@ fn publish(broker: &Broker, numbers: std::ops::Range<u64>) {
 fn stopped() -> Broker {
     let mut broker = Broker::start(&[]);
     publish(&broker, 0..OLD);
-    done(&broker, &["group", "create", "-q", "invoices", "billing", "--from", "beginning"]);
+    run_ok(&broker, &["group", "create", "-q", "invoices", "billing", "--from", "beginning"]);
     broker.kill();
     compact(broker.data());
     broker.restart();
@@ -104,7 +104,7 @@ fn survives(data: &Path, what: &str, damage: impl FnOnce(&Path)) {
     damage(&copy.join("store/data.mdb"));
     let report = doctor(&copy, &["--repair"], 0);
     assert!(report["set_aside"].is_string(), "{what}: {report}");
-    let delivered = delivered_with_a_new_one(&Broker::start_by(Vec::new(), copy));
+    let delivered = delivered_with_a_new_one(&Broker::start_via(Vec::new(), copy));
     let delivered: BTreeSet<_> = delivered.iter().map(|message| &message.payload[..]).collect();
     let missing =
         (0..OLD + LATER).filter(|number| !delivered.contains(text(*number).as_bytes())).count();
@@ -162,7 +162,7 @@ fn a_damaged_head_of_the_store_costs_nothing() {
         ("last page", 141, 1),
         ("commit", 144, highest_bit),
     ] {
-        survives(broker.data(), what, |file| spoil(file, (newer + at) as u64, mask));
+        survives(broker.data(), what, |file| flip_bits(file, (newer + at) as u64, mask));
     }
     survives(broker.data(), "all of it", |file| overwrite(file, newer, &[0; PAGE]));
 }
@@ -170,8 +170,8 @@ fn a_damaged_head_of_the_store_costs_nothing() {
 #[test]
 fn a_running_broker_corrects_one_flipped_bit_of_a_stored_message() {
     let mut broker = stopped();
-    for (path, at) in places(&broker.data().join("store"), text(700).as_bytes()) {
-        spoil(&path, at as u64 + 50, 0x08);
+    for (path, at) in find_in_files(&broker.data().join("store"), text(700).as_bytes()) {
+        flip_bits(&path, at as u64 + 50, 0x08);
     }
     broker.restart();
     let delivered = delivered_with_a_new_one(&broker);
@@ -186,7 +186,7 @@ fn a_running_broker_corrects_one_flipped_bit_of_a_stored_message() {
 #[test]
 fn many_lost_messages_are_one_line_of_the_report() {
     let broker = stopped();
-    let (file, at) = places(&broker.data().join("store"), text(700).as_bytes()).remove(0);
+    let (file, at) = find_in_files(&broker.data().join("store"), text(700).as_bytes()).remove(0);
     overwrite(&file, at, &[0; 1_000]);
     let output = Command::new(binary()).args(["doctor", "--data-dir"]).arg(broker.data()).finish();
     let said = stdout(&output);
@@ -222,7 +222,7 @@ fn a_repair_that_loses_the_tokens_leaves_the_broker_closed_and_says_how_to_get_i
         contains_all(&stderr(&broker.run(&["queue", "list"])), &["token"]);
         broker.kill();
 
-        let broker = Broker::start_by(
+        let broker = Broker::start_via(
             crate::run::runner(&format!("--auth-token '{SECRET}'")),
             broker.data().to_owned(),
         );

@@ -7,10 +7,10 @@ use std::process::Command;
 use qwerq_broker::store::{Store, StoreOptions};
 use tempfile::TempDir;
 
-use crate::damage::{doctor, spoil};
+use crate::damage::{doctor, flip_bits};
 use crate::support::broker::{Broker, binary};
 use crate::support::child::Finish;
-use crate::support::cli::{contains_all, done};
+use crate::support::cli::{contains_all, run_ok};
 use crate::support::raw::{Raw, header};
 
 /// The kinds of a queue's rows, from the table in the core's `row.rs`.
@@ -18,7 +18,7 @@ const RELATION_ROW: u8 = 12;
 const DELAYED_ROW: u8 = 15;
 
 fn run(broker: &Broker, line: &str) -> String {
-    done(broker, &line.split(' ').collect::<Vec<_>>())
+    run_ok(broker, &line.split(' ').collect::<Vec<_>>())
 }
 
 /// Returns a data directory with a final step, its two parts, and a plain delayed message. It is
@@ -33,7 +33,7 @@ fn waiting_messages() -> (TempDir, PathBuf) {
     for index in 0..2 {
         run(&broker, &format!("publish charges card --part-of ship/order-7 --part {index}"));
     }
-    done(&broker, &["backup", "--to", &backup.to_string_lossy()]);
+    run_ok(&broker, &["backup", "--to", &backup.to_string_lossy()]);
 
     let mut restore = Command::new(binary());
     restore.args(["restore", "--from"]).arg(&backup).arg("--data-dir").arg(&data);
@@ -57,7 +57,7 @@ fn damage_row(data: &Path, kind: u8) {
     let file = data.join("store/data.mdb");
     let bytes = fs::read(&file).expect("a store");
     for (at, _) in (0..).zip(bytes.windows(longest.len())).filter(|(_, row)| *row == longest) {
-        spoil(&file, at + 1, 0xff);
+        flip_bits(&file, at + 1, 0xff);
     }
 }
 
@@ -72,7 +72,7 @@ fn a_final_step_that_lost_its_due_time_waits_for_its_parts() {
     damage_row(&data, DELAYED_ROW);
     contains_all(&doctor(&data, &["--repair"], 0).to_string(), &["--lost-delays dead-letter"]);
 
-    let broker = Broker::start_by(Vec::new(), data);
+    let broker = Broker::start_via(Vec::new(), data);
     contains_all(&run(&broker, "consume ship -n 1"), &["reminder"]);
     contains_all(&run(&broker, "message show ship --delay-key order-7"), &["0 of 2 parts"]);
     run(&broker, "consume charges -n 2");
@@ -86,7 +86,7 @@ fn lost_delays_become_dead_letters_on_request_and_can_be_redriven() {
     doctor(&data, &["--repair", "--lost-delays", "dead-letter"], 0);
     doctor(&data, &[], 0);
 
-    let broker = Broker::start_by(Vec::new(), data);
+    let broker = Broker::start_via(Vec::new(), data);
     let mut raw = Raw::hello(broker.address);
     assert_eq!(payloads(&mut raw, "ship.dlq"), ["reminder"]);
     assert_eq!(raw.info("ship").delayed, 1);
@@ -102,9 +102,9 @@ fn a_final_step_that_lost_its_set_becomes_a_dead_letter() {
     damage_row(&data, RELATION_ROW);
     contains_all(&doctor(&data, &["--repair"], 0).to_string(), &["waiting for fan-in parts"]);
 
-    let broker = Broker::start_by(Vec::new(), data);
+    let broker = Broker::start_via(Vec::new(), data);
     let mut raw = Raw::hello(broker.address);
     assert_eq!(payloads(&mut raw, "ship.dlq"), ["final"]);
-    assert_eq!(header(&raw.letters("ship")[0], "qwerq-reason"), Some("damaged"));
+    assert_eq!(header(&raw.dead_letters("ship")[0], "qwerq-reason"), Some("damaged"));
     assert_eq!(raw.info("ship").delayed, 1, "the reminder still waits");
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use tempfile::TempDir;
 
-use crate::support::broker::{binary, instead};
+use crate::support::broker::{binary, other_binary};
 use crate::support::rng::Rng;
 
 /// Decides what happens.
@@ -54,5 +54,5 @@ impl Drop for Run {
 
 /// What runs a broker with further flags.
 pub(crate) fn runner(flags: &str) -> Vec<String> {
-    instead(binary(), flags)
+    other_binary(binary(), flags)
 }

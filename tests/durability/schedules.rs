@@ -7,10 +7,10 @@ use qwerq_broker::timestamp::parse_ms;
 use serde_json::Value;
 
 use crate::compaction::compact;
-use crate::damage::{doctor, places, spoil};
+use crate::damage::{doctor, find_in_files, flip_bits};
 use crate::support::broker::{Broker, binary};
 use crate::support::child::Finish;
-use crate::support::cli::{done, json_lines};
+use crate::support::cli::{json_lines, run_ok};
 use crate::support::patience::until;
 use crate::support::raw::{Raw, header};
 
@@ -21,7 +21,7 @@ fn info(broker: &Broker, name: &str) -> Value {
 /// A broker with the schedule `tick`, which runs each second, and the paused schedule `rare`.
 fn ticking() -> Broker {
     let broker = Broker::start(&[]);
-    done(
+    run_ok(
         &broker,
         &[
             "schedule",
@@ -37,8 +37,8 @@ fn ticking() -> Broker {
             "a rare message",
         ],
     );
-    done(&broker, &["schedule", "pause", "rare", "-q", "jobs"]);
-    done(
+    run_ok(&broker, &["schedule", "pause", "rare", "-q", "jobs"]);
+    run_ok(
         &broker,
         &[
             "schedule", "create", "tick", "-q", "jobs", "--every", "1s", "--missed", "all",
@@ -49,7 +49,7 @@ fn ticking() -> Broker {
 }
 
 /// Waits for the next run of `tick`. Each of its times so far must be stored once.
-fn goes_on(broker: &Broker) {
+fn check_next_run(broker: &Broker) {
     let stored = || Raw::hello(broker.address).stored("jobs");
     let before = stored().len();
     until("the schedule runs", || stored().len() > before);
@@ -65,7 +65,7 @@ fn schedules_go_on_after_kills_and_from_a_backup_and_publish_each_time_once() {
     let mut broker = ticking();
     let rare = info(&broker, "rare");
     for is_compacted in [false, true] {
-        goes_on(&broker);
+        check_next_run(&broker);
         broker.kill();
         if is_compacted {
             compact(broker.data());
@@ -73,7 +73,7 @@ fn schedules_go_on_after_kills_and_from_a_backup_and_publish_each_time_once() {
         broker.restart();
     }
 
-    goes_on(&broker);
+    check_next_run(&broker);
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("backup");
     let data = folder.path().join("data");
@@ -86,28 +86,28 @@ fn schedules_go_on_after_kills_and_from_a_backup_and_publish_each_time_once() {
         .finish();
     assert!(restored.status.success(), "{restored:?}");
 
-    let restored = Broker::start_by(Vec::new(), data);
-    goes_on(&restored);
+    let restored = Broker::start_via(Vec::new(), data);
+    check_next_run(&restored);
     assert_eq!(info(&restored, "rare"), rare);
 }
 
 #[test]
 fn a_repair_of_another_row_leaves_a_schedule_as_it_is() {
     let mut broker = ticking();
-    goes_on(&broker);
+    check_next_run(&broker);
     broker.kill();
     compact(broker.data());
     broker.restart();
-    goes_on(&broker);
+    check_next_run(&broker);
     broker.kill();
-    for (file, at) in places(&broker.data().join("store"), b"a rare message") {
-        (0..4).for_each(|byte| spoil(&file, (at + byte) as u64, 0xff));
+    for (file, at) in find_in_files(&broker.data().join("store"), b"a rare message") {
+        (0..4).for_each(|byte| flip_bits(&file, (at + byte) as u64, 0xff));
     }
 
     let report = doctor(broker.data(), &["--repair"], 0).to_string();
     assert!(report.contains("a schedule; create it again"), "{report}");
     broker.restart();
-    goes_on(&broker);
+    check_next_run(&broker);
     let listed = json_lines(&broker, &["schedule", "list", "--json"]);
     assert!(listed.iter().map(|schedule| &schedule["name"]).eq(["tick"]), "{listed:?}");
 }

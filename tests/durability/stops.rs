@@ -32,12 +32,12 @@ const LEFT_FREE: u64 = 40 << 20;
 fn a_broker_that_is_told_to_stop_twice_does_not_wait_for_its_clients() {
     let mut broker = Broker::start(&[]);
     let mut client = Raw::hello(broker.address);
-    broker.ask_to_stop();
+    broker.send_sigterm();
     // Now it waits for this client, which does not leave.
     let _: wire::GoAway = client.expect(Opcode::GoAway);
     let draining = Instant::now();
     broker.signal(Signal::INT);
-    let code = broker.ended().code();
+    let code = broker.wait_for_exit().code();
     // On a machine that stood still meanwhile it may have ended by itself before it was told again.
     assert!(
         code == Some(1) || code == Some(0) && draining.elapsed() >= DRAIN,
@@ -50,13 +50,13 @@ fn a_broker_that_is_told_to_stop_twice_does_not_wait_for_its_clients() {
 fn two_sigterm_within_a_moment_drain_a_broker_as_one_does() {
     let mut broker = Broker::start(&[]);
     let mut client = Raw::hello(broker.address);
-    broker.ask_to_stop();
+    broker.send_sigterm();
     let _: wire::GoAway = client.expect(Opcode::GoAway);
-    broker.ask_to_stop();
+    broker.send_sigterm();
     let [result] = &client.publish_payloads("orders", &[b"x"])[..] else { panic!("one result") };
     assert!(result.error.is_none(), "{result:?}");
     drop(client);
-    assert_eq!(broker.ended().code(), Some(0));
+    assert_eq!(broker.wait_for_exit().code(), Some(0));
 }
 
 #[test]
@@ -73,7 +73,7 @@ fn a_broker_runs_on_after_signals_that_do_not_ask_it_to_stop_and_drains_after_th
     broker.signal(Signal::QUIT);
     let _: wire::GoAway = client.expect(Opcode::GoAway);
     drop(client);
-    assert_eq!(broker.ended().code(), Some(0));
+    assert_eq!(broker.wait_for_exit().code(), Some(0));
     broker.restart();
     assert_eq!(Raw::hello(broker.address).info("orders").depth, 3);
 }
@@ -131,10 +131,10 @@ fn stopped_before_ready(broker: &mut Broker, folder: &str) -> bool {
         );
         has_opened()
     });
-    broker.ask_to_stop();
+    broker.send_sigterm();
     let mut said = String::new();
     stdout.read_to_string(&mut said).expect("stdout is text");
-    assert_eq!(broker.ended().code(), Some(0), "{said}");
+    assert_eq!(broker.wait_for_exit().code(), Some(0), "{said}");
     !said.contains("is ready")
 }
 
@@ -147,7 +147,7 @@ fn a_broker_that_is_told_to_stop_while_its_disk_is_full_ends_with_0_and_keeps_wh
         assert!(result.error.is_none(), "{result:?}");
     }
 
-    disk.fill_but(LEFT_FREE);
+    disk.fill_leaving(LEFT_FREE);
     wait_until_full(&broker);
     refuses(&mut raw);
     // What makes room goes on.

@@ -13,9 +13,9 @@ use qwerq_broker::journal::{self, Batch, Journal};
 use qwerq_broker::store::{Checkpoint, Location, Payloads, RowChange, Store, StoreOptions};
 use serde_json::Value;
 
-use crate::damage::{doctor, findings, places};
-use crate::support::broker::{Broker, instead};
-use crate::support::cli::{done, with_stdin};
+use crate::damage::{doctor, find_in_files, findings};
+use crate::support::broker::{Broker, other_binary};
+use crate::support::cli::{run_ok, with_stdin};
 use crate::support::http::ask;
 use crate::support::patience::until;
 use crate::support::raw::Raw;
@@ -141,8 +141,8 @@ fn what_released_versions_have_stored_opens_whole() {
             unpack(&archive, &data);
             let older =
                 std::env::var(OLDER).ok().filter(|_| std::env::var_os("QWERQ_BLESS").is_some());
-            let mut broker = Broker::start_by(
-                older.as_deref().map(|binary| instead(binary, "")).unwrap_or_default(),
+            let mut broker = Broker::start_via(
+                older.as_deref().map(|binary| other_binary(binary, "")).unwrap_or_default(),
                 data,
             );
             until("what fell due meanwhile has moved", || {
@@ -189,7 +189,7 @@ pub(crate) fn use_everything(broker: &Broker) {
         ("later", "--delay=1h"),
         ("brief", "--message-ttl=1h"),
     ] {
-        done(broker, &["queue", "create", queue, option]);
+        run_ok(broker, &["queue", "create", queue, option]);
         for number in 0..300 {
             let text = format!("message {number} of {queue}");
             assert!(
@@ -200,7 +200,7 @@ pub(crate) fn use_everything(broker: &Broker) {
         }
     }
 
-    done(
+    run_ok(
         broker,
         &[
             "schema",
@@ -227,7 +227,7 @@ pub(crate) fn use_everything(broker: &Broker) {
         message = raw.ack(&message).pop().unwrap_or_else(|| raw.take_one());
     }
     raw.settle(qwerq_proto::Opcode::Reject, &message, qwerq_proto::wire::Settle::default());
-    done(broker, &["group", "create", "-q", "events", "audit"]);
+    run_ok(broker, &["group", "create", "-q", "events", "audit"]);
 }
 
 #[test]
@@ -241,7 +241,7 @@ fn an_older_version_opens_what_this_one_has_stored_with_its_features() {
     for kill in [false, true] {
         let home = tempfile::tempdir().expect("a temporary directory");
         let data = home.path().join("data");
-        let mut broker = Broker::start_by(Vec::new(), data.clone());
+        let mut broker = Broker::start_via(Vec::new(), data.clone());
         use_everything(&broker);
         let stored = snapshot(&broker, |_| true);
         if kill {
@@ -250,12 +250,12 @@ fn an_older_version_opens_what_this_one_has_stored_with_its_features() {
             assert_eq!(broker.terminate().code(), Some(0));
         }
 
-        let mut broker = Broker::start_by(instead(&older, ""), data.clone());
+        let mut broker = Broker::start_via(other_binary(&older, ""), data.clone());
         assert_eq!(snapshot(&broker, |_| true), stored, "killed: {kill}");
         assert_eq!(broker.terminate().code(), Some(0));
         // And back.
         assert_eq!(
-            snapshot(&Broker::start_by(Vec::new(), data), |_| true),
+            snapshot(&Broker::start_via(Vec::new(), data), |_| true),
             stored,
             "killed: {kill}, and back"
         );
@@ -329,7 +329,7 @@ fn optional_data_of_a_later_format_is_skipped_and_its_rows_are_kept() {
     publish(&broker, b"after the optional entry");
     assert_eq!(get(&broker, "/queues/orders")["depth"], 2);
     until("a checkpoint has taken the messages over", || {
-        !places(&data.join("store"), b"after the optional entry").is_empty()
+        !find_in_files(&data.join("store"), b"after the optional entry").is_empty()
     });
     assert_eq!(broker.terminate().code(), Some(0));
     assert_eq!(optional_rows(&data), OPTIONAL_ROWS);

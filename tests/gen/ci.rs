@@ -6,7 +6,7 @@ use std::process::{Command, Output};
 
 use crate::support::broker::{Broker, binary};
 use crate::support::child::Finish;
-use crate::support::cli::{contains_all, done, stdout};
+use crate::support::cli::{contains_all, run_ok, stdout};
 use crate::support::page::Page;
 use crate::support::project::RUST_FROM_PROTO;
 use crate::support::repository::{Repository, git};
@@ -51,7 +51,7 @@ fn register(folder: &Path, broker: &Broker, proto: &str) {
     fs::write(folder.join("order.proto"), proto).expect("the file can be written");
     let path = folder.join("order.proto");
     let path = path.to_str().expect("a path in UTF-8");
-    done(
+    run_ok(
         broker,
         &["schema", "register", "-q", "orders", "-p", path, "-m", "shop.v1.Order", "--force"],
     );

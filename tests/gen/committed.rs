@@ -6,7 +6,7 @@ use std::process::Command;
 
 use crate::support::broker::{Broker, binary};
 use crate::support::child::Finish;
-use crate::support::cli::{done, stderr, stdout};
+use crate::support::cli::{run_ok, stderr, stdout};
 use crate::support::conversation;
 use crate::support::examples::{
     broker_with_contract, folder, generate, orders_fixture, with_service, with_shop, with_stream,
@@ -105,7 +105,7 @@ fn the_code_of_an_example_is_what_its_broker_gives() {
             .replace(".into()", "");
         std::fs::write(clients, plain).expect("the copy is writable");
 
-        let said = done(
+        let said = run_ok(
             &broker,
             &["gen", "--lang", "rust", "--check", "--out", out.to_str().expect("a path in UTF-8")],
         );
@@ -119,7 +119,7 @@ fn the_code_of_the_conversation_is_current() {
     let out = conversation::data("rust/queues");
     let arguments = ["gen", "--lang", "rust", "--out", out.to_str().expect("a path in UTF-8")];
     if bless() {
-        done(&broker, &arguments);
+        run_ok(&broker, &arguments);
     }
     let checked = broker.run(&[&arguments[..], &["--check"]].concat());
     assert!(checked.status.success(), "{}; {NEXT}", stderr(&checked));

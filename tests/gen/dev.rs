@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use crate::support::broker::Broker;
-use crate::support::cli::{contains_all, done};
+use crate::support::cli::{contains_all, run_ok};
 use crate::support::patience::until;
 use crate::support::project::{NOBODY, Project, RUST_FROM_PROTO, broker_with_orders, order};
 
@@ -23,20 +23,20 @@ fn until_contains(project: &Project, file: &str, text: &str) {
 fn saves_are_applied_and_generated_despite_mistakes_and_breaks() {
     let project = shop();
     let mut dev = Broker::dev(project.folder.path(), &[]);
-    done(&dev, &["publish", "orders", r#"{"total": 1}"#]);
+    run_ok(&dev, &["publish", "orders", r#"{"total": 1}"#]);
 
     project.write("proto/order.proto", &order("Unknown total = 2;\n"));
     until_contains(&project, "dev.log", "order.proto:7");
     project.write("proto/order.proto", &order("string amount = 2;\n"));
     until_contains(&project, TYPES, "amount");
     contains_all(&project.read("dev.log"), &["warning: accepted a breaking change to orders"]);
-    done(&dev, &["publish", "orders", r#"{"amount": "one"}"#]);
+    run_ok(&dev, &["publish", "orders", r#"{"amount": "one"}"#]);
 
     project.write("qwerq.toml", &format!("{RUST_FROM_PROTO}retry_backoff = 'soon'\n"));
     until_contains(&project, "dev.log", "soon");
     project.write("qwerq.toml", &format!("{RUST_FROM_PROTO}group = [{{ name = 'audit' }}]\n"));
     until_contains(&project, "qwerq.lock", "audit");
-    contains_all(&done(&dev, &["group", "list", "orders"]), &["audit"]);
+    contains_all(&run_ok(&dev, &["group", "list", "orders"]), &["audit"]);
 
     assert!(dev.terminate().success());
     project.ok(NOBODY, &["--check"]);
@@ -54,8 +54,8 @@ fn it_starts_with_an_invalid_file_and_ignores_the_settings_of_other_brokers() {
 
     project.write("qwerq.toml", RUST_FROM_PROTO);
     until("the client is generated", || project.path(TYPES).exists());
-    contains_all(&done(&dev, &["queue", "list", "--json"]), &["orders"]);
-    assert_eq!(done(&other, &["queue", "list", "--json"]), "");
+    contains_all(&run_ok(&dev, &["queue", "list", "--json"]), &["orders"]);
+    assert_eq!(run_ok(&other, &["queue", "list", "--json"]), "");
     assert!(dev.address.ip().is_loopback() && dev.data().is_dir());
     assert!(!project.path("real").exists());
 }
@@ -74,7 +74,7 @@ fn foreign_contracts_come_from_the_lock() {
 
         let dev = Broker::dev(project.folder.path(), &[]);
         contains_all(&project.read("dev.log"), &["0 written"]);
-        contains_all(&done(&dev, &["contract", "list"]), &["shop.v1.Order"]);
+        contains_all(&run_ok(&dev, &["contract", "list"]), &["shop.v1.Order"]);
         assert_eq!(project.read("qwerq.lock"), lock);
     }
 }
@@ -83,7 +83,7 @@ fn foreign_contracts_come_from_the_lock() {
 fn a_project_without_contracts_gets_its_queues_and_an_untyped_client() {
     let project = Project::new("[[queue]]\nname = 'jobs'\n[[output]]\nlang = 'rust'\nout = 'q'\n");
     let dev = Broker::dev(project.folder.path(), &[]);
-    contains_all(&done(&dev, &["queue", "list", "--json"]), &["jobs"]);
+    contains_all(&run_ok(&dev, &["queue", "list", "--json"]), &["jobs"]);
     assert!(project.path("q/mod.rs").is_file());
 }
 

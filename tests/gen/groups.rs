@@ -7,7 +7,7 @@ use std::process::Command;
 
 use crate::support::broker::binary;
 use crate::support::child::Finish;
-use crate::support::cli::{contains_all, done, stderr, stdout};
+use crate::support::cli::{contains_all, run_ok, stderr, stdout};
 use crate::support::project::{
     NOBODY, Project, RUST_FROM_PROTO, broker_with_orders, order, register,
 };
@@ -60,10 +60,10 @@ fn a_broker_gives_the_groups_of_queues_with_declared_groups_unless_the_file_name
     let project = Project::new(RUST);
     register(&broker, "mails", "", &[]);
     for queue in ["orders", "mails"] {
-        done(&broker, &["group", "create", "billing", "-q", queue]);
+        run_ok(&broker, &["group", "create", "billing", "-q", queue]);
     }
 
-    done(&broker, &["queue", "update", "orders", "--groups", "declared"]);
+    run_ok(&broker, &["queue", "update", "orders", "--groups", "declared"]);
     let groups = || {
         project
             .read("qwerq.lock")
@@ -88,8 +88,8 @@ fn a_broker_gives_the_groups_of_queues_with_declared_groups_unless_the_file_name
     project.ends(1, NOBODY, &["--check"]);
     project.ok(&broker.broker(), &[]);
 
-    let admin = done(&broker, &["token", "create", "ops", "--admin", "--yes"]);
-    let token = done(
+    let admin = run_ok(&broker, &["token", "create", "ops", "--admin", "--yes"]);
+    let token = run_ok(
         &broker,
         &["token", "create", "billing", "--consume", "*:billing", "--auth-token", admin.trim()],
     );
@@ -145,7 +145,7 @@ fn generate(lang: &str, out: &Path) {
 /// broker does not have.
 fn run(program: &mut Command, folder: &Path) {
     let broker = broker_with_orders();
-    done(&broker, &["queue", "update", "orders", "--groups", "declared"]);
+    run_ok(&broker, &["queue", "update", "orders", "--groups", "declared"]);
     let output = program.arg(broker.broker()).current_dir(folder).finish();
     let said = stdout(&output) + &stderr(&output);
     contains_all(

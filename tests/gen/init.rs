@@ -25,7 +25,7 @@ fn deliver(project: &Project, lang: &str) {
         shell.args(["-c", script]).current_dir(project.folder.path());
         shell.env("CARGO_TARGET_DIR", Path::new(env!("CARGO_TARGET_TMPDIR")).join("init"));
         shell.env("CARGO_PROFILE_DEV_DEBUG", "false").env("GOFLAGS", "-trimpath");
-        broker.tell(&mut shell);
+        broker.configure_client(&mut shell);
         shell
     };
     for command in commands {

@@ -5,7 +5,7 @@ use std::fs;
 use qwerq::{ContractInfo, Contracts, Message, PublishOptions};
 
 use crate::support::broker::Broker;
-use crate::support::cli::{contains_all, done, json_lines};
+use crate::support::cli::{contains_all, json_lines, run_ok};
 use crate::support::project::{NOBODY, Project};
 
 const QUEUE: &str = "[[queue]]\nname = 'orders'\nmessage = 'shop.Order'\nschema_mode = 'strict'\n";
@@ -172,7 +172,7 @@ fn a_lock_in_another_order_stays_valid_until_gen_sorts_it() {
         &project.ends(5, &broker.broker(), &["verify"]),
         &["the queue is strict", "run `qwer-q gen`"],
     );
-    done(&broker, &["queue", "update", "orders", "--schema-mode", "permissive"]);
+    run_ok(&broker, &["queue", "update", "orders", "--schema-mode", "permissive"]);
     project.ends(0, &broker.broker(), &["verify"]);
 
     project.ends(0, NOBODY, &[]);

@@ -4,7 +4,7 @@
 use std::fs;
 
 use crate::support::broker::Broker;
-use crate::support::cli::{contains_all, done};
+use crate::support::cli::{contains_all, run_ok};
 use crate::support::project::{
     NOBODY, Project, RUST_FROM_PROTO, TWO_OUTPUTS, Watch, broker_with_orders, order, register,
 };
@@ -204,13 +204,13 @@ fn a_queue_that_allows_everything_can_still_break_code() {
     let broker = broker_with_orders();
     let project = Project::new(TWO_OUTPUTS);
     project.ok(&broker.broker(), &[]);
-    done(&broker, &["queue", "update", "orders", "--compatibility", "none"]);
+    run_ok(&broker, &["queue", "update", "orders", "--compatibility", "none"]);
     register(&broker, "orders", "  reserved 9;\n", &[]);
     project.ends(4, &broker.broker(), &["verify"]);
     let folder = tempfile::tempdir().expect("a temporary directory");
     let path = folder.path().join("order.proto");
     fs::write(&path, order("").replace("string id", "bytes id")).expect("the file can be written");
-    done(
+    run_ok(
         &broker,
         &[
             "schema",
@@ -242,7 +242,7 @@ fn verify_tells_of_queues_that_came_and_went() {
     some.ok(&broker.broker(), &[]);
     assert!(!some.read("qwerq.lock").contains("stock"));
 
-    done(&broker, &["schema", "delete", "-q", "orders"]);
+    run_ok(&broker, &["schema", "delete", "-q", "orders"]);
     contains_all(
         &some.ends(5, &broker.broker(), &["verify"]),
         &["orders: the broker has no contract, the lock has version 1"],
@@ -281,7 +281,7 @@ fn a_schema_first_repository_needs_no_broker_and_pushes_what_it_has() {
     );
     // Fingerprints are the registry's own, before it has seen anything.
     assert_eq!(project.ok(&broker.broker(), &["verify"]), "orders: the same, version 1\n");
-    assert_eq!(done(&broker, &["schema", "get", "-q", "orders"]), order(""));
+    assert_eq!(run_ok(&broker, &["schema", "get", "-q", "orders"]), order(""));
     project.ok(NOBODY, &["--check"]);
 
     contains_all(
@@ -296,7 +296,7 @@ fn a_schema_first_repository_needs_no_broker_and_pushes_what_it_has() {
     project.write("proto/shop/v1/order.proto", &order("  string note = 2;\n"));
     project.ok(NOBODY, &[]);
     contains_all(&project.ends(5, &broker.broker(), &["verify"]), &["the queue is strict"]);
-    done(&broker, &["queue", "update", "orders", "--schema-mode", "permissive"]);
+    run_ok(&broker, &["queue", "update", "orders", "--schema-mode", "permissive"]);
     let ahead = project.ends(4, &broker.broker(), &["verify"]);
     contains_all(
         &ahead,

@@ -3,7 +3,7 @@
 use std::fs;
 
 use crate::support::broker::Broker;
-use crate::support::cli::{contains_all, done, fails, json_lines, stderr, stdout, with_stdin};
+use crate::support::cli::{contains_all, fails, json_lines, run_ok, stderr, stdout, with_stdin};
 use crate::support::project::{NOBODY, Project, RUST_FROM_PROTO, order};
 
 const ORDER: &str = "syntax = \"proto3\"; package shop.v1; message Order { string id = 1; }";
@@ -44,7 +44,7 @@ fn a_descriptor_set_is_known_by_its_content() {
     for name in ["image.bin", "image", "order.proto", "order.binpb"] {
         let path = folder.path().join(name);
         fs::write(&path, ORDER_SET).expect("it can be written");
-        done(
+        run_ok(
             &broker,
             &[
                 "schema",

@@ -6,7 +6,7 @@ use std::process::{Child, Stdio};
 use serde_json::{Value, json};
 
 use crate::support::broker::Broker;
-use crate::support::cli::done;
+use crate::support::cli::run_ok;
 use crate::support::http::ask;
 use crate::support::{browser, tool};
 
@@ -55,7 +55,7 @@ fn the_troubles_of_the_demo_are_shown_and_remedied_in_a_browser() {
 #[test]
 fn a_healthy_broker_says_so_in_one_line() {
     let broker = Broker::start(&[]);
-    done(&broker, &["queue", "create", "orders"]);
+    run_ok(&broker, &["queue", "create", "orders"]);
     let (_, page) = broker.get("/");
     assert!(page.contains(">All is well</h1>") && !page.contains("data-severity"), "{page}");
 }
@@ -68,7 +68,7 @@ fn the_trouble_of_a_missing_queue_links_only_to_pages_that_exist() {
         broker.get("/").1.contains("data-of=\"ordres\""),
         "a broker without queues shows its troubles too"
     );
-    done(&broker, &["queue", "create", "orders"]);
+    run_ok(&broker, &["queue", "create", "orders"]);
     let (_, page) = broker.get("/");
     assert!(
         page.contains("href=\"/new\" title=\"qwer-q queue create ordres\"")

@@ -12,11 +12,11 @@ use tungstenite::{Message, WebSocket};
 
 use crate::support::broker::Broker;
 use crate::support::http::ask;
-use crate::support::patience::{Patient, connect, give_up};
+use crate::support::patience::{TimeoutReader, connect, timed_out};
 use crate::support::raw::Raw;
 
 /// Somebody who watches.
-struct Watcher(WebSocket<Patient<TcpStream>>);
+struct Watcher(WebSocket<TimeoutReader<TcpStream>>);
 
 impl Watcher {
     /// Connects, or says with which status it was refused.
@@ -26,7 +26,8 @@ impl Watcher {
         for (name, value) in headers {
             request.headers_mut().insert(*name, value.parse().expect("a header"));
         }
-        let stream = Patient::new("the broker tells its watcher something", connect(broker.http));
+        let stream =
+            TimeoutReader::new("the broker tells its watcher something", connect(broker.http));
         match tungstenite::client(request, stream) {
             Ok((socket, _)) => Ok(Watcher(socket)),
             Err(tungstenite::HandshakeError::Failure(tungstenite::Error::Http(response))) => {
@@ -80,7 +81,7 @@ impl Watcher {
         events
             .into_iter()
             .find(wanted)
-            .unwrap_or_else(|| give_up(&format!("the broker tells its watcher {what}")))
+            .unwrap_or_else(|| timed_out(&format!("the broker tells its watcher {what}")))
     }
 }
 
@@ -331,7 +332,7 @@ fn what_a_login_or_a_token_has_opened_ends_with_it() {
 fn the_totals_count_the_groups_that_a_token_may_see() {
     let broker = Broker::start_with(&[], &[("QWERQ_AUTH_TOKEN", "s3cret")]);
     let admin = |args: &[&str]| {
-        crate::support::cli::done(&broker, &[args, &["--auth-token", "s3cret"]].concat())
+        crate::support::cli::run_ok(&broker, &[args, &["--auth-token", "s3cret"]].concat())
     };
     for queue in ["mine", "other"] {
         admin(&["queue", "create", queue]);

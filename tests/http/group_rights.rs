@@ -96,7 +96,7 @@ fn it_consumes_for_its_groups_and_neither_creates_nor_sees_another() {
     raw.consume("orders", "mailer", 1);
     let order = raw.take_one();
     raw.settle(Opcode::Reject, &order, wire::Settle::default());
-    assert_eq!(admin.letters("orders").len(), 1);
+    assert_eq!(admin.dead_letters("orders").len(), 1);
     refusal(&mut raw, &wire::Consume { subscription: 2, ..consume("orders.dlq", "mailer") });
 }
 

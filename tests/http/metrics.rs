@@ -12,7 +12,7 @@ use qwerq_proto::{Opcode, wire};
 use serde_json::json;
 
 use crate::support::broker::Broker;
-use crate::support::cli::{contains_all, done};
+use crate::support::cli::{contains_all, run_ok};
 use crate::support::patience::until;
 use crate::support::raw::Raw;
 use crate::support::report::skipped;
@@ -401,8 +401,8 @@ fn a_deleted_queue_leaves_no_series() {
     fs::write(&file, CONTRACT).expect("it is writable");
 
     for queue in ["trial", "orders"] {
-        done(&broker, &["queue", "create", queue, "--rules", "warn"]);
-        done(
+        run_ok(&broker, &["queue", "create", queue, "--rules", "warn"]);
+        run_ok(
             &broker,
             &["contract", "register", queue, "-p", &file.to_string_lossy(), "-m", "shop.Order"],
         );
@@ -428,7 +428,7 @@ fn a_deleted_queue_leaves_no_series() {
     let families = ["qwerq_validation_failures_total", "rule_warnings", "unknown_contract"];
     contains_all(&series("trial"), &families);
 
-    done(&broker, &["queue", "delete", "trial", "--yes"]);
+    run_ok(&broker, &["queue", "delete", "trial", "--yes"]);
     until("its series are gone", || series("trial").is_empty());
     contains_all(&series("orders"), &families);
     assert_eq!(series("_deleted"), "");

@@ -692,12 +692,12 @@ fn a_page_offers_what_its_visitor_may_do() {
 #[test]
 fn the_right_to_publish_shows_state_and_progress_but_neither_results_nor_errors() {
     use crate::support::find::{
-        billed, order, register, status, status_with, waiting, with_result,
+        billed, order, register, status, status_with, wait_request, with_result,
     };
     use crate::support::regions::fetch;
     let broker = start();
     let mut admin = connected(&broker, ADMIN);
-    admin.create("q", crate::support::records::keeping());
+    admin.create("q", crate::support::records::record_options());
     register(&mut admin, "q");
     let [good, bad] =
         [1, 2].map(|number| crate::support::find::publish(&mut admin, "q", order(number)));
@@ -717,7 +717,7 @@ fn the_right_to_publish_shows_state_and_progress_but_neither_results_nor_errors(
         ("in-flight", Some(40), "taxes")
     );
     assert_eq!(
-        status_with(&mut publisher, waiting("q", &good))
+        status_with(&mut publisher, wait_request("q", &good))
             .expect_err("the result is not for it")
             .name,
         "forbidden"
@@ -745,13 +745,14 @@ fn the_right_to_publish_shows_state_and_progress_but_neither_results_nor_errors(
     // Without a result type a publisher may wait, and learns only that its message has failed.
     let _: wire::Done =
         admin.ask(Opcode::SchemaDelete, &wire::QueueName { name: "q".to_owned() }, Opcode::Done);
-    let failed = status_with(&mut publisher, waiting("q", &bad)).expect_err("it is a dead letter");
+    let failed =
+        status_with(&mut publisher, wait_request("q", &bad)).expect_err("it is a dead letter");
     assert!(
         failed.name == "message-failed" && !format!("{failed:?}").contains("card"),
         "{failed:?}"
     );
     assert_eq!(
-        status_with(&mut publisher, waiting("q", &good)).expect_err("it has a result").name,
+        status_with(&mut publisher, wait_request("q", &good)).expect_err("it has a result").name,
         "forbidden"
     );
 }

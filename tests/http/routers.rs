@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use crate::support::broker::Broker;
 use crate::support::browser;
 use crate::support::child::Finish;
-use crate::support::cli::{contains_all, done, json_lines, stdout};
+use crate::support::cli::{contains_all, json_lines, run_ok, stdout};
 use crate::support::http::ask;
 use crate::support::patience::until;
 use crate::support::raw::Raw;
@@ -51,14 +51,14 @@ fn a_router_of_sixty_job_types_works_in_a_browser() {
 #[test]
 fn status_merges_problems_with_one_cause_before_it_applies_the_limit() {
     let broker = with_router(9);
-    done(&broker, &["publish", "photos.unrelated", "{}"]);
+    run_ok(&broker, &["publish", "photos.unrelated", "{}"]);
     for (job, error) in ["disk full", "disk full", "not an image"].into_iter().enumerate() {
         let lease = &post(&broker, job, "fetch", &json!({}))["messages"][0]["lease_id"];
         post(&broker, job, "reject", &json!({"lease_ids": [lease], "reason": error}));
     }
 
     contains_all(
-        &done(&broker, &["status", "--count", "4"]),
+        &run_ok(&broker, &["status", "--count", "4"]),
         &[
             "4 things need you",
             "6 job types of photos have never had a consumer: 6 messages wait.",
@@ -68,8 +68,8 @@ fn status_merges_problems_with_one_cause_before_it_applies_the_limit() {
             "photos.unrelated has never had a consumer",
         ],
     );
-    contains_all(&done(&broker, &["status", "photos"]), &["3 things need you in photos"]);
-    contains_all(&done(&broker, &["status", "photos", "--expand"]), &["9 things need you"]);
+    contains_all(&run_ok(&broker, &["status", "photos"]), &["3 things need you in photos"]);
+    contains_all(&run_ok(&broker, &["status", "photos", "--expand"]), &["9 things need you"]);
     assert_eq!(json_lines(&broker, &["status", "--json"])[0]["total"], 10);
     assert_eq!(ask(broker.http, "GET", "/api/v1/status", &[], b"").ok()["total"], 10);
 }
@@ -77,9 +77,9 @@ fn status_merges_problems_with_one_cause_before_it_applies_the_limit() {
 #[test]
 fn a_token_sees_only_its_job_types_and_cannot_pause_them() {
     let broker = with_router(3);
-    let admin = done(&broker, &["token", "create", "root", "--admin", "--yes"]);
+    let admin = run_ok(&broker, &["token", "create", "root", "--admin", "--yes"]);
     let rights = ["--look", "photos.job0", "--look", "photos.job1", "--auth-token", admin.trim()];
-    let token = done(&broker, &[&["token", "create", "viewer"], &rights[..]].concat());
+    let token = run_ok(&broker, &[&["token", "create", "viewer"], &rights[..]].concat());
 
     let status = stdout(&broker.run(&["status", "photos", "--auth-token", token.trim()]));
     let bearer = format!("Bearer {}", token.trim());
@@ -94,11 +94,11 @@ fn a_token_sees_only_its_job_types_and_cannot_pause_them() {
 fn a_stopped_worker_is_one_problem_for_all_its_queues() {
     let broker = Broker::start(&[]);
     for queue in ["mails", "orders", "refunds"] {
-        done(&broker, &["publish", queue, "{}"]);
+        run_ok(&broker, &["publish", queue, "{}"]);
         Raw::hello(broker.address).consume(queue, "workers", 1);
     }
 
     let merged = "3 queues have no consumer: 3 messages wait. The last consumer was test;";
-    until("the worker has been gone for 30 s", || done(&broker, &["status"]).contains(merged));
+    until("the worker has been gone for 30 s", || run_ok(&broker, &["status"]).contains(merged));
     assert_eq!(broker.get("/").1.matches("data-severity").count(), 1);
 }

@@ -12,12 +12,12 @@ use tungstenite::protocol::frame::coding::CloseCode;
 use tungstenite::{Message as WebSocketMessage, WebSocket};
 
 use crate::support::broker::Broker;
-use crate::support::patience::{Patient, connect};
+use crate::support::patience::{TimeoutReader, connect};
 use crate::support::raw::Raw;
 
 /// A WebSocket of the broker, and the frames that its messages brought.
 struct Client {
-    socket: WebSocket<Patient<TcpStream>>,
+    socket: WebSocket<TimeoutReader<TcpStream>>,
     frames: BytesMut,
 }
 
@@ -33,7 +33,7 @@ impl Client {
             request.headers_mut().insert(*name, value.parse().expect("a header"));
         }
         let stream =
-            Patient::new("the broker sends something over WebSocket", connect(broker.http));
+            TimeoutReader::new("the broker sends something over WebSocket", connect(broker.http));
         match tungstenite::client(request, stream) {
             Ok((socket, _)) => Ok(Client { socket, frames: BytesMut::new() }),
             Err(tungstenite::HandshakeError::Failure(tungstenite::Error::Http(response))) => {
@@ -304,7 +304,8 @@ fn websocket_frames_that_break_rfc_6455_end_the_connection() {
         (&[0x80, 0x80, 0, 0, 0, 0], "has not begun"),
         (&[0x09, 0x80, 0, 0, 0, 0], "control frame"),
     ] {
-        let mut stream = Patient::new("the broker closes the connection", connect(broker.http));
+        let mut stream =
+            TimeoutReader::new("the broker closes the connection", connect(broker.http));
         let handshake = "GET /ws HTTP/1.1\r\nHost: localhost\r\nConnection: keep-alive, \
             Upgrade\r\nUpgrade: WebSocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: \
             dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n";

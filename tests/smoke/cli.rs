@@ -5,7 +5,7 @@ use std::process::Command;
 
 use crate::support::broker::{Broker, binary};
 use crate::support::child::Finish;
-use crate::support::cli::{contains_all, data, done, fails, json_lines, stdout, words};
+use crate::support::cli::{contains_all, data, fails, json_lines, run_ok, stdout, words};
 
 #[test]
 fn the_help_lists_the_commands_by_when_they_are_needed() {
@@ -29,12 +29,15 @@ fn the_help_lists_the_commands_by_when_they_are_needed() {
 #[test]
 fn contract_and_schema_are_the_same_command_and_advice_says_contract() {
     let broker = Broker::start(&[]);
-    done(&broker, &words("queue create orders"));
+    run_ok(&broker, &words("queue create orders"));
     contains_all(&fails(&broker, 1, &words("schema get orders")), &["qwer-q contract register"]);
-    done(&broker, &["contract", "register", "orders", "-p", &data("order.proto"), "-m", "t.Order"]);
-    let listed = done(&broker, &words("schema list"));
+    run_ok(
+        &broker,
+        &["contract", "register", "orders", "-p", &data("order.proto"), "-m", "t.Order"],
+    );
+    let listed = run_ok(&broker, &words("schema list"));
     assert!(
-        listed.contains("t.Order") && listed == done(&broker, &words("contract list")),
+        listed.contains("t.Order") && listed == run_ok(&broker, &words("contract list")),
         "{listed}"
     );
 }
@@ -42,13 +45,13 @@ fn contract_and_schema_are_the_same_command_and_advice_says_contract() {
 #[test]
 fn queue_and_group_come_in_either_order() {
     let broker = Broker::start(&[]);
-    done(&broker, &words("queue create orders"));
+    run_ok(&broker, &words("queue create orders"));
     for (group, names) in [("a", "orders -g a"), ("b", "b -q orders"), ("c", "-q orders -g c")] {
         let run = |verb: &str, flags: &str| {
-            done(&broker, &words(format!("{verb} {names} {flags}").trim_end()))
+            run_ok(&broker, &words(format!("{verb} {names} {flags}").trim_end()))
         };
         run("group create", "--from end");
-        done(&broker, &["publish", "orders", group]);
+        run_ok(&broker, &["publish", "orders", group]);
         contains_all(
             &run("message list", "--state waiting --json"),
             &[&format!("\"group\":\"{group}\"")],

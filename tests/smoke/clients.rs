@@ -6,7 +6,7 @@ use std::process::Command;
 
 use crate::support::broker::{Broker, binary};
 use crate::support::child::Finish;
-use crate::support::cli::{done, json_lines, stderr};
+use crate::support::cli::{json_lines, run_ok, stderr};
 use crate::support::patience::awaited;
 use qwerq::{BrokerContract, Client, ConsumeOptions, ContractPolicy, ContractsError};
 
@@ -33,7 +33,7 @@ fn register(broker: &Broker) {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join(CONTRACTS).join("proto");
     let include = folder.display().to_string();
     let file = folder.join("shop/v1/order.proto").display().to_string();
-    done(
+    run_ok(
         broker,
         &[
             "schema",
@@ -115,7 +115,7 @@ async fn a_service_does_not_start_on_contracts_that_the_broker_does_not_have() {
         )
         .expect("it is written");
         let file = file.display().to_string();
-        done(
+        run_ok(
             &broker,
             &["schema", "register", "-q", "orders.paid", "-p", &file, "-m", "shop.v1.Payment"],
         );

@@ -1,15 +1,15 @@
 //! Recovery after `kill -9`.
 
 use crate::support::broker::Broker;
-use crate::support::cli::{done, json_lines, payload};
+use crate::support::cli::{json_lines, payload, run_ok};
 
 #[test]
 fn a_killed_broker_redelivers_exactly_the_unacknowledged_messages() {
     let mut broker = Broker::start(&[]);
-    done(&broker, &["publish", "orders", "first"]);
-    done(&broker, &["publish", "orders", "second"]);
-    done(&broker, &["consume", "orders", "-n", "1"]);
-    done(&broker, &["publish", "orders", "third"]);
+    run_ok(&broker, &["publish", "orders", "first"]);
+    run_ok(&broker, &["publish", "orders", "second"]);
+    run_ok(&broker, &["consume", "orders", "-n", "1"]);
+    run_ok(&broker, &["publish", "orders", "third"]);
 
     broker.kill();
     broker.restart();

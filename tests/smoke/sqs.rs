@@ -3,7 +3,7 @@
 use serde_json::{Map, Value, json};
 
 use crate::support::raw::Raw;
-use crate::support::records::{keeping, message, records};
+use crate::support::records::{message, record_options, records};
 use crate::support::sqs::{Sqs, bodies, outcome, result, start, text};
 
 const MIB: usize = 1 << 20;
@@ -160,7 +160,7 @@ fn an_entry_of_a_batch_fails_alone() {
 fn a_delete_leaves_one_record_however_often_it_is_sent() {
     let (broker, sqs) = start(&[]);
     let mut raw = Raw::hello(broker.address);
-    raw.create("orders", keeping());
+    raw.create("orders", record_options());
     let queue = sqs.create("orders", json!({}));
     queue.send("order 4711");
     let received = queue.one();

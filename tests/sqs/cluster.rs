@@ -95,7 +95,7 @@ fn a_follower_reaches_a_leader_that_speaks_only_tls_and_has_tokens() {
     let for_nodes = Certificates::new();
     let others = PORT.into_iter().chain(["--auth-token", "admin"]).map(str::to_owned).collect();
     let mut nodes = Nodes::new(3, 3);
-    nodes.set(&[for_clients.flags(), for_nodes.flags_of_node(), others].concat());
+    nodes.set(&[for_clients.flags(), for_nodes.cluster_only_flags(), others].concat());
     nodes.start_members();
     for id in 1..=3 {
         let stranger = Sqs { certificates: Some(&for_clients), ..Sqs::at(nodes.sqs(id)) };

@@ -2,12 +2,12 @@
 
 use serde_json::{Value, json};
 
-use crate::support::cli::done;
+use crate::support::cli::run_ok;
 use crate::support::patience::until;
 use crate::support::sqs::{Queue, Sqs, bodies, start, text};
 
 /// Lets messages fail in a queue that allows one receive, until they are in `dead`.
-fn give_up(source: &Queue<'_>, dead: &Queue<'_>, bodies: &[&str]) {
+fn make_dead_letters(source: &Queue<'_>, dead: &Queue<'_>, bodies: &[&str]) {
     let [before, ..] = dead.counts();
     for body in bodies {
         source.send(body);
@@ -100,8 +100,8 @@ fn a_task_moves_dead_letters_to_their_sources_or_to_another_queue() {
     let (_broker, sqs) = start(&[]);
     let [dead, other] = ["dead", "other"].map(|name| sqs.create(name, json!({})));
     let [first, second] = ["first", "second"].map(|name| sqs.create(name, dead.as_target(1)));
-    give_up(&first, &dead, &["a", "b"]);
-    give_up(&second, &dead, &["c"]);
+    make_dead_letters(&first, &dead, &["a", "b"]);
+    make_dead_letters(&second, &dead, &["c"]);
     assert_eq!(
         sqs.refused("StartMessageMoveTask", json!({"SourceArn": other.arn})),
         "InvalidParameterValue"
@@ -144,9 +144,13 @@ fn a_schedule_goes_on_when_a_task_has_moved_the_message_that_it_waits_for() {
     let (broker, sqs) = start(&[]);
     let [dead, other] = ["dead", "other"].map(|name| sqs.create(name, json!({})));
     sqs.create("orders", dead.as_target(1));
-    done(&broker, &["schedule", "create", "tick", "-q", "dead", "--every", "1s", "--body", "tick"]);
+    run_ok(
+        &broker,
+        &["schedule", "create", "tick", "-q", "dead", "--every", "1s", "--body", "tick"],
+    );
     until("the schedule waits", || {
-        done(&broker, &["schedule", "info", "tick", "-q", "dead"]).contains("no group has settled")
+        run_ok(&broker, &["schedule", "info", "tick", "-q", "dead"])
+            .contains("no group has settled")
     });
     sqs.ok("StartMessageMoveTask", json!({"SourceArn": dead.arn, "DestinationArn": other.arn}));
     assert_eq!(other.one()["Body"], "tick");
@@ -158,7 +162,7 @@ fn a_task_with_a_rate_runs_alone_until_it_is_cancelled() {
     let (_broker, sqs) = start(&[]);
     let dead = sqs.create("dead", json!({}));
     let queue = sqs.create("orders", dead.as_target(1));
-    give_up(&queue, &dead, &["x"; 30]);
+    make_dead_letters(&queue, &dead, &["x"; 30]);
     let slowly = json!({"SourceArn": dead.arn, "MaxNumberOfMessagesPerSecond": 1});
     let started = sqs.ok("StartMessageMoveTask", slowly.clone());
     assert_eq!(sqs.refused("StartMessageMoveTask", slowly), "InvalidParameterValue");
@@ -182,7 +186,7 @@ fn a_task_moves_dead_letters_to_a_source_that_was_created_again() {
     let (_broker, sqs) = start(&[]);
     let dead = sqs.create("dead", json!({}));
     let queue = sqs.create("orders", dead.as_target(1));
-    give_up(&queue, &dead, &["a"]);
+    make_dead_letters(&queue, &dead, &["a"]);
     queue.ok("DeleteQueue", json!({}));
     let queue = sqs.create("orders", dead.as_target(1));
     sqs.ok("StartMessageMoveTask", json!({"SourceArn": dead.arn}));

@@ -6,7 +6,7 @@ use qwerq_broker::timestamp::parse_ms;
 use serde_json::{Value, json};
 
 use crate::support::broker::Broker;
-use crate::support::cli::{done, stdout};
+use crate::support::cli::{run_ok, stdout};
 use crate::support::http::ask;
 use crate::support::patience::until;
 use crate::support::raw::Raw;
@@ -52,7 +52,7 @@ fn an_sqs_publisher_and_a_typed_consumer_share_a_queue() {
         );
     }
 
-    assert!(done(&broker, &["queue", "refusals", "orders"]).contains("total_cents"));
+    assert!(run_ok(&broker, &["queue", "refusals", "orders"]).contains("total_cents"));
     let body = r#"{ "total_cents":990, "id": "o-1" }"#;
     let sent =
         queue.send_with(body, json!({"MessageAttributes": {"source": text("String", "shop")}}));
@@ -121,7 +121,7 @@ fn a_payload_that_is_no_text_of_sqs_comes_in_base64() {
 #[test]
 fn a_native_queue_keeps_its_options_and_its_dead_letter_queue() {
     let (broker, sqs) = start(&[]);
-    done(&broker, &["queue", "create", "orders", "--max-deliveries", "1"]);
+    run_ok(&broker, &["queue", "create", "orders", "--max-deliveries", "1"]);
     let queue = sqs.create("orders", json!({}));
     let dead = sqs.queue("orders.dlq");
     assert_eq!(queue.attributes()["RedrivePolicy"], dead.as_target(1)["RedrivePolicy"]);
@@ -138,7 +138,7 @@ fn a_native_queue_keeps_its_options_and_its_dead_letter_queue() {
 
     sqs.ok("StartMessageMoveTask", json!({"SourceArn": dead.arn}));
     assert_eq!(queue.one()["Body"], "poison");
-    done(&broker, &["queue", "create", "drops", "--on-failure", "drop", "--max-deliveries", "3"]);
+    run_ok(&broker, &["queue", "create", "drops", "--on-failure", "drop", "--max-deliveries", "3"]);
     assert_eq!(sqs.queue("drops").attributes()["RedrivePolicy"], r#"{"maxReceiveCount":3}"#);
 }
 
@@ -176,7 +176,7 @@ fn each_group_has_its_own_url_and_gets_every_message() {
     assert_eq!(billing.counts(), [0, 0, 0]);
     billing.ok("DeleteQueue", json!({}));
     assert_eq!(shipping.one()["Body"], "b");
-    done(&broker, &["queue", "update", "orders", "--groups", "declared"]);
+    run_ok(&broker, &["queue", "update", "orders", "--groups", "declared"]);
     assert_eq!(billing.refused("ReceiveMessage", json!({})), "NonExistentQueue");
 }
 
@@ -291,14 +291,14 @@ fn a_longer_retention_period_reaches_waiting_and_delayed_messages_and_dead_lette
 fn a_delete_by_sqs_ends_a_part() {
     let (broker, sqs) = start(&[]);
     let queue = sqs.create("pages", json!({}));
-    done(
+    run_ok(
         &broker,
         &["publish", "reports", "may", "--delay", "1d", "--delay-key", "may", "--parts", "1"],
     );
-    done(&broker, &["publish", "pages", "page", "--part-of", "reports/may", "--part", "0"]);
+    run_ok(&broker, &["publish", "pages", "page", "--part-of", "reports/may", "--part", "0"]);
     queue.delete(&queue.one());
     assert!(
-        done(&broker, &["consume", "reports", "-n", "1"])
+        run_ok(&broker, &["consume", "reports", "-n", "1"])
             .contains(r#""qwerq-parts-acknowledged":"1""#)
     );
 }

@@ -9,7 +9,7 @@ use crate::support::broker::Broker;
 use crate::support::certificates::Certificates;
 use crate::support::cli::stdout;
 use crate::support::http::ask;
-use crate::support::patience::{Patient, connect, until};
+use crate::support::patience::{TimeoutReader, connect, until};
 use crate::support::sqs::{Sqs, code, start};
 
 /// It has the characters that end the parts of the header Authorization.
@@ -182,7 +182,7 @@ fn with_a_certificate_the_port_speaks_only_tls() {
 #[test]
 fn an_idle_connection_makes_room_for_a_new_one() {
     let (_broker, sqs) = start(&["--http-connections", "1"]);
-    let mut idle = Patient::new("the idle connection is closed", connect(sqs.address));
+    let mut idle = TimeoutReader::new("the idle connection is closed", connect(sqs.address));
     sqs.ok("ListQueues", json!({}));
     assert_eq!(idle.read(&mut [0]).expect("an end in order"), 0);
 }

@@ -12,7 +12,7 @@ use rustix::process::Signal;
 
 use super::child::Finish;
 use super::http::ask;
-use super::patience::{Patient, Wait, give_up, is_readable};
+use super::patience::{TimeoutReader, Wait, is_readable, timed_out};
 use super::protection::{ADMIN, Protection};
 use super::signal;
 
@@ -28,7 +28,7 @@ pub fn binary() -> &'static str {
 }
 
 /// A command that runs another binary in place of this build's, with further flags.
-pub fn instead(binary: &str, flags: &str) -> Vec<String> {
+pub fn other_binary(binary: &str, flags: &str) -> Vec<String> {
     ["sh", "-c", &format!("shift; exec '{binary}' \"$@\" {flags}"), "sh"].map(str::to_owned).into()
 }
 
@@ -100,7 +100,7 @@ impl Broker {
 
     /// Starts a broker on a data directory of the test's, run by a command that becomes it, such as
     /// `nsenter`.
-    pub fn start_by(runner: Vec<String>, data: PathBuf) -> Broker {
+    pub fn start_via(runner: Vec<String>, data: PathBuf) -> Broker {
         let (child, address, http, sqs) = spawn(&runner, &data, &[], &[]);
         Broker {
             child,
@@ -117,7 +117,7 @@ impl Broker {
     }
 
     /// The same for a broker that may refuse to start: how it ended.
-    pub fn try_start_by(runner: Vec<String>, data: PathBuf) -> Result<Broker, ExitStatus> {
+    pub fn try_start_via(runner: Vec<String>, data: PathBuf) -> Result<Broker, ExitStatus> {
         let (child, address, http, sqs) = try_spawn(&runner, &data, &[], &[])?;
         Ok(Broker {
             child,
@@ -150,8 +150,8 @@ impl Broker {
         // Stdout stays silent while the demo seeds its history, so disk writes count as progress.
         let mut wait = Wait::default();
         while !is_readable(&stdout, Duration::ZERO) {
-            if !wait.goes_on(written_bytes(&child)) {
-                give_up("the demo has reached the present");
+            if !wait.keep_waiting(written_bytes(&child)) {
+                timed_out("the demo has reached the present");
             }
         }
         let ready = until_ready(child, stdout).expect("the demo starts");
@@ -230,12 +230,12 @@ impl Broker {
     /// SIGTERM, and the exit status.
     #[track_caller]
     pub fn terminate(&mut self) -> ExitStatus {
-        self.ask_to_stop();
-        self.ended()
+        self.send_sigterm();
+        self.wait_for_exit()
     }
 
     /// SIGTERM.
-    pub fn ask_to_stop(&self) {
+    pub fn send_sigterm(&self) {
         self.signal(Signal::TERM);
     }
 
@@ -246,7 +246,7 @@ impl Broker {
 
     /// The exit status, when it has ended.
     #[track_caller]
-    pub fn ended(&mut self) -> ExitStatus {
+    pub fn wait_for_exit(&mut self) -> ExitStatus {
         self.child.finish().status
     }
 
@@ -261,10 +261,10 @@ impl Broker {
     }
 
     /// Starts again on the same directory without waiting for anything; what it says on stdout.
-    pub fn launch(&mut self) -> Patient<ChildStdout> {
+    pub fn launch(&mut self) -> TimeoutReader<ChildStdout> {
         let (child, stdout) = launch(&self.runner, &self.data, &self.args, &self.environment);
         self.child = child;
-        Patient::new("the broker says something", stdout)
+        TimeoutReader::new("the broker says something", stdout)
     }
 
     pub fn is_running(&mut self) -> bool {
@@ -280,15 +280,15 @@ impl Broker {
     /// A client command of the binary, addressed to this broker.
     pub fn command(&self, args: &[&str]) -> Command {
         let mut command = Command::new(binary());
-        self.tell(command.args(args));
+        self.configure_client(command.args(args));
         command
     }
 
     /// Tells a client, by its environment, how it gets in.
-    pub fn tell(&self, client: &mut Command) {
+    pub fn configure_client(&self, client: &mut Command) {
         client.env("QWERQ_BROKER", self.broker()).env_remove("QWERQ_AUTH_TOKEN");
         if let Some(protection) = &self.protection {
-            protection.tell(client);
+            protection.configure_client(client);
         }
     }
 
@@ -297,7 +297,7 @@ impl Broker {
     #[track_caller]
     pub fn service(&self, program: impl AsRef<OsStr>, rights: &[&str]) -> Command {
         let mut service = Command::new(program);
-        self.tell(&mut service);
+        self.configure_client(&mut service);
         if let Some(protection) = &self.protection {
             service.env("QWERQ_AUTH_TOKEN", self.token(protection, rights));
         }
@@ -308,7 +308,7 @@ impl Broker {
     #[track_caller]
     pub fn limit(&self, rights: &[&str]) {
         if let Some(protection) = &self.protection {
-            protection.show(self.token(protection, rights));
+            protection.use_token(self.token(protection, rights));
         }
     }
 
@@ -398,7 +398,7 @@ fn written_bytes(child: &Child) -> u64 {
 
 fn until_ready(mut child: Child, stdout: ChildStdout) -> Result<Ready, ExitStatus> {
     let mut line = String::new();
-    BufReader::new(Patient::new("the broker is ready", stdout))
+    BufReader::new(TimeoutReader::new("the broker is ready", stdout))
         .read_line(&mut line)
         .expect("stdout is text");
     if line.is_empty() {

@@ -40,7 +40,7 @@ impl Certificates {
 
     /// Speaks TLS on a connection to this machine, and trusts the authority. The handshake is made
     /// with the first bytes.
-    pub fn speak<S: Read + Write>(&self, stream: S) -> StreamOwned<ClientConnection, S> {
+    pub fn wrap_tls<S: Read + Write>(&self, stream: S) -> StreamOwned<ClientConnection, S> {
         let trust = Trust::file(&self.path("ca.pem"))
             .and_then(|trust| trust.client(None))
             .expect("an authority");
@@ -62,13 +62,13 @@ impl Certificates {
     }
 
     /// The flags by which a node asks other nodes for a certificate of the same authority, besides.
-    pub fn flags_of_member(&self) -> Vec<String> {
+    pub fn flags_with_cluster_ca(&self) -> Vec<String> {
         [self.flags(), vec!["--tls-cluster-ca".to_owned(), self.text("ca.pem")]].concat()
     }
 
     /// The flags by which a node shows it to other nodes alone, and asks them for one of the same
     /// authority.
-    pub fn flags_of_node(&self) -> Vec<String> {
+    pub fn cluster_only_flags(&self) -> Vec<String> {
         let files = [("cert", "broker.test.pem"), ("key", "broker.test.key"), ("ca", "ca.pem")];
         files
             .into_iter()

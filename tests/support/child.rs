@@ -6,7 +6,7 @@ use std::process::{Child, Command, Output, Stdio};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 
-use super::patience::{Wait, give_up};
+use super::patience::{Wait, timed_out};
 
 /// What ends in good time.
 pub trait Finish {
@@ -27,17 +27,17 @@ impl Finish for Child {
     #[track_caller]
     fn finish(&mut self) -> Output {
         drop(self.stdin.take());
-        let stdout = self.stdout.take().map(Said::read).unwrap_or_default();
-        let stderr = self.stderr.take().map(Said::read).unwrap_or_default();
+        let stdout = self.stdout.take().map(PipeOutput::read).unwrap_or_default();
+        let stderr = self.stderr.take().map(PipeOutput::read).unwrap_or_default();
         let mut wait = Wait::default();
         let status = loop {
-            if stdout.is_all()
-                && stderr.is_all()
+            if stdout.is_complete()
+                && stderr.is_complete()
                 && let Some(status) = self.try_wait().expect("the process was ours")
             {
                 break status;
             }
-            if !wait.goes_on(stdout.length() + stderr.length()) {
+            if !wait.keep_waiting(stdout.length() + stderr.length()) {
                 let command = std::fs::read_to_string(format!("/proc/{}/cmdline", self.id()))
                     .unwrap_or_default();
                 let command = command.trim_end_matches('\0').replace('\0', " ");
@@ -45,7 +45,7 @@ impl Finish for Child {
                 let _ = self.kill();
                 let _ = self.wait();
                 let said = [stdout.take(), stderr.take()].concat();
-                give_up(&format!(
+                timed_out(&format!(
                     "`{command}` says more or ends; it has said: {}",
                     String::from_utf8_lossy(&said)
                 ));
@@ -57,13 +57,13 @@ impl Finish for Child {
 
 /// What a process says on one of its pipes, read by a thread.
 #[derive(Default)]
-struct Said {
+struct PipeOutput {
     bytes: Arc<Mutex<Vec<u8>>>,
     reader: Option<JoinHandle<()>>,
 }
 
-impl Said {
-    fn read(mut pipe: impl Read + Send + 'static) -> Said {
+impl PipeOutput {
+    fn read(mut pipe: impl Read + Send + 'static) -> PipeOutput {
         let bytes = Arc::new(Mutex::new(Vec::new()));
         let read = Arc::clone(&bytes);
         let reader = std::thread::spawn(move || {
@@ -72,10 +72,10 @@ impl Said {
                 read.lock().expect("no panic").extend_from_slice(&chunk[..length]);
             }
         });
-        Said { bytes, reader: Some(reader) }
+        PipeOutput { bytes, reader: Some(reader) }
     }
 
-    fn is_all(&self) -> bool {
+    fn is_complete(&self) -> bool {
         self.reader.as_ref().is_none_or(JoinHandle::is_finished)
     }
 

@@ -21,7 +21,7 @@ pub fn stderr(output: &Output) -> String {
 }
 
 /// Runs a command that must succeed and says nothing on stderr.
-pub fn done(broker: &Broker, args: &[&str]) -> String {
+pub fn run_ok(broker: &Broker, args: &[&str]) -> String {
     let output = broker.run(args);
     assert_eq!((output.status.code(), stderr(&output).as_str()), (Some(0), ""), "{args:?}");
     stdout(&output)
@@ -29,7 +29,7 @@ pub fn done(broker: &Broker, args: &[&str]) -> String {
 
 /// The same for a command whose output is JSON and nothing else.
 pub fn json_lines(broker: &Broker, args: &[&str]) -> Vec<Value> {
-    done(broker, args)
+    run_ok(broker, args)
         .lines()
         .map(|line| {
             serde_json::from_str(line).unwrap_or_else(|_| panic!("{args:?}: {line:?} is no JSON"))

@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 
 use super::broker::Broker;
-use super::cli::done;
+use super::cli::run_ok;
 
 /// The languages that take part.
 pub const LANGUAGES: [&str; 4] = ["rust", "typescript", "go", "python"];
@@ -20,7 +20,7 @@ pub fn broker() -> Broker {
     let proto = data("everything.proto");
     let register = |queue: &str, more: &[&str]| {
         let proto = proto.to_str().expect("a path in UTF-8");
-        done(
+        run_ok(
             &broker,
             &[
                 &[
@@ -49,7 +49,7 @@ pub fn broker() -> Broker {
     // published.
     for from in LANGUAGES.into_iter().chain(["future"]) {
         for group in LANGUAGES.into_iter().chain(["test"]) {
-            done(&broker, &["group", "create", group, "-q", &format!("from.{from}")]);
+            run_ok(&broker, &["group", "create", group, "-q", &format!("from.{from}")]);
         }
     }
     broker

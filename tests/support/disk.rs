@@ -104,7 +104,7 @@ impl SmallDisk {
 
     /// A broker whose data directory is on the disk.
     pub fn broker(&self) -> Broker {
-        Broker::start_by(self.mount.runner(), self.data())
+        Broker::start_via(self.mount.runner(), self.data())
     }
 
     /// A program that sees the disk.
@@ -126,7 +126,7 @@ impl SmallDisk {
     }
 
     /// Leaves so many bytes free.
-    pub fn fill_but(&self, left: u64) {
+    pub fn fill_leaving(&self, left: u64) {
         let disk = rustix::fs::statvfs(self.mount.path_outside()).expect("the disk is there");
         let taken = (disk.f_bavail * disk.f_frsize).checked_sub(left).expect("more is free");
         let ballast =
@@ -135,7 +135,7 @@ impl SmallDisk {
             .expect("so much is free");
     }
 
-    /// Takes back what [`SmallDisk::fill_but`] took.
+    /// Takes back what [`SmallDisk::fill_leaving`] took.
     pub fn empty(&self) {
         fs::remove_file(self.mount.path_outside().join("ballast")).expect("the disk was filled");
     }
@@ -176,7 +176,7 @@ impl CutDisk {
 
     /// A broker whose data directory is on the disk, run by a command.
     pub fn broker(&self, runner: Vec<String>) -> Broker {
-        Broker::start_by(
+        Broker::start_via(
             self.mount.runner().into_iter().chain(runner).collect(),
             self.mount.at.join("data"),
         )

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use super::broker::{Broker, binary};
 use super::child::Finish;
-use super::cli::done;
+use super::cli::run_ok;
 
 /// The folder of an example.
 pub fn folder(name: &str) -> PathBuf {
@@ -52,7 +52,7 @@ type Start = fn(&[&str]) -> Broker;
 
 /// The examples do the same with a broker on their own machine, and with one on a network: by TLS,
 /// each service with a token of its own.
-pub const WAYS: [Start; 2] = [Broker::start, Broker::protected];
+pub const START_MODES: [Start; 2] = [Broker::start, Broker::protected];
 
 /// An open broker that has the contract of `orders`.
 pub fn broker_with_contract() -> Broker {
@@ -74,7 +74,7 @@ pub fn register(broker: &Broker, protos: &Path) {
 /// Adds the queue `reports` of the clients' pages, which keeps records and whose contract has a
 /// result.
 pub fn register_reports(broker: &Broker) {
-    done(broker, &["queue", "create", "reports", "--keep-finished", "1d"]);
+    run_ok(broker, &["queue", "create", "reports", "--keep-finished", "1d"]);
     let contract = ["-q", "reports", "-m", "shop.v1.ReportRequest", "--result", "shop.v1.Report"];
     register_file(
         broker,
@@ -106,7 +106,7 @@ pub fn with_service(start: Start) -> Broker {
 /// A broker that has the stream of `stream-replay` and its contract.
 pub fn with_stream(start: Start) -> Broker {
     let broker = start(&[]);
-    done(&broker, &["queue", "create", "movements", "--mode", "stream"]);
+    run_ok(&broker, &["queue", "create", "movements", "--mode", "stream"]);
     register_file(
         &broker,
         &folder("stream-replay").join("proto"),
@@ -128,5 +128,5 @@ pub fn with_shop(start: Start) -> Broker {
 fn register_file(broker: &Broker, protos: &Path, file: &str, further: &[&str]) {
     let file = protos.join(file);
     let [file, include] = [&file, protos].map(|path| path.to_str().expect("a path in UTF-8"));
-    done(broker, &[&["schema", "register", "-p", file, "-I", include], further].concat());
+    run_ok(broker, &[&["schema", "register", "-p", file, "-I", include], further].concat());
 }

@@ -88,7 +88,7 @@ pub fn find(raw: &mut Raw, queue: &str, value: &str) -> wire::Found {
         .expect("the queue is searched")
 }
 
-pub fn asking(queue: &str, id: &Bytes) -> wire::MessageStatus {
+pub fn status_request(queue: &str, id: &Bytes) -> wire::MessageStatus {
     wire::MessageStatus {
         queue: queue.to_owned(),
         id: id.clone(),
@@ -96,7 +96,7 @@ pub fn asking(queue: &str, id: &Bytes) -> wire::MessageStatus {
     }
 }
 
-pub fn waiting(queue: &str, id: &Bytes) -> wire::MessageStatus {
+pub fn wait_request(queue: &str, id: &Bytes) -> wire::MessageStatus {
     wire::MessageStatus { waits: true, ..asking(queue, id) }
 }
 
@@ -110,5 +110,5 @@ pub fn status_with(
 
 #[track_caller]
 pub fn status(raw: &mut Raw, queue: &str, id: &Bytes) -> wire::MessageStatusResponse {
-    status_with(raw, asking(queue, id)).expect("it has a status")
+    status_with(raw, status_request(queue, id)).expect("it has a status")
 }

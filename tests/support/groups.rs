@@ -42,7 +42,7 @@ pub fn declared() -> wire::QueueOptions {
 }
 
 /// Creates the tokens `ops` and `mailer` on a broker that has none.
-pub fn limit_a_token(address: SocketAddr) {
+pub fn create_tokens(address: SocketAddr) {
     let _: wire::Done =
         Raw::hello(address).ask(Opcode::TokenCreate, &token("ops", OPS, "admin", ""), Opcode::Done);
     let _: wire::Done = connected(address, OPS).ask(
@@ -53,12 +53,12 @@ pub fn limit_a_token(address: SocketAddr) {
 }
 
 /// Uses both features.
-pub fn furnish(address: SocketAddr) {
+pub fn use_both_features(address: SocketAddr) {
     Raw::hello(address).create("orders", declared());
-    limit_a_token(address);
+    create_tokens(address);
 }
 
-/// Checks that both features hold as [`furnish`] has set them.
+/// Checks that both features hold as [`use_both_features`] has set them.
 pub fn check(address: SocketAddr) {
     for (secret, queue, error) in
         [(OPS, "orders", "group-not-declared"), (MAILER, "mails", "forbidden")]

@@ -6,7 +6,7 @@ use std::net::{SocketAddr, TcpStream};
 use serde_json::Value;
 
 use super::certificates::Certificates;
-use super::patience::{Patient, connect};
+use super::patience::{TimeoutReader, connect};
 
 /// An answer.
 #[derive(Debug)]
@@ -25,7 +25,7 @@ pub fn ask(
     headers: &[(&str, &str)],
     body: &[u8],
 ) -> Answer {
-    ask_on(patient(address), address, method, path, headers, body)
+    ask_on(connect_with_timeout(address), address, method, path, headers, body)
 }
 
 /// The same by TLS.
@@ -37,11 +37,11 @@ pub fn ask_by_tls(
     headers: &[(&str, &str)],
     body: &[u8],
 ) -> Answer {
-    ask_on(trusted.speak(patient(address)), address, method, path, headers, body)
+    ask_on(trusted.wrap_tls(connect_with_timeout(address)), address, method, path, headers, body)
 }
 
-fn patient(address: SocketAddr) -> Patient<TcpStream> {
-    Patient::new("a request over HTTP is answered", connect(address))
+fn connect_with_timeout(address: SocketAddr) -> TimeoutReader<TcpStream> {
+    TimeoutReader::new("a request over HTTP is answered", connect(address))
 }
 
 fn ask_on(

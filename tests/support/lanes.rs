@@ -39,7 +39,7 @@ fn fetch(raw: &mut Raw) -> Vec<wire::Delivered> {
 }
 
 /// Makes the backlog. Of its messages two wait for a retry, three are stored, and two are delayed.
-pub fn furnish(broker: SocketAddr) {
+pub fn create_backlog(broker: SocketAddr) {
     let mut raw = Raw::hello(broker);
     raw.create(
         QUEUE,

@@ -42,7 +42,7 @@ impl Link {
     }
 
     /// Where it leads to.
-    pub fn lead_to(&self, target: SocketAddr) {
+    pub fn forward_to(&self, target: SocketAddr) {
         self.state.lock().expect("no panic").target = Some(target);
     }
 
@@ -52,7 +52,7 @@ impl Link {
     }
 
     /// From now on new connections pass; the old ones are gone.
-    pub fn mend(&self) {
+    pub fn heal(&self) {
         let mut state = self.state.lock().expect("no panic");
         state.cut = false;
         for stream in state.streams.drain(..) {

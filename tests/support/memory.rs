@@ -53,7 +53,7 @@ impl SmallMemory {
     /// A broker in the group.
     pub fn broker(&self, data: PathBuf) -> Broker {
         let enter = format!("echo $$ > {}/cgroup.procs && exec \"$@\"", self.0.display());
-        Broker::start_by(["sh", "-c", &enter, "sh"].map(str::to_owned).to_vec(), data)
+        Broker::start_via(["sh", "-c", &enter, "sh"].map(str::to_owned).to_vec(), data)
     }
 }
 

@@ -14,7 +14,7 @@ use super::child::Finish;
 use super::disk::SmallDisk;
 use super::http::{Answer, ask};
 use super::link::Link;
-use super::patience::{self, Patient};
+use super::patience::{self, TimeoutReader};
 use super::protection::{ADMIN, Protection};
 use super::session::Session;
 use super::signal;
@@ -87,7 +87,7 @@ impl Nodes {
     pub fn protected(count: u64, members: u64) -> Nodes {
         let mut nodes = Nodes::new(count, members);
         let protection = Protection::new();
-        nodes.set(&protection.flags_of_member());
+        nodes.set(&protection.flags_with_cluster_ca());
         nodes.protection = Some(protection);
         nodes
     }
@@ -184,7 +184,7 @@ impl Nodes {
     }
 
     /// Starts a node that is to begin a cluster and knows of no other nodes.
-    pub fn begin_alone(&mut self, id: u64) {
+    pub fn bootstrap_alone(&mut self, id: u64) {
         let command = self.command(id, &["--cluster-bootstrap"]);
         self.wait_for(id, command);
     }
@@ -196,7 +196,7 @@ impl Nodes {
     }
 
     /// Starts a node that is to begin a cluster and refuses to start.
-    pub fn begin_alone_in_vain(&self, id: u64) {
+    pub fn expect_bootstrap_failure(&self, id: u64) {
         let status = self
             .command(id, &["--cluster-bootstrap"])
             .stdout(Stdio::null())
@@ -260,7 +260,7 @@ impl Nodes {
         let mut child = command.spawn().expect("the binary starts");
         let mut line = String::new();
         let stdout =
-            Patient::new("the node is ready", child.stdout.take().expect("stdout is piped"));
+            TimeoutReader::new("the node is ready", child.stdout.take().expect("stdout is piped"));
         BufReader::new(stdout).read_line(&mut line).expect("stdout is text");
         let address = |name| {
             address_in(&line, name)
@@ -271,7 +271,7 @@ impl Nodes {
         let raft = address("cluster");
         for ((_, to), link) in &self.links {
             if *to == id {
-                link.lead_to(raft);
+                link.forward_to(raft);
             }
         }
         self.running
@@ -324,7 +324,7 @@ impl Nodes {
     }
 
     /// Waits until a node ends by itself, which is a bad end.
-    pub fn until_ended(&mut self, id: u64) {
+    pub fn until_failed(&mut self, id: u64) {
         let status = self.running.remove(&id).expect("it runs").child.finish().status;
         assert!(!status.success(), "{}", self.log(id));
     }
@@ -368,8 +368,8 @@ impl Nodes {
             .for_each(|(_, link)| link.cut());
     }
 
-    pub fn mend_all(&self) {
-        self.links.values().for_each(Link::mend);
+    pub fn heal_all(&self) {
+        self.links.values().for_each(Link::heal);
     }
 
     /// The cluster as a node sees it; `None` while it does not answer.
@@ -397,8 +397,8 @@ impl Nodes {
 
     /// Waits until something is so.
     #[track_caller]
-    pub fn until(&self, what: &str, is_so: impl Fn(&Nodes) -> bool) {
-        patience::until(what, || is_so(self));
+    pub fn until(&self, what: &str, condition: impl Fn(&Nodes) -> bool) {
+        patience::until(what, || condition(self));
     }
 
     /// Waits until each of these nodes knows that they are the voters, and has all that there is.
@@ -417,7 +417,7 @@ impl Nodes {
     }
 
     /// Waits for a leader among the nodes that run, but for these, and says which it is.
-    pub fn leader_but(&self, not: &[u64]) -> u64 {
+    pub fn leader_except(&self, not: &[u64]) -> u64 {
         let leader = std::cell::Cell::new(None);
         self.until("a node leads", |nodes| {
             let mut candidates = nodes.running.keys().filter(|id| !not.contains(id));
@@ -432,11 +432,11 @@ impl Nodes {
     }
 
     pub fn leader(&self) -> u64 {
-        self.leader_but(&[])
+        self.leader_except(&[])
     }
 
     /// Has node 1 lead, and says so.
-    pub fn led_by_the_first(&self) -> u64 {
+    pub fn make_first_node_leader(&self) -> u64 {
         let leader = self.leader();
         if leader != 1 {
             self.succeed(leader, &["cluster", "transfer", "1"]);
@@ -471,7 +471,9 @@ impl Nodes {
             .env("QWERQ_BROKER", self.client(id).to_string())
             .env_remove("QWERQ_AUTH_TOKEN");
         if let Some(protection) = &self.protection {
-            protection.tell(command.env("QWERQ_BROKER", format!("qwerqs://{}", self.client(id))));
+            protection.configure_client(
+                command.env("QWERQ_BROKER", format!("qwerqs://{}", self.client(id))),
+            );
         }
         command
     }

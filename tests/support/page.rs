@@ -17,7 +17,7 @@ use std::process::{Child, ChildStdout, Command, Stdio};
 
 use super::broker::Broker;
 use super::child::Finish;
-use super::patience::Patient;
+use super::patience::TimeoutReader;
 use super::{root, tool};
 
 /// A fenced block of a Markdown file.
@@ -25,15 +25,15 @@ pub struct Block {
     pub language: String,
     pub text: String,
     pub line: usize,
-    how: How,
+    mode: RunMode,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum How {
-    Plainly,
-    Not,
+enum RunMode {
+    Normal,
+    Skip,
     UntilStopped,
-    OfWhatRuns,
+    BackgroundOutput,
 }
 
 /// A page and where its commands run.
@@ -45,7 +45,7 @@ pub struct Page {
 /// What runs until it is stopped.
 struct Running {
     shell: Child,
-    lines: Lines<BufReader<Patient<ChildStdout>>>,
+    lines: Lines<BufReader<TimeoutReader<ChildStdout>>>,
     line: usize,
 }
 
@@ -59,19 +59,19 @@ impl Page {
 
     pub fn blocks(&self) -> Vec<Block> {
         let mut blocks = Vec::new();
-        let mut how = How::Plainly;
+        let mut mode = RunMode::Normal;
         let mut lines = self.markdown.lines().enumerate();
         while let Some((at, line)) = lines.next() {
             if let Some(language) = line.strip_prefix("```") {
                 let inside = lines.by_ref().map(|(_, line)| line).take_while(|line| *line != "```");
                 let text = inside.map(|line| format!("{line}\n")).collect();
-                blocks.push(Block { language: language.to_owned(), text, line: at + 1, how });
+                blocks.push(Block { language: language.to_owned(), text, line: at + 1, mode });
             }
-            how = match line {
-                "<!-- runs until stopped -->" => How::UntilStopped,
-                "<!-- printed by what runs -->" => How::OfWhatRuns,
-                line if line.starts_with("<!-- not run by the tests: ") => How::Not,
-                _ => How::Plainly,
+            mode = match line {
+                "<!-- runs until stopped -->" => RunMode::UntilStopped,
+                "<!-- printed by what runs -->" => RunMode::BackgroundOutput,
+                line if line.starts_with("<!-- not run by the tests: ") => RunMode::Skip,
+                _ => RunMode::Normal,
             };
         }
         blocks
@@ -81,7 +81,7 @@ impl Page {
     pub fn code(&self, language: &str) -> Vec<Block> {
         self.blocks()
             .into_iter()
-            .filter(|block| block.language == language && block.how != How::Not)
+            .filter(|block| block.language == language && block.mode != RunMode::Skip)
             .collect()
     }
 
@@ -97,13 +97,13 @@ impl Page {
                 .get(at + 1)
                 .filter(|next| next.language == "text")
                 .map(|next| next.text.as_str());
-            match (block.language.as_str(), block.how) {
-                ("sh", How::Plainly) => {
+            match (block.language.as_str(), block.mode) {
+                ("sh", RunMode::Normal) => {
                     before(block);
                     self.run_block(block, shown, broker, folder);
                     compared += usize::from(shown.is_some());
                 }
-                ("sh", How::UntilStopped) => {
+                ("sh", RunMode::UntilStopped) => {
                     before(block);
                     assert!(
                         running.is_none(),
@@ -112,18 +112,18 @@ impl Page {
                         block.line
                     );
                     let mut started = Running::start(block, broker, folder);
-                    started.says(self.name, shown.unwrap_or_default());
+                    started.expect_lines(self.name, shown.unwrap_or_default());
                     running = Some(started);
                     compared += usize::from(shown.is_some());
                 }
-                ("text", How::OfWhatRuns) => {
+                ("text", RunMode::BackgroundOutput) => {
                     let running = running
                         .as_mut()
                         .unwrap_or_else(|| panic!("{}:{}: nothing runs", self.name, block.line));
-                    running.says(self.name, &block.text);
+                    running.expect_lines(self.name, &block.text);
                     compared += 1;
                 }
-                ("console" | "bash" | "shell" | "", How::Plainly) => {
+                ("console" | "bash" | "shell" | "", RunMode::Normal) => {
                     panic!(
                         "{}:{}: commands are run as `sh`, or a comment says why they are not",
                         self.name, block.line
@@ -171,7 +171,7 @@ impl Running {
             .stdout(Stdio::piped())
             .spawn()
             .expect("there is a shell");
-        let stdout = Patient::new(
+        let stdout = TimeoutReader::new(
             "the command of the page says something",
             shell.stdout.take().expect("stdout is piped"),
         );
@@ -179,7 +179,7 @@ impl Running {
     }
 
     /// Its next lines are these.
-    fn says(&mut self, page: &str, shown: &str) {
+    fn expect_lines(&mut self, page: &str, shown: &str) {
         for shown in shown.lines() {
             let line = self
                 .lines
@@ -222,7 +222,7 @@ fn shell(script: &str, broker: &Broker, folder: &Path) -> Command {
     let script = script.replace("localhost:9877", &broker.http.to_string());
     let mut command = super::cargo::without_package(Command::new("sh"));
     command.args(["-euc", &script]).current_dir(folder).stdin(Stdio::null());
-    broker.tell(&mut command);
+    broker.configure_client(&mut command);
     command.env("PATH", tool::path()).env("QWERQ_HEALTH_ADDRESS", broker.http.to_string());
     command
 }

@@ -20,12 +20,12 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use tokio::time::Instant;
 
 /// Whether a wait of this process was in vain.
-static IN_VAIN: AtomicBool = AtomicBool::new(false);
+static HAS_TIMED_OUT: AtomicBool = AtomicBool::new(false);
 
 /// How long nothing may happen. Once a wait was in vain the run has failed; the others wait less,
 /// so that it soon says what else is broken.
-fn patience() -> Duration {
-    Duration::from_secs(if IN_VAIN.load(Ordering::Relaxed) { 10 } else { 60 })
+fn timeout() -> Duration {
+    Duration::from_secs(if HAS_TIMED_OUT.load(Ordering::Relaxed) { 10 } else { 60 })
 }
 
 /// Whether a build tool works for a test of this process. It is silent for as long as it takes.
@@ -60,27 +60,27 @@ fn is_build_tool(id: u32, name: &str) -> bool {
 
 /// Fails the test: it waited in vain until `what`.
 #[track_caller]
-pub fn give_up(what: &str) -> ! {
-    IN_VAIN.store(true, Ordering::Relaxed);
+pub fn timed_out(what: &str) -> ! {
+    HAS_TIMED_OUT.store(true, Ordering::Relaxed);
     panic!("waited in vain until {what}");
 }
 
 /// Waits until something is so; `what` says it.
 #[track_caller]
-pub fn until(what: &str, mut is_so: impl FnMut() -> bool) {
+pub fn until(what: &str, mut condition: impl FnMut() -> bool) {
     let mut wait = Wait::default();
-    while !is_so() {
-        if !wait.goes_on(0) {
-            give_up(what);
+    while !condition() {
+        if !wait.keep_waiting(0) {
+            timed_out(what);
         }
     }
 }
 
 /// The same for something that is awaited to be looked at.
-pub async fn until_awaited(what: &str, mut is_so: impl AsyncFnMut() -> bool) {
+pub async fn until_awaited(what: &str, mut condition: impl AsyncFnMut() -> bool) {
     let mut wait = Wait::default();
-    while !is_so().await {
-        let Some(pause) = wait.pause(0) else { give_up(what) };
+    while !condition().await {
+        let Some(pause) = wait.pause(0) else { timed_out(what) };
         tokio::time::sleep(pause).await;
     }
 }
@@ -94,8 +94,8 @@ pub fn until_count(what: &str, wanted: u64, mut count: impl FnMut() -> u64) {
         if counted >= wanted {
             return;
         }
-        if !wait.goes_on(counted) {
-            give_up(&format!("{what}: {counted} of {wanted}"));
+        if !wait.keep_waiting(counted) {
+            timed_out(&format!("{what}: {counted} of {wanted}"));
         }
     }
 }
@@ -103,7 +103,7 @@ pub fn until_count(what: &str, wanted: u64, mut count: impl FnMut() -> u64) {
 /// Waits for a future, such as all of a test. That something wakes it is progress.
 pub async fn awaited<T>(what: &str, wanted: impl Future<Output = T>) -> T {
     let mut wanted = pin!(wanted);
-    let mut silence = pin!(tokio::time::sleep(patience()));
+    let mut silence = pin!(tokio::time::sleep(timeout()));
     poll_fn(|context| {
         // A poll that takes long, because it compiles a program, is no silence.
         let was_silent = silence.is_elapsed();
@@ -111,9 +111,9 @@ pub async fn awaited<T>(what: &str, wanted: impl Future<Output = T>) -> T {
             return Poll::Ready(value);
         }
         if was_silent && !is_building() {
-            give_up(what);
+            timed_out(what);
         }
-        silence.as_mut().reset(Instant::now() + patience());
+        silence.as_mut().reset(Instant::now() + timeout());
         // Its end is to wake this task.
         let _ = silence.as_mut().poll(context);
         Poll::Pending
@@ -131,7 +131,7 @@ pub fn next<T>(what: &str, values: &Receiver<T>) -> Option<T> {
             Ok(value) => return Some(value),
             Err(RecvTimeoutError::Disconnected) => return None,
             Err(RecvTimeoutError::Timeout) if wait.idles(POLL) => {}
-            Err(RecvTimeoutError::Timeout) => give_up(what),
+            Err(RecvTimeoutError::Timeout) => timed_out(what),
         }
     }
 }
@@ -139,10 +139,7 @@ pub fn next<T>(what: &str, values: &Receiver<T>) -> Option<T> {
 /// A connection to a broker. A write fails when the broker does not read for too long.
 pub fn connect(address: SocketAddr) -> TcpStream {
     let stream = TcpStream::connect(address).expect("the broker listens");
-    stream
-        .set_nodelay(true)
-        .and_then(|()| stream.set_write_timeout(Some(patience())))
-        .expect("TCP");
+    stream.set_nodelay(true).and_then(|()| stream.set_write_timeout(Some(timeout()))).expect("TCP");
     stream
 }
 
@@ -156,7 +153,7 @@ pub struct Wait {
 impl Wait {
     /// Pauses before the next look; whether there is to be one. `progress` is a number that changes
     /// when there is some.
-    pub fn goes_on(&mut self, progress: u64) -> bool {
+    pub fn keep_waiting(&mut self, progress: u64) -> bool {
         self.pause(progress).map(std::thread::sleep).is_some()
     }
 
@@ -182,7 +179,7 @@ impl Wait {
         if self.idle.as_secs() / BUILD_CHECK_SECONDS > checks_before && is_building() {
             self.idle = Duration::ZERO;
         }
-        self.idle < patience()
+        self.idle < timeout()
     }
 
     /// Waits until there is something to read, be it the end; whether there is.
@@ -205,28 +202,28 @@ pub fn is_readable(stream: &impl AsFd, time: Duration) -> bool {
 }
 
 /// A stream on which silence ends the test.
-pub struct Patient<S> {
+pub struct TimeoutReader<S> {
     /// What the test waits for when it reads.
     what: &'static str,
     stream: S,
 }
 
-impl<S> Patient<S> {
-    pub fn new(what: &'static str, stream: S) -> Patient<S> {
-        Patient { what, stream }
+impl<S> TimeoutReader<S> {
+    pub fn new(what: &'static str, stream: S) -> TimeoutReader<S> {
+        TimeoutReader { what, stream }
     }
 }
 
-impl<S: Read + AsFd> Read for Patient<S> {
+impl<S: Read + AsFd> Read for TimeoutReader<S> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if !Wait::default().until_readable(&self.stream) {
-            give_up(self.what);
+            timed_out(self.what);
         }
         self.stream.read(buffer)
     }
 }
 
-impl<S: Write> Write for Patient<S> {
+impl<S: Write> Write for TimeoutReader<S> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.stream.write(bytes)
     }

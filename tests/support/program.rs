@@ -7,13 +7,13 @@ use rustix::process::Signal;
 
 use super::broker::Broker;
 use super::child::Finish;
-use super::patience::Patient;
+use super::patience::TimeoutReader;
 use super::signal::signal;
 
 /// A program that runs; killed when dropped.
 pub struct Program {
     child: Child,
-    lines: Lines<BufReader<Patient<ChildStdout>>>,
+    lines: Lines<BufReader<TimeoutReader<ChildStdout>>>,
 }
 
 impl Program {
@@ -26,7 +26,7 @@ impl Program {
     pub fn start_with(command: &mut Command, brokers: &str) -> Program {
         command.env("QWERQ_BROKER", brokers).stdin(Stdio::null()).stdout(Stdio::piped());
         let mut child = command.spawn().unwrap_or_else(|error| panic!("{command:?}: {error}"));
-        let stdout = Patient::new(
+        let stdout = TimeoutReader::new(
             "the program says something",
             child.stdout.take().expect("stdout is piped"),
         );

@@ -7,8 +7,8 @@ use std::process::{Child, ChildStdout, Command, Output, Stdio};
 
 use super::broker::{Broker, binary};
 use super::child::Finish;
-use super::cli::{done, stderr, stdout};
-use super::patience::Patient;
+use super::cli::{run_ok, stderr, stdout};
+use super::patience::TimeoutReader;
 
 /// One message, to which `more` adds fields.
 pub fn order(more: &str) -> String {
@@ -132,7 +132,7 @@ pub fn register(broker: &Broker, queue: &str, more: &str, args: &[&str]) {
     let path = folder.path().join("order.proto");
     fs::write(&path, order(more)).expect("the file can be written");
     let path = path.to_str().expect("a path in UTF-8");
-    done(
+    run_ok(
         broker,
         &[&["schema", "register", "-q", queue, "-p", path, "-m", "shop.v1.Order"], args].concat(),
     );
@@ -156,7 +156,7 @@ pub fn broker_with_examples(orders: &str) -> Broker {
         let folder = proto.ancestors().nth(3).expect("it is in a folder of protos");
         let [proto, folder] =
             [proto.as_path(), folder].map(|path| path.to_str().expect("a path in UTF-8"));
-        done(&broker, &[&["schema", "register", "-p", proto, "-I", folder], further].concat());
+        run_ok(&broker, &[&["schema", "register", "-p", proto, "-I", folder], further].concat());
     }
     broker
 }
@@ -164,7 +164,7 @@ pub fn broker_with_examples(orders: &str) -> Broker {
 /// A `gen --watch` that runs; killed when dropped.
 pub struct Watch {
     child: Child,
-    lines: Lines<BufReader<Patient<ChildStdout>>>,
+    lines: Lines<BufReader<TimeoutReader<ChildStdout>>>,
 }
 
 impl Watch {
@@ -180,8 +180,10 @@ impl Watch {
             .stderr(Stdio::null())
             .spawn()
             .expect("the binary starts");
-        let stdout =
-            Patient::new("`gen --watch` says more", child.stdout.take().expect("stdout is piped"));
+        let stdout = TimeoutReader::new(
+            "`gen --watch` says more",
+            child.stdout.take().expect("stdout is piped"),
+        );
         Watch { child, lines: BufReader::new(stdout).lines() }
     }
 

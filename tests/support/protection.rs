@@ -7,7 +7,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use super::certificates::Certificates;
-use super::patience::{Patient, connect};
+use super::patience::{TimeoutReader, connect};
 
 /// The secret of `--auth-token`.
 pub const ADMIN: &str = "the admin's";
@@ -36,9 +36,12 @@ impl Protection {
     }
 
     /// Those of a node, which shows its certificate to the other nodes too.
-    pub fn flags_of_member(&self) -> Vec<String> {
-        [self.certificates.flags_of_member(), vec!["--auth-token".to_owned(), ADMIN.to_owned()]]
-            .concat()
+    pub fn flags_with_cluster_ca(&self) -> Vec<String> {
+        [
+            self.certificates.flags_with_cluster_ca(),
+            vec!["--auth-token".to_owned(), ADMIN.to_owned()],
+        ]
+        .concat()
     }
 
     /// The name of the next token.
@@ -47,12 +50,12 @@ impl Protection {
     }
 
     /// Has commands show another token from now on.
-    pub fn show(&self, token: String) {
+    pub fn use_token(&self, token: String) {
         *self.token.lock().expect("no panic") = token;
     }
 
     /// Tells a client whom to trust, and the token.
-    pub fn tell(&self, command: &mut Command) {
+    pub fn configure_client(&self, command: &mut Command) {
         let token = self.token.lock().expect("no panic");
         command
             .env("QWERQ_AUTH_TOKEN", &*token)
@@ -68,7 +71,7 @@ impl Protection {
     pub fn get_by(&self, address: SocketAddr, path: &str, who: &str) -> (u16, String) {
         let mut stream = self
             .certificates
-            .speak(Patient::new("a request over HTTPS is answered", connect(address)));
+            .wrap_tls(TimeoutReader::new("a request over HTTPS is answered", connect(address)));
         let request =
             format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n{who}\r\n\r\n");
         stream.write_all(request.as_bytes()).expect("a request sent");

@@ -8,7 +8,7 @@ use bytes::BytesMut;
 use prost::Message;
 use qwerq_proto::{Frame, FrameDecoder, MAX_FRAME_BYTES, Opcode, encode_frame, wire};
 
-use super::patience::{Wait, connect, give_up};
+use super::patience::{Wait, connect, timed_out};
 
 /// A bare connection.
 pub struct Raw {
@@ -53,11 +53,11 @@ impl Raw {
 
     /// Sends a frame.
     pub fn send(&mut self, opcode: Opcode, request_id: Option<u32>, message: &impl Message) {
-        assert!(self.offer(opcode, request_id, message), "the broker reads");
+        assert!(self.try_send(opcode, request_id, message), "the broker reads");
     }
 
     /// Sends a frame to a broker that may be gone; whether it was still taken.
-    pub fn offer(
+    pub fn try_send(
         &mut self,
         opcode: Opcode,
         request_id: Option<u32>,
@@ -93,7 +93,7 @@ impl Raw {
             }
 
             if !wait.until_readable(&self.stream) {
-                give_up(what);
+                timed_out(what);
             }
             let mut chunk = [0; 64 << 10];
             match self.stream.read(&mut chunk) {
@@ -103,7 +103,7 @@ impl Raw {
                     if let Some(speed) = self.speed {
                         std::thread::sleep(Duration::from_secs(n as u64) / speed);
                         // One frame may take longer than the broker bears silence.
-                        self.offer(Opcode::Heartbeat, None, &wire::Heartbeat {});
+                        self.try_send(Opcode::Heartbeat, None, &wire::Heartbeat {});
                     }
                 }
                 Err(error) if error.kind() == ErrorKind::ConnectionReset => return None,
@@ -293,7 +293,7 @@ impl Raw {
 
     /// The dead letters of a queue.
     #[track_caller]
-    pub fn letters(&mut self, queue: &str) -> Vec<wire::Delivered> {
+    pub fn dead_letters(&mut self, queue: &str) -> Vec<wire::Delivered> {
         let wanted = wire::DeadLetters { queue: queue.to_owned(), ..wire::DeadLetters::default() };
         self.ask::<wire::Fetched>(Opcode::DeadLetters, &wanted, Opcode::Fetched).messages
     }

@@ -5,7 +5,7 @@ use qwerq_proto::{Opcode, wire};
 use super::raw::Raw;
 
 /// The options of a queue that keeps records for a day, and retries at once.
-pub fn keeping() -> wire::QueueOptions {
+pub fn record_options() -> wire::QueueOptions {
     wire::QueueOptions {
         keep_finished_ms: Some(86_400_000),
         retry_backoff_first_ms: Some(0),

@@ -11,7 +11,7 @@ use tempfile::NamedTempFile;
 use super::broker::{address_in, binary};
 use super::child::Finish;
 use super::http::ask;
-use super::patience::{Patient, Wait, give_up};
+use super::patience::{TimeoutReader, Wait, timed_out};
 use super::signal::signal;
 
 /// `qwer-q outbox` for a database, whatever the variables of the one who runs the tests say.
@@ -39,11 +39,11 @@ pub struct Relay {
 impl Relay {
     /// Starts one with further flags. It may not have connected yet.
     pub fn start(url: &str, broker: &str, flags: &[&str]) -> Relay {
-        Relay::start_by(outbox_command(url, &["relay", "--broker", broker]).args(flags))
+        Relay::start_via(outbox_command(url, &["relay", "--broker", broker]).args(flags))
     }
 
     /// The same by a command of the test's.
-    pub fn start_by(command: &mut Command) -> Relay {
+    pub fn start_via(command: &mut Command) -> Relay {
         let log = NamedTempFile::new().expect("a temporary file");
         command
             .env("QWERQ_METRICS_PORT", "0")
@@ -52,8 +52,10 @@ impl Relay {
             .stderr(log.reopen().expect("it is there"));
         let mut child = command.spawn().expect("the binary starts");
         let mut line = String::new();
-        let stdout =
-            Patient::new("the relay has started", child.stdout.take().expect("stdout is piped"));
+        let stdout = TimeoutReader::new(
+            "the relay has started",
+            child.stdout.take().expect("stdout is piped"),
+        );
         BufReader::new(stdout).read_line(&mut line).expect("stdout is text");
         let mut relay = Relay { child, log, http: ([127, 0, 0, 1], 0).into() };
         relay.http = address_in(&line, "http")
@@ -71,18 +73,18 @@ impl Relay {
 
     /// Waits until something is so. If it never is, the test fails with the log.
     #[track_caller]
-    pub fn until(&self, what: &str, mut is_so: impl FnMut() -> bool) {
+    pub fn until(&self, what: &str, mut condition: impl FnMut() -> bool) {
         let mut wait = Wait::default();
-        while !is_so() {
-            if !wait.goes_on(0) {
-                give_up(&format!("{what}; the relay has said: {}", self.log()));
+        while !condition() {
+            if !wait.keep_waiting(0) {
+                timed_out(&format!("{what}; the relay has said: {}", self.log()));
             }
         }
     }
 
     /// Waits until the log has these words.
     #[track_caller]
-    pub fn until_says(&self, words: &str) {
+    pub fn until_logged(&self, words: &str) {
         self.until(&format!("the relay says {words:?}"), || self.log().contains(words));
     }
 

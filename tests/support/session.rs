@@ -45,7 +45,7 @@ impl Session {
         certificates: &Certificates,
         token: &str,
     ) -> Result<Session, Ended> {
-        Session::greet(Box::new(certificates.speak(dial(address)?)), features, token)
+        Session::greet(Box::new(certificates.wrap_tls(dial(address)?)), features, token)
     }
 
     fn greet(stream: Box<dyn Stream>, features: &[&str], token: &str) -> Result<Session, Ended> {

@@ -11,7 +11,7 @@ use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use rustix::termios::{Winsize, tcsetwinsize};
 
 use super::child::Finish;
-use super::patience::Patient;
+use super::patience::TimeoutReader;
 
 /// What a command shows on a terminal that is so many columns wide, line by line and with its
 /// colours, what it says on stderr too.
@@ -46,7 +46,7 @@ pub fn shown(mut command: Command, columns: u16) -> Vec<String> {
 }
 
 fn all_of(terminal: OwnedFd) -> String {
-    let mut file = Patient::new("the command ends", File::from(terminal));
+    let mut file = TimeoutReader::new("the command ends", File::from(terminal));
     let mut text = Vec::new();
     let mut chunk = [0; 4096];
     while let Ok(read @ 1..) = file.read(&mut chunk) {

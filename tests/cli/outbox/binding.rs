@@ -13,7 +13,7 @@ fn a_relay_for_another_broker_needs_rebind() {
     let other = Broker::start(&[]);
     let stray = || fails(&url, 1, &["relay", "--broker", &other.broker()]);
     let mut first = scene.relay();
-    first.until_says("this relay is active");
+    first.until_logged("this relay is active");
     let status = scene.status();
     let advice = [status["broker_id"].as_str().expect("it is bound"), "--rebind"];
     contains_all(&stray(), &advice);
@@ -25,7 +25,7 @@ fn a_relay_for_another_broker_needs_rebind() {
     scene.until_left(&usual, 0);
 
     let moved = Relay::start(&url, &other.broker(), &["--rebind", "--lease", "1s"]);
-    usual.until_says("this outbox is bound to");
+    usual.until_logged("this outbox is bound to");
     assert_eq!(usual.get("/readyz").0, 503);
     scene.insert("a", &["2"]);
     scene.until_left(&moved, 0);
@@ -47,7 +47,7 @@ fn a_restored_broker_keeps_the_outbox() {
     std::fs::remove_dir_all(scene.broker.data()).expect("the directory is ours");
     scene.tell(&format!("restore --from {backup} --data-dir {}", scene.broker.data().display()));
     scene.broker.restart();
-    scene.link.lead_to(scene.broker.address);
+    scene.link.forward_to(scene.broker.address);
     scene.insert("a", &["1"]);
     scene.until_left(&relay, 0);
     assert_eq!(scene.texts("a"), ["1"]);

@@ -154,7 +154,7 @@ fn a_relay_with_the_least_rights_works_in_another_schema_and_notices_row_securit
         "alter table {outbox} enable row level security; insert into \
         {outbox} (queue, payload) values ('a', '2')"
     ));
-    relay.until_says("alter role clerk bypassrls");
+    relay.until_logged("alter role clerk bypassrls");
     assert_eq!(relay.get("/readyz").0, 503);
 
     scene.postgres.sql("alter role clerk bypassrls");

@@ -148,7 +148,7 @@ fn all_commands_work_behind_pgbouncer_in_transaction_mode() {
 fn a_relay_outlasts_a_database_that_is_down_silent_locked_or_read_only() {
     let Some(mut scene) = Scene::new() else { return };
     let link = Link::new();
-    link.lead_to(([127, 0, 0, 1], scene.postgres.port()).into());
+    link.forward_to(([127, 0, 0, 1], scene.postgres.port()).into());
     let url = url_at(link.address.port()) + "?connect_timeout=2";
     scene.postgres.kill();
     contains_all(
@@ -156,11 +156,11 @@ fn a_relay_outlasts_a_database_that_is_down_silent_locked_or_read_only() {
         &["cannot reach the database", &format!(":{}", scene.postgres.port())],
     );
     let mut relay = scene.relay_at(&url);
-    relay.until_says("cannot reach the database");
+    relay.until_logged("cannot reach the database");
     assert_eq!(relay.get("/readyz"), (503, "no connection to the database\n".to_owned()));
 
     scene.postgres.restart(&["default_transaction_read_only=on"]);
-    relay.until_says("the database is read-only");
+    relay.until_logged("the database is read-only");
     scene.postgres.restart(&["default_transaction_read_only=off"]);
     scene.insert("a", &["1"]);
     scene.until_left(&relay, 0);
@@ -179,7 +179,7 @@ fn a_relay_outlasts_a_database_that_is_down_silent_locked_or_read_only() {
 
     link.cut();
     relay.until("it has given the socket up", || relay.get("/readyz").0 == 503);
-    link.mend();
+    link.heal();
     scene.insert("a", &["3"]);
     scene.until_left(&relay, 0);
     assert_numbers(&scene.texts("a"), 3);
@@ -202,7 +202,7 @@ fn a_token_needs_only_the_right_to_publish_and_a_wrong_one_ends_the_start() {
     let broker = Broker::protected(&[]);
     let command = || {
         let mut command = outbox_command(&postgres.url(), &["relay"]);
-        broker.tell(&mut command);
+        broker.configure_client(&mut command);
         command
     };
     let refused = command().args(["--metrics-port", "0", "--auth-token", "not-the-token"]).finish();
@@ -216,8 +216,8 @@ fn a_token_needs_only_the_right_to_publish_and_a_wrong_one_ends_the_start() {
     broker.limit(&["--publish", "a"]);
     postgres.sql(&(insert_numbers("a", 2) + &insert_numbers("b", 1)));
     postgres.sql("insert into qwerq_outbox (queue, body) values ('a', '3')");
-    let relay = Relay::start_by(&mut command());
-    relay.until_says("forbidden");
+    let relay = Relay::start_via(&mut command());
+    relay.until_logged("forbidden");
     relay.until("only the other queue's row waits", || {
         postgres.sql("select queue from qwerq_outbox") == "b"
     });

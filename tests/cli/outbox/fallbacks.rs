@@ -77,7 +77,7 @@ fn every_fallback_to_plain_text_is_logged_with_its_reason() {
     let Some(mut scene) = Scene::new() else { return };
     let url = scene.postgres.url();
     contains_all(&fails(&url, 0, &["retry"]), &[PLAIN_TEXT, "does not offer TLS"]);
-    scene.relay().until_says(PLAIN_TEXT);
+    scene.relay().until_logged(PLAIN_TEXT);
     assert!(!fails(&format!("{url}?sslmode=disable"), 0, &["status"]).contains(PLAIN_TEXT));
 
     let ours = Certificates::new();

@@ -33,7 +33,7 @@ use tokio_postgres::NoTls;
 
 use crate::support::broker::Broker;
 use crate::support::child::Finish;
-use crate::support::cli::{done, stderr, stdout};
+use crate::support::cli::{run_ok, stderr, stdout};
 use crate::support::link::Link;
 use crate::support::postgres::Postgres;
 use crate::support::relay::{Relay, outbox_command};
@@ -65,7 +65,7 @@ impl Scene {
             link: Link::new(),
             runtime,
         };
-        scene.link.lead_to(scene.broker.address);
+        scene.link.forward_to(scene.broker.address);
         Some(scene)
     }
 
@@ -89,13 +89,13 @@ impl Scene {
         self.link.cut();
         self.broker.kill();
         self.broker.restart();
-        self.link.lead_to(self.broker.address);
-        self.link.mend();
+        self.link.forward_to(self.broker.address);
+        self.link.heal();
     }
 
     /// Runs a command of the broker, whose words have no spaces.
     fn tell(&self, command: &str) -> String {
-        done(&self.broker, &command.split(' ').collect::<Vec<_>>())
+        run_ok(&self.broker, &command.split(' ').collect::<Vec<_>>())
     }
 
     /// Runs `qwer-q outbox`.

@@ -78,7 +78,7 @@ fn a_row_that_was_published_and_not_deleted_is_stored_once_through_crashes_of_al
     scene.postgres.sql(&format!("{KEEP_ROWS} {}", insert_numbers("a", 700)));
     scene.postgres.restart(&["synchronous_commit=off", "wal_writer_delay=10s"]);
     let relay = scene.relay();
-    relay.until_says("rows are kept");
+    relay.until_logged("rows are kept");
     drop(relay);
     assert_numbers(&scene.texts("a"), 500);
 
@@ -135,9 +135,9 @@ fn one_relay_works_and_the_next_takes_over_at_once_after_a_clean_stop() {
         Relay::start(&scene.postgres.url(), &scene.broker.broker(), &["--lease", lease])
     };
     let mut first = start("1m");
-    first.until_says("this relay is active");
+    first.until_logged("this relay is active");
     let second = start("1s");
-    second.until_says("stands by");
+    second.until_logged("stands by");
     scene.insert("a", &["1"]);
     first.until("it has sent the row", || first.metric("sent_rows_total") == 1.0);
     assert_eq!(
@@ -161,14 +161,14 @@ fn one_relay_works_and_the_next_takes_over_at_once_after_a_clean_stop() {
 fn a_relay_that_was_frozen_is_replaced_and_stands_by_when_it_wakes() {
     let Some(scene) = Scene::new() else { return };
     let first = scene.relay();
-    first.until_says("this relay is active");
+    first.until_logged("this relay is active");
     scene.postgres.sql(&insert_numbers("a", 3_000));
     first.signal(Signal::STOP);
     let second = Relay::start(&scene.postgres.url(), &scene.broker.broker(), &["--lease", "1m"]);
-    second.until_says("this relay is active");
+    second.until_logged("this relay is active");
     scene.until_left(&second, 0);
     first.signal(Signal::CONT);
-    first.until_says("stands by");
+    first.until_logged("stands by");
     assert_numbers(&scene.texts("a"), 3_000);
 }
 
@@ -177,11 +177,11 @@ fn a_relay_that_cannot_reach_the_broker_leaves_the_work_to_one_that_can() {
     let Some(scene) = Scene::new() else { return };
     let first =
         Relay::start(&scene.postgres.url(), &scene.link.address.to_string(), &["--lease", "1m"]);
-    first.until_says("this relay is active");
+    first.until_logged("this relay is active");
     let second = Relay::start(&scene.postgres.url(), &scene.broker.broker(), &["--lease", "1s"]);
     // It ends the connections, and no new one passes.
-    scene.link.lead_to(second.http);
-    scene.link.mend();
+    scene.link.forward_to(second.http);
+    scene.link.heal();
     first.until("it is not ready", || {
         first.get("/readyz") == (503, "no connection to the broker\n".to_owned())
     });

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use qwerq::{Client, MessageId};
 
 use super::{Scene, assert_numbers, insert_numbers};
-use crate::support::cli::{contains_all, done, stdout};
+use crate::support::cli::{contains_all, run_ok, stdout};
 
 impl Scene {
     /// Gives a queue a contract with these fields, and returns its fingerprint in hexadecimal.
@@ -15,7 +15,7 @@ impl Scene {
         let header = r#"syntax = "proto3";
             import "google/protobuf/duration.proto"; import "google/protobuf/timestamp.proto";"#;
         std::fs::write(&file, format!("{header} message Order {{ {fields} }}")).expect("a file");
-        done(
+        run_ok(
             &self.broker,
             &["contract", "register", queue, "-p", file.to_str().expect("UTF-8"), "-m", "Order"],
         );
@@ -176,7 +176,7 @@ fn a_row_that_somebody_has_locked_stops_no_other_queue() {
     let relay = scene.relay();
     scene.until_left(&relay, 2);
     assert_numbers(&scene.texts("b"), 1);
-    relay.until_says("another transaction has locked a row");
+    relay.until_logged("another transaction has locked a row");
     locker.run("commit");
     scene.until_left(&relay, 0);
     assert_numbers(&scene.texts("a"), 2);
@@ -248,7 +248,7 @@ fn a_lock_that_blocks_only_the_delete_causes_no_duplicate() {
     let locker = scene.session();
     locker.run("begin; select from qwerq_outbox for key share");
     let relay = scene.relay_with_long_lease();
-    relay.until_says("another transaction has locked a row");
+    relay.until_logged("another transaction has locked a row");
     locker.run("commit");
     scene.until_left(&relay, 0);
     assert_eq!(scene.texts("a.dlq").len(), 1);

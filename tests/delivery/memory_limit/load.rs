@@ -180,7 +180,7 @@ fn stays_within(limit: u64, seed: u64) {
         pid_file.display()
     );
     let runner = ["sh", "-c", &script, "sh"].map(str::to_owned).to_vec();
-    let mut broker = Broker::start_by(runner, directory.path().join("data"));
+    let mut broker = Broker::start_via(runner, directory.path().join("data"));
 
     let mut rng = Rng::new(seed);
     let mut kinds = vec![DelayKeys, Delays, Lanes, OrderingKeys, IdempotencyKeys, UniqueKeys];

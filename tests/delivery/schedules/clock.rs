@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use super::{info, stored, tick};
 use crate::support::broker::Broker;
 use crate::support::child::Finish;
-use crate::support::cli::{contains_all, done, fails, json_lines, stderr, stdout};
+use crate::support::cli::{contains_all, fails, json_lines, run_ok, stderr, stdout};
 use crate::support::patience::until;
 use crate::support::raw::{Raw, header};
 
@@ -45,8 +45,8 @@ fn nightly(day: &str, options: &[&str], flags: &[&str]) -> (Broker, Clock) {
 
     clock.set(day);
     let broker = Broker::start_with(&[], &[("LD_PRELOAD", &library), ("WALL_CLOCK_AHEAD", &ahead)]);
-    done(&broker, &[&["queue", "create", "jobs"], options].concat());
-    done(
+    run_ok(&broker, &[&["queue", "create", "jobs"], options].concat());
+    run_ok(
         &broker,
         &tick(
             "create",
@@ -112,7 +112,7 @@ fn after_an_outage_the_newest_time_runs_and_counts_the_others() {
     );
 
     contains_all(
-        &done(&broker, &tick("info", &[])),
+        &run_ok(&broker, &tick("info", &[])),
         &["364 because the broker was down", "2028-01-01T02:30:00+01:00, published at"],
     );
     assert_eq!(runs(&broker, 1).len(), 1);
@@ -133,7 +133,7 @@ fn missed_all_publishes_the_newest_thousand() {
 #[test]
 fn times_wait_until_one_group_has_settled_the_previous_message_but_not_in_a_stream() {
     let (broker, clock) = nightly("2027-01-01", &[], &[]);
-    done(&broker, &["group", "create", "asleep", "-q", "jobs"]);
+    run_ok(&broker, &["group", "create", "asleep", "-q", "jobs"]);
     clock.set("2027-01-02");
     runs(&broker, 1);
     clock.set("2027-01-05");
@@ -160,9 +160,9 @@ fn times_wait_while_the_queue_refuses() {
     Raw::hello(broker.address).publish_payloads("jobs", &[b"in the way"]);
     clock.set("2027-01-04");
     until_cause(&broker, "refused");
-    contains_all(&done(&broker, &tick("info", &[])), &["is full", "3 due"]);
+    contains_all(&run_ok(&broker, &tick("info", &[])), &["is full", "3 due"]);
     assert_eq!(broker.run(&tick("run", &[])).status.code(), Some(1));
-    done(&broker, &["queue", "purge", "jobs", "--yes"]);
+    run_ok(&broker, &["queue", "purge", "jobs", "--yes"]);
     assert_eq!(runs(&broker, 1), ["2027-01-04T01:30 2"]);
     assert_eq!(info(&broker)["missed_times"]["refused"], 2);
 }
@@ -170,11 +170,11 @@ fn times_wait_while_the_queue_refuses() {
 #[test]
 fn the_times_of_a_pause_are_dropped() {
     let (mut broker, clock) = nightly("2027-01-01", &[], &["--missed", "all"]);
-    done(&broker, &tick("pause", &[]));
+    run_ok(&broker, &tick("pause", &[]));
     broker.kill();
     clock.set("2027-01-04");
     broker.restart();
-    contains_all(&done(&broker, &tick("resume", &[])), &["2027-01-05T02:30:00+01:00"]);
+    contains_all(&run_ok(&broker, &tick("resume", &[])), &["2027-01-05T02:30:00+01:00"]);
     clock.set("2027-01-05");
     assert_eq!(runs(&broker, 1), ["2027-01-05T01:30 -"]);
     assert_eq!(
@@ -193,10 +193,10 @@ fn a_schedule_waits_for_a_clock_that_was_set_back_until_an_update() {
         until_cause(&broker, "clock-set-back");
     }
     contains_all(
-        &done(&broker, &tick("info", &[])),
+        &run_ok(&broker, &tick("info", &[])),
         &["the clock was set back", "qwer-q schedule update tick -q jobs", "2027-01-10T02:30"],
     );
-    contains_all(&done(&broker, &tick("update", &[])), &["2027-01-04T02:30"]);
+    contains_all(&run_ok(&broker, &tick("update", &[])), &["2027-01-04T02:30"]);
     clock.set("2027-01-04");
     assert_eq!(runs(&broker, 2), ["2027-01-09T01:30 7", "2027-01-04T01:30 -"]);
 }
@@ -209,16 +209,19 @@ fn status_and_the_metrics_show_a_clock_that_was_set_back_and_one_command_mends_a
     clock.set("2027-01-25");
     runs(&broker, 1);
     for name in ["new", "paused"] {
-        done(
+        run_ok(
             &broker,
             &["schedule", "create", name, "-q", "other", "--every", "7d", "--body", "{}"],
         );
     }
 
-    done(&broker, &["schedule", "pause", "paused", "-q", "other"]);
+    run_ok(&broker, &["schedule", "pause", "paused", "-q", "other"]);
     clock.set("2027-01-01");
     until_cause(&broker, "clock-set-back");
-    done(&broker, &["schedule", "create", "sound", "-q", "other", "--every", "7d", "--body", "{}"]);
+    run_ok(
+        &broker,
+        &["schedule", "create", "sound", "-q", "other", "--every", "7d", "--body", "{}"],
+    );
     until("the metrics show it", || [waiting("jobs"), waiting("other")] == ["1", "1"]);
     let status = || stdout(&broker.run(&["status", "--json"]));
     contains_all(&status(), &["clock-set-back", "tick", "qwer-q schedule update --all"]);
@@ -249,7 +252,7 @@ fn the_verdict_of_a_filter_is_no_finished_run() {
     let (mut broker, clock) = nightly("2027-01-01", &[], &[]);
     let proto = clock.0.path().join("job.proto");
     fs::write(&proto, "syntax = \"proto3\"; message Job { string region = 1; }").expect("writable");
-    done(&broker, &tick("update", &["--hex", ""]));
+    run_ok(&broker, &tick("update", &["--hex", ""]));
     assert!(
         broker
             .run(&["schema", "register", "jobs", "-p", &proto.display().to_string(), "-m", "Job"])
@@ -257,7 +260,7 @@ fn the_verdict_of_a_filter_is_no_finished_run() {
             .success()
     );
 
-    done(&broker, &tick("update", &["--body", r#"{"region": "EU"}"#]));
+    run_ok(&broker, &tick("update", &["--body", r#"{"region": "EU"}"#]));
     for group in [
         &["asleep"][..],
         &["eu", "--where", "region == 'EU'"],

@@ -9,7 +9,7 @@ use qwerq_proto::{Opcode, wire};
 use serde_json::{Value, json};
 
 use crate::support::broker::Broker;
-use crate::support::cli::{contains_all, done, fails, json_lines, stderr, stdout};
+use crate::support::cli::{contains_all, fails, json_lines, run_ok, stderr, stdout};
 use crate::support::patience::until;
 use crate::support::raw::{Raw, header};
 
@@ -37,9 +37,12 @@ fn scheduled_for(message: &wire::Delivered) -> u64 {
 fn an_interval_publishes_each_of_its_times_with_the_options_of_a_publish() {
     let broker = Broker::start(&[]);
     let options = ["--body", "ping", "-H", "source=timer", "--lane", "acme", "--priority", "7"];
-    done(&broker, &tick("create", &[&["--every", "1s", "--missed", "all"], &options[..]].concat()));
+    run_ok(
+        &broker,
+        &tick("create", &[&["--every", "1s", "--missed", "all"], &options[..]].concat()),
+    );
     until("three times have come", || stored(&broker).len() >= 3);
-    done(&broker, &tick("delete", &[]));
+    run_ok(&broker, &tick("delete", &[]));
     let messages = stored(&broker);
     for (number, message) in (0..).zip(&messages) {
         assert_eq!(
@@ -71,12 +74,12 @@ fn an_interval_publishes_each_of_its_times_with_the_options_of_a_publish() {
 #[test]
 fn creating_the_same_schedule_again_changes_nothing_and_an_update_keeps_the_rest() {
     let broker = Broker::start(&[]);
-    done(
+    run_ok(
         &broker,
         &tick("create", &["--every", "7d", "--body", "hunter2", "-H", "a=1", "-H", "b=2"]),
     );
     let first = info(&broker);
-    done(
+    run_ok(
         &broker,
         &tick(
             "create",
@@ -91,7 +94,7 @@ fn creating_the_same_schedule_again_changes_nothing_and_an_update_keeps_the_rest
         &["schedule-exists", "payload, headers", "qwer-q schedule update tick -q jobs"],
     );
 
-    done(&broker, &tick("update", &["--body", "hunter3", "--key", ""]));
+    run_ok(&broker, &tick("update", &["--body", "hunter3", "--key", ""]));
     let updated = info(&broker);
     assert_eq!(updated["next"], first["next"]);
     let message = &updated["message"];
@@ -100,7 +103,7 @@ fn creating_the_same_schedule_again_changes_nothing_and_an_update_keeps_the_rest
         json!(["hunter3", {"a": "1", "b": "2"}, null])
     );
 
-    done(
+    run_ok(
         &broker,
         &tick("update", &["--cron", " 0  3 29 feb *", "--tz", "europe/berlin", "--no-headers"]),
     );
@@ -108,16 +111,16 @@ fn creating_the_same_schedule_again_changes_nothing_and_an_update_keeps_the_rest
     let changed =
         json!([updated["cron"], updated["every_ms"], updated["tz"], updated["message"]["headers"]]);
     assert_eq!(changed, json!(["0 3 29 feb *", null, "Europe/Berlin", {}]));
-    assert_eq!(done(&broker, &tick("info", &[])).matches("-02-29T03:00:00+01:00").count(), 5);
+    assert_eq!(run_ok(&broker, &tick("info", &[])).matches("-02-29T03:00:00+01:00").count(), 5);
 
-    done(&broker, &tick("pause", &[]));
+    run_ok(&broker, &tick("pause", &[]));
     contains_all(
-        &done(&broker, &tick("update", &[])),
+        &run_ok(&broker, &tick("update", &[])),
         &["no next time until `qwer-q schedule resume tick -q jobs`"],
     );
     contains_all(&fails(&broker, 2, &["queue", "delete", "jobs"]), &["schedules"]);
     for verb in ["pause", "run", "resume", "delete"] {
-        done(&broker, &tick(verb, &[]));
+        run_ok(&broker, &tick(verb, &[]));
     }
 
     let trail = json_lines(&broker, &["audit", "--json"]);
@@ -159,9 +162,9 @@ fn a_wrong_schedule_is_refused_with_the_reason_and_creates_no_queue() {
         ),
         &["reserved-queue"],
     );
-    assert_eq!(done(&broker, &["queue", "list", "--json"]), "");
+    assert_eq!(run_ok(&broker, &["queue", "list", "--json"]), "");
 
-    done(&broker, &["queue", "create", "jobs", "--mode", "stream", "--max-message-bytes", "100"]);
+    run_ok(&broker, &["queue", "create", "jobs", "--mode", "stream", "--max-message-bytes", "100"]);
     contains_all(
         &fails(&broker, 1, &tick("create", &["--every", "1h", "--body", "", "--priority", "9"])),
         &["wrong-mode"],
@@ -178,7 +181,7 @@ fn an_expression_that_other_schedulers_read_differently_gets_a_warning_with_the_
     let created = broker.run(&tick("create", &["--cron", "0 9 */1 * MON", "--body", "{}"]));
     assert!(created.status.success());
     contains_all(&stderr(&created), &["warning", "Debian", "`0 9 */1 * +MON`"]);
-    contains_all(&done(&broker, &tick("info", &[])), &["`0 9 */1 * +MON`"]);
+    contains_all(&run_ok(&broker, &tick("info", &[])), &["`0 9 */1 * +MON`"]);
     for (days, is_warned) in [
         ("*/2 * MON-FRI", true),
         ("1 * */2", true),
@@ -227,9 +230,9 @@ fn the_contract_checks_the_message_and_a_new_version_must_accept_it() {
         contains_all(&(stdout(&output) + &stderr(&output)), &["schedule tick"]);
         assert_eq!(output.status.code(), Some(1));
     };
-    done(&broker, &tick("create", &["--every", "7d", "--body", "plain text"]));
+    run_ok(&broker, &tick("create", &["--every", "7d", "--body", "plain text"]));
     is_refused(schema("register", &loose, &[]));
-    done(&broker, &tick("delete", &[]));
+    run_ok(&broker, &tick("delete", &[]));
 
     assert!(
         schema("register", &strict, &[]).status.success()
@@ -243,7 +246,7 @@ fn the_contract_checks_the_message_and_a_new_version_must_accept_it() {
         &fails(&broker, 1, &tick("create", &["--every", "7d", "--hex", "ff"])),
         &["schema-violation"],
     );
-    done(&broker, &tick("create", &["--every", "7d", "--body", "{\"tenant\": \"acme\"}"]));
+    run_ok(&broker, &tick("create", &["--every", "7d", "--body", "{\"tenant\": \"acme\"}"]));
     assert_eq!(info(&broker)["message"]["body"], json!({"tenant": "acme"}));
 
     is_refused(schema("check", &strict, &[]));
@@ -251,30 +254,30 @@ fn the_contract_checks_the_message_and_a_new_version_must_accept_it() {
     is_refused(schema("register", &strict, &["--force"]));
     is_refused(broker.run(&["schema", "rollback", "jobs", "--version", "1", "--force"]));
 
-    done(&broker, &["queue", "update", "jobs", "--lane-by", "tenant"]);
-    done(&broker, &tick("run", &[]));
+    run_ok(&broker, &["queue", "update", "jobs", "--lane-by", "tenant"]);
+    run_ok(&broker, &tick("run", &[]));
     assert!(
         stored(&broker)
             .iter()
             .map(|message| (&*message.lane, message.schema_version))
             .eq([("acme", 2)])
     );
-    done(&broker, &tick("update", &["--body", "{\"size\": 1}"]));
+    run_ok(&broker, &tick("update", &["--body", "{\"size\": 1}"]));
     assert!(schema("register", &strict, &["--force"]).status.success());
 }
 
 #[test]
 fn a_dead_letter_and_its_redrive_keep_the_scheduled_time() {
     let broker = Broker::start(&[]);
-    done(&broker, &tick("create", &["--every", "7d", "--body", "ping"]));
-    done(&broker, &tick("run", &[]));
+    run_ok(&broker, &tick("create", &["--every", "7d", "--body", "ping"]));
+    run_ok(&broker, &tick("run", &[]));
     let mut worker = Raw::hello(broker.address);
     worker.consume("jobs", "", 1);
     let first = worker.take_one();
     assert_eq!(header(&first, "qwerq-reason"), None, "clients know a dead letter by this header");
     worker.settle(Opcode::Reject, &first, wire::Settle::default());
     assert_eq!(
-        scheduled_for(&Raw::hello(broker.address).letters("jobs")[0]),
+        scheduled_for(&Raw::hello(broker.address).dead_letters("jobs")[0]),
         scheduled_for(&first)
     );
     assert!(broker.run(&["dlq", "redrive", "jobs"]).status.success());
@@ -312,9 +315,9 @@ fn a_list_has_all_pages_and_a_schedule_goes_with_its_queue() {
     };
     assert_eq!((&listed(&[])[..], &listed(&["b"])[..]), (&all[..], &all[210..]));
 
-    done(&broker, &["queue", "purge", "b", "--yes"]);
-    done(&broker, &["queue", "delete", "a", "--yes"]);
-    done(&broker, &["queue", "create", "a"]);
+    run_ok(&broker, &["queue", "purge", "b", "--yes"]);
+    run_ok(&broker, &["queue", "delete", "a", "--yes"]);
+    run_ok(&broker, &["queue", "create", "a"]);
     assert_eq!(listed(&[]), all[210..]);
 }
 
@@ -322,7 +325,7 @@ fn a_list_has_all_pages_and_a_schedule_goes_with_its_queue() {
 fn a_jitter_delays_each_time_by_what_the_name_gives_and_the_header_keeps_the_time() {
     let mut broker = Broker::start(&[]);
     let next = |broker: &Broker, name: &str| {
-        done(
+        run_ok(
             broker,
             &[
                 "schedule",
@@ -366,7 +369,7 @@ fn a_jitter_delays_each_time_by_what_the_name_gives_and_the_header_keeps_the_tim
         ),
         &["at most 5m"],
     );
-    done(
+    run_ok(
         &broker,
         &tick("create", &["--every", "1s", "--jitter", "1s", "--missed", "all", "--body", "x"]),
     );
@@ -381,7 +384,7 @@ fn a_jitter_delays_each_time_by_what_the_name_gives_and_the_header_keeps_the_tim
                 .all(|message| message.published_at_ms >= scheduled_for(message) + delay),
         "{delay}"
     );
-    done(&broker, &tick("update", &["--jitter", "0s"]));
+    run_ok(&broker, &tick("update", &["--jitter", "0s"]));
     assert_eq!(info(&broker)["jitter_ms"], 0);
 }
 
@@ -402,10 +405,10 @@ fn a_schedule_from_code_is_replaced_and_keeps_its_mark() {
     };
     let first = upsert(Some(5_000));
     assert_eq!(upsert(Some(9_000)).next, first.next);
-    done(&broker, &tick("pause", &[]));
+    run_ok(&broker, &tick("pause", &[]));
     assert!(upsert(None).paused);
 
-    done(&broker, &tick("update", &["--every", "2h"]));
+    run_ok(&broker, &tick("update", &["--every", "2h"]));
     broker.kill();
     broker.restart();
     let name = wire::ScheduleName { queue: "jobs".to_owned(), name: "tick".to_owned() };

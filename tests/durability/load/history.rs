@@ -77,7 +77,7 @@ impl Step {
                     ..wire::PublishItem::default()
                 };
                 let items = (*first..first + count).map(item).collect();
-                raw.offer(
+                raw.try_send(
                     Opcode::Publish,
                     None,
                     &wire::Publish { queue: queue.clone(), items, ..wire::Publish::default() },
@@ -85,7 +85,7 @@ impl Step {
             }
             Step::NewGroup { queue, group } => {
                 let start_at = Some(wire::StartAt { at: Some(At::Beginning(true)) });
-                raw.offer(
+                raw.try_send(
                     Opcode::GroupCreate,
                     None,
                     &wire::GroupRequest { queue: queue.clone(), group: group.clone(), start_at },
@@ -97,10 +97,10 @@ impl Step {
                     group: group.clone(),
                     ..wire::GroupRequest::default()
                 };
-                raw.offer(Opcode::GroupDelete, None, &request)
+                raw.try_send(Opcode::GroupDelete, None, &request)
             }
-            Step::Purge { queue } => raw.offer(Opcode::QueuePurge, None, &named(queue)),
-            Step::Delete { queue } => raw.offer(Opcode::QueueDelete, None, &named(queue)),
+            Step::Purge { queue } => raw.try_send(Opcode::QueuePurge, None, &named(queue)),
+            Step::Delete { queue } => raw.try_send(Opcode::QueueDelete, None, &named(queue)),
         }
     }
 }

@@ -14,7 +14,7 @@ pub(crate) use history::{Contents, History};
 use orders::Orders;
 
 use crate::support::broker::Broker;
-use crate::support::patience::{Wait, give_up};
+use crate::support::patience::{Wait, timed_out};
 use crate::support::raw::Raw;
 use crate::support::rng::Rng;
 
@@ -66,19 +66,19 @@ impl Load {
             }
 
             let mut wait = Wait::default();
-            let mut goes_on = true;
+            let mut is_waiting = true;
             // One that has found a mistake has ended.
-            while goes_on
+            while is_waiting
                 && answered.load(Ordering::Relaxed) < moment
                 && !clients.iter().any(|client| client.is_finished())
             {
-                goes_on = wait.goes_on(answered.load(Ordering::Relaxed));
+                is_waiting = wait.keep_waiting(answered.load(Ordering::Relaxed));
             }
             crash(broker);
-            !goes_on
+            !is_waiting
         });
         if is_stuck {
-            give_up(&format!("{moment} requests are answered"));
+            timed_out(&format!("{moment} requests are answered"));
         }
         self.answers += answered.into_inner();
     }

@@ -173,7 +173,7 @@ impl Orders {
     ) -> bool {
         self.requests.insert(self.next_request, request);
         self.next_request += 1;
-        raw.offer(opcode, Some(self.next_request - 1), message)
+        raw.try_send(opcode, Some(self.next_request - 1), message)
     }
 
     /// Works until the broker is gone. It publishes no more than `backlog` ahead of its consumers.
@@ -218,7 +218,7 @@ impl Orders {
                 ..wire::Consume::default()
             };
             // Whether it is taken is seen by the answers.
-            raw.offer(Opcode::Consume, None, &consume);
+            raw.try_send(Opcode::Consume, None, &consume);
         }
     }
 

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::{apply, ends, setup, shop, trail};
 use crate::support::broker::Broker;
-use crate::support::cli::{contains_all, done, json_lines};
+use crate::support::cli::{contains_all, json_lines, run_ok};
 use crate::support::project::{NOBODY, Project, order};
 
 const FILE: &str = r#"[[queue]]
@@ -309,7 +309,7 @@ fn a_missing_right_is_found_before_the_first_change_and_a_dry_run_only_looks() {
             &ends(1, &broker, &project, &["apply"]),
             &["nothing is changed", "qwerq.toml:4:8: ", "help: use a token"],
         );
-        assert_eq!(done(&broker, &["queue", "list", "--json"]), "", "{rights:?}");
+        assert_eq!(run_ok(&broker, &["queue", "list", "--json"]), "", "{rights:?}");
     }
 
     broker.limit(&["--manage", "*", "--publish", "orders", "--contract", "orders"]);
@@ -374,7 +374,7 @@ fn prune_resets_what_was_taken_out_of_the_file_and_deletes_no_message() {
     let fresh = Broker::start(&[]);
     let project = shop(&file);
     apply(&broker, &project, &[]);
-    done(&broker, &["publish", "orders", r#"{"id":"o-1"}"#]);
+    run_ok(&broker, &["publish", "orders", r#"{"id":"o-1"}"#]);
     project.write("qwerq.toml", bare);
     contains_all(
         &apply(&broker, &project, &[]),
@@ -385,7 +385,7 @@ fn prune_resets_what_was_taken_out_of_the_file_and_deletes_no_message() {
         &apply(&broker, &project, &["--prune"]),
         &["- schedule nightly", "? on_expiry = ", "could delete messages"],
     );
-    done(&broker, &["consume", "orders", "-g", "billing", "-n", "1"]);
+    run_ok(&broker, &["consume", "orders", "-g", "billing", "-n", "1"]);
     apply(&broker, &project, &["--prune"]);
     apply(&fresh, &project, &[]);
     assert_eq!(setup(&broker), setup(&fresh));

@@ -2,7 +2,7 @@
 
 use super::{apply, ends, export_and_compare, shop};
 use crate::support::broker::Broker;
-use crate::support::cli::{contains_all, done};
+use crate::support::cli::{contains_all, run_ok};
 
 const TYPED: &str = "message = \"shop.v1.Order\"";
 
@@ -37,7 +37,7 @@ fn a_chain_is_created_gets_its_contracts_and_is_turned_around_in_one_run_each() 
 #[test]
 fn a_target_that_the_broker_would_refuse_is_a_mistake_and_nothing_is_changed() {
     let broker = Broker::start(&[]);
-    done(&broker, &["queue", "create", "events", "--mode", "stream"]);
+    run_ok(&broker, &["queue", "create", "events", "--mode", "stream"]);
     for (queues, says) in [
         (&[("a", "b", "")][..], "there is no such queue"),
         (&[("a", "events", "")], "it is a stream"),

@@ -5,7 +5,7 @@ use qwerq_proto::wire;
 
 use super::{ORDER, apply, ends, queue, setup, shop};
 use crate::support::broker::Broker;
-use crate::support::cli::{contains_all, done, stdout};
+use crate::support::cli::{contains_all, run_ok, stdout};
 
 fn with_field(field: &str) -> String {
     ORDER.replace("tags = 4;", &format!("tags = 4; {field};"))
@@ -18,11 +18,11 @@ fn the_previous_file_rolls_back_and_waiting_messages_stay_readable() {
     apply(&broker, &project, &[]);
     project.write("order.proto", &with_field("string note = 5"));
     apply(&broker, &project, &[]);
-    done(&broker, &["publish", "orders", r#"{"id":"a","note":"fragile"}"#]);
+    run_ok(&broker, &["publish", "orders", r#"{"id":"a","note":"fragile"}"#]);
 
     project.write("order.proto", ORDER);
     contains_all(&apply(&broker, &project, &[]), &["version 1 becomes active again"]);
-    contains_all(&done(&broker, &["peek", "orders"]), &["fragile"]);
+    contains_all(&run_ok(&broker, &["peek", "orders"]), &["fragile"]);
 
     project.write("order.proto", &with_field("int64 weight = 5"));
     contains_all(&ends(1, &broker, &project, &["apply"]), &["version 2: string note = 5"]);
@@ -42,7 +42,7 @@ fn a_start_skips_only_what_has_drifted_and_status_shows_it() {
     newer.write("order.proto", &with_field("string note = 5"));
     apply(&broker, &newer, &[]);
     for _ in 0..2 {
-        done(&broker, &["publish", "orders", r#"{"id":"a","total_cents":5}"#]);
+        run_ok(&broker, &["publish", "orders", r#"{"id":"a","total_cents":5}"#]);
     }
     let before = setup(&broker);
 

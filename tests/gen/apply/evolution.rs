@@ -4,7 +4,7 @@
 use super::{all_outputs, command, ends, queue};
 use crate::support::broker::Broker;
 use crate::support::child::Finish;
-use crate::support::cli::done;
+use crate::support::cli::run_ok;
 use crate::support::project::{NOBODY, Project};
 use crate::support::rng::Rng;
 
@@ -111,8 +111,8 @@ fn check(seed: u64) {
         ends(0, &broker, &history[0].check_out(team), &["apply"]);
         // The offline check assumes that a queue has held messages, which fixes its mode.
         let created = format!("{team}.Created");
-        done(&broker, &["publish", &created, "--body", "{}"]);
-        done(&broker, &["queue", "purge", &created, "--yes"]);
+        run_ok(&broker, &["publish", &created, "--body", "{}"]);
+        run_ok(&broker, &["queue", "purge", &created, "--yes"]);
         consumer.ok(&broker.broker(), &[]);
     }
 

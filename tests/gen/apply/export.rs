@@ -4,7 +4,7 @@ use qwerq::{Client, NewSchema, SourceFile};
 
 use super::{apply, ends, export_and_compare, setup, shop};
 use crate::support::broker::Broker;
-use crate::support::cli::{contains_all, done};
+use crate::support::cli::{contains_all, run_ok};
 use crate::support::project::{Project, broker_with_examples};
 
 #[test]
@@ -145,8 +145,8 @@ fn dead_letter_queues_and_pauses_are_left_out_with_a_note() {
 fn the_defaults_of_both_brokers_do_not_change_the_options() {
     let broker = Broker::start(&["--max-deliveries", "9"]);
     let other = Broker::start(&["--delay", "1s", "--schema-mode", "strict"]);
-    done(&broker, &["queue", "create", "jobs"]);
-    done(&broker, &["queue", "create", "events", "--mode", "stream", "--on-full", "reject"]);
+    run_ok(&broker, &["queue", "create", "jobs"]);
+    run_ok(&broker, &["queue", "create", "events", "--mode", "stream", "--on-full", "reject"]);
     let (export, _) = export_and_compare(&broker);
     ends(0, &broker, &export, &["export", "--all-options", "--force"]);
     apply(&other, &export, &[]);

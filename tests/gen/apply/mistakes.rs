@@ -2,7 +2,7 @@
 
 use super::{apply, ends, shop, trail};
 use crate::support::broker::Broker;
-use crate::support::cli::{contains_all, done};
+use crate::support::cli::{contains_all, run_ok};
 
 /// It comes first in each file, and must not be created.
 const GOOD: &str = "[[queue]]\nname = \"good\"\n[[queue.group]]\nname = \"g\"\n";
@@ -73,8 +73,8 @@ const CASES: &[(&[&str], &str)] = &[
 fn each_mistake_has_its_line_and_advice_and_changes_nothing() {
     let broker = Broker::start(&[]);
     let project = shop("");
-    done(&broker, &["queue", "create", "there"]);
-    done(&broker, &["publish", "there", "--body", "a"]);
+    run_ok(&broker, &["queue", "create", "there"]);
+    run_ok(&broker, &["publish", "there", "--body", "a"]);
     let before = trail(&broker);
     for (parts, expected) in CASES {
         let file = format!("{GOOD}{}\n", parts.concat());
@@ -134,13 +134,13 @@ fn a_filter_that_would_misread_stored_messages_waits_for_an_empty_queue() {
     let broker = Broker::start(&[]);
     let project = shop(&format!("{TYPED}{GROUP}where = \"total_cents > 1\"\n"));
     apply(&broker, &project, &[]);
-    done(&broker, &["publish", "typed", r#"{"id": "a", "totalCents": 5}"#]);
+    run_ok(&broker, &["publish", "typed", r#"{"id": "a", "totalCents": 5}"#]);
     project.edit("order.proto", "int64 total_cents", "sint64 total_cents");
     project.edit("qwerq.toml", "> 1", "> 2");
     contains_all(
         &ends(1, &broker, &project, &["apply", "--force", "typed"]),
         &["qwerq.toml:6:9: ", "would misread", "when the queue is empty"],
     );
-    done(&broker, &["queue", "purge", "typed", "--yes"]);
+    run_ok(&broker, &["queue", "purge", "typed", "--yes"]);
     apply(&broker, &project, &["--force", "typed"]);
 }

@@ -39,7 +39,7 @@ use qwerq::Client;
 
 use crate::support::broker::Broker;
 use crate::support::child::Finish;
-use crate::support::cli::{done, stderr, stdout};
+use crate::support::cli::{run_ok, stderr, stdout};
 use crate::support::project::Project;
 
 const ORDER: &str = "syntax = \"proto3\";\npackage shop.v1;\nimport \
@@ -146,5 +146,5 @@ fn setup(broker: &Broker) -> BTreeMap<String, String> {
 
 /// The audit trail, which has every change.
 fn trail(broker: &Broker) -> String {
-    done(broker, &["audit", "--json"])
+    run_ok(broker, &["audit", "--json"])
 }

@@ -2,7 +2,7 @@
 
 use super::{apply, ends, queue, shop};
 use crate::support::broker::Broker;
-use crate::support::cli::{contains_all, done};
+use crate::support::cli::{contains_all, run_ok};
 use crate::support::project::Project;
 
 const KEYS: &str = "lane_by = 'customer.id'\nrules = 'enforce'\nretry_backoff = '1s..1h'\n\
@@ -22,7 +22,7 @@ fn the_offline_check_reports_the_same_errors_as_apply() {
     let base = project();
     apply(&broker, &base, &[]);
     // Without a broker, the check assumes that a queue has held messages.
-    done(&broker, &["publish", "log", "--body", "a"]);
+    run_ok(&broker, &["publish", "log", "--body", "a"]);
     let against = base.path("").display().to_string();
     let check = ["contract", "breaking", "--against", &against, "--annotations", "github"];
     ends(0, &broker, &project(), &check);

@@ -11,7 +11,7 @@ use qwerq_proto::{FRAME_HEADER_BYTES, Opcode};
 use super::{apply, command, ends, setup, shop};
 use crate::support::broker::Broker;
 use crate::support::child::Finish;
-use crate::support::cli::{contains_all, done, json_lines};
+use crate::support::cli::{contains_all, json_lines, run_ok};
 use crate::support::patience::until;
 use crate::support::project::Project;
 
@@ -119,7 +119,7 @@ fn the_old_lane_field_filter_and_body_make_way_for_a_contract_that_the_new_ones_
     interrupt_everywhere(&broker, 6, prepare, check);
 
     let project = prepare("kept");
-    done(&broker, &["schedule", "pause", "s", "-q", "kept"]);
+    run_ok(&broker, &["schedule", "pause", "s", "-q", "kept"]);
     contains_all(
         &apply(&broker, &project, &["--force", "kept"]),
         &["the group is paused for the moment", "deleted and created again"],
@@ -167,7 +167,7 @@ fn the_first_groups_of_a_queue_miss_no_message_that_waits() {
         let head = format!("[[queue]]\nname = \"{queue}\"\nmessage = \"M\"\n");
         let project = project(OLD, &head);
         ends(0, &broker, &project, &["apply"]);
-        done(&broker, &["publish", queue, r#"{"tenant": "us"}"#]);
+        run_ok(&broker, &["publish", queue, r#"{"tenant": "us"}"#]);
         let group =
             |name| format!("[[queue.group]]\nname = \"{name}\"\nwhere = \"tenant == '{name}'\"\n");
         project.write(
@@ -228,7 +228,7 @@ fn gen_push_creates_a_declared_stream_as_a_stream_or_not_at_all() {
         &ends(1, &broker, &project, &["gen", "push"]),
         &["`manage`", "must be created as a stream"],
     );
-    assert_eq!(done(&broker, &["queue", "list", "--json"]), "");
+    assert_eq!(run_ok(&broker, &["queue", "list", "--json"]), "");
     broker.limit(&["--contract", "*", "--manage", "*"]);
     ends(0, &broker, &project, &["gen", "push"]);
     ends(0, &broker, &project, &["apply", "--dry-run"]);
@@ -240,7 +240,7 @@ fn a_queue_refuses_new_groups_only_after_the_declared_ones_exist() {
     let project = Project::new(
         "[[queue]]\nname = \"q\"\ngroups = \"declared\"\n[[queue.group]]\nname = \"g\"\n",
     );
-    done(&broker, &["queue", "create", "q"]);
+    run_ok(&broker, &["queue", "create", "q"]);
     apply(&broker, &project, &[]);
     let newest_first = json_lines(&broker, &["audit", "--json"]);
     assert_eq!(
@@ -256,7 +256,7 @@ fn groups_that_all_begin_later_leave_the_older_messages_in_the_queue() {
     let broker = Broker::start(&[]);
     let project = Project::new(&format!("[[queue]]\nname = \"q\"\n{groups}"));
     for payload in ["first", "second"] {
-        done(&broker, &["publish", "q", payload]);
+        run_ok(&broker, &["publish", "q", payload]);
     }
     apply(&broker, &project, &[]);
     assert_eq!(json_lines(&broker, &["queue", "list", "--json"])[0]["depth"], 2);

@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::{apply, ends, export_and_compare, queue, setup, shop, trail};
 use crate::support::broker::Broker;
-use crate::support::cli::{contains_all, done, fails, json_lines, words};
+use crate::support::cli::{contains_all, fails, json_lines, run_ok, words};
 use crate::support::project::Project;
 use crate::support::raw::Raw;
 
@@ -45,7 +45,7 @@ fn exported(broker: &Broker) -> String {
 }
 
 fn token(broker: &Broker, flags: &str) -> String {
-    done(broker, &words(&format!("token create ci {flags}"))).trim().to_owned()
+    run_ok(broker, &words(&format!("token create ci {flags}"))).trim().to_owned()
 }
 
 #[test]
@@ -78,10 +78,10 @@ fn the_owner_declares_a_stream_after_a_worker_has_created_its_queue() {
     apply(&fresh, &owner, &[]);
     assert_eq!(info(&broker, "orders")["options"], info(&fresh, "orders")["options"]);
 
-    done(&broker, &["publish", "orders", "--body", r#"{"id": "a"}"#]);
+    run_ok(&broker, &["publish", "orders", "--body", r#"{"id": "a"}"#]);
     let delivered = worker.take_one();
     worker.ack(&delivered);
-    contains_all(&done(&broker, &["peek", "orders"]), &["\"a\""]);
+    contains_all(&run_ok(&broker, &["peek", "orders"]), &["\"a\""]);
     owner.edit("qwerq.toml", "'stream'", "'queue'");
     contains_all(&ends(1, &broker, &owner, &["apply"]), &["cannot become a queue"]);
 }
@@ -131,16 +131,16 @@ fn owners_are_shown_and_exported_and_need_no_new_format() {
     apply(&broker, &orders("owner = 'team-a'", "group = [{ name = 'audit' }]"), &[]);
 
     for command in ["contract list", "queue info orders", "group list -q orders"] {
-        contains_all(&done(&broker, &words(command)), &["team-a"]);
+        contains_all(&run_ok(&broker, &words(command)), &["team-a"]);
     }
     for page in ["/contracts", "/queues/orders", "/api/v1/queues/orders"] {
         contains_all(&broker.get(page).1, &["team-a"]);
     }
     contains_all(&export_and_compare(&broker).0.read("qwerq.toml"), &["owner = \"team-a\""]);
-    contains_all(&done(&broker, &["status"]), &["data: format 8"]);
+    contains_all(&run_ok(&broker, &["status"]), &["data: format 8"]);
 
-    done(&broker, &words("group delete audit -q orders"));
-    done(&broker, &words("group create audit -q orders"));
+    run_ok(&broker, &words("group delete audit -q orders"));
+    run_ok(&broker, &words("group create audit -q orders"));
     assert_eq!(info(&broker, "orders")["groups"][0]["owner"], Value::Null);
 }
 
@@ -192,7 +192,7 @@ fn a_token_for_one_group_applies_that_group_and_nothing_else() {
     let consumer = Project::new(&format!("owner = 'billing'\n{CONSUMER}"));
     ends(0, &broker, &consumer, &words(&with_token("apply")));
     apply(&broker, &orders("owner = 'shop'", "group = [{ name = 'audit' }]"), &[]);
-    contains_all(&done(&broker, &["status"]), &["data: format 11, for release 0.1.3"]);
+    contains_all(&run_ok(&broker, &["status"]), &["data: format 11, for release 0.1.3"]);
 
     let before = exported(&broker);
     for command in [
@@ -215,7 +215,7 @@ fn a_token_for_one_group_applies_that_group_and_nothing_else() {
     assert_eq!(exported(&broker), before);
 
     for command in ["pause billing", "resume billing", "delete billing"] {
-        done(&broker, &words(&with_token(&format!("group {command} -q orders"))));
+        run_ok(&broker, &words(&with_token(&format!("group {command} -q orders"))));
     }
 }
 
@@ -229,8 +229,8 @@ fn a_token_with_only_contract_registers_under_its_name_but_records_no_owner() {
     let version = json_lines(&broker, &words("contract history orders --json")).remove(0);
     assert_eq!(version["token"], "ci");
     assert!(!version["registered_by"].to_string().contains("token"));
-    contains_all(&done(&broker, &words("contract history orders")), &["TOKEN", " ci"]);
-    assert!(!done(&broker, &["status"]).contains("0.1.3 and later"));
+    contains_all(&run_ok(&broker, &words("contract history orders")), &["TOKEN", " ci"]);
+    assert!(!run_ok(&broker, &["status"]).contains("0.1.3 and later"));
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use super::{apply, ends, export_and_compare, shop};
 use crate::support::broker::Broker;
-use crate::support::cli::{contains_all, done, json_lines};
+use crate::support::cli::{contains_all, json_lines, run_ok};
 
 const FILE: &str = r#"from = "."
 
@@ -20,7 +20,7 @@ fn records_and_results_are_applied_and_exported() {
     let broker = Broker::start(&[]);
     let project = shop(FILE);
     // The field can only be named after the contract.
-    done(&broker, &["queue", "create", "orders"]);
+    run_ok(&broker, &["queue", "create", "orders"]);
     contains_all(
         &apply(&broker, &project, &[]),
         &["result = \"shop.v1.Customer\"", "find_by = \"customer.id\""],
@@ -36,8 +36,8 @@ fn a_plan_says_that_it_erases_records_and_prune_erases_none() {
     let broker = Broker::start(&[]);
     let project = shop(FILE);
     apply(&broker, &project, &[]);
-    done(&broker, &["publish", "orders", r#"{"id":"a"}"#]);
-    done(&broker, &["consume", "orders", "-n", "1"]);
+    run_ok(&broker, &["publish", "orders", r#"{"id":"a"}"#]);
+    run_ok(&broker, &["consume", "orders", "-n", "1"]);
     project.edit("qwerq.toml", "\"7d\"", "\"none\"");
     contains_all(
         &ends(4, &broker, &project, &["apply", "--dry-run"]),

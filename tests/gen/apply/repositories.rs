@@ -4,7 +4,7 @@ use std::fs;
 
 use super::{all_outputs, apply, ends, queue, shop};
 use crate::support::broker::Broker;
-use crate::support::cli::{contains_all, done};
+use crate::support::cli::{contains_all, run_ok};
 use crate::support::project::{NOBODY, Project};
 
 /// A team whose queue and package have its name, and whose file is `events.proto`.
@@ -75,7 +75,7 @@ fn verify_follows_subsets_and_retirement_with_a_consumers_token() {
     let broker = Broker::protected(&[]);
     let owner = shop(&queue("orders", "shop.v1.Order"));
     apply(&broker, &owner, &[]);
-    let token = done(&broker, &["token", "create", "billing", "--consume", "orders"]);
+    let token = run_ok(&broker, &["token", "create", "billing", "--consume", "orders"]);
     let run = |exit, project: &Project, args: &[&str]| {
         ends(exit, &broker, project, &[&["gen"], args, &["--auth-token", token.trim()]].concat())
     };
@@ -92,7 +92,7 @@ fn verify_follows_subsets_and_retirement_with_a_consumers_token() {
     apply(&broker, &owner, &["--force", "orders"]);
     run(4, &reads_id, &["verify"]);
     contains_all(&run(5, &reads_total, &["verify"]), &["break: shop.v1.Order.total_cents"]);
-    done(&broker, &["contract", "retire", "orders", "--version", "1"]);
+    run_ok(&broker, &["contract", "retire", "orders", "--version", "1"]);
     contains_all(&run(5, &reads_id, &["verify"]), &["is retired"]);
 }
 

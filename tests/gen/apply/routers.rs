@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::{all_outputs, apply, ends, export_and_compare, queue};
 use crate::support::broker::Broker;
-use crate::support::cli::{contains_all, done, fails, json_lines, stderr, words};
+use crate::support::cli::{contains_all, fails, json_lines, run_ok, stderr, words};
 use crate::support::project::{NOBODY, Project};
 
 const MESSAGES: &str = "syntax = 'proto3';
@@ -107,8 +107,8 @@ fn overrides_apply_key_by_key_in_either_order_and_survive_an_export() {
 #[test]
 fn a_renamed_rpc_keeps_its_jobs_and_a_rollback_restores_it() {
     let (broker, project) = applied(&[ROUTER, OVERRIDE].concat());
-    done(&broker, &words("publish photos.erase {}"));
-    done(&broker, &words("publish photos.erase {} --delay 1h"));
+    run_ok(&broker, &words("publish photos.erase {}"));
+    run_ok(&broker, &words("publish photos.erase {} --delay 1h"));
     project.edit("photos.proto", "Erase", "Destroy");
     let warning = "photos.erase has no rpc any more, but still has 2 waiting jobs and 1 active";
     let plan = ends(4, &broker, &project, &words("apply --dry-run"));
@@ -133,7 +133,7 @@ fn a_renamed_rpc_keeps_its_jobs_and_a_rollback_restores_it() {
 #[test]
 fn a_renamed_service_keeps_its_queues_if_it_keeps_the_prefix() {
     let (broker, project) = applied(ROUTER);
-    done(&broker, &words("publish photos.erase {}"));
+    run_ok(&broker, &words("publish photos.erase {}"));
     project.edit("photos.proto", "Photos", "Pictures");
     project.edit("photos.proto", "rpc Sweep", "//");
     project.edit("qwerq.toml", "Photos", "Pictures");
@@ -194,7 +194,7 @@ fn another_repository_generates_the_same_router_with_a_publishers_token() {
     let broker = Broker::protected(&[]);
     let owner = photos(&(all_outputs() + ROUTER));
     ends(0, &broker, &owner, &words("gen push --record"));
-    let token = done(&broker, &words("token create web --publish photos.*"));
+    let token = run_ok(&broker, &words("token create web --publish photos.*"));
     let user = Project::new(&all_outputs());
     ends(0, &broker, &user, &["gen", "--auth-token", token.trim()]);
     assert_eq!(locked_jobs(&user).len(), 3);
@@ -222,32 +222,32 @@ fn commands_pause_resume_and_count_a_whole_router() {
     let dead_letters = "dead_letter_queue = 'photos.failed'\n[[queue]]\nname = 'photos.failed'\n";
     let (broker, _) = applied(&[ROUTER, SHARED, dead_letters].concat());
     for queue in ["photos.resize", "photos.erase", "photos.failed"] {
-        done(&broker, &["publish", queue, "{}"]);
+        run_ok(&broker, &["publish", queue, "{}"]);
     }
 
-    contains_all(&done(&broker, &words("queue pause photos")), &["router photos", "3 job types"]);
+    contains_all(&run_ok(&broker, &words("queue pause photos")), &["router photos", "3 job types"]);
     let router = info(&broker, "photos");
     assert_eq!(json!([router["paused"], router["depth"], router["dead"]]), json!([true, 2, 1]));
-    contains_all(&done(&broker, &words("group pause photos -g workers")), &["3 job types"]);
+    contains_all(&run_ok(&broker, &words("group pause photos -g workers")), &["3 job types"]);
     contains_all(&fails(&broker, 1, &words("group pause photos -g nobody")), &["photos.sweep"]);
 
-    done(&broker, &words("queue create photos"));
+    run_ok(&broker, &words("queue create photos"));
     for command in ["pause", "info", "resume"] {
         let output = broker.run(&["queue", command, "photos"]);
         assert!(output.status.success(), "{output:?}");
         contains_all(&stderr(&output), &["both a queue and a job router", "--router"]);
     }
 
-    contains_all(&done(&broker, &words("queue info photos --router")), &["3 of 3 job types"]);
-    done(&broker, &words("queue resume photos --router"));
-    assert!(!done(&broker, &words("queue info photos --router")).contains("PAUSED"));
+    contains_all(&run_ok(&broker, &words("queue info photos --router")), &["3 of 3 job types"]);
+    run_ok(&broker, &words("queue resume photos --router"));
+    assert!(!run_ok(&broker, &words("queue info photos --router")).contains("PAUSED"));
 }
 
 #[test]
 fn a_router_in_place_of_a_queue_is_refused_with_its_job_queues() {
     let broker = Broker::protected(&[]);
     apply(&broker, &photos(ROUTER), &[]);
-    let token = done(&broker, &words("token create web --publish *"));
+    let token = run_ok(&broker, &words("token create web --publish *"));
     let as_publisher = format!("publish photos hello --auth-token {}", token.trim());
     for command in [as_publisher.as_str(), "publish photos --hex 00", "dlq list photos"] {
         let error = fails(&broker, 1, &words(command));
@@ -255,9 +255,9 @@ fn a_router_in_place_of_a_queue_is_refused_with_its_job_queues() {
         assert!(!error.contains("queue create"), "{error}");
     }
 
-    done(&broker, &words("publish photo hello"));
-    done(&broker, &words("queue create photos"));
-    done(&broker, &words(&as_publisher));
+    run_ok(&broker, &words("publish photo hello"));
+    run_ok(&broker, &words("queue create photos"));
+    run_ok(&broker, &words(&as_publisher));
 }
 
 #[test]
@@ -305,7 +305,7 @@ async fn apply_names_the_consumers_that_cannot_read_a_new_oneof_member() {
 fn a_plan_states_what_job_types_share_once() {
     let (broker, project) = applied(&[ROUTER, SHARED].concat());
     for job in ["resize", "erase", "sweep"] {
-        done(&broker, &["group", "create", "extra", "-q", &format!("photos.{job}")]);
+        run_ok(&broker, &["group", "create", "extra", "-q", &format!("photos.{job}")]);
     }
     project.edit("qwerq.toml", "max_deliveries = 10", "max_deliveries = 11");
     project.edit("messages.proto", "string id = 1;", "string id = 1; string album = 2;");
@@ -327,6 +327,6 @@ fn a_renamed_job_type_gets_the_command_that_stops_its_schedule() {
 
     let command = "schedule delete yearly -q photos.erase";
     contains_all(&apply(&broker, &project, &["--prune"]), &[&format!("`qwer-q {command}`")]);
-    done(&broker, &words(command));
+    run_ok(&broker, &words(command));
     assert!(!apply(&broker, &project, &[]).contains("warning"));
 }

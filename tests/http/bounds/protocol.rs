@@ -161,7 +161,7 @@ fn send(broker: &Broker, secret: &str, opcode: Opcode, payload: &[u8]) -> usize 
 
     // The broker may close the connection at any time.
     raw.write(&frame);
-    raw.offer(Opcode::ClusterStatus, Some(2), &wire::ClusterStatus::default());
+    raw.try_send(Opcode::ClusterStatus, Some(2), &wire::ClusterStatus::default());
     let mut longest = 0;
     while let Some(frame) = raw.next().filter(|frame| frame.request_id != Some(2)) {
         let bytes = match Opcode::from_u8(frame.opcode) {

@@ -32,7 +32,7 @@ pub(super) fn python() -> PathBuf {
 }
 
 /// A broker with contracts, streams, messages, groups and a dead letter.
-fn furnished(environment: &[(&str, &str)]) -> Broker {
+fn populated_broker(environment: &[(&str, &str)]) -> Broker {
     let broker = Broker::start_with(&[], environment);
     register_order(&broker, "orders");
     send(&broker, "PUT", "/api/v1/queues/log", &json!({"mode": "stream"})).ok();
@@ -65,7 +65,7 @@ fn furnished(environment: &[(&str, &str)]) -> Broker {
 
 #[test]
 fn asyncapi_has_a_channel_for_every_queue_and_a_schema_for_every_contract() {
-    let broker = furnished(&[]);
+    let broker = populated_broker(&[]);
     let document = get(&broker, "/api/v1/asyncapi.json").ok();
     assert_eq!(document["asyncapi"], "3.0.0");
     let channels: Vec<_> = document["channels"].as_object().expect("channels").keys().collect();
@@ -114,7 +114,7 @@ fn asyncapis_own_parser_has_nothing_against_the_document() {
         return;
     };
 
-    let broker = furnished(&[]);
+    let broker = populated_broker(&[]);
     // A type that holds itself, and one name for two types.
     let tree = json!({"files": {"t.proto": "syntax = \"proto3\"; package shop.v1; message Order { \
         map<string, Order> children = 1; }"}});
@@ -154,7 +154,7 @@ fn schemathesis_finds_no_server_error_and_no_answer_that_is_not_documented() {
         return;
     };
     let token = "s3cret";
-    let broker = furnished(&[]);
+    let broker = populated_broker(&[]);
     let folder = tempfile::tempdir().expect("a temporary directory");
     let hooks = root().join("tests/http/schemathesis");
     let checks = "not_a_server_error,status_code_conformance,content_type_conformance,response_headers_conformance,response_schema_conformance,negative_data_rejection,missing_required_header,unsupported_method,allow_header_conformance";

@@ -10,7 +10,7 @@ use super::refusals::named;
 use super::{get, register_order, send};
 use crate::rights::{self, ADMIN, CONTRACT, request, token};
 use crate::support::broker::Broker;
-use crate::support::cli::{contains_all, done, fails, json_lines};
+use crate::support::cli::{contains_all, fails, json_lines, run_ok};
 use crate::support::patience::until;
 
 fn list<'a>(history: &'a Value, name: &str) -> &'a [Value] {
@@ -76,7 +76,7 @@ fn figures_and_marks_outlive_a_restart_and_end_with_their_queue() {
         "{printed}"
     );
 
-    let table = done(&broker, &["queue", "history", "--last", "5m"]);
+    let table = run_ok(&broker, &["queue", "history", "--last", "5m"]);
     contains_all(
         &table,
         &[
@@ -93,7 +93,7 @@ fn figures_and_marks_outlive_a_restart_and_end_with_their_queue() {
 
     assert_eq!(send(&broker, "DELETE", "/api/v1/queues/orders", &json!({})).status, 204);
     get(&broker, "/api/v1/queues/orders/history").problem(404, "queue-not-found");
-    done(&broker, &["queue", "create", "orders"]);
+    run_ok(&broker, &["queue", "create", "orders"]);
     assert_eq!(
         (counts(&history(&broker)), marks(&history(&broker))),
         ([0; 3], json!([["start", null], ["start", null]]))

@@ -9,7 +9,7 @@ use super::{get, post, register_order, send};
 use crate::support::broker::Broker;
 use crate::support::certificates::Certificates;
 use crate::support::http::ask;
-use crate::support::patience::{Patient, connect, until};
+use crate::support::patience::{TimeoutReader, connect, until};
 use crate::support::raw::Raw;
 
 fn fetch(broker: &Broker, request: &Value) -> Vec<Value> {
@@ -151,9 +151,9 @@ fn a_client_that_has_closed_its_sending_side_gets_what_its_fetch_waits_for() {
     for is_encrypted in [false, true] {
         let socket = connect(broker.http);
         let patient =
-            Patient::new("the fetch is answered", socket.try_clone().expect("a descriptor"));
+            TimeoutReader::new("the fetch is answered", socket.try_clone().expect("a descriptor"));
         let mut client: Box<dyn Read> = if is_encrypted {
-            let mut client = certificates.speak(patient);
+            let mut client = certificates.wrap_tls(patient);
             client.write_all(waiting_fetch().as_bytes()).expect("the broker reads");
             client.conn.send_close_notify();
             client.flush().expect("the broker reads");
@@ -185,7 +185,7 @@ fn a_request_behind_a_waiting_fetch_is_answered() {
     client
         .write_all(b"GET /healthz HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")
         .expect("the broker reads");
-    let answer = answer_after_publish(&broker, Patient::new("both are answered", client));
+    let answer = answer_after_publish(&broker, TimeoutReader::new("both are answered", client));
     assert!(
         answer.matches("HTTP/1.1 200 OK\r\n").count() == 2 && answer.ends_with("ok\n"),
         "{answer}"

@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::{JSON, get, post, register_order};
 use crate::support::broker::Broker;
-use crate::support::cli::{contains_all, done};
+use crate::support::cli::{contains_all, run_ok};
 use crate::support::http::ask;
 
 #[test]
@@ -26,7 +26,7 @@ fn a_set_is_published_and_says_how_many_parts_have_ended() {
     assert_eq!(publish("pages", part("june", 0)).ok()["late"], true);
 
     publish("pages", part("may", 3)).problem(400, "invalid-argument");
-    done(&broker, &["consume", "pages", "-n", "2"]);
+    run_ok(&broker, &["consume", "pages", "-n", "2"]);
     let waiting = get(&broker, "/api/v1/queues/reports/delayed").ok();
     assert_eq!(
         waiting["messages"][0]["parts"],
@@ -55,8 +55,8 @@ fn a_set_is_published_and_says_how_many_parts_have_ended() {
 fn a_part_needs_both_rights_also_beside_a_message_that_breaks_the_contract() {
     let broker = Broker::start(&[]);
     register_order(&broker, "pages");
-    done(&broker, &["queue", "update", "pages", "--on-invalid", "dlq"]);
-    done(
+    run_ok(&broker, &["queue", "update", "pages", "--on-invalid", "dlq"]);
+    run_ok(
         &broker,
         &["publish", "reports", "may", "--delay", "1d", "--delay-key", "may", "--parts", "1"],
     );

@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::{get, post, send};
 use crate::support::broker::Broker;
-use crate::support::cli::{done, json_lines};
+use crate::support::cli::{json_lines, run_ok};
 use crate::support::http::ask;
 use crate::support::patience::until;
 use crate::support::raw::Raw;
@@ -231,7 +231,7 @@ fn a_queue_shows_its_consumers_and_its_oldest_wait() {
 
     raw.publish_payloads("mails", &[b"second"]);
     assert!(shown().1.is_some());
-    let table = done(&broker, &["queue", "list"]);
+    let table = run_ok(&broker, &["queue", "list"]);
     assert!(
         table.contains("CONTRACT  CONSUMERS  OLDEST WAIT\n") && table.ends_with("s\n"),
         "{table}"

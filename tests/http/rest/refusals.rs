@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::{JSON, get, post, register_order, send};
 use crate::rights::{self, ADMIN, request, token};
 use crate::support::broker::Broker;
-use crate::support::cli::{contains_all, done, fails, json_lines};
+use crate::support::cli::{contains_all, fails, json_lines, run_ok};
 use crate::support::http::ask;
 use crate::support::patience::until;
 use crate::support::raw::Raw;
@@ -45,7 +45,7 @@ fn rows(broker: &Broker, queue: &str) -> Value {
 fn refusals_are_folded_by_client_code_and_field() {
     let broker = Broker::start(&[]);
     register_order(&broker, "orders");
-    contains_all(&done(&broker, &["queue", "refusals", "orders"]), &["orders has no refusals"]);
+    contains_all(&run_ok(&broker, &["queue", "refusals", "orders"]), &["orders has no refusals"]);
     let mut shop = named(&broker, "shop");
     let mut till = named(&broker, "till\x1b[2J\n");
     shop.publish_payloads("orders", &[WRONG_ID, b"", WRONG_ID, b"\x12\x00"]);
@@ -66,7 +66,7 @@ fn refusals_are_folded_by_client_code_and_field() {
     );
     assert!(listed[0]["first_at"].as_str() <= listed[1]["last_at"].as_str(), "{listed:?}");
 
-    let shown = done(&broker, &["queue", "refusals", "-q", "orders"]);
+    let shown = run_ok(&broker, &["queue", "refusals", "-q", "orders"]);
     contains_all(
         &shown,
         &[
@@ -130,7 +130,7 @@ fn json_that_rest_refuses_is_listed_without_its_indexes_and_keys() {
 #[test]
 fn full_queues_large_messages_and_missing_queues_are_listed() {
     let broker = Broker::start(&["--auto-create", "false"]);
-    done(&broker, &["queue", "create", "jobs", "--max-messages", "1"]);
+    run_ok(&broker, &["queue", "create", "jobs", "--max-messages", "1"]);
     let mut shop = named(&broker, "shop");
     let large = vec![b'x'; 8 << 20];
     shop.publish_payloads("jobs", &[b"1", b"2", b"3", &large]);
@@ -152,7 +152,7 @@ fn full_queues_large_messages_and_missing_queues_are_listed() {
     assert_eq!(rows(&broker, "job299"), json!([["shop", "refused", "queue-not-found", null, 2]]));
     assert_eq!(refusals(&broker, "jobs").len(), 2, "names of no queue push out no queue");
 
-    done(&broker, &["schedule", "create", "tick", "-q", "jobs", "--every", "1s", "--body", "{}"]);
+    run_ok(&broker, &["schedule", "create", "tick", "-q", "jobs", "--every", "1s", "--body", "{}"]);
     until("the schedule is refused", || refusals(&broker, "jobs").len() == 3);
     assert_eq!(
         rows(&broker, "jobs")[0],

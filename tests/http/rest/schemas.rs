@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::{ORDER, get, post, register_order};
 use crate::support::broker::Broker;
-use crate::support::cli::{done, json_lines};
+use crate::support::cli::{json_lines, run_ok};
 use crate::support::http::ask;
 
 #[test]
@@ -265,7 +265,7 @@ fn a_service_is_registered_as_a_whole_or_not_at_all() {
 
     // Force does not remove the field that gives the lanes.
     let lane_by =
-        |path| done(&broker, &["queue", "update", "pricing.get_quote", "--lane-by", path]);
+        |path| run_ok(&broker, &["queue", "update", "pricing.get_quote", "--lane-by", path]);
     lane_by("sku");
     post(&broker, "/api/v1/schemas", &service(&broken.replace("int32 sku", "int32 article"), true))
         .problem(409, "schema-incompatible");
