@@ -1,6 +1,6 @@
-//! Accepts connections on every port. Clients may use all file descriptors but a reserve for the
-//! broker's own files. Further clients wait in the listen backlog. After a failed `accept` it backs
-//! off.
+//! Accepts connections on every port. Clients may use all file descriptors except a reserve for the
+//! broker's own files. Further clients wait in the listen backlog. After a failed `accept`, the
+//! acceptor backs off.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ const RESERVE: u64 = 64;
 /// The first and the longest backoff after a failure. It doubles each time.
 const BACKOFF: [Duration; 2] = [Duration::from_millis(50), Duration::from_secs(1)];
 
-/// How often the log says that connections wait.
+/// The minimum interval between warnings that clients cannot connect.
 const WARN_INTERVAL: Duration = Duration::from_secs(60);
 
 /// File descriptors for clients' connections, on all ports together.
@@ -26,8 +26,8 @@ const WARN_INTERVAL: Duration = Duration::from_secs(60);
 pub struct Descriptors(Arc<Semaphore>);
 
 impl Descriptors {
-    /// As many as this process may have, less the reserve. A limit that is lower than that leaves a
-    /// few.
+    /// Creates a pool with the process's file limit, minus the reserve. Under a very low limit,
+    /// clients still get a quarter of the descriptors.
     #[must_use]
     pub fn of_process() -> Descriptors {
         let most = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
@@ -37,18 +37,18 @@ impl Descriptors {
         )))
     }
 
-    /// Whether all are in use.
+    /// Returns whether all descriptors are in use.
     #[must_use]
     pub fn are_short(&self) -> bool {
         self.0.available_permits() == 0
     }
 
-    /// Waits for one.
+    /// Waits for a free descriptor.
     pub async fn take(&self) -> OwnedSemaphorePermit {
         Arc::clone(&self.0).acquire_owned().await.expect("nobody closes the semaphore")
     }
 
-    /// One, without waiting. `None`: all are in use.
+    /// Takes a descriptor without waiting, or returns `None` if all are in use.
     #[must_use]
     pub fn try_take(&self) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.0).try_acquire_owned().ok()
@@ -61,27 +61,27 @@ pub struct Acceptor<'a> {
     listener: &'a TcpListener,
     /// The kind of peers, for the log.
     who: &'static str,
-    /// `None`: the connections are not limited.
+    /// The pool that limits the number of connections, if there is a limit.
     descriptors: Option<Descriptors>,
-    /// After a failure: the length and the end of the backoff.
+    /// The length and the end of the current backoff, after a failed `accept`.
     backoff: Option<(Duration, Instant)>,
     said: Option<Instant>,
 }
 
-/// A connection that has come in.
+/// An accepted connection.
 #[derive(Debug)]
 pub struct Accepted {
     /// The connection.
     pub socket: TcpStream,
     /// The client's address.
     pub address: SocketAddr,
-    /// To be kept for as long as the socket is open.
+    /// The descriptor permit. Keep it for as long as the socket is open.
     pub descriptor: Option<OwnedSemaphorePermit>,
 }
 
 impl Acceptor<'_> {
-    /// Accepts from `listener`. `who` names its clients in the log. Without `descriptors` the
-    /// connections are not limited.
+    /// Creates an acceptor for `listener`. `peers` names its clients in the log. Without
+    /// `descriptors`, the number of connections is unlimited.
     pub fn new<'a>(
         listener: &'a TcpListener,
         who: &'static str,
@@ -90,7 +90,7 @@ impl Acceptor<'_> {
         Acceptor { listener, who, descriptors, backoff: None, said: None }
     }
 
-    /// The next connection. It is cancel safe.
+    /// Waits for the next connection. This method is cancel safe.
     pub async fn next(&mut self) -> Accepted {
         loop {
             let descriptor = match self.descriptors.clone() {
@@ -115,7 +115,8 @@ impl Acceptor<'_> {
                     return Accepted { socket, address, descriptor };
                 }
                 Err(error) => {
-                    // Out of file descriptors or memory, mostly; a connection that ends makes room.
+                    // Usually the process is out of descriptors or memory, until a connection
+                    // closes.
                     let backoff =
                         self.backoff.map_or(BACKOFF[0], |(last, _)| (last * 2).min(BACKOFF[1]));
                     self.backoff = Some((backoff, Instant::now() + backoff));

@@ -9,14 +9,14 @@
 /// CRC-32C's polynomial, reflected.
 const POLYNOMIAL: u32 = 0x82f6_3b78;
 
-/// Longest data in which a bit is looked for.
+/// The maximum data length that is searched for a flipped bit.
 const BYTES_MAX: usize = 4 << 20;
 
-/// Longest data whose checksum can be [`joined`] to another one.
+/// The maximum data length whose checksum can be [`joined`] to another one.
 const JOINED_BYTES_MAX: usize = 4 << 10;
 
-/// What a checksum is multiplied by when so many bytes follow: x to the power of their bits. The
-/// highest bit stands for 1.
+/// `POWERS[n]` is the factor for a checksum that `n` more bytes follow: x to the power of `8 * n`.
+/// The highest bit represents 1.
 static POWERS: [u32; JOINED_BYTES_MAX + 1] = {
     let mut powers = [1 << 31; JOINED_BYTES_MAX + 1];
     let mut bit = 1;
@@ -31,15 +31,15 @@ static POWERS: [u32; JOINED_BYTES_MAX + 1] = {
     powers
 };
 
-/// The checksum of two pieces in a row, from their own checksums and the length of the second.
-/// `None`: that piece is too long. `crc32c::crc32c_combine` does the same, but takes longer than
-/// reading the data.
+/// Computes the checksum of two concatenated pieces from their checksums and the length of the
+/// second. Returns `None` if the second piece is too long. `crc32c::crc32c_combine` does the same,
+/// but takes longer than reading the data.
 #[must_use]
 pub(crate) fn joined(first: u32, second: u32, second_bytes: usize) -> Option<u32> {
     POWERS.get(second_bytes).map(|power| product(first, *power) ^ second)
 }
 
-/// The product of two polynomials, modulo that of the CRC.
+/// Multiplies two polynomials modulo the CRC polynomial.
 fn product(left: u32, right: u32) -> u32 {
     // An integer product of every fourth bit leaves room for its carries, which are masked away.
     const BITS: u64 = 0x1111_1111_1111_1111;
@@ -59,17 +59,17 @@ fn product(left: u32, right: u32) -> u32 {
 pub(crate) enum Flipped {
     /// In the data.
     Data {
-        /// Which byte.
+        /// The index of the byte.
         byte: usize,
-        /// What to XOR it with.
+        /// The mask that corrects it by XOR.
         mask: u8,
     },
     /// In the checksum; the data is right.
     Checksum,
 }
 
-/// The bit that was flipped in data of `bytes` bytes, or in its checksum; `None` when it was more
-/// than one.
+/// Locates a single flipped bit in data of `bytes` bytes, or in its checksum. Returns `None` if no
+/// single bit explains the difference, or if the data is too long to search.
 #[must_use]
 pub(crate) fn flipped_bit(stored: u32, computed: u32, bytes: usize) -> Option<Flipped> {
     let difference = stored ^ computed;
@@ -89,8 +89,8 @@ pub(crate) fn flipped_bit(stored: u32, computed: u32, bytes: usize) -> Option<Fl
     None
 }
 
-/// `data` as it was written, if one bit of it or of its checksum is wrong. `computed` covers
-/// `data`, and may cover other bytes before it.
+/// Returns the original `data` if exactly one bit of it or of its checksum is wrong. `computed`
+/// covers `data`, and may cover other bytes before it.
 #[must_use]
 pub(crate) fn corrected(data: &[u8], stored: u32, computed: u32) -> Option<Vec<u8>> {
     let flipped = flipped_bit(stored, computed, data.len())?;
@@ -101,7 +101,7 @@ pub(crate) fn corrected(data: &[u8], stored: u32, computed: u32) -> Option<Vec<u
     Some(data)
 }
 
-/// What a change of the CRC was one byte earlier.
+/// Returns the CRC difference as it was one byte earlier.
 fn retreat(change: u32) -> u32 {
     (0..8).fold(change, |change, _| {
         if change >> 31 == 1 { (change ^ POLYNOMIAL) << 1 | 1 } else { change << 1 }

@@ -12,8 +12,8 @@ use qwerq_core::{Millis, State};
 
 use crate::runtime;
 
-/// A smaller change of the offset is no step. Reading two clocks takes less, and a gradual
-/// correction moves both clocks.
+/// The smallest change of the offset that counts as a clock step. Reading two clocks takes less,
+/// and a gradual correction moves both clocks.
 pub(crate) const STEP_MS: u64 = 100;
 
 /// A wait does not count the time that the machine sleeps, so the shard reads the logical clock at
@@ -29,14 +29,14 @@ pub(crate) enum StartTime {
     Wall(Millis),
 }
 
-/// Gives `now`.
+/// Provides logical time, and converts between it and wall-clock time.
 #[derive(Debug, Clone)]
 pub(crate) struct Clock {
-    /// What the steady clock showed at `base`.
+    /// The steady clock's reading at logical time `base`.
     started: Duration,
     base: Millis,
-    /// By logical time: from then on the wall clock was so many milliseconds ahead. There is one
-    /// for each time.
+    /// The offsets of the wall clock, sorted by logical time. Each entry holds a time, and how many
+    /// milliseconds the wall clock was ahead from then on. The entries cover all times.
     ahead: Vec<(Millis, i64)>,
 }
 
@@ -78,23 +78,24 @@ impl Clock {
         self.base + millis(runtime::steady().saturating_sub(self.started))
     }
 
-    /// What the wall clock shows.
+    /// Returns the current wall-clock time.
     pub(crate) fn wall(&self) -> Millis {
         self.wall_at(self.now())
     }
 
-    /// What the wall clock showed at a logical time, or will show.
+    /// Converts a past or future logical time to wall-clock time.
     pub(crate) fn wall_at(&self, at: Millis) -> Millis {
         let known = self.ahead.partition_point(|(since, _)| *since <= at);
         at.saturating_add_signed(self.ahead[known - 1].1)
     }
 
-    /// When the wall clock will show a time, if nobody sets it meanwhile.
+    /// Converts a future wall-clock time to logical time, assuming that nobody sets the clock in
+    /// between.
     pub(crate) fn when(&self, wall: Millis) -> Millis {
         wall.saturating_add_signed(-self.is_ahead())
     }
 
-    /// When the wall clock first showed a time, or a later one.
+    /// Returns the first logical time at which the wall clock showed `wall` or later.
     pub(crate) fn since(&self, wall: Millis) -> Millis {
         let ends = self.ahead.iter().skip(1).map(|(since, _)| *since).chain([Millis::MAX]);
         let mut shown = self
@@ -110,7 +111,8 @@ impl Clock {
         Duration::from_millis(at.saturating_sub(self.now())).min(LOOK_AGAIN)
     }
 
-    /// Lets logical time pass at once. It is as if the wall clock had been set back by as much.
+    /// Advances logical time immediately, as if the wall clock had been set back by the same
+    /// amount.
     #[cfg(test)]
     pub(crate) fn skip(&mut self, ms: Millis) {
         self.base += ms;
@@ -180,7 +182,8 @@ mod tests {
         let next = Clock::starting(later, &[(later, ahead)], later + HOUR + 7);
         assert_eq!(next.base, later + 7, "the next run goes on with the same distance");
 
-        // What was shown is found again; what never was is where the clock was set.
+        // A time that the wall clock showed maps back to its logical time. A skipped time maps to
+        // the moment of the step.
         for clock in [clock, next] {
             assert_eq!(
                 (clock.since(first), clock.since(later + HOUR), clock.since(first + HOUR / 2)),
@@ -199,7 +202,7 @@ mod tests {
             (now + 1, 9 * HOUR + 1, set - 1)
         );
         assert_eq!(clock.since(set + 7), set + 7 + HOUR, "the clock will show it in an hour");
-        // It is right again, or another node's is.
+        // The clock has been corrected, or this is another node with a correct clock.
         assert_eq!(Clock::starting(now, &[(set, -HOUR.cast_signed())], now + 5).base, now + 5);
         // It was set while the broker was down.
         let mut clock = Clock::starting(10 * HOUR, &[], 9 * HOUR);

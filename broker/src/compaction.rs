@@ -29,13 +29,13 @@ use crate::store::{
 
 pub use crate::store::CompactionProgress;
 
-/// Why a data directory is not compacted.
+/// The reason why a data directory could not be compacted.
 #[derive(Debug, thiserror::Error)]
 pub enum CompactionError {
     /// There is nothing to compact.
     #[error("no broker has kept its data in {}; name the data directory with --data-dir", .0.display())]
     NoData(PathBuf),
-    /// A broker uses the directory, the disk has no room for a copy, or the store is damaged.
+    /// A broker is using the directory, the disk has no space for a copy, or the store is damaged.
     #[error(transparent)]
     Store(#[from] StoreError),
     /// The journal cannot be read.
@@ -43,16 +43,16 @@ pub enum CompactionError {
     Journal(#[from] JournalError),
 }
 
-/// What a compaction has done.
+/// The result of a compaction.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Compacted {
-    /// What the store and the journal took on the disk before.
+    /// The disk usage of the store and the journal before the compaction.
     pub bytes_before: u64,
-    /// What they take now.
+    /// Their disk usage afterwards.
     pub bytes_after: u64,
-    /// The format of the data now; absent for a node of a cluster, whose log stays as it was.
+    /// The new data format. Absent for a cluster node, whose log is left unchanged.
     pub format: Option<u8>,
-    /// What needs a later format than the first, the latest format first.
+    /// The data that needs a later format than the first, latest format first.
     pub needs: Vec<Need>,
 }
 
@@ -61,14 +61,14 @@ pub struct Compacted {
 pub struct Need {
     /// The format that it needs.
     pub format: u8,
-    /// What it is, for an operator.
+    /// A description for the operator.
     pub what: String,
 }
 
-/// Compacts a data directory that no broker uses. `on_step` hears how far it is.
+/// Compacts a data directory that no broker is using, and reports progress to `on_step`.
 ///
 /// # Errors
-/// [`CompactionError`]. Nothing is lost, as after a kill at any moment.
+/// Returns a [`CompactionError`]. Neither an error nor a kill at any moment loses data.
 pub fn compact(
     data_dir: &Path,
     on_step: &mut dyn FnMut(CompactionProgress),
@@ -121,8 +121,9 @@ fn open_journal(
     Ok(Journal::open(files, options, store.applied()?, replay)?)
 }
 
-/// Has the store include all of the journal, and says which format the data needs. `None`: the
-/// journal is the log of a node that has had no checkpoint yet, and whose votes are elsewhere.
+/// Checkpoints the whole journal into the store, and returns the journal and the format that the
+/// data needs. Returns `None` if the journal turns out to be the log of a cluster node that has had
+/// no checkpoint yet, and whose votes are stored elsewhere.
 fn take_over_journal(
     data_dir: &Path,
     store: &Store,
@@ -180,7 +181,7 @@ fn take_over_journal(
     Ok(Some((journal, format)))
 }
 
-/// What the store and the journal take on the disk.
+/// Returns the disk usage of the store and the journal, in bytes.
 fn disk_bytes(data_dir: &Path) -> u64 {
     let files = ["store", "journal"]
         .into_iter()

@@ -27,8 +27,8 @@ pub enum Durability {
     None,
 }
 
-/// How the shard commits a batch. Only tests choose; docs/adr/broker/0007 has the reasons for the
-/// two ways.
+/// How the shard commits a batch. Only tests override it. docs/adr/broker/0007 explains the two
+/// modes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Commits {
     /// Inline while commits are fast, overlapped while they are slow.
@@ -39,36 +39,35 @@ pub enum Commits {
     Overlapped,
 }
 
-/// Set-up of one broker.
+/// The configuration of one broker.
 #[derive(Debug, Clone)]
 pub struct Config {
     /// Address that all ports listen on.
     pub bind: IpAddr,
-    /// Port of the binary protocol; 0: any free one.
+    /// The port of the binary protocol. 0 picks a free port.
     pub port: u16,
-    /// Port of HTTP; 0: any free one.
+    /// The HTTP port. 0 picks a free port.
     pub http_port: u16,
-    /// Port of the SQS API; 0: any free one. `None`: it is off.
+    /// The port of the SQS API, or `None` to disable it. 0 picks a free port.
     pub sqs_port: Option<u16>,
-    /// Where everything durable lives.
+    /// The directory for all durable data.
     pub data_dir: PathBuf,
     /// Whether queues without a mode of their own accept messages without a contract.
     pub schema_mode: SchemaMode,
-    /// How long a commit waits for more commands. Zero: not at all.
+    /// How long a commit waits for more commands. Zero disables the wait.
     pub batch_interval: Duration,
     /// How long the broker must have recorded clients before it assumes that it has seen all of
     /// them.
     pub clients_known_after: Duration,
     /// The admin's token. If it is set, every port requires a token.
     pub auth_token: Option<Secret>,
-    /// Tokens with rights, besides those that are stored.
+    /// Named tokens from the configuration, in addition to the stored ones.
     pub tokens: Vec<Declared>,
-    /// TLS on the ports for clients. `None`: plain TCP.
+    /// TLS for the client ports, or `None` for plain TCP.
     pub tls: Option<TlsConfig>,
     /// When an acknowledged message is on the disk.
     pub durability: Durability,
-    /// How much longer each sync of the data takes than the disk needs: a measurement of slow disks
-    /// asks for it.
+    /// An artificial delay for each sync, to benchmark slow disks.
     pub sync_delay: Duration,
     /// How the shard commits a batch.
     pub commits: Commits,
@@ -78,24 +77,25 @@ pub struct Config {
     pub allowed_hosts: Vec<String>,
     /// Origins that may use HTTP and WebSocket from a browser.
     pub allowed_origins: Vec<String>,
-    /// Whether /metrics tells queues apart; `None`: while there are not too many.
+    /// Whether /metrics has per-queue series. With `None`, it does unless there are too many
+    /// queues.
     pub metrics_per_queue: Option<bool>,
-    /// HTTP connections at a time, WebSockets included.
+    /// The maximum number of concurrent HTTP connections, including WebSockets.
     pub http_connections: usize,
-    /// Memory for requests and answers in progress, in bytes.
+    /// The memory budget for requests and replies in progress, in bytes.
     pub memory_budget: u64,
     /// The limit for the anonymous memory of the whole process, in bytes.
     pub memory_limit: Option<u64>,
-    /// The memory of all idempotency keys, in bytes, at which queues with `dedup_max_keys = "auto"`
-    /// stop at a million keys.
+    /// The memory budget for all idempotency keys, in bytes. Once it is used up, queues with
+    /// `dedup_max_keys = "auto"` keep at most a million keys.
     pub key_memory: u64,
     /// The counter of log lines that could not be written.
     pub log_lines_dropped: Arc<AtomicU64>,
-    /// Where spans of traces go; `None`: nothing is traced.
+    /// The collector that receives trace spans, or `None` to disable tracing.
     pub otlp_endpoint: Option<Endpoint>,
     /// Options of queues that are created without their own.
     pub queue_defaults: QueueOptions,
-    /// The cluster that this broker is a node of; `None`: it runs alone.
+    /// The cluster that this broker belongs to, or `None` for a single broker.
     pub cluster: Option<ClusterConfig>,
 }
 

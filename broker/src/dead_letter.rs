@@ -12,27 +12,28 @@ pub(crate) const REASON: &str = "qwerq-reason";
 /// The error text of the consumer or of the broker.
 pub(crate) const ERROR: &str = "qwerq-error";
 
-/// Where the handler failed; absent: its client has not said.
+/// The handler's stack trace, if its client sent one.
 const STACK: &str = "qwerq-stack";
 
-/// The message's position in its queue; absent: it had none.
+/// The message's position in its source queue, if it had one.
 pub(crate) const SOURCE_SEQ: &str = "qwerq-source-seq";
 
 /// The queue that it comes from.
 pub(crate) const SOURCE_QUEUE: &str = "qwerq-source-queue";
 
-/// Its deliveries that have ended, in that queue and in those whose dead letter it was before.
+/// The number of finished delivery attempts, in the source queue and in any queue that the message
+/// was in before.
 pub(crate) const ATTEMPTS: &str = "qwerq-attempts";
 
-/// When the first of those in that queue ended.
+/// The time at which the first attempt in the source queue ended.
 pub(crate) const FIRST_FAILED_AT: &str = "qwerq-first-failed-at";
 
 /// The queue whose contract the payload has, if that is neither the queue that holds it nor its
 /// source.
 pub(crate) const CONTRACT_QUEUE: &str = "qwerq-contract-queue";
 
-/// The group that a redrive returns it to. Absent: all groups. Empty: none, because all groups had
-/// settled the message.
+/// The group that a redrive returns the message to. If the header is absent, it returns to all
+/// groups. If it is empty, it returns to none, because all groups had settled the message.
 pub(crate) const GROUP: &str = "qwerq-group";
 
 /// When it became a dead letter.
@@ -41,7 +42,7 @@ pub(crate) const FAILED_AT: &str = "qwerq-failed-at";
 /// Ends the [`ERROR`] of a `damaged` dead letter that has lost only its delay, and can be redriven.
 pub(crate) const PAYLOAD_IS_INTACT: &str = "; its payload is intact";
 
-/// What a dead letter's headers say; times are those of the wall clock.
+/// The content of a dead letter's headers. Times are wall-clock times.
 pub(crate) struct Cause<'a> {
     pub(crate) reason: &'a str,
     pub(crate) error: &'a str,

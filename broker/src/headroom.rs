@@ -14,7 +14,7 @@ const UNCHECKED_BYTES: u64 = 2 << 20;
 /// the headroom. That leaves room for the copies that some of them need.
 const SHARE_DIVISOR: u64 = 8;
 
-/// They may always take this much, so that the broker keeps a useful pace.
+/// The minimum share, so that the broker keeps making useful progress.
 const SHARE_BYTES_MIN: u64 = 1 << 20;
 
 /// The memory that is left, for tasks that must check before they allocate. Without a limit, both

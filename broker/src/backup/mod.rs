@@ -16,7 +16,7 @@ use crate::store::{Chunk, Piece, Snapshot, StoreError};
 
 pub use read::{Backup, ReadError};
 
-/// The broker ends a backup if its client does not ask for the next part for so long.
+/// The broker aborts a backup if its client does not request the next part within this time.
 pub const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The first bytes of the file.
@@ -25,7 +25,7 @@ const MAGIC: &[u8; 8] = b"QWERQBAK";
 /// The format of the file that this version writes, and the newest one that it reads.
 pub(crate) const FORMAT: u32 = 1;
 
-/// The kinds of records.
+/// The record kinds.
 const MANIFEST: u8 = b'M';
 const CHUNK: u8 = b'C';
 const END: u8 = b'E';
@@ -35,21 +35,21 @@ const END: u8 = b'E';
 pub struct Manifest {
     /// The format of the file.
     pub format: u32,
-    /// The moment whose data it has, in milliseconds since 1970.
+    /// The point in time that the backup captures, in milliseconds since 1970.
     pub created_at_ms: u64,
     /// The version of the broker that wrote it.
     pub broker_version: String,
-    /// The cluster that it is of. `None`: the broker ran alone.
+    /// The id of the source cluster, or `None` for a single broker.
     pub cluster_id: Option<String>,
-    /// Queues, with streams and dead letter queues.
+    /// The number of queues, including streams and dead letter queues.
     pub queues: u64,
-    /// Messages, with the delayed ones.
+    /// The number of messages, including delayed ones.
     pub messages: u64,
-    /// Bytes of their payloads and headers.
+    /// The total size of their payloads and headers, in bytes.
     pub bytes: u64,
 }
 
-/// The last record: how many items the chunks have.
+/// The last record, which counts the items in all chunks.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct End {
     pub(crate) rows: u64,
@@ -67,13 +67,13 @@ impl End {
     }
 }
 
-/// Writes the file of a snapshot, and gives `send` one record after the other. Returns the end
-/// record, which the caller sends last.
+/// Encodes a snapshot as a backup file, and passes each record to `send`. Returns the end record,
+/// which the caller sends last.
 ///
-/// The cluster's row stays out, so the file is that of a broker that runs alone.
+/// The cluster's row is omitted, so the file looks like the backup of a single broker.
 ///
 /// # Errors
-/// When the store cannot be read, or `send` fails.
+/// Fails if the store cannot be read, or if `send` fails.
 pub(crate) fn write<E: From<StoreError>>(
     manifest: &Manifest,
     snapshot: &Snapshot,

@@ -9,7 +9,7 @@ use super::{CHUNK, END, End, FORMAT, MAGIC, MANIFEST, Manifest};
 use crate::limits::NODE_FRAME_BYTES_MAX;
 use crate::store::{Chunk, Piece};
 
-/// The first bytes of files that have a backup inside, and the commands that unpack them.
+/// The magic bytes of compression and encryption formats, and the commands that unpack them.
 const WRAPPERS: [(&[u8], &str); 4] = [
     (b"\x28\xb5\x2f\xfd", "zstd -dc"),
     (b"\x1f\x8b", "gzip -dc"),
@@ -17,16 +17,16 @@ const WRAPPERS: [(&[u8], &str); 4] = [
     (b"age-encr", "age -d"),
 ];
 
-/// Why bytes are not a whole backup.
+/// The reason why the input is not a complete backup.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
-    /// There are no bytes.
+    /// The input is empty.
     #[error("it is empty")]
     Empty,
-    /// It does not begin as a backup does.
+    /// The input does not start with the magic bytes of a backup.
     #[error("it is not a backup made by QWER-Q: it does not begin with `QWERQBAK` at byte 0")]
     Foreign,
-    /// It is compressed or encrypted. The text is the command that unpacks it.
+    /// The input is compressed or encrypted. Holds the command that unpacks it.
     #[error(
         "it is compressed or encrypted; pass it through `{0}`, and read the pipe with `--from -`"
     )]
@@ -37,31 +37,31 @@ pub enum ReadError {
          that wrote it"
     )]
     Newer(u32),
-    /// It ends too early.
+    /// The input is truncated.
     #[error(
         "it is truncated: it ends at byte {end}, and the last complete record ends at byte \
         {whole}"
     )]
     Cut {
-        /// Its length.
+        /// The length of the input.
         end: u64,
-        /// The length of the part that is sound.
+        /// The length of the intact prefix.
         whole: u64,
     },
-    /// Bytes are not as they were written.
+    /// The input is corrupt.
     #[error("it is damaged at byte {at}: {what}")]
     Damaged {
-        /// Where the record begins that has the damage.
+        /// The offset of the damaged record.
         at: u64,
         /// What is wrong.
         what: &'static str,
     },
-    /// The system cannot read it.
+    /// Reading the input failed.
     #[error("it cannot be read after byte {at}: {source}")]
     Io {
         /// The bytes that were read.
         at: u64,
-        /// What the system said.
+        /// The underlying I/O error.
         source: io::Error,
     },
 }
@@ -77,14 +77,14 @@ pub struct Backup<R> {
 #[derive(Debug)]
 struct Records<R> {
     input: R,
-    /// Bytes that were read, and where the last record begins.
+    /// The number of bytes read so far. `start` is the offset of the current record.
     offset: u64,
     start: u64,
     /// The checksum of all records so far.
     crc: u32,
 }
 
-/// What the manifest has in every format.
+/// The part of the manifest that all format versions share.
 #[derive(Deserialize)]
 struct Format {
     format: u32,
@@ -125,11 +125,11 @@ impl<R: Read> Backup<R> {
         })
     }
 
-    /// Gives `each` all rows and then all messages, and checks the end. Returns the length of the
-    /// file.
+    /// Passes all rows and then all messages to `each`, and verifies the end record. Returns the
+    /// length of the file.
     ///
     /// # Errors
-    /// [`ReadError`], or what `each` fails with.
+    /// Returns a [`ReadError`], or the error from `each`.
     pub(crate) fn read<E: From<ReadError>>(
         self,
         mut each: impl FnMut(Piece<'_>) -> Result<(), E>,

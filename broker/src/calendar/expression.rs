@@ -1,5 +1,4 @@
-//! Cron expressions as people type them. `croner` parses them, and says which days, hours and
-//! minutes match.
+//! Parses cron expressions. The `croner` crate determines which days, hours and minutes match.
 
 use croner::parser::{CronParser, FixedTimeRule};
 use croner::{Cron, JobType, Weekday};
@@ -12,7 +11,8 @@ const EXPRESSION_BYTES_MAX: usize = 256;
 const NICKNAMES: [&str; 7] =
     ["@hourly", "@daily", "@midnight", "@weekly", "@monthly", "@yearly", "@annually"];
 
-/// `croner` knows only their first three letters. A short form comes after the longer ones.
+/// Names that are shortened to three letters, the only form that `croner` accepts. A name must come
+/// before its own abbreviations.
 const NAMES: &str = "SUNDAY MONDAY TUESDAY TUES WEDNESDAY THURSDAY THURS THUR FRIDAY SATURDAY \
     JANUARY FEBRUARY MARCH APRIL JUNE JULY AUGUST SEPTEMBER SEPT OCTOBER NOVEMBER DECEMBER";
 
@@ -31,7 +31,7 @@ pub(crate) struct Expression {
 }
 
 impl Expression {
-    /// Reads an expression. The error is a sentence for the user.
+    /// Parses an expression. The error is a message for the user.
     pub(crate) fn parse(text: &str) -> Result<Expression, String> {
         let wrong = |why: &str| format!("`{}` is not a cron expression: {why}", excerpt(text));
         if text.len() > EXPRESSION_BYTES_MAX {
@@ -70,17 +70,18 @@ impl Expression {
         Ok(Expression { cron, minutes })
     }
 
-    /// Whether it names times of the day, such as 02:30, and no rhythm, such as every 15 minutes.
+    /// Returns whether the expression names fixed times, such as 02:30, rather than an interval,
+    /// such as every 15 minutes.
     pub(crate) fn has_fixed_times(&self) -> bool {
         self.cron.determine_job_type() == JobType::FixedTime
     }
 
-    /// Whether the month of a day matches.
+    /// Returns whether the month of `day` matches.
     pub(crate) fn has_month_of(&self, day: Date) -> bool {
         self.cron.pattern.month_match(day.month().unsigned_abs().into()).unwrap_or(false)
     }
 
-    /// The minutes of a day that match, counted from midnight, in order.
+    /// Returns the matching minutes of `day`, counted from midnight, in ascending order.
     pub(crate) fn minutes_of(&self, day: Date) -> &[i64] {
         let number = |value: i8| u32::from(value.unsigned_abs());
         let month = number(day.month());
@@ -95,14 +96,14 @@ impl Expression {
     }
 }
 
-/// What to tell the user of a valid expression that other schedulers read differently.
+/// Returns a warning if other schedulers interpret this valid expression differently.
 pub(crate) fn warning_of(text: &str) -> Option<String> {
     let [minute, hour, day, month, weekday] = text.split_whitespace().collect::<Vec<_>>()[..]
     else {
         return None;
     };
-    // Debian's cron needs both day fields if one begins with `*`. Kubernetes does if one has `*` or
-    // `*/1` in its list.
+    // Debian's cron requires both day fields to match if one of them begins with `*`. Kubernetes
+    // does so if one of them lists `*` or `*/1`.
     let has_star = |field: &str| {
         field.starts_with('*') || field.split(',').any(|part| matches!(part, "*" | "*/1"))
     };
@@ -119,7 +120,7 @@ pub(crate) fn warning_of(text: &str) -> Option<String> {
     })
 }
 
-/// Refuses the dialects of other schedulers, and says what to use instead.
+/// Rejects the dialects of other schedulers, with a hint on what to use instead.
 fn check_fields(fields: &[&str]) -> Result<(), String> {
     let first = fields.first().map(|first| first.to_ascii_lowercase()).unwrap_or_default();
     Err(match (first.as_str(), fields.len()) {
@@ -144,8 +145,8 @@ fn check_fields(fields: &[&str]) -> Result<(), String> {
     })
 }
 
-/// Refuses a step that is longer than its field. `croner` would take it, and the schedule would run
-/// more often than it says.
+/// Rejects a step that is larger than its field's range. `croner` would accept it, and the schedule
+/// would run more often than the user expects.
 fn check_steps(fields: &[&str]) -> Result<(), String> {
     let step_of = |part: &str| part.split_once('/')?.1.parse::<u64>().ok();
     match fields
@@ -162,8 +163,8 @@ fn check_steps(fields: &[&str]) -> Result<(), String> {
     }
 }
 
-/// Sunday is 0 or 7 at both ends of a range of weekdays. `croner` needs 0 at the start, and 7 at
-/// the end.
+/// Normalises Sunday in a range of weekdays. Users may write 0 or 7 at either end, but `croner`
+/// needs 0 at the start and 7 at the end.
 fn with_rising_sunday(part: &str) -> String {
     let (range, rest) = part.split_at(part.find(['/', '#']).unwrap_or(part.len()));
     match range.split_once('-') {
@@ -173,7 +174,7 @@ fn with_rising_sunday(part: &str) -> String {
     }
 }
 
-/// An error of `croner` without the names of its types.
+/// Rewrites an error from `croner` without the names of its types.
 fn cause(error: &str) -> String {
     let cause = error.split_once(": ").map_or(error, |(_, cause)| cause);
     match cause.trim_end_matches('.') {

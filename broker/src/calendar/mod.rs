@@ -1,13 +1,13 @@
-//! The times of a schedule: an interval from a fixed start, or a cron expression in a time zone. It
-//! reads no clock.
+//! Computes the run times of a schedule: an interval from a fixed start, or a cron expression in a
+//! time zone. This module reads no clock.
 //!
 //! `croner` can only step from one time to the next, and a year has half a million minutes. So this
-//! module walks days, and counts the matching minutes of each at once. A test compares its times
-//! with those of `croner`.
+//! module iterates over days, and counts each day's matching minutes at once. A test compares the
+//! results with those of `croner`.
 //!
 //! When the zone's offset changes, a fixed time in the gap runs at the end of the gap, and a fixed
-//! time that occurs twice runs the first time. Other expressions follow the clock as it shows: they
-//! have no times in the gap, and both of a repeated time.
+//! time that occurs twice runs only the first time. Other expressions follow the local clock: they
+//! do not run in the gap, and run at both occurrences of a repeated time.
 
 pub(crate) mod expression;
 pub(crate) mod zone;
@@ -24,8 +24,8 @@ use expression::Expression;
 
 const DAY_S: i64 = 24 * 60 * 60;
 
-/// A search gives up so long after the last time that it has found. February 29 is a Monday at
-/// least every 40 years.
+/// A search gives up this many seconds after its last match. February 29 is a Monday at least every
+/// 40 years.
 const HORIZON_S: i64 = 41 * 366 * DAY_S;
 
 /// The times of one schedule.
@@ -33,7 +33,7 @@ const HORIZON_S: i64 = 41 * 366 * DAY_S;
 pub(crate) enum Calendar {
     /// The first time is one interval after the start.
     Every { start: Millis, interval: Millis },
-    /// Local times.
+    /// The times that match a cron expression.
     Cron(Box<LocalTimes>),
 }
 
@@ -49,12 +49,13 @@ struct Period {
     start: i64,
     end: i64,
     offset: i64,
-    /// By how much the clock was moved forward at the start; negative: back.
+    /// How far the clock jumped forward at the start. Negative if it jumped back.
     jump: i64,
 }
 
 impl Calendar {
-    /// The times of a schedule that began at `start`. The error is a sentence for the user.
+    /// Builds the calendar of a schedule that began at `start`. The error is a message for the
+    /// user.
     pub(crate) fn of(definition: &Definition, start: Millis) -> Result<Calendar, String> {
         Ok(match &definition.timing {
             Timing::Every(interval) => Calendar::Every { start, interval: (*interval).max(1) },
@@ -108,8 +109,8 @@ impl Times for Calendar {
 }
 
 impl LocalTimes {
-    /// Gives `each` the times from the second `from` on and before `to`, in order. It gets several
-    /// at once: minutes after a second.
+    /// Passes the matching times in `from..to` to `each`, in order. Each call receives a base time
+    /// in seconds and a list of minutes after it.
     fn walk<T>(
         &self,
         from: i64,
@@ -143,9 +144,9 @@ impl LocalTimes {
         ControlFlow::Continue(())
     }
 
-    /// The matching minutes from the local second `from` on, before `to` and within its day. Also
-    /// gives that day's start, and where it has stopped. It passes a month that does not match at
-    /// once, because the next time may be years away.
+    /// Finds the matching minutes in the local seconds `from..to`, up to the end of the day.
+    /// Returns that day's midnight, the minutes, and the second at which the search stopped. A
+    /// month that does not match is skipped in one step, because the next time may be years away.
     fn rest_of_day(&self, from: i64, to: i64) -> (i64, &[i64], i64) {
         let midnight = from - from.rem_euclid(DAY_S);
         let day = day_of(from);
@@ -159,7 +160,7 @@ impl LocalTimes {
         (midnight, &minutes[before(from)..before(end)], end)
     }
 
-    /// Whether the clock has jumped over a matching time at the start of a period.
+    /// Returns whether the clock jumped over a matching time at the start of `period`.
     fn has_time_in_gap(&self, period: &Period) -> bool {
         let to = period.start + period.offset;
         let mut at = to - period.jump;
@@ -173,7 +174,7 @@ impl LocalTimes {
         false
     }
 
-    /// `None`: the second is beyond the year 9999.
+    /// Returns the period that contains `second`, or `None` after the year 9999.
     fn period_at(&self, second: i64) -> Option<Period> {
         let time = |second| Timestamp::from_second(second).ok();
         let offset_at = |second| Some(i64::from(self.zone.to_offset(time(second)?).seconds()));
@@ -194,18 +195,18 @@ impl LocalTimes {
     }
 }
 
-/// The first whole second that is later than a time.
+/// Returns the first whole second after `time`.
 fn second_after(time: Millis) -> i64 {
     (time / 1_000 + 1).cast_signed()
 }
 
-/// The day of a local second.
+/// Returns the date of a local second.
 fn day_of(second: i64) -> Option<Date> {
     Timestamp::from_second(second).ok().map(|time| Offset::UTC.to_datetime(time).date())
 }
 
-/// The times of a schedule, for those who have no shard. `None`: this machine cannot read its
-/// expression or its zone.
+/// Builds a schedule's calendar for code that runs without a shard. Returns `None` if this binary
+/// cannot parse the expression or does not know the zone.
 pub(crate) fn times_of(
     schedule: &qwerq_core::schedule::Schedule,
 ) -> Option<impl qwerq_core::schedule::Times + use<>> {

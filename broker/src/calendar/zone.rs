@@ -6,13 +6,13 @@ use jiff::tz::{TimeZone, TimeZoneDatabase};
 use qwerq_core::Millis;
 use qwerq_proto::excerpt;
 
-/// No name is longer.
+/// The maximum length of a zone name.
 const NAME_BYTES_MAX: usize = 64;
 
-/// How alike a suggestion is at least, from 0 to 1.
+/// The minimum similarity of a suggested name, from 0 to 1.
 const ALIKE_MIN: f32 = 0.7;
 
-/// Finds a zone by its name, in any case. The error is a sentence for the user.
+/// Finds a zone by name, ignoring case. The error is a message for the user.
 pub(crate) fn find(name: &str) -> Result<TimeZone, String> {
     let found = Some(name.trim())
         .filter(|name| name.len() <= NAME_BYTES_MAX)
@@ -22,7 +22,7 @@ pub(crate) fn find(name: &str) -> Result<TimeZone, String> {
         .ok_or_else(|| format!("the broker knows no time zone `{}`", excerpt(name)))
 }
 
-/// What to write instead of an unknown name. It compares whole names and their cities.
+/// Suggests a replacement for an unknown zone name, by comparing full names and city names.
 pub(crate) fn advice(name: &str) -> String {
     let wanted = excerpt(name.trim()).to_ascii_lowercase().replace(' ', "_");
     let database = TimeZoneDatabase::bundled();
@@ -32,7 +32,8 @@ pub(crate) fn advice(name: &str) -> String {
         name.rsplit('/').next().filter(|_| is_city).unwrap_or(name).to_ascii_lowercase()
     };
 
-    // `UTC+2` is like `Etc/GMT+2`, which is two hours behind UTC.
+    // Suggest nothing for a name with digits: `UTC+2` resembles `Etc/GMT+2`, which is two hours
+    // behind UTC.
     let forms: Vec<_> = names
         .iter()
         .filter(|_| !wanted.contains(|c: char| c.is_ascii_digit()))
@@ -51,7 +52,7 @@ pub(crate) fn advice(name: &str) -> String {
     }
 }
 
-/// A time in a zone, such as `2026-12-01T03:00:00+01:00`.
+/// Formats a time in `zone`, such as `2026-12-01T03:00:00+01:00`.
 pub(crate) fn local(zone: &TimeZone, at: Millis) -> String {
     let at = i64::try_from(at)
         .ok()

@@ -9,7 +9,7 @@ use crate::metrics::CallOutcome;
 /// The `retry_after_ms` of a call that finds its queue full.
 const FULL_LINE_RETRY_MS: u64 = 100;
 
-/// The ERROR of a refused call.
+/// Builds the error for a refused call.
 pub(super) fn not_taken(queue: &str, not_taken: NotTaken) -> wire::Error {
     let error = match not_taken {
         NotTaken::NoResponders => ErrorCode::NoResponders.with(format!(
@@ -26,7 +26,7 @@ pub(super) fn not_taken(queue: &str, not_taken: NotTaken) -> wire::Error {
     error.detail("queue", queue)
 }
 
-/// The ERROR of a call that ended without a reply.
+/// Builds the error for a call that ended without a reply.
 pub(super) fn ended(queue: &str, end: End) -> wire::Error {
     let error = match end {
         End::TimedOut { handed: true } => ErrorCode::Timeout
@@ -60,7 +60,7 @@ pub(super) fn ended(queue: &str, end: End) -> wire::Error {
     error.detail("queue", queue)
 }
 
-/// What a caller is told whose responder broke the contract with `error`.
+/// Builds the caller's error for a reply that violated the contract with `error`.
 pub(super) fn invalid_reply(queue: &str, error: wire::Error) -> wire::Error {
     let message = format!(
         "the responder of queue `{queue}` sent a reply that was refused: {}",
@@ -69,7 +69,7 @@ pub(super) fn invalid_reply(queue: &str, error: wire::Error) -> wire::Error {
     wire::Error { message, ..error }.detail("side", "reply").detail("queue", queue)
 }
 
-/// How a call that ended is counted.
+/// Returns the metrics outcome of a call that ended without a reply.
 pub(super) fn outcome(end: End) -> CallOutcome {
     match end {
         End::TimedOut { .. } => CallOutcome::TimedOut,
@@ -80,7 +80,7 @@ pub(super) fn outcome(end: End) -> CallOutcome {
     }
 }
 
-/// How a refused call is counted.
+/// Returns the metrics outcome of a refused call.
 pub(super) fn outcome_of_refusal(error: &wire::Error) -> CallOutcome {
     match error.known_code() {
         Some(ErrorCode::NoResponders) => CallOutcome::NoResponders,
@@ -89,7 +89,7 @@ pub(super) fn outcome_of_refusal(error: &wire::Error) -> CallOutcome {
     }
 }
 
-/// A call's id for a detail. Of a longer one it takes the beginning.
+/// Formats a call id for an error detail, truncating an overlong one.
 pub(super) fn shown_id(bytes: &[u8]) -> String {
     const BYTES_MAX: usize = 64;
     hex::encode(&bytes[..bytes.len().min(BYTES_MAX)])

@@ -21,7 +21,8 @@ pub(super) struct Checker {
 }
 
 impl Checker {
-    /// Checks a request; gives the version of the contract that it keeps, 0 without one.
+    /// Validates a request. Returns the contract version that it satisfies, or 0 without a
+    /// contract.
     pub(super) fn request(
         &self,
         sender: Sender<'_>,
@@ -33,7 +34,7 @@ impl Checker {
         self.check_payload(sender, &call.queue, &call.contract, Side::Message, &call.payload)
     }
 
-    /// Checks a reply by the version that its responder declared, or the active one.
+    /// Validates a reply against the version that its responder declared, or the active one.
     pub(super) fn reply(
         &self,
         sender: Sender<'_>,
@@ -50,8 +51,8 @@ impl Checker {
         self.check_payload(sender, queue, declared, Side::Reply, &response.payload)
     }
 
-    /// The number of the version that accepts a payload, 0 without one. Notes the payload if it
-    /// gets a warning.
+    /// Validates a payload and records any rule warning. Returns the version that accepted it, or 0
+    /// without a contract.
     fn check_payload(
         &self,
         sender: Sender<'_>,
@@ -91,7 +92,7 @@ impl Checker {
         Ok(version.map_or(0, |version| version.version))
     }
 
-    /// Puts a request or a reply that was refused into the list of refusals.
+    /// Records a refused request or reply in the list of refusals.
     pub(super) fn note_refusal(
         &self,
         sender: Sender<'_>,
@@ -136,8 +137,8 @@ impl Checker {
         .map(|_| ())
     }
 
-    /// The version that checks: the declared one, else the active one, and it must say what a reply
-    /// is.
+    /// Selects the version to validate against: the declared one, or else the active one. It must
+    /// have a reply type.
     fn version(
         &self,
         contract: Option<&QueueContract>,

@@ -36,14 +36,14 @@ pub(crate) use uses::CallUse;
 /// The timeout of a call that sets none.
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(30);
 
-/// The longest timeout. A longer one is cut to it.
+/// The maximum timeout. Longer timeouts are capped.
 const TIMEOUT_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// The clock rounds down. This millisecond is added to the caller's deadline, and not to the
-/// responder's.
+/// The clock rounds down, so the caller's deadline is extended by this millisecond. The responder's
+/// is not.
 const BEGUN_MS: u64 = 1;
 
-/// Calls in flight and who serves them. Connections and the shard share it.
+/// The calls in flight and their responders, shared by connections and the shard.
 #[derive(Debug)]
 pub struct Calls {
     state: Mutex<State>,
@@ -54,12 +54,12 @@ pub struct Calls {
     earlier: Notify,
 }
 
-/// What the lock protects.
+/// The state behind the lock.
 #[derive(Debug)]
 struct State {
     machine: Machine,
     outboxes: FxHashMap<SessionId, Arc<Outbox>>,
-    /// When the timer task wakes. `None`: there is no deadline.
+    /// The time at which the timer task wakes next, if there is a deadline.
     alarm: Option<Millis>,
     draining: bool,
     /// Outboxes with new frames. They are woken after the lock is released.
@@ -68,8 +68,7 @@ struct State {
 }
 
 impl Calls {
-    /// No calls and no responders. `max_message_bytes` limits requests and replies, headers
-    /// included.
+    /// Creates an empty router. `max_message_bytes` limits requests and replies, including headers.
     #[must_use]
     pub fn new(
         registry: Arc<Registry>,
@@ -93,13 +92,13 @@ impl Calls {
         }
     }
 
-    /// A connection has said HELLO.
+    /// Registers a connection after its HELLO.
     pub fn opened(&self, session: SessionId, outbox: Arc<Outbox>) {
         self.lock().outboxes.insert(session, outbox);
     }
 
-    /// A connection is gone, or the broker ends it (`graceful`): then its callers are told. Its
-    /// outbox is still open.
+    /// Removes a connection, whose outbox must still be open. If the broker closed it (`graceful`),
+    /// its pending calls receive an error.
     pub fn closed(&self, session: SessionId, graceful: bool) {
         self.with_state(|state, now| {
             state.machine.disconnect(now, session);
@@ -108,12 +107,13 @@ impl Calls {
         });
     }
 
-    /// The broker stops: what is in flight goes on, nothing new is taken.
+    /// Starts a graceful shutdown: calls in flight continue, and new calls are refused.
     pub fn drain(&self) {
         self.lock().draining = true;
     }
 
-    /// Every open responder: its subscription, its queue, its bounds and the calls that it has.
+    /// Lists every open responder with its subscription, queue, credit bounds and number of calls
+    /// in progress.
     #[must_use]
     pub fn responders(&self) -> Vec<(SubscriptionKey, String, Bounds, usize)> {
         let state = self.lock();
@@ -124,7 +124,7 @@ impl Calls {
             .collect()
     }
 
-    /// CALL from a client. The reply or the error goes to its outbox.
+    /// Handles a CALL from a client. The reply or the error goes to its outbox.
     pub fn call(&self, session: SessionId, request_id: u32, sender: Sender<'_>, call: wire::Call) {
         let caller = Caller { session, request_id };
         let checked = self
@@ -183,7 +183,7 @@ impl Calls {
         })
     }
 
-    /// CALL_RESPONSE from a responder.
+    /// Handles a CALL_RESPONSE from a responder.
     pub fn respond(
         &self,
         session: SessionId,
@@ -211,8 +211,8 @@ impl Calls {
                 return;
             }
 
-            // The broker replaces the error's text. A caller that is a responder too may pass the
-            // error on, and its own call has started.
+            // Replace the error's text. A caller that is also a responder may forward the error,
+            // which must not then mean that its own call was never started.
             let error = ErrorCode::ResponderLost
                 .with("the responder left before it started handling the call; call again");
             response = wire::CallResponse {
@@ -289,7 +289,7 @@ impl Calls {
         });
     }
 
-    /// CANCEL; says whether the request was a call in flight.
+    /// Handles CANCEL. Returns whether the request was a call in flight.
     pub fn cancel(&self, session: SessionId, cancel: wire::Cancel) -> bool {
         self.with_state(|state, now| {
             let cancelled =
@@ -299,10 +299,10 @@ impl Calls {
         })
     }
 
-    /// Whether a CONSUME with the role SERVE can be granted; it changes nothing.
+    /// Checks a CONSUME with the role SERVE, without changing anything.
     ///
     /// # Errors
-    /// The refusal.
+    /// Returns the reason for refusing it.
     pub fn check_serve(&self, consume: &wire::Consume) -> Result<(), wire::Error> {
         self.check.responder(consume)
     }
@@ -313,7 +313,8 @@ impl Calls {
         self.lock().machine.has_responder(key)
     }
 
-    /// Opens a responder, whose number is free and which was told so.
+    /// Opens a responder. The shard has checked that its number is free, and has replied to the
+    /// CONSUME.
     pub fn serve(&self, key: SubscriptionKey, bounds: Bounds, consume: &wire::Consume) {
         let contract = <[u8; 32]>::try_from(consume.contract.as_ref()).ok();
         self.with_state(|state, now| {
@@ -330,7 +331,7 @@ impl Calls {
         });
     }
 
-    /// Who calls a queue and who serves it.
+    /// Lists the callers and responders of a queue.
     pub(crate) fn uses_of(&self, queue: &str) -> Vec<(SessionId, CallUse)> {
         self.lock().uses.of_queue(queue)
     }
@@ -340,7 +341,7 @@ impl Calls {
         self.lock().uses.take(session)
     }
 
-    /// CREDIT; says whether there is such a responder.
+    /// Handles CREDIT. Returns whether the responder exists.
     pub fn credit(&self, key: SubscriptionKey, bounds: Bounds) -> bool {
         self.with_state(|state, now| {
             let known = state.machine.credit(now, key, bounds);
@@ -349,7 +350,7 @@ impl Calls {
         })
     }
 
-    /// UNSUBSCRIBE; says whether there was such a responder.
+    /// Handles UNSUBSCRIBE. Returns whether the responder existed.
     pub fn unsubscribe(&self, key: SubscriptionKey, keep_calls: bool) -> bool {
         self.with_state(|state, _| {
             let known = state.machine.unsubscribe(key, keep_calls);
@@ -379,8 +380,8 @@ impl Calls {
         }
     }
 
-    /// Sends the frames that the state machine asks for. The callers of `drained` get the error
-    /// that the broker shuts down.
+    /// Sends the frames for the state machine's pending events. Calls made by the session `drained`
+    /// fail with `draining`.
     fn tell(&self, state: &mut State, drained: Option<SessionId>) {
         while let Some(event) = state.machine.next_event() {
             match event {
@@ -399,7 +400,8 @@ impl Calls {
         }
     }
 
-    /// Runs with the lock and the time, and wakes writers when the lock is free again.
+    /// Runs `work` with the locked state and the current time, then wakes the writers after
+    /// releasing the lock.
     fn with_state<T>(&self, work: impl FnOnce(&mut State, Millis) -> T) -> T {
         let mut state = self.lock();
         // Read under the lock, so that the machine's time does not go back.
@@ -414,8 +416,7 @@ impl Calls {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        // A panic in here is a broken invariant of volatile data; the calls that it concerns time
-        // out.
+        // A panic under the lock only breaks volatile data, and the affected calls time out.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -430,8 +431,8 @@ impl State {
     }
 }
 
-/// Whether a responder that leaves says that it has not begun a call. Clients of a5a4c78 say so in
-/// the words of their errors only.
+/// Returns whether a departing responder reports that it never started the call. Clients of release
+/// a5a4c78 signal this only through their error text.
 fn is_not_started(response: &wire::CallResponse) -> bool {
     const IN_WORDS: [(ErrorCode, &str); 3] = [
         (ErrorCode::ResponderLost, "the responder is leaving; call again"),
@@ -450,7 +451,8 @@ fn is_not_started(response: &wire::CallResponse) -> bool {
     response.not_started || response.error.as_ref().is_some_and(says)
 }
 
-/// The CALL for a responder: the encoded request, followed by the fields that the broker adds.
+/// Encodes the CALL for a responder: the encoded request, followed by the fields that the broker
+/// adds.
 fn put_call(
     out: &mut Vec<u8>,
     to: SubscriptionKey,

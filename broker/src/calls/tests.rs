@@ -171,7 +171,7 @@ async fn a_call_that_was_not_begun_comes_whole_to_another_responder_also_from_cl
 async fn what_cannot_be_given_back_fails_in_words_that_no_responder_uses() {
     let scene = scene();
     let large = wire::Call { payload: vec![0; 1 << 20].into(), headers: Vec::new(), ..ask(0) };
-    // More than the machine keeps, so that the last one cannot come back.
+    // Send more than the state machine retains, so that the last call cannot be reassigned.
     scene.calls.credit(RESPONDER, Bounds { messages: 100, bytes: u64::MAX });
     (0..17).for_each(|request_id| {
         scene.calls.call(CALLER, request_id, Sender::default(), large.clone())

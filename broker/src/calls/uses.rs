@@ -10,20 +10,20 @@ use rustc_hash::FxHashMap;
 /// The most queues that are recorded for one connection.
 const QUEUES_MAX: usize = 1_000;
 
-/// Uses of one queue by one connection that are kept. They differ in their contract, of which a
-/// client has one or a few.
+/// The maximum number of uses recorded per connection and queue. Uses differ in their contract, and
+/// a client has only a few of those.
 const USES_MAX: usize = 16;
 
-/// One thing that a connection does with a queue.
+/// One way in which a connection uses a queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct CallUse {
-    /// It serves; else it calls.
+    /// True for a responder, false for a caller.
     pub(crate) serves: bool,
-    /// The fingerprint that it declares; `None`: none, or something that is not one.
+    /// The declared contract fingerprint, or `None` if it is absent or malformed.
     pub(crate) contract: Option<[u8; 32]>,
 }
 
-/// All of them.
+/// The uses of all connections, by session and queue.
 #[derive(Debug, Default)]
 pub(super) struct Uses {
     of: FxHashMap<SessionId, FxHashMap<String, Vec<CallUse>>>,
@@ -52,7 +52,7 @@ impl Uses {
         self.of.iter().flat_map(of_session).collect()
     }
 
-    /// All that a connection did, by queue, which is forgotten here.
+    /// Removes and returns all uses of a connection, each with its queue.
     pub(super) fn take(&mut self, session: SessionId) -> Vec<(String, CallUse)> {
         let queues = self.of.remove(&session).unwrap_or_default();
         queues

@@ -28,7 +28,7 @@ pub(super) struct Examination {
     pub(super) store: StoreSalvage,
     /// The store's rows that can be read.
     pub(super) rows: BTreeMap<Vec<u8>, Vec<u8>>,
-    /// Where the messages are that only the journal has.
+    /// The locations of the messages that exist only in the journal.
     pub(super) locations: Locations,
     pub(super) journal: Option<Salvage<DiskFiles>>,
     /// The last record that the state includes.
@@ -39,29 +39,29 @@ pub(super) struct Examination {
     pub(super) delay_losses: DelayLosses,
     /// The delayed messages that were made due at once, by queue and number.
     pub(super) lost_due_times: BTreeSet<(QueueId, u64)>,
-    /// What a node of a cluster has in its store besides; `None`: the broker ran alone.
+    /// The Raft state in the store of a cluster node, or `None` for a single broker.
     pub(super) applied_state: Option<AppliedState>,
     pub(super) progress: Progress,
-    /// Something is lost that may have been a token, or the end of one.
+    /// The lost data may include the creation or revocation of a token.
     pub(super) may_lack_tokens: bool,
     /// It is unknown which messages the store had.
     pub(super) is_inventory_lost: bool,
 }
 
-/// What the commit that LMDB would use knows of the journal.
+/// The facts about the journal that are recorded in the commit that LMDB would use.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Known {
-    /// A record that it had.
+    /// The index of a record that the journal is known to have reached.
     pub(super) reached: u64,
-    /// There has been one.
+    /// Whether the store has ever had a journal.
     pub(super) has_journal: bool,
 }
 
-/// How good a commit is.
+/// Rates a commit by how much data it recovers.
 #[derive(Clone, Copy)]
 struct Score {
     is_inventory_lost: bool,
-    /// Records of the journal that are missing, and then findings that lose something. Fewer are
+    /// The number of missing journal records, then the number of findings with data loss. Lower is
     /// better.
     losses: (u64, usize),
     sound_messages: u64,
@@ -85,9 +85,8 @@ impl Score {
 }
 
 impl Examination {
-    /// Examines the directory as of the commit that LMDB would use. If that loses something,
-    /// another commit may lose less: the journal goes back further, unless its segments have been
-    /// used again.
+    /// Examines the directory as of the commit that LMDB would use. If that loses data, it also
+    /// tries older commits: the journal reaches back further, unless its segments have been reused.
     pub(super) fn of(data_dir: &Path) -> Result<Examination, DoctorError> {
         let store_dir = data_dir.join("store");
         let mut commits = StoreSalvage::commits(&store_dir).map_err(on(&store_dir))?.into_iter();
@@ -107,8 +106,8 @@ impl Examination {
         let found = StoreSalvage::search(&store_dir).map_err(on(&store_dir))?;
         for commit in commits.chain(found).chain([Commit::NONE]).filter(|commit| *commit != usual) {
             let store = open(commit)?;
-            // An older commit from which the journal does not go on loses more, unless next to
-            // nothing is left.
+            // An older commit that the journal does not continue loses more, unless almost nothing
+            // else is left.
             let is_older =
                 store.head().applied.is_some_and(|applied| applied.index < known.reached);
             if is_older && !store.is_continued() && !best.is_inventory_lost {
@@ -129,7 +128,7 @@ impl Examination {
         Ok(best)
     }
 
-    /// The directory as of a commit.
+    /// Examines the directory as of `commit`.
     fn at(
         data_dir: &Path,
         commit: Commit,
@@ -174,7 +173,7 @@ impl Examination {
         }
     }
 
-    /// The journal stands in for the whole store.
+    /// Reports that the store is unusable, so that the state comes from the journal alone.
     fn note_missing_store(&mut self, file: &Path) {
         let is_whole = self.progress.starts_at_first_record;
         self.is_inventory_lost |= !is_whole;
@@ -229,13 +228,13 @@ impl Examination {
         self.report.findings.push(finding);
     }
 
-    /// Applies an entry without messages that the repair makes up.
+    /// Applies an entry without messages that the repair has synthesised.
     pub(super) fn decide(&mut self, body: Body) {
         let now = self.state.clock();
         apply_entry(&mut self.state, &mut self.locations, now, body, |_| Location::GAP);
     }
 
-    /// What the wall clock showed at a logical time that is not before its last step.
+    /// Converts a logical time to wall-clock time. The time must not precede the last clock step.
     pub(super) fn wall(&self, now: Millis) -> Millis {
         now.saturating_add_signed(self.state.wall_clock().last().map_or(0, |(_, ahead)| *ahead))
     }

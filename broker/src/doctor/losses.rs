@@ -18,10 +18,10 @@ use crate::replay::damage::Damage;
 use crate::store::About;
 use crate::token_mark::{LOCK_TOKEN, REGAIN_ACCESS_HINT, TokenMark};
 
-/// What is said to be lost with a message.
+/// The loss that is reported for a damaged message.
 const THE_MESSAGE: &str = "the message; it becomes a dead letter with the reason `damaged`";
 
-/// The same for a record.
+/// The loss that is reported for a damaged record of a finished message.
 const THE_RECORD: &str = "the record of a finished message";
 
 impl Examination {
@@ -86,11 +86,11 @@ impl Examination {
                     lost
                 }
                 About::Messages if self.is_inventory_lost => {
-                    // No row says which ones they were.
+                    // No row identifies the lost messages.
                     finding = finding.published(0, self.progress.first_time);
                     "stored messages; it is not known which".to_owned()
                 }
-                // The rows name them, so each one has a finding of its own.
+                // The rows identify the messages, so each gets its own finding.
                 About::Messages => String::new(),
                 About::Rows => {
                     "rows with names and options of queues, groups, contracts, idempotency keys, \
@@ -126,7 +126,7 @@ impl Examination {
         });
     }
 
-    /// Messages in records that fail their checksums.
+    /// Reports the messages in journal records that fail their checksums.
     fn find_damaged_records(&mut self) {
         let Some(journal) = &self.journal else { return };
         let mut damaged = Vec::new();
@@ -151,7 +151,7 @@ impl Examination {
         damaged.into_iter().for_each(|(place, finding, rest)| self.lose(place, finding, rest));
     }
 
-    /// Messages that the state lists, and that neither store nor journal has.
+    /// Reports the messages that the state lists, but that neither the store nor the journal holds.
     fn find_missing(&mut self, stored: &Stored) {
         let mut missing = Vec::new();
         for queue in self.state.queues_and_records() {
@@ -173,7 +173,7 @@ impl Examination {
         }
     }
 
-    /// A contract that does not compile keeps the broker from starting.
+    /// Deletes contracts that are incomplete or do not compile, because they would prevent startup.
     fn check_contracts(&mut self) {
         let defect = |queue: &Queue| {
             let schemas = queue.schemas();
@@ -206,8 +206,9 @@ impl Examination {
         }
     }
 
-    /// A lost record may have set a filter, and a filter needs its contract. Both decide which
-    /// messages a group gets, and which ones go.
+    /// Warns about filters that the damage may have affected. A lost record may have set a filter,
+    /// and a filter needs its contract. Both decide which messages a group receives, and which are
+    /// deleted.
     fn check_filters(&mut self) {
         if self.state.format() < Format::VALUES {
             return;
@@ -257,8 +258,8 @@ impl Examination {
         Contract::restore(&set, &record.message_type, answer).err().map(|error| error.to_string())
     }
 
-    /// A broker without tokens lets everybody in. So one that has lost all its tokens gets a token
-    /// that nobody can present.
+    /// Warns if tokens may be lost. A broker without tokens admits everybody, so if all tokens are
+    /// lost, this adds one that nobody can present.
     fn check_tokens(&mut self, data_dir: &Path, stored: &Stored) -> Result<(), DoctorError> {
         let lost_row = |is_such: fn(&[u8]) -> bool| {
             stored.lost().any(|about| matches!(about, About::Row(key) if is_such(key)))
@@ -287,7 +288,8 @@ impl Examination {
         Ok(())
     }
 
-    /// Older versions leave no mark, but the audit trail or the journal may still tell.
+    /// Returns whether the broker ever had tokens. Older versions wrote no marker file, so this
+    /// also searches the audit trail and the journal.
     fn has_had_tokens(&self, data_dir: &Path) -> Result<bool, DoctorError> {
         let is_creation = |record| {
             wire::AuditRecord::decode(record)

@@ -30,10 +30,10 @@ pub enum DoctorError {
     /// There is nothing to examine.
     #[error("no broker has kept its data in {}", .0.display())]
     NoData(PathBuf),
-    /// A newer version has to do it.
+    /// A newer version wrote the data, so that version must examine it.
     #[error("a newer version wrote the data in {}; use its doctor", .0.display())]
     Newer(PathBuf),
-    /// A member of a cluster gets everything from the others.
+    /// The directory belongs to a cluster node, which repairs itself from the other nodes.
     #[error("{} belongs to a node of a cluster: start the node, and it copies what is damaged \
         from the others", .0.display())]
     Member(PathBuf),
@@ -51,7 +51,7 @@ pub enum DoctorError {
     Io {
         /// The file or directory.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying I/O error.
         source: io::Error,
     },
 }
@@ -78,11 +78,11 @@ pub fn examine(data_dir: &Path, lost_delays: LostDelays) -> Result<Report, Docto
     Ok(examination.report)
 }
 
-/// The same, and makes the directory usable: what can be read is written anew, the old files are
-/// set aside. Does nothing when nothing is wrong.
+/// Examines a data directory like [`examine`], and repairs it: the readable data is rewritten, and
+/// the old files are set aside. An undamaged directory is left alone.
 ///
 /// # Errors
-/// [`DoctorError`]; the directory is as it was.
+/// Returns a [`DoctorError`], and leaves the directory unchanged.
 pub fn repair(data_dir: &Path, lost_delays: LostDelays) -> Result<Report, DoctorError> {
     let _lock = hold(data_dir)?;
     let mut examination = Examination::of(data_dir)?;

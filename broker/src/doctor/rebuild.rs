@@ -112,8 +112,8 @@ fn dead_letter_damaged(found: &mut Examination, segment: &mut Vec<u8>) {
         for step in replacing_entries(&found.state, wall, queue, lost, &damage) {
             match step {
                 DamageEntry::Move(origin, dead_letter) => {
-                    // After 4 GiB of dead letters the broker makes the others, when their turn
-                    // comes.
+                    // Beyond 4 GiB of dead letters, the broker creates the rest when it tries to
+                    // deliver the messages.
                     if !move_message(found, segment, origin, dead_letter) {
                         return;
                     }
@@ -150,8 +150,8 @@ fn move_message(
     true
 }
 
-/// Payloads of the old journal. What cannot be read fails its checksum later, and counts as
-/// damaged.
+/// Reads payloads from the old journal. An unreadable payload fails its checksum later, and counts
+/// as damaged.
 struct Records<'a> {
     journal: Option<&'a Salvage<DiskFiles>>,
     /// The content of the virtual segment.

@@ -1,8 +1,8 @@
 //! Applies what is left of the journal to the state of the store.
 //!
-//! Records name messages by their positions. After a missing record or a lost row these may be
-//! other messages. So from there on the replay applies additions and skips removals: a message may
-//! be delivered again, but none is lost.
+//! Records refer to messages by position. After a missing record or a lost row, a position may
+//! refer to a different message. From there on, the replay applies additions and skips removals: a
+//! message may be redelivered, but none is lost.
 
 use std::path::Path;
 
@@ -22,25 +22,25 @@ use crate::replay::CLUSTER_KINDS;
 use crate::replay::apply::apply_entry;
 use crate::store::Location;
 
-/// How the replay has gone so far.
+/// The state of the replay.
 #[derive(Default)]
 pub(super) struct Progress {
-    /// Positions are uncertain, so records only add.
+    /// Positions are uncertain, so only additions are applied.
     pub(super) only_adds: bool,
-    /// Records that are gone.
+    /// The number of missing records.
     pub(super) lost_records: u64,
     /// The journal has the first record that the broker ever wrote.
     pub(super) starts_at_first_record: bool,
     /// The wall-clock time of the first sound entry, and of the last one.
     pub(super) first_time: Option<Millis>,
     last_time: Millis,
-    /// The times between which something is lost. The last gap may have no end.
+    /// The time ranges in which data was lost. The last one may be open-ended.
     gaps: Vec<(Millis, Option<Millis>)>,
-    /// Records that were missing before others.
+    /// The number of missing records that readable records follow.
     skipped: u64,
-    /// Records that are too damaged.
+    /// The number of records that are too damaged to decode.
     undecoded: u64,
-    /// Skipped acknowledgements and other removals.
+    /// The number of skipped acknowledgements and other removals.
     passed_over: u64,
     /// A newer version wrote a record.
     is_newer: bool,
@@ -117,11 +117,11 @@ impl Examination {
         }
 
         match (refusal, journal.flaws()) {
-            // The messages that stay in that segment are named one by one.
+            // The messages pinned in that segment are reported individually.
             (Some(refusal @ (JournalError::KeptGone { .. } | JournalError::Cut { .. })), []) => {
                 self.find(whole(refusal.defect(), None))
             }
-            // The readable records are consistent, but a start expects more or different ones.
+            // The readable records are consistent, but startup expects more or different ones.
             (Some(refusal), []) => {
                 self.progress.begin_gap();
                 let lost = format!(
@@ -139,7 +139,7 @@ impl Examination {
         Ok(())
     }
 
-    /// Gives `each` the sound entries of a lone broker's whole journal.
+    /// Passes every intact entry of a single broker's journal to `each`.
     pub(super) fn skim(
         &self,
         data_dir: &Path,
@@ -162,8 +162,8 @@ impl Examination {
         )?)
     }
 
-    /// Estimates the last applied record of a store that has lost it: the last one before the time
-    /// of its rows.
+    /// Estimates the last applied record if the store has lost that information. It picks the last
+    /// record that is older than the store's rows.
     fn guess_applied(&self, data_dir: &Path) -> Result<Applied, DoctorError> {
         let mut applied = Applied::default();
         self.skim(data_dir, &mut |at, entry| {
@@ -277,8 +277,8 @@ impl Examination {
     fn replay_entry(&mut self, kind: u8, payload: &[u8], position: Position, is_sound: bool) {
         let (now, mut body) = match Entry::decode(kind, payload) {
             Ok(Entry { now, body }) if is_sound => (now, body),
-            // Its messages become dead letters and keep their positions. Nothing else of a damaged
-            // record can be believed.
+            // Its messages become dead letters and keep their positions. Nothing else in a damaged
+            // record can be trusted.
             Ok(Entry { body: Body::Publish(mut publish), .. }) if self.is_plausible(&publish) => {
                 publish
                     .items
@@ -300,7 +300,7 @@ impl Examination {
         if let Body::Epoch { epoch } = &mut body
             && self.applied_state.is_some()
         {
-            // Whoever proposed it may not have known the last one.
+            // The node that proposed this epoch may not have known the previous one.
             *epoch = self.state.epoch() + 1;
         }
 
@@ -333,7 +333,7 @@ impl Examination {
         self.apply_salvaged(now, body, payload, position, is_sound);
     }
 
-    /// Applies an entry, or a part of it, and makes its queue if that is lost.
+    /// Applies an entry or a part of it, and recreates its queue if that was lost.
     fn apply_salvaged(
         &mut self,
         now: Millis,
@@ -358,7 +358,7 @@ impl Examination {
         });
     }
 
-    /// Whether a damaged record still says how many messages it had, and of which queue.
+    /// Returns whether a damaged record still shows its queue and its number of messages.
     fn is_plausible(&self, publish: &Publish) -> bool {
         self.state.queue(publish.queue).is_some()
             && publish.items.iter().all(|item| (item.size as usize) < item.stored.len())
@@ -373,8 +373,8 @@ fn what_it_adds(body: Body, state: &State) -> Option<Body> {
                 Body::Publish(Publish { queue, items })
             }
             Origin::Scheduled(mut run) => {
-                // The schedule goes on after this run even if earlier runs are lost. The message
-                // stays even if the schedule is lost.
+                // The schedule continues after this run even if earlier runs are lost. The message
+                // is kept even if the schedule is lost.
                 run.after = run.after.map(|after| {
                     state
                         .schedules()

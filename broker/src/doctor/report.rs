@@ -4,37 +4,37 @@ use std::path::PathBuf;
 
 use serde::Serialize;
 
-/// A damage in a data directory.
+/// One instance of damage in a data directory.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct Finding {
     /// The file.
     pub file: Option<String>,
     /// Where in the file, in bytes.
     pub offset: Option<u64>,
-    /// The queue that it is about.
+    /// The affected queue.
     pub queue: Option<String>,
     /// The message's position in that queue.
     pub message: Option<u64>,
     /// What is wrong.
     pub what: String,
-    /// What a repair loses by it; absent: nothing.
+    /// The data that a repair loses because of it, if any.
     pub lost: Option<String>,
-    /// When the lost messages were published, if they cannot be named.
+    /// When the lost messages were published, if they cannot be identified.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub published: Option<Published>,
 }
 
-/// A range of time, in milliseconds since 1970. Both ends belong to it.
+/// An inclusive time range, in milliseconds since 1970.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub struct Published {
-    /// Its beginning; 0: since ever.
+    /// The start of the range, or 0 if it is unbounded.
     pub from_ms: u64,
-    /// Its end; absent: until the broker stopped.
+    /// The end of the range. Absent if it lasts until the broker stopped.
     pub to_ms: Option<u64>,
 }
 
 impl Finding {
-    /// The same with the range of time, if it loses something.
+    /// Adds the time range of the lost messages, if the finding involves a loss.
     pub(super) fn published(self, from_ms: u64, to_ms: Option<u64>) -> Finding {
         Finding { published: self.lost.as_ref().map(|_| Published { from_ms, to_ms }), ..self }
     }
@@ -49,6 +49,6 @@ pub struct Report {
     pub messages: u64,
     /// What is wrong.
     pub findings: Vec<Finding>,
-    /// Where the damaged files are now; only after a repair.
+    /// The directory that a repair moved the damaged files to.
     pub set_aside: Option<PathBuf>,
 }

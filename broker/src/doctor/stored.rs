@@ -25,13 +25,13 @@ use super::{DoctorError, on};
 use crate::cluster::{self, AppliedState, KnownMembers};
 use crate::store::{About, MessageKey, Piece, StoreFlaw};
 
-/// Bytes of a stored message in which its id is.
+/// The length of the prefix of a stored message that contains its id.
 pub(super) const ID_BYTES: usize = 64;
 
-/// What the store has, besides its rows.
+/// The store's inventory of messages, and its defects.
 #[derive(Default)]
 pub(super) struct Stored {
-    /// The numbers of its messages by queue and numbering, in order.
+    /// The ranges of message numbers for each queue and number space, in ascending order.
     numbers: BTreeMap<(QueueId, Space), Vec<Range<u64>>>,
     pub(super) flaws: Vec<StoreFlaw>,
     /// The beginnings of damaged messages.
@@ -53,7 +53,7 @@ impl Stored {
         after.checked_sub(1).is_some_and(|at| runs[at].contains(&number))
     }
 
-    /// What the flaws are about that lose something.
+    /// Returns the subjects of the flaws that could not be corrected.
     pub(super) fn lost(&self) -> impl Iterator<Item = &About> {
         self.flaws.iter().filter(|flaw| !flaw.mended).map(|flaw| &flaw.about)
     }
@@ -128,8 +128,8 @@ impl Examination {
             self.suspect_sets(self.state.final_steps());
         }
 
-        // Mending settles what no row names, so the messages of lost rows must be taken in before
-        // it.
+        // `mend` settles messages that no row lists, so the messages of lost rows must be adopted
+        // first.
         if !lacks_rows {
             self.state.mend();
         }
@@ -138,7 +138,7 @@ impl Examination {
         self.progress.only_adds = lacks_rows || has_adopted;
         self.is_inventory_lost = lacks_rows && stored.lost().any(|about| *about == About::Messages);
         if lacks_rows && self.state.epoch() == 0 {
-            // Higher than any that was counted: leases of former epochs must stay stale.
+            // Use an epoch above any earlier one, so that old leases stay stale.
             self.decide(Body::Epoch { epoch: now() });
         }
         Ok(stored)
@@ -147,7 +147,8 @@ impl Examination {
     /// Loads the rows, and returns the keys of those that cannot be read.
     fn load(&mut self, data_dir: &Path) -> Result<Vec<Vec<u8>>, DoctorError> {
         let mut unreadable = Vec::new();
-        // The queues come first, so that a made-up name is not that of a later queue.
+        // Load the queues first, so that a generated name cannot collide with a queue that is
+        // loaded later.
         let (queues, others): (Vec<_>, Vec<_>) =
             self.rows.iter().partition(|(key, _)| matches!(part_of(key), Some((_, 0))));
         for (key, value) in queues.into_iter().chain(others) {
@@ -177,8 +178,8 @@ impl Examination {
         Ok(unreadable.into_iter().map(|(key, _)| key).collect())
     }
 
-    /// Takes in the messages that no row names, if rows are lost, or if they are newer than the
-    /// rows. Says whether there were any.
+    /// Adopts the stored messages that no row lists, if rows were lost or the messages are newer
+    /// than the rows. Returns whether it found any.
     fn adopt(&mut self, stored: &Stored, lacks_rows: bool) -> io::Result<bool> {
         let state = &self.state;
         let is_newer = |(queue, space), number| {
@@ -265,8 +266,8 @@ impl Examination {
         Ok(has_found)
     }
 
-    /// The queue of a row and what the row is, for people; its format is documented in the core's
-    /// `row.rs`.
+    /// Returns the queue name and a description of the row with this key. The core's `row.rs`
+    /// documents the key format.
     pub(super) fn name_of_row(&self, key: &[u8]) -> (Option<String>, String) {
         let what = match (key.first(), part_of(key)) {
             (Some(b'A'), _) => "the format version, which is recomputed",
@@ -320,7 +321,8 @@ fn relation_owner(key: &[u8]) -> Option<(QueueId, u64)> {
     (due != 0).then(|| (queue, u64::from_be_bytes(*number)))
 }
 
-/// Whether later records of the journal may mean other messages without this row.
+/// Returns whether losing this row can make positions in later journal records refer to other
+/// messages.
 fn gives_positions(key: &[u8]) -> bool {
     !matches!(
         (key.first(), part_of(key)),
@@ -328,7 +330,7 @@ fn gives_positions(key: &[u8]) -> bool {
     )
 }
 
-/// What the state keeps of a message, from its stored form. When it expires is not in there.
+/// Reconstructs a message's metadata from its stored form, which does not include the expiry time.
 fn facts_of(stored: &[u8]) -> Facts {
     let message = wire::Delivered::decode(stored).unwrap_or_default();
     let headers =
@@ -351,7 +353,7 @@ fn facts_of(stored: &[u8]) -> Facts {
     }
 }
 
-/// The same for a record.
+/// Like [`facts_of`], for the record of a finished message.
 fn facts_of_record(stored: &[u8]) -> Facts {
     Facts {
         size: u32::try_from(stored.len()).unwrap_or(u32::MAX - 1),

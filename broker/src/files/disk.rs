@@ -27,13 +27,12 @@ pub struct DiskFiles {
 #[derive(Debug)]
 struct Directory {
     path: PathBuf,
-    /// Synced for the names in it; holds the lock.
+    /// The open directory. It holds the lock, and syncing it makes file names durable.
     handle: fs::File,
 }
 
 impl DiskFiles {
-    /// Opens `path`, creating it and what is missing above it, and locks it against other
-    /// processes.
+    /// Opens `path`, creating it and any missing parents, and locks it against other processes.
     pub fn open(path: &Path) -> io::Result<DiskFiles> {
         create_durably(path)?;
         let handle = fs::File::open(path)?;
@@ -75,7 +74,7 @@ impl DiskFiles {
         DiskFiles { sync_delay, ..self }
     }
 
-    /// The same with writes that get room from `reserve` when the disk is full.
+    /// Lets writes take space from `reserve` when the disk is full.
     #[must_use]
     pub fn with_reserve(self, reserve: Arc<Reserve>) -> DiskFiles {
         DiskFiles { reserve, ..self }
@@ -119,7 +118,7 @@ fn create_durably(path: &Path) -> io::Result<()> {
     fs::File::open(parent)?.sync_all()
 }
 
-/// Waits as a slower disk would, if one is asked for.
+/// Sleeps for `sync_delay`, to simulate a slow disk.
 pub(crate) fn wait(sync_delay: Duration) {
     if !sync_delay.is_zero() {
         std::thread::sleep(sync_delay);
@@ -132,7 +131,7 @@ impl Files for DiskFiles {
     fn list(&self) -> io::Result<Vec<String>> {
         let mut names = Vec::new();
         for entry in fs::read_dir(&self.directory.path)? {
-            // A name that is not UTF-8 is none of ours.
+            // The journal's file names are always UTF-8.
             if let Ok(name) = entry?.file_name().into_string() {
                 names.push(name);
             }

@@ -42,7 +42,7 @@ pub trait Files: Clone + Send + Sync + 'static {
     /// Opens an existing file for reading and writing.
     fn open(&self, name: &str) -> io::Result<Self::File>;
 
-    /// Gives a file another name, replacing what had it. Durable only after [`Files::sync_dir`].
+    /// Renames a file, replacing any file called `to`. Durable only after [`Files::sync_dir`].
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
 
     /// Removes a name. Open handles stay usable. Durable only after [`Files::sync_dir`].
@@ -51,7 +51,7 @@ pub trait Files: Clone + Send + Sync + 'static {
     /// Makes all creations, renames and removals so far durable.
     fn sync_dir(&self) -> io::Result<()>;
 
-    /// How an error message names this file, its directory included.
+    /// Returns the file's full path, for error messages.
     fn display(&self, name: &str) -> String;
 }
 
@@ -65,8 +65,8 @@ pub trait File: Send + Sync + 'static {
     /// [`File::sync_data`].
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()>;
 
-    /// The same for bytes that nothing needs: on a full disk it fails at once, and takes nothing
-    /// from a [`Reserve`].
+    /// Like [`File::write_at`], for optional data. On a full disk it fails immediately, and takes
+    /// nothing from a [`Reserve`].
     fn write_if_room(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         self.write_at(offset, bytes)
     }
@@ -75,8 +75,8 @@ pub trait File: Send + Sync + 'static {
     /// is known about what was written: the caller must stop.
     fn sync_data(&self) -> io::Result<()>;
 
-    /// Asks the system to forget its cached copy of what is synced, so that the next read shows
-    /// what the disk holds. After a failed sync the cache may show bytes that never arrived there.
+    /// Drops the synced pages from the page cache, so that the next read comes from the disk. After
+    /// a failed sync, the cache may hold bytes that never reached the disk.
     fn forget_cache(&self) -> io::Result<()>;
 
     /// Length in bytes.

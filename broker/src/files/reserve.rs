@@ -15,23 +15,24 @@ use rustix::fs::{FallocateFlags, fallocate, statvfs};
 
 const NAME: &str = "reserve";
 
-/// Its size: more than a segment of the journal, so that the journal can reuse one before the
-/// reserve is used up.
+/// The size of the file. It exceeds a journal segment, so that the journal can reuse a segment
+/// before the reserve is used up.
 const BYTES_MAX: u64 = 32 << 20;
 
-/// It takes at most one in this many bytes of a small disk.
+/// On a small disk, the file takes at most the disk's size divided by this number.
 const PART_OF_DISK: u64 = 16;
 
-/// What it gives up at once. Another program may take what the broker does not use at once.
+/// The bytes to release in one step. Steps are small, because another program may take any space
+/// that the broker does not use immediately.
 const STEP_BYTES: u64 = 256 << 10;
 
-/// What stays free when it grows again.
+/// The disk space that a refill leaves free.
 const LEFT_FREE_BYTES: u64 = 4 << 20;
 
-/// How often a write is tried again when the reserve is used up.
+/// The interval between retries of a write after the reserve is used up.
 const RETRY: Duration = Duration::from_millis(200);
 
-/// The reserve of one data directory. The default one has no file, and lets no write wait.
+/// The reserve of one data directory. The default value has no file, and never makes a write wait.
 #[derive(Debug, Default)]
 pub struct Reserve {
     data_dir: Option<PathBuf>,
@@ -45,7 +46,7 @@ impl Reserve {
         Reserve { data_dir: Some(data_dir.to_owned()), ..Reserve::default() }
     }
 
-    /// The free bytes of the disk, and the size that the file should have.
+    /// Returns the free bytes on the disk, and the target size of the file.
     fn disk(&self) -> Option<(u64, u64)> {
         let disk = statvfs(self.data_dir.as_ref()?).ok()?;
         Some((
@@ -58,15 +59,15 @@ impl Reserve {
         self.data_dir.as_ref().map(|dir| dir.join(NAME))
     }
 
-    /// What the file takes on the disk. A copy of it may be sparse.
+    /// Returns the disk usage of the file, which may be sparse if it was copied.
     fn bytes(&self) -> u64 {
         self.path()
             .and_then(|path| fs::metadata(path).ok())
             .map_or(0, |file| file.len().min(file.blocks() * 512))
     }
 
-    /// Gives the file its size, as far as the disk has room. Call it only while the directory is
-    /// locked.
+    /// Grows the file to its target size, as far as free space allows. Call it only while the
+    /// directory is locked.
     pub(crate) fn refill(&self) {
         let _alone = self.resizing.lock().unwrap_or_else(PoisonError::into_inner);
         let (Some(path), Some((free, size)), bytes) = (self.path(), self.disk(), self.bytes())
@@ -96,34 +97,34 @@ impl Reserve {
         left < had && OpenOptions::new().write(true).open(path).and_then(shorten).is_ok()
     }
 
-    /// Makes room for the small files that a start writes.
+    /// Frees space for the small files that startup writes, if the disk is full.
     pub(crate) fn make_room_to_start(&self) {
         if self.disk().is_some_and(|(free, _)| free < STEP_BYTES) {
             self.give_up(STEP_BYTES, 0);
         }
     }
 
-    /// Makes room for a transaction of the store, and says whether it could. The last quarter stays
+    /// Frees space for a store transaction, and returns whether it could. The last quarter is kept
     /// for the journal.
     pub(crate) fn make_room_for_store(&self) -> bool {
         self.give_up(4 * STEP_BYTES, 1)
     }
 
-    /// Whether a follower may take entries of so many bytes. Half of the reserve stays for its
-    /// checkpoints, votes and starts.
+    /// Returns whether a follower has space for entries of `bytes` bytes. Half of the reserve is
+    /// kept for its checkpoints, votes and restarts.
     pub(crate) fn has_room_to_follow(&self, bytes: u64) -> bool {
         self.disk().is_none_or(|(free, size)| {
             free + self.bytes().saturating_sub(size / 2) >= bytes + STEP_BYTES
         })
     }
 
-    /// The broker stops: a write that finds no room fails from now on.
+    /// Makes writes fail on a full disk instead of waiting. Called at shutdown.
     pub(crate) fn stop_waiting(&self) {
         self.is_stopping.store(true, Ordering::Relaxed);
     }
 
-    /// Runs a write of about `bytes` that can be repeated. On a full disk it gets room from the
-    /// reserve, or else waits for room.
+    /// Runs an idempotent write of about `bytes` bytes. On a full disk it releases space from the
+    /// reserve, or else waits for free space.
     pub(super) fn write<T>(
         &self,
         bytes: usize,

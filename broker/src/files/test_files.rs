@@ -12,7 +12,7 @@ use super::sim::{SimFile, SimFiles};
 use super::{File, Files};
 use crate::disk_health::DiskHealth;
 
-/// Directories that lie on a simulated disk although they are opened by their path.
+/// The paths that are mapped to a simulated disk.
 static SIMULATED: Mutex<BTreeMap<PathBuf, SimFiles>> = Mutex::new(BTreeMap::new());
 
 /// A directory.
@@ -35,7 +35,7 @@ pub enum DiskFile {
 }
 
 impl DiskFiles {
-    /// Opens a real one, unless it was put on a simulated disk.
+    /// Opens a real directory, unless `path` is mapped to a simulated disk.
     pub fn open(path: &Path) -> io::Result<DiskFiles> {
         let simulated = SIMULATED.lock().unwrap_or_else(PoisonError::into_inner).get(path).cloned();
         simulated.map_or_else(
@@ -44,7 +44,7 @@ impl DiskFiles {
         )
     }
 
-    /// Opens a real one without its lock.
+    /// Opens a real directory without locking it.
     pub fn unlocked(path: &Path) -> io::Result<DiskFiles> {
         disk::DiskFiles::unlocked(path).map(DiskFiles::Real)
     }
@@ -54,7 +54,7 @@ impl DiskFiles {
         SIMULATED.lock().unwrap_or_else(PoisonError::into_inner).insert(path.to_owned(), files);
     }
 
-    /// Gives a real one a reserve.
+    /// Attaches a reserve to a real directory.
     pub fn with_reserve(self, reserve: std::sync::Arc<super::Reserve>) -> DiskFiles {
         match self {
             DiskFiles::Real(files) => DiskFiles::Real(files.with_reserve(reserve)),
@@ -62,7 +62,7 @@ impl DiskFiles {
         }
     }
 
-    /// Monitors the health of a real one.
+    /// Monitors the health of a real directory.
     pub(crate) fn monitored(self, health: std::sync::Arc<DiskHealth>) -> DiskFiles {
         match self {
             DiskFiles::Real(files) => DiskFiles::Real(files.monitored(health)),
@@ -70,7 +70,7 @@ impl DiskFiles {
         }
     }
 
-    /// Slows a real one's syncs; a simulated disk has times of its own.
+    /// Delays the syncs of a real directory. A simulated disk has its own timing.
     pub fn slowed(self, sync_delay: Duration) -> DiskFiles {
         match self {
             DiskFiles::Real(files) => DiskFiles::Real(files.slowed(sync_delay)),
@@ -85,7 +85,7 @@ impl From<SimFiles> for DiskFiles {
     }
 }
 
-/// Does the same with either.
+/// Evaluates the same expression for the real and the simulated variant.
 macro_rules! either {
     ($kind:ident, $this:expr, $inner:ident => $work:expr) => {
         match $this {

@@ -50,18 +50,18 @@ impl Broker {
         self.shared.skipped.get_or_init(|| skipped);
     }
 
-    /// Opens a session for `caller`. `schema clients` shows it under the name `client`.
+    /// Opens a session for `caller`. `qwer-q contract clients` lists it under the name `client`.
     #[must_use]
     pub fn session(&self, caller: Arc<Caller>, client: &str) -> LocalSession {
         LocalSession::open(self.clone(), caller, client)
     }
 
-    /// Speaks the binary protocol over a WebSocket. `upgraded` gives the stream after the
-    /// handshake, or `None` if the handshake failed. `socket` is the TCP socket beneath it. `held`
+    /// Serves the binary protocol over a WebSocket. `upgraded` yields the stream after the
+    /// handshake, or `None` if the handshake failed. `socket` is the underlying TCP socket. `held`
     /// is dropped when the connection ends.
     ///
-    /// It is not generic, so that the code for messages is compiled in this crate, which is
-    /// optimised for them.
+    /// The function is not generic, so that the message path is compiled in this crate, which is
+    /// optimised.
     pub fn serve_websocket(
         &self,
         peer: String,
@@ -102,8 +102,8 @@ impl Broker {
         })
     }
 
-    /// Checks a right for something that is no request of a session. The audit trail notes a
-    /// refusal under the name `action`.
+    /// Checks a permission for an action outside a session. A refusal is recorded in the audit
+    /// trail as `action`.
     ///
     /// # Errors
     /// `forbidden`.
@@ -129,8 +129,8 @@ impl Broker {
         self.shared.learn_tokens(peer).await
     }
 
-    /// Notes in the audit trail that a client was refused because of its token or its origin. It
-    /// ignores other errors.
+    /// Records in the audit trail that a client was refused because of its token or its origin.
+    /// Other errors are ignored.
     pub fn record_refused_login(&self, peer: &str, interface: Interface, error: &wire::Error) {
         self.shared.record_refused_login(peer, interface, error);
     }
@@ -150,7 +150,8 @@ impl Broker {
         self.shared.lifecycle.phase()
     }
 
-    /// Why the disk cannot store messages, in a few words. `None`: it can, although maybe slowly.
+    /// Returns a short reason if the disk cannot store messages. A disk that is merely slow returns
+    /// `None`.
     #[must_use]
     pub fn disk_failure(&self) -> Option<&'static str> {
         let disk = self.shared.metrics.disk.report();
@@ -161,7 +162,7 @@ impl Broker {
         }
     }
 
-    /// Completes when the broker tells its connections to end.
+    /// Completes when the broker starts closing its connections.
     pub fn drains(&self) -> impl Future<Output = ()> + use<> {
         let mut draining = self.shared.draining.subscribe();
         async move {
@@ -175,7 +176,7 @@ impl Broker {
         &self.shared.metrics
     }
 
-    /// The tokens, which say who presents a secret.
+    /// The token table, which authenticates secrets.
     #[must_use]
     pub fn tokens(&self) -> &Arc<Tokens> {
         &self.shared.tokens
@@ -193,8 +194,8 @@ impl Broker {
         self.shared.policies.unknown(queue)
     }
 
-    /// `now` of the value rules for a message that arrives at this moment, in milliseconds
-    /// since 1970.
+    /// Returns the value of `now` in value rules for a message that arrives at this moment, in
+    /// milliseconds since 1970.
     #[must_use]
     pub fn arrival_ms(&self) -> u64 {
         crate::metrics::arrival_ms(std::time::Instant::now())
@@ -212,7 +213,7 @@ impl Broker {
         self.shared.calls.responders()
     }
 
-    /// The cluster as this node sees it. `None`: the broker runs alone.
+    /// Returns this node's view of the cluster, or `None` for a single broker.
     #[must_use]
     pub fn cluster_status(&self) -> Option<ClusterStatus> {
         self.shared.cluster.as_ref().map(Cluster::status)
@@ -221,28 +222,30 @@ impl Broker {
 
 /// Views that ask the shard. After the shard has ended they are empty.
 impl Broker {
-    /// The figures of the queues that `caller` may see.
+    /// Returns the statistics of the queues that `caller` may see.
     pub async fn stats(&self, caller: &Caller, groups_of: GroupsOf) -> Stats {
         self.shared.stats(caller, groups_of).await
     }
 
-    /// The figures of all queues.
+    /// Returns the statistics of all queues.
     pub async fn whole_stats(&self, groups_of: GroupsOf) -> Stats {
         self.shared.whole_stats(groups_of).await
     }
 
-    /// The figures of one queue. `None`: the queue does not exist, or `caller` may not see it.
+    /// Returns the statistics of one queue, or `None` if it does not exist or `caller` may not see
+    /// it.
     pub async fn stats_of(&self, caller: &Caller, queue: &str) -> Option<QueueStats> {
         self.shared.stats_of(caller, queue).await
     }
 
-    /// The same, followed by the figures of its dead letter queue if it has one.
+    /// Like [`Broker::stats_of`], followed by the statistics of its dead letter queue if it has
+    /// one.
     pub async fn stats_with_dead_letters(&self, caller: &Caller, queue: &str) -> Vec<QueueStats> {
         self.shared.stats_with_dead_letters(caller, queue).await
     }
 
-    /// The troubles of these queues, in their order. A queue's dead letters count only if its dead
-    /// letter queue is among them.
+    /// Detects the problems of `queues`, in the same order. A queue's dead letters count only if
+    /// its dead letter queue is among them.
     #[must_use]
     pub fn check(&self, queues: &[QueueStats]) -> Vec<Checked> {
         self.shared.check(queues)
@@ -260,11 +263,11 @@ impl Broker {
         self.shared.status(caller, request).await
     }
 
-    /// The same for all queues, for a caller that has their [figures](Broker::stats) and
-    /// [checks](Broker::check) already.
+    /// Like [`Broker::status`] for all queues, using the results of [`Broker::stats`] and
+    /// [`Broker::check`] that the caller already has.
     ///
     /// # Errors
-    /// `draining`: the shard has ended.
+    /// `draining` if the shard has stopped.
     pub async fn status_from(
         &self,
         caller: &Caller,
@@ -275,8 +278,8 @@ impl Broker {
         self.shared.status_from(caller, stats, checked, request).await
     }
 
-    /// For each queue its backlog in the last hour: at most 30 values, the oldest first. A queue
-    /// has none if the broker keeps no history of it, or `caller` may not see it.
+    /// Returns each queue's backlog over the last hour: at most 30 values, oldest first. The list
+    /// is empty if the broker keeps no history of the queue, or `caller` may not see it.
     pub async fn backlog_trends(&self, caller: &Caller, mut queues: Vec<String>) -> Vec<Vec<u64>> {
         queues
             .iter_mut()
@@ -297,8 +300,8 @@ impl Broker {
             .unwrap_or_default()
     }
 
-    /// The consumers of `queue`, or of all queues, that `caller` may see. `None`: the shard has
-    /// ended.
+    /// Returns the consumers of `queue`, or of all queues, that `caller` may see. Returns `None` if
+    /// the shard has stopped.
     pub async fn consumers(
         &self,
         caller: &Caller,

@@ -20,11 +20,11 @@ const PIPE_BYTES: usize = 64 << 10;
 
 /// A connection to a front end of the leader.
 pub struct Hop {
-    /// Its bytes. They go through TLS if the leader has it.
+    /// The byte stream. It is encrypted if the leader uses TLS.
     pub stream: Box<dyn Stream>,
-    /// Shows the leader that a request comes from a node; see [`Broker::is_pass_of_node`].
+    /// Proves to the leader that a request comes from a node; see [`Broker::is_pass_of_node`].
     pub pass: Secret,
-    /// To be kept for as long as the connection is open.
+    /// The descriptor permit. Keep it for as long as the connection is open.
     pub descriptor: OwnedSemaphorePermit,
 }
 
@@ -32,7 +32,7 @@ impl Broker {
     /// Connects to the front end `name` of `leader`, a member in `status`.
     ///
     /// # Errors
-    /// `Unsupported` if the leader's settings do not allow it. Other errors may pass.
+    /// `Unsupported` if the leader's settings do not allow it. Other errors may be temporary.
     pub async fn hop(
         &self,
         status: &ClusterStatus,
@@ -54,12 +54,13 @@ impl Broker {
         Ok(Hop { stream, pass, descriptor })
     }
 
-    /// Opens a connection of the binary protocol for the [`Setup`](crate::Setup). A broker that
-    /// runs alone or leads serves it in this process, as the admin's. A follower connects to its
-    /// leader, which asks for a token as usual.
+    /// Opens a binary protocol connection for the [`Setup`](crate::Setup). A single broker or a
+    /// leader serves it in this process, with admin permissions. A follower connects to its leader,
+    /// which requires a token as usual.
     ///
     /// # Errors
-    /// `Unsupported` if the leader's version or settings do not allow it. Other errors may pass.
+    /// `Unsupported` if the leader's version or settings do not allow it. Other errors may be
+    /// temporary.
     pub async fn connect_for_setup(&self) -> io::Result<Box<dyn Stream>> {
         if let Some(status) = self.cluster_status().filter(|status| status.role != Role::Leader) {
             let leader =

@@ -25,8 +25,7 @@ use crate::token::Right;
 
 use super::Broker;
 
-/// A session of this process, open until it is dropped. What it asked for and did not wait to hear
-/// is cancelled then.
+/// An in-process session. Dropping it closes the session and cancels its pending requests.
 #[derive(Debug)]
 pub struct LocalSession {
     pub(super) broker: Broker,
@@ -62,7 +61,7 @@ impl LocalSession {
         }
     }
 
-    /// Who asks.
+    /// Returns the caller who owns the session.
     #[must_use]
     pub fn caller(&self) -> &Arc<Caller> {
         &self.client.caller
@@ -74,8 +73,8 @@ impl LocalSession {
         &self.broker
     }
 
-    /// Checks a right before the front end prepares a request of this opcode. The audit trail notes
-    /// a refusal as one of that request.
+    /// Checks a permission before the front end prepares a request with this opcode. A refusal is
+    /// recorded in the audit trail under that opcode.
     ///
     /// # Errors
     /// `forbidden`.
@@ -85,7 +84,7 @@ impl LocalSession {
         })
     }
 
-    /// The same for `consume` for at least one group of the queue.
+    /// Like [`LocalSession::demand`], but requires `consume` for at least one group of the queue.
     ///
     /// # Errors
     /// `forbidden`.
@@ -96,7 +95,7 @@ impl LocalSession {
         })
     }
 
-    /// The same for any right for the queue.
+    /// Like [`LocalSession::demand`], but accepts any permission for the queue.
     ///
     /// # Errors
     /// `forbidden`.
@@ -106,8 +105,8 @@ impl LocalSession {
         })
     }
 
-    /// Notes messages for `queue` that the front end has refused itself. It ignores them unless the
-    /// caller has `right` for the queue.
+    /// Records messages for `queue` that the front end itself has refused. They are ignored unless
+    /// the caller has the permission `right` for the queue.
     pub fn note_refusals<'a>(
         &self,
         right: Right,
@@ -136,8 +135,8 @@ impl LocalSession {
             .map_err(|error| undecodable(O::OPCODE, &error))
     }
 
-    /// The same with the payloads of both frames. The future is boxed, so that it is compiled once
-    /// and not for each operation.
+    /// Like [`LocalSession::ask`], with encoded payloads. The future is boxed, so that it is
+    /// compiled once and not for each operation.
     pub fn ask_encoded(
         &mut self,
         opcode: Opcode,
@@ -175,7 +174,7 @@ impl LocalSession {
         self.last_request
     }
 
-    /// Waits for the answer to the last request, which had this opcode.
+    /// Waits for the reply to the last request, which had this opcode.
     pub(super) async fn answer(&mut self, opcode: Opcode) -> Result<Frame, wire::Error> {
         loop {
             let frame = self.next_frame().await?;
@@ -197,8 +196,7 @@ impl LocalSession {
     }
 
     async fn next_frame(&mut self) -> Result<Frame, wire::Error> {
-        // Answers are as large as the broker makes them; the limit is there for peers that are not
-        // trusted.
+        // Do not limit the broker's own replies. The frame limit is meant for untrusted peers.
         let decoder = FrameDecoder::new(u32::MAX);
         loop {
             let decoded = decoder.decode(&mut self.received);

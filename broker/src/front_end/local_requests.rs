@@ -37,17 +37,17 @@ use super::{Broker, LocalSession};
 pub struct Received {
     /// The delivery, without a lease id.
     pub message: wire::Delivered,
-    /// What [`LocalSession::redeem`] takes. The broker has signed it with a key of the queue.
+    /// The receipt for [`LocalSession::redeem`], signed with a key of the queue.
     pub receipt: Bytes,
-    /// As it was published. Empty: none.
+    /// The attachment as it was published, or empty.
     pub attachment: Bytes,
-    /// When the message was delivered first. If that delivery had no receipt: when it ended.
+    /// The time of the first delivery. If that delivery had no receipt, the time at which it ended.
     pub first_delivered_at_ms: u64,
-    /// Its attempt. For a dead letter also the attempts in the queues that it was in before.
+    /// The attempt number. For a dead letter, it includes the attempts in earlier queues.
     pub deliveries: u32,
     /// The queue that a dead letter comes from.
     pub source_queue: Option<String>,
-    /// If this queue has no contract: the queue whose contract `schema_version` counts in.
+    /// The queue whose contract `schema_version` refers to, if this queue has no contract.
     pub contract_queue: Option<String>,
 }
 
@@ -89,7 +89,7 @@ impl Received {
     }
 }
 
-/// Cancels a request if it is dropped while it still has the broker.
+/// Cancels a request when dropped, unless the broker handle has been taken out.
 struct CancelOnDrop(Option<Broker>, SessionId, u32);
 
 impl Drop for CancelOnDrop {
@@ -110,8 +110,8 @@ impl LocalSession {
         self.request(Opcode::QueueCreate, LocalRequest::Create(Box::new(change))).await
     }
 
-    /// Changes options and labels of a queue, with the same rights. A longer time to live also
-    /// reaches the stored messages.
+    /// Changes the options and labels of a queue. It needs the same permissions as creating one. A
+    /// longer time to live also applies to the stored messages.
     ///
     /// # Errors
     /// Those of QUEUE_UPDATE.
@@ -119,14 +119,15 @@ impl LocalSession {
         self.request(Opcode::QueueUpdate, LocalRequest::Update(Box::new(change))).await
     }
 
-    /// PUBLISH to a queue that exists. An item may have an attachment without the right `manage`.
+    /// Publishes to an existing queue. An item may have an attachment without the permission
+    /// `manage`.
     ///
-    /// An attachment stays with its message, and only [`LocalSession::receive`] and a dump give it
-    /// out. It counts toward `max_bytes`, but not toward `max_message_bytes`. A redrive with
-    /// another payload drops it.
+    /// An attachment stays with its message, and only [`LocalSession::receive`] and a dump return
+    /// it. It counts toward `max_bytes`, but not toward `max_message_bytes`. A redrive with another
+    /// payload drops it.
     ///
-    /// `violations` names the items, by their index, that the front end could not convert by the
-    /// contract. The queue treats them as payloads that break it.
+    /// `violations` lists, by index, the items that the front end could not convert with the
+    /// contract. The queue treats them as payloads that violate the contract.
     ///
     /// # Errors
     /// Those of PUBLISH. If the queue does not exist, the result of each item is `queue-not-found`,
@@ -206,8 +207,8 @@ impl LocalSession {
             .collect()
     }
 
-    /// Gives one outcome for each receipt, when the changes are durable. It needs `consume` for the
-    /// group.
+    /// Redeems receipts, and returns one outcome for each once the changes are durable. It needs
+    /// `consume` for the group.
     ///
     /// # Errors
     /// `forbidden`, `queue-not-found`, and those of every request.
@@ -217,8 +218,8 @@ impl LocalSession {
         Ok(outcomes.into_iter().map(|outcome| REDEEMED[usize::from(outcome)]).collect())
     }
 
-    /// Moves some messages. It needs `manage` for their queue, and `publish` for each destination,
-    /// whose time to live begins anew.
+    /// Moves a batch of messages, which restarts their time to live. It needs `manage` for their
+    /// queue, and `publish` for each destination.
     ///
     /// # Errors
     /// Those of REDRIVE.
@@ -226,7 +227,8 @@ impl LocalSession {
         self.request(Opcode::Redrive, LocalRequest::Move(step)).await
     }
 
-    /// `like` is the request of the protocol under whose name the audit trail notes a refusal.
+    /// Sends a local request and waits for its reply. A refusal is recorded in the audit trail
+    /// under the opcode `like`.
     async fn request<Answer: Message + Default>(
         &mut self,
         like: Opcode,
@@ -254,8 +256,8 @@ fn check_count(what: &str, count: usize, max: usize) -> Result<(), wire::Error> 
 }
 
 impl Broker {
-    /// The options and labels of a queue. After the first call it does not ask the shard until the
-    /// queue changes. It checks no right.
+    /// Returns the options and labels of a queue, without checking permissions. The result is
+    /// cached until the queue changes.
     pub async fn queue(&self, name: &str) -> Option<Arc<QueueView>> {
         if let Some(view) = self.shared.policies.views.get(name) {
             return Some(view);
@@ -264,7 +266,7 @@ impl Broker {
         self.shared.query(move |shard| Ok(shard.view_of(&name))).await.flatten()
     }
 
-    /// The names of the queues for which `caller` has any right, in order.
+    /// Returns the sorted names of the queues for which `caller` has any permission.
     pub async fn queue_names(&self, caller: &Caller, mut wanted: QueueNames) -> Vec<Arc<str>> {
         let limit = if wanted.limit == 0 { usize::MAX } else { wanted.limit };
         let mut names = Vec::new();

@@ -54,11 +54,11 @@ pub struct FrontEnd {
     pub port: u16,
     /// The flag that sets the port, for the error when the port is in use.
     pub flag: &'static str,
-    /// Makes the task that serves the port. The broker calls it while it still reads its data, and
-    /// runs the task on threads of their own.
+    /// Creates the task that serves the port. The broker calls it while it is still loading its
+    /// data, and runs the task on dedicated threads.
     ///
-    /// After [`Port::stop`] the task should answer the requests in progress, and end. The broker
-    /// waits only a short time for that.
+    /// After [`Port::stop`] the task should finish the requests in progress and return. The broker
+    /// waits only briefly for that.
     pub serve: Box<dyn FnOnce(Port, Broker) -> Task + Send>,
 }
 
@@ -68,9 +68,9 @@ pub struct Port {
     pub listener: TcpListener,
     /// File descriptors for connections.
     pub descriptors: Descriptors,
-    /// The broker's certificate. `None`: the broker has no TLS.
+    /// The broker's TLS configuration, if TLS is enabled.
     pub tls: Option<Arc<Tls>>,
-    /// Memory for requests and answers in progress.
+    /// The memory budget for requests and replies in progress.
     pub budget: Arc<Budget>,
     /// Completes when the port must stop accepting connections.
     pub stop: Task,

@@ -8,7 +8,7 @@ use crate::metrics::{QueueStats, Stats};
 use crate::net::{Phase, Shared};
 use crate::shard::Command;
 
-/// A broker that stores nothing. It answers [`Broker::stats`], and no request of a session.
+/// A broker that stores nothing. It answers [`Broker::stats`], but no session requests.
 #[derive(Debug)]
 pub struct StandIn(Arc<Shared>);
 

@@ -9,10 +9,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// Bytes that a writer in the background syncs at once.
+/// The bytes that a background writer syncs at once.
 const PIECE_BYTES: u32 = 256 << 10;
 
-/// The same when it is behind schedule. A sync of the journal then waits longer, but less often.
+/// The piece size when the writer is behind schedule. Journal syncs then wait longer, but less
+/// often.
 const LATE_PIECE_BYTES: u32 = 2 << 20;
 
 /// The longest pause after a piece.
@@ -24,16 +25,16 @@ const LOOK: Duration = Duration::from_millis(2);
 /// The kinds of background writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BackgroundWork {
-    /// A segment that is written in advance.
+    /// Preallocating a spare segment.
     Spare,
-    /// Messages on their way to the store.
+    /// Copying messages to the store.
     Checkpoint,
 }
 
 /// Shared by a journal and its background writers.
 #[derive(Debug, Default)]
 pub struct Background {
-    /// Bytes that the journal has taken.
+    /// The total bytes appended to the journal.
     grown: AtomicU64,
     /// The journal is closed, so no throttling is needed.
     is_over: AtomicBool,
@@ -41,8 +42,8 @@ pub struct Background {
 }
 
 impl Background {
-    /// Begins work of so many bytes, which is to be done when the journal has grown by `due_after`
-    /// bytes.
+    /// Begins a job of `bytes` bytes, which should finish before the journal has grown by
+    /// `due_after` bytes.
     pub fn begin(self: &Arc<Background>, work: BackgroundWork, bytes: u64, due_after: u64) -> Pace {
         self.under_way[work as usize].store(true, Ordering::Relaxed);
         let began_at = self.grown.load(Ordering::Relaxed);
@@ -57,7 +58,7 @@ impl Background {
         }
     }
 
-    /// Whether such work is under way.
+    /// Returns whether work of this kind is in progress.
     pub(super) fn has(&self, work: BackgroundWork) -> bool {
         self.under_way[work as usize].load(Ordering::Relaxed)
     }
@@ -80,7 +81,7 @@ pub struct Pace {
     due_after: u64,
     began_at: u64,
     written: u64,
-    /// What was written at the last pause.
+    /// The value of `written` at the last pause.
     paused_at: u64,
 }
 
@@ -112,7 +113,7 @@ impl Pace {
             && !self.background.is_over.load(Ordering::Relaxed)
     }
 
-    /// How much is done, and how much of it must be by now, in the same unit.
+    /// Returns the actual and the required progress, scaled to the same unit.
     fn progress(&self) -> (u128, u128) {
         let grown = self.background.grown.load(Ordering::Relaxed) - self.began_at;
         (

@@ -17,7 +17,7 @@ pub(super) const BATCH_HEADER: usize = 64;
 pub(super) const ALIGN: usize = 8;
 pub(super) const MAGIC: u32 = u32::from_le_bytes(*b"QWBT");
 
-/// Records collected for one append.
+/// The records collected for one append.
 #[derive(Debug)]
 pub struct Batch {
     buffer: Vec<u8>,
@@ -48,8 +48,8 @@ impl Batch {
         self.open = Some(record::begin(&mut self.buffer, term, kind));
     }
 
-    /// The bytes so far. Append only: an offset in here, plus [`Appended::base`](super::Appended),
-    /// is an offset in the segment.
+    /// Returns the buffer, to which the caller may only append. An offset in it, plus
+    /// [`Appended::base`](super::Appended), is an offset in the segment.
     pub fn buffer(&mut self) -> &mut Vec<u8> {
         &mut self.buffer
     }
@@ -86,7 +86,8 @@ impl Batch {
         self.records == 0
     }
 
-    /// Fills in the header and the chain; returns the bytes to write and what the last record is.
+    /// Fills in the header and the checksum chain. Returns the bytes to write and the identity of
+    /// the last record.
     pub(super) fn seal(mut self, place: BatchPlacement, previous: Applied) -> (Vec<u8>, Applied) {
         assert!(self.open.is_none(), "the last record was not ended");
         let mut last = previous;
@@ -161,7 +162,7 @@ impl BatchHeader {
         put(out, 4, &crc.to_le_bytes());
     }
 
-    /// Reads the header at `offset` of a segment, or `None` when what is there is not one.
+    /// Decodes the header at `offset` of a segment, or returns `None` if there is no valid header.
     pub(super) fn decode(bytes: &[u8], store_id: u128, offset: u32) -> Option<BatchHeader> {
         let bytes = bytes.get(..BATCH_HEADER)?;
         if u32_at(bytes, 0) != MAGIC
@@ -195,7 +196,7 @@ pub(super) fn header_crc(store_id: u128, offset: u32, fields: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c_append(seed, &offset.to_le_bytes()), fields)
 }
 
-/// A batch read back, every byte of it checked.
+/// A batch that was read back and fully verified.
 pub(super) struct WholeBatch<'a> {
     pub(super) header: BatchHeader,
     pub(super) offset: u32,
@@ -221,7 +222,7 @@ impl<'a> WholeBatch<'a> {
         whole.then_some(WholeBatch { header, offset, bytes, last })
     }
 
-    /// Its records in order, with what each adds to the chain.
+    /// Iterates over its records, each with its term, index and chained checksum.
     pub(super) fn records(&self) -> impl Iterator<Item = (Record<'a>, Applied)> + use<'a> {
         let bytes = self.bytes;
         let header = self.header;
@@ -245,5 +246,5 @@ impl<'a> WholeBatch<'a> {
     }
 }
 
-/// The smallest batch there is: one record without payload.
+/// The size of the smallest batch: one record without a payload.
 pub(super) const BATCH_BYTES_MIN: usize = (BATCH_HEADER + RECORD_HEADER).next_multiple_of(ALIGN);

@@ -8,21 +8,22 @@ use super::layout::{put, u32_at};
 use super::record::{self, RECORD_HEADER, Raw};
 use crate::checksum::{Flipped, flipped_bit};
 
-/// Bytes of a batch's header that its checksum covers begin here.
+/// The offset in a batch header from which its checksum covers it.
 const COVERED: usize = 8;
 
-/// How a part of the journal was found.
+/// The condition of a header or a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum State {
-    /// As it was written.
+    /// Intact.
     Whole,
-    /// One bit was wrong. It is right now.
+    /// One bit was flipped, and has been corrected.
     Mended,
-    /// More is wrong with it, but its length is right.
+    /// Damaged beyond repair, but its length is known.
     Damaged,
 }
 
-/// Reads a batch's header; `None` when it is none, or too much of it is damaged.
+/// Decodes a batch header, correcting one flipped bit. Returns `None` if the bytes are not a
+/// header, or are too damaged.
 pub(super) fn header(bytes: &[u8], store_id: u128, offset: u32) -> Option<(BatchHeader, State)> {
     if let Some(header) = BatchHeader::decode(bytes, store_id, offset) {
         return Some((header, State::Whole));
@@ -40,8 +41,8 @@ pub(super) fn header(bytes: &[u8], store_id: u128, offset: u32) -> Option<(Batch
     BatchHeader::decode(&mended, store_id, offset).map(|header| (header, State::Mended))
 }
 
-/// Reads the record at `start`, which follows one with the checksum `previous`, and corrects it in
-/// `batch` if it can. `None`: its end is unknown.
+/// Reads the record at `start`, which follows a record with the checksum `previous`, and corrects
+/// it in `batch` if possible. Returns `None` if the record's end cannot be determined.
 pub(super) fn record(
     batch: &mut [u8],
     start: usize,
@@ -85,7 +86,7 @@ pub(super) fn record(
     ends.then_some((raw, State::Damaged))
 }
 
-/// The sound records at the end of a damaged batch.
+/// The intact records at the end of a damaged batch.
 #[derive(Clone, Copy)]
 pub(super) struct IntactTail {
     /// Where the first one begins.
@@ -95,11 +96,11 @@ pub(super) struct IntactTail {
     pub(super) records: u64,
 }
 
-/// Looks behind `from` for records that lead to the end of the batch. Each is checked with the
-/// checksum of the record before it, so the first header that is found proves the records behind
+/// Searches after `from` for a chain of records that reaches the end of the batch. Each record is
+/// verified with its predecessor's checksum, so the first header found verifies the records after
 /// it, but not its own.
 pub(super) fn rest(batch: &[u8], from: usize, last_crc: u32) -> Option<IntactTail> {
-    // Payloads may look like headers. They must not make the search take long.
+    // Payloads may look like headers, so limit the work of the search.
     let mut bytes_left = 16 * batch.len();
     for at in from + 1..batch.len().saturating_sub(RECORD_HEADER) {
         let first = record::at(batch, at);

@@ -13,7 +13,7 @@ use crate::files::{File, Files};
 
 use super::layout::{put, u32_at, u64_at};
 
-/// The file's name. It is no segment's.
+/// The file's name, which cannot collide with a segment's.
 pub(super) const NAME: &str = "end";
 const MAGIC: &[u8; 8] = b"QWERQEND";
 const PLACE: usize = 512;
@@ -58,7 +58,7 @@ impl<H: File> EndMark<H> {
         ))
     }
 
-    /// Reads the mark, and creates nothing.
+    /// Reads the mark without creating the file.
     pub(super) fn look<F: Files<File = H>>(
         files: &F,
         store_id: u128,
@@ -69,7 +69,7 @@ impl<H: File> EndMark<H> {
         }
     }
 
-    /// Moves the mark. A power loss may bring an older one back unless the file is synced.
+    /// Updates the mark. Until the file is synced, a power loss may restore an older mark.
     pub(super) fn write(&mut self, end: End) -> std::io::Result<()> {
         self.turn += 1;
         let mut place = [0; PLACE];

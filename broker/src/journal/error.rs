@@ -5,15 +5,15 @@
 
 use std::io;
 
-/// What a replay callback may fail with.
+/// The error type of a replay callback.
 pub type ReplayError = Box<dyn std::error::Error + Send + Sync>;
 
-/// What an operator does about damage.
+/// The advice for the operator that ends each message about damage.
 const NEXT: &str = "Nothing was changed. `qwer-q doctor --data-dir DIR` reports what is lost, and \
     `--repair` repairs the directory so that the broker can start; or restore the whole data \
     directory from a copy";
 
-/// A journal that cannot go on, or that refuses to start.
+/// An error that stops the journal, or prevents it from opening.
 #[derive(Debug, thiserror::Error)]
 pub enum JournalError {
     /// A file operation failed. After a write or sync nothing of that batch may be acknowledged.
@@ -21,9 +21,9 @@ pub enum JournalError {
     Io {
         /// Path of the file or directory.
         file: String,
-        /// What was tried.
+        /// The operation that failed.
         operation: &'static str,
-        /// What the system said.
+        /// The underlying I/O error.
         source: io::Error,
     },
     /// An earlier write or sync failed, so nothing is known about the end of the journal.
@@ -32,8 +32,8 @@ pub enum JournalError {
          disk"
     )]
     Poisoned,
-    /// A whole batch follows a broken one that was already on disk when it was written: not a torn
-    /// tail.
+    /// A broken batch is followed by an intact one that was written after it had been synced, so
+    /// this is not a torn tail.
     #[error(
         "{file} is corrupt at byte {offset}: {defect}, but {proof_file} holds a later write at \
          byte {proof_offset} that was made after this one was on disk. The records up to {kept} \
@@ -60,10 +60,10 @@ pub enum JournalError {
         file: String,
         /// Its length in bytes.
         length: u64,
-        /// What it had at least.
+        /// Its minimum expected length.
         expected: u32,
     },
-    /// The journal ends before what had been on the disk.
+    /// The journal ends before a record that is known to have been synced.
     #[error(
         "the journal ends in {file} at byte {offset} with record {kept} ({defect}), but it had \
          reached record {reached}. {NEXT}"
@@ -77,7 +77,7 @@ pub enum JournalError {
         defect: &'static str,
         /// Index of the last whole record.
         kept: u64,
-        /// Index that was on the disk.
+        /// The index that is known to have been synced.
         reached: u64,
     },
     /// All segments are missing.
@@ -88,7 +88,7 @@ pub enum JournalError {
     Gone {
         /// Path of the journal.
         directory: String,
-        /// Index that was on the disk.
+        /// The index that is known to have been synced.
         reached: u64,
     },
     /// The directory is empty, although the store has had a journal.
@@ -113,7 +113,7 @@ pub enum JournalError {
     Misplaced {
         /// Path of the file.
         file: String,
-        /// What contradicts what.
+        /// A description of the contradiction.
         defect: String,
     },
     /// The segment was written for another store.
@@ -142,7 +142,7 @@ pub enum JournalError {
         /// The version that this build reads.
         expected: u32,
     },
-    /// The store holds more than the journal does, or something else.
+    /// The store's checkpoint is ahead of the journal, or does not match it.
     #[error(
         "the store has applied records up to index {applied}, but the journal in {directory} \
          {state}. One of them was replaced or lost. {NEXT}"
@@ -169,7 +169,7 @@ pub enum JournalError {
     /// The position or index is not in the journal any more, or not yet.
     #[error("the journal does not hold {wanted} (it holds indexes {first} to {last})")]
     Absent {
-        /// What was asked for.
+        /// The requested position or index.
         wanted: String,
         /// First index held.
         first: u64,
@@ -181,13 +181,13 @@ pub enum JournalError {
     Replay {
         /// Index of the record.
         index: u64,
-        /// What the callback said.
+        /// The callback's error.
         source: ReplayError,
     },
 }
 
 impl JournalError {
-    /// What is wrong, without what to do about it.
+    /// Returns the error message without the advice for the operator.
     #[must_use]
     pub fn defect(&self) -> String {
         let text = self.to_string();
