@@ -12,24 +12,24 @@ use crate::ids::{Millis, QueueId};
 use crate::queue::Queue;
 use crate::queue::lane_counts::LaneCounts;
 
-/// What one batch does to the delay keys of one queue.
+/// The changes that one batch makes to the delay keys of one queue.
 #[derive(Debug, Clone, Default)]
 pub(super) struct PendingDelayKeys {
-    /// The message that has each key after the batch, and when it is due.
+    /// The message that holds each key after the batch, and its due time.
     holders: FxHashMap<Box<str>, Option<(Millis, DelayedMessage)>>,
-    /// The relations of those that have one.
+    /// The relations of those messages, if they have any.
     relations: FxHashMap<Box<str>, Holder>,
     /// The parts that the batch publishes for the last holder of each key.
     pub(super) parts: FxHashMap<Box<str>, PendingParts>,
-    /// The messages that the batch removes.
+    /// The number of messages that the batch removes.
     pub(super) freed_messages: u64,
-    /// Their bytes.
+    /// The total size of those messages, in bytes.
     pub(super) freed_bytes: u64,
     freed_lanes: LaneCounts,
 }
 
 impl PendingDelayKeys {
-    /// Whether the batch passes a key on.
+    /// Whether the batch changes the holder of a key.
     pub(super) fn has(&self, delay_key: &str) -> bool {
         self.holders.contains_key(delay_key)
     }
@@ -41,13 +41,13 @@ impl PendingDelayKeys {
 }
 
 impl Pending {
-    /// Notes the relation of the message that has just got a delay key.
+    /// Records the relation of the message that has just taken a delay key.
     pub fn set_holder_relation(&mut self, queue: QueueId, delay_key: &str, holder: Holder) {
         self.queues.entry(queue).or_default().delay_keys.relations.insert(delay_key.into(), holder);
     }
 
-    /// Notes that a delay key passes from the message `gone`, which is removed, to the message
-    /// `next`, which is due at its time.
+    /// Records that a delay key passes from the message `gone`, which is removed, to the message
+    /// `next`, which is given with its due time.
     pub fn pass_delay_key(
         &mut self,
         queue: QueueId,
@@ -66,7 +66,7 @@ impl Pending {
         }
     }
 
-    /// How many messages of a lane are replaced or cancelled.
+    /// Returns how many messages of a lane the pending batches replace or cancel.
     pub(super) fn freed_in_lane(&self, queue: QueueId, lane: u64) -> u64 {
         self.of(queue)
             .map(|pending| {
@@ -77,8 +77,8 @@ impl Pending {
 }
 
 impl Queue {
-    /// The message that holds a delay key at `now`, with all that is pending. An empty key has
-    /// none.
+    /// Returns the message that will hold a delay key at `now` once all pending batches are
+    /// applied. An empty key has no holder.
     #[must_use]
     #[inline]
     pub fn holder_of(

@@ -29,44 +29,45 @@ pub use parts::{KnownPart, PartVerdict};
 pub use relations::Holder;
 pub use set_retries::{PartConflict, SetRetries};
 
-/// What admission examines of a message that wants in.
+/// The fields of a new message that admission examines.
 #[derive(Debug, Clone, Copy)]
 pub struct NewMessage<'a> {
-    /// Payload and headers, in bytes.
+    /// The size of the payload and headers, in bytes.
     pub size: u64,
-    /// Empty: the unnamed lane.
+    /// The lane's name, or an empty string for the unnamed lane.
     pub lane: &'a str,
-    /// Empty: none.
+    /// The idempotency key, or an empty string if there is none.
     pub idempotency_key: &'a str,
 }
 
-/// What becomes of an admitted message.
+/// The outcome for a message that was not rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Admission {
     /// It is stored.
     New,
-    /// Its idempotency key was seen; nothing is stored.
+    /// Its idempotency key is known, so nothing is stored.
     Duplicate {
         /// The first message's id.
         id: MessageId,
         /// The first message's position, if it had one when it was accepted.
         seq: Option<Seq>,
     },
-    /// Its idempotency key is in the pending batch; the answer waits until the first is durable.
+    /// Its idempotency key is in a pending batch. The reply must wait until the first message is
+    /// durable.
     DuplicateOfPending {
         /// The first message's id.
         id: MessageId,
     },
 }
 
-/// What has been admitted and is not applied yet: the batch that is being collected, and those
-/// before it that are under way to the disk.
+/// The messages that were admitted but are not applied yet: the open batch, and the earlier batches
+/// that are still being committed.
 #[derive(Debug, Clone, Default)]
 pub struct Pending {
     queues: PendingQueues,
-    /// Of the batches under way, the oldest first.
+    /// The batches that are being committed, oldest first.
     under_way: VecDeque<PendingQueues>,
-    /// Messages of all queues in the batch that is being collected.
+    /// The number of messages in the open batch, over all queues.
     pub messages: u64,
     /// The memory left for idempotency keys. The caller updates it before each publish.
     pub key_memory: KeyMemory,
@@ -78,11 +79,11 @@ type PendingQueues = FxHashMap<QueueId, PendingQueue>;
 struct PendingQueue {
     messages: u64,
     bytes: u64,
-    /// Only under `lane_max_messages`.
+    /// Counted only if the queue has `lane_max_messages`.
     lanes: LaneCounts,
-    /// The idempotency keys of users.
+    /// The idempotency keys that users chose.
     keys: FxHashMap<KeyHash, MessageId>,
-    /// The keys that clients make by themselves.
+    /// The keys that clients generate for automatic retries.
     retries: FxHashMap<ClientId, Numbers<MessageId>>,
     delay_keys: delay_keys::PendingDelayKeys,
     unique_keys: FxHashMap<UniqueKey, (MessageId, Properties)>,
@@ -90,9 +91,9 @@ struct PendingQueue {
 
 /// An idempotency key in the form in which it is looked up.
 enum LookupKey {
-    /// A user has chosen it.
+    /// A key that a user chose.
     Own(KeyHash),
-    /// A client has generated it.
+    /// A key that a client generated for automatic retries.
     Retry(RetryKey),
 }
 
@@ -104,7 +105,7 @@ impl LookupKey {
 }
 
 impl PendingQueue {
-    /// The message with this idempotency key.
+    /// Returns the id of the pending message with this idempotency key.
     fn id_of(&self, key: &LookupKey) -> Option<&MessageId> {
         match key {
             LookupKey::Retry(key) => self.retries.get(&key.client)?.get(key.number),
@@ -114,30 +115,31 @@ impl PendingQueue {
 }
 
 impl Pending {
-    /// Forgets everything: all of it has been applied.
+    /// Drops all batches. Call it when all of them have been applied.
     pub fn clear(&mut self) {
         self.queues.clear();
         self.under_way.clear();
         self.messages = 0;
     }
 
-    /// The batch is complete and under way, and the next one begins. Says how many messages it has.
+    /// Closes the open batch, whose commit now starts, and opens the next. Returns the number of
+    /// messages in the closed batch.
     pub fn depart(&mut self) -> u64 {
         self.under_way.push_back(std::mem::take(&mut self.queues));
         std::mem::take(&mut self.messages)
     }
 
-    /// Forgets the oldest batch under way: it has been applied.
+    /// Drops the oldest closed batch. Call it when that batch has been applied.
     pub fn arrived(&mut self) {
         self.under_way.pop_front();
     }
 
-    /// What is pending of a queue, batch by batch.
+    /// Returns a queue's share of each pending batch, oldest first.
     fn of(&self, queue: QueueId) -> impl DoubleEndedIterator<Item = &PendingQueue> {
         self.under_way.iter().chain([&self.queues]).filter_map(move |queues| queues.get(&queue))
     }
 
-    /// The messages that a queue has once everything is applied, and their bytes.
+    /// Returns the message count and bytes that a queue will have once all batches are applied.
     #[inline]
     fn stored_after(&self, queue: &Queue) -> (u64, u64) {
         let mut messages = queue.stored_messages();
@@ -158,7 +160,7 @@ impl Pending {
         (messages.saturating_sub(freed_messages), bytes.saturating_sub(freed_bytes))
     }
 
-    /// Notes the unique key of an admitted message.
+    /// Records the unique key of an admitted message.
     pub fn add_unique(
         &mut self,
         queue: QueueId,
@@ -169,13 +171,14 @@ impl Pending {
         self.queues.entry(queue).or_default().unique_keys.insert(key, (id, properties));
     }
 
-    /// The pending message that has a unique key.
+    /// Returns the pending message that has this unique key.
     #[must_use]
     pub fn unique(&self, queue: QueueId, key: UniqueKey) -> Option<(MessageId, Properties)> {
         self.of(queue).find_map(|pending| pending.unique_keys.get(&key).copied())
     }
 
-    /// Counts an admitted message.
+    /// Adds an admitted message to the open batch, so that later limit and duplicate checks include
+    /// it.
     #[inline]
     pub fn add(&mut self, queue: &Queue, message: &NewMessage<'_>, id: MessageId) {
         let pending = self.queues.entry(queue.id).or_default();
@@ -197,10 +200,10 @@ impl Pending {
 }
 
 impl Queue {
-    /// Decides on one message.
+    /// Checks a message against the queue's size limit, idempotency keys and capacity.
     ///
     /// # Errors
-    /// The [`Rejection`] that the publisher gets.
+    /// Returns the [`Rejection`] to send to the publisher.
     pub fn admit(
         &self,
         pending: &Pending,
@@ -210,12 +213,14 @@ impl Queue {
         self.admit_in_place_of(pending, now, message, None)
     }
 
-    /// The same for a message that replaces [the holder of its delay key](Queue::holder_of). It
-    /// takes that one's place and bytes, so even a queue above its limits takes it, unless it is
-    /// larger.
+    /// Like [`Queue::admit`], for a message that may replace [the holder of its delay
+    /// key](Queue::holder_of).
+    ///
+    /// A replacement reuses the capacity of the replaced message. So even a queue above its limits
+    /// accepts it, unless it is larger.
     ///
     /// # Errors
-    /// The [`Rejection`] that the publisher gets.
+    /// Returns the [`Rejection`] to send to the publisher.
     #[inline]
     pub fn admit_in_place_of(
         &self,
@@ -292,21 +297,22 @@ impl Queue {
         Ok(Admission::New)
     }
 
-    /// Stored messages, delayed ones included.
+    /// Returns the number of stored messages, including delayed ones.
     #[must_use]
     #[inline]
     pub fn stored_messages(&self) -> u64 {
         self.messages.count() + self.delayed.count()
     }
 
-    /// Their bytes of payload and headers.
+    /// Returns the bytes of payload and headers of all stored messages, including delayed ones.
     #[must_use]
     #[inline]
     pub fn stored_bytes(&self) -> u64 {
         self.messages.bytes() + self.delayed.bytes()
     }
 
-    /// Whether it holds more than its limits allow; publishes into it are refused or make room.
+    /// Whether the queue exceeds `max_messages` or `max_bytes`. Publishes are then refused, or
+    /// evict older messages.
     #[must_use]
     pub fn is_over_limits(&self) -> bool {
         let QueueOptions { max_messages, max_bytes, .. } = self.options;

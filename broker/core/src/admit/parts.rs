@@ -29,9 +29,9 @@ pub struct KnownPart {
 /// What to do with a part whose index was published before.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PartVerdict {
-    /// Store it in place of the earlier one.
+    /// Store it, replacing the earlier part.
     Store,
-    /// Answer that it is a duplicate.
+    /// Reply that it is a duplicate.
     Skip,
     /// Its content differs. It is a duplicate if its idempotency key is known, and is stored
     /// otherwise, unless [`SetRetries`](super::SetRetries) refuses it.
@@ -48,13 +48,13 @@ pub(super) struct PendingParts {
 }
 
 impl KnownPart {
-    /// Whether it was removed or skipped without ending.
+    /// Whether the part was removed or skipped without an outcome.
     #[must_use]
     pub fn is_lost(&self) -> bool {
         self.status == PartStatus::Lost
     }
 
-    /// Whether it has failed or is lost, so that another publish takes its place.
+    /// Whether the part has failed or is lost, so that another publish may replace it.
     #[must_use]
     pub fn is_replaceable(&self) -> bool {
         matches!(self.status, PartStatus::Failed | PartStatus::Lost)
@@ -71,8 +71,8 @@ impl KnownPart {
         if is_changed && !self.is_replaceable() { self.identity.digest } else { digest }
     }
 
-    /// Judges another publish of this index to `queue`. `id` is the message id that the publisher
-    /// has chosen, if any.
+    /// Decides what to do with another publish of this index to `queue`. `id` is the message id
+    /// that the publisher chose, if any.
     #[must_use]
     pub fn verdict(&self, queue: QueueId, id: Option<MessageId>, digest: u64) -> PartVerdict {
         // A loaded dump has the ids of the originals. It moves a part or redrives it, so skipping
@@ -90,7 +90,7 @@ impl KnownPart {
 }
 
 impl Pending {
-    /// Notes a part that was admitted to `queue`.
+    /// Records a part that was admitted to `queue`.
     pub fn add_part(&mut self, queue: QueueId, part: &Part<Box<str>>) {
         let Some(identity) = part.identity else { return };
         let sets = &mut self.queues.entry(part.queue).or_default().delay_keys.parts;
@@ -169,7 +169,7 @@ impl Queue {
         })
     }
 
-    /// Whether the roster of the set that holds `delay_key` has a part.
+    /// Whether any part was published for the set that holds `delay_key`.
     #[must_use]
     pub fn has_known_parts(&self, pending: &Pending, now: Millis, delay_key: &str) -> bool {
         for batch in pending.of(self.id).rev() {

@@ -7,13 +7,13 @@ pub enum Rejection {
     /// The queue is at a limit.
     #[error("queue `{queue}` is full: {limit} is {value}; {obstacle}")]
     QueueFull {
-        /// Which queue.
+        /// The queue's name.
         queue: String,
-        /// Which option limits it: `max_messages` or `max_bytes`.
+        /// The option that sets the limit: `max_messages` or `max_bytes`.
         limit: &'static str,
         /// The option's value.
         value: u64,
-        /// What must change before there is room.
+        /// The reason why the queue stays full.
         obstacle: Obstacle,
     },
     /// One lane of the queue is at its limit.
@@ -23,9 +23,9 @@ pub enum Rejection {
         lane_in_words(.lane)
     )]
     LaneFull {
-        /// Which queue.
+        /// The queue's name.
         queue: String,
-        /// The lane's name. Empty: the unnamed lane.
+        /// The lane's name, or an empty string for the unnamed lane.
         lane: String,
         /// The limit.
         max: u64,
@@ -36,20 +36,20 @@ pub enum Rejection {
          max_message_bytes = {max}"
     )]
     MessageTooLarge {
-        /// Which queue.
+        /// The queue's name.
         queue: String,
         /// The message's size in bytes.
         size: u64,
         /// The limit in bytes.
         max: u32,
     },
-    /// No room for another idempotency key.
+    /// The queue has reached its limit of idempotency keys.
     #[error(
         "queue `{queue}` has reached its limit of dedup_max_keys = {max} idempotency keys; \
          publish without one, or raise the limit"
     )]
     DedupFull {
-        /// Which queue.
+        /// The queue's name.
         queue: String,
         /// The limit.
         max: u64,
@@ -60,21 +60,21 @@ pub enum Rejection {
          up; shorten dedup_window, give the broker more memory, or set a higher dedup_max_keys"
     )]
     KeyMemoryFull {
-        /// Which queue.
+        /// The queue's name.
         queue: String,
         /// The number of keys that it remembers.
         keys: u64,
     },
-    /// The lease is not, or no longer, the caller's.
+    /// The caller does not hold the lease.
     #[error("the lease {why}")]
     StaleLease {
-        /// What became of it.
+        /// The reason, as the end of a sentence that starts with "the lease".
         why: &'static str,
     },
-    /// The connection has that subscription already.
+    /// The connection already has a subscription with this number.
     #[error("subscription {number} is already open on this connection; choose another number")]
     SubscriptionExists {
-        /// The client's number.
+        /// The number that the client chose.
         number: u64,
     },
 }
@@ -83,7 +83,7 @@ fn lane_in_words(lane: &str) -> String {
     if lane.is_empty() { "the unnamed lane".to_owned() } else { format!("lane `{lane}`") }
 }
 
-/// Why a full queue has no room.
+/// The reason why a full queue cannot accept a message.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Obstacle {
     /// A group has not settled the oldest message.
@@ -95,7 +95,7 @@ pub enum Obstacle {
     /// A stream keeps the messages that were read.
     #[error("a stream keeps consumed messages until max_age or on_full = drop-oldest removes them")]
     Stream,
-    /// It would not fit into the empty queue.
+    /// The message, of this size in bytes, would not fit even if the queue were empty.
     #[error("this message alone has {0} bytes")]
     Message(u64),
 }

@@ -9,18 +9,18 @@ use crate::fan_in::relation::{PartTally, Set};
 use crate::ids::{MessageId, Millis};
 use crate::queue::Queue;
 
-/// What a publish needs to know of the message that holds a delay key.
+/// The relation of the message that holds a delay key, as far as a publish needs it.
 #[derive(Debug, Clone, Default)]
 pub struct Holder {
-    /// Its latest due time; 0: none.
+    /// Its latest allowed due time, or 0 if it has none.
     pub latest: Millis,
     /// The parts that it waits for.
     pub set: Option<Set>,
 }
 
 impl Holder {
-    /// When a message falls due that replaces it and asks for `due`, and the latest time that this
-    /// message passes on.
+    /// Returns the due time of a replacement that asks for `due`, and the latest due time that the
+    /// replacement inherits.
     #[must_use]
     pub fn limit(&self, now: Millis, due: Millis, max_delay_ms: Option<u64>) -> (Millis, Millis) {
         let latest = if self.latest == 0 {
@@ -31,7 +31,8 @@ impl Holder {
         (if latest == 0 { due } else { due.min(latest) }, latest)
     }
 
-    /// Its id, if a message that waits for these parts only repeats it.
+    /// Returns the holder's id if it already waits for the same set, with `count` parts and
+    /// `group`.
     #[must_use]
     pub fn repeated_by(&self, count: u32, group: &str) -> Option<MessageId> {
         self.set
@@ -42,8 +43,8 @@ impl Holder {
 }
 
 impl Queue {
-    /// The same as [`Queue::holder_of`] for the relation of that message. Without a holder or a relation it
-    /// is the default.
+    /// Returns the relation of the message that [`Queue::holder_of`] finds, or the default if there
+    /// is no such message or it has no relation.
     #[must_use]
     pub fn holder_relation(&self, pending: &Pending, now: Millis, delay_key: &str) -> Holder {
         let holder = match pending.of(self.id).rfind(|pending| pending.delay_keys.has(delay_key)) {
@@ -58,15 +59,15 @@ impl Queue {
         holder.unwrap_or_default()
     }
 
-    /// The messages to move at `now`: those whose time has come, and those whose parts have all
-    /// ended.
+    /// Returns the delayed messages to enqueue at `now`: those that are due, and those whose parts
+    /// have all ended.
     pub fn falling_due(&self, now: Millis) -> impl Iterator<Item = (DelayedKey, DelayedMessage)> {
         let early = self.relations.complete().iter().filter(move |key| key.due > now);
         self.delayed.due(now).chain(early.filter_map(|key| Some((*key, self.delayed.get(*key)?))))
     }
 
-    /// Notes that one of them moves. Gives it as it arrives, and how its parts have ended if it has
-    /// waited for some.
+    /// Prepares a message from [`Queue::falling_due`] for its move. Returns the message as it will
+    /// be enqueued, and the outcomes of its parts if it waited for a set.
     pub fn fall_due(
         &self,
         pending: &mut Pending,
@@ -81,12 +82,12 @@ impl Queue {
         };
         message.size = message.size.saturating_sub(tally.bytes());
         if key.due > now {
-            // A time to live counts from being due.
+            // The time to live starts when the message becomes due.
             let expires_at = &mut message.properties.expires_at;
             *expires_at =
                 if *expires_at == 0 { 0 } else { expires_at.saturating_sub(key.due - now).max(1) };
-            // Its time does not say that it has given up its key. If a pending entry has taken the
-            // key, the message does not move.
+            // The message leaves before its due time, so it must release its key explicitly. If a
+            // pending entry has taken the key, the message does not move.
             let delay_key = self.delayed.delay_key(key);
             if !pending.of(self.id).any(|pending| pending.delay_keys.has(delay_key)) {
                 pending.pass_delay_key(self.id, delay_key, None, None);

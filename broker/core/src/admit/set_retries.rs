@@ -17,10 +17,10 @@ use crate::state::rosters::PartStatus;
 /// How long a retry is remembered after its opening or its last changed part.
 const KEPT_MS: u64 = 10 * 60_000;
 
-/// The time between two searches for retries to forget.
+/// The interval at which expired retries are deleted.
 const TIDY_INTERVAL_MS: u64 = 60_000;
 
-/// The most sessions that one set blocks. The oldest session is forgotten first.
+/// The maximum number of sessions that one set blocks. The oldest session is dropped first.
 const BLOCKED_MAX: usize = 64;
 
 /// The retries of all sets, by the queue and the delay key of the waiting message.
@@ -67,8 +67,8 @@ impl SetRetries {
         retry
     }
 
-    /// Notes that a session has published the waiting message of an open set again, which begins a
-    /// new attempt. `is_changed` tells whether the message differs from the stored one.
+    /// Records that a session has published the waiting message of an open set again, which begins
+    /// a new attempt. `is_changed` is true if the message differs from the stored one.
     pub fn reopened(
         &mut self,
         now: Millis,
@@ -82,7 +82,7 @@ impl SetRetries {
         retry.blocked.remove(&session);
     }
 
-    /// Notes that a new set takes the delay key. The conflicts of earlier sets do not concern it.
+    /// Records that a new set takes the delay key, and clears the conflicts of earlier sets.
     pub fn opened(&mut self, queue: QueueId, delay_key: &str) {
         if let Some(retry) = self.retries.get_mut(&(queue, delay_key.into())) {
             retry.has_other_opening = false;
@@ -97,7 +97,7 @@ impl SetRetries {
         self.retries.get(&(queue, delay_key.into())).is_some_and(|retry| retry.has_other_opening)
     }
 
-    /// Notes that the part at `index`, whose stored content has `digest`, was repeated with
+    /// Records that the part at `index`, whose stored content has `digest`, was repeated with
     /// different content.
     pub fn displace(
         &mut self,
@@ -110,8 +110,8 @@ impl SetRetries {
         self.renew(now, queue, delay_key).displaced.insert((digest, index));
     }
 
-    /// Notes that the part at `index` was repeated with its stored content. Once that is true of
-    /// all displaced parts, the publisher has returned to the original rows and is not blocked.
+    /// Records that the part at `index` was repeated with its stored content. Once that is true of
+    /// all displaced parts, the publisher has returned to the original rows and is unblocked.
     pub fn confirm(&mut self, queue: QueueId, delay_key: &str, index: u32, digest: u64) {
         if let Some(retry) = self.retries.get_mut(&(queue, delay_key.into()))
             && retry.displaced.remove(&(digest, index))
@@ -199,7 +199,7 @@ impl SetRetries {
         parts.get(&index).copied().filter(|_| *closed == id)
     }
 
-    /// Forgets old retries. Call it after each batch.
+    /// Deletes expired retries. Call it after each batch.
     #[inline]
     pub fn tidy(&mut self, now: Millis) {
         if now >= self.next_tidy {

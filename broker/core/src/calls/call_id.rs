@@ -3,13 +3,13 @@
 
 use std::hash::{DefaultHasher, Hasher};
 
-/// A call in flight. Numbers are never reused, so that a late reply cannot be taken for that of
-/// another call.
+/// Identifies a call in flight. Numbers are never reused, so a late reply cannot be mistaken for
+/// the reply to another call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct CallId {
-    /// Its number since the broker's start.
+    /// The call's number, counted from startup.
     pub counter: u64,
-    /// A keyed hash of it.
+    /// A keyed hash of `counter`.
     pub proof: u64,
 }
 
@@ -21,7 +21,7 @@ impl CallId {
         CallId { counter, proof: hasher.finish() }
     }
 
-    /// The 16 bytes on the wire: each part big-endian.
+    /// Returns the 16-byte wire form: both fields in big-endian order.
     #[must_use]
     pub fn to_bytes(self) -> [u8; 16] {
         let mut bytes = [0; 16];
@@ -30,7 +30,7 @@ impl CallId {
         bytes
     }
 
-    /// Reads what [`CallId::to_bytes`] wrote; `None` when the length is wrong.
+    /// Parses the output of [`CallId::to_bytes`]. Returns `None` if the length is wrong.
     #[must_use]
     pub fn from_bytes(bytes: &[u8]) -> Option<CallId> {
         let bytes: &[u8; 16] = bytes.try_into().ok()?;

@@ -4,25 +4,25 @@ use std::collections::BTreeSet;
 
 use super::responder::Rank;
 
-/// Calls that may wait for the responders of one queue.
+/// The maximum number of calls that wait for the responders of one queue.
 pub const LINE_CALLS_MAX: usize = 1_000;
 
-/// Bytes that their requests may have together.
+/// The maximum total size of those calls' requests, in bytes.
 pub const LINE_BYTES_MAX: u64 = 16 << 20;
 
 #[derive(Debug, Default)]
 pub(super) struct Line {
-    /// Open responders, busy ones included.
+    /// The number of open responders, including busy ones.
     pub(super) responders: usize,
-    /// Those that can take a call, least loaded first.
+    /// The responders that can take a call, least loaded first.
     pub(super) free: BTreeSet<Rank>,
-    /// Numbers of the calls that wait, oldest first.
+    /// The numbers of the waiting calls, oldest first.
     pub(super) waiting: BTreeSet<u64>,
     pub(super) waiting_bytes: u64,
 }
 
 impl Line {
-    /// Whether a call of that size may wait. One that is alone may.
+    /// Whether a call of this size may wait. An empty line accepts any size.
     pub(super) fn has_room(&self, bytes: u64) -> bool {
         self.waiting.len() < LINE_CALLS_MAX
             && (self.waiting.is_empty() || self.waiting_bytes + bytes <= LINE_BYTES_MAX)

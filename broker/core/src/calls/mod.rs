@@ -25,11 +25,11 @@ pub use line::{LINE_BYTES_MAX, LINE_CALLS_MAX};
 pub use responder::{FRAME_BYTES, Serve, Serving};
 use responder::{Responder, ResponderNumber};
 
-/// The most bytes of requests that are kept while responders have them. A call beyond that cannot
-/// be given back.
+/// The maximum bytes of requests that are retained while responders handle them. Calls beyond this
+/// limit cannot be requeued.
 pub const KEPT_BYTES_MAX: u64 = 16 << 20;
 
-/// Who asked: a connection and the request id that the reply repeats.
+/// The origin of a call: a connection, and the request id that the reply repeats.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Caller {
     /// The connection.
@@ -38,14 +38,14 @@ pub struct Caller {
     pub request_id: u32,
 }
 
-/// A request that looks for a responder.
+/// A request that needs a responder.
 #[derive(Debug)]
 pub struct NewCall<'a> {
     /// The caller.
     pub caller: Caller,
     /// The queue that it calls.
     pub queue: &'a str,
-    /// From then on nobody waits for the reply.
+    /// The time after which the caller no longer waits for the reply.
     pub deadline: Millis,
     /// The request. It is opaque here.
     pub request: Vec<u8>,
@@ -54,13 +54,13 @@ pub struct NewCall<'a> {
 /// A message that the broker must send to a client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Event {
-    /// The request goes to a responder now.
+    /// A request was assigned to a responder.
     Handed {
-        /// Which.
+        /// The responder.
         to: SubscriptionKey,
-        /// What its reply presents.
+        /// The id that the reply must include.
         call: CallId,
-        /// The request, as it came.
+        /// The unchanged request.
         request: Arc<Vec<u8>>,
         /// Time left until the deadline, in milliseconds; at least 1.
         remaining_ms: u64,
@@ -71,7 +71,7 @@ pub enum Event {
         caller: Caller,
         /// The queue that it called.
         queue: Arc<str>,
-        /// Why.
+        /// The reason.
         end: End,
     },
 }
@@ -81,35 +81,34 @@ pub enum Event {
 pub enum End {
     /// Its deadline passed.
     TimedOut {
-        /// A responder had it by then.
+        /// Whether a responder had received the call.
         handed: bool,
     },
-    /// The connection of the responder that had it is gone, or the responder gave up its
-    /// subscription with its calls.
+    /// The call's responder disconnected, or unsubscribed without keeping its calls.
     ResponderLost,
-    /// The last responder left while it waited.
+    /// The last responder left while the call was waiting.
     NoResponders,
-    /// The caller asked for it.
+    /// The caller cancelled it.
     Cancelled,
-    /// The caller's connection is gone.
+    /// The caller disconnected.
     CallerLost,
 }
 
 /// Why a call is refused. Nothing has changed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum NotTaken {
-    /// Nobody serves the queue.
+    /// The queue has no responders.
     #[error("it has no responders")]
     NoResponders,
     /// All responders are busy and the line is full.
     #[error("its responders are busy, and {calls} calls with {bytes} bytes are already waiting")]
     LineFull {
-        /// Calls that wait.
+        /// The number of waiting calls.
         calls: usize,
-        /// Bytes of their requests.
+        /// The total size of their requests, in bytes.
         bytes: u64,
     },
-    /// The connection waits for the reply to a call of the same request id.
+    /// The connection has another call in flight with the same request id.
     #[error("a call with the same request id is still waiting for its reply")]
     RequestIdInUse,
 }
@@ -117,7 +116,7 @@ pub enum NotTaken {
 /// The current counts, for operators.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct CallStats {
-    /// Calls that a responder has.
+    /// Calls that responders are handling.
     pub handed: u64,
     /// Calls that wait for a responder.
     pub waiting: u64,
@@ -130,7 +129,7 @@ struct Call {
     caller: Caller,
     queue: Arc<str>,
     deadline: Millis,
-    /// Of the request.
+    /// The size of the request.
     bytes: u64,
     stage: Stage,
 }
@@ -147,30 +146,30 @@ enum Stage {
     },
 }
 
-/// Calls in flight and who serves them.
+/// The calls in flight and their responders.
 #[derive(Debug)]
 pub struct Calls {
     secret: u64,
-    /// Number of the next call; never reused, so that a late reply finds nothing.
+    /// The number of the next call. Numbers are never reused, so a late reply matches no call.
     next_call: u64,
     next_responder: ResponderNumber,
     calls: FxHashMap<u64, Call>,
     callers: BTreeMap<Caller, u64>,
     deadlines: BTreeSet<(Millis, u64)>,
-    /// Queues that somebody serves.
+    /// The queues that have responders.
     lines: BTreeMap<Arc<str>, Line>,
     responders: FxHashMap<ResponderNumber, Responder>,
-    /// Those that get calls. A number of the client's may be in use again while the responder
-    /// before still has calls.
+    /// The responders that receive new calls. A client may reuse a subscription number while the
+    /// previous responder still has calls.
     open: BTreeMap<SubscriptionKey, ResponderNumber>,
     by_session: BTreeSet<(SessionId, ResponderNumber)>,
     events: VecDeque<Event>,
-    /// Bytes of the requests that are kept although responders have them.
+    /// The bytes of the requests that are retained while responders handle them.
     kept_bytes: u64,
 }
 
 impl Calls {
-    /// A state without calls and responders. `secret` makes call ids unguessable.
+    /// Creates a state without calls and responders. `secret` makes call ids unguessable.
     #[must_use]
     pub fn new(secret: u64) -> Calls {
         Calls {
@@ -189,18 +188,18 @@ impl Calls {
         }
     }
 
-    /// The next event, the oldest first.
+    /// Removes and returns the oldest event.
     pub fn next_event(&mut self) -> Option<Event> {
         self.events.pop_front()
     }
 
-    /// When [`Calls::expire`] has something to do, unless something else ends those calls before.
+    /// Returns the earliest deadline, at which [`Calls::expire`] must be called.
     #[must_use]
     pub fn next_deadline(&self) -> Option<Millis> {
         self.deadlines.first().map(|(deadline, _)| *deadline)
     }
 
-    /// The current counts.
+    /// Returns the current counts.
     #[must_use]
     pub fn stats(&self) -> CallStats {
         let waiting: usize = self.lines.values().map(|line| line.waiting.len()).sum();
@@ -212,8 +211,8 @@ impl Calls {
         }
     }
 
-    /// Every open responder, by connection: its subscription, its queue, its bounds and the calls
-    /// that it has.
+    /// Returns the subscription, queue, bounds and call count of each open responder, sorted by
+    /// connection.
     pub fn responders(&self) -> impl Iterator<Item = (SubscriptionKey, &str, Bounds, usize)> {
         self.open.iter().map(|(key, number)| {
             let responder = &self.responders[number];
@@ -221,7 +220,7 @@ impl Calls {
         })
     }
 
-    /// Whether the connection has an open responder of that number.
+    /// Whether this subscription is an open responder.
     #[must_use]
     pub fn has_responder(&self, key: SubscriptionKey) -> bool {
         self.open.contains_key(&key)
@@ -230,7 +229,7 @@ impl Calls {
     /// Opens a responder.
     ///
     /// # Errors
-    /// [`Rejection::SubscriptionExists`].
+    /// Returns [`Rejection::SubscriptionExists`] if `key` is in use.
     pub fn serve(
         &mut self,
         now: Millis,
@@ -255,7 +254,7 @@ impl Calls {
         Ok(())
     }
 
-    /// Changes a responder's bounds. Returns whether there is one.
+    /// Changes a responder's bounds. Returns `false` if there is no such responder.
     pub fn credit(&mut self, now: Millis, key: SubscriptionKey, bounds: Bounds) -> bool {
         let Some(&number) = self.open.get(&key) else { return false };
         let queue = self.change(number, |responder| {
@@ -266,8 +265,8 @@ impl Calls {
         true
     }
 
-    /// Closes a responder. Returns whether there was one. With `keep_calls` it may still reply to
-    /// what it has, else those calls are lost.
+    /// Closes a responder, and returns whether it was open. With `keep_calls` it may still reply to
+    /// its current calls; otherwise they fail.
     pub fn unsubscribe(&mut self, key: SubscriptionKey, keep_calls: bool) -> bool {
         let Some(&number) = self.open.get(&key) else { return false };
         let queue = self.close(number);
@@ -279,10 +278,10 @@ impl Calls {
         true
     }
 
-    /// Accepts a call: hands it to a responder, or queues it.
+    /// Accepts a call: assigns it to a responder, or queues it.
     ///
     /// # Errors
-    /// [`NotTaken`].
+    /// Returns [`NotTaken`] with the reason for the refusal.
     pub fn call(&mut self, now: Millis, call: NewCall<'_>) -> Result<(), NotTaken> {
         let (queue, line) = match self.lines.get_key_value(call.queue) {
             Some((queue, line)) => (Arc::clone(queue), line),
@@ -327,14 +326,14 @@ impl Calls {
         true
     }
 
-    /// What the responder that has this call serves, if this connection has it.
+    /// Describes the responder that is handling a call, if it belongs to `session`.
     #[must_use]
     pub fn serving(&self, session: SessionId, id: CallId) -> Option<Serving<'_>> {
         self.responder_of(session, id).map(Responder::serving)
     }
 
-    /// Ends a call by its reply, and returns its caller. `None`: the call has ended, is unknown, or
-    /// belongs to another connection.
+    /// Completes a call and returns its caller. Returns `None` if the call has ended, is unknown,
+    /// or belongs to another connection.
     pub fn reply(&mut self, now: Millis, session: SessionId, id: CallId) -> Option<Caller> {
         let Some(number) = self.responder_of(session, id).map(|responder| responder.number) else {
             self.heard_late(now, session);
@@ -393,7 +392,7 @@ impl Calls {
             .map(|(_, number)| *number)
             .collect();
 
-        // Closed first, so that nothing is handed to a connection that is gone.
+        // Close the responders first, so that no call is assigned to the lost connection.
         let open =
             gone.iter().filter(|number| self.responders[*number].open).copied().collect::<Vec<_>>();
         let queues: Vec<_> = open.into_iter().map(|number| self.close(number)).collect();
@@ -413,7 +412,7 @@ impl Calls {
         }
     }
 
-    /// Hands waiting calls to responders that can take them, the oldest to the least loaded.
+    /// Assigns waiting calls to free responders: the oldest call to the least loaded responder.
     fn fill(&mut self, now: Millis, queue: &Arc<str>) {
         while let Some(line) = self.lines.get_mut(queue)
             && let (Some(&counter), Some(&(_, _, number))) =
@@ -446,7 +445,7 @@ impl Calls {
         }
     }
 
-    /// Ends a call without a reply and gives its place to the next one.
+    /// Ends a call without a reply, and assigns the next waiting call.
     fn abandon(&mut self, now: Millis, counter: u64, why: impl FnOnce(bool) -> End) {
         let queue = self.end_without_reply(counter, why);
         self.fill(now, &queue);
@@ -454,7 +453,8 @@ impl Calls {
 
     /// Ends a call with an event for its caller. Returns its queue.
     fn end_without_reply(&mut self, counter: u64, why: impl FnOnce(bool) -> End) -> Arc<str> {
-        // The responder may still be busy with it, so it ranks behind others until it answers.
+        // The responder may still be working on the call, so it ranks behind others until it
+        // replies.
         let call = self.end(counter, Responder::miss);
         let end = why(matches!(call.stage, Stage::Handed { .. }));
         let queue = Arc::clone(&call.queue);
@@ -462,8 +462,8 @@ impl Calls {
         queue
     }
 
-    /// Removes a call from all indexes. `note` gets the responder that had it, and the size of its
-    /// request.
+    /// Removes a call from all indexes. If a responder had the call, `note` is called with that
+    /// responder and the size of the request.
     fn end(&mut self, counter: u64, note: impl FnOnce(&mut Responder, u64)) -> Call {
         let call = self.calls.remove(&counter).expect("the call is in flight");
         self.callers.remove(&call.caller);
@@ -485,7 +485,7 @@ impl Calls {
         call
     }
 
-    /// Takes an open responder out of its queue; its calls stay.
+    /// Stops assigning calls to a responder. It keeps its current calls.
     fn close(&mut self, number: ResponderNumber) -> Arc<str> {
         let queue = self.change(number, |responder| responder.open = false);
         self.open.remove(&self.responders[&number].key);
@@ -493,7 +493,7 @@ impl Calls {
         queue
     }
 
-    /// Ends the calls that a closed responder has.
+    /// Fails the remaining calls of a closed responder.
     fn lose_calls(&mut self, number: ResponderNumber) {
         let Some(responder) = self.responders.get(&number) else { return };
         for counter in responder.calls.clone() {
@@ -530,7 +530,8 @@ impl Calls {
             .then_some(responder)
     }
 
-    /// A late reply shows that the connection still works.
+    /// Clears the late calls of a connection's responders, because a late reply shows that it is
+    /// alive.
     fn heard_late(&mut self, now: Millis, session: SessionId) {
         let theirs = self.by_session.range((session, 0)..=(session, ResponderNumber::MAX));
         let late: Vec<_> = theirs
@@ -554,7 +555,7 @@ impl Calls {
                 line.free.insert(responder.rank());
             }
         } else {
-            // The queue has no open responders any more; this one replies to what it has left.
+            // The queue has no open responders left. This one only finishes its remaining calls.
             change(responder);
         }
         Arc::clone(&responder.queue)

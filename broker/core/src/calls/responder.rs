@@ -6,27 +6,28 @@ use std::sync::Arc;
 use crate::dispatch::Bounds;
 use crate::ids::SubscriptionKey;
 
-/// Names a responder for as long as it has calls, also when the client's number is in use again.
+/// Identifies a responder for as long as it has calls, even if the client reuses its subscription
+/// number.
 pub(super) type ResponderNumber = u64;
 
-/// The order in which responders get calls: fewest calls, then longest without one.
+/// The order in which responders receive calls: fewest calls first, then least recently used.
 pub(super) type Rank = (u64, u64, ResponderNumber);
 
 /// The approximate overhead of a call's frame.
 pub const FRAME_BYTES: u64 = 64;
 
-/// What a responder asks for.
+/// The parameters of a new responder.
 #[derive(Debug, Clone, Copy)]
 pub struct Serve<'a> {
     /// The queue that it serves.
     pub queue: &'a str,
-    /// How many it takes on at once.
+    /// The number and total size of the calls that it accepts at once.
     pub bounds: Bounds,
-    /// Fingerprint of the contract that it was generated from, if it has said.
+    /// The fingerprint of the contract that it was generated from, if it declared one.
     pub contract: Option<[u8; 32]>,
 }
 
-/// What a responder serves.
+/// The queue and contract of a responder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Serving<'a> {
     /// The subscription.
@@ -45,17 +46,17 @@ pub(super) struct Responder {
     pub(super) bounds: Bounds,
     contract: Option<[u8; 32]>,
     pub(super) open: bool,
-    /// The calls that it has; their callers wait.
+    /// The calls that it is handling.
     pub(super) calls: BTreeSet<u64>,
-    /// Bytes of their requests.
+    /// The total size of their requests.
     pub(super) bytes: u64,
-    /// Calls that timed out or were cancelled since it last answered. They take no credit, but
-    /// count in its rank: a stuck responder would otherwise look idle and attract all calls.
+    /// Calls that timed out or were cancelled since its last reply. They take no credit, but count
+    /// in its rank: a stuck responder would otherwise look idle and attract all calls.
     late: u32,
     /// The bytes of those requests. They may still be in its socket, so they count against its
     /// bound.
     late_bytes: u64,
-    /// The call that it was handed last.
+    /// The number of the last call that was assigned to it.
     last_call: u64,
 }
 
@@ -81,7 +82,7 @@ impl Responder {
         }
     }
 
-    /// Whether it can take a call. One is taken even if it is larger than all the bytes.
+    /// Whether it can take a call. That call may exceed its byte limit.
     pub(super) fn is_free(&self) -> bool {
         self.open
             && self.calls.len() < self.bounds.messages as usize
@@ -104,7 +105,7 @@ impl Responder {
         }
     }
 
-    /// A call has ended while it had it.
+    /// Records that one of its calls ended without a reply.
     pub(super) fn miss(&mut self, bytes: u64) {
         self.late = self.late.saturating_add(1);
         self.late_bytes = self.late_bytes.saturating_add(bytes + FRAME_BYTES);
@@ -114,7 +115,7 @@ impl Responder {
         self.late > 0
     }
 
-    /// It has sent a reply or credit, so it is alive.
+    /// Clears its late calls, because it has sent a reply or credit.
     pub(super) fn heard(&mut self) {
         self.late = 0;
         self.late_bytes = 0;

@@ -2,14 +2,14 @@
 
 use std::fmt::Debug;
 
-/// Numbers by position.
+/// Numbers indexed by position.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Column {
-    /// All are the same, however many there are.
+    /// All numbers are equal.
     Same(u32),
-    /// None is more than 255 above the least one, which stands first.
+    /// The minimum, and an 8-bit offset from it for each number.
     Bytes(u32, Box<[u8]>),
-    /// None is more than 65,535 above it.
+    /// The minimum, and a 16-bit offset from it for each number.
     Shorts(u32, Box<[u16]>),
     /// Uncompressed. Only this form can grow.
     Words(Vec<u32>),
@@ -22,7 +22,7 @@ impl Default for Column {
 }
 
 impl Column {
-    /// The number at a position that has one.
+    /// Returns the number at a position, which must exist.
     pub(crate) fn get(&self, at: usize) -> u32 {
         match self {
             Column::Same(number) => *number,
@@ -49,7 +49,7 @@ impl Column {
         }
     }
 
-    /// Compresses the column, which is complete.
+    /// Compresses the column. Nothing may be pushed afterwards.
     pub(crate) fn finish(&mut self) {
         let Column::Words(numbers) = self else { return };
         let (Some(&least), Some(&most)) = (numbers.iter().min(), numbers.iter().max()) else {
@@ -64,7 +64,7 @@ impl Column {
     }
 }
 
-/// How far numbers are above the least one.
+/// Returns the offset of each number from `least`.
 fn above<T: TryFrom<u32, Error: Debug>>(least: u32, numbers: &[u32]) -> Box<[T]> {
     numbers
         .iter()
@@ -76,7 +76,7 @@ fn above<T: TryFrom<u32, Error: Debug>>(least: u32, numbers: &[u32]) -> Box<[T]>
 mod tests {
     use super::*;
 
-    /// Bytes that a number takes.
+    /// Returns the bytes per number.
     fn width(column: &Column) -> usize {
         match column {
             Column::Same(_) => 0,

@@ -1,5 +1,5 @@
-//! A set of sequence numbers kept as intervals: a group's settled messages above its floor, a
-//! generation's removed delayed messages.
+//! A set of sequence numbers stored as intervals, such as a group's settled messages above its
+//! floor.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -9,14 +9,14 @@ use crate::ids::Seq;
 /// Disjoint, non-adjacent half-open intervals in ascending order.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct IntervalSet {
-    /// Start to end.
+    /// Maps the start of each interval to its end.
     intervals: BTreeMap<Seq, Seq>,
-    /// The sum of their lengths.
+    /// The total length of the intervals.
     count: u64,
 }
 
 impl IntervalSet {
-    /// How many intervals there are; what the set costs in memory.
+    /// Returns the number of intervals, which determines the memory use.
     #[must_use]
     pub fn len(&self) -> usize {
         self.intervals.len()
@@ -28,10 +28,10 @@ impl IntervalSet {
         self.intervals.is_empty()
     }
 
-    /// The interval that contains `seq`.
+    /// Returns the interval that contains `seq`.
     #[must_use]
     pub fn find(&self, seq: Seq) -> Option<Range<Seq>> {
-        // Most look-ups are in or beyond the last interval.
+        // Most lookups are in or beyond the last interval.
         let (&start, &end) = self.intervals.last_key_value()?;
         if seq >= start {
             return (seq < end).then_some(start..end);
@@ -40,7 +40,7 @@ impl IntervalSet {
         (seq < end).then_some(start..end)
     }
 
-    /// Where the first interval above `seq` begins.
+    /// Returns the start of the first interval above `seq`.
     #[must_use]
     pub fn next_start(&self, seq: Seq) -> Option<Seq> {
         self.intervals.range(seq + 1..).next().map(|(start, _)| *start)
@@ -52,7 +52,7 @@ impl IntervalSet {
         self.find(seq).is_some()
     }
 
-    /// Adds a range, merging with what it touches.
+    /// Adds a range, and merges it with overlapping and adjacent intervals.
     pub fn insert(&mut self, range: Range<Seq>) {
         if range.is_empty() {
             return;
@@ -67,8 +67,8 @@ impl IntervalSet {
         }
 
         let mut end = range.end;
-        // From the right, the range absorbs what begins inside of it or at its end. Mostly one look
-        // finds the interval to extend.
+        // Going from right to left, absorb the intervals that start inside the range or at its end.
+        // Usually the first lookup finds the interval to extend.
         while let Some((&start, found_end)) = self.intervals.range_mut(..=range.end).next_back()
             && *found_end >= range.start
         {
@@ -95,7 +95,7 @@ impl IntervalSet {
         true
     }
 
-    /// Adds numbers. Those that follow each other cost one insertion.
+    /// Adds numbers. A run of consecutive numbers costs one insertion.
     pub fn insert_all(&mut self, seqs: &[Seq]) {
         seqs.chunk_by(|seq, next| seq + 1 == *next)
             .for_each(|range| self.insert(range[0]..range[0] + range.len() as u64));
@@ -121,18 +121,18 @@ impl IntervalSet {
         }
     }
 
-    /// The intervals in ascending order.
+    /// Returns the intervals in ascending order.
     pub fn iter(&self) -> impl Iterator<Item = Range<Seq>> + '_ {
         self.intervals.iter().map(|(&start, &end)| start..end)
     }
 
-    /// One more than the largest number.
+    /// Returns the largest number plus one.
     #[must_use]
     pub fn end(&self) -> Option<Seq> {
         self.intervals.last_key_value().map(|(_, &end)| end)
     }
 
-    /// How many numbers are in the set.
+    /// Returns how many numbers are in the set.
     #[must_use]
     pub fn count(&self) -> u64 {
         self.count

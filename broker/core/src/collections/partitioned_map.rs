@@ -6,13 +6,13 @@
 
 use rustc_hash::FxHashMap;
 
-/// A map is one table up to this many entries.
+/// A map uses a single table up to this many entries.
 const SINGLE_TABLE_MAX: usize = 14_336;
 
-/// The tables of a larger map.
+/// The number of tables in a larger map.
 const PARTITIONS: usize = 192;
 
-/// A map from a 64-bit key. It has no order.
+/// An unordered map with 64-bit keys.
 #[derive(Debug, Clone)]
 pub(crate) struct PartitionedMap<V> {
     /// All entries, while there are no partitions.
@@ -27,7 +27,8 @@ impl<V> Default for PartitionedMap<V> {
     }
 }
 
-/// The partition of a key. The square gives the first partition twice as many keys as the last.
+/// Returns the partition of a key. Squaring gives the first partition twice as many keys as the
+/// last.
 fn partition(key: u64) -> usize {
     let point = (key.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 48) + (1 << 16);
     usize::try_from(((point * point) >> 26) - 64).expect("it is below PARTITIONS")
@@ -69,7 +70,7 @@ impl<V> PartitionedMap<V> {
         }
     }
 
-    /// All entries, in no order.
+    /// Returns all entries, in arbitrary order.
     fn iter(&self) -> impl Iterator<Item = (&u64, &V)> {
         self.partitions.iter().chain([&self.single]).flatten()
     }

@@ -1,4 +1,4 @@
-//! [`Presence`]: a bitmap of the sequences of a chunk that have a message.
+//! [`Presence`]: a bitmap of the positions in a chunk that have a message.
 
 use std::ops::Range;
 
@@ -60,12 +60,12 @@ impl Presence {
         Ok(Presence(words))
     }
 
-    /// The first position from `at` on.
+    /// Returns the first position at or after `at`.
     pub(crate) fn next(&self, at: usize) -> Option<usize> {
         first_bit(at, |word| self.0[word])
     }
 
-    /// The positions that follow each other without a gap, in order.
+    /// Returns the runs of consecutive positions, in order.
     pub(crate) fn ranges(&self) -> impl Iterator<Item = Range<usize>> {
         let mut at = 0;
         std::iter::from_fn(move || {
@@ -75,7 +75,7 @@ impl Presence {
         })
     }
 
-    /// The same ranges as sequences of the chunk with this number.
+    /// Returns those runs as sequence numbers of the given chunk.
     pub(crate) fn seqs(&self, chunk: u64) -> impl Iterator<Item = Range<Seq>> {
         self.ranges()
             .map(move |range| chunk * CHUNK + range.start as u64..chunk * CHUNK + range.end as u64)
@@ -90,7 +90,7 @@ impl FromIterator<usize> for Presence {
     }
 }
 
-/// The first bit from `at` on that is set in the words.
+/// Returns the first set bit at or after `at`.
 fn first_bit(at: usize, word: impl Fn(usize) -> u64) -> Option<usize> {
     let first = at / 64;
     let masked = |index: usize| {

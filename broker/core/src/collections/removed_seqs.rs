@@ -1,7 +1,7 @@
-//! [`RemovedSeqs`]: the sequences whose messages were removed since the last checkpoint.
+//! [`RemovedSeqs`]: the sequence numbers whose messages were removed since the last checkpoint.
 //!
-//! It has a bit for each sequence, so a removal costs the same in whatever order messages leave. It
-//! does not know why they left.
+//! It has a bit for each number, so the cost of a removal does not depend on the order of removals.
+//! It does not record their reasons.
 
 use std::ops::Range;
 
@@ -31,14 +31,14 @@ impl RemovedSeqs {
         RemovedSeqs(self.0.extract_if(|(queue, _), _| queues.contains(queue)).collect())
     }
 
-    /// The chunks that have lost messages, in order.
+    /// Returns the chunks from which messages were removed, in order.
     pub(crate) fn chunks(&self) -> Vec<(QueueId, u64)> {
         let mut chunks: Vec<_> = self.0.keys().copied().collect();
         chunks.sort_unstable();
         chunks
     }
 
-    /// The removed sequences in order, as ranges that do not touch each other.
+    /// Returns the removed sequence numbers as sorted, non-adjacent ranges.
     pub(crate) fn ranges(&self) -> Vec<(QueueId, Range<Seq>)> {
         let mut ranges: Vec<(QueueId, Range<Seq>)> = Vec::new();
         for (queue, chunk) in self.chunks() {

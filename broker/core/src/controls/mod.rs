@@ -15,10 +15,10 @@ use crate::stored::key_hash;
 
 pub use rules::{Limits, Rules};
 
-/// Most lanes of one queue or group that have an exception or a pause.
+/// The maximum number of lanes of one queue or group that have an exception or a pause.
 pub const LANE_EXCEPTIONS_MAX: usize = 1_000;
 
-/// Until when deliveries stop, in logical time. The default is no pause.
+/// The logical time until which deliveries stop. The default is no pause.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Pause(pub Millis);
 
@@ -34,36 +34,36 @@ impl Pause {
     }
 }
 
-/// Limits that replace those of the wider scope. `None`: the wider scope's limit applies.
+/// Limits that override those of the wider scope. A field that is `None` inherits its value.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct OwnLimits {
-    /// Most leases. 0: no limit.
+    /// The maximum number of leases, or 0 for no limit.
     pub max_in_flight: Option<u64>,
-    /// Most deliveries. `Some(None)`: no limit.
+    /// The delivery rate limit. `Some(None)` removes the inherited limit.
     pub rate: Option<Option<Rate>>,
-    /// Deliveries beyond the rate. 0: none.
+    /// The number of deliveries allowed beyond the rate limit.
     pub burst: Option<u32>,
 }
 
-/// The options that a group has instead of its queue's. `None`: the queue's option applies.
+/// The options in which a group overrides its queue. A field that is `None` inherits its value.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct GroupOptions {
     /// The limits of the whole group.
     pub limits: OwnLimits,
     /// The limits of each of its lanes.
     pub lane_limits: OwnLimits,
-    /// Deliveries before failure handling.
+    /// The number of deliveries after which `on_failure` applies.
     pub max_deliveries: Option<u32>,
-    /// The first and the longest delay of a retry, in milliseconds.
+    /// The initial and the maximum retry delay, in milliseconds.
     pub retry_backoff_ms: Option<(u64, u64)>,
     /// How long a lease lasts.
     pub visibility_timeout_ms: Option<u64>,
 }
 
-/// What holds for one lane only.
+/// The overrides for one lane.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LaneException {
-    /// The lane's name. Empty: the unnamed lane.
+    /// The lane's name, or an empty string for the unnamed lane.
     pub name: String,
     /// Its limits.
     pub limits: OwnLimits,
@@ -71,12 +71,12 @@ pub struct LaneException {
     pub pause: Pause,
 }
 
-/// The controls of a group, or those of a queue, which hold for all its groups.
+/// The controls of a group, or those of a queue, which apply to all its groups.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Controls {
     /// The pause of all lanes.
     pub pause: Pause,
-    /// A group's own options. A queue has none here.
+    /// A group's option overrides. Unused for a queue.
     pub options: GroupOptions,
     /// The exceptions, by the hash of the lane's name.
     pub lanes: BTreeMap<u64, LaneException>,
@@ -85,11 +85,11 @@ pub struct Controls {
 /// One change of [`Controls`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Control {
-    /// The pause is this one from now on.
+    /// Replaces the pause.
     Pause(Pause),
-    /// The group's own options are these from now on.
+    /// Replaces the group's option overrides.
     Options(GroupOptions),
-    /// A lane has this exception from now on.
+    /// Replaces the exception of a lane.
     Lane(LaneException),
 }
 
@@ -109,7 +109,7 @@ impl Controls {
 }
 
 impl LaneException {
-    /// Whether it changes anything at `now`.
+    /// Whether the exception has any effect at `now`.
     #[must_use]
     pub fn is_in_force(&self, now: Millis) -> bool {
         self.pause.holds(now) || self.limits != OwnLimits::default()

@@ -12,14 +12,15 @@ use crate::options::QueueOptions;
 use crate::queue::Queue;
 use crate::queue::rate::Rate;
 
-/// The limits that are in force for a group or a lane.
+/// The effective limits of a group or a lane.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Limits {
-    /// Most leases. 0: no limit.
+    /// The maximum number of leases, or 0 for no limit.
     pub max_in_flight: u64,
-    /// Most deliveries.
+    /// The delivery rate limit.
     pub rate: Option<Rate>,
-    /// Deliveries that a span may have beyond the rate. It has no effect without a rate.
+    /// The number of deliveries allowed per period beyond the rate limit. Ignored without a rate
+    /// limit.
     pub burst: u32,
 }
 
@@ -32,14 +33,14 @@ impl Limits {
         }
     }
 
-    /// Whether they can hold a message back.
+    /// Whether any limit is set.
     #[must_use]
     pub fn limit_anything(self) -> bool {
         self.max_in_flight != 0 || self.rate.is_some()
     }
 }
 
-/// What is in force for one group.
+/// The effective settings of one group.
 #[derive(Debug, Clone, Copy)]
 pub struct Rules<'a> {
     options: &'a QueueOptions,
@@ -48,14 +49,14 @@ pub struct Rules<'a> {
 }
 
 impl Queue {
-    /// What is in force for one of its groups.
+    /// Returns the effective settings of one of the queue's groups.
     #[must_use]
     #[inline]
     pub fn rules<'a>(&'a self, group: &'a Group) -> Rules<'a> {
         Rules { options: &self.options, queue: &self.controls, group: &group.controls }
     }
 
-    /// What is in force for a group that has no controls of its own.
+    /// Returns the effective settings of a group without overrides.
     #[must_use]
     pub fn usual_rules(&self) -> Rules<'_> {
         static NONE: LazyLock<Controls> = LazyLock::new(Controls::default);
@@ -64,7 +65,7 @@ impl Queue {
 }
 
 impl Rules<'_> {
-    /// The limits of the whole group.
+    /// Returns the limits of the whole group.
     #[must_use]
     pub fn limits(self) -> Limits {
         Limits {
@@ -75,7 +76,7 @@ impl Rules<'_> {
         .under(self.group.options.limits)
     }
 
-    /// The limits of a lane without an exception.
+    /// Returns the limits of a lane without an exception.
     #[must_use]
     pub fn usual_lane_limits(self) -> Limits {
         Limits {
@@ -86,7 +87,7 @@ impl Rules<'_> {
         .under(self.group.options.lane_limits)
     }
 
-    /// The limits of a lane, by the hash of its name.
+    /// Returns the limits of a lane, given the hash of its name.
     #[must_use]
     pub fn lane_limits(self, lane: u64) -> Limits {
         let exceptions =
@@ -95,13 +96,13 @@ impl Rules<'_> {
             .fold(self.usual_lane_limits(), |limits, exception| limits.under(exception.limits))
     }
 
-    /// The pause of the whole group: its own or the queue's, whichever ends later.
+    /// Returns the pause of the whole group: its own or the queue's, whichever ends later.
     #[must_use]
     pub fn pause(self) -> Pause {
         self.queue.pause.max(self.group.pause)
     }
 
-    /// The pause of one lane, without that of the whole group.
+    /// Returns the pause of one lane, ignoring any pause of the whole group.
     #[must_use]
     pub fn lane_pause(self, lane: u64) -> Pause {
         let exceptions =
@@ -118,19 +119,19 @@ impl Rules<'_> {
             || exceptions.any(|exception| exception.is_in_force(now))
     }
 
-    /// Deliveries before failure handling.
+    /// Returns the number of deliveries after which `on_failure` applies.
     #[must_use]
     pub fn max_deliveries(self) -> u32 {
         self.group.options.max_deliveries.unwrap_or(self.options.max_deliveries)
     }
 
-    /// How long a lease lasts if the consumer does not say.
+    /// Returns the lease duration for consumers that do not choose one.
     #[must_use]
     pub fn visibility_timeout_ms(self) -> u64 {
         self.group.options.visibility_timeout_ms.unwrap_or(self.options.visibility_timeout_ms)
     }
 
-    /// The first and the longest delay of a retry, in milliseconds.
+    /// Returns the initial and the maximum retry delay, in milliseconds.
     #[must_use]
     pub fn retry_backoff_ms(self) -> (u64, u64) {
         self.group
@@ -139,8 +140,8 @@ impl Rules<'_> {
             .unwrap_or((self.options.retry_backoff_first_ms, self.options.retry_backoff_max_ms))
     }
 
-    /// The delay before the delivery that follows `attempts` ended ones: doubling, capped, with up
-    /// to a quarter less as jitter, which is a hash so that every replica agrees.
+    /// Returns the retry delay after `attempts` failed attempts. It doubles up to the maximum, and
+    /// jitter subtracts up to a quarter. `jitter` must be a hash, so that all replicas agree.
     #[must_use]
     pub fn backoff_ms(self, attempts: u32, jitter: u64) -> u64 {
         let (first, max) = self.retry_backoff_ms();

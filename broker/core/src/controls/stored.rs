@@ -6,7 +6,7 @@ use crate::encoding::format::{self, Format};
 use crate::queue::rate::Rate;
 use crate::stored::key_hash;
 
-/// Appends whether there is a value, and then its numbers.
+/// Appends a presence byte, followed by the numbers if there are any.
 fn put_option<const N: usize>(out: &mut Vec<u8>, numbers: Option<[u64; N]>) {
     out.push(u8::from(numbers.is_some()));
     numbers.into_iter().flatten().for_each(|number| put_varint(out, number));
@@ -19,7 +19,7 @@ fn option<'a, T>(
     (from.byte()? != 0).then(|| read(from)).transpose()
 }
 
-/// In the first byte of [`OwnLimits`]: a burst follows that byte.
+/// A flag in the first byte of [`OwnLimits`]: a burst follows that byte.
 const HAS_BURST: u8 = 2;
 
 impl OwnLimits {
@@ -51,7 +51,7 @@ impl OwnLimits {
 }
 
 impl GroupOptions {
-    /// The oldest format that holds them.
+    /// Returns the oldest format that can store these options.
     #[must_use]
     pub fn format(self) -> Format {
         self.limits.format().max(self.lane_limits.format())
@@ -100,7 +100,7 @@ impl LaneException {
 }
 
 impl Control {
-    /// The oldest format that holds it.
+    /// Returns the oldest format that can store this change.
     pub(crate) fn format(&self) -> Format {
         match self {
             Control::Pause(_) => Format::FLOW_CONTROL,

@@ -89,9 +89,10 @@ pub(super) struct Block {
     pub(super) live: usize,
     /// No key expires before this time.
     pub(super) first_expiry: Millis,
-    /// Contains the positions of all its messages.
+    /// A range that contains the positions of all its messages.
     pub(super) seqs: Range<Seq>,
-    /// What its packed rows lack. Until rows are packed, this holds the text of every key.
+    /// The changes that its packed rows do not have yet. Until rows are packed, this holds the text
+    /// of every key.
     pub(super) unsaved: BlockChange,
     /// The slots that are stored in single rows.
     pub(super) single_rows: Presence,
@@ -137,7 +138,7 @@ impl Block {
         out.extend_from_slice(&key.until.to_le_bytes());
     }
 
-    /// Stores a key behind all others. Skipped slots count as removed.
+    /// Stores a key after all others. Skipped slots count as removed.
     pub(super) fn put(&mut self, slot: usize, hash: KeyHash, key: Relative) {
         let spare = (slot + 1).next_power_of_two() - self.len();
         self.slots.reserve_exact(spare);

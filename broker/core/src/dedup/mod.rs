@@ -2,7 +2,7 @@
 //!
 //! Memory holds a keyed 128-bit hash of each key, in blocks in order of arrival (`block.rs`), and
 //! an index into those blocks (`index.rs`). The store holds the text (`rows.rs`). Hashes never
-//! leave the process, so each start uses a new secret. See docs/adr/storage/0080.
+//! leave the process, so the secret changes at each startup. See docs/adr/storage/0080.
 
 pub(crate) mod block;
 mod index;
@@ -19,7 +19,7 @@ use crate::ids::{MessageId, Millis, Seq};
 use block::{Base, Block, Relative};
 use index::Index;
 
-/// The memory that a slot takes at most, including its index entry.
+/// The maximum memory of a slot, including its index entry.
 const SLOT_BYTES: u64 = 56;
 
 /// The additional memory for the key of a delayed message, not counting its text.
@@ -28,12 +28,12 @@ const DELAYED_BYTES: u64 = 96;
 /// The keyed hash that stands for an idempotency key.
 pub(crate) type KeyHash = [u8; 16];
 
-/// The first message of an idempotency key.
+/// The first message that was published with an idempotency key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Remembered {
     /// Its id.
     pub id: MessageId,
-    /// Its position; none while it is delayed.
+    /// Its position, or `None` while it is delayed.
     pub seq: Option<Seq>,
     /// When the key expires.
     pub until: Millis,

@@ -1,10 +1,11 @@
 //! Deduplicates the publishes that a client resends after a failover, as Kafka's idempotent
-//! producer does. A publish is remembered by client and number until the client has its reply. That
-//! takes little memory, so these keys neither count toward `dedup_max_keys` nor depend on
-//! `dedup_window`.
+//! producer does.
 //!
-//! A key is text like any idempotency key (docs/reference/protocol.md, "Retried publishes"); users'
-//! own keys are kept in `queue.rs`.
+//! A publish is remembered by client and number until the client has its reply. That takes little
+//! memory, so these keys neither count toward `dedup_max_keys` nor depend on `dedup_window`.
+//!
+//! A key is text like any idempotency key (docs/reference/protocol.md, "Retried publishes").
+//! `dedup/mod.rs` keeps the keys that users choose.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -13,23 +14,23 @@ use crate::ids::{MessageId, Millis, Seq};
 
 const VERSION: u8 = 1;
 
-/// What a key of this kind begins with.
+/// The first byte of a retry key.
 const MARK: u8 = 1;
 
-/// A client that has published nothing for this long does not retry any more.
+/// A client that has published nothing for this long is assumed to have stopped retrying.
 const KEPT_MS: Millis = 5 * 60_000;
 
-/// The most numbers that are kept for one client, whatever it reports as unanswered.
+/// The maximum count of numbers kept for one client, however many it reports as unanswered.
 pub const RETRY_NUMBERS_MAX: u64 = 65_536;
 
-/// Clients of one queue that are remembered at most; the one that was silent for longest goes
+/// The maximum number of clients that a queue remembers. The least recently active one is evicted
 /// first.
 const CLIENTS_MAX: usize = 65_536;
 
-/// Names a client for as long as it lives.
+/// Identifies a client instance.
 pub(crate) type ClientId = [u8; 8];
 
-/// A key that a client made by itself.
+/// An idempotency key that a client generated for automatic retries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RetryKey {
     pub(crate) client: ClientId,
@@ -39,7 +40,7 @@ pub struct RetryKey {
 }
 
 impl RetryKey {
-    /// Reads a key; `None`: it is a user's own.
+    /// Parses a key. Returns `None` if it is a user's own key.
     #[must_use]
     pub fn parse(key: &str) -> Option<RetryKey> {
         let (mark, rest) = key.as_bytes().split_first()?;
@@ -53,8 +54,8 @@ impl RetryKey {
     }
 }
 
-/// The decimal number that `text` begins with, and the rest. It takes what `u64::from_str` takes,
-/// so all versions read a key alike.
+/// Splits `text` into its leading decimal number and the rest. It accepts the same syntax as
+/// `u64::from_str`, so that all versions parse a key alike.
 fn leading_number(text: &[u8]) -> Option<(u64, &[u8])> {
     let digits = text.strip_prefix(b"+").unwrap_or(text);
     let mut number = 0_u64;
@@ -66,12 +67,12 @@ fn leading_number(text: &[u8]) -> Option<(u64, &[u8])> {
     (rest.len() < digits.len()).then_some((number, rest))
 }
 
-/// A value for each of some numbers of one client. Nearly all numbers come in rising order, and
-/// those need no search.
+/// A map keyed by one client's publish numbers. Nearly all numbers arrive in ascending order, and
+/// are appended without a search.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Numbers<T> {
     rising: VecDeque<(u64, T)>,
-    /// Those that came after a higher number, or for the second time.
+    /// The numbers that arrived out of order, or for the second time.
     late: BTreeMap<u64, T>,
 }
 
@@ -112,19 +113,19 @@ impl<T> Numbers<T> {
         while self.late.first_key_value().is_some_and(|(number, _)| *number < first) {
             self.late.pop_first();
         }
-        // A client that has had many open publishes once does not keep their memory.
+        // Release the memory after a burst of unanswered publishes.
         if self.rising.capacity() > 4 * self.rising.len().max(4) {
             self.rising.shrink_to(2 * self.rising.len());
         }
     }
 
-    /// In an order in which [`Numbers::insert`] makes the same of them.
+    /// Returns the entries in an order in which [`Numbers::insert`] rebuilds the same map.
     fn iter(&self) -> impl Iterator<Item = (&u64, &T)> {
         self.rising.iter().map(|(number, value)| (number, value)).chain(&self.late)
     }
 }
 
-/// What a queue remembers of such publishes.
+/// The retry keys that a queue remembers.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Retries {
     clients: BTreeMap<ClientId, Client>,
@@ -144,7 +145,7 @@ impl Retries {
         self.clients.len() as u64 * CLIENT_BYTES
     }
 
-    /// The message that was stored under a key.
+    /// Returns the message that was stored under a key.
     pub(crate) fn get(&self, key: &RetryKey, now: Millis) -> Option<(MessageId, Option<Seq>)> {
         let client = self
             .clients
@@ -168,8 +169,8 @@ impl Retries {
             .forget_before(key.open_from.max(highest.saturating_sub(RETRY_NUMBERS_MAX - 1)));
     }
 
-    /// Forgets clients that are silent for too long, or too many. Returns them, for the store's
-    /// rows.
+    /// Evicts idle clients, and those above [`CLIENTS_MAX`]. Returns them, so that their rows can
+    /// be deleted.
     pub(crate) fn forget(&mut self, now: Millis) -> Vec<ClientId> {
         let mut forgotten = Vec::new();
         while let Some(&(published_at, client)) = self.by_time.first() {
@@ -183,7 +184,7 @@ impl Retries {
         forgotten
     }
 
-    /// The value of a client's row; `false`: there is none.
+    /// Appends the value of a client's row. Returns `false` if the client is unknown.
     pub(crate) fn encode(&self, client: &ClientId, out: &mut Vec<u8>) -> bool {
         let Some(client) = self.clients.get(client) else { return false };
         out.push(VERSION);

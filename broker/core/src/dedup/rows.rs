@@ -119,7 +119,7 @@ impl Dedup {
         self.mark_single_rows();
     }
 
-    /// Notes that exactly the remembered keys of the dirty blocks have single rows.
+    /// Records that exactly the remembered keys of the dirty blocks have single rows.
     fn mark_single_rows(&mut self) {
         self.has_single_rows = true;
         for at in &self.dirty {

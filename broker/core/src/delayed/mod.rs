@@ -34,28 +34,28 @@ const ARRIVAL_BYTES: u64 = 2;
 pub struct DelayedKey {
     /// When it falls due.
     pub due: Millis,
-    /// Its number among the queue's delayed messages: from 0, without gaps, in order of acceptance.
-    /// Payloads are found by it.
+    /// Its number among the queue's delayed messages, counted from 0 without gaps in order of
+    /// acceptance. The payload is stored under this number.
     pub number: u64,
 }
 
 impl DelayedKey {
-    /// No key is lower.
+    /// The lowest possible key.
     pub(crate) const FIRST: DelayedKey = DelayedKey { due: 0, number: 0 };
 }
 
-/// What is kept of a delayed message.
+/// The in-memory metadata of a delayed message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DelayedMessage {
-    /// Payload and headers, in bytes.
+    /// The size of the payload and headers, in bytes.
     pub size: u32,
     /// Its key, expiry, lane and priority.
     pub properties: Properties,
 }
 
 impl DelayedMessage {
-    /// Appends its form in memory: the size, and unless that is all, a byte for the priority and
-    /// for what follows, and the delay key.
+    /// Appends the in-memory encoding. A plain message has only its size. Others also have a byte
+    /// with the priority and presence flags, the flagged numbers, and the delay key.
     fn pack(self, delay_key: &str, out: &mut Vec<u8>) {
         put_varint(out, u64::from(self.size));
         if self.properties == Properties::PLAIN && delay_key.is_empty() {
@@ -75,7 +75,7 @@ impl DelayedMessage {
         out.extend_from_slice(delay_key.as_bytes());
     }
 
-    /// Appends its form in the store.
+    /// Appends the encoding for the store.
     fn encode(self, delay_key: &str, out: &mut Vec<u8>) {
         let DelayedMessage { size, properties } = self;
         let Properties { key, expires_at, lane, priority, find } = properties;
@@ -97,7 +97,7 @@ impl DelayedMessage {
         }
     }
 
-    /// The message and its delay key.
+    /// Decodes the output of `pack` into the message and its delay key.
     fn unpack(bytes: &[u8]) -> (DelayedMessage, &str) {
         const PACKED: &str = "`pack` has written it";
         let mut from = Decoder::new(bytes);
@@ -122,29 +122,28 @@ pub struct Delayed {
     arrivals: Arrivals,
     /// `None` unless the store has packed rows.
     unsaved: Option<Unsaved>,
-    /// The last message that got each delay key, while it is here. It holds the key only until it
-    /// is due.
+    /// The newest message published with each delay key. It holds the key only until it is due.
     delay_keys: BTreeMap<Box<str>, DelayedKey>,
     /// The memory of `delay_keys`.
     delay_key_bytes: u64,
     /// Used only while packed rows are loaded.
     loading: Option<Box<Loading>>,
-    /// Where a message is packed.
+    /// A reusable buffer for packing a message.
     scratch: Vec<u8>,
     count: u64,
     bytes: u64,
-    /// The size of the largest message since there last was none.
+    /// The size of the largest message since the index was last empty.
     largest: u32,
 }
 
 impl Delayed {
-    /// How many there are.
+    /// Returns the number of delayed messages.
     #[must_use]
     pub fn count(&self) -> u64 {
         self.count
     }
 
-    /// Their bytes of payload and headers.
+    /// Returns their total bytes of payload and headers.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.bytes
@@ -164,19 +163,19 @@ impl Delayed {
         self.arrivals.numbers()
     }
 
-    /// The next one to fall due.
+    /// Returns the key of the message that is due first.
     #[must_use]
     pub fn first(&self) -> Option<DelayedKey> {
         self.messages.first()
     }
 
-    /// The next one behind `key`; `None`: the first.
+    /// Returns the key that follows `key`, or the first key if `key` is `None`.
     #[must_use]
     pub fn after(&self, key: Option<DelayedKey>) -> Option<DelayedKey> {
         self.behind(key).next().map(|(key, _)| key)
     }
 
-    /// Those behind `key`, in the order in which they fall due; `None`: all of them.
+    /// Returns the messages after `key` in order of due time, or all messages if `key` is `None`.
     pub fn behind(
         &self,
         key: Option<DelayedKey>,
@@ -188,30 +187,30 @@ impl Delayed {
         packed.map(|(at, bytes)| (at, DelayedMessage::unpack(bytes).0))
     }
 
-    /// All of them, in the order in which they fall due.
+    /// Returns all messages in order of due time.
     pub fn iter(&self) -> impl Iterator<Item = (DelayedKey, DelayedMessage)> {
         self.behind(None)
     }
 
-    /// Those that are due at `now`, in their order.
+    /// Returns the messages that are due at `now`, in order.
     pub fn due(&self, now: Millis) -> impl Iterator<Item = (DelayedKey, DelayedMessage)> {
         self.iter().take_while(move |(key, _)| key.due <= now)
     }
 
-    /// One of them.
+    /// Looks up a message.
     #[must_use]
     pub fn get(&self, key: DelayedKey) -> Option<DelayedMessage> {
         Some(DelayedMessage::unpack(self.messages.get(key)?).0)
     }
 
-    /// The delay key that one of them was published with. Empty: none.
+    /// Returns the delay key that a message was published with, or an empty string.
     #[must_use]
     pub fn delay_key(&self, key: DelayedKey) -> &str {
         self.messages.get(key).map_or("", |bytes| DelayedMessage::unpack(bytes).1)
     }
 
-    /// The message that holds a delay key at `now`. One that is due holds none, even before it is
-    /// moved.
+    /// Returns the message that holds a delay key at `now`. A message releases its key when it is
+    /// due, even before it is moved.
     #[must_use]
     pub fn holder(&self, delay_key: &str, now: Millis) -> Option<DelayedKey> {
         self.delay_keys.get(delay_key).copied().filter(|key| key.due > now)
@@ -234,7 +233,7 @@ impl Delayed {
         self.arrivals.live(block)
     }
 
-    /// Adds a newly published message. An empty `delay_key` is none.
+    /// Adds a newly published message. `delay_key` may be empty.
     pub(crate) fn push(&mut self, key: DelayedKey, message: DelayedMessage, delay_key: &str) {
         self.insert(key, message, delay_key);
         self.arrivals.push(key);
@@ -264,8 +263,8 @@ impl Delayed {
         }
     }
 
-    /// Gives each message the expiry that `change` makes of its due time and its expiry. Returns
-    /// those that have changed.
+    /// Replaces each message's expiry with `change(due, expiry)`. Returns the keys of the changed
+    /// messages.
     pub(crate) fn change_expiries(
         &mut self,
         change: impl Fn(Millis, Millis) -> Millis,
@@ -309,8 +308,8 @@ impl Delayed {
         Some(message)
     }
 
-    /// Appends the value of a message's row, and returns whether the message is there. Lane,
-    /// priority and delay key need format 4.
+    /// Appends the value of a message's row, and returns whether the message exists. Lane, priority
+    /// and delay key need format 4.
     pub(crate) fn encode(&self, key: DelayedKey, out: &mut Vec<u8>) -> bool {
         let Some((message, delay_key)) = self.messages.get(key).map(DelayedMessage::unpack) else {
             return false;

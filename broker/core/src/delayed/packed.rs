@@ -9,26 +9,26 @@ use std::ops::Range;
 use super::DelayedKey;
 use crate::encoding::codec::{Decoder, put_bytes, put_varint};
 
-/// A longer block is split. A search reads half a block.
+/// The size above which a block is split. A search reads half a block on average.
 const BLOCK_BYTES: usize = 512;
 
 /// The memory that a block takes besides its records.
 const BLOCK_OVERHEAD_BYTES: usize = 140;
 
-/// The map.
+/// A sorted map from [`DelayedKey`] to bytes.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Packed {
     /// No block is empty. Each one's key is at most its first record's, and above all keys of the
     /// block before it.
     blocks: BTreeMap<DelayedKey, Block>,
-    /// The length of all blocks.
+    /// The total length of all blocks.
     bytes: usize,
 }
 
 #[derive(Debug, Clone)]
 struct Block {
     base: DelayedKey,
-    /// No key of the block is higher.
+    /// An upper bound for the keys of the block.
     last: DelayedKey,
     bytes: Vec<u8>,
 }
@@ -36,12 +36,12 @@ struct Block {
 struct Record<'a> {
     key: DelayedKey,
     value: &'a [u8],
-    /// Where it is in its block.
+    /// Its byte range in the block.
     place: Range<usize>,
 }
 
 impl Packed {
-    /// The entries from `from` on, in order.
+    /// Returns the entries from `from` on, in order.
     pub(crate) fn since(&self, from: DelayedKey) -> impl Iterator<Item = (DelayedKey, &[u8])> {
         let start = self.blocks.range(..=from).next_back().map_or(from, |(start, _)| *start);
         let records = self.blocks.range(start..).flat_map(|(_, block)| block.records());
@@ -86,7 +86,7 @@ impl Packed {
         }
     }
 
-    /// Removes an entry, and returns what `read` makes of its value.
+    /// Removes an entry, and returns the result of `read` on its value.
     pub(crate) fn remove<T>(
         &mut self,
         key: DelayedKey,
@@ -148,7 +148,7 @@ impl Block {
     }
 
     fn insert(&mut self, key: DelayedKey, value: &[u8]) {
-        // Messages with the same delay come in order, and need no search.
+        // Messages with the same delay arrive in order, and need no search.
         let next = if key >= self.last {
             None
         } else {
@@ -156,7 +156,7 @@ impl Block {
         };
         let end = self.bytes.len();
 
-        // A buffer that doubles would be half empty.
+        // Grow by a fixed amount, because a doubled buffer would be half empty.
         if self.bytes.capacity() - end < value.len() + 16 {
             self.bytes.reserve_exact(value.len() + BLOCK_BYTES / 4);
         }
@@ -168,8 +168,8 @@ impl Block {
         self.last = self.last.max(key);
     }
 
-    /// Takes off the records of the second half, unless one record reaches from the first half to
-    /// the end.
+    /// Moves the second half of the records to a new block. Returns `None` if no record starts in
+    /// that half.
     fn split(&mut self) -> Option<Block> {
         let mut moving = self
             .records()
@@ -185,7 +185,8 @@ impl Block {
     }
 }
 
-/// `value - base` in zigzag form, so that a small difference is short in both directions.
+/// Returns `value - base` in zigzag encoding, so that a small difference is short in both
+/// directions.
 fn difference(value: u64, base: u64) -> u64 {
     let difference = value.wrapping_sub(base).cast_signed();
     (difference << 1 ^ difference >> 63).cast_unsigned()

@@ -12,7 +12,7 @@ use crate::ids::{GroupId, Millis, QueueId, Seq};
 use crate::state::State;
 
 impl Dispatch {
-    /// Records a durable change.
+    /// Updates the dispatch state after [`State::apply`] has applied an entry.
     pub fn applied(&mut self, state: &State, now: Millis, applied: &Applied) {
         self.leases.applied_at = now;
         self.routing.applied(state, applied);
@@ -66,7 +66,7 @@ impl Dispatch {
                 self.filter_replaced(state, now, key);
                 self.recall_prefetched(key);
             }
-            // A filter may mean something else under another version.
+            // A filter may have another meaning under the new contract version.
             Applied::Schema(queue) => self
                 .keys_of(*queue)
                 .into_iter()
@@ -107,7 +107,8 @@ impl Dispatch {
         }
     }
 
-    /// A queue has new messages.
+    /// Wakes the groups and readers of a queue that has new messages, and schedules expiry and
+    /// retention.
     fn arrived(&mut self, state: &State, id: QueueId, expiry: Option<Millis>) {
         let Some(queue) = state.queue(id) else { return };
         self.readers.wake(id);
@@ -120,7 +121,7 @@ impl Dispatch {
         self.retention.grew(queue);
     }
 
-    /// Moved messages have left their origin.
+    /// Removes moved messages from the groups of their source queue.
     fn left(&mut self, state: &State, origin: &Origin) {
         if let Origin::Failed { queue, .. } = origin {
             self.retention.messages_ended(state, *queue);
@@ -142,7 +143,8 @@ impl Dispatch {
         }
     }
 
-    /// New options or controls may change limits, pauses, and which messages are suspects.
+    /// Re-evaluates a group's limits, pauses and suspects after its options or controls have
+    /// changed.
     fn rules_changed(&mut self, state: &State, key: GroupKey) {
         let (Some(queue), Some(live)) = (state.queue(key.queue), self.groups.get_mut(&key)) else {
             return;
@@ -209,7 +211,7 @@ impl Dispatch {
         self.make_runnable(key);
     }
 
-    /// Messages were removed for all groups.
+    /// Drops the leases, retries and key locks of messages that were removed for all groups.
     fn removed(&mut self, state: &State, queue: QueueId, seqs: &[Seq]) {
         self.sweeps.gone(queue, seqs);
         for key in self.keys_of(queue) {
@@ -230,7 +232,7 @@ impl Dispatch {
         for ended in &attempt.ended {
             let Some(live) = self.groups.get(&key) else { return };
             let lease = live.leased.get(&ended.seq).copied().map(|counter| self.free(counter));
-            // A purge of the same batch may have taken the message.
+            // A purge in the same batch may have removed the message.
             if group.is_settled(ended.seq) {
                 continue;
             }
@@ -257,7 +259,8 @@ impl Dispatch {
         self.make_runnable(key);
     }
 
-    /// A purge or retention: leases, retries and key locks below end; later acks of them are stale.
+    /// Ends the leases, retries and key locks below `to` after a purge or retention. Later acks for
+    /// them are stale.
     fn floored(&mut self, state: &State, queue: QueueId, to: Seq) {
         self.sweeps.gone_below(queue, to);
         for key in self.keys_of(queue) {
@@ -290,7 +293,7 @@ impl Dispatch {
         self.make_runnable(key);
     }
 
-    /// After a seek, the group's leases, retries and key locks are void. Its consumers stay.
+    /// Drops a group's leases, retries and key locks after a seek. Its consumers stay subscribed.
     fn sought(&mut self, state: &State, key: GroupKey) {
         let Some(live) = self.groups.get(&key) else { return };
         live.backing_off.iter().for_each(|(seq, at)| {

@@ -7,7 +7,7 @@ use crate::ids::Millis;
 use crate::queue::Queue;
 use crate::state::State;
 
-/// What is durable of a group, and the time.
+/// A group, its queue, and the current time.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Context<'a> {
     pub(crate) queue: &'a Queue,

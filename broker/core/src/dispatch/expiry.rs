@@ -19,7 +19,8 @@ const PER_SWEEP_MAX: usize = 1_000;
 /// counts once for each group, whether or not it leads to a proposal.
 const PER_TICK_MAX: usize = 8_192;
 
-/// The shard reads a message for its record. So many bytes of it count as one more message.
+/// The shard must read a message to write its record. Each multiple of this size counts as one more
+/// message.
 const RECORDED_BYTES: usize = 1_024;
 
 /// The schedule of the sweeps.
@@ -31,12 +32,12 @@ pub(crate) struct Sweeps {
     parts: FxHashMap<QueueId, (Seq, Millis)>,
     next: FxHashMap<QueueId, Millis>,
     by_time: BTreeSet<(Millis, QueueId)>,
-    /// Messages that came back to their group and may have expired meanwhile.
+    /// Messages that returned to their group and may have expired meanwhile.
     returned: VecDeque<(GroupKey, Seq)>,
-    /// Messages of queues without groups whose end is proposed and not durable yet.
+    /// Messages of queues without groups whose removal is proposed but not durable yet.
     leaving: FxHashSet<(QueueId, Seq)>,
-    /// While dead letters are postponed: the queues whose sweeps wait, because they would make
-    /// more.
+    /// While dead letters are postponed, the queues whose sweeps are suspended because they would
+    /// produce more.
     held: Option<BTreeSet<QueueId>>,
 }
 
@@ -72,7 +73,7 @@ impl Sweeps {
         }
     }
 
-    /// Notes that messages were removed.
+    /// Records that messages were removed.
     pub(crate) fn gone(&mut self, queue: QueueId, seqs: &[Seq]) {
         if !self.leaving.is_empty() {
             for seq in seqs {
@@ -81,7 +82,7 @@ impl Sweeps {
         }
     }
 
-    /// Notes that all messages below `to` were removed.
+    /// Records that all messages below `to` were removed.
     pub(crate) fn gone_below(&mut self, queue: QueueId, to: Seq) {
         self.leaving.retain(|(of, seq)| *of != queue || *seq >= to);
     }
@@ -96,7 +97,7 @@ impl Sweeps {
         self.returned.retain(|(key, _)| key.queue != queue);
     }
 
-    /// Notes that a message's lease has ended. It may have expired meanwhile.
+    /// Queues an expiry check for a message whose lease has ended.
     pub(crate) fn returned(&mut self, key: GroupKey, seq: Seq) {
         if self.swept.contains_key(&key.queue) {
             self.returned.push_back((key, seq));
@@ -107,8 +108,8 @@ impl Sweeps {
         if self.returned.is_empty() { self.by_time.first().map(|(at, _)| *at) } else { Some(0) }
     }
 
-    /// The queues to sweep at `now`, those that have waited longest first. Each costs a message at
-    /// least.
+    /// Returns the queues to sweep at `now`, most overdue first. Each uses at least one unit of the
+    /// budget.
     fn due(&self, now: Millis) -> Vec<(Millis, QueueId)> {
         self.by_time.iter().copied().take_while(|(at, _)| *at <= now).take(PER_TICK_MAX).collect()
     }
@@ -195,8 +196,8 @@ impl Dispatch {
         now: Millis,
         proposals: &mut Vec<Proposal>,
     ) {
-        // What does not match the group's filter must not become its dead letter. The filter
-        // reports a match that has expired.
+        // A message that does not match the group's filter must not become its dead letter. The
+        // filter itself reports expired matches.
         if self
             .groups
             .get(&key)

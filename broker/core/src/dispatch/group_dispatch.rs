@@ -25,10 +25,10 @@ use crate::group::Group;
 use crate::ids::{Millis, Seq, SessionId, SubscriptionKey};
 use crate::messages::properties::Priority;
 
-/// A key is passed over at most this many settled messages at once.
+/// The maximum number of settled messages to skip at once when an ordering key is passed on.
 const WAITERS_SKIPPED_MAX: u64 = 256;
 
-/// A purge releases this many keys at once. The next steps release the others.
+/// The number of keys that a purge releases at once. Later steps release the others.
 const RELEASED_AT_ONCE: u64 = 4_096;
 
 #[derive(Debug, Default)]
@@ -38,23 +38,24 @@ pub(crate) struct GroupDispatch {
     pub(crate) keys: Keys,
     pub(crate) batches: KeyBatches,
     pub(crate) copies: Copies,
-    /// For each lane: the retry that a pull with receipts got last, and the last one of that round.
+    /// For each lane, the last retry delivered to a pull with receipts, and the final retry of that
+    /// round.
     pub(crate) rounds: FxHashMap<Slot, (PlaceInLine, PlaceInLine)>,
     pub(crate) lanes: Lanes,
-    /// The epoch and the number of the last lease before its last seek. Receipts up to that one are
-    /// void.
+    /// The epoch and counter of the last lease before the latest seek. Receipts up to that lease
+    /// are invalid.
     pub(crate) sought_after: (u64, u64),
-    /// How far its filter is, if it has one.
+    /// The progress of its filter, if it has one.
     pub(crate) filter: Option<Box<Filtering>>,
-    /// The group began here, and so has skipped the messages below.
+    /// The position at which the group started. It skipped the messages below.
     pub(crate) skipped_below: Seq,
-    /// Its former filters have evaluated only messages below.
+    /// Its former filters evaluated only messages below this position.
     pub(crate) formerly_judged_below: Seq,
     /// Messages behind the cursor that are no longer settled, until they are sorted.
     pub(crate) reopened: BTreeSet<Seq>,
     /// Messages that were delivered before, and wait for a consumer again.
     pub(crate) ready: BTreeSet<Seq>,
-    /// Those of them that are not sorted yet.
+    /// The subset of `ready` that is not sorted into lanes yet.
     pub(crate) returned: Vec<Seq>,
     /// Messages that wait to be delivered alone.
     pub(crate) suspects: BTreeMap<Seq, Suspect>,
@@ -66,7 +67,7 @@ pub(crate) struct GroupDispatch {
     /// Messages that wait for their retry, and until when. There may be millions, and a hash table
     /// that doubles would need more memory at once than the limit leaves.
     pub(crate) backing_off: BTreeMap<Seq, Millis>,
-    /// The named lanes of the messages whose delivery has ended. Such a lane remembers its turn.
+    /// The named lanes of messages whose delivery has ended. Pinning a lane preserves its turn.
     tried: BTreeMap<Seq, Slot>,
     /// The connection that last failed or snoozed each message, or kept it waiting.
     pub(crate) avoided: BTreeMap<Seq, SessionId>,
@@ -76,34 +77,35 @@ pub(crate) struct GroupDispatch {
     pub(crate) excused: BTreeSet<Seq>,
     /// The earliest time of the next search for messages that wait in a busy consumer.
     pub(crate) next_search: Millis,
-    /// Expired messages whose end is proposed and not durable yet.
+    /// Expired messages whose removal is proposed but not durable yet.
     pub(crate) leaving: FxHashSet<Seq>,
-    /// Messages that retention removed since the last delivery.
+    /// The number of messages that retention removed since the last delivery.
     pub(crate) skipped: u64,
-    /// Each message below is settled or was delivered.
+    /// Every message below this position is settled or was delivered.
     pub(crate) delivered_below: Cell<Seq>,
-    /// When it began to fall behind, while it is late. `inspect/symptoms.rs` keeps it.
+    /// When the group began to fall behind, if it is late. `inspect/symptoms.rs` maintains it.
     pub(crate) behind_since: Cell<Option<Millis>>,
-    /// The deliveries of all lanes.
+    /// Measures the delivery rate of the whole group.
     pub(crate) meter: Meter,
     /// See [`is_controlled`](crate::dispatch::consumers::adaptive::is_controlled).
     pub(crate) is_controlled: bool,
-    /// No lease that a notice could ask for has a lower priority. `None`: it has had no such lease.
+    /// A lower bound for the priority of its recallable leases, or `None` if it has had no such
+    /// lease.
     pub(crate) lowest_leased: Option<Priority>,
-    /// The last urgent message that has found no consumer with room, and since when.
+    /// The last urgent message that found no consumer with credit, and when it began to wait.
     pub(crate) urgent: Option<(Seq, Millis)>,
     pub(crate) step: StepBudget,
-    /// When a rate or a pause lets it continue.
+    /// When a rate limit or a pause allows the next delivery.
     pub(crate) wakes_at: Option<Millis>,
     pub(crate) consumers: u32,
-    /// Since when it has no consumer.
+    /// When its last consumer left.
     pub(crate) idle_since: Option<Millis>,
-    /// It was created since the broker started, and has had no consumer.
+    /// Whether it was created since startup and has never had a consumer.
     pub(crate) is_new: bool,
     /// The connection of the consumer that left last.
     pub(crate) last_consumer: Option<SessionId>,
     pub(crate) settled: GroupThroughput,
-    /// Whether the group is in the list of runnable ones.
+    /// Whether the group is in the list of runnable groups.
     pub(crate) queued: bool,
     /// Consumers with credit.
     offers: Offers,
@@ -130,12 +132,12 @@ impl GroupDispatch {
         self.offers.first().map(|(.., key)| key)
     }
 
-    /// The consumers with credit, the least loaded first.
+    /// Returns the consumers with credit, least loaded first.
     pub(crate) fn offered(&self) -> impl Iterator<Item = SubscriptionKey> {
         self.offers.iter().map(|(.., key)| key)
     }
 
-    /// The consumer with credit that has no leases.
+    /// Returns a consumer that has credit and no leases.
     pub(crate) fn idle(&self) -> Option<SubscriptionKey> {
         self.offers.first().filter(|(in_flight, ..)| *in_flight == 0).map(|(.., key)| key)
     }
@@ -153,7 +155,7 @@ impl GroupDispatch {
         }
     }
 
-    /// A lease has ended. Returns whether it was the isolated suspect's.
+    /// Ends the isolation if this is the lease of the isolated suspect, and returns whether it was.
     pub(crate) fn end_isolation(&mut self, counter: u64) -> bool {
         let ended = self.isolation == Some(Isolation::Running { counter });
         if ended {
@@ -170,21 +172,21 @@ impl GroupDispatch {
         self.lanes.review_all();
     }
 
-    /// Keeps the lane of a message alive after its delivery has ended.
+    /// Keeps a message's lane allocated after its delivery has ended.
     pub(crate) fn pin_lane(&mut self, seq: Seq, lane: Slot) {
         if lane != Slot::UNNAMED && self.tried.insert(seq, lane).is_none() {
             self.lanes.pin(lane);
         }
     }
 
-    /// A message that was delivered before waits for a consumer again.
+    /// Makes a previously delivered message available for redelivery.
     pub(crate) fn bring_back(&mut self, seq: Seq) {
         if self.ready.insert(seq) {
             self.returned.push(seq);
         }
     }
 
-    /// Forgets a settled message. Returns the time of its retry, if it was backing off.
+    /// Drops all state of a settled message. Returns the time of its retry, if it was backing off.
     pub(crate) fn forget(&mut self, seq: Seq, group: &Group) -> Option<Millis> {
         self.forget_copy(seq);
         if !self.avoided.is_empty() {
@@ -251,8 +253,8 @@ impl GroupDispatch {
         WAITERS_SKIPPED_MAX
     }
 
-    /// Releases the keys of settled messages until it has examined `budget` messages. Returns what
-    /// is left of the budget.
+    /// Releases the keys of settled messages until it has examined `budget` messages. Returns the
+    /// remaining budget.
     pub(crate) fn release_stale_keys(&mut self, group: &Group, mut budget: u64) -> u64 {
         while budget > 0
             && let Some(seq) = self.keys.next_stale()
@@ -262,8 +264,8 @@ impl GroupDispatch {
         budget
     }
 
-    /// Forgets all messages below `to`, which `group` has settled. Returns the retries that are
-    /// void.
+    /// Drops the state of all messages below `to`, which `group` has settled. Returns the cancelled
+    /// retries.
     pub(crate) fn forget_below(&mut self, to: Seq, group: &Group) -> Vec<(Seq, Millis)> {
         self.forget_copies_below(to);
         self.avoided = self.avoided.split_off(&to);
@@ -316,7 +318,7 @@ impl GroupDispatch {
         (self.is_new, self.last_consumer, self.settled) = (is_new, last_consumer, settled);
     }
 
-    /// `leases` has the lane of each of its leases.
+    /// Panics if the counts disagree. `leases` yields the lane of each of the group's leases.
     pub(crate) fn check_invariants(&self, leases: impl Iterator<Item = Slot>) {
         self.lanes.check_invariants(leases, self.keys.waiting() + self.tried.len() as u64);
         self.check_batches();

@@ -15,7 +15,7 @@ use crate::group::Group;
 use crate::ids::SubscriptionKey;
 use crate::queue::Queue;
 
-/// Whether a queue's options or a group's controls ask for lanes or limits.
+/// Whether a queue's options or a group's controls use lanes or limits.
 pub(crate) fn is_controlled(queue: &Queue, group: &Group) -> bool {
     !queue.options.lane_by.is_empty() || all_limits(queue, group).any(Limits::limit_anything)
 }
@@ -51,14 +51,14 @@ impl GroupDispatch {
 }
 
 impl Dispatch {
-    /// Makes the prefetch of an open subscription adaptive. Its bounds stay the most that it holds.
+    /// Makes the prefetch of an open subscription adaptive. Its bounds remain the upper limit.
     pub fn adapt(&mut self, key: SubscriptionKey) {
         if let Some(subscription) = self.subscriptions.get_mut(&key) {
             subscription.window.get_or_insert_default();
         }
     }
 
-    /// A group has lost its limits, so its consumers may get their whole prefetch.
+    /// Restores the full prefetch for the consumers of a group whose limits were removed.
     pub(crate) fn open_windows(&mut self, group: GroupKey) {
         let live = self.groups.get_mut(&group).expect("the caller has found it");
         for (key, subscription) in

@@ -6,7 +6,7 @@ use crate::dispatch::Dispatch;
 use crate::dispatch::lease::record::Lease;
 use crate::ids::{Millis, SessionId, SubscriptionKey};
 
-/// Every subscription of a connection.
+/// Returns the key range of all subscriptions of a connection.
 fn all_of(session: SessionId) -> std::ops::RangeInclusive<SubscriptionKey> {
     SubscriptionKey { session, number: 0 }..=SubscriptionKey { session, number: u64::MAX }
 }
@@ -34,14 +34,14 @@ impl Dispatch {
             || self.readers.has_throttled(session)
     }
 
-    /// The broker has stopped reading from a connection. Its leases are renewed instead of
-    /// expiring, until [`Dispatch::listen`].
+    /// Records that the broker has stopped reading from a connection. Its leases are renewed
+    /// instead of expiring, until [`Dispatch::listen`].
     pub fn stop_listening(&mut self, session: SessionId) {
         self.unheard.insert(session);
     }
 
-    /// The broker reads from a connection again. Its leases are renewed, so that the client has
-    /// time to extend them.
+    /// Records that the broker reads from a connection again, and renews its leases so that the
+    /// client has time to extend them.
     pub fn listen(&mut self, now: Millis, session: SessionId) {
         if !self.unheard.remove(&session) {
             return;
@@ -59,7 +59,7 @@ impl Dispatch {
         }
     }
 
-    /// Whether a lease is one of a connection that the broker does not read from.
+    /// Whether a lease belongs to a connection that the broker is not reading from.
     pub(crate) fn is_unheard(&self, counter: u64) -> bool {
         !self.unheard.is_empty()
             && self
@@ -69,7 +69,7 @@ impl Dispatch {
                 .is_some_and(|owner| self.unheard.contains(&owner))
     }
 
-    /// Whether the lease with this [counter](crate::dispatch::LeaseId::counter) is in force and not
+    /// Whether the lease with this [counter](crate::dispatch::LeaseId::counter) is active and not
     /// being settled.
     #[must_use]
     pub fn is_running(&self, counter: u64) -> bool {

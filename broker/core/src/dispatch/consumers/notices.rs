@@ -1,9 +1,9 @@
 //! Notifies subscriptions that follow controls when a lease ends or its message is recalled.
 //!
 //! Dispatch recalls prefetched messages at a pause, under a new limit or filter, and when a more
-//! urgent message finds no credit. Only the client knows what has begun, so the client releases
-//! them. Unlike the recalls of `recall.rs`, these do not stall the consumer. The shard sends the
-//! notices before any further delivery.
+//! urgent message finds no credit. Only the client knows which handlers have started, so the client
+//! releases the messages. Unlike the recalls of `recall.rs`, these do not stall the consumer. The
+//! shard sends the notices before any further delivery.
 
 use std::hash::{DefaultHasher, Hasher};
 
@@ -15,35 +15,35 @@ use crate::dispatch::{Dispatch, GroupKey};
 use crate::ids::{Millis, SessionId, SubscriptionKey};
 use crate::state::State;
 
-/// For this long an urgent message must find no room before others are recalled. A fast consumer
-/// has room sooner, and loses nothing.
+/// How long an urgent message waits for credit before other messages are recalled. A fast consumer
+/// frees credit sooner, and keeps its messages.
 const URGENT_WAIT_MS: Millis = 10;
 
-/// What has become of a lease.
+/// The event that a notice reports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum NoticeKind {
-    /// It is recalled. The client releases it if its message has not begun.
+    /// The message is recalled. The client releases it if its handler has not started.
     Wanted,
-    /// An operator has ended it to retry its message.
+    /// An operator ended the lease to retry the message.
     Retried,
-    /// An operator has made its message a dead letter.
+    /// An operator dead-lettered the message.
     Rejected,
-    /// An operator has dropped its message.
+    /// An operator dropped the message.
     Dropped,
-    /// Its message has left the group, as by a purge.
+    /// The message was removed from the group, for example by a purge.
     Removed,
-    /// Its group has moved to another position.
+    /// A seek moved the group to another position.
     Sought,
 }
 
 /// A notice about one lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Notice {
-    /// The connection that has the lease.
+    /// The connection that holds the lease.
     pub session: SessionId,
-    /// What has become of it.
+    /// The event.
     pub kind: NoticeKind,
-    /// Which lease.
+    /// The lease.
     pub lease_id: LeaseId,
 }
 
@@ -58,7 +58,7 @@ impl Leases {
     }
 }
 
-/// A hash of the rates of a group and its lanes. `None`: they have no rate.
+/// Returns a hash of the rate limits of a group and its lanes, or `None` if there are none.
 fn rates_of(Context { queue, group, .. }: Context<'_>) -> Option<u64> {
     let mut hasher = None;
     for (at, rate) in
@@ -73,7 +73,7 @@ fn rates_of(Context { queue, group, .. }: Context<'_>) -> Option<u64> {
 }
 
 impl Dispatch {
-    /// Lets a subscription that has just been opened get notices.
+    /// Enables notices for a newly opened subscription.
     pub fn follow_controls(&mut self, state: &State, now: Millis, key: SubscriptionKey) {
         let Some(subscription) = self.subscriptions.get_mut(&key) else { return };
         let rates = Context::of(state, subscription.group, now).and_then(rates_of);
@@ -81,12 +81,12 @@ impl Dispatch {
         self.followers.entry(subscription.group).or_default().insert(key, rates);
     }
 
-    /// The notices since the last call, the oldest first.
+    /// Takes the notices since the last call, oldest first.
     pub fn take_notices(&mut self) -> Vec<Notice> {
         std::mem::take(&mut self.leases.notices)
     }
 
-    /// A subscription that followed controls has closed.
+    /// Unregisters a closed subscription that followed controls.
     pub(crate) fn forget_follower(&mut self, group: GroupKey, key: SubscriptionKey) {
         let Some(followers) = self.followers.get_mut(&group) else { return };
         followers.remove(&key);
@@ -103,7 +103,8 @@ impl Dispatch {
             .collect()
     }
 
-    /// The leases of a subscription that may not have begun, and were not recalled before.
+    /// Returns the leases of a subscription whose handlers may not have started, except those
+    /// already recalled.
     pub(super) fn recallable(&self, key: SubscriptionKey) -> Vec<(u64, Lease)> {
         let held = self
             .leases
@@ -120,7 +121,8 @@ impl Dispatch {
         self.leases.notify(counter, lease, NoticeKind::Wanted);
     }
 
-    /// The rules of a group may have changed. Recalls what a pause or a limit would not let go now.
+    /// Recalls the prefetched messages that a group's current pauses and limits would not allow to
+    /// be delivered.
     pub(crate) fn recall_for_rules(&mut self, state: &State, group: GroupKey) {
         let Some(context) = Context::of(state, group, self.leases.applied_at)
             .filter(|_| self.followers.contains_key(&group))
@@ -162,15 +164,15 @@ impl Dispatch {
         }
     }
 
-    /// Recalls all that waits in the consumers of a group, for a new filter or a drain.
+    /// Recalls all prefetched messages of a group, for a new filter or a drain.
     pub(crate) fn recall_prefetched(&mut self, group: GroupKey) {
         for key in self.followers_of(group) {
             self.recallable(key).iter().for_each(|(counter, lease)| self.want(*counter, lease));
         }
     }
 
-    /// A group can deliver nothing more. If its next message lacks only a consumer with room,
-    /// recalls those of a lower priority.
+    /// Recalls messages of a lower priority if a group's next message is waiting only for a
+    /// consumer with credit. Call it when the group cannot deliver anything more.
     pub(crate) fn recall_for_urgent(
         &mut self,
         state: &State,
@@ -196,10 +198,10 @@ impl Dispatch {
             return None;
         }
 
-        // All that stays recallable has at least this priority.
+        // Every lease that remains recallable has at least this priority.
         live.lowest_leased = Some(urgent.priority);
         for key in self.followers_of(group) {
-            // Nothing waits in a consumer that has a handler for each of its messages.
+            // A consumer with a handler for each of its messages has none waiting.
             if self.subscriptions[&key].unacked() > self.subscriptions[&key].concurrency {
                 let lower = self
                     .recallable(key)

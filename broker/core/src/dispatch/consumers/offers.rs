@@ -1,4 +1,4 @@
-//! The consumers of a group that have credit, the least loaded first. Equals take turns.
+//! The consumers of a group that have credit, least loaded first. Equally loaded ones take turns.
 
 use std::collections::BTreeSet;
 

@@ -18,7 +18,7 @@ use crate::ids::{Millis, SessionId, SubscriptionKey};
 /// A pool measures its round trip until it has settled this many messages.
 const PROBES: u32 = 3;
 
-/// A later report is taken for an ordinary renewal, and not for a measurement.
+/// A slower report is treated as an ordinary renewal, and not as a measurement.
 const ROUND_TRIP_MAX_MS: Millis = 1_000;
 
 /// From this round trip on, a window that opens slowly costs noticeable throughput.

@@ -12,10 +12,11 @@ use crate::ids::{Millis, SubscriptionKey};
 use crate::state::State;
 
 impl Dispatch {
-    /// Opens a pull on an existing group, under a key that was never used. Its bounds are those of
-    /// the answer: messages at most, and bytes with all that a frame needs beside payloads and
-    /// headers; only a first message may exceed them. `detached`: its leases belong to no
-    /// connection, and whoever has the id may settle them.
+    /// Opens a pull on an existing group, under a key that was never used.
+    ///
+    /// Its bounds limit the reply: the number of messages, and the bytes including frame overhead.
+    /// Only the first message may exceed the byte limit. If `detached` is set, its leases belong to
+    /// no connection, and anyone with the lease id may settle them.
     pub fn open_pull(&mut self, key: SubscriptionKey, subscribe: &Subscribe, detached: bool) {
         debug_assert!(
             key.is_pull() && !self.subscriptions.contains_key(&key),
@@ -31,9 +32,9 @@ impl Dispatch {
         );
     }
 
-    /// Opens a pull whose detached leases have [receipts](crate::dispatch::Receipt). It takes
-    /// suspects as it takes other messages. With `takes_batches` it also takes messages that wait
-    /// for an ordering key behind one that it has got. The queue must have a receipt key.
+    /// Opens a pull whose detached leases have [receipts](crate::dispatch::Receipt). It does not
+    /// isolate suspects. With `takes_batches` it may receive several consecutive messages of one
+    /// ordering key. The queue must have a receipt key.
     pub fn open_pull_with_receipts(
         &mut self,
         key: SubscriptionKey,
@@ -47,8 +48,11 @@ impl Dispatch {
         self.open(key, Subscription::pull(subscribe, Holder::Receipt, takes_batches));
     }
 
-    /// The next message that a pull can have now, whoever else is waiting. A suspect it gets alone.
-    /// `None` says that there is none only if its group [is not sorting](Dispatch::is_sorting).
+    /// Leases the next message to a pull, ahead of other waiting consumers. A suspect is delivered
+    /// alone.
+    ///
+    /// `None` means that no message is available only if the group [is not
+    /// sorting](Dispatch::is_sorting).
     pub fn pull(&mut self, state: &State, now: Millis, key: SubscriptionKey) -> Option<Delivery> {
         let subscription =
             self.subscriptions.get(&key).filter(|subscription| subscription.has_credit())?;
@@ -61,7 +65,7 @@ impl Dispatch {
         let may_isolate = subscription.in_flight == 0 && !subscription.has_receipts();
         let context = Context::of(state, group, now)?;
         self.prepare(group, context)?;
-        // A pull is answered now, so it cannot wait for a payload.
+        // A pull is answered immediately, so it cannot wait for a payload.
         let is_ready = &mut |_, _| true;
         if !may_isolate {
             return self.deliver_to(context, group, key, is_ready);
@@ -70,7 +74,7 @@ impl Dispatch {
             .or_else(|| self.deliver_to(context, group, key, is_ready))
     }
 
-    /// Closes a pull, whose leases stay. Returns whether it was open.
+    /// Closes a pull and keeps its leases. Returns whether it was open.
     pub fn close_pull(&mut self, key: SubscriptionKey) -> bool {
         if self.subscriptions.get(&key).is_some_and(Subscription::is_detached) {
             return self.close(key).is_some();

@@ -2,7 +2,7 @@
 //! no leases, do not delay retention, and store nothing. A reader misses the messages that are
 //! removed before it reaches them.
 //!
-//! Their credit counts what is sent, not what is unsettled: each grant is used up once.
+//! Their credit counts sent messages rather than unsettled ones, so each grant is used up once.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -16,40 +16,41 @@ use crate::ids::{QueueId, Seq, SessionId, SubscriptionKey};
 use crate::options::Mode;
 use crate::state::State;
 
-/// One reader gets this many messages in a row while others wait. Sequential reads are cheap.
+/// The number of consecutive messages that one reader receives while others wait. Sequential reads
+/// are cheap.
 const BURST: u32 = 256;
 
-/// A message that goes to a reader now.
+/// A message to send to a reader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Reading {
-    /// To whom.
+    /// The reader.
     pub subscription: SubscriptionKey,
-    /// From which queue.
+    /// The queue that it reads.
     pub queue: QueueId,
-    /// Which message.
+    /// The message's position.
     pub seq: Seq,
-    /// Streams: messages between the last one and this one that were removed before the reader came
-    /// to them.
+    /// For a stream, the number of messages since the previous one that were removed before the
+    /// reader reached them.
     pub skipped: u64,
 }
 
 #[derive(Debug)]
 struct Reader {
     queue: QueueId,
-    /// Everything below was read or passed.
+    /// The next position to read.
     next: Seq,
-    /// What is left of the last grant.
+    /// The remainder of the last grant.
     credit: Bounds,
-    /// Whether it is in the list of runnable ones.
+    /// Whether it is in [`Readers::runnable`].
     queued: bool,
-    /// Its connection does not read what it got.
+    /// Its connection is not reading its deliveries.
     throttled: bool,
     /// The payload of its next message was not ready.
     awaits_payload: bool,
     /// The credit that it had before its last message.
     credit_before: Bounds,
-    /// Streams: what was removed before messages that it did not want. Its next message reports
-    /// that.
+    /// For a stream, the skipped count of messages that the reader passed over. Its next message
+    /// reports it.
     unreported: u64,
 }
 
@@ -58,9 +59,9 @@ struct Reader {
 pub(crate) struct Readers {
     open: BTreeMap<SubscriptionKey, Reader>,
     of_queue: FxHashMap<QueueId, BTreeSet<SubscriptionKey>>,
-    /// Readers that may have something to read, in turn.
+    /// The readers that may have something to read, in round-robin order.
     runnable: VecDeque<SubscriptionKey>,
-    /// Messages that the first of them has had in a row.
+    /// The number of consecutive messages that the first runnable reader has received.
     in_a_row: u32,
     ended: Vec<SubscriptionKey>,
     /// The throttled readers.
@@ -136,7 +137,7 @@ impl Readers {
         self.make_runnable(key);
     }
 
-    /// Replaces what is left of a reader's credit. Returns whether there is one.
+    /// Replaces a reader's remaining credit. Returns `false` if there is no such reader.
     pub(crate) fn grant(&mut self, key: SubscriptionKey, credit: Bounds) -> bool {
         let Some(reader) = self.open.get_mut(&key) else { return false };
         reader.credit = credit;
@@ -276,11 +277,11 @@ fn make_runnable(
 }
 
 impl Dispatch {
-    /// Opens a reader of an existing queue, which begins at `from`. `credit` is its first grant;
-    /// [`Dispatch::credit`] gives the next.
+    /// Opens a reader at position `from` of an existing queue. `credit` is its first grant, and
+    /// [`Dispatch::credit`] makes further ones.
     ///
     /// # Errors
-    /// [`Rejection::SubscriptionExists`].
+    /// Returns [`Rejection::SubscriptionExists`] if `key` is in use.
     pub fn read(
         &mut self,
         key: SubscriptionKey,
@@ -295,20 +296,20 @@ impl Dispatch {
         Ok(())
     }
 
-    /// The next message that goes to a reader now.
+    /// Returns the next message to send to any reader.
     pub fn next_reading(&mut self, state: &State, is_ready: IsReady<'_>) -> Option<Reading> {
         self.readers.next(state, is_ready)
     }
 
-    /// The reader does not want the message that [`Dispatch::next_reading`] has just given, so that
-    /// message costs no credit.
+    /// Refunds the credit for the message that [`Dispatch::next_reading`] has just returned,
+    /// because the reader does not want it.
     pub fn pass_over(&mut self, reading: &Reading) {
         if let Some(reader) = self.readers.open.get_mut(&reading.subscription) {
             (reader.credit, reader.unreported) = (reader.credit_before, reading.skipped);
         }
     }
 
-    /// Readers whose queue is gone since the last call.
+    /// Takes the readers whose queue was deleted since the last call.
     pub fn take_ended_readers(&mut self) -> Vec<SubscriptionKey> {
         std::mem::take(&mut self.readers.ended)
     }

@@ -43,7 +43,7 @@ impl Dispatch {
             .collect();
         let peer = peers.into_iter().find(|key| {
             let peer = self.subscriptions.get_mut(key).expect("offered subscriptions are open");
-            // A pool has room only if a slot is free or its handlers are fast.
+            // A pool accepts a message only if a slot is free or its handlers are fast.
             (peer.is_pooled || peer.has_free_handler())
                 && !peer.has_receipts()
                 && peer.has_room(picked.bytes)

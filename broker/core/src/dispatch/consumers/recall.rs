@@ -1,10 +1,10 @@
 //! Recalls: prefetched messages move from a busy consumer to an idle one.
 //!
-//! Only the client knows which messages it has begun, so dispatch takes nothing away. It names the
+//! Only the client knows which handlers have started, so dispatch revokes nothing. It names the
 //! leases that it wants back, and the client releases them. The consumer is then *stalled* until it
 //! settles a message: it does not count as idle, so two stalled consumers never pass messages back
-//! and forth. For a limited time it also gets no messages, so the released ones do not return to
-//! it.
+//! and forth. For a limited time it also receives no messages, so the released ones do not return
+//! to it.
 
 use std::collections::BTreeMap;
 
@@ -16,20 +16,20 @@ use crate::ids::{Millis, SessionId, SubscriptionKey};
 /// How many of the least loaded consumers are searched for an idle one.
 pub(super) const SEARCHED_MAX: usize = 64;
 
-/// How long a consumer gets no messages if it is asked for all that it holds. It has nothing left
+/// How long a consumer is skipped after all its messages were recalled. It has no message left
 /// whose settlement could end the wait.
 const EMPTY_SKIP_MS: u64 = 1_000;
 
 impl Subscription {
-    /// Whether it gets no messages because of a recall.
+    /// Whether it receives no messages because of a recall.
     pub(crate) fn is_skipped(&self) -> bool {
         self.is_stalled && self.skipped_until.is_some()
     }
 }
 
 impl Dispatch {
-    /// Records that these messages wait in their client. Returns those that the client should
-    /// release, because another consumer is idle.
+    /// Handles a client's report that these messages are waiting for a handler. Returns the leases
+    /// that it should release, because another consumer is idle.
     pub fn recall(&mut self, now: Millis, session: SessionId, waiting: &[LeaseId]) -> Vec<LeaseId> {
         let mut by_subscription = BTreeMap::<SubscriptionKey, BTreeMap<u64, LeaseId>>::new();
         for id in waiting {
@@ -60,7 +60,7 @@ impl Dispatch {
         recalled
     }
 
-    /// Whether another consumer of the same group could begin a message now.
+    /// Whether another consumer of the same group could start a message now.
     fn has_idle_peer(&self, key: SubscriptionKey) -> bool {
         let offered = self.groups[&self.subscriptions[&key].group].offered();
         let mut peers = offered
@@ -86,7 +86,7 @@ impl Dispatch {
         self.unreserve_consumer(key);
     }
 
-    /// Removes the timer of a subscription that gets a new one, or ends.
+    /// Cancels a subscription's skip timer.
     pub(crate) fn forget_skip(&mut self, key: SubscriptionKey) {
         if let Some(until) =
             self.subscriptions.get(&key).and_then(|subscription| subscription.skipped_until)
@@ -95,8 +95,8 @@ impl Dispatch {
         }
     }
 
-    /// Lets stalled consumers get messages again when their time is up. One may need more messages
-    /// before it settles any.
+    /// Resumes deliveries to stalled consumers whose skip time has passed. A consumer may need more
+    /// messages before it settles any.
     pub(crate) fn end_skips(&mut self, now: Millis) {
         while let Some(&(until, key)) = self.skips.first().filter(|(until, _)| *until <= now) {
             self.skips.remove(&(until, key));
@@ -112,7 +112,7 @@ impl Dispatch {
         }
     }
 
-    /// No consumer is skipped for ever.
+    /// Checks that every skipped consumer has a timer.
     pub(crate) fn check_skips(&self) {
         let timers = self
             .subscriptions

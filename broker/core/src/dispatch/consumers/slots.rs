@@ -53,8 +53,8 @@ impl Dispatch {
         self.leases.pools.join(id, slots, key, serial, concurrency);
     }
 
-    /// Serves the subscriptions that have waited for a slot. They go before all runnable groups, so
-    /// that a busy queue cannot take back the slot that it has just freed.
+    /// Serves the subscriptions that have waited for a slot. They take precedence over all runnable
+    /// groups, so that a busy queue cannot take back the slot that it has just freed.
     #[inline]
     pub(crate) fn deliver_in_turn(
         &mut self,
@@ -82,7 +82,7 @@ impl Dispatch {
         None
     }
 
-    /// Withdraws the first offers of a group while their pools have no room.
+    /// Withdraws the first offers of a group while their pools are full.
     pub(crate) fn skip_full_pools(&mut self, now: Millis, group: GroupKey) {
         let live = self.groups.get_mut(&group).expect("the caller has found it");
         while let Some(key) = live.least_loaded() {

@@ -16,27 +16,27 @@ use crate::entry::Cause;
 use crate::ids::{Millis, SessionId, SubscriptionKey};
 use crate::state::State;
 
-/// The most bytes that a delivery adds to its payload and headers in a frame: lease, ids, times,
+/// The maximum bytes that a delivery adds to its payload and headers in a frame: lease, ids, times,
 /// keys, lane, and the tags and lengths of 64 headers.
 pub const DELIVERY_OVERHEAD_BYTES: u64 = 2_560;
 
-/// How much a subscription may hold unsettled.
+/// The limits on a subscription's unsettled messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Bounds {
-    /// Messages; 0 pauses.
+    /// The maximum number of messages. 0 pauses deliveries.
     pub messages: u32,
-    /// Payload and header bytes; one message may exceed it.
+    /// The maximum bytes of payload and headers. One message may exceed it.
     pub bytes: u64,
 }
 
-/// What a consumer asks for.
+/// The parameters of a new subscription.
 #[derive(Debug, Clone, Copy)]
 pub struct Subscribe {
     /// The group.
     pub group: GroupKey,
-    /// Its bounds.
+    /// Its prefetch limits.
     pub bounds: Bounds,
-    /// Messages that it works on at once.
+    /// The number of messages that it handles concurrently.
     pub concurrency: u32,
     /// How long its leases last.
     pub visibility_timeout_ms: u64,
@@ -47,9 +47,9 @@ pub struct Subscribe {
 pub(crate) struct Pull {
     /// Who may settle its leases.
     pub(crate) holder: Holder,
-    /// It takes several messages of an ordering key.
+    /// Whether it accepts several messages of one ordering key.
     pub(crate) takes_batches: bool,
-    /// A message did not fit any more.
+    /// Whether a message did not fit into the reply.
     pub(crate) full: bool,
 }
 
@@ -61,28 +61,28 @@ pub(crate) struct Subscription {
     pub(crate) visibility_timeout_ms: u64,
     pub(crate) in_flight: u32,
     bytes: u64,
-    /// Those of them that it has acknowledged, and their bytes. They take no credit while the ack
-    /// is written.
+    /// The number of messages in flight that it has acknowledged. They take no credit while the ack
+    /// is being written.
     acked: u32,
     acked_bytes: u64,
-    /// What it holds, the oldest first.
+    /// Its leases, oldest first.
     pub(crate) leases: List,
-    /// Tells it from other subscriptions that have had the same key.
+    /// Distinguishes it from earlier subscriptions with the same key.
     pub(crate) serial: u64,
     /// It is throttled until a frame arrives from its connection: a lease has expired, or the
     /// socket is full.
     pub(crate) silent: bool,
     pub(crate) pull: Option<Pull>,
-    /// It is reserved for a suspect, and gets no other message.
+    /// It is reserved for a suspect, and receives no other message.
     pub(crate) reserved: bool,
     /// Messages were recalled from it, and it has settled none since.
     pub(crate) is_stalled: bool,
-    /// Until then it gets no messages while it is stalled.
+    /// While it is stalled, it receives no messages before this time.
     pub(crate) skipped_until: Option<Millis>,
-    /// `None`: its prefetch is not adaptive.
+    /// `None` unless its prefetch is adaptive.
     pub(crate) window: Option<Window>,
     pub(crate) throughput: Throughput,
-    /// It gets notices.
+    /// Whether it receives notices.
     pub(crate) follows_controls: bool,
     pub(crate) starts: Starts,
     /// The counter of its newest lease, or 0 if it has had none.
@@ -90,7 +90,7 @@ pub(crate) struct Subscription {
     pub(crate) shared_limit: Option<SharedLimit>,
     /// Whether a pool counts its handler slots.
     pub(crate) is_pooled: bool,
-    /// It gets no message until its pool gives it a turn.
+    /// It receives no message until its turn in its pool.
     pub(crate) awaits_slot: bool,
     /// Its client claims its leases after a reconnect.
     pub(crate) claims: bool,
@@ -136,7 +136,7 @@ impl Subscription {
         }
     }
 
-    /// How many messages a pull can take after its next one. 0 for another subscription.
+    /// Returns how many messages a pull can take after its next one, or 0 if this is not a pull.
     pub(crate) fn room_in_batch(&self) -> u32 {
         self.pull.map_or(0, |_| self.bounds.messages.saturating_sub(self.in_flight + 1))
     }
@@ -147,7 +147,7 @@ impl Subscription {
         !self.reserved && !self.is_skipped() && self.is_able() && !is_full && !self.awaits_slot
     }
 
-    /// Whether it would get something if it had no leases.
+    /// Whether it could receive a message if it had no leases.
     pub(crate) fn is_able_when_idle(&self) -> bool {
         !self.silent && self.bounds.messages > 0 && self.bounds.bytes > 0
     }
@@ -159,13 +159,13 @@ impl Subscription {
         !self.silent && is_below_bounds && self.pull.is_none_or(|pull| !pull.full)
     }
 
-    /// The messages that take its credit.
+    /// Returns the number of messages that count against its credit.
     pub(crate) fn unacked(&self) -> u32 {
         self.in_flight - self.acked
     }
 
-    /// Whether a message of this size may follow what it holds: a pull is one frame, and only its
-    /// first message may exceed it.
+    /// Whether a message of this size fits. A pull's reply is one frame, whose limit only the first
+    /// message may exceed.
     pub(crate) fn has_room(&self, bytes: u32) -> bool {
         let frame = || {
             self.bytes + u64::from(bytes) + u64::from(self.in_flight + 1) * DELIVERY_OVERHEAD_BYTES
@@ -206,7 +206,7 @@ impl Dispatch {
     /// Opens a subscription on an existing group.
     ///
     /// # Errors
-    /// [`Rejection::SubscriptionExists`].
+    /// Returns [`Rejection::SubscriptionExists`] if `key` is in use.
     pub fn subscribe(
         &mut self,
         key: SubscriptionKey,
@@ -234,7 +234,8 @@ impl Dispatch {
         self.make_runnable(group);
     }
 
-    /// Changes a subscription's bounds, or grants a reader more. Returns whether there is one.
+    /// Changes a subscription's bounds, or grants a reader new credit. Returns `false` if there is
+    /// no such subscription.
     pub fn credit(&mut self, key: SubscriptionKey, bounds: Bounds) -> bool {
         let Some(subscription) = self.subscriptions.get_mut(&key) else {
             return self.readers.grant(key, bounds);
@@ -251,8 +252,8 @@ impl Dispatch {
         true
     }
 
-    /// Closes a subscription. Its leases are released without counting; with `keep_leases` they
-    /// stay and belong to the connection.
+    /// Closes a subscription, and returns whether it was open. Its leases are released without
+    /// counting an attempt, or with `keep_leases` pass to the connection.
     pub fn unsubscribe(&mut self, key: SubscriptionKey, keep_leases: bool) -> bool {
         let Some(subscription) = self.close(key) else {
             return self.readers.close(key);
@@ -283,11 +284,13 @@ impl Dispatch {
         Some(subscription)
     }
 
-    /// Ends all subscriptions of a connection. The oldest `concurrency` leases of each, closed ones
-    /// included, count as attempts, unless the close was `graceful` or they may have waited for a
-    /// shared slot. The other leases are released without counting. Detached leases stay. During a
-    /// drain, so do those that can be claimed. The same holds after a long pause of the broker,
-    /// when no lease counts.
+    /// Ends all subscriptions of a connection, and returns the failed attempts to write.
+    ///
+    /// The oldest `concurrency` leases of each subscription, open or closed, count as attempts,
+    /// unless the close was `graceful` or they may have waited for a shared slot. The other leases
+    /// are released without counting. Detached leases are kept. Claimable leases are kept during a
+    /// drain, and after a long pause of the broker. After such a pause no lease counts as an
+    /// attempt.
     pub fn disconnect(
         &mut self,
         state: &State,
@@ -332,7 +335,7 @@ impl Dispatch {
         proposals
     }
 
-    /// A frame arrived from the connection: its silent subscriptions get messages again.
+    /// Resumes deliveries to a connection's throttled subscriptions. Call it when a frame arrives.
     pub fn heard(&mut self, session: SessionId) {
         self.readers.unthrottle(session);
         if self.silent.is_empty() {

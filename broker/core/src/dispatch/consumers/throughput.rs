@@ -5,34 +5,33 @@
 
 use crate::ids::Millis;
 
-/// The recent figures cover the period that runs and the one before it. A period lasts at least
-/// this long.
+/// The minimum length of a period. Recent measurements cover the current and the previous period.
 const PERIOD_MS: Millis = 30_000;
 
-/// A group remembers its longest time for this long at least, and for twice as long at most.
+/// A group remembers its longest ack time for between one and two times this duration.
 const LONGEST_KEPT_MS: Millis = 3_600_000;
 
-/// The deliveries that were settled since a time.
+/// Totals for the deliveries that were settled since some time.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Settlements {
-    /// When the work on the first one began.
+    /// When work on the first delivery began.
     pub since: Millis,
-    /// How many they are. An attempt that failed counts too.
+    /// The number of deliveries, including failed attempts.
     pub count: u64,
     /// The sum of their times from delivery to settlement.
     pub held_ms: u64,
-    /// The same without the time that they waited in the consumer's prefetch.
+    /// Like `held_ms`, without the time spent waiting in the consumer's prefetch.
     pub worked_ms: u64,
 }
 
 impl Settlements {
-    /// The mean time from delivery to settlement.
+    /// Returns the mean time from delivery to settlement.
     #[must_use]
     pub fn mean_held_ms(&self) -> Option<u64> {
         self.held_ms.checked_div(self.count)
     }
 
-    /// The mean time that a handler took for a message.
+    /// Returns the mean handler time per message.
     #[must_use]
     pub fn mean_worked_ms(&self) -> Option<u64> {
         self.worked_ms.checked_div(self.count)
@@ -44,17 +43,17 @@ impl Settlements {
 pub(crate) struct Throughput {
     current: Settlements,
     previous: Settlements,
-    /// When the last one was. 0: there was none.
+    /// The time of the last settlement, or 0 if there was none.
     pub(crate) last_at: Millis,
 }
 
 impl Throughput {
-    /// Counts a settlement of a consumer that worked on `at_once` messages. Returns the time of its
-    /// handler.
+    /// Counts a settlement by a consumer that was handling `at_once` messages. Returns the
+    /// estimated handler time.
     #[inline]
     pub(crate) fn note(&mut self, granted_at: Millis, now: Millis, at_once: u32) -> u64 {
-        // The broker does not see when a handler begins. The time since the last settlement went
-        // into all messages in progress.
+        // The broker cannot see when a handler starts. It attributes the time since the last
+        // settlement to all messages in progress.
         let began = granted_at.max(self.last_at);
         if self.current.count == 0 || now >= self.current.since + PERIOD_MS {
             self.previous = std::mem::replace(
@@ -89,7 +88,7 @@ pub(crate) struct GroupThroughput {
     pub(crate) count: u64,
     pub(crate) held_ms: u64,
     pub(crate) worked_ms: u64,
-    /// The longest time until an ack since `longest_since`, and in the time before.
+    /// The longest time to an ack since `longest_since`, and in the period before.
     longest_ms: [u64; 2],
     longest_since: Millis,
 }
@@ -109,7 +108,7 @@ impl GroupThroughput {
         }
     }
 
-    /// The longest time after which a message was still acknowledged lately.
+    /// Returns the longest recent time from a delivery to its ack.
     pub(crate) fn longest_ms(&self) -> u64 {
         self.longest_ms[0].max(self.longest_ms[1])
     }

@@ -4,13 +4,14 @@ use std::collections::VecDeque;
 
 use crate::ids::Millis;
 
-/// For how long a settled message counts.
+/// How long an event counts as recent.
 pub(crate) const RECENT_MS: Millis = 100;
 
-/// What an adaptive consumer has settled lately, or what a consumer under a rate has begun.
+/// The recent settlements of an adaptive consumer, or the recent handler starts of a rate-limited
+/// one.
 #[derive(Debug, Default)]
 pub(crate) struct Window {
-    /// The count of each millisecond.
+    /// The number of events in each millisecond.
     settled: VecDeque<(Millis, u32)>,
     sum: u32,
     /// The consumer holds as many messages as the window allows.
@@ -18,7 +19,7 @@ pub(crate) struct Window {
 }
 
 impl Window {
-    /// A lease has ended: by a settlement at that time, or otherwise.
+    /// Reopens the window after a lease has ended. `settled_at` is set if the lease was settled.
     #[inline]
     pub(crate) fn open(&mut self, settled_at: Option<Millis>) {
         self.is_full = false;
@@ -40,7 +41,7 @@ impl Window {
         self.sum += events;
     }
 
-    /// How many were counted lately.
+    /// Returns the number of events in the last [`RECENT_MS`].
     #[inline]
     pub(crate) fn recent(&mut self, now: Millis) -> u32 {
         self.within(now, RECENT_MS)

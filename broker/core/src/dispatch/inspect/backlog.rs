@@ -9,7 +9,7 @@ use crate::ids::Seq;
 use crate::messages::Facts;
 use crate::queue::Queue;
 
-/// The messages from a position on that a group has not settled, in order.
+/// Returns the messages from position `from` on that a group has not settled, in order.
 fn unsettled<'a>(
     queue: &Queue,
     group: &'a Group,
@@ -23,7 +23,7 @@ fn unsettled<'a>(
 }
 
 impl GroupDispatch {
-    /// The messages that the cursor has not passed, in order.
+    /// Returns the messages that the cursor has not passed, in order.
     pub(crate) fn fresh<'a>(
         &self,
         queue: &Queue,
@@ -32,7 +32,7 @@ impl GroupDispatch {
         unsettled(queue, group, self.cursor)
     }
 
-    /// Whether a message that is not settled was delivered.
+    /// Whether an unsettled message has been delivered.
     pub(crate) fn was_delivered(&self, seq: Seq) -> bool {
         self.leased.contains_key(&seq)
             || self.backing_off.contains_key(&seq)
@@ -72,8 +72,8 @@ impl GroupDispatch {
         aside + if looked_at < LOOKED_AT_MAX as u64 { waiting } else { waiting * fresh / looked_at }
     }
 
-    /// Ordering keys whose next message waits for one that was delivered. A key that only waits for
-    /// its turn is not blocked.
+    /// Counts the ordering keys whose next message waits for a delivered one. A key that only waits
+    /// for its turn is not blocked.
     pub(crate) fn blocked_keys(&self) -> u64 {
         if self.keys.waiting() == 0 {
             return 0;
@@ -87,7 +87,7 @@ impl GroupDispatch {
         delivered.filter(|seq| self.keys.is_awaited(**seq)).count() as u64
     }
 
-    /// The oldest message that no consumer has and that waits for no retry.
+    /// Returns the oldest message that is neither leased nor backing off.
     pub(crate) fn oldest_waiting(&self, queue: &Queue, group: &Group) -> Option<Facts> {
         let is_any_aside =
             self.lanes.waiting() > 0 || self.keys.waiting() > 0 || !self.reopened.is_empty();
