@@ -23,7 +23,7 @@ Examples:
   qwer-q audit orders -n 20
   qwer-q audit --json | jq 'select(.action == \"queue.delete\")'";
 
-/// Records of one request.
+/// Records per request.
 const PAGE: u32 = 256;
 
 #[derive(Debug, Args)]

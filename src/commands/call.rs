@@ -78,13 +78,13 @@ async fn call(args: CallArgs) -> Result<(), Failure> {
     let replied = client.call(&args.target.queue, message, args.timeout).await;
     let replied = replied.map_err(|error| failure(error, &args.target.queue))?;
     print(&client, &args, &replied).await?;
-    // The reply is printed; a connection that ends badly now changes nothing.
+    // The reply is already printed, so an error on close does not matter.
     let _ = client.close().await;
     Ok(())
 }
 
-/// A responder chooses the code of its error, so it could choose the one whose message
-/// [`Failure::refused`] shows on several lines.
+/// Converts a call's error, with its message escaped to one line. A responder chooses its error
+/// code, so it could choose the one that [`Failure::refused`] prints on several lines.
 fn failure(error: qwerq::Error, queue: &str) -> Failure {
     let Some(mut refusal) = error.refusal().cloned() else {
         return broker::failure(error, Some(queue));
@@ -127,7 +127,7 @@ async fn print(client: &Client, args: &CallArgs, replied: &Replied) -> Result<()
             .iter()
             .map(|(name, value)| (name.to_owned(), value.to_owned()))
             .collect();
-        // The command was released with a `schema_version` of 0, where REST has none.
+        // For compatibility, the command prints a `schema_version` of 0 where REST omits it.
         output.json(&CallAnswer {
             payload,
             headers,

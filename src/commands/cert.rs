@@ -31,16 +31,16 @@ Examples:
   qwer-q serve --tls-cert broker.internal.pem --tls-key broker.internal.key
   qwer-q queue list -b qwerqs://broker.internal --tls-ca ca.pem";
 
-/// The name of every authority that this command makes; what it signs names it.
+/// The subject of every CA that this command creates, and so the issuer of its certificates.
 const AUTHORITY: &str = "QWER-Q private authority";
 
 /// Loopback names added to every certificate, so that the CLI works on the broker's host.
 const HERE: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
-/// How long the authority is valid. Whoever replaces it must give all clients the new one.
+/// How long the CA is valid. Replacing it means distributing the new one to all clients.
 const AUTHORITY_VALID: Duration = Duration::from_secs(10 * 365 * 24 * 60 * 60);
 
-/// Clocks differ, and a certificate of this very moment would be too new for some.
+/// Certificates are backdated by this much, to tolerate clock skew.
 const CLOCKS_DIFFER: Duration = Duration::from_secs(60 * 60);
 
 #[derive(Debug, Args)]
@@ -57,7 +57,7 @@ pub(crate) struct CertArgs {
 }
 
 pub(crate) fn run(args: CertArgs) -> Result<(), Failure> {
-    // Some file systems take `CA.pem` for the same file.
+    // On case-insensitive file systems, `CA.pem` is the same file as `ca.pem`.
     if args.host[0].eq_ignore_ascii_case("ca") {
         let failure = Failure::usage(
             "the output files are named after the first host, but ca.pem and ca.key are reserved \
@@ -86,7 +86,7 @@ pub(crate) fn run(args: CertArgs) -> Result<(), Failure> {
     params.distinguished_name = named(&args.host[0]);
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
 
-    // Nodes of a cluster show theirs to those that they connect to.
+    // Cluster nodes also present the certificate as clients when they connect to each other.
     params.extended_key_usages =
         vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
     params.use_authority_key_identifier_extension = true;
@@ -94,8 +94,8 @@ pub(crate) fn run(args: CertArgs) -> Result<(), Failure> {
     let pair = new_pair()?;
     let signed = params.signed_by(&pair, &authority).map_err(|error| made_badly(&error))?;
 
-    // The key first: a broker that reads them in between sees that they do not belong together, and
-    // looks again.
+    // Write the key first. A broker that reads the files in between sees that they do not match,
+    // and retries.
     for (path, pem, is_secret) in
         [(&key, pair.serialize_pem(), true), (&certificate, signed.pem(), false)]
     {
@@ -105,7 +105,7 @@ pub(crate) fn run(args: CertArgs) -> Result<(), Failure> {
     output.flush()
 }
 
-/// The authority of the folder, which is made if there is none.
+/// Loads the CA from `folder`, or creates it there.
 fn authority(folder: &Path, output: &mut Output) -> Result<Issuer<'static, KeyPair>, Failure> {
     let certificate = folder.join("ca.pem");
     let key = folder.join("ca.key");
@@ -169,8 +169,7 @@ fn valid_for(params: &mut CertificateParams, validity: Duration) {
     (params.not_before, params.not_after) = (now - CLOCKS_DIFFER, now + validity);
 }
 
-/// Puts a file in the place of the one that is there, as a whole. A secret one can be read by its
-/// owner only.
+/// Replaces a file atomically. A secret file is readable only by its owner.
 fn replace(path: &Path, text: &str, is_secret: bool) -> io::Result<()> {
     let folder =
         path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
@@ -187,7 +186,7 @@ fn replace(path: &Path, text: &str, is_secret: bool) -> io::Result<()> {
     Ok(())
 }
 
-/// A value parser for what a certificate can be for.
+/// A value parser for a host name, a wildcard name or an IP address.
 fn host(text: &str) -> Result<String, String> {
     let text = text.trim();
     let bare = text.strip_prefix("*.").unwrap_or(text);

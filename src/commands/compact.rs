@@ -1,5 +1,5 @@
 //! `qwer-q compact`: reclaims the unused disk space of a stopped broker, and writes the oldest
-//! format that holds the data.
+//! format that can hold the data.
 
 use std::path::PathBuf;
 
@@ -19,7 +19,7 @@ Examples:
   qwer-q compact --data-dir /var/lib/qwerq
   qwer-q compact --json | jq .format";
 
-/// How many things that need a later format are named, except with `--json`.
+/// Maximum number of reasons for a newer format to list, except with `--json`.
 const NAMED_MAX: usize = 50;
 
 #[derive(Debug, Args)]

@@ -144,13 +144,13 @@ pub(super) async fn run_on_router(
     Err(failure.context(format!("it failed for {}", failed.join(", "))))
 }
 
-/// Whether a broker lacks all of flow control. The errors about one node of a cluster, and about a
-/// burst, have their own words.
+/// Returns whether an `unsupported` error means that the broker lacks flow control altogether.
+/// Errors about a single cluster node or about bursts keep their own messages.
 fn is_about_flow_control(refusal: &qwerq::Refusal) -> bool {
     refusal.detail("node").is_none() && !refusal.message.contains("a burst")
 }
 
-/// The failure of a request of flow control, with the group that may have been meant.
+/// Converts the error of a flow control request, and suggests similar names for a missing group.
 pub(super) async fn failure(
     client: &Client,
     error: qwerq::Error,
@@ -166,7 +166,7 @@ pub(super) async fn failure(
             .next_step("upgrade the broker")
         }
         (Some(ErrorCode::GroupNotFound), Some(group)) => {
-            // Without an answer the failure stands as it is.
+            // If the groups cannot be listed, the failure is left unchanged.
             let groups = client.queue_info(queue).await.map(|info| info.groups).unwrap_or_default();
             suggestion::of_group(broker::failure(error, Some(queue)), group, &groups)
         }
@@ -174,8 +174,8 @@ pub(super) async fn failure(
     }
 }
 
-/// Pauses in a cell of a table. `all` is what stands behind a pause for all groups, and `own`
-/// behind one for a single group.
+/// Formats pauses as a table cell. `all` is the suffix for a pause of all groups, and `own` for a
+/// pause of a single group.
 pub(super) fn pauses_cell(pauses: &[wire::Pause], all: &str, own: &str) -> String {
     let cell = |pause: &wire::Pause| {
         format!(
@@ -187,7 +187,7 @@ pub(super) fn pauses_cell(pauses: &[wire::Pause], all: &str, own: &str) -> Strin
     list_cell(&pauses.iter().map(cell).collect::<Vec<_>>())
 }
 
-/// Several things in a cell of a table, or none.
+/// Formats a list as a table cell, or a dash if it is empty.
 pub(super) fn list_cell(items: &[String]) -> String {
     if items.is_empty() { "-".to_owned() } else { items.join(", ") }
 }

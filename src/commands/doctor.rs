@@ -18,10 +18,10 @@ Examples:
   qwer-q doctor --data-dir /var/lib/qwerq --repair --lost-delays dead-letter
   qwer-q doctor --json | jq '.findings[] | select(.lost)'";
 
-/// Lines about damage that are printed at most.
+/// Maximum number of lines about damage to print.
 const LINES_MAX: usize = 50;
 
-/// Ranges of messages that a line names at most.
+/// Maximum number of message ranges per line.
 const RANGES_MAX: usize = 5;
 
 #[derive(Debug, Args)]
@@ -50,8 +50,8 @@ enum LostDelayAction {
 }
 
 pub(crate) fn run(args: DoctorArgs) -> Result<(), Failure> {
-    // The doctor has all files of the journal open, and there may be thousands. If the limit stays,
-    // an error names it.
+    // The doctor opens all journal files, and there may be thousands. If the limit cannot be
+    // raised, a later error reports it.
     qwerq_broker::raise_file_limit();
     let lost_delays = match args.lost_delays {
         LostDelayAction::Deliver => LostDelays::Deliver,
@@ -92,8 +92,8 @@ fn failure(error: &DoctorError) -> Failure {
     Failure::failed(error.to_string())
 }
 
-/// Findings that differ only in their places and their messages, together. Those that lose
-/// something come first.
+/// Groups findings that differ only in their offset and message number. Groups with data loss come
+/// first.
 fn alike(findings: &[Finding]) -> Vec<Vec<&Finding>> {
     let mut groups = Vec::<Vec<&Finding>>::new();
     let mut known = BTreeMap::new();
@@ -109,7 +109,7 @@ fn alike(findings: &[Finding]) -> Vec<Vec<&Finding>> {
     groups
 }
 
-/// Where, what, and what is lost.
+/// Formats a group of findings as their location, the damage, and the data lost.
 fn line(group: &[&Finding]) -> String {
     let first = group[0];
     let mut parts = Vec::new();
@@ -139,7 +139,7 @@ fn line(group: &[&Finding]) -> String {
     format!("{}; {lost}", parts.join(": "))
 }
 
-/// `, message 7`, or `, 12 messages (3 to 9, 20 to 24)`.
+/// Formats message numbers as `, message 7` or `, 12 messages (3 to 9, 20 to 24)`.
 fn messages(mut numbers: Vec<u64>) -> String {
     numbers.sort_unstable();
     let range = |run: &[u64]| {

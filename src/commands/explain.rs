@@ -62,7 +62,7 @@ async fn explain(args: ExplainArgs) -> Result<(), Failure> {
     let mut output = Output::stdout();
     for (at, explanation) in explanations.iter().enumerate() {
         if args.json {
-            // The command was released with an empty `group`, where REST has null.
+            // For compatibility, `group` is an empty string where REST has null.
             let mut object = json::Explanation {
                 group: Some(explanation.group.clone()),
                 ..explanation.clone().into()
@@ -90,12 +90,12 @@ fn next_step(explanation: &Explanation, broker: &BrokerArgs) -> String {
             "idle" | "finished" | "settled" | "settling" | "ready" | "expired" | "delayed"
             | "filtering",
         ) => "nothing to do".to_owned(),
-        // A broker of an older version suggests nothing either.
+        // Older brokers also send no suggestion.
         (None, _) => "the broker has no suggestion".to_owned(),
     }
 }
 
-/// The sentence, then what programs would read.
+/// Prints the explanation, followed by its cause, group and details.
 fn print(explanation: &Explanation, output: &mut Output) -> Result<(), Failure> {
     output.line(&explanation.text)?;
     output.line(format!("  cause: {}", explanation.cause))?;

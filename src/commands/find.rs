@@ -1,5 +1,5 @@
-//! `qwer-q find`: what has happened to the messages with an id or a value, in all queues and every
-//! state, as one timeline.
+//! `qwer-q find`: searches all queues and message states for an id or a value, and prints a
+//! timeline of the matches.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
@@ -19,7 +19,7 @@ use crate::output::message_json::MessageLines;
 use crate::output::table::{Table, Way};
 use crate::output::{Output, note};
 
-/// Characters of a payload or a result that the timeline shows.
+/// Maximum characters of a payload or a result in the timeline.
 const PAYLOAD_CHARS: usize = 120;
 
 /// Text that `--help` prints after the flags.
@@ -119,7 +119,7 @@ async fn search(
     {
         match reply {
             Ok(found) => findings.add(queue, found),
-            // It was deleted meanwhile.
+            // The queue was deleted after the listing.
             Err(error) if error.code() == Some(ErrorCode::QueueNotFound) => {}
             Err(error) if error.code() == Some(ErrorCode::Unsupported) => {
                 return Err(Failure::failed(
@@ -156,7 +156,7 @@ fn not_found(value: &str, queues: &[QueueInfo], notes: Vec<String>) -> Failure {
     )
 }
 
-/// A row for each publish, each failed attempt and each state, in the order of their times.
+/// Builds a table with a row for each publish, failed attempt and state, ordered by time.
 fn timeline(messages: &[(wire::Tracked, TrackedMessage)]) -> Table {
     let mut rows = Vec::new();
     let mut published = BTreeSet::new();
@@ -191,7 +191,8 @@ fn timeline(messages: &[(wire::Tracked, TrackedMessage)]) -> Table {
         }
     }
 
-    // The broker's clock may be ahead of this one, and no state holds before its publish.
+    // The broker's clock may be ahead of the local one, and a current state must not sort before
+    // its publish.
     let now_ms =
         published.iter().map(|(.., at_ms)| *at_ms).fold(time::to_ms(SystemTime::now()), u64::max);
     rows.sort_by_key(|(at_ms, ..)| at_ms.unwrap_or(now_ms));

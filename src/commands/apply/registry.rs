@@ -10,7 +10,7 @@ use super::wanted;
 #[derive(Clone, Copy)]
 pub(super) enum Registry<'a> {
     Live(&'a Client),
-    /// No broker is asked. The contracts of these queues count as registered.
+    /// There is no broker. The contracts of these queues count as registered.
     Offline(&'a [wanted::Queue]),
 }
 

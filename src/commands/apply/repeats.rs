@@ -1,5 +1,5 @@
-//! Finds what a plan would print many times. The job types of a router share their table and their
-//! .proto files, so one edit of either affects them all.
+//! Merges the items that a plan would print repeatedly. A router's job types share their table and
+//! their .proto files, so one edit to either affects them all.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,11 +8,11 @@ use qwerq_proto::router;
 
 use super::plan::Plan;
 
-/// An item of a plan, and the other job types of its router that have the same one.
+/// A plan item, and the other job types of its router that have the same item.
 pub(super) struct Shared<'a, T> {
     pub(super) plan: &'a Plan,
     pub(super) item: &'a T,
-    /// The name of the router, or empty if the queue is no job type.
+    /// The name of the router, or empty if the queue is not a job type.
     pub(super) router: &'a str,
     /// The other job types, without the router's name.
     pub(super) others: Vec<&'a str>,

@@ -22,16 +22,16 @@ use crate::failure::Failure;
 use crate::output::annotation::{Annotator, Spot};
 use crate::output::{Output, keys, note};
 
-/// The most mistakes that an error lists.
+/// Maximum number of mistakes that an error lists.
 const MISTAKES_MAX: usize = 50;
 
-/// The most queues that a plan names of those that the file lacks.
+/// Maximum number of undeclared queues that a plan lists.
 const OTHERS_MAX: usize = 20;
 
 pub(super) struct Report {
     output: Output,
     is_json: bool,
-    /// The lines go to the log of the broker that runs in this process.
+    /// Whether the lines go to the log of the broker in this process.
     is_log: bool,
     /// Whether breaking changes are accepted although the user has not forced them.
     warns_of_breaks: bool,
@@ -55,7 +55,7 @@ impl Kind {
         }
     }
 
-    /// `group billing of orders`.
+    /// Names the subject of a change, such as `group billing of orders`.
     fn subject(self, name: &str, queue: &str) -> String {
         match self {
             Kind::Queue => format!("queue {queue}"),
@@ -128,7 +128,7 @@ impl Report {
         self.output.line(text)
     }
 
-    /// Prints the changes, and then what the broker has beyond the file.
+    /// Prints the changes, and then the broker's settings that are not in the file.
     pub(super) fn plans(&mut self, plans: &[Plan], found: &Found) -> Result<(), Failure> {
         self.changes(plans)?;
 
@@ -185,7 +185,8 @@ impl Report {
         self.output.flush()
     }
 
-    /// Prints the changes. As text, one that several job types of a router share is printed once.
+    /// Prints the changes. In text output, a change that several job types of a router share is
+    /// printed once.
     fn changes(&mut self, plans: &[Plan]) -> Result<(), Failure> {
         let is_json = self.is_json;
         let is_refresh = |plan: &Plan, change: &Change| {
@@ -304,12 +305,13 @@ impl Report {
         self.output.flush()
     }
 
-    /// Prints what programs need of the mistakes. Returns `failure` with what people need.
+    /// Prints the mistakes as JSON or annotations if requested. Returns `failure` with the mistakes
+    /// added as text.
     pub(super) fn mistakes(&mut self, found: &Diagnostics, failure: Failure) -> Failure {
         let shown = Diagnostics(found.0.iter().take(MISTAKES_MAX).cloned().collect());
         for mistake in &shown.0 {
             let spot = mistake.place.as_ref().map(spot);
-            // The failure is what matters if nobody reads stdout.
+            // Ignore errors on stdout, because the returned failure matters more.
             if self.is_json {
                 let (line, column) =
                     spot.as_ref().map_or((None, None), |spot| (spot.line, spot.column));
@@ -357,7 +359,7 @@ impl Report {
             };
             let at =
                 Spot::of_finding(&finding.new_place, find).unwrap_or_else(|| spot(&change.place));
-            // A break that is not forced is also a mistake, which is the error.
+            // This is only a warning, because an unforced break is also reported as a mistake.
             self.output.line(annotator.line(
                 "warning",
                 Some(at),
@@ -387,7 +389,7 @@ fn spot(place: &Place) -> Spot {
     }
 }
 
-/// The line for something of `subject` that the broker has and the file `config` lacks.
+/// Formats the line for a setting of `subject` that is on the broker but not in the file `config`.
 fn undeclared_line(undeclared: &Undeclared, subject: &str, config: &str) -> String {
     let key = match &undeclared.key {
         Some((key, Some(value))) => {
@@ -404,7 +406,7 @@ fn undeclared_line(undeclared: &Undeclared, subject: &str, config: &str) -> Stri
     format!("? {key}{subject} is not in {config}, and stays{why}")
 }
 
-/// The lines below the heading of a change, without the diffs that are `printed` already.
+/// Returns the lines below a change's heading, omitting diffs that were already `printed`.
 fn lines(change: &Change, printed: &mut PrintedDiffs) -> Vec<String> {
     let mut lines = Vec::new();
     for value in &change.values {

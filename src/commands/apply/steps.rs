@@ -11,35 +11,36 @@ use qwerq_proto::{ErrorCode, wire};
 
 use crate::broker::setup::{HOLDING_GROUP, pipelined};
 
-/// How long a group is paused at most while it has no filter. The pause ends by itself if the run
-/// is interrupted.
+/// The maximum pause of a group while it has no filter. If the run is interrupted, the pause
+/// expires.
 const PAUSE: Duration = Duration::from_secs(60);
 
-/// When a step is taken. The steps of one phase do not depend on each other.
+/// The order of steps. Steps in the same phase do not depend on each other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Phase {
     /// Claims the existing queue and groups, so that a concurrent run of another owner fails before
     /// it changes them.
     Owners,
-    /// The queue, with the options that need no contract.
+    /// Creates or updates the queue, with the options that need no contract.
     Queue,
     /// Claims a new queue.
     NewOwner,
-    /// Keeps messages and deliveries back.
+    /// Pauses the groups that will briefly have no filter.
     Hold,
-    /// Changes or removes what the new contract would break.
+    /// Changes or removes the filters and schedules that the new contract would break.
     Clear,
     Contract,
-    /// The fields of `lane_by` and `find_by`, and the labels.
+    /// Sets `lane_by`, `find_by` and the labels, and creates the holding group.
     Lanes,
-    /// They come before new filters, so that a message which a filter drops is there for them.
+    /// Creates groups. This precedes new filters, so that the groups still receive messages that a
+    /// filter would drop.
     NewGroups,
-    /// Existing groups, the owners of new ones, and schedules.
+    /// Updates existing groups, claims new ones, and sets schedules.
     Members,
-    /// Ends what `Hold` and `Clear` began, enforces value rules, and refuses groups that are not
-    /// declared.
+    /// Ends the temporary pauses and the holding group, enforces value rules, and starts refusing
+    /// undeclared groups.
     Finish,
-    /// Names the dead letter queue, when all queues have taken their other steps.
+    /// Sets the dead letter queue, after the other steps of all queues.
     DeadLetters,
 }
 
@@ -49,12 +50,12 @@ pub(super) enum Step {
     UpdateQueue(Box<wire::QueueOptions>),
     /// The labels to set, and the names of those to remove.
     UpdateLabels(Vec<wire::Header>, Vec<String>),
-    /// Changes the owner of a group, or without one that of the queue.
+    /// Changes the owner of the named group, or else of the queue.
     ChangeOwner(Option<String>, wire::OwnerChange),
     Register(wire::SchemaRegister),
-    /// Creates the group that keeps all messages.
+    /// Creates the holding group, which retains all messages.
     Hold,
-    /// Deletes it.
+    /// Deletes the holding group.
     Release,
     CreateGroup(String, StartAt, Box<wire::OptionChanges>),
     UpdateGroup(String, Box<wire::OptionChanges>),
@@ -68,7 +69,7 @@ pub(super) enum Step {
     PauseSchedule(String),
 }
 
-/// Takes the steps of a queue. It stops after the first phase with an error.
+/// Executes a queue's steps. Stops after the first phase with an error.
 pub(super) async fn take(
     client: &Client,
     queue: &str,
@@ -108,7 +109,8 @@ pub(super) async fn check_features(
     queue: &str,
     steps: &[(Phase, Step)],
 ) -> Result<(), qwerq::Error> {
-    // Filters came with value rules. Schedules and the own options of groups came with rates.
+    // Probe with options of the same release: filters were added with value rules, and schedules
+    // and group options with rate limits.
     let mut all = wire::QueueOptions::default();
     for (_, step) in steps {
         match step {
@@ -155,7 +157,7 @@ pub(super) async fn check_rights(
     Ok(())
 }
 
-/// What a step needs of the token.
+/// A permission that a step requires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Permission<'a> {
     ManageQueue,
@@ -193,7 +195,7 @@ impl Step {
         }
     }
 
-    /// The step as the change of one group among several, if it creates or changes one.
+    /// Converts the step to an entry of a batched group update, if it creates or changes a group.
     pub(super) fn as_group_update(&self) -> Option<wire::GroupUpdate> {
         let (group, changes, create_at) = match self {
             Step::CreateGroup(group, from, changes) => (group, changes, Some((*from).into())),

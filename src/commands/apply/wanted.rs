@@ -29,14 +29,15 @@ use crate::input::payload::{parse_hex, read_raw};
 use crate::input::setting::Setting;
 use crate::input::{filter, start_at};
 
-/// A value and where it stands.
+/// A value and its location in the file.
 #[derive(Debug, Clone)]
 pub(super) struct Given<T> {
     pub(super) value: T,
     pub(super) place: Place,
 }
 
-/// One option. The value has only its fields. `None`: a group inherits it.
+/// An option from the file. The value has only that option's fields set, and is `None` if a group
+/// inherits it.
 pub(super) type GivenOption = (&'static QueueOption, Given<Option<wire::QueueOptions>>);
 
 #[derive(Debug, Clone)]
@@ -52,7 +53,7 @@ pub(super) struct Queue {
     pub(super) approvals: Approvals,
     pub(super) protect_readers: Option<bool>,
     pub(super) options: Vec<GivenOption>,
-    /// `None`: the file names no attribute or tag of SQS.
+    /// The SQS attributes and tags, or `None` if the file sets none.
     pub(super) sqs: Option<Given<Declared>>,
     pub(super) groups: Vec<Group>,
     pub(super) schedules: Vec<Schedule>,
@@ -74,7 +75,7 @@ pub(super) struct Group {
     pub(super) name: String,
     pub(super) place: Place,
     pub(super) from: Option<(StartAt, String)>,
-    /// Empty: it has no filter.
+    /// The filter expression. An empty one removes the filter.
     pub(super) filter: Option<Given<String>>,
     pub(super) options: Vec<GivenOption>,
 }
@@ -83,7 +84,7 @@ pub(super) struct Group {
 pub(super) struct Schedule {
     pub(super) name: String,
     pub(super) place: Place,
-    /// Its keys, beginning with its times.
+    /// The schedule's keys, starting with its timing.
     pub(super) keys: Vec<Given<ScheduleKey>>,
 }
 
@@ -114,7 +115,7 @@ impl Group {
 }
 
 impl Queue {
-    /// Where an option stands, by its name in the table.
+    /// Returns the location of an option, given its name in the option table.
     pub(super) fn place_of(&self, name: &str) -> Option<&Place> {
         self.options.iter().find(|(option, _)| option.name == name).map(|(_, given)| &given.place)
     }
@@ -176,7 +177,7 @@ fn override_options(inherited: &mut Vec<GivenOption>, own: Vec<GivenOption>) {
     inherited.extend(own);
 }
 
-/// The queues in the order of the files.
+/// Returns the declared queues, in file order.
 pub(super) fn queues(repository: &Repository, mistakes: &mut Mistakes) -> Vec<Queue> {
     let mut queues = Vec::<Queue>::new();
     let mut positions = BTreeMap::new();
@@ -263,7 +264,7 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    /// The queues of one table, which are several for a service.
+    /// Returns the queues of one table. A service yields one queue per rpc.
     fn queues(
         &mut self,
         table: &QueueConfig,
@@ -443,7 +444,7 @@ impl Reader<'_> {
         }
     }
 
-    /// Parses a value if it is there. `help` is for an error that has no advice of its own.
+    /// Parses a value if it is present. `help` is used for an error that has no advice of its own.
     fn parsed<T>(
         &mut self,
         key: &str,

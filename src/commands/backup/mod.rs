@@ -1,8 +1,8 @@
-//! `qwer-q backup`: all data of a running broker or cluster, as one file.
+//! `qwer-q backup`: writes all data of a running broker or cluster to one file.
 //!
-//! This thread asks the broker for the parts. Another one writes them and checks them as
-//! `restore --check` does, so that a slow reader does not hold up the connection. `target.rs` has
-//! the file, and `summary.rs` what both commands print.
+//! The main thread requests the parts from the broker. Another thread writes them and verifies them
+//! as `restore --check` does, so that a slow reader does not hold up the connection. `target.rs`
+//! manages the file, and `summary.rs` has the output that both commands share.
 
 pub(super) mod summary;
 mod target;
@@ -88,7 +88,7 @@ async fn back_up(broker: &BrokerArgs, target: Target, sink: Sink) -> Result<Cont
         drop(written.send(write(Copying { parts: received, part: Bytes::new(), sink })))
     });
     if let Err(failure) = fetch(&client, parts).await {
-        // The writer takes its progress bar away, unless its reader has stalled.
+        // Give the writer time to clear its progress bar. It cannot if its reader has stalled.
         let _ = timeout(Duration::from_millis(500), outcome).await;
         return Err(failure);
     }
@@ -110,7 +110,7 @@ async fn back_up(broker: &BrokerArgs, target: Target, sink: Sink) -> Result<Cont
     Ok(contents)
 }
 
-/// Passes all parts on. It stops early if their writer has failed.
+/// Sends all parts of the backup to the writer. Stops early if the writer has failed.
 async fn fetch(client: &Client, parts: mpsc::Sender<Bytes>) -> Result<(), Failure> {
     let mut offset = 0;
     loop {
@@ -155,7 +155,7 @@ fn write(parts: Copying) -> Result<Contents, RestoreError> {
     restore::check(backup, &|messages| bar.set_position(messages))
 }
 
-/// The parts as one stream. Each is written to the sink before it can be read.
+/// Reads the parts as one stream, and writes each to the sink first.
 struct Copying {
     parts: mpsc::Receiver<Bytes>,
     part: Bytes,

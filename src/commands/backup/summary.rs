@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::output::progress;
 
-/// Counts the messages of a backup.
+/// Creates a progress bar that counts a backup's messages.
 pub(in crate::commands) fn bar(doing: &str, manifest: &Manifest) -> ProgressBar {
     let bar = progress::counter(
         &format!("{doing} {{wide_bar}} {{human_pos}} of {{human_len}} messages, {{eta}} left"),
@@ -19,7 +19,7 @@ pub(in crate::commands) fn bar(doing: &str, manifest: &Manifest) -> ProgressBar 
     bar
 }
 
-/// Such as `3 queues with 1 message (20 B)`.
+/// Formats the size of a backup, such as `3 queues with 1 message (20 B)`.
 pub(in crate::commands) fn counts(manifest: &Manifest) -> String {
     format!(
         "{} with {} ({})",
@@ -29,7 +29,7 @@ pub(in crate::commands) fn counts(manifest: &Manifest) -> String {
     )
 }
 
-/// A line for each run of damaged messages.
+/// Returns a line for each range of damaged messages.
 pub(in crate::commands) fn damaged(contents: &Contents) -> impl Iterator<Item = String> {
     contents.damaged.iter().map(|DamagedMessages { queue, delayed, first, last }| {
         let kind = if *delayed { "delayed message" } else { "message" };

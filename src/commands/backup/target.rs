@@ -1,7 +1,7 @@
 //! The destination of a backup. A file is readable only by its owner, and is renamed into place
 //! once complete. Output to a pipe is streamed.
 //!
-//! This module does not know what the bytes are.
+//! This module does not interpret the bytes.
 
 use std::fs::{self, File};
 use std::io::{self, IsTerminal, Write};
@@ -13,19 +13,19 @@ use tempfile::TempPath;
 
 use crate::failure::Failure;
 
-/// Bytes after which a file is synced. One long sync at the end would hold up a broker on the same
-/// disk.
+/// The file is synced after this many bytes. One long sync at the end would stall a broker on the
+/// same disk.
 const SYNC_BYTES: usize = 4 << 20;
 
-/// The place of a backup. Dropping it removes an unfinished file.
+/// The destination of a backup. Dropping it removes an unfinished file.
 pub(super) struct Target {
     path: PathBuf,
-    /// The name of the file until it is whole. `None`: the bytes go to stdout, a pipe or a device.
+    /// The temporary file, until it is complete. `None` for stdout, a pipe or a device.
     unfinished: Option<TempPath>,
     is_stdout: bool,
 }
 
-/// Takes the bytes.
+/// Writes the backup's bytes, and syncs periodically.
 pub(super) struct Sink {
     file: File,
     is_on_disk: bool,
@@ -70,10 +70,10 @@ impl Target {
         Ok((target, Sink { file, is_on_disk, unsynced: 0 }))
     }
 
-    /// Creates a file beside the final one. If that is a link, the file that it points to is the
-    /// final one.
+    /// Creates a temporary file next to the destination. If the destination is a symlink, its
+    /// target is used.
     fn create(&mut self) -> io::Result<File> {
-        // A link may point to a file that is not there yet.
+        // The symlink's target may not exist yet.
         let named = fs::read_link(&self.path)
             .map_or_else(|_| self.path.clone(), |linked| self.folder().join(linked));
         self.path = named.canonicalize().or_else(|_| std::path::absolute(&named))?;
@@ -122,7 +122,7 @@ impl Sink {
         if self.unsynced >= SYNC_BYTES { self.sync() } else { Ok(()) }
     }
 
-    /// Makes what was written durable, if it goes to a file.
+    /// Syncs the written data, if the destination is a regular file.
     pub(super) fn sync(&mut self) -> io::Result<()> {
         self.unsynced = 0;
         if self.is_on_disk { self.file.sync_data() } else { Ok(()) }

@@ -73,7 +73,7 @@ pub(crate) fn run(args: ClusterArgs) -> Result<(), Failure> {
     })
 }
 
-/// A connection to the leader, which follows it when it changes.
+/// Connects to the leader, with a client that follows leader changes.
 async fn leader(broker: &BrokerArgs) -> Result<Client, Failure> {
     let patience =
         Reconnect { attempts: Some(20), max: Duration::from_secs(1), ..Reconnect::default() };

@@ -16,10 +16,10 @@ use crate::output::{self, Output};
 /// How long a node may take to answer.
 const NODE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A node that runs answers the leader sooner than this.
+/// A running node replies to the leader within this time.
 const SILENT_MS: u64 = 1_000;
 
-/// The versions of the nodes that have answered, by their numbers.
+/// The version of each node that replied, by node id.
 type Versions = BTreeMap<u64, String>;
 
 #[derive(Debug, Args)]
@@ -45,7 +45,7 @@ pub(super) async fn run(args: StatusArgs) -> Result<(), Failure> {
             versions = ask_versions(&args.broker, &status).await;
             status
         }
-        // It says why nobody answers.
+        // Ask a single node. If none replies, the connection error explains why.
         None => {
             let client = args.broker.builder().any_node().connect().await?;
             let status = client.cluster_status().await?;
@@ -55,7 +55,7 @@ pub(super) async fn run(args: StatusArgs) -> Result<(), Failure> {
     };
     let mut output = Output::stdout();
     if args.json {
-        // These two were released with an empty text, where REST has null.
+        // For compatibility, these two fields are empty strings where REST has null.
         let cluster_id = Some(status.cluster_id.clone());
         let state = Some(status.state.clone());
         output.json(&Cluster { cluster_id, state, ..Cluster::new(status.clone(), &versions) })?;
@@ -142,8 +142,8 @@ async fn best_answer(broker: &BrokerArgs) -> Option<ClusterStatus> {
     best
 }
 
-/// Asks each node for its version, at the addresses that were given and at those that the members
-/// have. A node that the leader does not hear is not waited for.
+/// Asks each node for its version, at the given addresses and at the members' addresses. Skips
+/// nodes that are not responding to the leader.
 async fn ask_versions(broker: &BrokerArgs, status: &ClusterStatus) -> Versions {
     let is_heard = |member: &&ClusterMember| member.last_contact_ms.is_none_or(|ms| ms < SILENT_MS);
     let (heard, silent): (Vec<_>, Vec<_>) = status.members.iter().partition(is_heard);
@@ -230,7 +230,7 @@ fn table(status: &ClusterStatus, versions: &Versions) -> Table {
     table
 }
 
-/// How long ago a node answered, and whether that is longer than a node takes that runs.
+/// Formats the time since a node last replied, and marks it if the node seems to be down.
 fn last_contact(ms: u64) -> String {
     if ms < SILENT_MS { format!("{ms} ms") } else { format!("{ms} ms: no answer") }
 }

@@ -19,7 +19,7 @@ pub(super) struct TransferArgs {
 }
 
 pub(super) async fn run(args: TransferArgs) -> Result<(), Failure> {
-    // Asked once: a leader that tries in vain stops serving meanwhile.
+    // Do not retry, because the leader stops serving during each transfer attempt.
     let once = Reconnect { attempts: Some(0), ..Reconnect::default() };
     let client = args.broker.builder().reconnect(once).connect().await?;
     match client.transfer_leadership(args.id.number()).await {

@@ -26,28 +26,28 @@ const PAGE_BYTES: usize = 4096;
 /// each line is slow on a busy machine. From then on, the reader may read ahead by one buffer.
 const SINGLE_LINES: u32 = 1_000;
 
-/// How long a reader may leave a line alone before it gets the next ones: it may only read when the
-/// command has ended.
+/// How long to wait for the reader to read a line before writing more. Some readers only read after
+/// the command has exited.
 const READER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Between two looks at what a late reader has taken.
+/// The interval at which to check how much a slow reader has read.
 pub(super) const LOOK: Duration = Duration::from_millis(100);
 
-/// The same, when the command is about to end.
+/// The same interval, when the command is about to exit.
 const LAST_LOOK: Duration = Duration::from_millis(5);
 
-/// stdout.
+/// Writes lines to stdout, and tracks how much the reader has read.
 pub(super) struct Lines {
     pipe: Option<Pipe>,
-    /// Whether the command is about to end, so that a reader who reads then must get the lines now.
+    /// Whether the command is about to exit. Lines are then written without waiting for the reader.
     is_ending: Rc<Cell<bool>>,
-    /// Bytes.
+    /// Total bytes written.
     written: u64,
 }
 
 struct Pipe {
     stdout: AsyncFd<io::Stdout>,
-    /// The size that it had, while it is a small one.
+    /// The pipe's original size, while it is shrunk.
     before: Option<i32>,
     written_at: Instant,
     lines: u32,
@@ -67,8 +67,8 @@ impl Lines {
         Lines { pipe, is_ending: Rc::default(), written: 0 }
     }
 
-    /// Returns when the next line or part of one may be written: the reader has taken all before
-    /// it, or seems to come later. Cancel safe.
+    /// Waits until more may be written: the reader has drained the pipe, or has taken so long that
+    /// the pipe's size is restored. Cancel safe.
     pub(super) async fn room(&mut self) -> Result<(), Failure> {
         let Some(pipe) = &mut self.pipe else { return Ok(()) };
         if pipe.before.is_some() && self.is_ending.get() {
@@ -88,7 +88,7 @@ impl Lines {
         let line = format!("{line}\n");
         for mut part in line.as_bytes().chunks(PAGE_BYTES) {
             while !part.is_empty() {
-                // The end may come while a part waits, and then needs another look.
+                // Shutdown may begin during the wait, so check again periodically.
                 loop {
                     if let Ok(room) = timeout(LOOK, self.room()).await {
                         break room?;
@@ -124,18 +124,18 @@ impl Lines {
         Rc::clone(&self.is_ending)
     }
 
-    /// Bytes that were written.
+    /// Returns the number of bytes written.
     pub(super) fn written(&self) -> u64 {
         self.written
     }
 
-    /// Bytes that the reader has taken.
+    /// Returns the number of bytes that the reader has read.
     pub(super) fn taken(&self) -> u64 {
         let unread = self.pipe.as_ref().and_then(|_| ioctl_fionread(io::stdout()).ok());
         self.written.saturating_sub(unread.unwrap_or_default())
     }
 
-    /// Returns when the reader has taken more, or when it is time to look again. Cancel safe.
+    /// Waits until the reader has read more, or until it is time to check again. Cancel safe.
     pub(super) async fn progress(&mut self) -> Result<(), Failure> {
         if let Some(pipe) = self.pipe.as_ref().filter(|pipe| pipe.before.is_none()) {
             pause(pipe.written_at.elapsed()).await;
@@ -161,17 +161,18 @@ impl Lines {
         self.pipe.is_some()
     }
 
-    /// Whether lines may wait in the pipe for a reader.
+    /// Returns whether the pipe has its full size, so that unread lines can accumulate in it.
     pub(super) fn is_read_late(&self) -> bool {
         self.pipe.as_ref().is_some_and(|pipe| pipe.before.is_none())
     }
 }
 
-/// Sleeps between polls, because no event signals that a large pipe is empty. The pauses begin
-/// short and double, since the next message of an ordering key comes only after this one is
+/// Sleeps between polls, because no event signals that a large pipe is empty. The pauses start
+/// short and double, since the next message of an ordering key is delivered only after this one is
 /// settled.
 async fn pause(waited: Duration) {
-    /// The timers of tokio count in milliseconds. Most readers are done sooner.
+    /// Below this, sleep on the thread. tokio's timers have millisecond resolution, and most
+    /// readers are faster.
     const SHORT: Duration = Duration::from_micros(500);
     if waited < SHORT {
         std::thread::sleep(waited);
@@ -224,7 +225,7 @@ impl Pipe {
     }
 }
 
-/// Others may write to the pipe after this command.
+/// Restores the size, because other programs may write to the pipe after this command.
 impl Drop for Pipe {
     fn drop(&mut self) {
         self.restore();
@@ -235,7 +236,7 @@ impl Drop for Pipe {
 mod size {
     use super::PAGE_BYTES;
 
-    /// Makes stdout, a pipe, a small one. The size that it had, if that could be done.
+    /// Shrinks the stdout pipe to one page. Returns its previous size, or `None` on failure.
     pub(super) fn make_small() -> Option<i32> {
         // SAFETY: the call takes no pointers; it reads a number that belongs to the pipe.
         #[expect(unsafe_code, reason = "rustix has it behind a feature that nothing else needs")]
@@ -244,16 +245,17 @@ mod size {
         (before > 0 && set(small)).then_some(before)
     }
 
-    /// Whether it was possible: it is not while the pipe holds more.
+    /// Sets the pipe's size, and returns whether that succeeded. It fails if the pipe holds more
+    /// data.
     pub(super) fn set(bytes: i32) -> bool {
-        // SAFETY: the call takes no pointers; what the pipe holds stays.
+        // SAFETY: the call takes no pointers, and keeps the pipe's contents.
         #[expect(unsafe_code, reason = "rustix has it behind a feature that nothing else needs")]
         let set = unsafe { libc::fcntl(libc::STDOUT_FILENO, libc::F_SETPIPE_SZ, bytes) };
         set >= 0
     }
 }
 
-/// Other systems do not let anybody change the size.
+/// Other systems cannot resize a pipe.
 #[cfg(not(all(target_os = "linux", target_env = "gnu")))]
 mod size {
     pub(super) fn make_small() -> Option<i32> {

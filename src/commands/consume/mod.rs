@@ -1,8 +1,8 @@
-//! `qwer-q consume`: messages to stdout, one JSON object a line, each settled once its line was
-//! read.
+//! `qwer-q consume`: prints messages to stdout as JSON lines, and settles each once its line has
+//! been read.
 //!
 //! `output/message_json.rs` formats messages, `settle.rs` selects the settle action, `printer.rs`
-//! prints and settles, `lines.rs` tracks the reader, and `news.rs` reports side effects.
+//! prints and settles, `lines.rs` tracks the reader, and `notes.rs` reports side effects.
 
 mod lines;
 mod news;
@@ -26,7 +26,8 @@ use news::Before;
 use printer::Printer;
 use settle::{Settle, SettleArgs};
 
-/// Messages held at once. Few, since another consumer cannot have what waits here.
+/// Maximum unsettled messages. It is small, because prefetched messages are unavailable to other
+/// consumers.
 const PREFETCH: u32 = 64;
 
 /// How long one FETCH waits when the user sets no limit.
@@ -217,8 +218,8 @@ async fn print(
     Ok(())
 }
 
-/// After an interrupt: who reads a pipe may do so only now, and gets what has come while its lines
-/// waited.
+/// After an interrupt, prints the messages that have already arrived. A pipe's reader may only
+/// start reading now.
 async fn print_last(
     subscription: &mut Subscription,
     printer: &mut Printer<'_>,
@@ -297,7 +298,7 @@ async fn fetch(
             ..FetchOptions::default()
         };
 
-        // A fetch that is given up releases what still comes.
+        // A cancelled fetch releases the messages that still arrive.
         let fetched = tokio::select! {
             fetched = client.fetch(&args.target.queue, options) => fetched.map_err(|error| broker::failure(error, Some(&args.target.queue)))?,
             () = interruption.happened() => return Ok(()),

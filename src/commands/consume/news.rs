@@ -14,11 +14,11 @@ use crate::output;
 pub(super) struct Before {
     /// The existing consumer groups; `None` if the queue did not exist or was not queried.
     groups: Option<Vec<String>>,
-    /// A stream keeps what its retention says, whatever groups have consumed.
+    /// Whether the queue is a stream, whose retention does not depend on its groups.
     is_stream: bool,
     /// Whether to print notes about created queues and groups. They are not printed in scripts.
     is_terminal: bool,
-    /// The queues that are alike, if the queue was not there.
+    /// Similar queue names, if the queue did not exist.
     meant: Option<String>,
 }
 

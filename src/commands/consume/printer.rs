@@ -13,14 +13,14 @@ use crate::failure::Failure;
 use crate::output;
 use crate::output::message_json::MessageLines;
 
-/// How long a reader may take for the last lines before the command ends, or for its own end when
-/// both were interrupted.
+/// How long to wait at exit for the reader to read the last lines, or to exit if it was interrupted
+/// too.
 const LAST_LINE: Duration = Duration::from_millis(300);
 
-/// How long the last lines may take once the user wants the end.
+/// How long printing may continue after an interrupt.
 const LAST_LINES: Duration = Duration::from_millis(500);
 
-/// Called before messages are settled, with the number of those that a late reader still holds up.
+/// Called before messages are settled, with the number that a slow reader has not read yet.
 pub(super) type Hold<'a> = &'a mut dyn FnMut(usize) -> Result<(), Failure>;
 
 pub(super) struct Printer<'a> {
@@ -84,8 +84,8 @@ impl<'a> Printer<'a> {
         loop {
             match timeout(LOOK, self.lines.room()).await {
                 Ok(room) => break room?,
-                // A slow reader holds up the next line, but not the settlement of those that it
-                // has.
+                // A slow reader delays the next line, but the lines that it has read are still
+                // settled.
                 Err(_) => self.settle_read(hold).await?,
             }
         }
@@ -100,7 +100,7 @@ impl<'a> Printer<'a> {
         self.lines.is_piped()
     }
 
-    /// Whether the last line was given up in its middle, so that nothing may follow it.
+    /// Returns whether the last line was only partly written, in which case nothing may follow it.
     pub(super) fn has_cut_a_line(&self) -> bool {
         self.printed.back().is_some_and(|(end, _)| *end > self.lines.written())
     }
@@ -116,7 +116,7 @@ impl<'a> Printer<'a> {
         if self.lines.is_read_late() { self.printed.len() - self.printed_before(taken) } else { 0 }
     }
 
-    /// Returns when there may be more to settle. Cancel safe.
+    /// Waits until there may be more messages to settle. Cancel safe.
     pub(super) async fn progress(&mut self) -> Result<(), Failure> {
         self.lines.progress().await
     }
@@ -137,13 +137,13 @@ impl<'a> Printer<'a> {
         let rest = self.printed.iter().map(|(_, delivery)| delivery).chain(&self.next);
         let rest: Vec<LeaseId> = rest.filter_map(Delivery::lease_id).copied().collect();
         if !rest.is_empty() {
-            // Leases that cannot be given back end by themselves.
+            // If the release fails, the leases expire.
             let _ = self.client.settle_leases(Settlement::Release, &rest).await;
         }
         settled
     }
 
-    /// How many of the unsettled messages have their lines before that byte.
+    /// Counts the unsettled messages whose lines end at or before this offset.
     fn printed_before(&self, byte: u64) -> usize {
         self.printed.partition_point(|(end, _)| *end <= byte)
     }
@@ -159,7 +159,8 @@ impl<'a> Printer<'a> {
     }
 }
 
-/// Returns when the broker has confirmed all of them. What has no lease needs no settlement.
+/// Settles the messages and waits for the broker's confirmation. Messages without a lease are
+/// skipped.
 async fn settle(
     client: &Client,
     batch: Vec<Delivery>,
@@ -177,7 +178,7 @@ async fn settle(
     for (seq, result) in seqs.into_iter().zip(results) {
         match result {
             Ok(()) => {}
-            // At least once: it is printed again when it comes again.
+            // Delivery is at least once, so the message is printed again when it is redelivered.
             Err(error) if error.code() == Some(ErrorCode::StaleLease) || error.is_retryable() => {
                 output::note(format!(
                     "note: the message at position {seq} was not {} and will be redelivered: \

@@ -32,9 +32,9 @@ pub(crate) struct SettleArgs {
 /// How to settle a message once it has been read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Settle {
-    /// It is settled like this.
+    /// Settle the message with this action.
     Settled(Settlement),
-    /// Its lease runs.
+    /// Leave the message unsettled until its lease expires.
     Left,
 }
 

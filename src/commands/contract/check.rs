@@ -1,4 +1,5 @@
-//! `contract check`: what a candidate would break, in other versions and in stored messages.
+//! `contract check`: reports what a candidate version would break, in other versions and in stored
+//! messages.
 
 use clap::Args;
 use qwerq_contracts::compatibility::is_break;

@@ -1,4 +1,4 @@
-//! `contract clients`: who publishes to a queue and consumes from it, with which version.
+//! `contract clients`: lists a queue's publishers and consumers with their contract versions.
 
 use clap::Args;
 use qwerq::SchemaClient;

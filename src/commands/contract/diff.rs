@@ -76,7 +76,7 @@ fn print_texts(from: &Schema, to: &Schema, output: &mut Output) -> Result<(), Fa
     diffs.try_for_each(|diff| output.lines(&diff))
 }
 
-/// How the texts of two versions differ, file by file, as `diff -u` shows it.
+/// Returns a unified diff for each file that differs between two versions.
 pub(crate) fn file_diffs(from: (&[SourceFile], u32), to: (&[SourceFile], u32)) -> Vec<String> {
     let heads = |path: &str| {
         [from.1, to.1].map(|version| format!("{} (version {version})", printable::line(path)))

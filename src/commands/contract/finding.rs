@@ -17,7 +17,7 @@ pub(crate) fn print(findings: &[SchemaFinding], output: &mut Output) -> Result<(
     Ok(())
 }
 
-/// The verdict on a candidate for programs.
+/// Returns the JSON verdict on a candidate.
 pub(super) fn verdict(schema: &Schema) -> Verdict {
     let Schema {
         version,
@@ -49,7 +49,7 @@ pub(super) fn verdict(schema: &Schema) -> Verdict {
     Verdict { rules: non_empty(rules), ..response.into() }
 }
 
-/// What a refused candidate breaks, in a few words.
+/// Describes briefly what a refused candidate breaks.
 pub(super) fn broken(checked: &Schema) -> String {
     match checked.findings.iter().find(|finding| is_break(finding)) {
         Some(first) if is_stricter_rule(first) => {

@@ -57,7 +57,7 @@ pub(super) async fn run(args: GetArgs) -> Result<(), Failure> {
     output.flush()
 }
 
-/// The files as people wrote them; of a contract that came as descriptors, written anew.
+/// Returns the registered source files, or files printed from the descriptors if there are none.
 fn texts(schema: &Schema) -> Result<Vec<SourceFile>, Failure> {
     if !schema.sources.is_empty() {
         return Ok(schema.sources.clone());
@@ -71,7 +71,8 @@ fn texts(schema: &Schema) -> Result<Vec<SourceFile>, Failure> {
     })
 }
 
-/// Leaves out a copy of `validate.proto`. The compiler has that file, so the rest registers again.
+/// Omits a copy of `validate.proto`. The compiler bundles that file, so the output can still be
+/// registered.
 fn shown(files: Vec<SourceFile>) -> Vec<SourceFile> {
     let (shown, hidden): (Vec<_>, Vec<_>) = files.into_iter().partition(bundled::is_shown);
     for file in hidden {
@@ -83,7 +84,7 @@ fn shown(files: Vec<SourceFile>) -> Vec<SourceFile> {
     shown
 }
 
-/// One file's text as it is; several with their names between them, as comments.
+/// Prints a single file unchanged, or several files each under a comment with its name.
 fn print_files(files: &[SourceFile], output: &mut Output) -> Result<(), Failure> {
     match files {
         [file] => output.bytes(file.text.as_bytes()),
@@ -97,8 +98,7 @@ fn print_files(files: &[SourceFile], output: &mut Output) -> Result<(), Failure>
 
 fn write_files(files: &[SourceFile], folder: &Path, output: &mut Output) -> Result<(), Failure> {
     for file in files {
-        // The names come from whoever registered the contract; none of them may lead out of the
-        // folder.
+        // The paths come from whoever registered the contract, so they must not escape the folder.
         let relative = Path::new(&file.path);
         if !relative.components().all(|part| matches!(part, Component::Normal(_))) {
             return Err(Failure::failed(format!(

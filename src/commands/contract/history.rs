@@ -18,7 +18,7 @@ pub(super) struct HistoryArgs {
     broker: BrokerArgs,
 }
 
-/// A queue without a contract is an error here, since it was asked for by name.
+/// Prints the versions. Unlike in `contract list`, a queue without a contract is an error.
 pub(super) async fn run(args: HistoryArgs) -> Result<(), Failure> {
     let client = args.broker.connect().await?;
     let versions = client.schema_versions(&args.queue).await?;

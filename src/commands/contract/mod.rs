@@ -1,8 +1,8 @@
-//! `qwer-q contract`: contracts and their versions, with one file per subcommand.
+//! `qwer-q contract`: manages contracts and their versions, with one file per subcommand.
 //!
-//! `.proto` files are compiled here, by `qwerq-codegen`; the broker gets descriptors and keeps the
-//! text beside them. What is shared: `source` is the candidate on the command line, `finding` what
-//! a compatibility check found, `version` how versions are shown.
+//! `.proto` files are compiled locally by `qwerq-codegen`. The broker receives the descriptors, and
+//! stores the source text beside them. Three modules are shared: `source` reads the candidate from
+//! the command line, `finding` prints compatibility findings, and `version` prints versions.
 
 mod breaking;
 mod check;

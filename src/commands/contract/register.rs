@@ -103,8 +103,7 @@ fn candidates(args: &RegisterArgs) -> Result<Vec<SchemaRegister>, Failure> {
     }
 }
 
-/// A service is registered as a whole or not at all: what the broker would refuse is found before
-/// the first rpc is registered.
+/// Checks every rpc with a dry run first, so that a service is registered completely or not at all.
 async fn check_all(
     client: &Client,
     candidates: &[SchemaRegister],
@@ -133,8 +132,8 @@ async fn check_all(
     Ok(())
 }
 
-/// A file that breaks a rule cannot become a new contract; one that the broker has already can be
-/// registered again.
+/// Fails with `refusal` unless the broker already has all candidates. An invalid file cannot become
+/// a new contract, but an existing one can be registered again.
 async fn refuse_new(
     client: &Client,
     candidates: &[SchemaRegister],

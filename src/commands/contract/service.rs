@@ -10,7 +10,8 @@ use qwerq_http::proto_text::RpcContract;
 
 use crate::failure::Failure;
 
-/// The contracts of a service's rpcs, and a warning about those that stream and have none.
+/// Returns the contracts of a service's rpcs, and a warning about streaming rpcs, which get no
+/// contract.
 pub(crate) fn contracts(
     compiled: &Compiled,
     service: &str,

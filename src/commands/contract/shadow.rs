@@ -12,7 +12,7 @@ use crate::broker;
 use crate::failure::Failure;
 use crate::output::Output;
 
-/// Messages that are asked for at once.
+/// Messages per request.
 const PAGE: u32 = 500;
 
 /// The result of checking stored messages against a candidate.
@@ -21,7 +21,7 @@ pub(super) struct Shadow {
     has_rules: bool,
 }
 
-/// The messages of one queue.
+/// The results for one queue.
 struct Checked {
     queue: String,
     messages: u64,
@@ -37,8 +37,8 @@ struct Refused {
     violation: Violation,
 }
 
-/// Checks the newest `last` messages of the queue and of its dead letter queue. `enforces`: the
-/// queue refuses what breaks a value rule.
+/// Checks the newest `last` messages of the queue and of its dead letter queue. With `enforces`, a
+/// message that breaks a value rule counts as refused.
 pub(super) async fn run(
     client: &Client,
     candidate: &SchemaRegister,
@@ -60,7 +60,7 @@ pub(super) async fn run(
     Ok(Shadow { queues, has_rules: contract.value_rules().count() > 0 })
 }
 
-/// `None`: there is no such queue.
+/// Checks one queue. Returns `None` if it does not exist.
 async fn check(
     client: &Client,
     contract: &Contract,
@@ -84,7 +84,7 @@ async fn check(
         let Some(newest) = messages.last().map(|message| message.seq) else { break };
         for message in messages.iter().filter(|message| message.seq < info.next_seq) {
             checked.messages += 1;
-            // `now` is when the message arrived.
+            // Evaluate the rules' `now` as the time that the message was published.
             let Err(violation) = contract.validate_with_rules(
                 &message.payload,
                 unknown,
@@ -103,8 +103,8 @@ async fn check(
     Ok(Some(checked))
 }
 
-/// The position of the first of the newest `last` messages; there may be gaps between them, so it
-/// is looked for further and further back.
+/// Returns the position of the oldest of the newest `last` messages. Positions may have gaps, so
+/// the search range grows until it has enough.
 async fn newest(
     client: &Client,
     queue: &str,

@@ -1,4 +1,4 @@
-//! `contract validate`: would the queue accept this message?
+//! `contract validate`: checks whether a queue would accept a message.
 //!
 //! Runs the broker's validator locally, with the queue's current contract and options. Nothing is
 //! published.
@@ -67,7 +67,7 @@ pub(super) async fn run(args: ValidateArgs) -> Result<(), Failure> {
     let version = &schema.version;
     let contract = restore(&schema)?;
 
-    // The value rules of the active version hold for the publishers of every version.
+    // The active version's value rules apply to publishers of every version.
     let active = if version.active {
         None
     } else {

@@ -1,4 +1,4 @@
-//! How a version of a contract is shown.
+//! Prints contract versions.
 
 use qwerq::SchemaVersion;
 use qwerq_contracts::Answer;
@@ -21,7 +21,7 @@ pub(super) fn print(versions: &[SchemaVersion], json: bool) -> Result<(), Failur
     output.flush()
 }
 
-/// The owner and the token have a column only if a version has one.
+/// Builds the table. It has OWNER and TOKEN columns only if some version has such a value.
 fn version_table(versions: &[SchemaVersion]) -> Table {
     let has_owners = versions.iter().any(|version| !version.owner.is_empty());
     let has_tokens = versions.iter().any(|version| !version.token.is_empty());

@@ -11,7 +11,7 @@ use crate::input::time;
 use crate::output::search::SearchReport;
 use crate::output::{self, Output, progress, with_field};
 
-/// Kinds that people are shown.
+/// Maximum number of error kinds in the text output.
 const SHOWN_MAX: usize = 20;
 
 pub(super) async fn run(
@@ -58,7 +58,7 @@ pub(super) async fn run(
     output.flush()
 }
 
-/// `212 x partner answered 502, 15:59 to 17:54 UTC`.
+/// Formats a kind of error, such as `212 x partner answered 502, 15:59 to 17:54 UTC`.
 fn sentence(kind: &DeadLetterKind) -> String {
     let error = if kind.error.is_empty() { "(no error)" } else { &kind.error };
     let first = time::to_the_minute(kind.first_ms);

@@ -19,7 +19,7 @@ use crate::input::{filter, setting, time};
 use crate::output::search::SearchReport;
 use crate::output::{self, Output};
 
-/// Dead letters of one request.
+/// Dead letters per request.
 const PAGE: u64 = 256;
 
 /// Why a message becomes a dead letter.
@@ -82,7 +82,7 @@ impl ChoiceArgs {
         }
     }
 
-    /// The queue that the dead letters come from; naming its dead letter queue means the same.
+    /// Returns the source queue. Naming `QUEUE.dlq` is the same as naming `QUEUE`.
     pub(super) fn queue(&self) -> &str {
         self.target.queue.strip_suffix(DLQ_SUFFIX).unwrap_or(&self.target.queue)
     }
@@ -96,7 +96,7 @@ impl ChoiceArgs {
         }
     }
 
-    /// The name by which the broker finds the dead letters.
+    /// Returns the queue name to send to the broker.
     fn meant(&self) -> &str {
         if self.means_own { &self.target.queue } else { self.queue() }
     }
@@ -105,8 +105,8 @@ impl ChoiceArgs {
         format!("{}{DLQ_SUFFIX}", self.queue())
     }
 
-    /// The queue in which the broker looks first: the one that the option `dead_letter_queue`
-    /// names, or else `QUEUE.dlq`.
+    /// Returns the queue that the broker searches first: the one in the option `dead_letter_queue`,
+    /// or else `QUEUE.dlq`.
     async fn holder(&self, client: &Client) -> String {
         let options = client
             .queue_info(self.meant())
@@ -120,8 +120,8 @@ impl ChoiceArgs {
         }
     }
 
-    /// How many dead letters `QUEUE.dlq` holds, if the command is for a named dead letter queue and
-    /// there are any.
+    /// Returns how many dead letters remain in `QUEUE.dlq`, if the command targets a configured
+    /// dead letter queue and any remain.
     pub(super) async fn kept_in_own_dlq(&self, client: &Client) -> Option<u64> {
         let own = self.dead_letter_queue();
         if self.holder(client).await == own {
@@ -142,7 +142,7 @@ impl ChoiceArgs {
         }
     }
 
-    /// The dead letters of `filter`, narrowed by the flags that a filter has no field for.
+    /// Selects the dead letters that match `filter`, `--error` and `--where`.
     pub(super) fn select<'a>(
         &'a self,
         client: &'a Client,
@@ -186,8 +186,7 @@ impl ChoiceArgs {
         std::iter::once(self.meant().to_owned()).chain(given).collect()
     }
 
-    /// Tells a user who has found nothing, and has named a dead letter queue, how to reach what it
-    /// holds.
+    /// After an empty result, prints a hint if the named queue holds other queues' dead letters.
     pub(super) async fn note_source(&self, client: &Client, verb: &str) {
         let queue = self.queue();
         let first = client.peek(queue, 0, 1).await.unwrap_or_default();
@@ -212,13 +211,13 @@ impl ChoiceArgs {
     }
 }
 
-/// The chosen dead letters, oldest first.
+/// A paginated reader of the selected dead letters, oldest first.
 pub(crate) struct DeadLetters<'a> {
     choice: &'a ChoiceArgs,
-    /// Where the next page begins, if there may be one.
+    /// The position at which the next page starts, or `None` after the last page.
     from_seq: Option<u64>,
     left: u64,
-    /// The queue in which the broker looks first, once it is known.
+    /// The queue that the broker searches first, once it is known.
     holder: Option<String>,
     report: SearchReport,
 }
@@ -239,7 +238,7 @@ impl<'a> DeadLetters<'a> {
         self.report.print(output, lines)
     }
 
-    /// The next of them; none when there are no more. A page may be empty.
+    /// Fetches the next page, or returns `None` at the end. A page may be empty.
     pub(crate) async fn next_page(
         &mut self,
         client: &Client,

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::output::message_json::on_wire;
 use crate::output::table::{Table, Way};
 
-/// Characters of an error that a row shows.
+/// Maximum characters of an error in a table row.
 const ERROR_CHARS: usize = 60;
 
 /// A dead letter, and the queue that stores it.
@@ -18,14 +18,14 @@ pub(crate) struct DeadLetter {
 }
 
 impl DeadLetter {
-    /// Its object without the payload.
+    /// Returns the dead letter's JSON object, without the payload.
     pub(crate) fn letter(&self) -> Letter {
         Message::head(&self.queue, &on_wire(&self.message)).into()
     }
 }
 
-/// A table of these rows. It has the columns LANE and PRIORITY only if a row has something other
-/// than the default there.
+/// Builds a table of these rows. It has LANE and PRIORITY columns only if some row has a
+/// non-default value.
 pub(crate) fn table(rows: Vec<Vec<String>>) -> Table {
     let columns = [
         ">POSITION",
@@ -47,7 +47,7 @@ pub(crate) fn table(rows: Vec<Vec<String>>) -> Table {
     let shown: Vec<usize> = (0..columns.len()).filter(|at| !is_unused(*at)).collect();
     let head: Vec<&str> = shown.iter().map(|at| columns[*at]).collect();
 
-    // The id is what `--id` takes.
+    // Never truncate the id, because users copy it into `--id`.
     let mut ways = vec![
         ("ERROR", Way::KeepStart(20)),
         ("FAILED AT", Way::Out),
@@ -80,7 +80,7 @@ pub(crate) fn row(letter: Letter) -> Vec<String> {
     ]
 }
 
-/// A dead letter for programs. Unlike REST, it always has `lane`, `priority` and `delay_key`.
+/// Returns a dead letter as JSON. Unlike in REST, it always has `lane`, `priority` and `delay_key`.
 pub(crate) fn json(letter: &Letter) -> Value {
     let mut object = json!(letter);
     object["lane"] = json!(letter.message.lane);
@@ -89,7 +89,7 @@ pub(crate) fn json(letter: &Letter) -> Value {
     object
 }
 
-/// One line that fits a terminal; `--json` has the rest.
+/// Truncates an error to one short line. `--json` has the full text.
 fn shortened(text: &str) -> String {
     let printable = |c: char| if c.is_control() { ' ' } else { c };
     let mut chars = text.chars().map(printable);

@@ -80,7 +80,7 @@ fn redriven_words(done: &Redriven, queue: &str, to: &RedriveTo) -> String {
     format!("redrove {} {noun} of {queue} to {place}", done.redriven)
 }
 
-/// Dead letters that stay make the command fail, with what keeps the first of them.
+/// Fails if any dead letters were refused, with the first refusal as context.
 fn refused(done: &Redriven, queue: &str) -> Result<(), Failure> {
     if done.refused == 0 {
         return Ok(());

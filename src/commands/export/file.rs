@@ -21,7 +21,7 @@ use crate::input::queue_option::flags;
 use crate::input::setting::Setting;
 use crate::output::keys::{self, Keys};
 
-/// The text, and a sentence for each thing that it leaves out.
+/// Returns the file's text, and a note for each setting that it omits.
 pub(super) fn text(
     queues: &BTreeMap<String, Setup>,
     contracts: &BTreeMap<String, Schema>,
@@ -53,7 +53,7 @@ pub(super) fn text(
     (file.text, file.notes)
 }
 
-/// A table of the file. It begins with the name.
+/// Renders a table, with `name` as its first key.
 pub(super) fn table(header: &str, name: &str, keys: Keys) -> String {
     let lines = keys.iter().map(|(key, value)| format!("{key} = {}\n", keys::written(value)));
     format!("[[{header}]]\nname = {}\n{}", keys::written(&name.into()), lines.collect::<String>())
@@ -93,7 +93,7 @@ fn sqs_keys(queue: &Setup) -> Keys {
 fn group_keys(queue: &Setup) -> BTreeMap<String, Keys> {
     let mut groups = BTreeMap::new();
     for (group, own) in queue.groups.iter().filter(|(group, _)| *group != HOLDING_GROUP) {
-        // A field can be called `none`, too.
+        // Add parentheses, because a field can also be named `none`.
         let filter = if own.filter.trim() == NO_FILTER {
             format!("({NO_FILTER})")
         } else {
@@ -227,7 +227,7 @@ impl File {
         let defaults = merged(&QueueOptions::default(), &mode, true).unwrap_or_default();
         let mut keys = match with_defaults {
             true => keys::of_options(options, defaults.retry_backoff_max_ms),
-            // A stream has other defaults, but its mode is none of them.
+            // Compare with a stream's own defaults, but still list its mode.
             false => {
                 changed(options, &QueueOptions { mode: QueueOptions::default().mode, ..defaults })
             }

@@ -1,8 +1,8 @@
-//! `qwer-q export`: writes the qwerq.toml and the .proto files that `apply` would turn into the
-//! queues of a broker.
+//! `qwer-q export`: writes a qwerq.toml and .proto files from which `apply` would recreate a
+//! broker's queues.
 //!
-//! `file` makes the text of qwerq.toml, and `tree` the folder of contracts. Nothing is written
-//! before both are complete.
+//! `file` renders qwerq.toml, and `tree` lays out the folder of contracts. Nothing is written until
+//! both are complete.
 
 mod file;
 mod router;
@@ -98,7 +98,7 @@ pub(crate) fn run(args: &ExportArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The queues, and the active contract of each that has one.
+/// Reads the selected queues, and their active contracts.
 async fn read(
     args: &ExportArgs,
 ) -> Result<(BTreeMap<String, Setup>, BTreeMap<String, Schema>), Failure> {
@@ -121,7 +121,7 @@ async fn read(
             .next_step("`qwer-q queue list` shows the queues that the token can view"));
     }
 
-    // CreateQueue of SQS gives a queue no backoff.
+    // Queues created through SQS have no backoff.
     let is_of_sqs = |queue: &Setup| {
         queue.info.name.ends_with(".fifo") || queue.options.retry_backoff_max_ms == Some(0)
     };
@@ -144,7 +144,7 @@ async fn read(
     Ok((queues, contracts))
 }
 
-/// The files that `apply` would compile in a folder. One that is not there has none.
+/// Returns the files that `apply` would compile in a folder. A missing folder has none.
 fn names_in(folder: &Path) -> Vec<String> {
     let paths = qwerq_codegen::folder::files(folder).unwrap_or_default();
     paths

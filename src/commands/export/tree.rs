@@ -1,5 +1,5 @@
-//! The contracts of many queues as one folder. Queues may have different files of one name, or
-//! different messages of one name.
+//! Lays out the contracts of many queues in one folder. Queues may have different files or messages
+//! with the same name.
 //!
 //! Contracts share one directory where possible; a conflicting contract gets its own. The result is
 //! compiled and must reproduce the broker's fingerprints and predefined rules. If a contract's
@@ -23,40 +23,40 @@ use crate::failure::Failure;
 /// The folder of contracts.
 #[derive(Debug, Default)]
 pub(super) struct Tree {
-    /// By their paths in the folder.
+    /// File contents, by path within the folder.
     pub(super) files: BTreeMap<String, Vec<u8>>,
-    /// The key `proto` of the queues that need one.
+    /// The value of the `proto` key, for the queues that need one.
     pub(super) chosen: BTreeMap<String, String>,
     /// The routers whose services the files reproduce.
     pub(super) routers: Vec<Router>,
     pub(super) notes: Vec<String>,
 }
 
-/// How a contract is written, from the best way to the one that always works.
+/// The form in which a contract is written, from the most readable to the one that always works.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Form {
     /// The text that was registered, with its comments.
     Registered,
-    /// Text that is made from the descriptors.
+    /// Text generated from the descriptors.
     Printed,
     Descriptors,
 }
 
 /// One contract with the queues that have it, or a router with its job types.
 struct Entry<'a> {
-    /// The first one supplies the files.
+    /// The first schema supplies the files.
     schemas: Vec<&'a Schema>,
     router: Option<Router>,
     /// The contracts that its table must compile to.
     expected: Vec<Identity>,
     form: Form,
-    /// Its files as they lie in the folder.
+    /// Its files, with their paths in the folder.
     files: Vec<(String, Vec<u8>)>,
-    /// The folder of its own with a slash, or nothing.
+    /// Its own subfolder with a trailing slash, or empty if it has none.
     prefix: String,
 }
 
-/// `present` has the names of the files that the folder has already.
+/// Lays out the contracts. `present` lists the files that are already in the folder.
 pub(super) fn of(
     contracts: &BTreeMap<String, Schema>,
     routers: Vec<Router>,
@@ -124,8 +124,8 @@ fn router_entry<'a>(
 fn arrange(mut entries: Vec<Entry<'_>>, present: &[String]) -> Result<Tree, Failure> {
     loop {
         lay_out(&mut entries);
-        // The key `proto` is needed only if files define one message in different ways. A file that
-        // is not from this export may do that.
+        // The `proto` key is needed only if files define the same message differently. A file that
+        // was already in the folder might.
         let plain = tree(&entries, false);
         if present.iter().all(|name| plain.files.contains_key(name))
             && check(&plain, &entries).is_ok()
@@ -162,9 +162,9 @@ fn arrange(mut entries: Vec<Entry<'_>>, present: &[String]) -> Result<Tree, Fail
     }
 }
 
-/// Gives each entry its files.
+/// Assigns each entry its files and, if they conflict with others, a subfolder.
 fn lay_out(entries: &mut [Entry<'_>]) {
-    // Some file systems do not tell `A.proto` from `a.proto`.
+    // Compare paths in lower case, because some file systems are case-insensitive.
     let mut taken: BTreeMap<String, (String, Vec<u8>)> = BTreeMap::new();
     for entry in entries {
         let schema = entry.schemas[0];
@@ -221,11 +221,12 @@ impl<'a> Entry<'a> {
         }
     }
 
-    /// The text of its form, or of the next form that it has. `None`: it is written as descriptors.
+    /// Returns the source files in the entry's form, falling back to the next form if needed.
+    /// Returns `None` if it must be written as descriptors.
     fn texts(&mut self) -> Option<Vec<SourceFile>> {
         let schema = self.schemas[0];
-        // The names come from whoever registered the contract. None may lead out of the folder, or
-        // be another kind of file.
+        // The paths come from whoever registered the contract, so they must stay inside the folder
+        // and end in `.proto`.
         let is_safe = |file: &SourceFile| {
             file.path.ends_with(".proto")
                 && Path::new(&file.path)
@@ -273,7 +274,7 @@ impl<'a> Entry<'a> {
     }
 }
 
-/// The files below `prefix`. Their imports of each other follow them.
+/// Moves the files under `prefix`, and rewrites their imports of each other.
 fn moved(files: &[SourceFile], prefix: &str) -> Vec<(String, Vec<u8>)> {
     let paths: BTreeSet<&str> = files.iter().map(|file| file.path.as_str()).collect();
     let text = |text: &str| {

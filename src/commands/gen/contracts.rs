@@ -82,8 +82,8 @@ impl Input {
     }
 }
 
-/// The active contract and the declared groups of every queue that is wanted. `known` has the
-/// groups that an earlier run has seen.
+/// Downloads the active contract and the declared groups of each wanted queue. `known` has the
+/// groups from an earlier run.
 pub(super) async fn of_broker(
     broker: &BrokerArgs,
     wants: impl Fn(&str) -> bool,
@@ -117,7 +117,7 @@ pub(super) async fn of_broker(
     client.close().await?;
     let mut of_broker = Groups::new();
     for (queue, groups) in known {
-        // A queue with a contract exists, so the token may not look at it.
+        // A queue with a contract exists, so if it is not listed, the token may not inspect it.
         if contracts.iter().any(|contract| contract.queue == *queue)
             && !queues.iter().any(|listed| listed.name == *queue)
         {
@@ -129,8 +129,8 @@ pub(super) async fn of_broker(
         }
     }
 
-    // On other queues every consumer creates its group, so their groups come and go, and may be
-    // mistyped.
+    // Only declared groups are stable. On other queues consumers create groups, which may be
+    // temporary or mistyped.
     let declared = queues.into_iter().filter(|queue| {
         queue.options.as_ref().is_some_and(|options| options.groups() == "declared")
     });
@@ -146,9 +146,9 @@ pub(super) async fn of_broker(
     })
 }
 
-/// Loads a directory of .proto files, with all of its types if some output holds them. Version
-/// numbers are those that `known` has for the same content, else 0. With `is_frozen`, the run must
-/// reproduce that lock.
+/// Loads a directory of .proto files. With `all_types`, it includes types that no queue uses.
+/// Version numbers come from `known` if the content matches, and are otherwise 0. With `is_frozen`,
+/// the run must reproduce that lock.
 pub(super) fn of_folder(
     dir: &Path,
     includes: &[PathBuf],
@@ -193,7 +193,7 @@ pub(super) fn of_compiled(folder: Folder, all_types: bool, known: &Lock) -> Resu
             // A broker refuses a new contract with such a file.
             (true, _) => refused.push(diagnostic),
             (false, false) if all_types => refused.push(folder::with_exclude(diagnostic)),
-            // It was accepted before the rule was known here, or nothing needs it.
+            // The file was accepted before this rule existed, or no contract needs it.
             _ => told.push(Diagnostic { severity: Severity::Warning, ..diagnostic }),
         }
     }
@@ -244,7 +244,7 @@ pub(super) fn sorted_fingerprint(contract: &ContractSource) -> Option<[u8; 32]> 
     files.sorted_fingerprint(&contract.message_type, answer(contract)).ok()
 }
 
-/// Links contracts as the registry does. Many may have the same files, which are linked once.
+/// Links contracts as the registry does. Contracts often share files, which are linked only once.
 #[derive(Default)]
 pub(super) struct Linked(BTreeMap<usize, Vec<(Bytes, StoredFiles)>>);
 

@@ -29,7 +29,7 @@ use crate::output::{self, Output};
 /// Everything that a run would write.
 pub(super) struct Emission {
     outputs: Vec<(PathBuf, Generated)>,
-    /// The lock and its folder, where it belongs to the run.
+    /// The lock and its folder, if the run maintains one.
     lock: Option<(PathBuf, Lock)>,
     schema_first: bool,
 }
@@ -116,8 +116,8 @@ impl Emission {
             lock.remember(&name, &generated.members);
             stable.record(&mut lock, &mut generated);
             if request.contracts.is_empty() && request.types.is_none() {
-                // A folder without contracts is one whose contracts were removed; a pattern that
-                // fits nothing is mistyped.
+                // A folder may be empty because its contracts were removed, but a pattern that
+                // matches nothing is probably mistyped.
                 let is_mistake = plan.asks_broker() || !target.queues.is_empty();
                 if is_mistake && has_types(&contracts.before, target, &generated)? {
                     return Err(types_would_go(plan, target));
@@ -140,7 +140,8 @@ impl Emission {
         Ok(Emission { outputs, lock, schema_first: plan.is_schema_first() })
     }
 
-    /// Writes what differs, the lock last: it speaks of code that is there.
+    /// Writes the files that differ. The lock comes last, because it must describe code that
+    /// exists.
     pub(super) fn write(&self, locks: &mut FolderLocks, mut output: Output) -> Result<(), Failure> {
         let mut written = 0;
         let mut removed = 0;
@@ -175,7 +176,7 @@ impl Emission {
         output.flush()
     }
 
-    /// Writes what differs, unless the lock would.
+    /// Writes the files that differ, but fails if the lock would change.
     pub(super) fn write_locked(&self, locks: &mut FolderLocks) -> Result<(), Failure> {
         let stale = self.stale_lock()?;
         if stale.is_empty() {
@@ -186,7 +187,7 @@ impl Emission {
         Err(failure.next_step("run `qwer-q gen` without --locked, and commit the result"))
     }
 
-    /// Fails with the differences between what is there and what would be written.
+    /// Fails with the differences between the existing files and the generated ones.
     pub(super) fn check(&self) -> Result<(), Failure> {
         let mut stale = Vec::new();
         let mut output = Output::stdout();
@@ -230,7 +231,7 @@ impl Emission {
         }))
     }
 
-    /// Shows what would be written and removed, with a diff where something is there.
+    /// Prints which files would be written and removed, with a diff for each existing file.
     pub(super) fn preview(&self) -> Result<(), Failure> {
         let mut output = Output::stdout();
         let mut stale = Vec::new();
@@ -360,7 +361,7 @@ fn request(target: &Target, contracts: &Input, groups: &Groups) -> Result<Reques
     Ok(Request { language: target.language.clone(), contracts: wanted, types })
 }
 
-/// Why the target gets no types.
+/// Describes why the target gets no types.
 fn no_contract(target: &Target) -> String {
     match target.queues.join(", ") {
         all if all.is_empty() => "there is no contract".to_owned(),
@@ -377,21 +378,21 @@ fn untyped(target: &Target) -> String {
     )
 }
 
-/// Whether the target was generated from contracts before: the lock has one for it, or its folder
-/// has files that an untyped client has not.
+/// Returns whether the target was generated from contracts before: the lock has one for it, or its
+/// folder has files that an untyped client lacks.
 fn has_types(before: &Lock, target: &Target, untyped: &Generated) -> Result<bool, Failure> {
     if before.contracts().iter().any(|contract| target.wants(&contract.queue)) {
         return Ok(true);
     }
     let found = untyped.check(&target.out).map_err(|error| Failure::failed(error.to_string()))?;
-    // Files of the runtime come and go with versions of qwer-q.
+    // Ignore runtime files, which vary between versions of qwer-q.
     Ok(found
         .iter()
         .any(|stale| matches!(stale, Stale::Leftover(path) if !path.starts_with("qwerq"))))
 }
 
-/// Few wish to have no types any more: a pattern that fits nothing is mistyped, and a broker
-/// without contracts is the wrong one, or has lost its directory.
+/// Returns the error for a run that would remove all of a client's types. That is rarely intended:
+/// either a pattern is mistyped, or the broker is the wrong one or has lost its data.
 fn types_would_go(plan: &Plan, target: &Target) -> Failure {
     let out = target.out.display();
     let failure = Failure::failed(format!(

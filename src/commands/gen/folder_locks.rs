@@ -14,7 +14,7 @@ use crate::output;
 /// The maximum wait for one folder. Whatever holds it for longer is not an ordinary run.
 const WAIT_MAX: Duration = Duration::from_secs(300);
 
-/// The wait after which the user is told about it.
+/// How long to wait before printing a note.
 const SILENT_WAIT_MAX: Duration = Duration::from_secs(5);
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);

@@ -12,7 +12,7 @@ pub(crate) fn git(folder: &Path, args: &[&str]) -> Result<String, String> {
 /// Like [`git`], but with an input, and returns the raw output.
 pub(crate) fn run(folder: &Path, args: &[&str], stdin: Stdio) -> Result<Vec<u8>, String> {
     let mut command = Command::new("git");
-    // In a hook, git names its folder relative to where the hook runs.
+    // In a git hook, these variables are relative to the hook's working directory.
     command
         .args(args)
         .current_dir(folder)

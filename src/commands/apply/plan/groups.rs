@@ -218,8 +218,8 @@ impl Planner<'_> {
                 );
             }
             Some(Ok(filter)) => {
-                // The broker refuses this for an old filter. The stored messages would seem not to
-                // match, and the group would lose them.
+                // The broker makes this check only for existing filters. Without it here, the
+                // stored messages would appear not to match, and the group would lose them.
                 if let Some(why) = self
                     .why_broken(expression)
                     .filter(|_| self.found.is_some_and(|found| found.info.depth > 0))
@@ -236,7 +236,7 @@ impl Planner<'_> {
         Vec::new()
     }
 
-    /// Why the broker would refuse the new contract because of a filter.
+    /// Returns why the broker would refuse the new contract because of this filter, if it would.
     fn why_broken(&self, expression: &str) -> Option<String> {
         let typed =
             self.contract.as_ref().filter(|_| self.has_new_contract && !expression.is_empty())?;
@@ -248,7 +248,7 @@ impl Planner<'_> {
             .map(|error| error.message)
     }
 
-    /// Checks a filter that the file does not name.
+    /// Checks a filter that is on the broker but not in the file.
     fn check_kept_filter(&mut self, queue: &str, name: &str, group: &Group, otherwise: &str) {
         if let Some(why) = self.why_broken(&group.filter) {
             let what = format!(
@@ -260,8 +260,8 @@ impl Planner<'_> {
         }
     }
 
-    /// Takes an old filter away before a contract that breaks it. Returns what the user should know
-    /// about that.
+    /// Plans to replace or remove an old filter before registering a contract that breaks it.
+    /// Returns a note for the user, if one is needed.
     fn clear_filter(
         &mut self,
         wanted: &wanted::Group,
@@ -276,7 +276,7 @@ impl Planner<'_> {
             .is_some_and(|typed| typed.contract.filter(&new.value).is_ok());
 
         // The new filter must not drop a message before a new group exists, or before another
-        // filter takes it.
+        // changed filter selects it.
         let stays = |group: &wanted::Group| {
             let found = self.found.and_then(|found| found.groups.get(&group.name));
             found.is_some_and(|found| {
@@ -324,9 +324,11 @@ impl Planner<'_> {
         }
     }
 
-    /// A queue without groups keeps all messages, and a queue with groups removes what these have
-    /// settled. So the first of several new groups could make the others miss messages. A group
-    /// without consumers keeps them meanwhile.
+    /// Plans a temporary holding group if several groups are created on a queue that has none.
+    ///
+    /// A queue without groups keeps all messages, but a queue with groups removes those that its
+    /// groups have settled. The first new group could therefore make the others miss messages. The
+    /// holding group has no consumers, so it retains them meanwhile.
     fn hold_messages(&mut self, found: &BTreeMap<String, Group>) {
         let groups = &self.wanted.groups;
         let settles_alone = |group: &wanted::Group| group.filter.is_some() || group.from.is_some();
@@ -334,8 +336,8 @@ impl Planner<'_> {
             matches!(group.from, None | Some((StartAt::Beginning | StartAt::Offset(0), _)))
         };
 
-        // The deletion of a group removes the messages that all other groups have skipped, so one
-        // of these must begin at the oldest.
+        // Deleting the holding group removes the messages that all other groups have skipped, so
+        // one of them must start at the oldest message.
         let is_at_risk = (self.found.is_some() || groups.iter().any(settles_alone))
             && groups.iter().any(starts_at_oldest);
         if found.contains_key(HOLDING_GROUP) {

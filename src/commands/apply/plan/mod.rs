@@ -1,5 +1,5 @@
-//! Compares one queue of the file with the broker: what differs, the steps that change it, and what
-//! the broker would refuse.
+//! Compares one declared queue with the broker. The plan holds the differences, the steps that
+//! resolve them, and the errors that the broker would report.
 //!
 //! Planning is read-only. Each submodule validates its settings against the final options and
 //! contract, and plans any steps that must precede the contract change.
@@ -50,8 +50,7 @@ pub(super) enum Kind {
     Contract,
     Group,
     Schedule,
-    /// The filter of a group. It is listed only if the file does not name it, and so are the next
-    /// two.
+    /// A group's filter. This kind and the next two are used only for undeclared settings.
     Filter,
     /// An option of the queue or of a group, or an attribute or tag of SQS.
     Option,
@@ -63,11 +62,11 @@ pub(super) enum Kind {
 pub(super) enum Action {
     Create,
     Update,
-    /// A schedule that `--prune` removes, or the group that an interrupted run has left.
+    /// Deletes a schedule because of `--prune`, or the holding group left by an interrupted run.
     Delete,
 }
 
-/// One key before and after.
+/// The old and new value of one key.
 #[derive(Debug, Clone)]
 pub(super) struct Difference {
     pub(super) key: String,
@@ -80,11 +79,11 @@ pub(super) struct Difference {
 pub(super) struct Change {
     pub(super) action: Action,
     pub(super) kind: Kind,
-    /// The name of the group or schedule; else empty.
+    /// The name of the group or schedule. Empty for other kinds.
     pub(super) name: String,
     pub(super) place: Place,
     pub(super) values: Vec<Difference>,
-    /// How each .proto file differs, as `diff -u` shows it.
+    /// A unified diff for each changed .proto file.
     pub(super) diffs: Vec<String>,
     pub(super) findings: Vec<SchemaFinding>,
     pub(super) notes: Vec<String>,
@@ -108,7 +107,7 @@ impl Change {
     }
 }
 
-/// The keys whose values differ.
+/// Returns the keys whose values differ.
 fn differences(before: &[(String, Value)], after: &[(String, Value)]) -> Vec<Difference> {
     let find = |keys: &[(String, Value)], key: &str| {
         keys.iter().find(|(other, _)| other == key).map(|(_, value)| value.clone())
@@ -135,7 +134,7 @@ pub(super) enum Loss {
 pub(super) struct Plan {
     pub(super) queue: String,
     pub(super) changes: Vec<Change>,
-    /// In their order.
+    /// The steps, in execution order.
     pub(super) steps: Vec<(Phase, Step)>,
     /// Settings that are not in the file and are left unchanged.
     pub(super) undeclared: Vec<Undeclared>,
@@ -145,17 +144,17 @@ pub(super) struct Plan {
     pub(super) is_job: bool,
     /// Whether its contract keeps its version but gets new files.
     pub(super) refreshes_files: bool,
-    /// Whether `approve_break` lets its new contract break the rule.
+    /// Whether `approve_break` allows its new contract to break the compatibility rule.
     pub(super) is_break_approved: bool,
-    /// What the user should know, although the run goes on.
+    /// Warnings, which do not stop the run.
     pub(super) warnings: Vec<(Place, String)>,
     /// The queue's final state, for validating dead letter queues.
     pub(super) link: Link,
-    /// How many bytes the messages of its schedules have afterwards.
+    /// Total size of its schedules' messages after the run.
     pub(super) schedule_bytes: usize,
-    /// A sentence for each change that takes stored messages from the queue or a group.
+    /// A description of each change that removes stored messages from the queue or a group.
     pub(super) losses: Vec<(Loss, String)>,
-    /// The active version and the older one that replaces it.
+    /// For a rollback, the active version and the older version that replaces it.
     pub(super) rolls_back: Option<(u32, u32)>,
     /// The queue's final options.
     pub(super) options: QueueOptions,
@@ -180,31 +179,31 @@ pub(super) struct Run<'a> {
     pub(super) take_over: TakeOver<'a>,
     /// A dry run needs only the `look` permission.
     pub(super) is_dry: bool,
-    /// It resets or removes what the file does not name.
+    /// Whether to reset or remove settings that the file does not declare.
     pub(super) prunes: bool,
 }
 
-/// One queue while it is planned.
+/// The planning state of one queue.
 struct Planner<'a> {
     wanted: &'a wanted::Queue,
-    /// `None`: the queue is new.
+    /// The queue on the broker, or `None` if it is new.
     found: Option<&'a Setup>,
-    /// The filters of its dead letter queue use its contract, too.
+    /// The queue's `.dlq` queue, whose filters also depend on the contract.
     dead_letters: Option<&'a Setup>,
-    /// The options now; of a new queue the defaults.
+    /// The current options, or the defaults for a new queue.
     options_before: QueueOptions,
     options: QueueOptions,
-    /// The contract now, and afterwards. They are compiled only if something depends on them.
+    /// The contract before and after the run. They are compiled only if needed.
     contract_before: Option<Rc<Typed>>,
     contract: Option<Rc<Typed>>,
     has_new_contract: bool,
-    /// `--force` names it, or the file approves its new contract.
+    /// Whether `--force` names the queue, or the file approves its new contract.
     is_forced: bool,
-    /// `--take-over` names it.
+    /// Whether `--take-over` names the queue.
     is_taken_over: bool,
-    /// The file changes only its own groups on another team's queue.
+    /// Whether the queue is another team's, so that the file changes only its own groups on it.
     is_guest: bool,
-    /// The queue has never held a message, and the broker can change its mode.
+    /// Whether the mode may change: the queue has never held a message, and the broker supports it.
     may_change_mode: bool,
     /// Whether the settings of the queue itself are pruned.
     prunes: bool,
@@ -278,7 +277,8 @@ impl Run<'_> {
 
     async fn fill(&self, planner: &mut Planner<'_>, broker: &Found) -> Result<(), qwerq::Error> {
         let queue = &planner.wanted.name;
-        // The list of queues leaves out those that the token may not look at.
+        // The queue listing omits queues that the token may not inspect, so check this one
+        // directly.
         if planner.found.is_none()
             && let Some(client) = self.broker.client()
             && let Err(error) = client.queue_info(queue).await
@@ -306,7 +306,7 @@ impl Run<'_> {
             planner.count_losses(client).await;
         }
 
-        // Only a broker from version 0.1.1 on gives its defaults.
+        // Only brokers of version 0.1.1 or later report their defaults.
         if broker.defaults.is_some() {
             planner.change_groups_together();
         }
@@ -336,7 +336,7 @@ impl Planner<'_> {
         self.plan.warnings.push((place.clone(), warning));
     }
 
-    /// Where the file names the contract, or else the queue.
+    /// Returns the location of the contract in the file, or else that of the queue.
     fn place_of_contract(&self) -> Place {
         self.wanted.contract.as_ref().map_or(&self.wanted.place, |contract| &contract.place).clone()
     }

@@ -1,5 +1,5 @@
-//! The options of a queue. Most are set before the contract; those that name a field, enforced
-//! value rules and `groups = "declared"` come after it. The dead letter queue comes last.
+//! Plans a queue's options. Most are set before the contract. Options that name a field, enforced
+//! value rules and `groups = "declared"` are set after it, and the dead letter queue is set last.
 
 use std::time::SystemTime;
 
@@ -17,7 +17,7 @@ use crate::output::keys;
 /// An option that names a field of the contract.
 struct FieldOption {
     key: &'static str,
-    /// Stands between "the queue" and the field.
+    /// The words between "the queue" and the field name in an error message.
     purpose: &'static str,
     path: fn(&QueueOptions) -> &str,
     on_wire: fn(&mut wire::QueueOptions) -> &mut Option<String>,
@@ -38,7 +38,7 @@ const FIELD_OPTIONS: [FieldOption; 2] = [
     },
 ];
 
-/// The fields of `all` that `pattern` has.
+/// Returns the fields of `all` that are set in `pattern`.
 pub(super) fn part(all: &wire::QueueOptions, pattern: &wire::QueueOptions) -> wire::QueueOptions {
     let mut all = all.clone();
     let mut part = wire::QueueOptions::default();
@@ -48,7 +48,7 @@ pub(super) fn part(all: &wire::QueueOptions, pattern: &wire::QueueOptions) -> wi
     part
 }
 
-/// Sets the fields that `from` has.
+/// Copies the fields that are set in `from`.
 pub(super) fn overlay(to: &mut wire::QueueOptions, from: &wire::QueueOptions) {
     let mut from = from.clone();
     for option in QUEUE_OPTIONS {
@@ -61,12 +61,13 @@ pub(in crate::commands::apply) fn on_wire(options: &QueueOptions) -> wire::Queue
 }
 
 impl Planner<'_> {
-    /// Finds the final options with the broker's own code. Returns those that must be sent, as the
-    /// broker writes them.
+    /// Computes the final options with the broker's own code. Returns the changed ones, in the
+    /// broker's normalized form.
     pub(super) fn merge_options(&mut self) -> wire::QueueOptions {
         let defaults = QueueOptions::default();
         let now = self.found.map(|found| &found.options);
-        // A newer broker may have a word that is unknown here. The other options still count.
+        // A newer broker may report a value that this version does not know. Merge the options one
+        // by one, so that the others still apply.
         for (option, _) in now.map(given).unwrap_or_default() {
             let mut one = wire::QueueOptions::default();
             option.transfer(&mut now.cloned().unwrap_or_default(), &mut one);
@@ -94,7 +95,7 @@ impl Planner<'_> {
             match now.map(|now| part(now, &value)) {
                 Some(before) if before == value => continue,
                 Some(before) if before == wire::QueueOptions::default() => {
-                    // An older broker always behaves like the default.
+                    // An older broker that lacks the option behaves as if it had the default value.
                     if value != part(&on_wire(&defaults), &value) {
                         let what = format!("the broker is too old for `{}`", option.key());
                         self.plan.mistakes.note(
@@ -180,7 +181,7 @@ impl Planner<'_> {
         self.plan.losses.extend(erased.into_iter().map(|note| (Loss::Records, note)));
         self.plan.changes.push(change);
 
-        // Schedules must keep the rules before the queue enforces them.
+        // Schedules must satisfy the value rules before the queue enforces them.
         let rules = changes.rules.take_if(|_| self.options.rules == Rules::Enforce);
         // A consumer that starts before its group exists would be refused, and would not try again.
         let groups = changes.groups.take_if(|_| self.options.groups == Groups::Declared);
@@ -201,8 +202,8 @@ impl Planner<'_> {
         }
     }
 
-    /// Takes a field out of `change` if only the new contract has it. Until then the queue names
-    /// none, if that contract lacks the old one.
+    /// Moves a field option out of `change` and returns it, if only the new contract has that
+    /// field. If the new contract lacks the old field, `change` clears the option in the meantime.
     fn field_after_contract(
         &self,
         option: &FieldOption,

@@ -1,7 +1,7 @@
 //! Records the file's `owner` on the queues and groups that it declares, and keeps the run from
 //! changing those of other owners.
 //!
-//! This runs last, because it judges the changes that the other modules have planned.
+//! This runs last, because it checks the changes that the other modules have planned.
 
 use qwerq::Client;
 use qwerq_codegen::config::matches;
@@ -67,7 +67,7 @@ pub(super) fn is_another_owner(stored: &str, of_file: Option<&str>) -> bool {
     !stored.is_empty() && of_file != Some(stored)
 }
 
-/// Describes a change that a file without `owner` makes to something owned.
+/// Returns the warning for a file without `owner` that changes an owned queue or group.
 pub(super) fn keyless_warning(subject: &str, owner: &str) -> String {
     format!(
         "this changes {subject}, which `{owner}` owns; if that is this team, add `owner = \
@@ -79,9 +79,10 @@ pub(super) fn keyless_warning(subject: &str, owner: &str) -> String {
 struct Subject<'a> {
     group: Option<&'a str>,
     place: &'a Place,
-    /// Its owner now, which is empty if it has none. `None`: it does not exist yet.
+    /// The current owner, or an empty string if it has none. `None` if the subject does not exist
+    /// yet.
     owner: Option<&'a str>,
-    /// The file lists the group for its consumers, who may claim it.
+    /// Whether the file only lists the group for its consumers, who may claim it.
     is_only_listed: bool,
 }
 
@@ -143,7 +144,7 @@ impl Planner<'_> {
         let handle = router.unwrap_or(queue);
 
         match &self.wanted.owner {
-            // Naming a group changes nothing, and lets `gen` know of it.
+            // Merely naming a group changes nothing, and makes it known to `gen`.
             Some(_) if subject.group.is_some() && !is_changed => {}
             Some(ours) => {
                 if subject.group.is_none() {

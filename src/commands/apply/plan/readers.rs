@@ -1,5 +1,5 @@
-//! The checks of a contract that go beyond its compatibility rule: `protect_readers`, and a rule
-//! that was switched off and forgotten.
+//! Contract checks beyond the compatibility rule: `protect_readers`, and a rule that was switched
+//! off and forgotten.
 
 use std::collections::BTreeSet;
 

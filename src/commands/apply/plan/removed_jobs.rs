@@ -14,7 +14,7 @@ use crate::commands::apply::wanted;
 /// The work that remains in the queue of a removed rpc.
 #[derive(Debug)]
 pub(in crate::commands::apply) struct Leftover {
-    /// The router's table.
+    /// The location of the router's table in the file.
     pub(in crate::commands::apply) place: Place,
     /// Unfinished jobs, including delayed and running ones.
     pub(in crate::commands::apply) waiting: u64,
@@ -101,7 +101,7 @@ pub(in crate::commands::apply) fn plan<'a>(
     attached
 }
 
-/// Returns the table of the declared router that no longer has this queue's rpc.
+/// Returns the location of the declared router that no longer has this queue's rpc.
 fn former_router<'a>(
     queues: &'a [wanted::Queue],
     found: &Found,

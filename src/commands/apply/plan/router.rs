@@ -26,7 +26,8 @@ impl Planner<'_> {
                 }
                 self.plan.join_router(&contract.place, before, service);
             }
-            // The compatibility rules allow a new reply type, but a responder takes no stored jobs.
+            // The compatibility rules allow adding a reply type, but a responder does not consume
+            // stored jobs.
             (Some(_), None) if is_call && self.has_new_contract && !self.is_forced => {
                 let queue = &self.wanted.name;
                 self.plan.mistakes.note(

@@ -1,5 +1,5 @@
-//! The schedules of a queue. An update keeps a schedule's pause, and its next time unless its times
-//! change.
+//! Plans a queue's schedules. An update keeps a schedule's pause, and also its next run time unless
+//! its timing changes.
 
 use std::collections::BTreeMap;
 
@@ -99,8 +99,8 @@ impl Planner<'_> {
         let mut values =
             differences(&keys::of_schedule(&before, json), &keys::of_schedule(&set, json));
 
-        // A plan ends up in the log of CI, and a message that is not from the repository may hold a
-        // secret.
+        // Redact the old values. Plans end up in CI logs, and a message that did not come from the
+        // repository may contain a secret.
         for value in values.iter_mut().filter(|value| value.before.is_some()) {
             match value.key.as_str() {
                 "body" | "hex" => {
@@ -155,8 +155,8 @@ impl Planner<'_> {
         self.plan.changes.push(change);
     }
 
-    /// `before` with the keys of the file, as the broker would store it. The error belongs to the
-    /// first key that the broker refuses.
+    /// Returns `before` with the file's keys applied, as the broker would store it. An error is
+    /// located at the first key that the broker would refuse.
     fn with_keys(
         &self,
         before: &wire::ScheduleSet,
@@ -213,7 +213,7 @@ impl Planner<'_> {
         a.len() == b.len() && value(a).is_some_and(|a| Some(a) == value(b))
     }
 
-    /// Checks that the queue takes the message afterwards.
+    /// Checks that the queue would accept the schedule's message after the run.
     fn check_message(
         &self,
         wanted: &wanted::Schedule,
@@ -275,7 +275,7 @@ impl Planner<'_> {
         Ok(())
     }
 
-    /// Why a contract refuses a payload.
+    /// Returns why the contract refuses a payload, if it does.
     fn violation(&self, typed: &Typed, payload: &[u8], rules: Rules) -> Option<String> {
         let checked = match rules {
             Rules::Enforce => typed.contract.validate_with_rules(

@@ -1,4 +1,4 @@
-//! The attributes and tags of SQS. They are labels of the queue, and `qwerq_sqs::declared` has
+//! Plans SQS attributes and tags. They are stored as queue labels, and `qwerq_sqs::declared` has
 //! their rules.
 
 use qwerq_core::options::Labels;
@@ -33,7 +33,7 @@ impl Planner<'_> {
             None => return,
         };
 
-        // A new option can end an attribute.
+        // A changed option can invalidate an attribute.
         let kept = if self.prunes { Declared::default() } else { Declared::of(stored, &options) };
         declared.attributes = kept.attributes.into_iter().chain(declared.attributes).collect();
         declared.tags = kept.tags.into_iter().chain(declared.tags).collect();

@@ -19,15 +19,15 @@ use crate::broker::setup::{Group, HOLDING_GROUP, Setup};
 use crate::commands::apply::wanted::{self, Given, GivenOption, ScheduleKey};
 use crate::output::keys;
 
-/// One thing that stays.
+/// A setting that is not in the file and is left unchanged.
 #[derive(Debug, Clone)]
 pub(in crate::commands::apply) struct Undeclared {
     pub(in crate::commands::apply) kind: Kind,
-    /// The name of its group or schedule; else empty.
+    /// The name of its group or schedule. Empty for a setting of the queue.
     pub(in crate::commands::apply) name: String,
     /// Its key, and its value unless that may be a secret.
     pub(in crate::commands::apply) key: Option<(String, Option<Value>)>,
-    /// `--prune` leaves it, because its default could delete messages.
+    /// Whether `--prune` skips it, because its default could delete messages.
     pub(in crate::commands::apply) guards_messages: bool,
 }
 
@@ -46,17 +46,20 @@ impl Undeclared {
     }
 }
 
-/// What the run resets.
+/// The flags that decide which settings the run resets.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Pruning {
-    /// `--prune` is set.
+    /// Whether `--prune` is set.
     pub(super) is_on: bool,
-    /// `--take-over` names the queue, so the groups of other owners are pruned too.
+    /// Whether `--take-over` names the queue, in which case other owners' groups are pruned too.
     pub(super) is_taken_over: bool,
 }
 
-/// Lists what stays. When pruning, `wanted` gets the defaults of the rest. `defaults` are those of
-/// the broker, if it has given them. For a guest, only the declared groups count.
+/// Returns the undeclared settings that are left unchanged. When pruning, adds defaults for the
+/// others to `wanted`.
+///
+/// `defaults` are the broker's, if it reported them. For a guest, only the declared groups are
+/// considered.
 pub(super) fn find(
     wanted: &mut wanted::Queue,
     found: &Setup,
@@ -100,7 +103,7 @@ pub(super) fn find(
 }
 
 impl Planner<'_> {
-    /// Warns if `--prune` spares the settings of a queue that may be the file's own after all.
+    /// Warns if `--prune` skips the settings of a queue that may in fact belong to this file.
     pub(super) fn warn_of_spared_settings(&mut self, defaults: Option<&wire::QueueOptions>) {
         let wanted = self.wanted;
         let Some(found) = self.found else { return };
@@ -121,7 +124,8 @@ impl Planner<'_> {
     }
 }
 
-/// The options that `all` has and the file does not name, each with its fields of `all`.
+/// Returns the options that are set in `all` but not named in the file, each with its fields from
+/// `all`.
 pub(super) fn unnamed(
     named: &[GivenOption],
     all: &wire::QueueOptions,
@@ -137,7 +141,7 @@ pub(super) fn unnamed(
         .collect()
 }
 
-/// The fields of `all` that the key of an option sets.
+/// Returns the fields of `all` that an option's key sets.
 pub(super) fn fields(option: &QueueOption, all: &wire::QueueOptions) -> wire::QueueOptions {
     let retry_backoff_max_ms =
         all.retry_backoff_max_ms.filter(|_| option.kind == ValueKind::Backoff);
@@ -183,7 +187,7 @@ fn options(
     stay
 }
 
-/// The options of a new queue of this mode.
+/// Returns the options that a new queue of this mode would have.
 pub(super) fn defaults_for(
     found: &Setup,
     mode: &str,
@@ -199,8 +203,8 @@ pub(super) fn defaults_for(
     on_wire(&of_queues.and_then(|defaults| merged(&defaults, &mode, true)).unwrap_or_default())
 }
 
-/// Whether an option could delete messages or records that the queue has now, if it had its value
-/// of `pruned`.
+/// Returns whether setting an option to its value in `pruned` could delete existing messages or
+/// records.
 fn could_delete(option: &QueueOption, pruned: &wire::QueueOptions, info: &wire::QueueInfo) -> bool {
     let is_stream = pruned.mode() == "stream";
     let messages = if is_stream { info.next_seq - info.first_seq } else { info.depth };

@@ -11,15 +11,15 @@ use crate::commands::apply::offline::Declared;
 use crate::failure::Failure;
 use crate::output;
 
-/// The earlier state.
+/// The baseline to compare with.
 #[derive(Debug)]
 pub(super) struct Base {
-    /// As the user knows it.
+    /// The baseline's name in messages.
     pub(super) name: String,
     pub(super) contracts: Snapshot,
     /// The queues of its qwerq.toml. Empty if there is none that can be read.
     pub(super) declared: Declared,
-    /// Why a break may be no fault of the present state.
+    /// A caveat that explains why a reported break may not come from the current changes.
     pub(super) doubt: Option<String>,
 }
 
@@ -56,7 +56,7 @@ impl Project<'_> {
     }
 }
 
-/// Finds the earlier state; `now` is where the present one is written down.
+/// Resolves the baseline named by `text`. `now` is the source of the current contracts.
 pub(super) fn find(text: &str, project: Project<'_>, now: &Source) -> Result<Base, Failure> {
     let path = Path::new(text);
     let is_path = path.is_absolute() || [".", ".."].iter().any(|dots| path.starts_with(dots));
@@ -105,7 +105,8 @@ fn how_to_fetch(text: &str, is_shallow: bool) -> String {
     let name = name.strip_prefix("origin/").unwrap_or(name);
     let is_plain = name.starts_with(|first: char| first.is_ascii_alphanumeric())
         && name.chars().all(|c| c.is_alphanumeric() || ['.', '_', '-', '/'].contains(&c));
-    // To fetch a single commit cuts off the history of a clone that has all of it.
+    // Suggest `--depth` only for a shallow clone, because it would truncate the history of a full
+    // one.
     match (is_plain, is_shallow) {
         (true, true) => format!(
             "this is a shallow clone; fetch the branch with `git fetch --depth 1 origin \
@@ -202,7 +203,7 @@ fn of_revision(
     })
 }
 
-/// Where the project's contracts were written down in an earlier commit; `None`: nowhere.
+/// Returns the source of the project's contracts in an earlier commit, or `None` if it had none.
 fn same_place(
     checkout: &Checkout,
     revision: &Revision,
@@ -224,7 +225,7 @@ fn same_place(
     }
 
     match checkout.gone(project.path().file_name().unwrap_or_default())[..] {
-        // It was moved.
+        // The file was moved.
         [moved] => return Source::of_config(&checkout.folder().join(moved)),
         [] => {}
         [first, ..] => {
@@ -250,8 +251,9 @@ fn same_place(
     there.map(|dir| Source::of_folder(&dir, &includes, excluded(now))).transpose()
 }
 
-/// Reads the contracts of a source. Where the .proto files cannot be compiled, or are not in the
-/// repository, the lock beside them has the contracts that code was generated from.
+/// Reads the contracts of a source. If the .proto files do not compile or are not in the
+/// repository, falls back to the lock beside them, which has the contracts that the code was
+/// generated from.
 fn read(
     checkout: &Checkout,
     source: &Source,
@@ -269,7 +271,7 @@ fn read(
                 Err(failure) => failure,
             }
         }
-        // Its files of today would be compared with themselves.
+        // Otherwise the current files would be compared with themselves.
         Err(outside) => Failure::failed(format!(
             "{} is not in the repository, so git has no earlier version of it",
             outside.display()

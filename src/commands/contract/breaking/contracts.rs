@@ -20,25 +20,25 @@ use crate::commands::r#gen::repository;
 use crate::failure::Failure;
 use crate::input::text;
 
-/// Where the contracts of a state are written down.
+/// Where the contracts of one revision are defined.
 #[derive(Debug, Clone)]
 pub(super) enum Source {
-    /// .proto files; `queues` says which queue carries what, if anything does. The lock that is
-    /// made from them is in `folder`.
+    /// The .proto files in `dir`. `queues` maps queues to types, and may be empty. The generated
+    /// lock is in `folder`.
     Files { folder: PathBuf, dir: PathBuf, includes: Vec<PathBuf>, queues: Box<Config> },
     /// The lock in this folder.
     Lock(PathBuf),
 }
 
-/// The contracts of a state.
+/// The contracts of one revision.
 #[derive(Debug, Default)]
 pub(super) struct Snapshot {
     queues: Vec<ContractSource>,
-    /// Other projects' contracts, which the lock beside the .proto files has from the broker.
+    /// Other projects' contracts, as downloaded into the lock beside the .proto files.
     foreign: Vec<ContractSource>,
     /// The index of each contract's `[[queue]]` table. Empty for a lock.
     tables: Vec<usize>,
-    /// All that a folder defines in which no queue is named.
+    /// All types of the folder, if it declares no queue.
     types: Option<TypeSource>,
     /// The folders that the names of .proto files are relative to.
     includes: Vec<PathBuf>,
@@ -67,8 +67,8 @@ impl Source {
         Ok(Some(Source::Files { folder, dir, includes, queues }))
     }
 
-    /// The .proto files of a folder but for those that are excluded; its own qwerq.toml may name
-    /// queues.
+    /// Returns the .proto files of a folder, without the excluded ones. The folder's own qwerq.toml
+    /// may declare queues.
     pub(super) fn of_folder(
         dir: &Path,
         includes: &[PathBuf],
@@ -83,7 +83,7 @@ impl Source {
         })
     }
 
-    /// `None`: there is no lock.
+    /// Loads the contracts. Returns `None` if the source is a lock that does not exist.
     pub(super) fn read(&self) -> Result<Option<Snapshot>, Failure> {
         match self {
             Source::Lock(folder) => {
@@ -130,7 +130,7 @@ impl Source {
     }
 }
 
-/// The key `compatibility` of a `[[queue]]`.
+/// Parses the `compatibility` key of a `[[queue]]` table.
 fn rule_of(config: &Config, table: usize) -> Result<Option<Compatibility>, Diagnostics> {
     let Some((_, text)) =
         config.queues()[table].options.iter().find(|(option, _)| option.name == "compatibility")
@@ -163,7 +163,8 @@ impl Snapshot {
         if self.folder == Path::new("") { Path::new(".") } else { &self.folder }
     }
 
-    /// Reads what `apply` would take from the qwerq.toml at `path`, which declares these contracts.
+    /// Reads the declarations that `apply` would use from the qwerq.toml at `path`, which must
+    /// belong to these contracts.
     pub(super) fn declared(&self, path: &Path) -> Result<Declared, Failure> {
         let mut repository = repository::read(path).map_err(|found| wrong(path, &found))?;
         // The lock stands in for files that do not compile, and cannot be matched to the tables.
@@ -174,7 +175,7 @@ impl Snapshot {
         Ok(Declared::of(&repository))
     }
 
-    /// The file that imports call `name`, if it is in one of the folders.
+    /// Resolves an import path to a file in one of the include folders.
     pub(super) fn file(&self, name: &str) -> Option<PathBuf> {
         self.includes
             .iter()
@@ -182,7 +183,7 @@ impl Snapshot {
             .find(|path| !name.is_empty() && path.is_file())
     }
 
-    /// The lock and the line in it that names the queue.
+    /// Returns the lock's path, and the number of the line that names the queue.
     pub(super) fn line_in_lock(&self, queue: &str) -> Option<(PathBuf, usize)> {
         let path = self.folder().join(LOCK);
         let wanted = format!("queue = {}", toml::Value::from(queue));
@@ -190,9 +191,9 @@ impl Snapshot {
         Some((path, line + 1))
     }
 
-    /// Pairs each contract with its earlier version: name, before, after. Where one state names no
-    /// queues, a queue's contract is found there by its type; where neither does, every type is a
-    /// contract of its own.
+    /// Pairs each contract with its earlier version, as `(name, before, after)`. If one revision
+    /// declares no queues, each queue's contract is found in it by type name. If neither does,
+    /// every type is its own contract.
     pub(super) fn beside(
         &self,
         base: &Snapshot,
@@ -244,7 +245,7 @@ pub(super) fn candidate(
     Ok((Candidate::of(contract.version, &compiled), *compiled.fingerprint()))
 }
 
-/// A FileDescriptorSet whose files stay bytes.
+/// A FileDescriptorSet whose files are not decoded.
 #[derive(Clone, PartialEq, Message)]
 struct RawFiles {
     #[prost(bytes = "bytes", repeated, tag = "1")]
@@ -273,12 +274,12 @@ struct MessageHead {
     nested_type: Vec<MessageHead>,
 }
 
-/// The types of a folder, each of which can be made a contract.
+/// An index of a folder's types, from which contracts can be built.
 struct Types<'a> {
     source: &'a TypeSource,
     files: Vec<(FileHead, Bytes)>,
     by_name: HashMap<String, usize>,
-    /// By full name the file that defines it.
+    /// The index of the defining file, by the message's full name.
     messages: BTreeMap<String, usize>,
 }
 
@@ -299,7 +300,8 @@ impl Types<'_> {
         Types { source, files, by_name, messages }
     }
 
-    /// The contracts that queues have here, as far as their types are defined.
+    /// Builds the contracts of `queues` from these types, skipping queues whose type is not
+    /// defined.
     fn carried(&self, queues: &[ContractSource]) -> BTreeMap<String, ContractSource> {
         let of = |queue: &ContractSource| {
             let contract = self.contract(
@@ -319,7 +321,7 @@ impl Types<'_> {
         queues.iter().filter_map(of).map(|contract| (contract.queue.clone(), contract)).collect()
     }
 
-    /// The types that the folder's own files define at their top, each as a contract.
+    /// Returns a contract for each top-level type in the folder's own files.
     fn all(&self) -> BTreeMap<String, ContractSource> {
         let roots = self.files.iter().filter(|(head, _)| self.source.roots.contains(&head.name));
         let names = roots.flat_map(|(head, _)| {
@@ -349,7 +351,7 @@ impl Types<'_> {
             }
         }
 
-        // The set has imports before the files that import them.
+        // Keep the order of the set, in which imports precede the files that import them.
         needed.sort_unstable();
         needed.dedup();
         let set =

@@ -1,8 +1,8 @@
 //! `contract breaking`: checks a repository's contracts for breaking changes against an earlier
 //! revision, without a broker. It also validates qwerq.toml as `apply` would.
 //!
-//! `against` finds the earlier state, `revision` takes it out of git, `contracts` reads either
-//! state, `annotation` is for pull requests.
+//! `against` resolves the baseline, `revision` extracts it from git, `contracts` loads either
+//! revision, and `annotation` marks lines in pull requests.
 
 mod against;
 mod annotation;
@@ -68,7 +68,7 @@ pub(super) struct BreakingArgs {
     json: bool,
 }
 
-/// The rule of the queues whose names the pattern matches.
+/// A compatibility rule for the queues that match a pattern.
 #[derive(Debug, Clone)]
 struct QueueRule {
     pattern: String,
@@ -85,7 +85,8 @@ impl FromStr for QueueRule {
     }
 }
 
-/// The last flag that names the queue counts, and else the rule that qwerq.toml has `declared`.
+/// Returns a queue's rule: that of the last matching flag, else the one `declared` in qwerq.toml,
+/// else the default.
 fn rule_of(queue: &str, rules: &[QueueRule], declared: Option<Compatibility>) -> Compatibility {
     let named = rules.iter().rev().find(|rule| matches(&rule.pattern, queue));
     named
@@ -94,7 +95,7 @@ fn rule_of(queue: &str, rules: &[QueueRule], declared: Option<Compatibility>) ->
         .unwrap_or_else(|| QueueOptions::default().compatibility)
 }
 
-/// How a queue's contract stands to the earlier one.
+/// How a queue's contract compares with the baseline.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Standing {
     New,
@@ -289,7 +290,8 @@ fn check(
     let verdict = Verdict::check(&after, &[before], &[]).map_err(|error| cannot(&error))?;
     let findings = verdict.findings(&versions, rule);
     let standing = match findings.iter().any(is_break) {
-        // It can still have a finding: a fingerprint lacks the expressions of predefined rules.
+        // There can still be a finding, because a fingerprint does not cover the expressions of
+        // predefined rules.
         _ if was == is => Standing::Same,
         true => Standing::Breaking,
         false => Standing::Compatible,
@@ -297,7 +299,7 @@ fn check(
     Ok(Checked { queue, standing, rule, findings })
 }
 
-/// Prints each finding once, with the queues that it concerns, then what becomes of the queues.
+/// Prints each finding once with the affected queues, and then the result for each queue.
 fn print(checked: &[Checked], output: &mut Output) -> Result<(), Failure> {
     for (finding, queues) in by_finding(checked) {
         finding::print(std::slice::from_ref(finding), output)?;
@@ -348,7 +350,7 @@ fn by_finding(checked: &[Checked]) -> Vec<(&SchemaFinding, Vec<&str>)> {
         }
     }
 
-    // Breaks first, as `contract check` has them.
+    // List breaks first, as `contract check` does.
     found.sort_by_key(|(finding, _)| !is_break(finding));
     found
 }

@@ -15,7 +15,7 @@ use tempfile::TempDir;
 use crate::commands::r#gen::git::{git, run};
 use crate::input::text;
 
-/// Digits of a commit's name that are shown.
+/// Number of digits shown of a commit hash.
 const SHOWN_DIGITS: usize = 10;
 
 /// A commit to compare with.
@@ -23,24 +23,24 @@ const SHOWN_DIGITS: usize = 10;
 pub(super) struct Revision {
     top: PathBuf,
     commit: String,
-    /// As git found it.
+    /// The ref name that git resolved.
     pub(super) name: String,
-    /// The unmistakable name, such as `refs/heads/main`.
+    /// The unambiguous name, such as `refs/heads/main`.
     pub(super) full_name: String,
-    /// Why a difference may be older than the branch.
+    /// A caveat if differences may come from the other branch, because the merge base is unknown.
     pub(super) doubt: Option<String>,
 }
 
-/// Why there is no such commit.
+/// Why a commit cannot be resolved.
 #[derive(Debug)]
 pub(super) enum Missing {
-    /// There is no git, or no repository that it reads; in its own words.
+    /// git or the repository is unavailable. Contains the error message.
     Repository(String),
-    /// The clone does not have it.
+    /// The clone does not contain the commit.
     Commit { is_shallow: bool },
 }
 
-/// The files of a commit that matter here, in a folder that is removed with this.
+/// A commit's contract sources, in a temporary folder that is removed on drop.
 #[derive(Debug)]
 pub(super) struct Checkout {
     folder: TempDir,
@@ -49,7 +49,7 @@ pub(super) struct Checkout {
     files: Vec<PathBuf>,
     /// The file names that the command line and the extracted configurations give as sources.
     named: BTreeSet<OsString>,
-    /// Submodules whose commit is not here.
+    /// Submodules whose commit has not been fetched.
     pub(super) missing: Vec<String>,
 }
 
@@ -76,11 +76,11 @@ pub(crate) fn top(folder: &Path) -> Option<PathBuf> {
 }
 
 impl Revision {
-    /// Resolves `name` in the repository of `folder`; a branch that is only at `origin` is found
-    /// too.
+    /// Resolves `name` in the repository of `folder`. A branch that exists only at `origin` is
+    /// found too.
     ///
     /// # Errors
-    /// What is missing.
+    /// Fails if the repository or the commit is missing.
     pub(super) fn find(folder: &Path, name: &str) -> Result<Revision, Missing> {
         let top = git(folder, &["rev-parse", "--show-toplevel"]).map_err(Missing::Repository)?;
         let top = Path::new(&top)
@@ -88,7 +88,7 @@ impl Revision {
             .map_err(|error| Missing::Repository(format!("{top}: {error}")))?;
         let names = [name.to_owned(), format!("origin/{name}")];
 
-        // git would take what begins with a dash for an option.
+        // git would parse a name that starts with a dash as an option.
         let mut names = names.iter().filter(|name| !name.starts_with('-'));
         let found = names.find_map(|name| {
             Some((
@@ -119,11 +119,11 @@ impl Revision {
         format!("{} ({})", self.name, self.commit.get(..SHOWN_DIGITS).unwrap_or(&self.commit))
     }
 
-    /// Takes out the files from which contracts are made. `source` is a path from the command line,
-    /// which may be an image.
+    /// Extracts the contract sources into a temporary folder. `source` is a path from the command
+    /// line, which may be a descriptor image.
     ///
     /// # Errors
-    /// Why that is not possible.
+    /// Fails if git cannot read the commit, or the files cannot be written.
     pub(super) fn check_out(&self, source: &Path) -> Result<Checkout, String> {
         let folder = TempDir::new()
             .map_err(|error| format!("cannot create a temporary directory: {error}"))?;
@@ -156,14 +156,15 @@ impl Revision {
     }
 }
 
-/// The last commit that a branch shares with the checked out one: what came to the branch since
-/// then is not this one's doing. A shallow clone may not have it; then it is the branch as it is.
+/// Returns the merge base of a branch and HEAD, so that later changes to that branch are not
+/// attributed to this one. If a shallow clone lacks it, returns the branch's tip, possibly with a
+/// caveat.
 fn shared_commit(folder: &Path, name: &str, tip: &str) -> (String, Option<String>) {
     if let Ok(shared) = git(folder, &["merge-base", tip, "HEAD"]) {
         return (shared.lines().next().unwrap_or(tip).to_owned(), None);
     }
-    // The raw commit names its parents even where the clone ends; that of a pull request is merged
-    // with the branch already.
+    // The raw commit lists its parents even at the boundary of a shallow clone. A pull request's
+    // merge commit has the tip as a parent, so it needs no caveat.
     let head = git(folder, &["cat-file", "-p", "HEAD"]).unwrap_or_default();
     let mut parents = head
         .lines()
@@ -182,7 +183,7 @@ impl Checkout {
         self.folder.path()
     }
 
-    /// Where a file or folder of the working tree would be here; `None`: it is not in the
+    /// Maps a path of the working tree into this checkout. Returns `None` if it is outside the
     /// repository.
     pub(super) fn place_of(&self, path: &Path) -> Option<PathBuf> {
         let parent =
@@ -195,8 +196,8 @@ impl Checkout {
         Some(self.folder().join(path.strip_prefix(&self.top).ok()?))
     }
 
-    /// A path that a file in here names, which may lead out of the repository; then it is that of
-    /// the working tree.
+    /// Normalizes a path named by a file in this checkout. If it leads outside the repository, the
+    /// error holds the corresponding path next to the working tree.
     pub(super) fn resolved(&self, path: &Path) -> Result<PathBuf, PathBuf> {
         let Ok(inside) = path.strip_prefix(self.folder()) else { return Err(path.to_owned()) };
         let mut resolved = PathBuf::new();
@@ -227,13 +228,13 @@ impl Checkout {
         }
     }
 
-    /// Files of that name that the working tree has no longer.
+    /// Returns the extracted files with this name that no longer exist in the working tree.
     pub(super) fn gone(&self, name: &std::ffi::OsStr) -> Vec<&Path> {
         let of_name = self.files.iter().filter(|file| file.file_name() == Some(name));
         of_name.filter(|file| !self.top.join(file).exists()).map(PathBuf::as_path).collect()
     }
 
-    /// Lists the files of a commit in the repository at `from`, which are below `to` here.
+    /// Lists the files of a commit in the repository at `from`, with their paths under `to`.
     fn list(
         &mut self,
         from: &Path,
@@ -323,13 +324,13 @@ fn link(target: &[u8], at: &Path) -> io::Result<()> {
     std::os::unix::fs::symlink(std::ffi::OsStr::from_bytes(target), at)
 }
 
-/// A link is a file with the path in it, as git itself writes it where there are no links.
+/// Without symlinks, write a file that contains the target path, as git does.
 #[cfg(not(unix))]
 fn link(target: &[u8], at: &Path) -> io::Result<()> {
     fs::write(at, target)
 }
 
-/// The bytes of blobs, in their order.
+/// Reads the contents of blobs, in order.
 fn contents(blobs: &[Blob]) -> Result<Vec<Vec<u8>>, String> {
     let mut contents = Vec::with_capacity(blobs.len());
     for batch in blobs.chunk_by(|a, b| a.repository == b.repository) {
@@ -341,7 +342,7 @@ fn contents(blobs: &[Blob]) -> Result<Vec<Vec<u8>>, String> {
 /// Like [`contents`], for blobs of the repository in `folder`.
 fn contents_in(folder: &Path, objects: &[Blob]) -> Result<Vec<Vec<u8>>, String> {
     let cannot = |error: io::Error| format!("cannot read files from git: {error}");
-    // A file and no pipe: git writes while it reads.
+    // Use a file instead of a pipe, which could deadlock because git writes while it reads.
     let mut names: File = tempfile::tempfile().map_err(cannot)?;
     let text: String = objects.iter().map(|blob| format!("{}\n", blob.object)).collect();
     names.write_all(text.as_bytes()).and_then(|()| names.rewind()).map_err(cannot)?;
@@ -349,7 +350,7 @@ fn contents_in(folder: &Path, objects: &[Blob]) -> Result<Vec<Vec<u8>>, String> 
     let mut rest = output.as_slice();
     let mut contents = Vec::with_capacity(objects.len());
     for Blob { object, path, .. } in objects {
-        // `<object> blob <size>`, the bytes, a line end.
+        // Each entry is the line `<object> blob <size>`, the bytes, and a newline.
         let missing = || format!("git does not have the object {object} of {}", path.display());
         let end = rest.iter().position(|byte| *byte == b'\n').ok_or_else(missing)?;
         let head = String::from_utf8_lossy(&rest[..end]);

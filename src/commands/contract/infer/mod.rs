@@ -1,7 +1,7 @@
 //! `contract infer`: infers a .proto file from JSON samples. The file goes to stdout, and warnings
 //! go to stderr.
 //!
-//! `samples` reads them, and `qwerq_codegen::infer` makes and checks the contract.
+//! `samples` reads the samples, and `qwerq_codegen::infer` builds and checks the contract.
 
 mod samples;
 
@@ -18,10 +18,10 @@ use crate::failure::Failure;
 use crate::input::setting;
 use crate::output::{self, Output};
 
-/// Fields that a note names.
+/// Maximum number of fields that a note lists.
 const NAMED_MAX: usize = 12;
 
-/// A word with one of these ends names a file, also if there is none.
+/// An argument with one of these extensions is treated as a file, even if it does not exist.
 const FILE_ENDS: [&str; 4] = [".json", ".jsonl", ".ndjson", ".txt"];
 
 #[derive(Debug, Args)]

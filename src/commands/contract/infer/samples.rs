@@ -17,13 +17,13 @@ use crate::output;
 const BYTES_MAX: usize = 64 << 20;
 const SAMPLES_MAX: usize = 1_000_000;
 
-/// Messages of one request.
+/// Messages per request.
 const PAGE: u32 = 256;
 
 #[derive(Debug)]
 pub(super) struct Samples {
     pub(super) texts: Vec<Bytes>,
-    /// The position of each, or the line on which it begins.
+    /// Each sample's position in the queue, or the line on which it begins.
     numbers: Vec<u64>,
     /// `line`, or `position`.
     unit: &'static str,
@@ -88,7 +88,7 @@ impl Samples {
         samples.or_none("publish some, or give a file of JSON lines")
     }
 
-    /// `None` is standard input.
+    /// Reads samples from a file, or from stdin if `file` is `None`.
     pub(super) fn of_file(file: Option<&Path>, count: Option<usize>) -> Result<Samples, Failure> {
         const HOW: &str = "give a file with one JSON object on each line, or a queue with -q";
         let source =
@@ -167,13 +167,14 @@ impl Samples {
     }
 }
 
-/// The JSON values of a text whose lines all end, each on one line or on several. Where no value
-/// begins, the rest of the line is a sample. If the text `is_cut`, a value without an end is none.
+/// Splits newline-terminated text into JSON values, which may span lines. If a line does not start
+/// a valid value, the rest of it becomes a sample. If the text `is_cut`, an incomplete last value
+/// is dropped.
 fn values(text: &[u8], is_cut: bool) -> Vec<&[u8]> {
     let mut values = Vec::new();
     let mut rest = text.trim_ascii_start();
-    // After an error each line stands alone. Else every line of a broken value could be read up to
-    // that error again.
+    // After an error, treat each line up to it as its own sample. Otherwise every line of a
+    // malformed value could be parsed up to that error again.
     let mut alone_until = text.len() + 1;
     while !rest.is_empty() && values.len() <= SAMPLES_MAX {
         let line = || rest.iter().position(|byte| *byte == b'\n').unwrap_or(rest.len());
@@ -200,7 +201,7 @@ fn values(text: &[u8], is_cut: bool) -> Vec<&[u8]> {
     values
 }
 
-/// The lines on which `values` begin, which are parts of `text` in its order.
+/// Returns the line on which each value begins. `values` must be slices of `text`, in order.
 fn line_numbers(text: &[u8], values: &[&[u8]]) -> Vec<u64> {
     let mut line = 1;
     let mut counted = 0;
