@@ -101,7 +101,7 @@ impl Committer<'_> {
         let outcome = proposed.map(|proposal| {
             self.shard.propose_with(now, proposal, Remarks::error("dropped by an operator"))
         });
-        // The entry must stand before its audit record, or a full batch could part them.
+        // The entry must directly precede its audit record, or a full batch could separate them.
         self.shard.write_endings()?;
         self.shard.write_dead_letters()?;
         Ok(outcome)
@@ -115,7 +115,7 @@ impl Committer<'_> {
             .inspect_err(|error| self.shard.note_run(&key, Outcome::Refused, error))
     }
 
-    /// Adds the entry that lets a delayed message fall due now.
+    /// Adds the entry that makes a delayed message due now.
     pub(super) fn push_due(
         &mut self,
         queue: QueueId,
@@ -135,7 +135,7 @@ impl Committer<'_> {
         self.shard.may_create(self.context, name)
     }
 
-    /// Adds a new queue to the batch. The shard carries out `command` again after the commit.
+    /// Adds a new queue to the batch. The shard runs `command` again after the commit.
     pub(super) fn wait_for_queue(
         &mut self,
         command: Command,
@@ -161,7 +161,7 @@ impl Committer<'_> {
         self.shard.send(session, write);
     }
 
-    /// Tells consumers that their group or queue was deleted.
+    /// Notifies the consumers whose group or queue was deleted.
     pub(super) fn end_subscriptions(&mut self) {
         self.shard.end_subscriptions();
     }

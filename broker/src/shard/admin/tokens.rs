@@ -10,7 +10,7 @@ use crate::session::Requester;
 use crate::shard::connections::reply::{Handled, Reply};
 use crate::token::Record;
 
-/// Tokens that a broker can have.
+/// The maximum number of tokens per broker.
 const TOKENS_MAX: usize = 10_000;
 
 impl Committer<'_> {
@@ -44,7 +44,7 @@ impl Committer<'_> {
         self.store_token(name, None)
     }
 
-    /// Commits a token, or its removal. [`Admin::follow_tokens`] must run behind the reply, since
+    /// Commits a token, or its removal. [`Admin::follow_tokens`] must run after the reply, because
     /// it may close the requester's connection.
     fn store_token(&mut self, name: &str, record: Option<&Record>) -> Handled<wire::Done> {
         self.commit_alone(Body::Token {
@@ -103,7 +103,7 @@ impl Planner<'_> {
         self.view.state.token(name).map(Record::read)
     }
 
-    /// A token that requests may change.
+    /// Looks up a token that requests may change, which excludes those in the settings file.
     fn changeable(&self, name: &str) -> Result<Record, wire::Error> {
         if self.view.parts.tokens.declared(name).is_some() {
             let text = format!(
@@ -140,8 +140,8 @@ impl Admin<'_> {
         }
     }
 
-    /// Updates these tokens in the shared table. Closes each connection whose token has ended,
-    /// after its waiting replies.
+    /// Updates these tokens in the shared table. Closes each connection whose token has expired or
+    /// was revoked, after its pending replies.
     #[inline(never)]
     pub(in crate::shard) fn follow_tokens(&mut self, changed: &[String]) {
         self.view

@@ -14,12 +14,12 @@ use crate::session::Action;
 use crate::shard::context::RequestContext;
 use crate::shard::{Fault, Shard};
 
-/// The action of a backup that its client has stored whole.
+/// The action of a backup that its client has stored completely.
 const END: &str = "backup.end";
 
 impl Shard {
-    /// Commits the record of a backup that begins. Data leaves the broker from now on, even if the
-    /// backup never ends.
+    /// Commits the audit record for the start of a backup. Data leaves the broker from now on, even
+    /// if the backup never completes.
     pub(in crate::shard) fn record_backup_begin(
         &mut self,
         context: RequestContext,
@@ -27,7 +27,7 @@ impl Shard {
         self.commit_record(context, Action::Backup.name(), Vec::new())
     }
 
-    /// Commits the record of a whole backup.
+    /// Commits the audit record of a completed backup.
     pub(in crate::shard) fn record_backup_end(
         &mut self,
         context: RequestContext,
@@ -52,16 +52,16 @@ impl Shard {
     }
 }
 
-/// Finds the last whole backup in the trail, and looks at each record once.
+/// Finds the last completed backup in the audit trail, reading each record only once.
 #[derive(Default)]
 pub(in crate::shard) struct LastBackup {
-    /// The records before this number were looked at.
+    /// The records below this number have been read.
     seen: Cell<u64>,
     at_ms: Cell<u64>,
 }
 
 impl LastBackup {
-    /// When it ended, in milliseconds since 1970. 0: there was none.
+    /// Returns when the last backup completed, in Unix milliseconds, or 0 if there was none.
     pub(in crate::shard) fn at_ms(&self, state: &State) -> u64 {
         let seen = self.seen.replace(state.next_audited());
         let new = state

@@ -15,7 +15,7 @@ use crate::shard::context::RequestContext;
 use crate::shard::{Parts, Shard};
 
 impl Shard {
-    /// How many replies there have been so far, those that wait included.
+    /// Returns the number of replies so far, including those not sent yet.
     pub(in crate::shard) fn replies_made(&self) -> usize {
         self.leader.replies_sent + self.leader.replies.len()
     }
@@ -39,7 +39,7 @@ impl Shard {
         }
     }
 
-    /// Puts the sums of refusals into the batch when they are due, or when this is the last turn.
+    /// Adds the refusal totals to the batch when they are due, or in the last turn.
     pub(in crate::shard) fn write_denials(&mut self) {
         let is_due = until_denials_due(&self.parts, &self.clock)
             .is_some_and(|left| left.is_zero() || self.stopping);
@@ -51,12 +51,12 @@ impl Shard {
     }
 }
 
-/// How long until the sums of refusals are to be written.
+/// Returns the time until the refusal totals are due to be written.
 pub(in crate::shard) fn until_denials_due(parts: &Parts, clock: &Clock) -> Option<Duration> {
     parts.metrics.denials.until_due(clock.wall()).map(Duration::from_millis)
 }
 
-/// The caller as refusals are counted: all connections from one address count together.
+/// Identifies a caller for counting refusals. All connections from one address count together.
 pub(crate) fn denied_to(caller: &Caller) -> Denied {
     let from = caller.peer.rsplit_once(':').map_or(&*caller.peer, |(address, _)| address);
     Denied {
@@ -70,7 +70,7 @@ pub(crate) fn denied_to(caller: &Caller) -> Denied {
 /// The audit action of a command, and its queue.
 pub(in crate::shard) fn audit_action(command: &Command) -> Option<(&'static str, Excerpt)> {
     let (action, queue) = match command {
-        // A REDRIVE that names no dead letters is about no queue.
+        // A REDRIVE that selects no dead letters refers to no queue.
         Command::Operation(_, operation) if matches!(&**operation, Operation::Redrive(redrive) if redrive.letters.is_none()) =>
         {
             return None;

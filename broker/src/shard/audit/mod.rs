@@ -23,7 +23,8 @@ use crate::session::{Action, Caller};
 use crate::timestamp;
 use crate::token::Record;
 
-/// Most bytes of a record. Its texts are cut, and values that do not fit go into further records.
+/// The maximum size of a record. Its texts are truncated, and values that do not fit go into
+/// further records.
 pub(in crate::shard) const RECORD_BYTES_MAX: usize = 4 << 10;
 
 /// Tag and length of a value in a record.
@@ -32,7 +33,7 @@ const VALUE_TAGS_BYTES: usize = 3;
 /// The outcome of a change that succeeded.
 const DONE: &str = "done";
 
-/// A value that has changed; what was not there before, or is not any more, is empty.
+/// Describes a changed value. `before` is empty if the value is new, and `after` if it was removed.
 pub(in crate::shard) fn value(
     name: &str,
     before: impl ToString,
@@ -69,15 +70,15 @@ fn changed(
         .collect()
 }
 
-/// What a new token may do, and until when.
+/// Describes a new token's permissions and expiry.
 fn rights(name: &str, facts: &[u8]) -> Vec<wire::AuditValue> {
     let token = Record::read(facts).to_wire(name, false);
     let end = token.expires_at_ms.map(|end| value("expires_at", "", timestamp::format_ms(end)));
     token.rights.iter().map(|right| value(&right.right, "", &right.queues)).chain(end).collect()
 }
 
-/// Cuts the texts of a record, and splits it if its values are too many. Every record passes
-/// through here, whoever has made it.
+/// Truncates the texts of a record, and splits it if it has too many values. Every record passes
+/// through here.
 fn bounded(mut record: wire::AuditRecord) -> Vec<wire::AuditRecord> {
     let cut = |text: &mut String| *text = excerpt(text).into();
     // No `..`: a new field must be bounded, too.
@@ -122,7 +123,7 @@ pub(super) struct AuditLog<'a> {
 }
 
 impl AuditLog<'_> {
-    /// Puts a change into the batch, and a record of it if it is one that operators make.
+    /// Adds a change to the batch, with an audit record if that kind of change is audited.
     pub(in crate::shard) fn push_change(&mut self, body: Body) {
         let record = self.record_of(&body);
         self.log.push(self.view.clock.now(), body);
@@ -131,7 +132,7 @@ impl AuditLog<'_> {
         }
     }
 
-    /// Puts a record of a change into the batch, which has the change too.
+    /// Adds the audit record of a change that is already in the batch.
     pub(in crate::shard) fn push_record(&mut self, record: wire::AuditRecord) {
         let record = match self.context.session.and_then(|session| self.view.sessions.get(session))
         {
@@ -172,7 +173,7 @@ impl AuditLog<'_> {
         }
     }
 
-    /// The record of an entry. `None`: such entries are not audited.
+    /// Builds the audit record of an entry, or returns `None` if it is not audited.
     fn record_of(&self, body: &Body) -> Option<wire::AuditRecord> {
         let schema_mode = self.view.parts.config.schema_mode;
         let record = |action: &str, queue: &str, subject: String, values| wire::AuditRecord {
@@ -280,7 +281,7 @@ impl AuditLog<'_> {
                 };
                 Some(record(action.name(), "", name.clone(), values))
             }
-            // Messages, what consumers do with them, and what the broker notes for itself.
+            // Messages, their settlements, and the broker's own bookkeeping are not audited.
             Body::Epoch { .. }
             | Body::Publish(_)
             | Body::Settle(_)
@@ -307,14 +308,14 @@ impl AuditLog<'_> {
             | Body::ClientsWatched
             | Body::Audited { .. }
             | Body::Skipped { .. } => None,
-            // `queues/control.rs` makes this record, because the entry does not say whether a lane
-            // was paused or updated.
+            // `queues/control.rs` builds this record, because the entry does not show whether a
+            // lane was paused or updated.
             Body::Controlled { .. } | Body::FilterSet { .. } => None,
         }
     }
 
-    /// Deletes a group that nobody has used for the queue's `group_expiry`. If messages go with it,
-    /// the log and the audit trail say so.
+    /// Deletes a group that has been unused for the queue's `group_expiry`. If it had unsettled
+    /// messages, this is logged and audited.
     pub(in crate::shard) fn expire_group(&mut self, GroupKey { queue, group }: GroupKey) {
         let body = Body::GroupDeleted { queue, group };
         let Some(effect) =
@@ -339,7 +340,8 @@ impl AuditLog<'_> {
         }
     }
 
-    /// The same counts for the audit trail, without those that are 0.
+    /// Returns the non-zero numbers of messages that a group's seek or deletion affects, for the
+    /// audit trail.
     pub(in crate::shard) fn audited_effect(&self, body: &Body) -> Vec<wire::AuditValue> {
         let GroupEffect { dropped, removed, repeated } =
             self.view.effect_of(body).unwrap_or_default();

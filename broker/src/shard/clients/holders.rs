@@ -26,7 +26,7 @@ pub(in crate::shard) struct Holders {
 }
 
 impl Holders {
-    /// The name of the client that has a lease. Empty: it has given none.
+    /// Returns the name of the client that holds a lease, which is empty if it reported none.
     pub(in crate::shard) fn holder_name<'a>(
         &'a self,
         sessions: &'a Sessions,
@@ -39,13 +39,13 @@ impl Holders {
 }
 
 impl<'a> View<'a> {
-    /// The name of the client that has a lease. Empty: it has given none.
+    /// Returns the name of the client that holds a lease, which is empty if it reported none.
     pub(in crate::shard) fn holder_name(&self, holding: &Holding) -> &'a str {
         self.holders.holder_name(self.sessions, holding)
     }
 
-    /// The address and port of a client that is connected or has a lease. They tell the replicas of
-    /// a program apart.
+    /// Returns the address and port of a client that is connected or holds a lease. They
+    /// distinguish the replicas of a program.
     pub(in crate::shard) fn client_address(&self, session: SessionId) -> &'a str {
         let open = self.sessions.get(session).map(|session| &session.caller.peer);
         open.or_else(|| self.holders.names.get(&session).map(|(_, address)| address))

@@ -21,15 +21,15 @@ use crate::shard::inspect::View;
 use crate::shard::lookup::queue_of;
 use crate::shard::lookup::version_with;
 
-/// How long a client that is gone is remembered.
+/// How long a disconnected client is remembered.
 pub(in crate::shard) const REMEMBERED_MS: Millis = 30 * 24 * 60 * 60 * 1_000;
 
-/// Clients that are gone are remembered up to this many; the one that is gone for longest is
-/// forgotten first.
+/// The maximum number of disconnected clients to remember. The least recently seen are forgotten
+/// first.
 pub(in crate::shard) const REMEMBERED_MAX: usize = 10_000;
 
-/// The most fields that a consumer may declare, and their bytes. A consumer that declares more
-/// counts as reading all fields.
+/// The maximum number of fields that a consumer may declare, and their total size. A consumer that
+/// declares more counts as reading all fields.
 pub(in crate::shard) const READS_MAX: (usize, usize) = (100, 2_048);
 
 /// How a client uses a queue.
@@ -37,9 +37,9 @@ pub(in crate::shard) const READS_MAX: (usize, usize) = (100, 2_048);
 pub(in crate::shard) struct Use {
     pub(in crate::shard) queue: QueueId,
     pub(in crate::shard) role: Role,
-    /// The fingerprint that it declares; `None`: none, or something that is not one.
+    /// The fingerprint that it declares, or `None` if it declares no valid one.
     pub(in crate::shard) contract: Option<[u8; 32]>,
-    /// The fields that a consumer reads; `None`: all.
+    /// The fields that a consumer reads, or `None` if it reads all of them.
     pub(in crate::shard) reads: Option<Arc<[String]>>,
 }
 
@@ -47,14 +47,14 @@ pub(in crate::shard) struct Use {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(in crate::shard) struct ClientName {
     pub(in crate::shard) name: Arc<str>,
-    /// Empty: it has said none.
+    /// Empty if the client reported none.
     pub(in crate::shard) version: Arc<str>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(in crate::shard) enum Role {
     Publish,
-    /// For this group.
+    /// Consumes for this group.
     Consume(String),
     Call,
     Serve,
@@ -92,7 +92,7 @@ impl Role {
 #[derive(Debug, Default)]
 struct Connected {
     who: ClientName,
-    /// Its uses, each with the time of the last one.
+    /// Its uses, each with the time of its latest occurrence.
     uses: FxHashMap<Use, Millis>,
 }
 
@@ -101,7 +101,7 @@ struct Connected {
 pub(in crate::shard) struct Clients {
     connected: FxHashMap<SessionId, Connected>,
     gone: BTreeMap<(Use, ClientName), Millis>,
-    /// Which of them are stored.
+    /// Tracks which clients have been persisted.
     pub(in crate::shard) noted: StoredClients,
 }
 
@@ -110,7 +110,7 @@ impl Clients {
         let who =
             ClientName { name: Arc::from(&*excerpt(name)), version: Arc::from(&*excerpt(version)) };
         self.connected.insert(session, Connected { who, uses: FxHashMap::default() });
-        // Calls do not pass through the shard, so it must ask for them.
+        // Calls do not pass through the shard, so it must poll for them.
         self.noted.look_soon();
     }
 
@@ -128,7 +128,7 @@ impl Clients {
         );
     }
 
-    /// A group that has no name is that of a reader with a position of its own.
+    /// Records a consumer. `group` is empty for a reader that tracks its own position.
     pub(in crate::shard) fn consumed(
         &mut self,
         session: SessionId,
@@ -151,7 +151,7 @@ impl Clients {
         let is_full = client.uses.len() >= REMEMBERED_MAX;
         match client.uses.get_mut(&what) {
             Some(last) if is_same_day(*last, now) => *last = now,
-            // A client can name another contract with each request.
+            // Bound the uses, because a client can name a different contract in each request.
             None if is_full => self.noted.forgot(now),
             _ => {
                 self.noted.saw(&what, &client.who, now);
@@ -168,7 +168,7 @@ impl Clients {
             client.uses.insert(what, now);
         }
         for (what, last) in client.uses {
-            // A consumer was there until now, a publisher when it last published.
+            // A consumer was last seen now, and a publisher at its last publish.
             let seen = if what.role == Role::Publish { last } else { now };
             let known = self.gone.entry((what, client.who.clone())).or_default();
             *known = seen.max(*known);
@@ -198,12 +198,13 @@ impl Clients {
         gone.chain(connected)
     }
 
-    /// The name of the responder of a queue that left last, and when it left.
+    /// Returns the name of a queue's most recently disconnected responder, and when it was last
+    /// seen.
     pub(in crate::shard) fn last_responder(&self, queue: QueueId) -> Option<(&str, Millis)> {
         self.last_gone(queue, &Role::Serve)
     }
 
-    /// The same for any role.
+    /// Like [`Self::last_responder`], for any role.
     pub(in crate::shard) fn last_gone(
         &self,
         queue: QueueId,
@@ -223,8 +224,8 @@ impl Clients {
         self.connected.get(&session).map(|client| &client.who)
     }
 
-    /// Forgets clients that have been gone for too long. If too many remain, it forgets the oldest
-    /// tenth, so that this runs seldom.
+    /// Forgets clients that disconnected too long ago. If too many remain, it also forgets the
+    /// oldest tenth, so that this rarely runs.
     fn forget(&mut self, now: Millis) {
         self.gone.retain(|_, seen| seen.saturating_add(REMEMBERED_MS) > now);
         let surplus = self.gone.len().saturating_sub(REMEMBERED_MAX * 9 / 10);
@@ -295,7 +296,7 @@ impl Clients {
 pub(in crate::shard) struct Seen {
     pub(in crate::shard) client: ClientName,
     pub(in crate::shard) what: Use,
-    /// The version that it declares; 0: none, or an unknown one.
+    /// The version that it declares, or 0 if it declares none or an unknown one.
     pub(in crate::shard) version: u32,
     pub(in crate::shard) connected: bool,
     pub(in crate::shard) last_ms: Millis,

@@ -1,9 +1,9 @@
-//! Stores the known clients for the next run and the next leader. Each client has a row, which is
-//! written again on each day on which the client is seen. The list may be incomplete, so call
-//! `why_unknown` before you rely on it.
+//! Persists the known clients across restarts and leader changes. Each client has a row, which is
+//! rewritten on each day that the client is seen. The list may be incomplete, so call `why_unknown`
+//! before relying on it.
 //!
-//! The rows are written every few seconds, not with each message. A client that comes and goes just
-//! before a crash may be missing. docs/adr/contracts/0009 says more.
+//! The rows are written every few seconds, not with each message. A client that connects briefly
+//! just before a crash may be missing. See docs/adr/contracts/0009.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -24,19 +24,19 @@ const DAY_MS: Millis = 24 * 60 * 60 * 1_000;
 /// How long newly seen clients are collected before their rows are written.
 const COLLECTING: Duration = Duration::from_secs(10);
 
-/// Rows that a turn writes; if there are more, the next one goes on.
+/// The maximum number of rows that one turn writes. The next turn writes the rest.
 const ROWS_AT_ONCE: usize = 100;
 
-/// A row has no more than this: a group's name, what a consumer reads, and what a client calls
-/// itself.
+/// The maximum size of a row, which holds a group name, the fields that a consumer reads, and the
+/// client's name.
 const ROW_BYTES_MAX: usize = 4 << 10;
 
-/// The fields that a consumer reads are in it with their lengths, and there are a few numbers. A
-/// client's name and its version are excerpts of 256 bytes.
+/// A row holds each declared field with its length, and a few numbers. A client's name and version
+/// are excerpts of 256 bytes each.
 const _: () =
     assert!(256 * 2 + name::NAME_BYTES_MAX + READS_MAX.1 + 2 * READS_MAX.0 + 200 <= ROW_BYTES_MAX);
 
-/// The key of the row which says that the broker had to forget clients.
+/// The key of the row which records that the broker had to forget clients.
 const FORGOTTEN: ClientKey = [0xff; 16];
 
 /// The stored row of a client.
@@ -112,19 +112,19 @@ impl ClientRow {
 /// Which clients are stored, and which are still to be stored.
 #[derive(Debug, Default)]
 pub(in crate::shard) struct StoredClients {
-    /// The day of each one's row; 0: it is still to be written.
+    /// The day stored in each client's row, or 0 if the row has yet to be written.
     days: FxHashMap<(Use, ClientName), Millis>,
-    /// Whose rows are to be written, and when they were last seen.
+    /// The clients whose rows must be written, and when they were last seen.
     news: BTreeMap<(Use, ClientName), Millis>,
-    /// When the first of the waiting rows was noted.
+    /// When the first pending row was queued.
     since: Option<Instant>,
-    /// The last turn could not write all rows.
+    /// Whether the last turn could not write all rows.
     has_more: bool,
-    /// The day on which all were looked at last.
+    /// When all clients were last examined, which happens once a day.
     looked: Millis,
-    /// When some had to be forgotten last.
+    /// When clients last had to be forgotten.
     forgotten: Option<Millis>,
-    /// `forgotten` has changed and is not stored yet.
+    /// Whether `forgotten` has changed and is not stored yet.
     forgot: bool,
 }
 
@@ -166,18 +166,18 @@ impl StoredClients {
     }
 }
 
-/// Whether both times are of one day, by the logical clock.
+/// Whether both times fall on the same day of the logical clock.
 pub(in crate::shard) fn is_same_day(one: Millis, other: Millis) -> bool {
     one / DAY_MS == other / DAY_MS
 }
 
 impl Clients {
-    /// The clients that the last run, or the last leader, knew.
+    /// Loads the clients that the previous run or leader stored.
     pub(in crate::shard) fn known(state: &State) -> Clients {
         let mut clients = Clients::default();
         for (key, facts) in state.clients_seen() {
-            // A newer version may have written what this one does not read; then the client is
-            // unknown until it comes back.
+            // Skip a row from a newer release that does not decode. The client is then unknown
+            // until it reconnects.
             let Ok(facts) = ClientRow::decode(facts) else { continue };
             if *key == FORGOTTEN {
                 clients.noted.forgotten = Some(facts.last);
@@ -195,10 +195,11 @@ impl Clients {
 }
 
 impl Shard {
-    /// Puts the clients that were seen today for the first time into the batch, now and then.
+    /// Periodically adds the rows of the clients that were seen for the first time today to the
+    /// batch.
     pub(in crate::shard) fn note_clients(&mut self, now: Millis) {
         let is_new_day = !is_same_day(self.leader.clients.noted.looked, now);
-        // A leader that stops may have no quorum left. The next leader notes the clients that
+        // A stopping leader may have no quorum left. The next leader records the clients that
         // connect to it.
         let is_last = self.stopping && self.in_cluster.is_none();
         let is_due =
@@ -263,7 +264,7 @@ impl View<'_> {
         calls.map(|(session, call)| (session, Use::of_call(queue.id, call))).collect()
     }
 
-    /// Why the broker may not know all clients of the last 30 days; `None`: it does.
+    /// Returns why the broker may not know all clients of the last 30 days, or `None` if it does.
     pub(in crate::shard) fn why_unknown(&self, now: Millis) -> Option<String> {
         let enough = Millis::try_from(self.parts.config.clients_known_after.as_millis())
             .unwrap_or(Millis::MAX);
@@ -284,7 +285,7 @@ impl View<'_> {
     }
 }
 
-/// A time in whole days, hours or minutes.
+/// Formats a duration in whole days, hours or minutes.
 fn in_words(ms: Millis) -> String {
     let minutes = ms / 60_000;
     match (minutes / (24 * 60), minutes / 60, minutes) {
@@ -343,7 +344,7 @@ mod tests {
             reads,
         };
 
-        // More than one turn writes.
+        // More rows than one turn writes.
         for number in 0..=ROWS_AT_ONCE {
             let who = ClientName { name: format!("client {number}").into(), version: "1.4".into() };
             shard.leader.clients.remember(what.clone(), who, now);

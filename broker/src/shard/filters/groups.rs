@@ -1,8 +1,8 @@
-//! Runs the filters of groups: reads the messages that dispatch asks about, and gives it a verdict
+//! Runs the filters of groups: reads the messages that dispatch asks about, and returns a verdict
 //! for each.
 //!
-//! It settles nothing. The core's `dispatch/select/filtering.rs` decides which message is next and
-//! what follows from a verdict, and `admin/groups/filter.rs` decides which filters a group may
+//! This module settles nothing. The core's `dispatch/select/filtering.rs` decides which message is
+//! next and acts on the verdicts, and `admin/groups/filter.rs` decides which filters a group may
 //! have.
 
 use qwerq_contracts::Fingerprint;
@@ -18,15 +18,15 @@ use crate::shard::{Fault, Parts, Shard};
 
 /// The filter of a group under one version of the contract.
 struct Compiled {
-    /// `None`: the queue has no contract.
+    /// `None` if the queue has no contract.
     fingerprint: Option<Fingerprint>,
-    /// The error: it does not compile, so the group gets all messages.
+    /// An error if the filter does not compile, in which case the group receives all messages.
     matcher: Result<Matcher, wire::Error>,
     unevaluated: u64,
     cost: Cost,
 }
 
-/// The filters of groups. Each is compiled when it first has its turn.
+/// The filters of groups. Each is compiled on first use.
 #[derive(Default)]
 pub(in crate::shard) struct GroupFilters(FxHashMap<GroupKey, Compiled>);
 
@@ -45,15 +45,16 @@ impl GroupFilters {
         }
     }
 
-    /// How many messages a filter could not evaluate, and why it does not compile, if it does not.
+    /// Returns the number of messages that a filter could not evaluate, and its compile error, if
+    /// any.
     pub(in crate::shard) fn problem(&self, key: GroupKey) -> (u64, Option<&wire::Error>) {
         self.0
             .get(&key)
             .map_or((0, None), |compiled| (compiled.unevaluated, compiled.matcher.as_ref().err()))
     }
 
-    /// Whether a group with a filter would get a payload that the active version accepts. In doubt
-    /// it does.
+    /// Whether a group with a filter would receive a payload that the active version accepts.
+    /// Returns `true` if the filter cannot be evaluated.
     pub(in crate::shard) fn takes(
         &mut self,
         parts: &Parts,
@@ -68,8 +69,8 @@ impl GroupFilters {
         matcher.is_none_or(|matcher| !matcher.rejects(payload))
     }
 
-    /// The filter of a group under the active version. `None`: the registry gets that version later
-    /// in this turn.
+    /// Returns a group's filter, compiled against the active version. Returns `None` if the
+    /// registry does not have that version until later in this turn.
     fn current(
         &mut self,
         parts: &Parts,
@@ -110,8 +111,7 @@ impl GroupFilters {
 }
 
 impl Shard {
-    /// Lets the filters of groups judge the messages that they have not seen, as far as this turn
-    /// has time.
+    /// Evaluates the groups' filters on their unseen messages, within this turn's budget.
     #[inline]
     pub(in crate::shard) fn run_group_filters(&mut self) -> Result<(), Fault> {
         if self.leader.dispatch.has_to_filter() { self.judge_for_groups() } else { Ok(()) }

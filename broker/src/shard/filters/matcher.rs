@@ -1,6 +1,7 @@
-//! [`Matcher`]: a compiled filter with the version of the contract that it reads payloads by, and the errors of one that does not compile.
+//! [`Matcher`]: a compiled filter with the contract version by which it reads payloads. Also builds
+//! the errors for a filter that does not compile.
 //!
-//! It knows no group and no request.
+//! This module is independent of groups and requests.
 
 use std::sync::Arc;
 
@@ -23,7 +24,7 @@ pub(crate) fn version_for(registry: &Registry, queue: &str) -> Option<Arc<Contra
     registry.get(contract_owner(queue))?.active().cloned()
 }
 
-/// Judges payloads as a consumer of one version reads them.
+/// Evaluates a filter on payloads, decoded with one contract version.
 #[derive(Debug, Clone)]
 pub(in crate::shard) struct Matcher {
     version: Arc<ContractVersion>,
@@ -31,8 +32,8 @@ pub(in crate::shard) struct Matcher {
 }
 
 impl Matcher {
-    /// A filter on `queue`, under the active version. For a request, its connection has compiled it
-    /// before.
+    /// Compiles a filter on `queue` against the active version. For a request, the connection has
+    /// already compiled it into the cache.
     pub(in crate::shard) fn new(
         registry: &Registry,
         queue: &str,
@@ -46,7 +47,7 @@ impl Matcher {
         Ok(Matcher { version, filter })
     }
 
-    /// Whether the filter of a group surely does not match a payload that its version accepts.
+    /// Whether a group's filter definitely does not match a payload that its version accepts.
     pub(super) fn rejects(&self, payload: &[u8]) -> bool {
         matches!(self.filter.matches(payload, 0), Ok(false))
     }
@@ -55,23 +56,24 @@ impl Matcher {
         self.filter.uses_now()
     }
 
-    /// Sentences about keys and indices that it reads without a guard.
+    /// Returns warnings about map keys and list indices that the filter reads without a guard.
     pub(in crate::shard) fn warnings(&self) -> &[String] {
         self.filter.warnings()
     }
 
-    /// Whether a group with this filter gets a stored message. It gets what cannot be evaluated.
+    /// Whether a group with this filter receives a stored message. It also receives messages that
+    /// cannot be evaluated.
     pub(in crate::shard) fn lets_pass(&self, stored: &[u8]) -> bool {
         // A group's filter may not use `now`.
         self.matches(stored, 0) != Ok(false)
     }
 
-    /// Whether a stored message matches. The error says why it cannot be evaluated.
+    /// Returns whether a stored message matches, or why it cannot be evaluated.
     pub(super) fn matches(&self, stored: &[u8], now_ms: u64) -> Result<bool, Excerpt> {
         self.matches_counting(stored, now_ms).0
     }
 
-    /// The same, and the steps that it took.
+    /// Like [`Self::matches`], but also returns the number of evaluation steps.
     pub(super) fn matches_counting(
         &self,
         stored: &[u8],
@@ -86,8 +88,8 @@ impl Matcher {
         // A dead letter with the reason `invalid` has the version that refused it.
         let is_accepted =
             has_version && Fields::of(stored).header(REASON) != Some(Reason::Invalid.word());
-        // A payload that no version has accepted may be anything. Its fields would count as not
-        // set, and it would seem not to match.
+        // Validate a payload that no version has accepted. Otherwise its fields could count as
+        // unset, and it would seem not to match.
         if !is_accepted
             && let Err(violation) = self.version.contract.validate(payload, Unknown::Accept)
         {

@@ -1,8 +1,8 @@
-//! Filters: CEL expressions that choose messages by their payloads.
+//! Filters: CEL expressions that select messages by their payloads.
 //!
-//! This is the only folder of the shard that evaluates them. `matcher.rs` judges one message. Three
-//! things use them: a request (`search.rs`, `preview.rs`), a tail (`tails.rs`), and a group
-//! (`groups.rs`). `worker.rs` runs costly filters of groups.
+//! This is the only folder of the shard that evaluates them. `matcher.rs` evaluates one message, on
+//! behalf of a request (`search.rs`, `preview.rs`), a tail (`tails.rs`) or a group (`groups.rs`).
+//! `worker.rs` runs the expensive filters of groups.
 
 mod groups;
 pub(crate) mod matcher;
@@ -17,13 +17,14 @@ use worker::Worker;
 
 use super::jobs::budget::Budget;
 
-/// The compiled filters of a shard, and what they have cost in this turn.
+/// The compiled filters of a shard, and their budgets for this turn.
 #[derive(Default)]
 pub(super) struct Filters {
     pub(super) groups: GroupFilters,
     pub(super) tails: Tails,
     worker: Worker,
-    /// Groups and tails have budgets beside that of the jobs, so that none of them starves another.
+    /// Groups and tails have their own budgets, separate from that of the jobs, so that none of
+    /// them starves another.
     of_groups: Budget,
     of_tails: Budget,
 }

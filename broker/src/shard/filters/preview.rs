@@ -1,8 +1,8 @@
-//! One step of CHANGE_PREVIEW: counts the messages that new filters or lower limits would take from
-//! groups.
+//! One step of CHANGE_PREVIEW: counts the messages that groups would lose to new filters or lower
+//! limits.
 //!
-//! It changes nothing, and keeps nothing between two steps. `admin/` checks the changes as if they
-//! were to be made.
+//! It changes nothing, and keeps no state between steps. `admin/` validates the changes as if they
+//! were to be applied.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -23,9 +23,9 @@ use crate::shard::lookup::{queue_of, start_of};
 /// Where a step begins. The client carries it from one step to the next.
 struct Cursor {
     next: Seq,
-    /// Later messages came after the first step.
+    /// The end of the queue at the first step.
     end: Seq,
-    /// What the queue holds from `next` on.
+    /// The number and size of the messages from `next` on.
     held: Held,
 }
 
@@ -58,7 +58,7 @@ impl Cursor {
 struct Groups<'a> {
     registry: &'a Registry,
     queue: &'a Queue,
-    /// The groups that get another filter, with that one. Empty: none.
+    /// The new filter of each group whose filter changes. An empty text removes it.
     changed: BTreeMap<&'a str, &'a str>,
     /// The new groups: where each begins, and its filter.
     new: Vec<(Seq, &'a str)>,
@@ -121,12 +121,12 @@ impl<'a> Groups<'a> {
 }
 
 impl Shard {
-    /// CHANGE_PREVIEW.
+    /// Handles CHANGE_PREVIEW.
     pub(in crate::shard) fn preview_change(
         &mut self,
         request: &wire::ChangePreview,
     ) -> Handled<wire::ChangeEffect> {
-        // What was published and settled before comes first.
+        // Commit first, to include earlier publishes and settlements.
         self.commit()?;
         let (options, notes) = self.planner(RequestContext::BROKER).check_change(request)?;
         let queue = queue_of(&self.state, &request.queue)?;

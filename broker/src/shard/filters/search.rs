@@ -1,7 +1,8 @@
-//! One step of a request with a filter. The reply says where the next step begins, so the broker
-//! keeps nothing between two steps.
+//! One step of a request with a filter. The reply contains the start of the next step, so the
+//! broker keeps no state between steps.
 //!
-//! PEEK is here. `admin/` reads the dead letters, and asks a [`Search`] about each of them.
+//! This module handles PEEK. For dead letters, `admin/` reads the messages and passes each to a
+//! [`Search`].
 
 use prost::Message as _;
 use qwerq_core::Seq;
@@ -21,7 +22,7 @@ use crate::shard::{Fault, Shard};
 /// Why a filter cannot evaluate some records.
 const NO_PAYLOAD: &str = "the record has no payload, because that is larger than 16 KiB";
 
-/// A step that is under way.
+/// A search step in progress.
 pub(in crate::shard) struct Search {
     matcher: Matcher,
     now_ms: u64,
@@ -30,8 +31,8 @@ pub(in crate::shard) struct Search {
 }
 
 impl Search {
-    /// Counts a stored message as read, and says whether it matches. One that the request leaves
-    /// out for another reason is not evaluated.
+    /// Counts a stored message as read, and returns whether it matches. It is not evaluated unless
+    /// `is_wanted` is set.
     pub(in crate::shard) fn takes(&mut self, stored: &[u8], is_wanted: bool) -> bool {
         self.meter.count(stored.len());
         self.searched.read += 1;
@@ -45,8 +46,8 @@ impl Search {
             })
     }
 
-    /// The same for a record. One whose payload was left out cannot be evaluated, and does not
-    /// match.
+    /// Like [`Self::takes`], for a record. A record without its payload cannot be evaluated, and
+    /// does not match.
     pub(in crate::shard) fn takes_record(
         &mut self,
         record: &Record<'_>,
@@ -63,8 +64,8 @@ impl Search {
         self.takes(&[], false)
     }
 
-    /// Whether the step must end. All searches of a turn share one bound, but each reads a message,
-    /// so that it comes to an end.
+    /// Whether the step must end. All searches of a turn share one budget, but each reads at least
+    /// one message so that it makes progress.
     pub(in crate::shard) fn is_enough(&self) -> bool {
         self.searched.read > 0 && self.meter.is_spent()
     }
@@ -147,7 +148,7 @@ impl Search {
         })
     }
 
-    /// Ends a step that has left at most `left` messages.
+    /// Ends a step. `left` is an upper bound for the messages that remain.
     pub(in crate::shard) fn end(self, budget: &mut Budget, left: u64) -> wire::Searched {
         budget.charge(&self.meter);
         wire::Searched { left, ..self.searched }

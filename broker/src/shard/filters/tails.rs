@@ -1,7 +1,7 @@
-//! The filters of tails. A tail keeps the version of the contract that was active when it began.
+//! The filters of tails. A tail keeps the contract version that was active when it began.
 //!
-//! The core's reader knows no filter: it hands out each message, and gets the credit back for one
-//! that does not match.
+//! The core's reader is unaware of filters: it hands out every message, and its credit is refunded
+//! for those that do not match.
 
 use std::collections::BTreeMap;
 
@@ -14,14 +14,14 @@ use crate::limits::ALLOWANCE_BYTES;
 use crate::session::wire_number;
 use crate::shard::{Fault, Shard};
 
-/// Most tails with a filter that one connection has. Each keeps its compiled patterns in memory.
+/// The maximum number of filtered tails per connection. Each keeps its compiled patterns in memory.
 const OF_SESSION_MAX: usize = 64;
 
 /// The tails that have a filter.
 #[derive(Default)]
 pub(in crate::shard) struct Tails {
     open: BTreeMap<SubscriptionKey, Matcher>,
-    /// What their filters could not evaluate in this turn.
+    /// The messages that each tail's filter could not evaluate in this turn.
     unevaluated: BTreeMap<SubscriptionKey, wire::Searched>,
 }
 
@@ -33,7 +33,7 @@ impl Tails {
             .take_while(move |key| key.session == session)
     }
 
-    /// A subscription of any role has ended.
+    /// Forgets a subscription of any role that has ended.
     pub(in crate::shard) fn ended(&mut self, key: SubscriptionKey) {
         self.open.remove(&key);
     }
@@ -44,7 +44,7 @@ impl Tails {
 }
 
 impl Shard {
-    /// Gives a new tail the filter of its request, if that has one.
+    /// Installs the filter of a new tail, if its request has one.
     pub(in crate::shard) fn filter_tail(
         &mut self,
         key: SubscriptionKey,
@@ -69,13 +69,13 @@ impl Shard {
         Ok(())
     }
 
-    /// Whether the filters of tails have done enough for this turn.
+    /// Whether the filters of tails have used up this turn's budget.
     pub(in crate::shard) fn tails_have_enough(&self) -> bool {
         self.leader.filters.of_tails.is_spent()
     }
 
-    /// Whether a reader is to get the message that dispatch has just given it. If not, the reader
-    /// goes on as if there had been none.
+    /// Whether a reader should receive the message that dispatch has just assigned to it. If not,
+    /// the reader skips it without using credit.
     pub(in crate::shard) fn reader_takes(&mut self, reading: &Reading) -> Result<bool, Fault> {
         let Some(matcher) = self.leader.filters.tails.open.get(&reading.subscription) else {
             return Ok(true);
@@ -105,7 +105,7 @@ impl Shard {
         Ok(false)
     }
 
-    /// Tells the tails how many messages their filters could not evaluate in this turn.
+    /// Reports to each tail how many messages its filter could not evaluate in this turn.
     pub(in crate::shard) fn report_to_tails(&mut self) {
         while let Some((key, searched)) = self.leader.filters.tails.unevaluated.pop_first() {
             let report = wire::Deliver {

@@ -1,8 +1,8 @@
-//! Costly filters of groups run on a thread of their own, so that other clients do not wait for
+//! Runs the expensive filters of groups on a separate thread, so that other clients do not wait for
 //! them.
 //!
-//! A filter is costly while one of its last evaluations took many steps. Its group then waits for
-//! each verdict as it waits for the disk. This module does not know what follows from a verdict.
+//! A filter counts as expensive while one of its recent evaluations took many steps. Its group then
+//! waits for each verdict in the same way as for the disk. The caller acts on the verdicts.
 
 use std::sync::mpsc::Sender;
 use std::sync::{Arc, OnceLock};
@@ -14,10 +14,10 @@ use super::matcher::Matcher;
 use crate::shard::Command;
 use crate::shard::task_thread::TaskThread;
 
-/// Steps from which an evaluation is costly: about half a millisecond.
+/// The number of steps from which an evaluation is expensive: about half a millisecond.
 const COSTLY_STEPS: u64 = 100_000;
 
-/// Cheap evaluations after which a costly filter returns to the shard's thread.
+/// The number of consecutive cheap evaluations after which a filter returns to the shard's thread.
 const CHEAP_IN_A_ROW: u32 = 256;
 
 /// A group's filter may not use `now`.
@@ -32,18 +32,18 @@ pub(super) struct Worker {
     thread: TaskThread,
 }
 
-/// Where one filter runs.
+/// Tracks whether one filter runs on the worker thread.
 #[derive(Debug, Default)]
 pub(super) struct Cost {
     /// How many more evaluations run on the thread.
     left: u32,
-    /// The message that the thread has got.
+    /// The message that the thread is evaluating, and the cell for its outcome.
     asked: Option<(Seq, Arc<OnceLock<Outcome>>)>,
 }
 
 impl Worker {
-    /// As [`Matcher::matches`]. `None`: the thread judges the message, and sends
-    /// [`Command::Judged`] to `back`. Ask again then.
+    /// Like [`Matcher::matches`], but returns `None` if the worker thread is evaluating the
+    /// message. Call it again after the thread has sent [`Command::Judged`] to `back`.
     pub(super) fn matches(
         &mut self,
         back: &Sender<Command>,
@@ -72,8 +72,8 @@ impl Worker {
         Some(matches)
     }
 
-    /// Starts an evaluation on the thread, and returns the cell that receives its outcome. `None`:
-    /// no thread can be started.
+    /// Starts an evaluation on the thread, and returns the cell that receives its outcome. Returns
+    /// `None` if the thread cannot be started.
     fn evaluate(
         &mut self,
         back: &Sender<Command>,

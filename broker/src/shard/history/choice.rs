@@ -6,7 +6,7 @@ use qwerq_core::{Millis, QueueId};
 use super::QUEUES_MAX;
 use super::series::{HOUR, STEP_MS, Series, Step};
 
-/// How bad the worst trouble of a queue is.
+/// The severity of a queue's worst problem.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Severity {
     #[default]
@@ -18,16 +18,15 @@ pub(super) enum Severity {
 /// How much a queue deserves a series.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Claim {
-    /// Its worst trouble in the last hour. An operator wants to see a trouble also after it has
-    /// ended.
+    /// Its worst problem in the last hour. Operators want to see a problem even after it has ended.
     severity: Severity,
     last_problem_at: Millis,
-    /// About its messages in the last hour, in thousandths.
+    /// The approximate number of its messages in the last hour, multiplied by 1,000.
     traffic: u64,
 }
 
 impl Claim {
-    /// The claim of a queue whose series comes from an earlier run.
+    /// Returns the claim of a queue whose series was loaded from an earlier run.
     pub(super) fn of(series: &Series) -> Claim {
         Claim {
             traffic: series.hour.iter().map(|(_, step)| traffic(step)).sum(),
@@ -35,7 +34,7 @@ impl Claim {
         }
     }
 
-    /// Takes in the next sample.
+    /// Adds the next sample.
     pub(super) fn update(&mut self, now: Millis, sample: Step, severity: Severity) {
         self.traffic =
             self.traffic - self.traffic.div_ceil(HOUR.span_ms() / STEP_MS) + traffic(sample);

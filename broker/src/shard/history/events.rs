@@ -7,11 +7,11 @@ use crate::shard::Shard;
 
 use super::marks::{Kind, Mark};
 
-/// The most marks for one connection that is lost. It may have thousands of subscriptions.
+/// The maximum number of marks for one lost connection, which may have thousands of subscriptions.
 const SUBSCRIPTIONS_MAX: usize = 16;
 
 impl Shard {
-    /// A version of a queue's contract has become the active one.
+    /// Adds a mark for a contract version that has become active.
     pub(in crate::shard) fn mark_contract(&mut self, queue: QueueId, version: u32) {
         let text = format!("contract version {version} became active");
         self.history.history.marks.add(Mark::new(
@@ -23,8 +23,8 @@ impl Shard {
         ));
     }
 
-    /// A connection is gone, and has not ended its subscriptions. Call it before dispatch closes
-    /// them.
+    /// Adds marks for a connection that closed without unsubscribing. Call it before dispatch
+    /// closes its subscriptions.
     pub(in crate::shard) fn mark_lost_consumers(&mut self, session: SessionId) {
         let groups: Vec<GroupKey> =
             self.leader.dispatch.groups_of(session).take(SUBSCRIPTIONS_MAX).collect();
@@ -33,8 +33,8 @@ impl Shard {
             .for_each(|group| self.mark_consumer(session, group, "lost its consumer"));
     }
 
-    /// A consumer unsubscribes. That needs a mark only if it is the last one of its group. Call it
-    /// before dispatch closes the subscription.
+    /// Adds a mark if a consumer that unsubscribes is the last of its group. Call it before
+    /// dispatch closes the subscription.
     pub(in crate::shard) fn mark_leaving_consumer(&mut self, key: SubscriptionKey) {
         if let Some(group) = self
             .leader

@@ -30,7 +30,7 @@ pub(super) const NAME: &str = "history";
 const MAGIC: [u8; 8] = *b"QWERQHIS";
 const VERSION: u32 = 1;
 
-/// A step within a series.
+/// The encoded size of a step.
 const STEP_BYTES: usize = 5 * size_of::<u32>();
 
 /// The history of a shard that has ended.
@@ -44,20 +44,20 @@ impl Unsaved {
         Unsaved { path, history: Box::new(history) }
     }
 
-    /// Replaces the file. After a failure the old file stays, and the log says so.
+    /// Replaces the file. On failure, it keeps the old file and logs a warning.
     pub(crate) fn save(self) {
         let new = self.path.with_extension("new");
         let written =
             File::create(&new).and_then(|file| write(&self.history, BufWriter::new(file)));
         if let Err(error) = written.and_then(|()| fs::rename(&new, &self.path)) {
             tracing::warn!(%error, path = %self.path.display(), "cannot save the metrics history; no message is affected");
-            // A full disk needs the room.
+            // Free the space, in case the disk is full.
             let _ = fs::remove_file(&new);
         }
     }
 }
 
-/// The history in the file. It is empty if there is no file, or no sound one.
+/// Loads the history. Returns an empty one if the file is missing or invalid.
 pub(super) fn load(path: &Path) -> History {
     File::open(path).and_then(|file| read(BufReader::new(file))).unwrap_or_else(|error| {
         if error.kind() != ErrorKind::NotFound {

@@ -6,16 +6,16 @@ use qwerq_proto::Excerpt;
 
 pub(super) const MARKS_MAX: usize = 1_000;
 
-/// The most marks of one kind for one queue, or for one client.
+/// The maximum number of marks of one kind for one queue, or for one client.
 pub(super) const ALIKE_MAX: usize = 50;
 
-/// Consumers that a queue loses within this time make one mark.
+/// Consumers that a queue loses within this time are merged into one mark.
 const FOLDED_MS: Millis = 60_000;
 
 pub(super) const TEXT_BYTES_MAX: usize = 256;
 
-/// What the marks take at most. The list, and a text that was formatted, may have twice the room
-/// that they use.
+/// The maximum memory use of the marks. The list and each formatted text may allocate twice what
+/// they use.
 pub(super) const BYTES_MAX: usize = 2 * MARKS_MAX * (size_of::<Mark>() + TEXT_BYTES_MAX);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,11 +42,11 @@ impl Kind {
 pub(super) struct Mark {
     pub(super) at: Millis,
     pub(super) kind: Kind,
-    /// `None`: it is about the broker.
+    /// `None` for a mark about the broker.
     pub(super) queue: Option<QueueId>,
-    /// A checksum of the name of its client. 0: it has none.
+    /// A checksum of its client's name, or 0 if it has none.
     pub(super) client: u32,
-    /// How many further events it stands for.
+    /// The number of further events merged into it.
     pub(super) more: u32,
     pub(super) text: Excerpt<TEXT_BYTES_MAX>,
 }
@@ -78,7 +78,7 @@ impl Mark {
     }
 }
 
-/// The oldest first.
+/// The marks, oldest first.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Marks(pub(super) Vec<Mark>);
 
@@ -98,8 +98,8 @@ impl Marks {
         self.0.push(mark);
     }
 
-    /// The oldest mark of the same queue or client, if they have many. In a full list it is the
-    /// oldest of the most frequent kind.
+    /// Returns the mark to evict for `new`: the oldest of the same queue or client if that has too
+    /// many, or else, in a full list, the oldest of the most frequent kind.
     fn gives_way_to(&self, new: &Mark) -> Option<usize> {
         let is_alike = |mark: &Mark| {
             mark.kind == new.kind

@@ -1,9 +1,9 @@
-//! The history of this node: an hour and a week of figures, for the broker and for up to 500
-//! queues, and marks of events.
+//! This node's metrics history: an hour and a week of time series for the broker and for up to 500
+//! queues, and marks for events.
 //!
-//! All times are logical ones, so a wall clock that is set leaves no gap and no overlap. Replies
-//! convert them. The history decides nothing, and is no part of the state. See
-//! `sampling.rs`; docs/adr/operations/0049-metrics-history.md has the reasons.
+//! All times are logical, so setting the wall clock causes no gap or overlap. Replies convert them.
+//! The history is not part of the state, and nothing depends on it. Start at `sampling.rs`;
+//! docs/adr/operations/0049-metrics-history.md has the reasons.
 
 mod choice;
 mod events;
@@ -23,20 +23,20 @@ use marks::Marks;
 pub(in crate::shard) use sampling::Recorder;
 use series::Series;
 
-/// The most queues that have a series.
+/// The maximum number of queues with a series.
 const QUEUES_MAX: usize = 500;
 
-/// What the history takes at most, in memory and in its file.
+/// The maximum size of the history, in memory and in its file.
 const BYTES_MAX: usize = 20_000_000;
 
-/// A hash table has up to twice as many places as entries.
+/// A hash table has up to twice as many slots as entries.
 const TABLE_BYTES_MAX: usize =
     2 * QUEUES_MAX.next_power_of_two() * (size_of::<(QueueId, Series)>() + 1);
 
 const _: () =
     assert!((QUEUES_MAX + 1) * series::BYTES_MAX + TABLE_BYTES_MAX + marks::BYTES_MAX <= BYTES_MAX);
 
-/// What outlives a restart.
+/// The part of the history that survives a restart.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct History {
     /// The sums of all queues, without dead letter queues.

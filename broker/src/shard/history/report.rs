@@ -11,11 +11,11 @@ use crate::token::{Principal, Right};
 
 use super::series::{HOUR, Scale, Series, Step, WEEK};
 
-/// The most points of a trend.
+/// The maximum number of points in a trend.
 const TREND_POINTS: usize = 30;
 
 impl Shard {
-    /// HISTORY.
+    /// Handles HISTORY.
     pub(in crate::shard) fn history_get(
         &mut self,
         requester: Requester,
@@ -68,7 +68,7 @@ impl Shard {
                 .collect(),
         };
 
-        // All times get the present offset of the wall clock, so that they stay in order.
+        // Convert all times with the current offset of the wall clock, so that they stay in order.
         let wall_now = self.clock.wall_at(now);
         let wall = |at: Millis| wall_now.saturating_sub(now.saturating_sub(at));
         let steps = sums(&series, scale, span_ms, now).map(|(at, step)| wire::HistoryStep {
@@ -99,7 +99,7 @@ impl Shard {
         })
     }
 
-    /// For each name the backlog of that queue in the last hour, the oldest value first.
+    /// Returns the backlog of each named queue over the last hour, oldest value first.
     pub(crate) fn backlog_trends(&mut self, names: &[String]) -> Vec<Vec<u64>> {
         let now = self.clock.now();
         self.history.catch_up(now);
@@ -118,8 +118,8 @@ impl Shard {
     }
 }
 
-/// The steps that have ended in the last `span_ms`, each with its end. A step that none of the
-/// series has is missing.
+/// Sums the series for each step that ended in the last `span_ms`, and returns the sums with their
+/// end times. Omits steps that no series has.
 fn sums(
     series: &[&Series],
     scale: Scale,

@@ -1,8 +1,8 @@
-//! Takes the samples: at the end of each step the leader goes through all queues, a few in each
-//! turn.
+//! Takes the samples. At the end of each step the leader makes a pass over all queues, a few in
+//! each turn.
 //!
-//! While nothing happens the shard sets no timer and takes no sample. It adds those steps later,
-//! from the last sample.
+//! An idle shard sets no timer and takes no samples. It fills in those steps later from the last
+//! sample.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -20,19 +20,20 @@ use crate::metrics::QueueStats;
 use crate::problems::{Surroundings, check_queue};
 use crate::shard::Shard;
 
-/// The queues that one turn samples, so that other commands wait much less than a millisecond.
+/// The number of queues that one turn samples, so that other commands wait much less than a
+/// millisecond.
 const QUEUES_PER_TURN: usize = 250;
 
-/// The history, and how far it is.
+/// The history, and the state of its sampling.
 #[derive(Default)]
 pub(in crate::shard) struct Recorder {
     pub(super) history: History,
-    /// Where it is saved. `None`: nowhere.
+    /// The path that it is saved to, if any.
     file: Option<PathBuf>,
     phase: Phase,
-    /// The number of the last step that it has.
+    /// The number of the last recorded step.
     done: u64,
-    /// A batch was applied since the last pass began.
+    /// Whether a batch was applied since the last pass began.
     pub(in crate::shard) has_entries: bool,
     /// The numbers of deliveries and of leases when the last pass began. They change without an
     /// entry.
@@ -47,7 +48,7 @@ enum Phase {
     Off,
     /// Nothing has happened since the last pass.
     Idle,
-    /// The end of this step needs a pass.
+    /// A pass is needed at the end of the current step.
     Due,
     Sampling(Box<Pass>),
 }
@@ -59,11 +60,11 @@ struct Pass {
     after: Arc<str>,
     sum: Step,
     candidates: Vec<Candidate>,
-    /// `None`: all queues get a series, so their troubles do not matter.
+    /// `None` if all queues get a series, so that their problems do not matter.
     surroundings: Option<Surroundings>,
 }
 
-/// What the recorder remembers of each queue, with or without a series.
+/// The recorder's state for each queue, with or without a series.
 #[derive(Default)]
 struct Known {
     /// The counters at the last sample.
@@ -72,7 +73,7 @@ struct Known {
 }
 
 impl Recorder {
-    /// Continues the history in the data directory.
+    /// Loads the history from the data directory.
     pub(in crate::shard) fn load(data_dir: &Path) -> Recorder {
         let path = data_dir.join(file::NAME);
         let history = file::load(&path);
@@ -104,7 +105,7 @@ impl Recorder {
         }
     }
 
-    /// The node stops leading, so the following steps are missing.
+    /// Stops recording when the node stops leading, which leaves a gap.
     pub(in crate::shard) fn pause(&mut self, now: Millis) {
         self.catch_up(now);
         self.phase = Phase::Off;
@@ -112,8 +113,8 @@ impl Recorder {
 }
 
 impl Shard {
-    /// The node begins to serve. `what` is the text of the mark. Meanwhile another leader, an older
-    /// version or a repair may have deleted queues.
+    /// Starts recording when the node begins to serve. `what` is the text of the mark. Another
+    /// leader, an older release or a repair may have deleted queues in the meantime.
     pub(in crate::shard) fn begin_history(&mut self, what: &str) {
         let now = self.clock.now();
         let state = &self.state;
@@ -131,7 +132,7 @@ impl Shard {
         (recorder.phase, recorder.done) = (Phase::Due, now / STEP_MS);
     }
 
-    /// The shard ends. A last pass counts what has happened in this step so far.
+    /// Ends recording when the shard stops. A last pass samples the incomplete step.
     pub(in crate::shard) fn end_history(&mut self) -> Option<Unsaved> {
         let path = self.history.file.take()?;
         self.finish_pass();
@@ -160,7 +161,7 @@ impl Shard {
         }
     }
 
-    /// Ends each turn.
+    /// Advances the sampling at the end of each turn.
     pub(in crate::shard) fn keep_history(&mut self) {
         if matches!(self.history.phase, Phase::Due) {
             let number = self.clock.now() / STEP_MS;

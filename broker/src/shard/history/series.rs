@@ -9,10 +9,10 @@ use qwerq_core::Millis;
 /// The length of a step of the hour.
 pub(super) const STEP_MS: Millis = 10_000;
 
-/// How many of them make one step of the week.
+/// The number of such steps in one step of the week.
 const STEPS_IN_LONG_STEP: u64 = 60;
 
-/// The unit of a wait. In milliseconds, 32 bits would end after 49 days.
+/// The unit of a wait time. In milliseconds, 32 bits would overflow after 49 days.
 const WAIT_UNIT_MS: u64 = 10;
 
 /// The length of a series, and of its steps.
@@ -25,7 +25,7 @@ pub(super) struct Scale {
 pub(super) const HOUR: Scale = Scale { step_ms: STEP_MS, steps: 360 };
 pub(super) const WEEK: Scale = Scale { step_ms: STEP_MS * STEPS_IN_LONG_STEP, steps: 7 * 24 * 6 };
 
-/// What the steps of a series take at most.
+/// The maximum memory use of a series' steps.
 pub(super) const BYTES_MAX: usize = (HOUR.places() + WEEK.places()) * size_of::<Step>();
 
 impl Scale {
@@ -33,17 +33,17 @@ impl Scale {
         self.step_ms * self.steps as u64
     }
 
-    /// The newest step may not have ended yet.
+    /// Returns the number of slots, including one for the newest step, which may be incomplete.
     pub(super) const fn places(self) -> usize {
         self.steps + 1
     }
 }
 
-/// The figures of one step. They stop growing at the largest number that fits.
+/// The metrics of one step. They saturate instead of overflowing.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Step {
     pub(super) backlog: u32,
-    /// In units of [`WAIT_UNIT_MS`]. 0: no message waits.
+    /// The oldest wait in units of [`WAIT_UNIT_MS`], or 0 if no message waits.
     pub(super) wait: u32,
     pub(super) published: u32,
     pub(super) acked: u32,
@@ -53,7 +53,7 @@ pub(super) struct Step {
 }
 
 impl Step {
-    /// The place of a step that has no figures.
+    /// The placeholder for a step without data.
     const GAP: Step =
         Step { backlog: u32::MAX, wait: 0, published: 0, acked: 0, failed: 0, handler_ms: 0 };
 
@@ -81,12 +81,12 @@ impl Step {
         [self.published, self.acked, self.failed].map(u64::from)
     }
 
-    /// `None`: no attempt has ended.
+    /// Returns the mean handler time, or `None` if no attempt has ended.
     pub(super) fn mean_handler_ms(self) -> Option<u64> {
         u64::from(self.handler_ms).checked_div(u64::from(self.acked) + u64::from(self.failed))
     }
 
-    /// Together with another queue at the same time.
+    /// Combines this step with the same step of another queue.
     pub(super) fn beside(self, other: Step) -> Step {
         Step {
             backlog: fit(u64::from(self.backlog) + u64::from(other.backlog)),
@@ -94,7 +94,7 @@ impl Step {
         }
     }
 
-    /// Together with a later time of the same queue.
+    /// Combines this step with a later step of the same queue.
     fn then(self, later: Step) -> Step {
         Step {
             backlog: self.backlog.max(later.backlog),
@@ -106,7 +106,7 @@ impl Step {
         }
     }
 
-    /// The figures so many steps later, if nothing happens.
+    /// Returns the metrics after `steps` idle steps.
     fn after_idle(self, steps: u64) -> Step {
         Step::new(
             self.backlog.into(),
@@ -116,12 +116,12 @@ impl Step {
     }
 }
 
-/// The largest number is that of [`Step::GAP`].
+/// Converts with saturation. `u32::MAX` is reserved for [`Step::GAP`].
 fn fit(number: u64) -> u32 {
     u32::try_from(number).unwrap_or(u32::MAX).min(u32::MAX - 1)
 }
 
-/// Consecutive steps. It takes memory only for those that it has.
+/// Consecutive steps. Memory is allocated only as steps are added.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Ring {
     /// The number of the first step.
@@ -134,7 +134,7 @@ impl Ring {
         self.first + self.steps.len() as u64
     }
 
-    /// Adds figures to a step, and forgets the steps that are then too old.
+    /// Merges metrics into a step, and drops the steps that are now too old.
     fn put(&mut self, scale: Scale, number: u64, step: Step) {
         let oldest = (number + 1).saturating_sub(scale.places() as u64);
         while self.first < oldest && self.steps.pop_front().is_some() {
@@ -167,14 +167,14 @@ impl Ring {
     }
 }
 
-/// An hour and a week.
+/// The steps of the last hour and of the last week.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Series {
     /// When its queue was created. After a restore or a repair another queue may have the same id.
     pub(super) created_at: Millis,
     pub(super) hour: Ring,
     pub(super) week: Ring,
-    /// The last sample. The file does not have it.
+    /// The last sample, which is not saved.
     pub(super) last: Step,
 }
 
@@ -205,7 +205,8 @@ impl Series {
         self.last = at(until);
     }
 
-    /// Forgets what lies in the future, because the clock was set back while the node did not lead.
+    /// Drops the steps that lie in the future because the clock was set back while the node did not
+    /// lead.
     pub(super) fn forget_after(&mut self, now: Millis) {
         self.hour.forget_after(now / HOUR.step_ms + 1);
         self.week.forget_after(now / WEEK.step_ms + 1);

@@ -1,4 +1,5 @@
-//! Hours and weeks on a shard whose clock skips. `tests/http/rest/history.rs` has the real binary.
+//! Tests of the history on a shard whose clock skips hours and weeks. `tests/http/rest/history.rs`
+//! tests the real binary.
 
 use prost::Message;
 use qwerq_core::{Millis, QueueId};
@@ -12,15 +13,15 @@ use crate::session::Operation;
 use crate::shard::Command;
 use crate::shard::tests::{CLIENT, Stepped};
 
-/// Takes turns until the shard has done all that it was sent.
+/// Runs turns until the shard has handled all commands.
 fn work(stepped: &mut Stepped) {
     let (mark, mut passed) = oneshot::channel();
     stepped.send(Command::Mark(None, mark));
     while stepped.turn() || passed.try_recv() == Err(TryRecvError::Empty) {}
 }
 
-/// Lets the clock skip to the end of a step, so many steps ahead. Gives the number of turns that
-/// the shard then needs.
+/// Advances the clock to the end of the step that is `steps` ahead. Returns the number of turns
+/// that the shard then needs.
 fn skip(stepped: &mut Stepped, steps: u64) -> usize {
     work(stepped);
     let now = stepped.shard.clock.now();

@@ -9,14 +9,14 @@ use crate::session::Requester;
 use crate::shard::connections::reply::{Handled, NoReply};
 use crate::token::{Declared, Principal, Record};
 
-/// Records that one request looks at.
+/// The maximum number of records that one request examines.
 const LOOKED_AT_MAX: usize = 10_000;
 
-/// Records that AUDIT gives when the request does not say how many, and at most.
+/// The default and the maximum number of records that AUDIT returns.
 const LISTED: (u32, u32) = (100, 1_000);
 
 impl<'a> View<'a> {
-    /// AUDIT.
+    /// Handles AUDIT.
     pub(in crate::shard) fn audit(&self, request: &wire::Audit) -> wire::AuditRecords {
         let limit =
             if request.limit == 0 { LISTED.0 } else { request.limit.min(LISTED.1) } as usize;
@@ -25,7 +25,7 @@ impl<'a> View<'a> {
                 && request.since_ms.is_none_or(|since| record.at_ms.max(record.until_ms) >= since)
         };
 
-        // What is still being summed up is newer than all records.
+        // The refusal totals that are not written yet are newer than all records.
         let mut records =
             if request.before.is_none() { self.parts.metrics.denials.so_far() } else { Vec::new() };
         records.retain(is_wanted);
@@ -40,7 +40,7 @@ impl<'a> View<'a> {
                 break;
             }
             last = number;
-            // A newer version may have written what this one does not read.
+            // Skip a record from a newer release that does not decode.
             let Ok(decoded) = wire::AuditRecord::decode(record) else { continue };
             if is_wanted(&decoded) {
                 bytes += record.len();

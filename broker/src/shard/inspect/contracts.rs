@@ -84,7 +84,8 @@ impl View<'_> {
     }
 }
 
-/// The queue has no such version; 0 stands for the active one, or for one by fingerprint.
+/// Returns the error for a missing version. `version` is 0 for the active version or a lookup by
+/// fingerprint.
 pub(in crate::shard) fn no_such_version(queue: &Queue, version: u32) -> wire::Error {
     let versions = queue.schemas().versions();
     let text = match (versions.first(), versions.last(), version) {

@@ -15,7 +15,7 @@ use crate::shard::lookup::queue_of;
 use crate::timestamp;
 
 impl View<'_> {
-    /// CONTROLS_GET.
+    /// Handles CONTROLS_GET.
     pub(in crate::shard) fn controls_get(&self, queue: &str) -> Handled<wire::Controls> {
         Ok(self.controls_of(queue_of(self.state, queue)?))
     }
@@ -54,14 +54,14 @@ impl View<'_> {
         }
     }
 
-    /// A pause that was set for `group`, or with an empty name for all groups. `None`: it has
-    /// ended.
+    /// Converts the pause of `group`, or of all groups if the name is empty. Returns `None` if it
+    /// has ended.
     pub(in crate::shard) fn pause_on_wire(&self, group: &str, pause: Pause) -> Option<wire::Pause> {
         let until_ms = (pause != Pause::UNTIL_RESUMED).then(|| self.clock.wall_at(pause.0));
         pause.holds(self.clock.now()).then(|| wire::Pause { group: group.to_owned(), until_ms })
     }
 
-    /// The sentence that a pause still holds, and how to end it. `None`: it has ended.
+    /// Returns a note that a pause is still in effect and how to end it, or `None` if it has ended.
     pub(in crate::shard) fn pause_note(
         &self,
         queue: &Queue,
@@ -84,12 +84,12 @@ impl View<'_> {
     }
 }
 
-/// The filter of a group. Empty: it has none.
+/// Returns a group's filter expression, which is empty if it has none.
 pub(in crate::shard) fn expression_of(group: Option<&Group>) -> &str {
     group.and_then(Group::filter).map_or("", |filter| &filter.expression)
 }
 
-/// The options that have an own value.
+/// Converts the options that a group or lane overrides.
 pub(in crate::shard) fn own_options_on_wire(options: GroupOptions) -> wire::QueueOptions {
     let GroupOptions {
         limits,

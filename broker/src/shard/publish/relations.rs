@@ -31,7 +31,7 @@ pub(in crate::shard) const PARTS_HEADERS: [&str; crate::limits::PARTS_HEADERS] =
 /// What these headers or the numbers of a relation take in a batch at most.
 const RELATION_BYTES: usize = 192;
 
-/// A set as the protocol shows it.
+/// Converts a set to its wire form.
 pub(in crate::shard) fn wire_parts(set: &Set) -> wire::Parts {
     wire::Parts {
         count: set.tally().count,
@@ -55,7 +55,7 @@ impl Unique {
             .then(|| [0_u8, 1].map(|half| self.secret.hash_one((half, &item.unique_key))))
     }
 
-    /// Notes the keys of an applied entry, whose first message has the position `first`.
+    /// Records the keys of an applied entry, whose first message has the position `first`.
     pub(in crate::shard) fn stored(
         &mut self,
         state: &State,
@@ -79,24 +79,25 @@ impl Unique {
 pub(in crate::shard) struct UniqueItem {
     pub(in crate::shard) key: UniqueKey,
     pub(in crate::shard) id: MessageId,
-    /// Its position, counted from the entry's first.
+    /// Its position relative to the entry's first message.
     pub(in crate::shard) at: u32,
 }
 
-/// What an admitted item becomes by these options, and by the message that it replaces.
+/// The effect that these options, and the message that it replaces, have on an admitted item.
 pub(super) struct RelatedItem {
     /// When it falls due. That may be now or earlier.
     pub(super) due: Millis,
     pub(super) relation: NewRelation,
     pub(super) unique_key: Option<UniqueKey>,
-    /// It is a part that nothing waits for.
+    /// Whether it is a part that no message waits for.
     pub(super) is_late: bool,
-    /// How its parts have ended, if it has some and is due at once.
+    /// The outcome of its parts, if it waits for any and is due at once.
     tally: Option<PartTally>,
 }
 
 impl RelatedItem {
-    /// Tells later publishes of it, once it has its delay key.
+    /// Makes the item visible to the admission of later publishes. Call it after the item has taken
+    /// over its delay key.
     pub(super) fn note(
         &self,
         pending: &mut Pending,
@@ -120,7 +121,7 @@ impl RelatedItem {
         }
     }
 
-    /// What stands behind its stored form, and what it adds to the size of the message.
+    /// Returns the headers to append to the stored message, and the bytes to add to its size.
     pub(super) fn appendix(&self) -> (Vec<u8>, u32) {
         let mut headers = Vec::new();
         let size = self.tally.map_or(0, |tally| append_tally(&mut headers, tally));
@@ -137,15 +138,15 @@ pub(super) fn are_used(item: &PublishItem) -> bool {
         || item.part.is_some()
 }
 
-/// What they take in a batch at most.
+/// Returns an upper bound for the encoded size of these options in a batch.
 #[inline]
 pub(super) fn batch_bytes(item: &PublishItem) -> usize {
     item.parts.as_ref().map_or(0, |parts| RELATION_BYTES + parts.group.len() + parts.ended.len())
         + item.part.as_ref().map_or(0, |part| RELATION_BYTES + part.delay_key.len())
 }
 
-/// Appends the headers that say how the parts have ended to a stored form. Returns how many bytes
-/// they add to the message's size.
+/// Appends the headers with the outcome of the parts to a stored message. Returns the bytes that
+/// they add to its size.
 pub(super) fn append_tally(stored: &mut Vec<u8>, tally: PartTally) -> u32 {
     let mut size = 0;
     for (name, number) in PARTS_HEADERS.into_iter().zip([
@@ -194,7 +195,7 @@ impl Shard {
             return Err(invalid(text));
         }
 
-        // A duplicate needs no room, so it comes before the limits of the queue.
+        // A duplicate takes no space, so it is detected regardless of the queue's limits.
         if let Some(key) = self.leader.unique.key_of(item) {
             if self.wanted_due(queue, item, now) > now {
                 return Err(invalid(
@@ -226,7 +227,8 @@ impl Shard {
         }
     }
 
-    /// What an admitted item becomes. `None`: it has none of these options, and no delay key.
+    /// Resolves the options of an admitted item. Returns `None` if it has none of them, and no
+    /// delay key.
     #[inline]
     pub(super) fn related_item(
         &self,
@@ -256,8 +258,8 @@ impl Shard {
         let set = item.parts.as_ref().and_then(|parts| self.new_set(context, id, parts));
         let part =
             item.part.as_ref().and_then(|part| self.new_part(pending, queue, item, part, now, id));
-        // Only a delayed message becomes a dead letter by its parts, so one that is past its
-        // deadline waits for a moment.
+        // Only a delayed message can be dead-lettered because of its parts, so one that is past its
+        // deadline is delayed briefly.
         let due = if set.as_ref().is_some_and(Set::is_unmet) { due.max(now + 1) } else { due };
         let is_late = item.part.is_some() && part.is_none();
         let (relation, tally) = match due > now {

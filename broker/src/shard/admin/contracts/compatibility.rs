@@ -1,9 +1,9 @@
 //! The compatibility check of a new version: which versions it is compared with, and whether the
 //! result refuses it.
 //!
-//! The shard does not compare, because linking a large contract would delay every queue. It hands
-//! the versions to a blocking task, and the command returns with the verdict. If another version
-//! has become active meanwhile, this repeats.
+//! The shard does not run the comparison, because linking a large contract would delay every queue.
+//! It passes the versions to a blocking task, and the command is sent again with the verdict. If
+//! another version has become active meanwhile, this repeats.
 
 use std::collections::BTreeSet;
 
@@ -18,27 +18,28 @@ use crate::shard::admin::Planner;
 use crate::shard::clients::seen::ClientName;
 use crate::shard::command::{Check, Protected};
 
-/// Breaks that a refusal spells out at most; `contract check --json` lists the rest.
+/// The maximum number of breaking changes that a refusal describes. `contract check --json` lists
+/// the rest.
 const SPELLED_OUT_MAX: usize = 1_000;
 
-/// Where the check stands.
+/// The progress of a check.
 pub(in crate::shard::admin) enum Progress {
-    /// Done.
+    /// The check is complete.
     Done(Checked),
-    /// These versions are to be compared with, for these readers.
+    /// The candidate must first be compared with these versions, for these readers.
     Compare(Vec<Candidate>, Vec<Reader>),
 }
 
 /// The result of a check.
 #[derive(Debug, Default)]
 pub(in crate::shard::admin) struct Checked {
-    /// Breaks and warnings.
+    /// Breaking changes and warnings.
     pub(in crate::shard::admin) findings: Vec<wire::SchemaFinding>,
     pub(in crate::shard::admin) refused: bool,
-    /// The readers that something breaks.
+    /// The readers that the version breaks.
     pub(in crate::shard::admin) broken: BTreeSet<ClientName>,
-    /// The queue's rule would refuse the version, but these clients have declared that they read
-    /// nothing that breaks.
+    /// The clients that declared that they read none of the broken fields, if the queue's rule
+    /// alone would refuse the version.
     pub(in crate::shard::admin) trusted: Vec<String>,
     /// Why the queue's rule decided although the request asked to protect only known clients.
     pub(in crate::shard::admin) untrusted_because: String,
@@ -58,8 +59,9 @@ impl Checked {
 }
 
 impl Planner<'_> {
-    /// Checks a candidate, which is the version `known` if it is registered already, against what
-    /// the queue's rule names. `rules` is the option that the queue has afterwards.
+    /// Checks a candidate against the versions that the queue's compatibility rule selects. `known`
+    /// is its version if it is already registered, and `rules` is the queue's option after the
+    /// change.
     pub(in crate::shard::admin) fn check(
         &self,
         queue: &Queue,
@@ -93,7 +95,7 @@ impl Planner<'_> {
         };
 
         let mut findings = verdict.findings(&versions, rule);
-        // Only the value rules of the active version hold for publishers today.
+        // Only the value rules of the active version currently apply to publishers.
         findings.retain(|finding| !is_stricter_rule(finding) || finding.version == versions[0]);
         findings.splice(0..0, verdict.reused_fields(&rolled_back, rule));
         let by_rule = findings.iter().any(is_break);
@@ -114,7 +116,8 @@ impl Planner<'_> {
             }
         };
 
-        // A request that begins to enforce the rules asks for these refusals of publishers.
+        // Stricter rules break publishers only if the rules were already enforced. A request that
+        // starts enforcing them intends these refusals.
         if rules == Rules::Enforce && queue.options.rules == Rules::Enforce {
             for finding in checked.findings.iter_mut().filter(|finding| is_stricter_rule(finding)) {
                 (finding.breaks_new_readers, checked.refused) = (true, true);
@@ -147,8 +150,8 @@ impl Planner<'_> {
     }
 }
 
-/// The rule by which changes are judged. Running readers need forward compatibility, even if the
-/// queue's own rule does not ask for it.
+/// Returns the compatibility rule to check against. Running readers need forward compatibility,
+/// even if the queue's own rule does not require it.
 fn rule_for(queue: &Queue, protected: Protected) -> Compatibility {
     let rule = queue.options.compatibility;
     match (protected, rule.level, rule.direction) {
@@ -237,11 +240,10 @@ pub(in crate::shard::admin) fn refusal(
     )
 }
 
-/// Makes the comparison that the shard has asked for. `own` is a candidate that is not registered
-/// yet.
+/// Runs the comparison that the shard requested. `own` is a candidate that is not registered yet.
 ///
 /// # Errors
-/// As [`Verdict::check`].
+/// See [`Verdict::check`].
 pub fn compare(
     wanted: &crate::shard::Compare,
     own: Option<&Candidate>,

@@ -67,9 +67,9 @@ impl Planner<'_> {
         ReadingClients(readers.filter(|(_, reader)| Some(reader.version) != known).collect())
     }
 
-    /// Names the clients that the breaking changes affect: readers and writers of an old version.
-    /// It leaves out consumers that declare their fields and read no broken one. It leaves out
-    /// writers if only known clients are protected.
+    /// Lists the clients that the breaking changes affect: readers and writers of an old version.
+    /// Omits consumers whose declared fields are not broken, and omits writers if only known
+    /// clients are protected.
     pub(super) fn clients_hit(
         &self,
         queue: &Queue,
@@ -98,7 +98,7 @@ impl Planner<'_> {
 }
 
 impl ReadingClients {
-    /// What a verdict has to cover.
+    /// Returns the distinct readers that a verdict must cover.
     pub(in crate::shard) fn wanted(&self) -> Vec<Reader> {
         let mut wanted: Vec<Reader> = self.0.iter().map(|(_, reader)| reader.clone()).collect();
         wanted.sort_unstable();
@@ -106,7 +106,7 @@ impl ReadingClients {
         wanted
     }
 
-    /// The names of all of them.
+    /// Returns the distinct client names, sorted.
     pub(in crate::shard) fn names(&self) -> Vec<String> {
         let mut names: Vec<String> = self.0.iter().map(|(seen, _)| name_of(seen)).collect();
         names.sort_unstable();
@@ -149,7 +149,8 @@ impl ReadingClients {
             }
             for broken in breaks.into_iter().chain(verdict.unknown_members(reader)) {
                 let place = *places.entry(key(&broken)).or_insert_with(|| {
-                    // The queue's rule does not refuse it.
+                    // A finding that only this client's version shows does not make the queue's
+                    // rule refuse the version.
                     let allowed = |finding| wire::SchemaFinding {
                         breaks_new_readers: false,
                         breaks_old_readers: false,
@@ -203,7 +204,7 @@ impl ReadingClients {
 /// The clients that a finding names, by their indexes.
 struct Sides {
     broken: Vec<usize>,
-    /// How many further clients break.
+    /// The number of broken clients that are not listed.
     further: u32,
     spared: Vec<usize>,
 }
@@ -221,7 +222,8 @@ fn on_wire(
     breaks: bool,
     now: Millis,
 ) -> wire::FindingClient {
-    // A type or a value is read through a field; what has changed is named by the finding then.
+    // A changed type or enum value is read through some field, so in that case the finding itself
+    // names the change.
     let is_field = finding.rule.starts_with("field-")
         || finding.rule.starts_with("oneof-") && finding.rule != ONEOF_MEMBER_RULE;
     let field = finding.path.rsplit('.').next().unwrap_or_default();
@@ -270,7 +272,7 @@ mod tests {
         }
     }
 
-    /// One in two reads `f1` only.
+    /// Every second client reads only `f1`.
     fn client(queue: &Queue, number: usize) -> (Seen, Reader) {
         let fields = number.is_multiple_of(2).then(|| vec!["f1".to_owned()]);
         let reads = fields.as_deref().map(Into::into);

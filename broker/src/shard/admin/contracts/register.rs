@@ -1,5 +1,5 @@
-//! Registers compiled contracts and returns their versions. The same content is the same version.
-//! The version that was registered last is active.
+//! Registers compiled contracts and returns their versions. Identical content gets the same
+//! version. The most recently registered version is active.
 //!
 //! `versions.rs` activates, retires and deletes versions. `compatibility.rs` checks compatibility.
 
@@ -84,7 +84,8 @@ impl Committer<'_> {
         let known =
             version_with(&self.parts().registry, queue, fingerprint).map(|record| record.version);
 
-        // `force` does not pass these. A dry run without it lists them as findings.
+        // `force` does not skip these checks. A dry run without it reports them as findings
+        // instead.
         if !command.dry_run || command.force {
             check_keeps_fields(queue, &command.contract)?;
             self.planner().check_dead_letter_contracts(queue, message_type, fingerprint)?;
@@ -156,8 +157,8 @@ impl Committer<'_> {
         Ok(wire::SchemaResponse { version: Some(version_on_wire(queue, record)), ..response })
     }
 
-    /// Known content becomes active again, with the names, comments and texts that it has now,
-    /// unless the version `keeps_text`.
+    /// Reactivates a registered version. Its names, comments and source text are refreshed, unless
+    /// `keeps_text` is set.
     fn register_known(
         &mut self,
         id: QueueId,
@@ -171,7 +172,7 @@ impl Committer<'_> {
             version,
             registered_at: known.registered_at,
             registered_by: known.registered_by.clone(),
-            // A descriptor set without text does not take away the text that is there.
+            // A descriptor set without sources keeps the stored sources.
             sources: if command.sources.is_empty() {
                 known.sources.clone()
             } else {
@@ -225,7 +226,7 @@ impl Committer<'_> {
         Ok(version)
     }
 
-    /// Commits the batch together with the option `rules`, if the command changes it.
+    /// Commits the batch, including the `rules` option if the command changes it.
     fn commit_with_rules(&mut self, id: QueueId, command: &RegisterCommand) -> Result<(), Fault> {
         let options = &self.state().queue(id).expect("the caller has just found it").options;
         if let Some(rules) = command.rules.filter(|rules| *rules != options.rules) {
@@ -235,7 +236,7 @@ impl Committer<'_> {
         self.commit()
     }
 
-    /// Puts the files that are not stored yet into a batch of their own.
+    /// Commits the batch, and starts a new one with the files that are not stored yet.
     fn push_files(&mut self, command: &RegisterCommand) -> Result<(), Fault> {
         self.commit()?;
         let files = command.contract.files().iter().map(|file| (file.hash, file.content.as_ref()));
@@ -270,7 +271,7 @@ impl Planner<'_> {
         }
     }
 
-    /// Gives connections the contract of a command.
+    /// Installs the command's contract in the registry that connections use.
     fn install(&self, command: &RegisterCommand, version: u32, is_active: bool) {
         // Validation needs the tables only; the files are in the state.
         let mut contract = Contract::clone(&command.contract);
@@ -297,8 +298,8 @@ impl Planner<'_> {
         }
     }
 
-    /// Compiles all stored contracts, at start: each once, however many queues have it, and files
-    /// that contracts share are linked once.
+    /// Compiles all stored contracts at startup. Each is compiled once, however many queues use it,
+    /// and shared files are linked once.
     pub(in crate::shard) fn restore_contracts(&self) -> Result<(), Fault> {
         let mut stored: Vec<(&Queue, &SchemaRecord)> = Vec::new();
         for queue in self.view.state.queues() {
@@ -350,7 +351,8 @@ impl Planner<'_> {
     }
 }
 
-/// The note for a contract whose results would have no record to live in.
+/// Returns a warning if the contract has a result type, but the queue keeps no records to store
+/// results in.
 fn lost_results(queue: &str, contract: &Contract, options: &QueueOptions) -> Option<String> {
     (contract.result_type().is_some() && options.keep_finished_ms == 0).then(|| {
         match options.mode {
@@ -372,8 +374,8 @@ fn sources(command: &RegisterCommand) -> Vec<(String, [u8; 32])> {
     command.sources.iter().map(|source| (source.path.clone(), text_hash(&source.text))).collect()
 }
 
-/// The content address of a source text. It cannot be that of a descriptor file, because no bytes
-/// are both.
+/// Returns the content address of a source text. It cannot collide with that of a descriptor file,
+/// because no byte string is valid as both.
 fn text_hash(text: &str) -> [u8; 32] {
     Sha256::digest(text).into()
 }
@@ -390,7 +392,7 @@ mod tests {
     use crate::shard::command::{Check, Command};
     use crate::shard::tests::{CLIENT, Stepped};
 
-    /// protoc refuses it: the ranges have a number in common.
+    /// protoc refuses this file, because the reserved ranges overlap.
     const ODD: &str = "syntax = \"proto3\";\nmessage M {\n  reserved 1 to 5, 3;\n}\n";
 
     fn descriptor_set() -> Vec<u8> {
@@ -398,7 +400,7 @@ mod tests {
         FileDescriptorSet { file: vec![file.into()] }.encode_to_vec()
     }
 
-    /// What the broker says to a registration.
+    /// Registers a contract, and returns its version or the error message.
     async fn register(
         broker: &mut Stepped,
         queue: &str,
@@ -435,7 +437,7 @@ mod tests {
         let data = tempfile::tempdir().expect("a folder");
         let set = descriptor_set();
         let new = || Contract::compile(&set, "M", None).expect("it has a meaning");
-        // As a version did that knew no such rule.
+        // Store it as an older release without this check would have.
         let stored = Contract::restore(&set, "M", None).expect("it has a meaning");
         let mut broker = Stepped::start(data.path());
         assert_eq!(register(&mut broker, "orders", stored).await, Ok(1));

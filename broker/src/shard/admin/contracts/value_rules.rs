@@ -10,11 +10,11 @@ use qwerq_proto::{ErrorCode, Excerpt, SCHEDULE_RULE, excerpt, printable, wire};
 
 use crate::shard::admin::Planner;
 
-/// The most rules that one answer names.
+/// The maximum number of rules that one reply lists.
 const NAMED_MAX: usize = 20;
 
 impl Planner<'_> {
-    /// Checks the `rules` that an update gives a queue.
+    /// Checks the new `rules` option of an update.
     pub(in crate::shard::admin) fn check_rules(
         &self,
         queue: &Queue,
@@ -58,11 +58,11 @@ impl Planner<'_> {
         })
     }
 
-    /// A version never changes, but its fingerprint lacks the expressions of predefined rules.
-    /// Returns the warning for a text of a known version that changes one.
+    /// A version is immutable, but its fingerprint does not cover the expressions of predefined
+    /// rules. Returns a warning if the new text of a registered version changes such an expression.
     ///
     /// # Errors
-    /// The refusal, under `enforce`.
+    /// When it does, and the queue enforces its rules.
     pub(in crate::shard::admin) fn check_predefined(
         &self,
         queue: &Queue,
@@ -97,7 +97,7 @@ impl Planner<'_> {
     }
 }
 
-/// Refuses to enforce a contract with a rule that the broker would leave out. `force` does not
+/// Refuses to enforce a contract with a rule that the broker would ignore. `force` does not
 /// override this.
 pub(in crate::shard::admin) fn check_rules_are_valid(
     queue: &str,
@@ -116,7 +116,7 @@ pub(in crate::shard::admin) fn check_rules_are_valid(
     Err(ErrorCode::SchemaInvalid.with(text).detail("queue", excerpt(queue)))
 }
 
-/// Adds to a reply what it says about the rules of a contract.
+/// Adds the number of value rules and their warnings to a reply.
 pub(in crate::shard::admin) fn with_rules(
     mut response: wire::SchemaResponse,
     contract: &Contract,
@@ -129,7 +129,7 @@ pub(in crate::shard::admin) fn with_rules(
     response
 }
 
-/// One line for each rule that makes no sense. `end` follows each.
+/// Returns one line for each invalid rule, with `end` appended.
 fn senseless(contract: &Contract, end: &str) -> Vec<String> {
     let rules = contract.value_rules().senseless();
     let named = rules

@@ -79,7 +79,8 @@ impl Committer<'_> {
         Ok(wire::SchemaResponse { version, existed, ..response })
     }
 
-    /// Tells the connections that a known version has become the active one.
+    /// Updates the registry and notifies the connections after a registered version has become
+    /// active.
     pub(in crate::shard::admin) fn follow_active(&mut self, id: QueueId, version: u32) {
         let queue = self.state().queue(id).expect("the caller has just found it");
         self.parts().registry.activate(&queue.name, Some(version));

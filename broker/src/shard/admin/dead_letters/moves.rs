@@ -1,8 +1,8 @@
 //! Moves the messages of any queue to another one, or each dead letter back to its source, in
-//! bounded steps. Only front ends ask for it.
+//! bounded steps. Only front ends request this.
 //!
-//! A message is checked and written as in a redrive (`redrive.rs`). The front end keeps the pace,
-//! and where the next step begins.
+//! A message is validated and written as in a redrive (`redrive.rs`). The front end controls the
+//! pace, and tracks where the next step begins.
 
 use std::collections::BTreeMap;
 
@@ -33,8 +33,8 @@ impl Committer<'_> {
         requester: Requester,
         step: &MoveStep,
     ) -> Handled<wire::Redriven> {
-        // Dead letters that are being written, and publishes that count in the limits of a
-        // destination, come first.
+        // Commit first, to include pending dead letters, and pending publishes that count against a
+        // destination's limits.
         self.commit()?;
         let from = queue_of(self.state(), &step.from)?.id;
         if !step.to.is_empty() {
@@ -115,8 +115,8 @@ impl Committer<'_> {
 }
 
 impl Admin<'_> {
-    /// Admits a message to the queue `given`, or else to its source. In its source only the group
-    /// that gave it up gets it.
+    /// Admits a message to the queue `given`, or to its source if that is empty. In its source,
+    /// only the group that dead-lettered it receives it.
     fn admit_moving(
         &mut self,
         requester: Requester,
@@ -145,8 +145,7 @@ impl Admin<'_> {
             Err(error) => return Ok(Err(error)),
         };
 
-        // A source that was created again has no group yet, and keeps the message for its first
-        // one.
+        // A recreated source has no group yet, and keeps the message for its first one.
         let for_all_groups = source != Some(&self.planner().found(to).name)
             || self.planner().found(to).groups().is_empty();
         let contract = contract_queue(self.planner().found(from), message).map(str::to_owned);
@@ -163,7 +162,7 @@ impl Admin<'_> {
 }
 
 impl<'a> Planner<'a> {
-    /// Whether a consumer has a message, or has hidden it. It would be handled twice if it moved.
+    /// Whether a consumer holds a message or has hidden it. Moving it would get it handled twice.
     fn is_held(&self, queue: QueueId, seq: Seq) -> bool {
         let now = self.view.clock.now();
         self.found(queue).groups().values().any(|group| {

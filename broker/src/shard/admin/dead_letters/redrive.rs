@@ -1,5 +1,5 @@
 //! Lists, counts, purges and redrives dead letters, selected by group, id, reason, error, time and
-//! a filter. Each request reads a bounded number of them and says where to continue, so that a
+//! a filter. Each request reads a bounded number of them and returns where to continue, so that a
 //! large dead letter queue does not block the shard.
 //!
 //! A queue may have dead letters in a named queue and in its `.dlq`. A request reads one of the
@@ -40,17 +40,17 @@ use crate::shard::publish::lane::{assign_lane, check_lane};
 use crate::shard::publish::priority_of;
 use crate::{runtime, timestamp};
 
-/// Dead letters that DEAD_LETTERS gives when the request does not say how many.
+/// The default number of dead letters that DEAD_LETTERS returns.
 const LISTED_DEFAULT: u32 = 100;
 
-/// Dead letters that a purge of them all looks at.
+/// The maximum number of dead letters whose idempotency keys a full purge forgets.
 const LETTERS_LOOKED_AT_MAX: usize = 10_000;
 
-/// How long one request redrives into a queue with value rules or filters. The next request goes
-/// on.
+/// The maximum time that one request spends redriving into a queue with value rules or filters. The
+/// next request continues.
 pub(in crate::shard::admin) const RULES_TIME: Duration = Duration::from_millis(10);
 
-/// The group that alone gets a message, if there is one, and the message.
+/// An admitted message, and its only recipient group if it has one.
 pub(in crate::shard::admin) type Admitted = (Option<GroupId>, MovedMessage);
 
 /// A message that is to move into a queue.
@@ -58,9 +58,9 @@ pub(in crate::shard::admin) type Admitted = (Option<GroupId>, MovedMessage);
 pub(super) struct Transfer<'a> {
     pub(super) message: &'a wire::Delivered,
     pub(super) to: QueueId,
-    /// If `to` has no contract, the message keeps its version of the contract of this queue.
+    /// The queue whose contract version the message keeps if `to` has no contract.
     pub(super) contract: Option<&'a str>,
-    /// `false`: only the group that gave it up gets it.
+    /// If `false`, only the group that dead-lettered the message receives it.
     pub(super) for_all_groups: bool,
 }
 
@@ -71,19 +71,20 @@ enum Scope {
     BothQueues,
 }
 
-/// Dead letters that were chosen, and where to go on.
+/// The dead letters that a request selected, and where to continue.
 struct Chosen {
     queue: QueueId,
-    /// What makes a position of a `seq` in that queue. `end`, `next` and `next_page` are positions.
+    /// The offset that turns a `seq` of that queue into a position. `end`, `next` and `next_page`
+    /// are positions.
     base: Seq,
     /// Where the redrive or purge ends.
     end: Seq,
     dead_letters: Vec<(Seq, Properties, wire::Delivered)>,
-    /// None when the request has as many as it wants.
+    /// Where to continue, or `None` if the scan is complete or the request has reached its `max`.
     next: Option<Seq>,
     /// Where the next page begins.
     next_page: Option<Seq>,
-    /// What the filter of the request has read, if it has one.
+    /// The statistics of the request's filter, if it has one.
     searched: Option<wire::Searched>,
 }
 
@@ -98,7 +99,8 @@ pub(in crate::shard::admin) fn header<'a>(
         .map(|header| header.value.as_str())
 }
 
-/// Where a dead letter's message was, and its id; none: it never was in its queue.
+/// Returns the original position and the id of a dead letter's message, or `None` if it never
+/// entered its queue.
 fn source_of(dead_letter: &wire::Delivered) -> Option<(Seq, MessageId)> {
     Some((
         header(dead_letter, SOURCE_SEQ)?.parse().ok()?,
@@ -202,7 +204,7 @@ impl Admin<'_> {
         }
     }
 
-    /// Forgets the keys of all dead letters in `dlq`. It skips those that are older than the
+    /// Forgets the idempotency keys of the dead letters in `dlq`. Skips those older than the
     /// deduplication window, and reads a bounded number.
     pub(in crate::shard::admin) fn forget_keys_of_dead_letters(
         &mut self,
@@ -373,8 +375,8 @@ impl Admin<'_> {
         ))
     }
 
-    /// The end that the first request has fixed, and the cursor of this one. A queue without dead
-    /// letters has no cursor.
+    /// Returns the end position that the scan's first request fixed, and this request's cursor. A
+    /// queue without dead letters has no cursor.
     fn take_cursor(
         &mut self,
         requester: Requester,
@@ -386,19 +388,19 @@ impl Admin<'_> {
         (self.redrive_cursors.resume(request).unwrap_or(Seq::MAX), Some(request))
     }
 
-    /// Remembers the end if a request from `next` on is to follow.
+    /// Saves the end position if the scan continues at `next`.
     fn save_cursor(&mut self, request: Option<Continuation>, next: Option<Seq>, end: Seq) {
         if let Some((request, from_seq)) = request.zip(next) {
             self.redrive_cursors.pause(Continuation { from_seq, ..request }, end);
         }
     }
 
-    /// The dead letters below the position `end` that match a request, as many as one request
-    /// handles.
+    /// Selects the dead letters below the position `end` that match a request, up to the limits of
+    /// one request.
     fn choose(&mut self, wanted: &wire::DeadLetters, end: Seq, scope: Scope) -> Handled<Chosen> {
         let source = source_name(&wanted.queue);
-        // A queue that names a dead letter queue may still have dead letters in its `.dlq`, and
-        // that name means those.
+        // A queue with a named dead letter queue may still have dead letters in its `.dlq`, which
+        // are addressed by that name.
         if name::is_dlq(&wanted.queue)
             && self
                 .view
@@ -422,7 +424,7 @@ impl Admin<'_> {
             .then(|| self.reader.begin_search(source, &wanted.filter))
             .transpose()?;
 
-        // A scan that comes from the named queue gets a new end here.
+        // A scan that continues from the named queue into the `.dlq` gets a new end here.
         let end = dlq.map_or(0, Queue::next_seq).min(end.checked_sub(base).unwrap_or(Seq::MAX));
         let is_shared = dlq.is_some_and(|dlq| !dlq.is_dlq());
         let mut next = dlq
@@ -498,7 +500,8 @@ impl Admin<'_> {
 }
 
 impl Committer<'_> {
-    /// Purges only dead letters that were there when the first request came.
+    /// Handles DEAD_LETTERS_PURGE. Purges only the dead letters that existed at the scan's first
+    /// request.
     pub(in crate::shard) fn dead_letters_purge(
         &mut self,
         requester: Requester,
@@ -542,11 +545,12 @@ impl Committer<'_> {
         requester: Requester,
         redrive: &wire::Redrive,
     ) -> Handled<wire::Redriven> {
-        // Dead letters that are being written, and publishes that count in the target's limits,
-        // come first.
+        // Commit first, to include pending dead letters, and pending publishes that count against
+        // the target's limits.
         self.commit()?;
         let wanted = redrive.letters.clone().unwrap_or_default();
-        // A redrive in steps may take hours and many connections, so its client keeps its end.
+        // A redrive in steps may take hours and many connections, so its client keeps the end
+        // position.
         let end_seq = redrive.end_seq;
         let (end, cursor) =
             end_seq.map_or_else(|| self.admin().take_cursor(requester, &wanted), |end| (end, None));
@@ -573,8 +577,8 @@ impl Committer<'_> {
         to: QueueId,
         mut chosen: Chosen,
     ) -> Result<wire::Redriven, Fault> {
-        // Many dead letters may have one id, and each gets the new payload. One request moves only
-        // as many as fit a batch.
+        // Many dead letters may share an id, and each gets the new payload. One request moves only
+        // as many as fit into a batch.
         let fitting = redrive
             .payload
             .as_ref()
@@ -671,7 +675,8 @@ impl Committer<'_> {
 }
 
 impl Planner<'_> {
-    /// Whether a queue has value rules or filters, which judge each message that is moved into it.
+    /// Whether a queue has value rules or filters, which must be evaluated for each message that
+    /// moves into it.
     fn evaluates_arrivals(&self, id: QueueId) -> bool {
         self.view.state.queue(id).is_some_and(|queue| {
             let has_rules = self
@@ -684,7 +689,7 @@ impl Planner<'_> {
         })
     }
 
-    /// The queue that dead letters go to.
+    /// Looks up the target queue of a redrive.
     pub(in crate::shard::admin) fn redrive_target(&self, to: &str) -> Result<QueueId, wire::Error> {
         if name::is_dlq(to) {
             return Err(ErrorCode::ReservedQueue
@@ -697,8 +702,8 @@ impl Planner<'_> {
         Ok(queue_of(self.view.state, to)?.id)
     }
 
-    /// The version of the target's contract that a dead letter keeps: the active one, else the one
-    /// that it was accepted under.
+    /// Validates a dead letter against the target's contract. Returns the active version if it
+    /// passes, or else the version that originally accepted it.
     fn check_dead_letter(
         &self,
         queue: &Queue,
@@ -721,8 +726,8 @@ impl Planner<'_> {
         }
     }
 
-    /// Checks a payload that `version` has accepted against the target's value rules. Returns the
-    /// violation that the queue only warns of.
+    /// Checks a valid payload of `version` against the target's value rules. Returns a violation
+    /// that the queue only warns about, if there is one.
     fn check_values(
         &self,
         queue: &Queue,

@@ -7,8 +7,8 @@ use std::collections::VecDeque;
 
 use qwerq_core::{QueueId, Seq, SessionId};
 
-/// Scans that are remembered. A client may abandon its scan, so the oldest is forgotten beyond
-/// this.
+/// The maximum number of remembered scans. A client may abandon its scan, so the oldest is
+/// forgotten beyond this.
 const SCANS_MAX: usize = 1_024;
 
 /// Identifies the next request of a scan.
@@ -24,7 +24,8 @@ pub(in crate::shard::admin) struct Continuation {
 pub(in crate::shard) struct RedriveCursors(VecDeque<(Continuation, Seq)>);
 
 impl RedriveCursors {
-    /// Takes the end of the scan that a request continues. `None`: the request begins a scan.
+    /// Removes and returns the end of the scan that a request continues. Returns `None` if the
+    /// request begins a scan.
     pub(in crate::shard::admin) fn resume(&mut self, request: Continuation) -> Option<Seq> {
         let at = self.0.iter().rposition(|(expected, _)| *expected == request)?;
         self.0.remove(at).map(|(_, end)| end)

@@ -13,7 +13,8 @@ use crate::shard::admin::Planner;
 use crate::shard::lookup::{queue_of, version_with};
 
 impl<'a> Planner<'a> {
-    /// Checks the `dead_letter_queue` that a new or an existing queue gets. Empty: none.
+    /// Checks the `dead_letter_queue` option of a new or existing queue. An empty `target` means
+    /// none.
     pub(in crate::shard::admin) fn check_dead_letter_queue(
         &self,
         name: &str,
@@ -126,7 +127,7 @@ impl<'a> Planner<'a> {
             .detail("rule", DEAD_LETTER_RULE))
     }
 
-    /// The same for a registered version.
+    /// Like [`Self::check_dead_letter_contracts`], for a registered version.
     pub(in crate::shard::admin) fn check_version_suits_dead_letters(
         &self,
         queue: &Queue,
@@ -135,7 +136,7 @@ impl<'a> Planner<'a> {
         self.check_dead_letter_contracts(queue, &version.message_type, &version.fingerprint)
     }
 
-    /// Checks that a queue can do without its contract.
+    /// Refuses to delete a queue's contract while its dead letter queue has one.
     pub(in crate::shard::admin) fn check_dead_letters_need_no_contract(
         &self,
         queue: &Queue,

@@ -1,8 +1,8 @@
-//! Keeps the filters of a queue's groups and its contract in agreement: each compiles under the
-//! active version, whichever of the two changes. `force` overrides only a change of some values,
-//! because a group whose filter does not compile gets all messages.
+//! Keeps the filters of a queue's groups consistent with its contract: whichever of the two
+//! changes, each filter must compile against the active version. `force` overrides only a change of
+//! some values, because a group whose filter does not compile receives all messages.
 //!
-//! It judges no stored message: `filters/groups.rs` does.
+//! `filters/groups.rs` evaluates the filters on stored messages.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,12 +20,12 @@ use crate::shard::command::FilterErrors;
 use crate::shard::filters::matcher::{Matcher, version_for};
 use crate::shard::inspect::controls::expression_of;
 
-/// The most groups that one answer names.
+/// The maximum number of groups that one reply lists.
 const NAMED_MAX: usize = 20;
 
 impl Planner<'_> {
-    /// The filter that a CONTROL gives a group, or with an empty text takes from it. `None`: it
-    /// stays. The group may be a new one.
+    /// Returns the filter that a CONTROL sets for a new or existing group, or `None` if it is
+    /// unchanged. An empty text removes the filter.
     pub(in crate::shard::admin) fn changed_filter<'a>(
         &self,
         queue: &Queue,
@@ -59,7 +59,7 @@ impl Planner<'_> {
         self.formats.check(qwerq_core::Format::VALUES, "the filter of a group")
     }
 
-    /// What the author of a valid filter may not expect of it.
+    /// Returns warnings about surprising behaviour of a valid filter.
     pub(in crate::shard::admin) fn warnings_of_filter(
         &self,
         queue: &Queue,
@@ -70,7 +70,7 @@ impl Planner<'_> {
         matcher.and_then(Result::ok).map(|matcher| matcher.warnings().to_vec()).unwrap_or_default()
     }
 
-    /// Checks that a message would reach a group if it came into a queue: the group `only`, or any.
+    /// Checks that a message moved into a queue would reach the group `only`, or any group.
     pub(in crate::shard::admin) fn check_reaches_a_group(
         &self,
         queue: &Queue,
@@ -137,9 +137,9 @@ impl Planner<'_> {
         groups.map(|(_, _, expression)| Arc::clone(expression)).collect()
     }
 
-    /// A finding for each group whose filter cannot go on under a contract, unless that is the
-    /// active version. `known` has what the connection has compiled; only a filter that was set
-    /// since then is compiled here.
+    /// Returns a finding for each group whose filter a contract would break, unless that contract
+    /// is already active. `known` has the connection's results, so only a filter that was set since
+    /// then is compiled here.
     pub(in crate::shard::admin) fn filters_broken_by(
         &self,
         queue: &Queue,
@@ -183,7 +183,7 @@ impl Planner<'_> {
         findings.take(NAMED_MAX).collect()
     }
 
-    /// Checks a contract that is to become the active one.
+    /// Refuses to activate a contract that would break a group's filter.
     pub(in crate::shard::admin) fn check_keeps_filters(
         &self,
         queue: &Queue,
@@ -217,7 +217,7 @@ impl Planner<'_> {
             .detail("path", &first.path))
     }
 
-    /// The same for a registered version.
+    /// Like [`Self::check_keeps_filters`], for a registered version.
     pub(in crate::shard::admin) fn check_version_keeps_filters(
         &self,
         queue: &Queue,
@@ -232,7 +232,7 @@ impl Planner<'_> {
         })
     }
 
-    /// Checks that the groups of a queue can do without its contract.
+    /// Refuses to delete a queue's contract while a group's filter needs it.
     pub(in crate::shard::admin) fn check_has_no_filters(
         &self,
         queue: &Queue,
@@ -249,8 +249,8 @@ impl Planner<'_> {
     }
 }
 
-/// Checks the filters that a queue has when these groups have these ones. Warns if the queue then
-/// drops new messages.
+/// Checks the total size of a queue's filters once the `changed` ones are applied. Returns a
+/// warning if the queue would then drop unmatched messages.
 pub(in crate::shard::admin) fn check_filters_together(
     queue: &Queue,
     changed: &BTreeMap<GroupId, &str>,

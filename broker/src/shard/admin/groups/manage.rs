@@ -1,6 +1,7 @@
 //! Administration of consumer groups: create, delete, expire, seek, and commit an offset.
 //!
-//! It knows no leases. `delivery/new_groups.rs` creates all groups, also those that consumers name.
+//! This module does not touch leases. `delivery/new_groups.rs` creates all groups, including those
+//! that consumers name.
 
 use qwerq_core::options::Mode;
 use qwerq_core::{Body, GroupEffect};
@@ -12,7 +13,8 @@ use crate::shard::connections::reply::Handled;
 use crate::shard::lookup::{check_name, group_of, queue_of, start_of};
 
 impl Planner<'_> {
-    /// Answers GROUP_CREATE. `is_made`: the request was valid, and its group is committed.
+    /// Answers GROUP_CREATE. `is_made` is set if the group was created and committed for this
+    /// request.
     pub(in crate::shard) fn group_create(
         &self,
         request: &wire::GroupRequest,
@@ -54,7 +56,7 @@ impl Committer<'_> {
         self.change_group(request, request.start_at, true)
     }
 
-    /// Moves a group, or without `to` deletes it, and returns the counts.
+    /// Seeks a group, or deletes it if `to` is `None`. Returns the numbers of affected messages.
     fn change_group(
         &mut self,
         request: &wire::GroupRequest,
@@ -85,7 +87,7 @@ impl Committer<'_> {
         Ok(wire::Done { dropped: Some(dropped), removed: Some(removed), repeated: Some(repeated) })
     }
 
-    /// COMMIT_OFFSET: a group of a stream is done with everything up to an offset.
+    /// COMMIT_OFFSET: settles everything up to an offset for a group of a stream.
     pub(in crate::shard) fn commit_offset(
         &mut self,
         commit: &wire::CommitOffset,

@@ -1,8 +1,8 @@
 //! MESSAGE_RETRY, MESSAGE_REJECT and MESSAGE_DROP: an operator acts on one message of one group.
-//! The change and its audit record are one batch.
+//! The change and its audit record share a batch.
 //!
-//! The core decides what becomes of the message (`dispatch/lease/intervention.rs`). This file finds
-//! it, and words the refusals.
+//! The core decides the outcome (`dispatch/lease/intervention.rs`). This module finds the message
+//! and builds the errors.
 
 use qwerq_core::dispatch::{GroupKey, Inapplicable, Intervention};
 use qwerq_core::stored::Fields;
@@ -19,7 +19,7 @@ use crate::shard::connections::reply::Handled;
 use crate::shard::inspect::messages::{SETTLED, check_id, not_found};
 use crate::shard::lookup::{group_of, queue_of};
 
-/// The error of a dead letter whose operator has given no reason.
+/// The error of a dead letter if the operator gave no reason.
 const NO_REASON: &str = "rejected by an operator";
 
 impl Committer<'_> {
@@ -28,7 +28,7 @@ impl Committer<'_> {
         name: &wire::MessageName,
         asked: Intervention<'_>,
     ) -> Handled<wire::Done> {
-        // A settlement that is being written comes first.
+        // Commit first, because a pending settlement takes precedence.
         self.commit()?;
         let (key, seq) = self.planner().target_of(name)?;
         self.push_intervention(name, key, seq, asked)?;
@@ -127,8 +127,8 @@ impl Planner<'_> {
     }
 }
 
-/// The error that a dead letter gets. Without a reason it has the last failure, which the broker
-/// forgets now.
+/// Returns the error text for a dead letter. Without a reason it quotes the last failure, which
+/// would otherwise be lost.
 fn error_of(asked: Intervention<'_>, state: &wire::MessageState) -> String {
     match (asked, state.failures.last().filter(|last| !last.error.is_empty())) {
         (Intervention::Reject(""), Some(last)) => format!("{NO_REASON} after: {}", last.error),

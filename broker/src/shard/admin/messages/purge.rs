@@ -1,9 +1,9 @@
 //! MESSAGES_PURGE: removes the messages of one lane, or those that match a filter. Each request is
-//! one bounded step, and its client keeps the cursor. With `finished` it does the same in the
-//! stream of the queue's records.
+//! one bounded step, and the client keeps the cursor. With `finished` it purges the queue's records
+//! instead.
 //!
-//! The delayed messages come first. One that falls due before it is read gets a position, and is
-//! found there.
+//! Delayed messages are scanned first. A message that falls due before it is read gets a position,
+//! and is found there.
 
 use prost::Message as _;
 use qwerq_core::entry::{Cancelled, MESSAGES_PER_ENTRY_MAX};
@@ -22,14 +22,15 @@ use crate::shard::connections::reply::Handled;
 use crate::shard::filters::search::Search;
 use crate::shard::lookup::queue_of;
 
-/// Messages that one step looks at. The lane of a message is in memory.
+/// The maximum number of messages that one step examines. Checking a lane needs no read, because it
+/// is in memory.
 const LOOKED_AT_MAX: usize = 100_000;
 
-/// Messages that one step reads and removes, and their bytes.
+/// The maximum number of messages, and of bytes, that one step reads and removes.
 const READ_MAX: usize = MESSAGES_PER_ENTRY_MAX;
 const READ_BYTES_MAX: usize = 8 << 20;
 
-/// A step that is under way.
+/// A purge step in progress.
 struct PurgeStep {
     queue: QueueId,
     lane: Option<u64>,
@@ -50,7 +51,7 @@ impl PurgeStep {
             || self.search.as_ref().is_some_and(Search::is_enough)
     }
 
-    /// Counts a message as looked at, and says whether it is in the lane.
+    /// Counts a message as examined, and returns whether it is in the selected lane.
     fn is_in_lane(&mut self, lane: u64) -> bool {
         self.looked_at += 1;
         let is_in_lane = self.lane.is_none_or(|wanted| wanted == lane);
@@ -95,7 +96,7 @@ impl Committer<'_> {
         &mut self,
         request: &wire::MessagesPurge,
     ) -> Handled<wire::MessagesPurged> {
-        // The purge takes all that was sent before it.
+        // Commit first, so that the purge includes all earlier publishes.
         self.commit()?;
         let Some(mut step) = self.admin().begin_purge(request)? else {
             return Ok(wire::MessagesPurged::default());
@@ -117,7 +118,8 @@ impl Committer<'_> {
         Ok(wire::MessagesPurged { messages, next, searched })
     }
 
-    /// Removes the messages. Their idempotency keys go too, so that clients can publish them again.
+    /// Removes the selected messages and their idempotency keys, so that clients can publish them
+    /// again.
     fn remove_chosen(&mut self, step: PurgeStep, request: &wire::MessagesPurge) -> Handled<()> {
         let remembers_keys = self.planner().purged_queue(&step).remembers_keys();
         let PurgeStep { queue, delayed, seqs, .. } = step;
@@ -166,7 +168,7 @@ impl Committer<'_> {
 }
 
 impl Admin<'_> {
-    /// Returns `None` for the records of a queue that keeps none.
+    /// Begins a step. Returns `None` for the records of a queue that keeps none.
     fn begin_purge(&self, request: &wire::MessagesPurge) -> Result<Option<PurgeStep>, wire::Error> {
         let queue = queue_of(self.view.state, &request.queue)?;
         check(queue, request)?;

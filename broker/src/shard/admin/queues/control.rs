@@ -32,10 +32,10 @@ use crate::timestamp;
 /// The longest pause with an end, in milliseconds: ten years.
 const PAUSE_MS_MAX: u64 = 3_650 * 24 * 60 * 60 * 1_000;
 
-/// Other pauses that the reply to a resume names.
+/// The maximum number of other pauses that the reply to a resume lists.
 const NOTED_PAUSES_MAX: usize = 10;
 
-/// What is set for exactly the queue, group or lane that a request names.
+/// The settings of exactly the queue, group or lane that a request names, without inherited ones.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct Own {
     pause: Pause,
@@ -43,7 +43,7 @@ struct Own {
 }
 
 impl Own {
-    /// A pause that has ended counts as none.
+    /// Reads the settings from `controls`. An expired pause is ignored.
     fn of(controls: &Controls, lane: Option<&str>, now: Millis) -> Own {
         let own = match lane.map(|lane| controls.lanes.get(&key_hash(lane))) {
             None => Own { pause: controls.pause, options: controls.options },
@@ -57,16 +57,16 @@ impl Own {
     }
 }
 
-/// What a valid request does to one queue, group or lane.
+/// The effect of a valid request on one queue, group or lane.
 struct Plan {
     /// The entry that creates its group.
     creation: Option<Body>,
-    /// Its entries with the audit record. `None`: nothing changes, so nothing is stored.
+    /// The entries and their audit record, or `None` if nothing changes.
     change: Option<(Vec<Body>, wire::AuditRecord)>,
     reply: wire::Controlled,
 }
 
-/// The request for one group among several.
+/// Converts the update of an additional group to a request of its own.
 fn request_for(queue: &str, update: &wire::GroupUpdate) -> Result<wire::Control, wire::Error> {
     check_name("group", &update.group)?;
     let change = Some(Change::Update(update.update.clone().unwrap_or_default()));
@@ -81,12 +81,12 @@ fn request_for(queue: &str, update: &wire::GroupUpdate) -> Result<wire::Control,
 }
 
 impl Committer<'_> {
-    /// CONTROL.
+    /// Handles CONTROL.
     pub(in crate::shard) fn control(
         &mut self,
         request: &wire::Control,
     ) -> Handled<wire::Controlled> {
-        // A new group begins behind what was published before.
+        // A new group must start after all earlier publishes.
         self.commit()?;
         if let Some(Change::Owner(change)) = &request.change {
             return self.change_owner(request, change);
@@ -110,8 +110,8 @@ impl Committer<'_> {
 }
 
 impl Planner<'_> {
-    /// Checks the changes of a preview. Gives the options that the queue would have, if they
-    /// change, and the notes.
+    /// Checks the changes of a preview. Returns the queue's new options, if they change, and the
+    /// notes.
     pub(in crate::shard) fn check_change(
         &self,
         request: &wire::ChangePreview,
@@ -122,7 +122,8 @@ impl Planner<'_> {
         Ok((options, self.plan_controls(&request.queue, None, &request.groups)?.1))
     }
 
-    /// The plans of a request and of the groups that change with it, and the notes of them all.
+    /// Plans a request and the updates of its additional groups. Returns the plans and all their
+    /// notes.
     fn plan_controls(
         &self,
         queue: &str,
@@ -232,8 +233,8 @@ impl Planner<'_> {
         })
     }
 
-    /// The group that a request names, and the entry that creates it if the request says so. The
-    /// batch creates `earlier` groups before it.
+    /// Returns the group that a request names, and the entry that creates it if requested.
+    /// `earlier` is the number of groups that the batch creates before it.
     fn group_for(
         &self,
         queue: &Queue,
@@ -304,7 +305,7 @@ impl Planner<'_> {
         }
     }
 
-    /// What the operator may not expect of a request.
+    /// Returns notes about effects that may surprise the operator.
     fn notes(&self, queue: &Queue, request: &wire::Control, before: Own) -> Vec<String> {
         match request.change {
             Some(Change::Resume(_)) => self.other_pauses(queue, request),
@@ -326,8 +327,8 @@ impl Planner<'_> {
         }
     }
 
-    /// A sentence for each other pause that stops some or all deliveries of what a request resumes.
-    /// Wider pauses come first.
+    /// Returns a note for each other pause that still stops some of the deliveries that a request
+    /// resumes. Wider pauses come first.
     fn other_pauses(&self, queue: &Queue, request: &wire::Control) -> Vec<String> {
         let lane = request.lane.as_deref();
         let groups = queue
@@ -360,7 +361,7 @@ impl Planner<'_> {
     }
 }
 
-/// What is set after a request.
+/// Returns the settings after a request.
 fn changed(
     queue: &Queue,
     request: &wire::Control,
@@ -413,7 +414,7 @@ fn check_lane(queue: &Queue, lane: &str) -> Result<(), wire::Error> {
     )))
 }
 
-/// Refuses a further exception at the limit.
+/// Refuses another lane exception if the limit is reached.
 fn check_room(
     controls: &Controls,
     request: &wire::Control,

@@ -1,9 +1,8 @@
-//! Keeps the options that name a field, `lane_by` and `find_by`, and a queue's contract in
-//! agreement: the active version has the field, whichever of the two changes.
+//! Keeps the options that name a field, `lane_by` and `find_by`, consistent with a queue's
+//! contract: whichever of the two changes, the active version must have the field.
 //!
-//! A queue that is created with such an option has no contract yet. With `lane_by` it takes no
-//! message until it has one. This module reads no payload: `publish/lane.rs` and `find_field.rs`
-//! do.
+//! A queue that is created with such an option has no contract yet. With `lane_by` it accepts no
+//! message until it has one. Payloads are read in `publish/lane.rs` and `find_field.rs`.
 
 use qwerq_contracts::Contract;
 use qwerq_core::{Queue, QueueOptions};
@@ -11,7 +10,7 @@ use qwerq_proto::{ErrorCode, FIND_RULE, LANE_RULE, wire};
 
 use crate::shard::admin::Planner;
 
-/// An option that names a field, and the words about it.
+/// An option that names a field, with the phrases for its error messages.
 struct FieldOption {
     name: &'static str,
     flag: &'static str,
@@ -76,8 +75,8 @@ impl Planner<'_> {
         let contract = self.view.parts.registry.get(&queue.name);
         let what = option.name;
         let Some(active) = contract.as_ref().and_then(|contract| contract.active()) else {
-            // The path that the queue was created with may be corrected before the first version
-            // comes.
+            // The path that the queue was created with may be corrected before the first version is
+            // registered.
             if !(option.path)(&queue.options).is_empty() {
                 return Ok(());
             }
@@ -168,7 +167,7 @@ pub(in crate::shard::admin) fn check_keeps_fields(
         .detail("path", path))
 }
 
-/// Checks that a queue can do without its contract.
+/// Refuses to delete a queue's contract while an option names one of its fields.
 pub(in crate::shard::admin) fn check_needs_no_contract(queue: &Queue) -> Result<(), wire::Error> {
     let Some((FieldOption { does, flag, .. }, path)) = set_in(&queue.options).next() else {
         return Ok(());

@@ -29,7 +29,7 @@ impl Committer<'_> {
 
         let options = merged(&self.parts().config.queue_defaults, &change.options, true)?;
         self.planner().check_dead_letter_queue(&change.name, &options.dead_letter_queue)?;
-        // The first fetch with receipts would need a commit for the key.
+        // Create the receipt key now, which saves the first fetch with receipts a commit.
         let options = self.planner().with_labels(
             QueueOptions { receipt_key: Some(rand::random()), ..options },
             &change.labels,
@@ -43,7 +43,7 @@ impl Committer<'_> {
         &mut self,
         change: &QueueChange,
     ) -> Handled<wire::Done> {
-        // Messages that were sent before it are to get a longer time to live, too.
+        // Commit first, so that a longer time to live also applies to earlier publishes.
         self.commit()?;
         let queue = queue_of(self.state(), &change.name)?;
         let options = self
@@ -59,8 +59,8 @@ impl Committer<'_> {
 }
 
 impl Planner<'_> {
-    /// A time to live that a front end sets also reaches the stored messages, unless it is shorter
-    /// than before.
+    /// Returns the entry that applies a front end's time to live to the stored messages too, unless
+    /// it is shorter than before.
     fn plan_ttl_extension(
         &self,
         queue: &Queue,
@@ -79,7 +79,8 @@ impl Planner<'_> {
         match self.formats.check(Format::V0_1_1, "a longer time to live for stored messages") {
             Ok(()) => Ok(Some(Body::TtlExtended { queue: queue.id, ttl_ms })),
             Err(error) if (1..ttl_ms).contains(&queue.options.message_ttl_ms) => Err(error),
-            // Programs set the same value at each start, also while a node runs an older version.
+            // Programs set the same value at every startup, even while a node runs an older
+            // version.
             Err(_) => Ok(None),
         }
     }
@@ -102,8 +103,8 @@ impl Planner<'_> {
     }
 }
 
-/// The labels that a QUEUE_UPDATE sets and removes. A front end writes them into its answers, so
-/// they must be text that XML can carry.
+/// Returns the labels that a QUEUE_UPDATE sets and removes. A front end includes them in its
+/// replies, so they must be text that XML can carry.
 pub(in crate::shard::admin) fn changed_labels(
     update: &wire::QueueUpdate,
 ) -> Result<Vec<(String, Option<String>)>, wire::Error> {

@@ -11,11 +11,12 @@ use qwerq_proto::{excerpt, wire};
 
 use crate::shard::admin::Planner;
 
-/// Values of an enum that a note lists.
+/// The maximum number of enum values that a note lists.
 const LISTED_MAX: usize = 10;
 
 impl Planner<'_> {
-    /// The request with its lane as messages have it, and a note if the name is not that of a lane.
+    /// Returns the request with its lane in stored form, and a note if that differs from the given
+    /// name or no message can have it.
     pub(in crate::shard::admin) fn with_stored_lane(
         &self,
         request: &wire::Control,
@@ -24,7 +25,7 @@ impl Planner<'_> {
         (wire::Control { lane: lane.or_else(|| request.lane.clone()), ..request.clone() }, note)
     }
 
-    /// The lane that the messages of a queue have, for a name as people write it.
+    /// Converts a lane name as users write it to the form that the queue's messages store.
     pub(in crate::shard::admin) fn lane_of_messages(&self, queue: &Queue, name: &str) -> String {
         let contract = self.view.parts.registry.get(&queue.name);
         let lane = contract.and_then(|contract| {
@@ -33,7 +34,7 @@ impl Planner<'_> {
         lane.unwrap_or_else(|| name.to_owned())
     }
 
-    /// `None`: the request needs no other lane and no note.
+    /// Returns the stored lane and a note, or `None` if the request needs neither.
     fn stored_lane(&self, request: &wire::Control) -> Option<(String, String)> {
         let name = request.lane.as_deref()?;
         let queue = self.view.state.queue_named(&request.queue)?;
@@ -69,7 +70,7 @@ impl Planner<'_> {
         }
     }
 
-    /// Whether a request would only end a pause or remove own options, and this lane has them.
+    /// Whether a request only ends a pause or removes overrides, and this lane has them.
     fn removes_something(&self, queue: &Queue, request: &wire::Control, lane: &str) -> bool {
         let controls = queue.controls(queue.group(&request.group).map(|group| group.id));
         let Some(exception) = controls.and_then(|controls| controls.lanes.get(&key_hash(lane)))

@@ -74,8 +74,7 @@ impl Committer<'_> {
         requester: Requester,
         name: &str,
     ) -> Handled<wire::Purged> {
-        // Pending messages go into the queue first, so that a purge takes everything that was sent
-        // before it.
+        // Commit first, so that the purge includes all earlier publishes.
         self.commit()?;
         let queue = queue_of(self.state(), name)?;
         let id = queue.id;
@@ -93,7 +92,7 @@ impl Committer<'_> {
         requester: Requester,
         name: &str,
     ) -> Handled<wire::Purged> {
-        // The purge also takes the records of all that was acknowledged before it.
+        // Commit first, so that the purge includes the records of all earlier acks.
         self.commit()?;
         let Some(stream) = self.state().records(queue_of(self.state(), name)?) else {
             return Ok(wire::Purged::default());
@@ -190,7 +189,7 @@ impl Planner<'_> {
         Ok(options)
     }
 
-    /// Lets connections know how to read a queue's payloads.
+    /// Shares a queue's validation settings with the connections.
     pub(in crate::shard::admin) fn follow_policy(&self, name: &str) {
         if let Some(queue) = self.view.state.queue_named(name) {
             self.view.parts.policies.set(name, Some(&queue.options));
@@ -198,7 +197,7 @@ impl Planner<'_> {
         }
     }
 
-    /// Logs who has removed data for good.
+    /// Logs who permanently removed data.
     fn note_removal(&self, requester: Requester, queue: &str, what: &str) {
         let by =
             self.view.sessions.get(requester.session).map(|session| session.caller.to_string());

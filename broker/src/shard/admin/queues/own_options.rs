@@ -12,8 +12,8 @@ use crate::queue_options::read_rate;
 use crate::shard::audit::value;
 use crate::shard::inspect::controls::own_options_on_wire;
 
-/// `before` with the changes. If they give half of a retry backoff, the other half is the one of
-/// `queue_backoff_ms`.
+/// Applies `changes` to `before`. If they set only one bound of the retry backoff, the other is
+/// taken from `queue_backoff_ms`.
 pub(in crate::shard::admin) fn changed(
     scope: Scope,
     before: GroupOptions,

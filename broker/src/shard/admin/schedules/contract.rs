@@ -13,19 +13,19 @@ use qwerq_proto::{ErrorCode, SCHEDULE_RULE, printable, wire};
 use crate::runtime;
 use crate::shard::admin::Planner;
 
-/// The most schedules that one answer names.
+/// The maximum number of schedules that one reply lists.
 const NAMED_MAX: usize = 20;
 
-/// How long one request may evaluate value rules for schedules. The further ones are checked when
-/// they run.
+/// The maximum time that one request spends on the value rules of schedules. The remaining
+/// schedules are checked when they run.
 const RULES_TIME: Duration = Duration::from_millis(200);
 
 const INSTEAD: &str = "give the schedule a message that both versions accept, or delete it and \
     create it again afterwards";
 
 impl Planner<'_> {
-    /// A finding for each schedule whose message a contract refuses under `rules`, unless the queue
-    /// checks in that way already.
+    /// Returns a finding for each schedule whose message a contract refuses under `rules`, unless
+    /// the queue already applies the same checks.
     pub(in crate::shard::admin) fn schedules_broken_by(
         &self,
         queue: &Queue,
@@ -66,7 +66,7 @@ impl Planner<'_> {
         findings.take(NAMED_MAX).collect()
     }
 
-    /// Checks a contract that is to become the active one.
+    /// Refuses to activate a contract that would refuse the message of a schedule.
     pub(in crate::shard::admin) fn check_accepts_schedules(
         &self,
         queue: &Queue,
@@ -91,7 +91,7 @@ impl Planner<'_> {
             .detail("path", &first.path))
     }
 
-    /// The same for a registered version.
+    /// Like [`Self::check_accepts_schedules`], for a registered version.
     pub(in crate::shard::admin) fn check_version_accepts_schedules(
         &self,
         queue: &Queue,

@@ -13,14 +13,14 @@ use crate::calendar::{Calendar, zone};
 use crate::shard::audit::value;
 use crate::shard::publish::scheduled::{item_of, template_of};
 
-/// A second to ten years.
+/// The valid intervals: one second to ten years.
 const INTERVALS_MS: RangeInclusive<u64> = 1_000..=3_650 * 24 * 60 * 60 * 1_000;
 
-/// The times of a cron expression among which its shortest interval is looked for.
+/// The number of occurrences of a cron expression that are searched for its shortest interval.
 const TIMES_COMPARED: usize = 100;
 
-/// The definition that a request gives a schedule at the time `wall`. What the request leaves out
-/// is as in `known`, or has its default.
+/// Builds a schedule's definition from a request at the time `wall`. Omitted fields are taken from
+/// `known`, or get their defaults.
 pub(in crate::shard::admin) fn definition_of(
     set: &wire::ScheduleSet,
     known: Option<&Definition>,
@@ -73,8 +73,8 @@ pub(in crate::shard::admin) fn definition_of(
     }
 }
 
-/// A run must come before the next time. The answer depends neither on the zone nor on today's
-/// date.
+/// Checks that the jitter cannot delay a run past the next one. The result depends on neither the
+/// time zone nor today's date.
 fn check_jitter(definition: &Definition) -> Result<(), wire::Error> {
     if definition.jitter.max_ms == 0 {
         return Ok(());
@@ -106,7 +106,7 @@ fn timing_of(set: &wire::ScheduleSet) -> Result<Option<Timing>, wire::Error> {
         (Some(_), Some(_)) => {
             Err(invalid("cron", "a schedule has a cron expression or an interval, not both"))
         }
-        // The parser refuses a long text, so what is cut here is never stored.
+        // The parser refuses a long expression, so a truncated one is never stored.
         (Some(text), None) => Ok(Some(Timing::Cron(
             text.split_whitespace().take(1_000).collect::<Vec<_>>().join(" "),
         ))),
@@ -154,8 +154,8 @@ fn written(timing: &Timing) -> String {
     }
 }
 
-/// What differs between two definitions. Payload and headers may hold secrets, so only their sizes
-/// are told.
+/// Returns the differences between two definitions for the audit trail. Payload and headers may
+/// contain secrets, so only their sizes are recorded.
 pub(in crate::shard::admin) fn audited(
     before: Option<&Definition>,
     after: Option<&Definition>,
@@ -226,7 +226,7 @@ fn sorted_headers(definition: &Definition) -> Vec<&(String, String)> {
     headers
 }
 
-/// A number as text; empty if it is the usual one.
+/// Formats a number, or returns an empty string if it equals `usual`.
 fn unless(number: usize, usual: usize) -> String {
     if number == usual { String::new() } else { number.to_string() }
 }

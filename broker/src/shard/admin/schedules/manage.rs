@@ -65,7 +65,7 @@ impl Committer<'_> {
         Ok(self.view().current_schedule(&key))
     }
 
-    /// Checks all that needs no queue, so that a wrong request creates none.
+    /// Runs all checks that need no queue, so that an invalid request does not create one.
     fn check_new_schedule(&self, set: &wire::ScheduleSet) -> Result<Definition, wire::Error> {
         check_name("schedule", &set.name)?;
         if qwerq_proto::name::is_dlq(&set.queue) {
@@ -167,7 +167,8 @@ impl Committer<'_> {
         Ok(wire::Done::default())
     }
 
-    /// SCHEDULE_RUN: publishes the message once, now. The schedule's times stay as they are.
+    /// SCHEDULE_RUN: publishes the message once, immediately. The schedule's regular runs are
+    /// unaffected.
     pub(in crate::shard) fn schedule_run(
         &mut self,
         request: &wire::ScheduleName,
@@ -212,7 +213,8 @@ impl Committer<'_> {
 }
 
 impl Planner<'_> {
-    /// Checks the limits of all schedules together. Memory and each start have them all.
+    /// Checks the limits on all schedules together. They are all kept in memory, and loaded at
+    /// startup.
     fn check_room_for_schedule(
         &self,
         new: &Definition,
@@ -242,7 +244,8 @@ impl Planner<'_> {
     }
 }
 
-/// `None`: this version does not know its zone or its expression.
+/// Returns a schedule's calendar, or `None` if this release does not know its time zone or
+/// expression.
 fn times_of(schedule: &Schedule) -> Option<Calendar> {
     Calendar::of(&schedule.definition, schedule.start).ok()
 }

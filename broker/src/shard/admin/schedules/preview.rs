@@ -10,35 +10,35 @@ use crate::limits;
 use crate::metrics::now_ms;
 use crate::shard::publish::scheduled::{item_of, size_of_run};
 
-/// The most bytes that the filters of one queue's groups have together.
+/// The maximum total size of the filters of one queue's groups.
 pub const GROUP_FILTERS_BYTES_MAX: usize = limits::GROUP_FILTERS_BYTES_MAX;
 
-/// The most entries of a list in one request.
+/// The maximum number of entries of a list in one request.
 pub const LIST_ENTRIES_MAX: usize = limits::LIST_ENTRIES_MAX;
 
-/// The most schedules of a broker.
+/// The maximum number of schedules per broker.
 pub const SCHEDULES_MAX: usize = limits::SCHEDULES_MAX;
 
-/// The most bytes that the messages of all schedules have together.
+/// The maximum total size of the messages of all schedules.
 pub const SCHEDULES_BYTES_MAX: usize = limits::SCHEDULES_BYTES_MAX;
 
 /// A schedule as the broker would store it.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Schedule {
-    /// The request that sets all of it. Equal schedules have equal requests.
+    /// The request that sets every field. Equal schedules have equal requests.
     pub set: wire::ScheduleSet,
-    /// What its message counts toward [`SCHEDULES_BYTES_MAX`].
+    /// The bytes that count toward [`SCHEDULES_BYTES_MAX`].
     pub stored_bytes: usize,
-    /// What its message counts toward the queue's `max_message_bytes`.
+    /// The bytes that count toward the queue's `max_message_bytes`.
     pub message_bytes: u64,
-    /// What other schedulers make of its expression, if that differs.
+    /// A warning if other schedulers interpret its expression differently.
     pub warning: Option<String>,
 }
 
-/// The schedule that SCHEDULE_CREATE would make of a request.
+/// Returns the schedule that SCHEDULE_CREATE would create for a request.
 ///
 /// # Errors
-/// The broker's refusal.
+/// The error that the broker would return.
 pub fn schedule(set: &wire::ScheduleSet) -> Result<Schedule, wire::Error> {
     let definition = definition_of(set, None, now_ms())?;
     let mut item = item_of(&definition.message);

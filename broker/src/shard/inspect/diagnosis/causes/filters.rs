@@ -1,4 +1,4 @@
-//! The troubles of filters: messages that match no group, and messages that a filter cannot
+//! Explains problems with filters: messages that match no group, and messages that a filter cannot
 //! evaluate.
 
 use qwerq_core::Queue;

@@ -1,5 +1,5 @@
-//! The causes of a group's troubles: no consumer, a handler that hangs, a blocked key, a message
-//! that keeps failing, and a limit.
+//! Explains a group's problems: no consumer, a hanging handler, a blocked key, a message that keeps
+//! failing, or a limit.
 
 use qwerq_core::dispatch::{GroupKey, Obstacle, Scope, Symptom, SymptomKind};
 use qwerq_core::stored::Fields;
@@ -193,7 +193,7 @@ impl View<'_> {
         }
     }
 
-    /// Ends a sentence with how a message has failed, and adds what can be done with it.
+    /// Completes a sentence with a message's last failure, and adds the remedies.
     fn failure(&self, report: &mut Report, queue: &Queue, group: &Group, seq: Seq) {
         let attempts = group.attempts().get(&seq).map_or(1, |tried| tried.ended);
         report
@@ -224,7 +224,7 @@ impl View<'_> {
 }
 
 fn at_limit(report: &mut Report, queue: &Queue, group: &Group, obstacle: Obstacle, lane: &str) {
-    // A fast rate often allows a delivery at this very moment.
+    // A high rate limit often allows a delivery at this very moment.
     let obstacle = match (obstacle, queue.rules(group).limits().rate) {
         (
             found @ (Obstacle::AtLimit { .. }

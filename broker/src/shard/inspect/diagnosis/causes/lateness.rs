@@ -1,5 +1,5 @@
-//! Why a group has a backlog: whether it grows, how long its consumers take for a message, and how
-//! many of them it needs.
+//! Explains a group's backlog: whether it is growing, how long its consumers take per message, and
+//! how many consumers it needs.
 
 use qwerq_core::dispatch::{Consumer, GroupKey};
 use qwerq_core::{Group, Queue};
@@ -63,7 +63,7 @@ impl View<'_> {
         ));
     }
 
-    /// Names the slowest consumer, and says how long it takes.
+    /// Reports the slowest consumer and its time per message.
     fn pace_of(&self, report: &mut Report, consumers: &[Consumer]) {
         let Some(slowest) =
             consumers.iter().max_by_key(|consumer| consumer.settled.mean_worked_ms())
@@ -97,7 +97,7 @@ impl View<'_> {
     }
 }
 
-/// `4.5 a second`, `12 a minute`.
+/// Formats a rate, such as `4.5 a second` or `12 a minute`.
 fn rate(messages: u64, span_ms: u64) -> String {
     let tenths = |unit_ms: u64| messages.saturating_mul(10 * unit_ms) / span_ms;
     let units = [(1_000, "a second"), (60_000, "a minute")];

@@ -23,8 +23,8 @@ use crate::shard::Fault;
 use crate::shard::inspect::{Reader, View};
 
 impl Reader<'_> {
-    /// Describes troubles. It returns `None` for those whose queue or group was deleted since they
-    /// were found.
+    /// Describes problems. The result is `None` for those whose queue or group was deleted since
+    /// they were detected.
     pub(in crate::shard) fn causes(
         &mut self,
         problems: &[(Arc<str>, Problem)],
@@ -89,7 +89,7 @@ impl<'a> View<'a> {
     }
 }
 
-/// When the first stored message from a position on has arrived.
+/// Returns the arrival time of the first stored message at or after `from`.
 fn arrival(queue: &Queue, from: Seq) -> Option<Millis> {
     queue.messages().get(queue.messages().next_at(from)?).map(|facts| facts.at)
 }

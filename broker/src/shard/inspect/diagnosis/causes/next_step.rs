@@ -10,13 +10,14 @@ use crate::problems::{self, Problem, Surroundings, remedy};
 use crate::shard::Fault;
 use crate::shard::inspect::Reader;
 
-/// The most explanations of one reply that get the cause of a trouble. The others get only the next
-/// step for their obstacle.
+/// The maximum number of explanations per reply that get the cause of a problem. The others get
+/// only the next step for their obstacle.
 const CAUSES_MAX: usize = 10;
 
 impl Reader<'_> {
-    /// `heads` has the obstacle of each group, and `lanes` the lanes of their messages.
-    /// `is_about_groups`: no message or key was named.
+    /// Adds problems and next steps to `explanations`. `heads` has the obstacle of each group, and
+    /// `lanes` the lanes of their messages. `is_about_groups` is set if the request named no
+    /// message or key.
     pub(in crate::shard) fn add_next_steps(
         &mut self,
         id: QueueId,
@@ -64,8 +65,8 @@ impl Reader<'_> {
             };
             let of_group = of_groups.get(&explanation.group).map_or(&[][..], Vec::as_slice);
 
-            // What an operator has set keeps its own next step, whatever else is wrong with the
-            // group.
+            // A pause or limit that an operator set keeps its own next step, whatever else is wrong
+            // with the group.
             let other = |head: &Head| {
                 of_group.first().filter(|_| is_about_groups && !is_set_by_operator(root(head).1))
             };
@@ -119,7 +120,7 @@ fn is_set_by_operator(obstacle: &Obstacle) -> bool {
     )
 }
 
-/// The message that is in the way in the end, and its obstacle.
+/// Returns the message that ultimately blocks `head`, and its obstacle.
 fn root(head: &Head) -> (Option<Seq>, &Obstacle) {
     match &head.obstacle {
         Obstacle::KeyBlocked { by, because } => (Some(*by), because),
@@ -127,7 +128,7 @@ fn root(head: &Head) -> (Option<Seq>, &Obstacle) {
     }
 }
 
-/// Whether a trouble of a group is the reason for an obstacle in it.
+/// Whether a group's problem is the reason for an obstacle in that group.
 fn explains(problem: Problem, head: &Head) -> bool {
     let (Problem::Group(_, symptom), (of, obstacle)) = (problem, root(head)) else { return false };
     let are_busy = matches!(
@@ -146,8 +147,8 @@ fn explains(problem: Problem, head: &Head) -> bool {
     }
 }
 
-/// Appends the sentences of a trouble. With `is_main` the trouble also gives its details and the
-/// next step.
+/// Appends the description of a problem. If `is_main` is set, the problem also supplies the details
+/// and the next step.
 fn add(explanation: &mut wire::Explanation, cause: &wire::Trouble, is_main: bool) {
     let stop = if explanation.text.ends_with('.') { "" } else { "." };
     explanation.text = format!("{}{stop} {}", explanation.text, problems::sentence(cause));
