@@ -1,15 +1,16 @@
-// Forms that act on the broker.
+// Submits the forms that change the broker.
 //
-// A form with data-method and data-path is sent to the API as JSON, and then the page's <main> is fetched anew. Its button may have its own
-// data. A refusal is said in the form's <output>. Everything is delegated from the document, so that what is fetched anew works too.
+// A form with data-method and data-path is sent to the API as JSON, and then the page's <main> is reloaded. The submit
+// button's data attributes override the form's. Errors are shown in the form's <output>. Events are delegated from the
+// document, so that reloaded forms work too.
 //
 // | attribute | meaning |
 // |---|---|
-// | data-body | JSON that is sent with the form's values |
-// | data-queues | the request is sent for each of these queues, with its name in place of `{queue}` in the path |
-// | data-confirm, data-confirm-text | the visitor must type this name first; data-preview is a path that gives the counts for the text |
-// | data-question, data-yes | the visitor must agree first |
-// | data-done, data-not-removed | what the page says afterwards; the second if the answer has `removed: false` |
+// | data-body | JSON that is merged with the form's values |
+// | data-queues | the request is sent once per queue, with `{queue}` in the path replaced by its name |
+// | data-confirm, data-confirm-text | the visitor must type this name first; data-preview is a path that returns the counts for the text |
+// | data-question, data-yes | the visitor must confirm first |
+// | data-done, data-not-removed | the notice shown afterwards; the second if the response has `removed: false` |
 
 import { send } from "./api.js";
 import { commandOf } from "./command.js";
@@ -18,7 +19,7 @@ import { done, refresh, say, write } from "./page.js";
 import { redrive } from "./redrive.js";
 import * as units from "./units.js";
 
-/** The most notes that are shown after a request for many queues. */
+/** Maximum number of notes shown after a request for several queues. */
 const NOTES_MAX = 3;
 
 export function startActions() {
@@ -30,7 +31,7 @@ export function startActions() {
   });
 }
 
-/** What a form's controls say, as JSON; with data-changed only those that were changed. */
+/** Returns a form's values as an object. With data-changed, it includes only the changed ones. */
 function collected(form) {
   const body = {};
   for (const control of form.elements) {
@@ -52,7 +53,7 @@ function collected(form) {
   return body;
 }
 
-/** `/api/v1/queues/{name}`: what stands in braces is taken out of the body. */
+/** Fills the placeholders of a path such as `/api/v1/queues/{name}`, and removes those members from `body`. */
 function filled(path, body) {
   return path.replace(/\{(\w+)\}/g, (_, name) => {
     const value = body[name] ?? "";
@@ -61,12 +62,12 @@ function filled(path, body) {
   });
 }
 
-/** `Removed {messages} messages`, with what the answer has. */
+/** Fills the placeholders of a template such as `Removed {messages} messages` from a response. */
 function sentence(template, answer) {
   return template.replace(/\{(\w+)\}/g, (_, name) => String(answer?.[name] ?? 0));
 }
 
-/** Tries every queue, and then throws if any request failed. A queue that was deleted meanwhile is no failure. */
+/** Sends the request for every queue, and then throws if any failed. A queue that has been deleted is not a failure. */
 async function sendForEach({ method, path, queues }, body) {
   const outcomes = await Promise.allSettled(queues.split(" ").map((queue) => send(method, filled(path, { queue }), body)));
   const failed = outcomes.filter(({ reason }) => reason && reason.code !== "queue-not-found");

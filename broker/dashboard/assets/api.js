@@ -1,4 +1,4 @@
-// Asks the broker's REST API as the page's visitor. What is refused comes back as a `Problem` with the stable code.
+// Calls the broker's REST API as the signed-in visitor. Errors are thrown as a `Problem` with the stable code.
 
 export class Problem extends Error {
   constructor(status, body) {
@@ -9,7 +9,7 @@ export class Problem extends Error {
   }
 }
 
-/** One request; its JSON answer, or null where there is none. */
+/** Sends one request. Returns the JSON response, or null if it has no body. */
 export async function send(method, path, body, signal) {
   const init = { method, signal, credentials: "same-origin", headers: { accept: "application/json" } };
   if (method !== "GET" && method !== "DELETE") {

@@ -1,4 +1,4 @@
-// The contract page's form: a .proto that was pasted is checked against the queue's rule, or registered.
+// The contract page's form, which checks a pasted .proto against the queue's compatibility rule, or registers it.
 
 import { send } from "./api.js";
 import { commandOf } from "./command.js";
@@ -38,7 +38,7 @@ async function judge(form, verb, command) {
   }
 }
 
-/** The files of the active version, for what the pasted one imports; none on a queue without a contract. */
+/** Returns the files of the active version, to resolve the pasted file's imports. A queue without a contract has none. */
 async function imports(queue) {
   try {
     const { sources } = await send("GET", `/api/v1/schemas/${encodeURIComponent(queue)}/versions/active`);
@@ -49,7 +49,7 @@ async function imports(queue) {
   }
 }
 
-/** A verdict with what it found, one line each. */
+/** Shows a verdict, with one line per finding. */
 function show(output, verdict, sentence) {
   output.dataset.kind = verdict.allowed ? "good" : "bad";
   const what = verdict.existed ? `version ${verdict.version}, which is known` : `version ${verdict.version}, a new one`;

@@ -15,7 +15,7 @@ export function startCharts() {
   });
 }
 
-/** `x` is in percent of the width. Without it the newest values are shown. */
+/** Shows the values at `x`, a percentage of the width, or the newest values if `x` is null. */
 function show(plot, x) {
   const chart = plot.closest(".chart");
   const distance = ([place]) => Math.abs(place - (x ?? 100));

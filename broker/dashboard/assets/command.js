@@ -1,16 +1,16 @@
-// The command line that does what a button does.
+// Builds the CLI command that is equivalent to a button.
 //
-// A form or its button has the beginning in data-command, or the whole line in data-line. Controls with data-flag add their values, and so
-// do the members of data-body. The page shows the line in the button's title, in the question, in the notice, and in the form's own
-// .command if it has one.
+// A form or its button has the command's prefix in data-command, or the whole command in data-line. Controls with
+// data-flag and the members of data-body add flags. The command appears in the button's title, the confirmation dialog,
+// the notice, and the form's own .command element if it has one.
 
-/** The flags for the members of a request's JSON. */
+/** The CLI flag for each member of a request body. */
 const FLAGS = { group: "--group", reason: "--reason", error: "--error", where: "--where", id: "--id", to: "--to", all_groups: "--all-groups" };
 
 /** Characters that a terminal would act on, or that change how the text around them is shown. */
 const CONTROLS = /[\p{Cc}\p{Bidi_Control}\u2028\u2029]/u;
 
-/** Text as one word of a shell. */
+/** Quotes text as one shell word. */
 export function quoted(text) {
   if (/^[\w@%+:,./-][\w@%+=:,./-]*$/.test(text)) return text;
   if (!CONTROLS.test(text)) return `'${text.replaceAll("'", "'\\''")}'`;
@@ -18,32 +18,32 @@ export function quoted(text) {
   return `$'${[...text].map((character) => (CONTROLS.test(character) || "'\\".includes(character) ? bytes(character) : character)).join("")}'`;
 }
 
-/** A flag with its value, with a space before it. */
+/** Formats a flag and its value, with a leading space. */
 export function flag(name, value) {
   if (value === true) return ` ${name}`;
   return ` ${name}${value.startsWith("-") ? "=" : " "}${quoted(value)}`;
 }
 
-/** `command` with the flags for the members of `body`. A lane is an argument. */
+/** Appends the flags for the members of `body` to `command`. A lane is a positional argument. */
 export function withBody(command, body) {
   const flags = Object.entries(FLAGS).map(([name, written]) => (body[name] === undefined || body[name] === null ? "" : flag(written, body[name])));
   const lane = body.lane === undefined ? "" : `${body.lane.startsWith("-") ? " --" : ""} ${quoted(body.lane)}`;
   return command + flags.join("") + lane;
 }
 
-/** The line of a form as it is filled in now. Empty: it has none. */
+/** Returns the command for a form's current values, or an empty string if it has none. */
 export function commandOf(form, submitter) {
   const data = { ...form.dataset, ...submitter?.dataset };
   if (data.line || !data.command) return data.line ?? "";
   const named = data.command.replace(/\{(\w+)\}/g, (_, name) => quoted(form.elements[name].value || name.toUpperCase()));
   const given = [...form.querySelectorAll("[data-flag]")].filter((control) => !control.disabled && control.value !== (control.dataset.initial ?? ""));
-  // Two options share the flag of the backoff.
+  // The first and maximum backoff share one flag.
   const backoff = () => [...new Set(["first", "max"].map((end) => form.elements[`retry_backoff_${end}_ms`].value.trim()))].join("..");
   const flags = new Map(given.map(({ dataset, value }) => [dataset.flag, dataset.flag === "--retry-backoff" ? backoff() : value]));
   return withBody(named + [...flags].map(([name, value]) => flag(name, value)).join(""), JSON.parse(data.body ?? "{}"));
 }
 
-/** Puts a line into the .command within `place`, and hides that without one. */
+/** Shows a command in the .command child of `place`, or hides that element if the command is empty. */
 export function showCommand(place, command) {
   const shown = place.querySelector(":scope > .command");
   if (!shown) return;
@@ -73,7 +73,7 @@ async function copy(button) {
     getSelection().selectAllChildren(text);
     button.textContent = "Selected";
   }
-  // It says so until the visitor goes on; not every browser gives a clicked button the focus.
+  // The label stays until the button loses focus. Not every browser focuses a clicked button.
   button.focus();
   button.addEventListener("blur", () => (button.textContent = "Copy"), { once: true });
 }

@@ -1,10 +1,11 @@
-// Questions before something happens. What destroys much asks for its name, a redrive asks for a rate, and the rest asks whether it is meant.
-// Each question shows the command line of its action. The dialog is the page's own, so that focus and Escape work as everywhere.
+// Confirmation dialogs. A destructive action asks for the name of its target, a redrive asks for a rate limit, and
+// other actions ask for a click. Each dialog shows the equivalent command. It is a native <dialog>, so focus and Escape
+// behave as usual.
 
 import { flag, showCommand } from "./command.js";
 import * as units from "./units.js";
 
-/** Whether the visitor typed `name`. */
+/** Asks the visitor to type `name`, and returns whether they confirmed. */
 export async function confirmed(name, text, command) {
   const check = (typed) => {
     if (typed !== name) throw new Error(typed === "" ? `Type ${name} first.` : `That is not ${name}.`);
@@ -12,12 +13,12 @@ export async function confirmed(name, text, command) {
   return (await asked({ text, action: "Do it", command: () => command, label: "Type ", name, check, isDestructive: true })) !== null;
 }
 
-/** Whether the visitor means it; `action` says on the button what happens then. */
+/** Asks for confirmation, and returns whether it was given. `action` is the button's label. */
 export async function agreed(text, action, command, isDestructive) {
   return (await asked({ text, action, command: () => command, isDestructive })) !== null;
 }
 
-/** The rate that the visitor wants, such as `10/s`. Empty: all at once. Null: the visitor does not mean it. */
+/** Asks for a rate limit, such as `10/s`. Returns an empty string for no limit, or null if cancelled. */
 export function agreedRate(text, action, command) {
   const label = "At most so many, such as 10/s or 100/m. Leave it empty to send all at once.";
   return asked({ text, action, command: (rate) => withRate(command, rate), label, check: (typed) => typed === "" || units.rate(typed) });
@@ -27,10 +28,10 @@ export function withRate(command, rate) {
   return rate === "" ? command : command + flag("--rate", rate);
 }
 
-/** What the visitor has typed, or null after Cancel. `check` throws what is wrong with it. */
+/** Opens the dialog. Returns the input, or null if cancelled. `check` throws if the input is invalid. */
 function asked({ text, action, command, label = "", name = "", check = () => {}, isDestructive = false }) {
   const dialog = document.getElementById("confirm");
-  // A button that was pressed twice asks once.
+  // A double click opens only one dialog.
   if (dialog.open) return null;
   const [form, input, go] = ["form", "input", "[data-go]"].map((selector) => dialog.querySelector(selector));
   dialog.querySelector("[data-text]").textContent = text;
@@ -45,7 +46,7 @@ function asked({ text, action, command, label = "", name = "", check = () => {},
   const { signal } = stop;
   input.addEventListener("input", changed, { signal });
   dialog.querySelector("[data-cancel]").addEventListener("click", () => dialog.close(""), { signal });
-  // Enter sends the form as the button does.
+  // Validate on submit, so that Enter works like the button.
   form.addEventListener(
     "submit",
     (event) => {

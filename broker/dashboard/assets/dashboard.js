@@ -1,4 +1,4 @@
-// Starts what the pages have, and keeps the top of every page: theme, search box, signing out.
+// The entry point. It starts the other modules and runs the page header: theme, search box and sign-out.
 
 import { startActions } from "./actions.js";
 import { send } from "./api.js";
@@ -38,7 +38,7 @@ document.addEventListener("click", async (event) => {
   }
 });
 
-/** A menu closes at a click elsewhere, and at Escape. One whose values change what a redrive does stays open. */
+/** Closes menus after an outside click or Escape. A menu stays open if its values change the target of a redrive. */
 function closeMenus(except) {
   const isFilled = (input) => (input.type === "checkbox" ? input.checked : input.value !== "");
   for (const menu of document.querySelectorAll(".menu[open]")) {

@@ -1,4 +1,4 @@
-// The dead letter page: redrive and purge one, some or all, and redrive a letter with another payload.
+// Redrives or purges one, some or all dead letters, and redrives a dead letter with an edited payload.
 
 import { send } from "./api.js";
 import { withBody } from "./command.js";
@@ -18,7 +18,7 @@ const page = () => document.getElementById("letters");
 const boxes = () => [...page().querySelectorAll("input[name=letter]")];
 const picks = () => boxes().filter((box) => box.checked);
 
-/** How many are picked decides what the buttons say and which of them are shown. */
+/** Updates the labels and visibility of the buttons to match the selection. */
 function picked(event) {
   if (!page()) return;
   if (event?.target?.name === "form") written(event.target);
@@ -33,7 +33,7 @@ function picked(event) {
   for (const button of page().querySelectorAll("[data-scope=all]")) button.hidden = count > 0;
 }
 
-/** A payload that its contract cannot read may be written anew as JSON. */
+/** Switches the editor's format, so that a payload that the contract cannot decode can be rewritten as JSON. */
 function written(select) {
   const area = select.closest("[data-id]").querySelector("textarea");
   area.dataset.form = select.value;
@@ -45,7 +45,7 @@ function titled({ target }) {
   if (button) button.title = commandOf(button);
 }
 
-/** The command takes one id, so there is a line for each letter. It cannot change a payload. */
+/** Returns one command per dead letter, because the CLI takes a single id. The CLI cannot edit a payload. */
 function commandOf(button) {
   const { letters: verb, scope } = button.dataset;
   if (scope === "edited") return "";
@@ -61,7 +61,7 @@ async function clicked(event) {
   const path = `/api/v1/queues/${encodeURIComponent(page().dataset.queue)}/dlq/${verb}`;
   const entry = button.closest("[data-id]");
   const command = commandOf(button);
-  // The count and the newest letter are those of now, and not of when the page was loaded.
+  // Fetch the current count and filter, rather than using those from when the page was loaded.
   const now = scope === "all" ? ((await fetched().catch(() => null))?.querySelector("#letters") ?? page()) : null;
   const choices = now ? [JSON.parse(now.dataset.filter)] : chosen(scope, entry);
   const rate = await meant(verb, scope, now?.dataset.count ?? String(scope === "some" ? picks().length : 1), command);
@@ -87,7 +87,10 @@ async function clicked(event) {
   }
 }
 
-/** The choices as the API takes them. A message is one dead letter in each group that gave it up, so letters go group by group. */
+/**
+ * Returns the selection as request bodies, one per group, because a message has a separate dead letter for each group
+ * in which it failed.
+ */
 function chosen(scope, entry) {
   if (scope === "all") return [JSON.parse(page().dataset.filter)];
   const entries = scope === "some" ? picks().map((box) => box.closest("[data-id]")) : [entry];
@@ -95,7 +98,7 @@ function chosen(scope, entry) {
   return [...groups].map(([group, letters]) => ({ ids: letters.map((one) => one.dataset.id), ...(group === "" ? {} : { group }) }));
 }
 
-/** Asks before letters are removed, and before all of them run again. Gives the rate, or null if it is not meant. */
+/** Asks for confirmation before a purge, or a redrive of all dead letters. Returns the rate limit, or null if cancelled. */
 async function meant(verb, scope, count, command) {
   if (verb === "redrive" && scope !== "all") return "";
   const letters = count === "1" ? "one dead letter" : `${count} dead letters`;
@@ -107,7 +110,7 @@ async function meant(verb, scope, count, command) {
   return agreedRate(`This has ${letters} consumed again. ${where}`, `Redrive ${count}`, command);
 }
 
-/** The payload in place of the letter's own, as JSON or as text. */
+/** Returns the edited payload, as JSON, text or base64. */
 function edited(scope, entry) {
   if (scope !== "edited") return {};
   const area = entry.querySelector("textarea");
@@ -120,7 +123,7 @@ function edited(scope, entry) {
   }
 }
 
-/** Where redriven letters go: back to their groups, to all groups, or to another queue. */
+/** Returns the target of a redrive: the original groups, all groups, or another queue. */
 function target() {
   const to = page().querySelector("[name=to]")?.value.trim() ?? "";
   if (to !== "") return { to };

@@ -1,8 +1,8 @@
-// How old the data is that the page shows, at its top right.
+// Refreshes the page's data, and shows its age at the top right.
 //
-// Elements with data-live follow the events (live.js). Those with data-renew and an id are fetched anew every few seconds, from the address
-// in data-renew or from the page's own. What has neither, or stands in data-loaded, is as it was when the page was loaded. "Live" stands
-// there only while all of it is current.
+// Elements with data-live are updated from events (live.js). Elements with data-renew and an id are fetched every few
+// seconds, from the URL in data-renew or else the page's own. All other content, and anything inside data-loaded, dates
+// from when the page was loaded. The indicator shows "Live" only while everything is current.
 
 import { fetched } from "./page.js";
 
@@ -27,16 +27,16 @@ export function startFreshness() {
   show();
 }
 
-/** Events have brought the newest figures. */
+/** Records that an event has just updated the metrics. */
 export function heard() {
   heardAt = Date.now();
   show();
 }
 
-/** Fetches the parts that no event tells of. One in which the visitor is at work stays as it is. */
+/** Refreshes the parts that events do not cover, except those that the visitor is using. */
 async function renew() {
   const parts = () => [...document.querySelectorAll("main [data-renew]")];
-  // A slow broker gets no second request, and an answer from before an action does not undo what the page shows since.
+  // Send only one request at a time, and discard a response that predates an action's refresh.
   if (document.hidden || isRenewing || parts().length === 0) return;
   const asked = loadedAt;
   isRenewing = true;
@@ -54,7 +54,10 @@ async function renew() {
   show();
 }
 
-/** The visitor types in it, has opened a row or a menu, has selected text, or is about to press a button, which must not become that of another message. */
+/**
+ * Returns whether the visitor is typing in a part, has opened a row or a menu, or has selected text. The same goes for
+ * being about to click a button, which must not be replaced by another message's.
+ */
 function isInUse(part) {
   if (part.querySelector(":focus-visible, select:focus, details[open]") || (!getSelection().isCollapsed && part.contains(getSelection().anchorNode))) return true;
   const isAimedAt = document.getElementById("confirm").open || (part.matches(":hover") && Date.now() - pointedAt < POINTING_MS);
@@ -76,14 +79,14 @@ function show() {
   const text = state === "live" ? "Live" : `${age(now - oldest)} old`;
   if (place.textContent !== text) place.textContent = text;
   if (place.dataset.state === state) return;
-  // A screen reader is told when it changes, and not every second.
+  // Notify screen readers when the state changes, not every second.
   const said = { live: "The figures are live", lost: "The figures are no longer live", loaded: "" }[state];
   document.getElementById("live-said").textContent = said;
   place.dataset.state = state;
   place.title = state === "live" ? "What this page shows is current" : "How old the data is that this page shows";
 }
 
-/** The form is that of quantity.rs. */
+/** Formats an age. Keep in sync with quantity.rs. */
 function age(ms) {
   const [seconds, minutes, hours] = [1_000, 60_000, 3_600_000].map((unit) => Math.floor(ms / unit));
   if (minutes === 0) return `${seconds} s`;

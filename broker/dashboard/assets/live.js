@@ -1,15 +1,15 @@
-// Live numbers: the events of /api/v1/ws (docs/reference/events.md) into the elements that wait for them.
+// Updates elements from the events of /api/v1/ws (docs/reference/events.md).
 //
-// An element with data-queue, and within it those with data-live, show that queue; data-group within data-queue a group of it; data-troubles
-// within a row, or data-all-troubles, what is wrong with its queue. Columns and lines are fixed, so nothing moves.
-// An element with data-router shows the totals of that router in the same way.
+// An element with data-queue shows that queue's metrics in its data-live descendants. data-group selects one of its
+// groups, and data-router selects a router's totals. data-troubles in a row, and data-all-troubles, show the queue's
+// problems. Column widths and line heights are fixed, so updates do not shift the layout.
 
 import { heard } from "./freshness.js";
 
 const RETRY_MIN_MS = 1_000;
 const RETRY_MAX_MS = 30_000;
 
-/** The most queues that the broker lets a client watch by name. */
+/** Maximum number of queues that the broker lets a client watch by name. */
 const WATCHED_MAX = 200;
 
 export function startLive() {
@@ -23,7 +23,7 @@ class Live {
   constructor() {
     document.addEventListener("qwerq:refreshed", () => this.#ask());
     document.addEventListener("toggle", ({ target }) => target.closest(".router") && this.#ask(), true);
-    // A page that nobody sees costs nothing.
+    // Disconnect while the tab is hidden, so that it puts no load on the broker.
     document.addEventListener("visibilitychange", () => (document.hidden ? this.#socket?.close() : this.connect()));
   }
 
@@ -45,7 +45,7 @@ class Live {
     });
   }
 
-  /** Asks for the queues that the page shows. */
+  /** Subscribes to the queues that the page shows. */
   #ask() {
     if (this.#socket?.readyState !== WebSocket.OPEN) return;
     const named = (selector, name) => [...new Set([...document.querySelectorAll(selector)].map((element) => element.dataset[name]))];
@@ -98,7 +98,7 @@ class Live {
   }
 }
 
-/** Writes into the elements within `root` that show something, and only where it differs. */
+/** Updates the data-live elements in `root` whose text has changed. */
 function fill(root, textOf) {
   const elements = root.hasAttribute("data-live") ? [root] : root.querySelectorAll("[data-live]");
   for (const element of elements) {
@@ -107,7 +107,7 @@ function fill(root, textOf) {
   }
 }
 
-/** What is wrong with a row's queue, in one line as queue_table.html prints it: its height stays, whatever goes wrong. */
+/** Shows a row's problems on one line, as queue_cells.html does, so that its height never changes. */
 function showTroubles(row, { troubles: [worst, ...others], responders }) {
   if (worst) row.dataset.trouble = worst.severity;
   else delete row.dataset.trouble;
@@ -126,7 +126,7 @@ function showTroubles(row, { troubles: [worst, ...others], responders }) {
   place.append(more);
 }
 
-/** All of them, beside the name of the queue that a page is about. */
+/** Shows all problems beside the queue's name in the page header. */
 function showAllTroubles(place, troubles) {
   const shown = troubles.map(({ text }) => text).join(" | ");
   if (place.dataset.allTroubles === shown) return;
@@ -141,7 +141,7 @@ function span(className, text) {
   return element;
 }
 
-// The forms are those of quantity.rs.
+// Keep these formats in sync with quantity.rs.
 
 const whole = new Intl.NumberFormat("en-US", { maximumFractionDigits: 0 });
 

@@ -1,7 +1,7 @@
-// A message as typed inputs: builds them from the page's <template>s, one for each message type that the contract reaches,
-// reads them as protobuf JSON, fills them from it, and shows an error at the field that its path names.
+// A form of typed inputs for a message. It builds them from the page's <template> elements, one per message type,
+// converts them to and from protobuf JSON, and shows an error at the field that its path names.
 //
-// It knows nothing of queues or of the API; publish.js does.
+// It is independent of queues and the API, which publish.js handles.
 
 import { write } from "./page.js";
 
@@ -12,7 +12,7 @@ const RANGES = {
   uint64: [0n, 2n ** 64n - 1n],
 };
 
-/** A value that its field cannot take; `element` is the input. */
+/** An invalid field value. `element` is the input. */
 class Unfit extends Error {
   constructor(element, message) {
     super(message);
@@ -37,7 +37,7 @@ export class MessageForm {
     this.#root.replaceChildren(fields(this.#type));
   }
 
-  /** What the inputs say, or the error of the first that cannot be, shown at its field. */
+  /** Returns `{ value }`, or `{ error }` for the first invalid input, which it also marks. */
   read() {
     this.clearErrors();
     try {
@@ -49,7 +49,7 @@ export class MessageForm {
     }
   }
 
-  /** Fills the inputs from protobuf JSON; says what there is no input for. */
+  /** Fills the inputs from protobuf JSON. Throws if a value has no matching input. */
   write(value) {
     this.clear();
     writeMessage(this.#root, value, "");
@@ -63,7 +63,7 @@ export class MessageForm {
     }
   }
 
-  /** Shows `message` at the field that `path` names, or as near as it gets; false when nothing of the path is here. */
+  /** Shows `message` at the field that `path` names, or at its nearest ancestor. Returns false if no part of the path matches. */
   showError(path, message) {
     this.clearErrors();
     const place = locate(this.#root, path);
@@ -100,7 +100,7 @@ function fields(type) {
   return template.content.cloneNode(true);
 }
 
-/** The fields that stand directly in a message's body, those of its oneofs included. */
+/** Returns the direct fields of a message, including the members of its oneofs. */
 function fieldsOf(body) {
   return [...body.children].flatMap((child) =>
     child.hasAttribute("data-choice") ? [...child.querySelectorAll(":scope > [data-field]")] : child.hasAttribute("data-field") ? [child] : [],
@@ -166,7 +166,7 @@ function readMessage(body) {
   return message;
 }
 
-/** A chosen member of a oneof is sent although it has its default: that it is chosen is what it says. */
+/** Returns the default value of a selected oneof member. It must be sent, because the selection itself carries meaning. */
 function chosenDefault(field) {
   const kind = valueOf(field).dataset.kind;
   if (kind === "message") return {};
@@ -306,7 +306,7 @@ function writeEnum(control, content, path) {
 
 // Errors
 
-/** `lines[3].price.units`: the element that it names, or the deepest on the way to it. */
+/** Returns the element for a path such as `lines[3].price.units`, or the deepest one that exists along it. */
 function locate(root, path) {
   const steps = [...path.matchAll(/\[([^\]]*)\]|([^.[\]]+)/g)].map(([, key, name]) => ({ key, name }));
   let body = root;

@@ -1,17 +1,17 @@
-// What the modules do to the page as a whole: say something at its top, and fetch its content anew.
+// Page-wide helpers: showing notices, and reloading the content.
 
 import { showCommand } from "./command.js";
 import { localize } from "./times.js";
 
-/** Puts a sentence of the broker into an element. What stands between backticks becomes code, as in dashboard/prose.rs. */
+/** Writes a broker message into an element. Text between backticks becomes code, as in dashboard/prose.rs. */
 export function write(element, text) {
   const code = (name) => Object.assign(document.createElement("code"), { textContent: name });
   element.replaceChildren(...text.split(/`([^`]*)`/).map((part, at) => (at % 2 === 0 ? part : code(part))));
 }
 
 /**
- * Says something at the top of the window, where screen readers hear it too. `command` is the command line of what was done. With `stop`
- * the notice's button ends what is going on.
+ * Shows a notice at the top of the window, and announces it to screen readers. `command` is the equivalent CLI command.
+ * With `stop`, the notice's button cancels the running operation.
  */
 export function say(text, kind = "good", { command = "", stop } = {}) {
   const notice = document.getElementById("notice").content.firstElementChild.cloneNode(true);
@@ -24,13 +24,13 @@ export function say(text, kind = "good", { command = "", stop } = {}) {
   document.getElementById("notices").replaceChildren(notice);
 }
 
-/** Says what was done once the page shows it, so that whoever reads it and goes on does so on the new page. */
+/** Refreshes the page before showing a success notice, so that the visitor's next action uses the new content. */
 export async function done(text, command) {
   await refresh();
   say(text, "good", { command });
 }
 
-/** The <main> of a page of the dashboard as it is now, this one's if none is named; null where there is none any more. */
+/** Fetches a dashboard page, by default the current one. Returns its <main>, or null if the broker returns an error. */
 export async function fetched(address = location.href, options = {}) {
   const response = await fetch(address, { credentials: "same-origin", ...options });
   if (!response.ok) return null;
@@ -40,11 +40,11 @@ export async function fetched(address = location.href, options = {}) {
   return page.querySelector("main");
 }
 
-/** Fetches the page again and puts its <main> in place of this one; focus and open rows stay. */
+/** Reloads the page's <main>, preserving focus and open rows. */
 export async function refresh() {
   const fresh = await fetched();
   const main = document.querySelector("main");
-  // What is gone, or wants another login, says so itself.
+  // A full reload shows the error page or the sign-in page.
   if (!fresh || !main) return location.reload();
   const focused = document.activeElement?.id;
   main.replaceChildren(...fresh.childNodes);

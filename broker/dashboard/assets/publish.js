@@ -46,7 +46,7 @@ class Publishing {
     return this.#form !== null && this.#page.querySelector("[name=mode]:checked").value === "form";
   }
 
-  /** Carries what was written over to the other view; stays when it cannot. */
+  /** Copies the message to the other view. If it cannot be converted, the current view stays. */
   #switched(to) {
     this.#say("");
     const back = () => (this.#page.querySelector(`[name=mode][value=${to === "json" ? "form" : "json"}]`).checked = true);
@@ -66,7 +66,7 @@ class Publishing {
     this.#page.querySelector("#json-view").hidden = to !== "json";
   }
 
-  /** The message's body, or undefined after its error was shown. */
+  /** Returns the message body, or shows an error and returns undefined. */
   #body() {
     if (this.#usesForm) {
       const read = this.#form.read();
@@ -119,7 +119,7 @@ class Publishing {
     showCommand(this.#page, commandOf(this.#page) + flags.join("") + flag("--body", payload_text ?? JSON.stringify(body)));
   }
 
-  /** `body` by the contract; without one the bytes of the text. */
+  /** Returns `{ body }` if the queue has a contract, and otherwise `{ payload_text }`. */
   #content() {
     if (this.#form) {
       const body = this.#body();
@@ -171,7 +171,7 @@ class Publishing {
   }
 }
 
-/** What became of the message, in words. */
+/** Describes the result of a publish. */
 function receipt({ id, seq, duplicate, replaced, durability, dead_lettered }) {
   if (duplicate) return `A duplicate: ${id} was published with this key before. Nothing was stored.`;
   if (dead_lettered) return `It breaks the contract and went to the dead letters: ${dead_lettered.detail}`;

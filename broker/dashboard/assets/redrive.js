@@ -1,10 +1,10 @@
-// Sends dead letters back, all at once or at a rate. A request with a rate ends after some time and says where to go on, so the page must
-// stay open.
+// Redrives dead letters, all at once or at a limited rate. A rate-limited request returns a cursor after a while, so
+// the page must stay open to continue it.
 
 import { Problem, send } from "./api.js";
 import { say } from "./page.js";
 
-/** Redrives what each of `choices` selects, and says what became of them. */
+/** Redrives each selection in `choices`, and returns a summary. */
 export async function redrive(path, choices, rate = "") {
   const all = { redriven: 0, refused: 0, refusal: null };
   const add = ({ redriven, refused, refusal }) => {
@@ -19,7 +19,10 @@ export async function redrive(path, choices, rate = "") {
   return `Redriven: ${all.redriven}.${refused}`;
 }
 
-/** Whether it has reached the end. The broker ends a request whose client has left, so Stop takes effect at once. */
+/**
+ * Runs a rate-limited redrive, and returns whether it completed. The broker cancels a request when its client
+ * disconnects, so Stop takes effect immediately.
+ */
 async function paced(path, request, add) {
   const stopped = new AbortController();
   const { signal } = stopped;

@@ -1,11 +1,11 @@
-// The search in messages goes on by itself: part by part, until enough are found or it is stopped.
+// Continues a message search automatically, until it has found enough or is stopped.
 //
-// Each part is the page that the link to search further leads to (dashboard/search.rs). Its messages are added to the list. A page may
-// have several searches, one for each state.
+// Each step fetches the page behind the "Search further" link (dashboard/search.rs), and appends its messages to the
+// list. A page may run several searches, one per state.
 
 import { fetched, say, write } from "./page.js";
 
-/** Messages that are found before it waits for the visitor. */
+/** The search pauses after finding this many messages. */
 const ENOUGH = 25;
 
 const whole = new Intl.NumberFormat("en-US");
@@ -32,7 +32,7 @@ async function goOn(place) {
   const stopped = new AbortController();
   stop.addEventListener("click", () => stopped.abort(), { once: true });
   [further.hidden, stop.hidden] = [true, false];
-  // A screen reader is told the outcome, not each part.
+  // Announce only the outcome to screen readers, not every step.
   words.setAttribute("aria-live", "off");
   try {
     while (place.isConnected && place.dataset.next !== "" && count(place) < enough) await part(place, stopped.signal);
@@ -60,9 +60,9 @@ async function part(place, signal) {
   tell(place);
 }
 
-/** As search.rs says it. */
+/** Shows the progress of a search. Keep the wording in sync with search.rs. */
 function tell(place) {
-  // Messages may have come or gone meanwhile.
+  // Messages may have been added or removed in the meantime.
   const lookedAt = Number(place.dataset.lookedAt);
   const total = place.dataset.next === "" ? lookedAt : Math.max(lookedAt, Number(place.dataset.total));
   const progress = place.querySelector("progress");

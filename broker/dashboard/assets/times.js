@@ -3,7 +3,7 @@
 const two = (number) => String(number).padStart(2, "0");
 const day = (date) => `${date.getFullYear()}-${two(date.getMonth() + 1)}-${two(date.getDate())}`;
 
-/** A short time is to the minute, and has a date only if that is not today's. */
+/** Formats a local time. The short form omits the seconds, and the date if it is today. */
 export function local(date, isShort) {
   const minute = `${two(date.getHours())}:${two(date.getMinutes())}`;
   if (!isShort) return `${day(date)} ${minute}:${two(date.getSeconds())}`;

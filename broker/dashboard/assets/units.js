@@ -1,11 +1,11 @@
-// Lengths of time and sizes as people write them, as the numbers that the API takes. `none` is 0.
+// Parses human-readable durations and sizes into the numbers that the API takes. `none` is 0.
 
 // In nanoseconds. The syntax is that of `proto/src/duration.rs`.
 const DURATIONS = { ns: 1, us: 1e3, "\u00b5s": 1e3, "\u03bcs": 1e3, ms: 1e6, s: 1e9, m: 60e9, h: 3600e9, d: 86_400e9 };
 const DURATION_TERM = /(\d+(?:\.\d*)?|\.\d+)\s*(ns|[u\u00b5\u03bc]s|ms|s|m|h|d)/gy;
 const SIZES = { "": 1, B: 1, KiB: 1024, MiB: 1024 ** 2, GiB: 1024 ** 3, TiB: 1024 ** 4 };
 
-/** Milliseconds, rounded up. */
+/** Parses a duration into milliseconds, rounding up. */
 export function duration(text) {
   const written = text.trim().replace(/^\+/, "");
   if (written === "none" || written === "0") return 0;
@@ -18,7 +18,7 @@ export function duration(text) {
   return Math.ceil(nanos / 1e6);
 }
 
-/** Bytes. */
+/** Parses a size into bytes. */
 export function size(text) {
   const written = text.trim();
   if (written === "none") return 0;
@@ -31,7 +31,7 @@ export function size(text) {
   return Number(number) * factor;
 }
 
-/** A number of things. */
+/** Parses a count. */
 export function number(text) {
   const written = text.trim().replaceAll(",", "");
   if (written === "none") return 0;
@@ -40,13 +40,13 @@ export function number(text) {
   return Number(written);
 }
 
-/** The priority of a message. */
+/** Parses a message priority. */
 export function priority(text) {
   if (!/^\d$/.test(text.trim())) throw new Error(`${JSON.stringify(text)} is not a priority; use 0 to 9, where 9 goes first`);
   return Number(text);
 }
 
-/** A value in JSON. A number stays as it is written, because a JavaScript number cannot hold every 64-bit integer. */
+/** Parses JSON, preserving numbers as written, because a JavaScript number cannot hold every 64-bit integer. */
 export function json(text) {
   return JSON.parse(text, (_, value, context) => {
     if (typeof value !== "number") return value;
@@ -56,7 +56,7 @@ export function json(text) {
   });
 }
 
-/** A rate such as `10/s`. The broker reads it, and says what is wrong with its numbers. */
+/** Checks the syntax of a rate such as `10/s`. The broker validates its numbers. */
 export function rate(text) {
   if (!/^\d+\/[\d.a-z\u00b5\u03bc]*[a-z]$/.test(text)) throw new Error(`${JSON.stringify(text)} is not a rate; write 10/s, 100/m or 500/h`);
   return text;

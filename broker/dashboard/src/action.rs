@@ -3,31 +3,31 @@
 
 use serde_json::{Map, Value};
 
-/// A button that changes something, or a link to the page that helps.
+/// A button that changes something, or a link to a relevant page.
 #[derive(Default)]
 pub(super) struct Action {
     pub(super) label: String,
-    /// What it acts on, for screen readers.
+    /// The target of the action, for screen readers.
     pub(super) subject: String,
     pub(super) command: String,
-    /// Where a link leads. Empty: it is a button.
+    /// The link target. Empty for a button.
     pub(super) href: String,
-    /// The path of REST that gets a POST, and its JSON.
+    /// The REST path to POST to, and the JSON body.
     pub(super) path: String,
     pub(super) body: String,
-    /// Queues, separated by spaces. If there are any, the request is sent for each of them, with
-    /// its name in place of `{queue}` in the path.
+    /// Space-separated queue names. If there are any, the request is sent once per queue, with
+    /// `{queue}` in the path replaced by its name.
     pub(super) queues: String,
-    /// The question before it acts. Empty: it does not ask.
+    /// The confirmation prompt. Empty if no confirmation is needed.
     pub(super) question: String,
-    /// What the page says afterwards.
+    /// The notice shown on success.
     pub(super) done: String,
-    /// It removes something for good, or leads to the form that does.
+    /// Whether the action deletes something permanently, or links to a form that does.
     pub(super) is_destructive: bool,
 }
 
 impl Action {
-    /// `verb` is `retry`, `reject` or `drop`.
+    /// Returns the button for an action on one message. `verb` is `retry`, `reject` or `drop`.
     pub(super) fn on_message(verb: &str, queue: &str, group: &str, seq: u64) -> Action {
         let what = format!("message {seq} of {queue}");
         let (label, question, done) = match verb {
@@ -66,7 +66,7 @@ impl Action {
     }
 }
 
-/// A JSON object of the members that have a value.
+/// Serialises a JSON object, omitting members that have no value.
 pub(super) fn object<'a>(members: impl IntoIterator<Item = (&'a str, Option<&'a str>)>) -> String {
     let given = members
         .into_iter()

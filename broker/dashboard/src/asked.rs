@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 
 use super::frame::{ErrorPage, Look};
 
-/// The query string.
+/// An extractor for the query string that falls back to the defaults if it is invalid.
 pub(super) struct Asked<T>(pub(super) T);
 
 impl<S: Send + Sync, T: DeserializeOwned + Default> FromRequestParts<S> for Asked<T> {

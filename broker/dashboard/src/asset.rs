@@ -36,10 +36,10 @@ assets! {
     "units.js": "text/javascript; charset=utf-8",
 }
 
-/// What the pages load
+/// A static asset
 ///
-/// Browsers keep them and ask again whether they are still the same, so that a new version of the
-/// broker is seen at once.
+/// Browsers cache assets but revalidate them on every use, so a broker upgrade takes effect
+/// immediately.
 #[utoipa::path(
     get, path = "/assets/{file}", tag = "dashboard", security(()), params(("file" = String, Path, description = "Name of the file")),
     responses(
@@ -64,7 +64,7 @@ pub(super) async fn asset(Path(file): Path<String>, headers: HeaderMap) -> Respo
     }
 }
 
-/// An entity tag of the content.
+/// Returns the ETag for the content.
 fn tag(content: &[u8]) -> String {
     let digest = Sha256::digest(content);
     format!("\"{}\"", hex::encode(&digest[..8]))

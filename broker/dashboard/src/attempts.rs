@@ -15,18 +15,18 @@ use super::queue_head::{QueueHead, Tab};
 use super::time::Time;
 use super::visit::Visit;
 
-/// Where a message stands in one group.
+/// The state of a message in one group.
 pub(super) struct StateView {
     pub(super) group: String,
     pub(super) state: String,
     pub(super) attempt: u32,
     pub(super) consumer: String,
     pub(super) waits_in_client: bool,
-    /// What its handler has reported last.
+    /// The handler's latest progress report.
     pub(super) progress: Option<Progress>,
     pub(super) held_since: Time,
     pub(super) next_try: Time,
-    /// The oldest first.
+    /// Failed attempts, oldest first.
     pub(super) failures: Vec<FailureView>,
     pub(super) actions: Vec<Action>,
 }
@@ -70,12 +70,12 @@ pub(super) fn view(head: &QueueHead, state: wire::MessageState) -> StateView {
     }
 }
 
-/// Which message.
+/// The query parameters of the message page.
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub(super) struct Which {
-    /// Its position.
+    /// The position of the message.
     seq: String,
 }
 
@@ -85,7 +85,7 @@ struct MessagePage {
     frame: Frame,
     head: QueueHead,
     seq: u64,
-    /// `None`: the queue no longer has it.
+    /// `None` if the message is no longer in the queue.
     found: Option<MessageView>,
     states: Vec<StateView>,
 }
@@ -117,7 +117,7 @@ pub(super) async fn message(
         wire::MessageName { queue: name.clone(), seq: Some(seq), ..wire::MessageName::default() };
     let info = match visit.try_ask(op::MessageGet, &request).await {
         Ok(info) => info,
-        // A visitor who has just dropped the message gets this page again.
+        // The page is reloaded after its message is dropped, so this is not an error.
         Err(error) if error.known_code() == Some(ErrorCode::MessageNotFound) => {
             wire::MessageInfo::default()
         }

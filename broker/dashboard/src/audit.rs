@@ -13,14 +13,14 @@ use super::pager::{Pager, ROWS};
 use super::time::Time;
 use super::visit::Visit;
 
-/// Which part of the list.
+/// The query parameters of the audit page.
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub(super) struct Shown {
-    /// Only of this queue.
+    /// Show only records about this queue.
     queue: String,
-    /// Only records before this number.
+    /// Show only records before this number.
     before: String,
 }
 
@@ -44,7 +44,7 @@ struct AuditPage {
     pager: Pager,
 }
 
-/// Who has changed what
+/// The audit trail
 #[utoipa::path(
     get, path = "/audit", tag = "dashboard", params(Shown),
     responses((status = 200, description = "The page", body = String, content_type = "text/html"))
@@ -57,7 +57,7 @@ pub(super) async fn audit(
     let before = shown.before.parse().ok();
     let audit = wire::Audit { queue: shown.queue.clone(), limit, before, since_ms: None };
     let listed = visit.ask(op::Audit, &audit).await?;
-    // The name of a queue needs no escape in an address.
+    // Queue names need no URL encoding.
     let of_queue =
         if shown.queue.is_empty() { String::new() } else { format!("queue={}&", shown.queue) };
     let pager = Pager {

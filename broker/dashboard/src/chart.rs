@@ -13,7 +13,7 @@ use super::frame::ErrorPage;
 use super::time::Time;
 use super::visit::Visit;
 
-/// The spans to choose from: in the address, on the page, and in minutes.
+/// The selectable time ranges: query value, label, and length in minutes.
 const SPANS: [(&str, &str, u64); 5] = [
     ("15m", "15 min", 15),
     ("1h", "1 h", 60),
@@ -22,24 +22,24 @@ const SPANS: [(&str, &str, u64); 5] = [
     ("7d", "7 d", 10_080),
 ];
 
-/// A curve has about so many points at most. Each one sums up some steps.
+/// Approximate maximum number of points per line. Each point aggregates several steps.
 const POINTS: usize = 90;
 
-/// Only the newest lines of marks are shown, and so many further marks of one line on hover.
+/// Maximum number of marker lines, keeping the newest, and of events in a marker's tooltip.
 const MARKS_MAX: usize = 8;
 
-/// Marks that are nearer than this percentage of the width share a line.
+/// Marks closer together than this percentage of the width share a marker line.
 const MARK_DISTANCE: f64 = 3.0;
 
-/// The history of a queue, or of all queues, in the span that the visitor has chosen.
+/// The history of one queue, or of all queues, over the selected time range.
 pub(super) struct History {
-    /// Runs of points without a gap.
+    /// Contiguous runs of points, separated by gaps in the data.
     runs: Vec<Vec<Point>>,
     from_ms: u64,
     to_ms: u64,
     pub(super) marks: Vec<Mark>,
     pub(super) spans: Vec<Span>,
-    /// The address of the page, up to the parameter `span`.
+    /// The page's URL, ready to have the `span` parameter appended.
     pub(super) page: String,
 }
 
@@ -50,18 +50,18 @@ struct Point {
     published: f64,
     acked: f64,
     failed: f64,
-    /// Not a number if no attempt has ended.
+    /// NaN if no attempt ended.
     handler_ms: f64,
 }
 
-/// The marks that share a line.
+/// The events that share one marker line.
 pub(super) struct Mark {
-    /// In percent.
+    /// The horizontal position, in percent.
     pub(super) x: String,
-    /// Of the first one.
+    /// The time of the first event.
     pub(super) time: Time,
     pub(super) text: String,
-    /// How many further events the line stands for, and the first few marks, one per line.
+    /// The number of further events on this marker, and the first few marks, one per line.
     pub(super) others: usize,
     pub(super) others_text: String,
 }
@@ -72,13 +72,14 @@ pub(super) struct Span {
     pub(super) is_current: bool,
 }
 
-/// What chart.html prints.
+/// The view model of `chart.html`.
 pub(super) struct Chart {
     pub(super) title: &'static str,
     /// The value at the upper edge.
     pub(super) top: String,
     pub(super) lines: Vec<Line>,
-    /// JSON: for each point its place in percent, its time, and its value on each line.
+    /// A JSON array with, for each point, its position in percent, its time, and its value in each
+    /// series.
     pub(super) points: String,
 }
 
@@ -89,11 +90,12 @@ pub(super) struct Line {
     pub(super) newest: String,
 }
 
-/// The name of a line, its class, and its value at a point.
+/// A data series: its name, its CSS class, and a function that reads its value from a point.
 type Figure = (&'static str, &'static str, fn(&Point) -> f64);
 
 impl History {
-    /// `queue` is empty for the sums of all queues. An unknown `span` is an hour.
+    /// Fetches the history of `queue`, or the totals of all queues if it is empty. An unknown
+    /// `span` defaults to one hour.
     pub(super) async fn of(
         visit: &mut Visit,
         queue: &str,
@@ -109,7 +111,8 @@ impl History {
         Ok(History { spans, ..History::new(&history, queue.is_empty()) })
     }
 
-    /// The chart begins where the history does, so that a young broker fills its width too.
+    /// Builds the points and markers. The chart starts at the first sample, so that a short history
+    /// still fills its width.
     fn new(history: &wire::HistoryResponse, names_queues: bool) -> History {
         let wire::HistoryResponse { step_ms, steps, marks } = history;
         let runs = steps.chunk_by(|a, b| b.at_ms.abs_diff(a.at_ms) < 2 * step_ms);
@@ -205,7 +208,7 @@ impl History {
         })
     }
 
-    /// `None`: no attempt has ended in this span.
+    /// Returns the handler time chart, or `None` if no attempt ended in this time range.
     pub(super) fn handler_time(&self) -> Option<Chart> {
         let words = |ms: f64| handler_time((!ms.is_nan()).then(|| whole(ms)));
         let has_times = self.runs.iter().flatten().any(|point| !point.handler_ms.is_nan());
@@ -251,7 +254,7 @@ impl History {
         }
     }
 
-    /// The place of a time, in percent of the width.
+    /// Returns the position of a time, as a percentage of the width.
     fn x(&self, at_ms: u64) -> f64 {
         100.0 - 100.0 * real(self.to_ms - at_ms) / real((self.to_ms - self.from_ms).max(1))
     }
@@ -286,8 +289,8 @@ fn first_event(mark: &wire::HistoryMark) -> &str {
     split.map_or(&mark.text, |(event, _)| event)
 }
 
-/// For each queue the path of its backlog in the last hour. It is empty if the broker has no
-/// history of the queue.
+/// Returns a sparkline path of each queue's backlog over the last hour. A path is empty if the
+/// broker has no history for the queue.
 pub(super) async fn trends(visit: &Visit, queues: Vec<String>) -> Vec<String> {
     let backlogs = visit.broker().backlog_trends(visit.caller(), queues).await;
     backlogs.iter().map(|values| trend(values)).collect()
@@ -301,12 +304,12 @@ pub(super) fn trend(values: &[u64]) -> String {
     path((0..).zip(values).map(|(at, value)| (100.0 * real(at) / last, real(*value) / top)))
 }
 
-/// A path through points in a square of 100. Each has its place in percent, and its height from 0
+/// Returns an SVG path in a 100 × 100 box. Each point is a position in percent and a height from 0
 /// to 1.
 fn path(points: impl Iterator<Item = (f64, f64)>) -> String {
     let mut path = String::new();
     for (x, height) in points {
-        // The segment without a length shows a single point as a dot.
+        // The zero-length segment makes a single point visible as a dot.
         let (before, after) = if path.is_empty() { ("M", "h0") } else { ("L", "") };
         write!(path, "{before}{x:.1} {:.1}{after}", 100.0 - 100.0 * height)
             .expect("a string takes all");
@@ -314,7 +317,7 @@ fn path(points: impl Iterator<Item = (f64, f64)>) -> String {
     path
 }
 
-/// A round number that leaves some room above the value. It is at least 1.
+/// Returns a round number somewhat above `value`, and at least 1.
 fn round_up(value: f64) -> f64 {
     let value = value * 1.15;
     let power = 10_f64.powf(value.max(1.0).log10().floor());
@@ -323,7 +326,7 @@ fn round_up(value: f64) -> f64 {
     steps.iter().map(|step| step * power).find(|top| *top >= value).unwrap_or(10.0 * power)
 }
 
-/// The time that a handler takes for a message.
+/// Formats a handler's time per message.
 pub(super) fn handler_time(ms: Option<u64>) -> String {
     match ms {
         None => "–".to_owned(),
@@ -334,7 +337,7 @@ pub(super) fn handler_time(ms: Option<u64>) -> String {
     }
 }
 
-/// `assets/live.js` writes the same form.
+/// Formats a rate. Keep in sync with `assets/live.js`.
 fn rate(value: f64) -> String {
     if value > 0.0 && value < 9.95 { format!("{value:.1}") } else { count(whole(value)) }
 }

@@ -1,6 +1,6 @@
 //! The options of a `<select>`, one of which is chosen.
 
-/// One of them.
+/// One `<option>`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Choice {
     pub(super) value: String,
@@ -8,7 +8,8 @@ pub(super) struct Choice {
     pub(super) is_chosen: bool,
 }
 
-/// Values with their words; without a known `chosen` browsers show the first.
+/// Builds options from pairs of value and label. If none matches `chosen`, browsers select the
+/// first.
 pub(super) fn choices(all: &[(&str, &str)], chosen: &str) -> Vec<Choice> {
     all.iter()
         .map(|(value, text)| Choice {

@@ -17,7 +17,7 @@ struct MemberView {
     leads: bool,
     votes: &'static str,
     clients: String,
-    /// Where its dashboard is; empty: not known, or this very page.
+    /// The URL of the node's dashboard. Empty if it is unknown, or if this node serves the page.
     dashboard: String,
     nodes: String,
     lag: String,
@@ -31,7 +31,7 @@ struct ClusterPage {
     summary: String,
     /// A warning for the operator.
     warning: String,
-    /// Where the leader's dashboard is, when this node does not lead.
+    /// The URL of the leader's dashboard, if this node is not the leader.
     leader_dashboard: String,
     leader: String,
     facts: Vec<(&'static str, String)>,

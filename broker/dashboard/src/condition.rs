@@ -5,7 +5,7 @@ use qwerq_proto::{ErrorCode, wire};
 
 use super::frame::ErrorPage;
 
-/// What mistake.html prints.
+/// The view model of `mistake.html`.
 pub(super) struct Condition {
     text: String,
     pub(super) mistake: Option<Mistake>,
@@ -13,7 +13,7 @@ pub(super) struct Condition {
 
 pub(super) struct Mistake {
     pub(super) message: String,
-    /// The expression before the place of the mistake, the word at it, and the rest.
+    /// The expression split into the text before the error, the offending word, and the rest.
     pub(super) place: Option<(String, String, String)>,
 }
 
@@ -22,8 +22,8 @@ impl Condition {
         Condition { text: text.trim().to_owned(), mistake: None }
     }
 
-    /// Keeps a refusal of the expression for the page, which then shows no results. Other refusals
-    /// are passed on.
+    /// Captures an error in the expression, so that the page shows it instead of results. Other
+    /// errors are returned.
     pub(super) fn judged<T: Default>(
         &mut self,
         outcome: Result<T, ErrorPage>,
@@ -43,7 +43,7 @@ impl Condition {
         }
     }
 
-    /// An input has one line, so the column is enough.
+    /// Locates an error in the expression. The input is a single line, so the column is enough.
     fn place(&self, error: &wire::Error) -> Option<(String, String, String)> {
         let column: usize = error.details.get("column")?.parse().ok()?;
         let start = self

@@ -8,7 +8,7 @@ use super::chart::handler_time;
 use super::frame::ErrorPage;
 use super::visit::Visit;
 
-/// One of them.
+/// One row of the consumer table.
 pub(super) struct ConsumerView {
     pub(super) client: String,
     pub(super) queue: String,
@@ -17,7 +17,7 @@ pub(super) struct ConsumerView {
     pub(super) connection: String,
     pub(super) in_flight: String,
     pub(super) prefetch: String,
-    /// How long its handler takes for a message.
+    /// The handler's time per message.
     pub(super) time: String,
 }
 
@@ -27,7 +27,8 @@ impl From<Consumer> for ConsumerView {
             client: consumer.client,
             queue: consumer.queue,
             group: consumer.group.unwrap_or_default(),
-            // One of its leases has expired. It gets no messages until it shows a sign of life.
+            // A silent consumer has let a lease expire, and gets no messages until it is active
+            // again.
             role: if consumer.silent {
                 format!("{}, silent", consumer.role)
             } else {
@@ -41,7 +42,7 @@ impl From<Consumer> for ConsumerView {
     }
 }
 
-/// Those of a queue, or of all.
+/// Returns the consumers of one queue, or of all queues.
 pub(super) async fn of(visit: &Visit, queue: Option<&str>) -> Result<Vec<Consumer>, ErrorPage> {
     dashboard::consumers(visit.state(), visit.caller(), queue)
         .await

@@ -15,15 +15,15 @@ use super::queue_head::{QueueHead, Tab};
 use super::time::Time;
 use super::visit::Visit;
 
-/// Hexadecimal digits of a fingerprint that are shown.
+/// How many hexadecimal digits of a fingerprint are shown.
 const FINGERPRINT_DIGITS: usize = 12;
 
-/// What of the contract is shown.
+/// The query parameters of the contract page.
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub(super) struct Shown {
-    /// The version whose text is shown; the active one unless given.
+    /// The version whose source is shown. Defaults to the active version.
     version: String,
 }
 
@@ -37,7 +37,7 @@ struct VersionView {
     token: String,
     fingerprint: String,
     is_shown: bool,
-    /// It is the version before the one that is shown.
+    /// Whether this is the version just before the one shown.
     is_older: bool,
     can_activate: bool,
     can_retire: bool,
@@ -46,7 +46,8 @@ struct VersionView {
 struct FileView {
     path: String,
     text: String,
-    /// A common import, which is folded because few people want to read it.
+    /// Whether the file is a well-known import, which is collapsed because it is rarely of
+    /// interest.
     is_folded: bool,
 }
 

@@ -13,12 +13,12 @@ use super::pager::{self, Pager};
 use super::time::Time;
 use super::visit::Visit;
 
-/// Which page.
+/// The query parameters of the contracts page.
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub(super) struct Shown {
-    /// From 1.
+    /// The page number, starting at 1.
     page: String,
 }
 

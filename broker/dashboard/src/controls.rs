@@ -10,36 +10,37 @@ use super::time::{Dated, Time};
 
 /// The form that pauses or resumes one queue, group or lane.
 pub(super) struct PauseForm {
-    /// How screen readers and notices name it: `the group crm`.
+    /// The name used by screen readers and notices, such as `the group crm`.
     pub(super) what: String,
-    /// The path of REST without `/pause` or `/resume`.
+    /// The REST path, without the final `/pause` or `/resume`.
     pub(super) path: String,
-    /// The words of the command line before and after `pause` or `resume`. The script adds what the
-    /// JSON has.
+    /// The parts of the CLI command before and after `pause` or `resume`. The script adds flags for
+    /// the JSON body.
     pub(super) noun: &'static str,
     pub(super) arguments: String,
-    /// The JSON that a pause sends.
+    /// The JSON body of a pause request.
     pub(super) body: String,
-    /// For each of its own pauses the words after `Resume`, and the JSON that ends it.
+    /// For each of its own pauses, the button text after `Resume` and the JSON body that ends the
+    /// pause.
     pub(super) resumes: Vec<(String, String)>,
 }
 
 /// A queue or group with its pauses and limits.
 pub(super) struct ControlRow {
-    /// Empty: the whole queue.
+    /// The group, or an empty string for the whole queue.
     pub(super) group: String,
     pub(super) pauses: Vec<Dated>,
     pub(super) limits: Vec<String>,
     pub(super) form: PauseForm,
 }
 
-/// `paused`, or `paused until` a time, with words before and after it.
+/// Describes a pause as `paused` or `paused until TIME`, between `before` and `after`.
 pub(super) fn paused(before: &str, pause: &wire::Pause, after: String) -> Dated {
     let until = if pause.until_ms.is_some() { " until " } else { "" };
     Dated { before: format!("{before}paused{until}"), time: Time::at(pause.until_ms()), after }
 }
 
-/// The row of the queue, and then those of its groups.
+/// Returns a row for the queue, followed by one for each group.
 pub(super) fn rows(queue: &wire::QueueInfo, controls: &wire::Controls) -> Vec<ControlRow> {
     let row = |group: &str| {
         let InForce { options, own, pauses } = InForce::of(queue, controls, group);

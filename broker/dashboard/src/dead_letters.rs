@@ -1,5 +1,5 @@
-//! The list `dead` of a queue's page: dead letters by their error (`kinds.rs`), then each one with
-//! an editor for its payload, and actions on one, some or all of them.
+//! The `dead` list of a queue's page. It shows the dead letters grouped by error (`kinds.rs`), then
+//! each one with a payload editor, and has actions on one, some or all of them.
 //!
 //! This module only renders the list. `assets/dead_letters.js` sends the actions.
 
@@ -26,17 +26,17 @@ use super::state::State;
 use super::time::{Time, now_ms};
 use super::visit::Visit;
 
-/// Dead letters of one page.
+/// Dead letters per page.
 const ROWS: u32 = 25;
 
-/// Dead letters that a search for text reads in one step.
+/// Dead letters that a text search reads in one step.
 const SEARCHED_AT_ONCE: u32 = 200;
 
-/// The broker reads a limited number of dead letters in each step. One page takes so many steps to
-/// fill its list.
+/// Maximum number of steps to fill a page. The broker reads a limited number of dead letters in
+/// each step.
 const STEPS_MAX: usize = 20;
 
-/// Lines that the payload's editor has at most.
+/// Maximum height of the payload editor, in lines.
 const EDITOR_ROWS_MAX: usize = 24;
 
 struct DeadLetterView {
@@ -45,9 +45,9 @@ struct DeadLetterView {
     position: u64,
     reason: String,
     error: String,
-    /// Where the handler failed, without control characters.
+    /// The handler's stack trace, without control characters.
     stack: String,
-    /// The field that breaks the contract, for a dead letter that does.
+    /// The offending field, if the message violates the contract.
     path: String,
     group: String,
     attempts: String,
@@ -55,12 +55,12 @@ struct DeadLetterView {
     failed: Time,
     payload_label: &'static str,
     payload: String,
-    /// How `payload` is read back: `json`, `text` or `base64`.
+    /// The encoding of `payload`: `json`, `text` or `base64`.
     form: &'static str,
     rows: usize,
 }
 
-/// Most queues that the page of a named dead letter queue links to.
+/// Maximum number of source queues that the page of a named dead letter queue links to.
 const SOURCES_MAX: usize = 100;
 
 #[derive(Template)]
@@ -69,7 +69,7 @@ struct DeadLetters<'a> {
     head: &'a QueueHead,
     query: &'a Query,
     has_none: bool,
-    /// The queues that name this one for their dead letters.
+    /// The queues that use this one as their dead letter queue.
     sources: Vec<Arc<str>>,
     max_deliveries: u32,
     reasons: Vec<Choice>,
@@ -77,15 +77,15 @@ struct DeadLetters<'a> {
     groups: Vec<String>,
     error: Option<String>,
     is_filtered: bool,
-    /// `None`: text is searched for. The broker cannot count, redrive or purge by text.
+    /// `None` during a text search, because the broker cannot count, redrive or purge by text.
     kinds: Option<Kinds>,
-    /// The filter as the API takes it.
+    /// The filter as a REST request body.
     filter: String,
     matching: &'static str,
     /// How many dead letters match on all pages, as text.
     matching_count: String,
     has_contract: bool,
-    /// The message type that edited payloads are of.
+    /// The message type of edited payloads.
     contract: String,
     dead_letters: Vec<DeadLetterView>,
     progress: Option<Progress>,
@@ -210,9 +210,9 @@ pub(super) async fn list(visit: &mut Visit, listing: &Listing<'_>) -> Result<Lis
 #[derive(Default)]
 struct Page {
     listed: Vec<wire::Delivered>,
-    /// How many the search for text has looked at.
+    /// How many dead letters the text search has scanned.
     read: u64,
-    /// Where the next page begins.
+    /// The position at which the next page starts.
     next: Option<u64>,
 }
 
@@ -258,7 +258,7 @@ async fn page(
     Ok(Page { next: Some(wanted.from_seq), ..page })
 }
 
-/// The page that shows a selection.
+/// Returns the URL of the page that shows a selection.
 fn address(wanted: &wire::DeadLetters) -> String {
     format!(
         "/queues/{}?state=dead&where={}{}",
@@ -268,7 +268,7 @@ fn address(wanted: &wire::DeadLetters) -> String {
     )
 }
 
-/// The parameters for the reason, the group and the error of a selection.
+/// Returns the query parameters for a selection's reason, group and error.
 fn parameters(wanted: &wire::DeadLetters) -> String {
     let error = wanted
         .error

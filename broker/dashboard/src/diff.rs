@@ -16,17 +16,17 @@ use super::frame::{ErrorPage, Frame, Section, page};
 use super::queue_head::{QueueHead, Tab};
 use super::visit::Visit;
 
-/// Lines around a change that are shown.
+/// Lines of context around each change.
 const AROUND: usize = 3;
 
-/// Which versions.
+/// The query parameters of the diff page.
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub(super) struct Pair {
-    /// The earlier one.
+    /// The earlier version.
     from: String,
-    /// The later one; the active one unless given.
+    /// The later version. Defaults to the active version.
     to: String,
 }
 
@@ -59,7 +59,7 @@ struct DiffPage {
     files: Vec<FileView>,
 }
 
-/// The difference of two versions
+/// The differences between two contract versions
 #[utoipa::path(
     get, path = "/queues/{queue}/contract/diff", tag = "dashboard",
     params(("queue" = String, Path, description = "Name of the queue"), Pair),
@@ -81,7 +81,7 @@ pub(super) async fn diff(
     let numbers = (number(&from), number(&to));
     let files = files(&from.sources, &to.sources);
 
-    // Two large descriptor sets take long to link, and must not block other requests.
+    // Linking two large descriptor sets is slow, and must not block other requests.
     let compared =
         tokio::task::spawn_blocking(move || compare(&linked(&from)?, &linked(&to)?).ok())
             .await
@@ -157,7 +157,7 @@ fn finding(change: &Change) -> FindingView {
     }
 }
 
-/// The files whose texts differ.
+/// Returns a diff of each source file that changed.
 fn files(from: &[wire::SourceFile], to: &[wire::SourceFile]) -> Vec<FileView> {
     let mut paths: Vec<&str> = from
         .iter()

@@ -1,7 +1,7 @@
-//! The search box: finds queues by a part of their name, and messages in every state by FIND, in
-//! the queues that the visitor may see.
+//! The global search box. It finds queues by part of their name, and uses FIND to look up messages
+//! in any state, in the queues that the visitor may see.
 //!
-//! One request looks in a limited number of queues, and returns a continuation cursor.
+//! One request searches a limited number of queues, and returns a continuation cursor.
 //! `assets/search.js` repeats the request.
 
 use std::collections::BTreeSet;
@@ -24,19 +24,19 @@ use super::search::Progress;
 use super::timeline::{self, Timeline};
 use super::visit::Visit;
 
-/// Queues that are listed for their name.
+/// Maximum number of queues listed as name matches.
 const NAMES_MAX: usize = 20;
 
-/// Queues in which one request looks for messages.
+/// Maximum number of queues that one request searches for messages.
 const QUEUES_MAX: usize = 200;
 
-/// The newest messages that are shown of one queue.
+/// Maximum number of messages shown per queue. The newest are kept.
 const HITS_OF_A_QUEUE: u32 = 20;
 
-/// A request looks in no further queue when it has found so many messages.
+/// A request searches no further queues once it has found this many messages.
 const HITS_MAX: usize = 100;
 
-/// What is looked for, and where the search continues.
+/// The query parameters of the search page.
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -44,7 +44,7 @@ pub(super) struct Sought {
     /// Part of a queue's name, a message id, the whole value of a queue's `find_by` field, or a
     /// whole ordering key.
     q: String,
-    /// Continue with this queue.
+    /// The queue at which the search continues.
     queue: String,
     /// Ignored. Earlier versions continued in that queue before this position.
     before: String,
@@ -57,10 +57,10 @@ struct Hit {
     queue: String,
     what: String,
     href: String,
-    /// The page with all messages of the key. Only the first hit of a queue has it, and the
+    /// The URL that lists all messages with this key. Only a queue's first hit has it, and the
     /// explanations.
     others: Option<String>,
-    /// Why the key waits in each group.
+    /// Why the key is waiting, for each group.
     explanations: Vec<String>,
     message: MessageView,
     timeline: Timeline,
@@ -71,7 +71,7 @@ struct Hit {
 struct FindPage {
     frame: Frame,
     names: Vec<Arc<str>>,
-    /// The page with all queues of that name, if they are more.
+    /// The URL that lists all matching queues, if there are more than `names` holds.
     more_names: Option<String>,
     hits: Vec<Hit>,
     notes: Vec<String>,
@@ -102,7 +102,7 @@ pub(super) async fn find(
     let more_names = (names.len() > NAMES_MAX).then(|| format!("/?q={}", encoded(&part)));
     names.truncate(NAMES_MAX);
 
-    // Text that was pasted often ends with a space.
+    // Pasted text often ends with a space.
     let value = sought.q.trim();
     let is_value = (1..=FIND_VALUE_BYTES_MAX).contains(&value.len());
     let listed: BTreeSet<&str> = queues.iter().map(|queue| &*queue.name).collect();
@@ -148,7 +148,8 @@ pub(super) async fn find(
     Ok(page(&FindPage { frame, names, more_names, hits, notes, progress }))
 }
 
-/// Adds what a queue has. Returns among how many messages and records it has looked.
+/// Searches one queue and adds the results to `findings`. Returns the number of messages and
+/// records searched.
 async fn look_in(
     visit: &mut Visit,
     queue: &str,

@@ -1,38 +1,38 @@
-//! The message types of a contract as form views: the name, input and encoding of each field.
+//! Converts a contract's message types to form views: the name, input and encoding of each field.
 //!
-//! This module reads descriptors and makes all decisions. The templates print, and
-//! `assets/message-form.js` copies fields and collects their values. Types refer to each other by
-//! name, so recursive types work.
+//! This module reads the descriptors and makes all decisions. The templates only render the views,
+//! and `assets/message-form.js` clones fields and collects their values. Types refer to each other
+//! by name, so recursive types work.
 
 use std::collections::{HashSet, VecDeque};
 
 use prost_reflect::{Cardinality, FieldDescriptor, FileDescriptor, Kind, MessageDescriptor};
 
-/// The most types that get a form. Further types are entered as JSON.
+/// Maximum number of types that get a form. Further types are entered as JSON.
 const TYPES_MAX: usize = 200;
 
-/// A message type.
+/// The form for one message type.
 pub(super) struct MessageForm {
     pub(super) name: String,
     pub(super) parts: Vec<Part>,
 }
 
-/// Fields that stand alone, or the members of a oneof.
+/// A run of ordinary fields, or the members of a oneof.
 pub(super) struct Part {
-    /// Empty for fields that stand alone.
+    /// The name of the oneof. Empty for ordinary fields.
     pub(super) oneof: String,
     pub(super) fields: Vec<FieldView>,
 }
 
-/// A field.
+/// The inputs for one field.
 pub(super) struct FieldView {
     pub(super) name: String,
     pub(super) json: String,
-    /// `one`, `many` or `map`.
+    /// The cardinality: `one`, `many` or `map`.
     pub(super) card: &'static str,
     pub(super) type_words: String,
     pub(super) comment: String,
-    /// A member of a oneof that is not chosen yet.
+    /// Whether the field is a oneof member, which is hidden until it is selected.
     pub(super) is_hidden: bool,
     pub(super) key: Option<ValueView>,
     pub(super) value: ValueView,
@@ -40,17 +40,18 @@ pub(super) struct FieldView {
 
 /// An input for one value.
 pub(super) struct ValueView {
-    /// `value`, or `key` for a map's.
+    /// The CSS class: `value`, or `key` for a map key.
     pub(super) class: &'static str,
-    /// What message-form.js reads and writes it as.
+    /// The type as which `message-form.js` reads and writes the value.
     pub(super) kind: &'static str,
     /// The name of the type, if the value is a message.
     pub(super) type_name: String,
-    /// Its name where it has no visible label. For a message it is also on the button.
+    /// The accessible name of an input without a visible label. For a message, it also appears on
+    /// the button.
     pub(super) label: String,
-    /// A message that can be set and cleared.
+    /// Whether the value is a message with a button that sets and clears it.
     pub(super) has_switch: bool,
-    /// What choosing nothing means.
+    /// The label of the empty option.
     pub(super) unset: String,
     /// Names and numbers of an enum.
     pub(super) options: Vec<(String, i32)>,
@@ -59,7 +60,7 @@ pub(super) struct ValueView {
     pub(super) input_mode: &'static str,
 }
 
-/// `root` and every type that it reaches.
+/// Returns the forms for `root` and every type reachable from it.
 pub(super) fn forms(root: &MessageDescriptor) -> Vec<MessageForm> {
     let mut seen: HashSet<String> = HashSet::from([root.full_name().to_owned()]);
     let mut waiting = VecDeque::from([root.clone()]);
@@ -71,7 +72,7 @@ pub(super) fn forms(root: &MessageDescriptor) -> Vec<MessageForm> {
     forms
 }
 
-/// The types that are still to be described.
+/// The work list of types that still need a form.
 struct Reached<'a> {
     seen: &'a mut HashSet<String>,
     waiting: &'a mut VecDeque<MessageDescriptor>,
@@ -95,7 +96,7 @@ impl Reached<'_> {
 fn form(message: &MessageDescriptor, reached: &mut Reached<'_>) -> MessageForm {
     let mut parts: Vec<Part> = Vec::new();
     let mut fields: Vec<FieldDescriptor> = message.fields().collect();
-    // In the order of the .proto, as its author wrote it.
+    // Declaration order, rather than field number order.
     fields.sort_by_key(|field| field.path().last().copied());
     for field in fields {
         let oneof = field
@@ -253,7 +254,7 @@ fn value_view(field: &FieldDescriptor, reached: &mut Reached<'_>) -> ValueView {
     }
 }
 
-/// For a type with its own JSON form: the kind of its input, and an example.
+/// Returns the input kind and placeholder for a well-known type that has its own JSON form.
 fn well_known(message: &MessageDescriptor) -> Option<(&'static str, &'static str)> {
     Some(match message.full_name().strip_prefix("google.protobuf.")? {
         "Timestamp" => ("timestamp", "2026-01-31T12:00:00Z"),
@@ -276,7 +277,7 @@ fn well_known(message: &MessageDescriptor) -> Option<(&'static str, &'static str
     })
 }
 
-/// The comment that stands above a definition.
+/// Returns a definition's leading comment, or else its trailing comment.
 fn comment(file: &FileDescriptor, path: &[i32]) -> String {
     let file = file.file_descriptor_proto();
     let locations = file.source_code_info.iter().flat_map(|info| &info.location);

@@ -13,10 +13,10 @@ use qwerq_proto::{ErrorCode, wire};
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src \
     'self'; img-src 'self' data:; form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
 
-/// The cookie in which a visitor's choice of light or dark is kept.
+/// The cookie that stores the visitor's choice of light or dark theme.
 const THEME_COOKIE: &str = "qwerq-theme";
 
-/// The parts of the dashboard, as its navigation names them.
+/// The sections of the navigation bar.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Section {
     Queues,
@@ -26,7 +26,7 @@ pub(super) enum Section {
     Cluster,
     Audit,
     Settings,
-    /// A page that belongs to none.
+    /// A page outside all sections.
     Nowhere,
 }
 
@@ -37,18 +37,18 @@ pub(super) struct NavItem {
     pub(super) is_current: bool,
 }
 
-/// The facts about a visitor that change how pages look.
+/// The properties of a visitor that affect how pages are rendered.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Look {
-    /// `light` or `dark`, when the visitor chose one.
+    /// `light` or `dark`, if the visitor has chosen a theme.
     theme: Option<&'static str>,
-    /// The visitor has a login that can end.
+    /// Whether the visitor is signed in and can sign out.
     can_sign_out: bool,
-    /// The broker is a node of a cluster.
+    /// Whether the broker is a cluster node.
     in_cluster: bool,
-    /// The visitor may do everything.
+    /// Whether the visitor has the `admin` permission.
     is_admin: bool,
-    /// The visitor has come by TLS.
+    /// Whether the visitor connected over TLS.
     is_encrypted: bool,
 }
 
@@ -78,8 +78,8 @@ impl Look {
         Look { is_encrypted, ..self }
     }
 
-    /// The URL of a page of another node. All nodes have the same settings for TLS, so the scheme
-    /// is that of this visit.
+    /// Returns the URL of a page on another node. All nodes share their TLS settings, so it uses
+    /// this request's scheme.
     pub(super) fn elsewhere(self, http_address: &str, path: &str) -> String {
         let scheme = if self.is_encrypted { "https" } else { "http" };
         if http_address.is_empty() {
@@ -103,13 +103,13 @@ impl Look {
         }
     }
 
-    /// The frame without navigation, for a visitor who may see no other page.
+    /// Returns the layout without navigation, for a visitor who may see no other page.
     pub(super) fn bare_frame(self, title: &str) -> Frame {
         Frame { has_nav: false, can_sign_out: false, ..self.frame(title, Section::Nowhere) }
     }
 }
 
-/// What base.html prints around a page.
+/// The view model of `base.html`, the layout around every page.
 pub(super) struct Frame {
     pub(super) title: String,
     pub(super) section: Section,
@@ -118,7 +118,7 @@ pub(super) struct Frame {
     in_cluster: bool,
     is_admin: bool,
     pub(super) has_nav: bool,
-    /// What the search box has.
+    /// The text in the search box.
     pub(super) sought: String,
     pub(super) version: &'static str,
 }
@@ -159,7 +159,7 @@ pub(super) fn page(template: &impl Template) -> Response {
     page_with(StatusCode::OK, template)
 }
 
-/// The same with another status.
+/// Like [`page`], with a custom status.
 pub(super) fn page_with(status: StatusCode, template: &impl Template) -> Response {
     match template.render() {
         Ok(text) => {
@@ -182,7 +182,7 @@ pub(super) fn fragment(template: &impl Template) -> String {
     template.render().expect("a string takes all text, and no value of a page fails to print")
 }
 
-/// What the broker refused, as a page.
+/// A broker error, rendered as a page.
 pub(super) struct ErrorPage {
     pub(super) look: Look,
     pub(super) error: Box<wire::Error>,
@@ -195,12 +195,12 @@ struct ErrorContent {
     title: String,
     text: String,
     code: String,
-    /// The dashboard of the node that leads, when it is another one.
+    /// The URL of the leader's dashboard, if another node is the leader.
     elsewhere: String,
 }
 
 impl ErrorPage {
-    /// The page with another status than the code's.
+    /// Renders the page with `status` instead of the error code's usual status.
     pub(super) fn with_status(self, status: StatusCode) -> Response {
         let title = match status {
             StatusCode::NOT_FOUND => "Not here",

@@ -15,7 +15,7 @@ use super::options::{OptionView, views};
 use super::queue_head::{QueueHead, Tab};
 use super::visit::Visit;
 
-/// Which group.
+/// The query parameters of the group options page.
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]

@@ -1,5 +1,5 @@
-//! The page of a queue's consumers: its groups, who consumes, pauses and limits, and why messages
-//! are not delivered.
+//! A queue's consumers page: its groups, connected consumers, pauses and limits, and why messages
+//! are not being delivered.
 
 use askama::Template;
 use axum::response::Response;
@@ -17,16 +17,16 @@ use super::message::parse_id;
 use super::queue_head::{QueueHead, Tab};
 use super::visit::Visit;
 
-/// The rates that only live.js fills in: their keys in the events, and their words.
+/// The rates that only `live.js` fills in: their keys in the events, and their labels.
 const RATES: [(&str, &str); 3] =
     [("published", "Published"), ("delivered", "Delivered"), ("acked", "Acked")];
 
-/// What is asked about the queue.
+/// The query parameters that select the message or key to explain.
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub(super) struct Question {
-    /// `key`, `seq` or `id`.
+    /// The type of `which`: `key`, `seq` or `id`.
     pub(super) about: String,
     /// The key, position or id.
     pub(super) which: String,
@@ -55,7 +55,7 @@ struct ExplanationView {
 struct GroupsPage {
     frame: Frame,
     head: QueueHead,
-    /// The address that renews the page. It leaves out the question, which may take long.
+    /// The URL for auto-refresh. It omits the explain query, which may be slow.
     renew: String,
     rates: [(&'static str, &'static str); 3],
     has_lanes: bool,
@@ -148,8 +148,8 @@ fn group(group: wire::GroupInfo, controls: &wire::Controls) -> GroupView {
     }
 }
 
-/// The explanation that the visitor has asked for. Without a question it explains what the groups
-/// wait for.
+/// Returns the explanations that the visitor asked for. By default, they explain what each group is
+/// waiting for.
 async fn explained(
     visit: &mut Visit,
     queue: &str,

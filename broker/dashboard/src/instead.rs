@@ -1,7 +1,7 @@
-//! Pages that replace a JSON problem: the login page if a login is missing, and an error page
+//! Replaces JSON problem responses with pages: the sign-in page for a 401, and an error page
 //! otherwise.
 //!
-//! This applies only when a browser asks for a page. The responses of the API do not change.
+//! This applies only when a browser requests a page. API responses are unchanged.
 
 use axum::extract::Request;
 use axum::http::{StatusCode, header};
@@ -12,7 +12,7 @@ use qwerq_proto::ErrorCode;
 use super::frame::{ErrorPage, Look};
 use super::sign_in;
 
-/// Middleware for the requests in which a browser asks for a page.
+/// Middleware for page requests from browsers.
 pub(super) async fn instead_of_problems(request: Request, next: Next) -> Response {
     let path = request.uri().path_and_query().map_or("/", |path| path.as_str()).to_owned();
     let look = Look::of(request.headers(), false);

@@ -12,21 +12,21 @@ use super::search;
 use super::time::Time;
 use super::visit::Visit;
 
-/// Steps that one page counts.
+/// Maximum number of counting steps per page.
 const STEPS_MAX: usize = 100;
 
-/// Kinds that are shown.
+/// Maximum number of error kinds shown.
 const ROWS: usize = 20;
 
 #[derive(Default)]
 pub(super) struct Kinds {
-    /// The most frequent first.
+    /// The error kinds, most frequent first.
     pub(super) rows: Vec<KindRow>,
     /// How many dead letters were counted.
     pub(super) letters: u64,
-    /// What the rows leave out, in words.
+    /// A sentence about the dead letters that the rows omit.
     pub(super) left_out: String,
-    /// The page that counts on, if this one has not reached the end.
+    /// The URL that continues counting, if this page did not reach the end.
     pub(super) further: Option<String>,
     pub(super) searched: wire::Searched,
 }
@@ -34,21 +34,22 @@ pub(super) struct Kinds {
 pub(super) struct KindRow {
     pub(super) count: String,
     pub(super) letters: String,
-    /// Of the most frequent kind.
+    /// The count as a percentage of the most frequent kind's count.
     pub(super) percent: u64,
     pub(super) reason: String,
     pub(super) error: String,
     pub(super) example: String,
     pub(super) first: Time,
     pub(super) last: Time,
-    /// The page with only these dead letters.
+    /// The URL that lists only these dead letters.
     pub(super) href: String,
-    /// The JSON that selects them. It takes none that has come since they were counted.
+    /// The JSON that selects these dead letters. It excludes any that arrived after they were
+    /// counted.
     pub(super) body: String,
 }
 
 impl Kinds {
-    /// `address` gives the page that shows a selection.
+    /// Counts dead letters by error. `address` returns the URL of the page that shows a selection.
     pub(super) async fn count(
         visit: &mut Visit,
         wanted: &wire::DeadLetters,
@@ -108,8 +109,8 @@ impl Kinds {
     }
 }
 
-/// The JSON with which REST selects the same dead letters, from one time up to and including
-/// another.
+/// Returns the REST request body that selects the same dead letters, from `first_ms` to `last_ms`
+/// inclusive.
 pub(super) fn selection(wanted: &wire::DeadLetters, first_ms: Option<u64>, last_ms: u64) -> String {
     let since = first_ms.map(timestamp::format_ms);
     let until = timestamp::format_ms(last_ms.saturating_add(1));

@@ -19,15 +19,15 @@ use super::queue_head::{QueueHead, Tab};
 use super::time::Dated;
 use super::visit::Visit;
 
-/// The largest lanes that the page shows.
+/// Maximum number of lanes shown, largest first.
 const SHOWN: u32 = 50;
 
-/// For whom the lanes are counted.
+/// The query parameters of the lanes page.
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub(super) struct Whose {
-    /// Name of a group. Empty: all groups.
+    /// The group whose messages are counted. Empty for all groups.
     group: String,
 }
 
@@ -97,9 +97,9 @@ pub(super) async fn lanes(
     }))
 }
 
-/// `group` is the one that a new pause is for. Empty: all groups.
+/// Builds a lane's row. A new pause applies to `group`, or to all groups if it is empty.
 fn row(queue: &str, group: &str, lane: &wire::Lane) -> Row {
-    // JSON keeps the characters that HTML would change, such as a carriage return.
+    // JSON preserves characters that HTML would normalise, such as a carriage return.
     let body = |group: &str| {
         json!({"lane": lane.name, "group": Some(group).filter(|group| !group.is_empty())})
             .to_string()

@@ -1,8 +1,8 @@
-//! The dashboard: pages that the server renders, and that are readable without scripts. The scripts
-//! in assets/ make all changes through /api/v1. No page changes anything itself.
+//! The dashboard: server-rendered pages that are readable without JavaScript. Pages never change
+//! anything themselves; the scripts in assets/ make all changes through /api/v1.
 //!
-//! A handler asks the broker through `visit::Visit`, decides what to show, and fills a template
-//! from templates/. `qwerq-http` serves the routes, and handles access control.
+//! A handler queries the broker through `visit::Visit`, decides what to show, and fills a template
+//! from templates/. `qwerq-http` serves the routes and handles access control.
 
 mod action;
 mod asked;

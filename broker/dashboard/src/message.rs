@@ -1,5 +1,5 @@
-//! The view model of a stored message. The payload is decoded by its contract. If that fails, the
-//! page says why, and shows text or bytes.
+//! The view model of a stored message. The payload is decoded with its contract. If that fails, the
+//! page explains why, and shows text or a hex dump.
 //!
 //! A page fetches each contract version once.
 
@@ -21,16 +21,16 @@ use qwerq_contracts::registry::ContractVersion;
 use super::time::Time;
 use super::visit::Visit;
 
-/// Characters of a payload that a list shows.
+/// Length of a payload preview in a list, in characters.
 const GLIMPSE_CHARS: usize = 200;
 
-/// Characters of an ordering key or a lane that a list shows.
+/// Maximum length of an ordering key or a lane in a list, in characters.
 const KEY_CHARS: usize = 24;
 
-/// Bytes of a payload that are shown when it is no text.
+/// Maximum bytes in the hex dump of a binary payload.
 const DUMP_BYTES: usize = 4 << 10;
 
-/// What a payload breaks.
+/// A contract violation in a payload.
 pub(super) struct ViolationView {
     pub(super) path: String,
     pub(super) text: String,
@@ -40,48 +40,47 @@ pub(super) struct ViolationView {
 pub(super) struct MarkView {
     pub(super) name: &'static str,
     pub(super) value: String,
-    /// Name and value for a list. Empty for the ordering key, which has a place of its own.
+    /// The short label shown in lists. Empty for the ordering key, which is shown separately.
     pub(super) tag: String,
 }
 
-/// What message.html prints.
+/// The view model of `message.html`.
 pub(super) struct MessageView {
     pub(super) seq: u64,
     pub(super) id: String,
     pub(super) published: Time,
     pub(super) size: String,
     pub(super) contract: String,
-    /// Its ordering key, lane, priority and delay key, as far as it has them.
+    /// The ordering key, lane, priority and delay key, where set.
     pub(super) marks: Vec<MarkView>,
-    /// The beginning of its ordering key.
+    /// The ordering key, truncated for lists.
     pub(super) key: String,
     pub(super) headers: Vec<(String, String)>,
     pub(super) glimpse: String,
     pub(super) body: String,
-    /// How `body` is to be read: `json`, `text`, or `bytes` when it is a dump.
+    /// The format of `body`: `json`, `text`, or `bytes` for a hex dump.
     pub(super) form: &'static str,
     pub(super) violation: Option<ViolationView>,
     pub(super) note: Option<String>,
 }
 
-/// A version of a contract with the means to read payloads by it.
+/// A contract version, with the descriptor that decodes its payloads.
 #[derive(Clone)]
 pub(super) struct Readable {
     pub(super) version: Arc<ContractVersion>,
-    /// `None`: the descriptor library does not take it, so there is no JSON.
+    /// `None` if the descriptor library rejects the type, in which case payloads have no JSON form.
     pub(super) message: Option<MessageDescriptor>,
 }
 
-/// The contracts of one queue, looked up once each for a page.
+/// A per-page cache of one queue's contract versions.
 pub(super) struct PageContracts {
     queue: String,
-    /// By version; 0 is the active one.
+    /// Keyed by version number, where 0 is the active version.
     known: HashMap<u32, Option<Readable>>,
 }
 
 impl PageContracts {
-    /// The contracts that validated the payloads of `queue`. For dead letters they are those of the
-    /// source queue.
+    /// Creates the cache for `queue`. Dead letters use the contracts of their source queue.
     pub(super) fn of(queue: &str) -> PageContracts {
         PageContracts {
             queue: queue.strip_suffix(name::DLQ_SUFFIX).unwrap_or(queue).to_owned(),
@@ -89,7 +88,7 @@ impl PageContracts {
         }
     }
 
-    /// A message as pages show it.
+    /// Builds the view model of a message.
     pub(super) async fn view(
         &mut self,
         visit: &mut Visit,
@@ -99,7 +98,7 @@ impl PageContracts {
         view(message, readable)
     }
 
-    /// The version that a message was accepted under; 0: the active one.
+    /// Returns a contract version, or the active one if `version` is 0.
     pub(super) async fn version(&mut self, visit: &mut Visit, version: u32) -> Option<&Readable> {
         if !self.known.contains_key(&version) {
             let readable = visit.contract(&self.queue, version).await;
@@ -163,14 +162,15 @@ fn marks(message: &wire::Delivered) -> Vec<MarkView> {
 
 struct Body {
     text: String,
-    /// The same for a list.
+    /// A compact form of `text`, for lists.
     brief: String,
     form: &'static str,
     violation: Option<ViolationView>,
     note: Option<String>,
 }
 
-/// A payload as JSON by its contract. If that fails: as text or bytes, with the reason.
+/// Renders a payload as JSON using its contract. If that fails, it falls back to text or a hex
+/// dump, with the reason.
 fn body(payload: &[u8], stated: u32, readable: Option<&Readable>) -> Body {
     let raw = |violation, note| {
         let (text, form) = as_text_or_bytes(payload);
@@ -178,8 +178,8 @@ fn body(payload: &[u8], stated: u32, readable: Option<&Readable>) -> Body {
     };
     let Some(readable) = readable else { return raw(None, None) };
     if let Err(violation) = readable.version.contract.validate(payload, Unknown::Accept) {
-        // The message was accepted without a contract, so it breaks none. It just does not match
-        // the contract that was registered later.
+        // With `stated` 0, the message was accepted without a contract. A mismatch with the one
+        // registered later is then a note, not a violation.
         let note = format!(
             "It is not a {}: {}",
             readable.version.contract.message_type(),
@@ -210,7 +210,8 @@ fn body(payload: &[u8], stated: u32, readable: Option<&Readable>) -> Body {
     }
 }
 
-/// A payload as a search sees it: its JSON by the contract, or else its bytes as text.
+/// Returns the text that a search matches against: the payload's JSON if the contract decodes it,
+/// and otherwise its bytes as text.
 pub(super) fn searched(payload: &[u8], readable: Option<&Readable>) -> String {
     let descriptor = readable.and_then(|readable| readable.message.as_ref());
     match descriptor.and_then(|descriptor| json::encode(descriptor, payload).ok()) {
@@ -223,7 +224,8 @@ fn pretty(value: &impl Serialize) -> String {
     serde_json::to_string_pretty(value).expect("a JSON value serialises")
 }
 
-/// Text as it is; anything else as a dump of its first bytes.
+/// Returns a text payload unchanged, and any other as a hex dump of its first bytes, along with the
+/// format.
 pub(super) fn as_text_or_bytes(payload: &[u8]) -> (String, &'static str) {
     let is_text = |text: &&str| {
         !text
@@ -256,7 +258,7 @@ fn dump(payload: &[u8]) -> String {
     lines.join("\n")
 }
 
-/// The beginning of a text in one line.
+/// Returns a one-line preview of `text`.
 pub(super) fn glimpse(text: &str) -> String {
     let line: String = text.split_whitespace().collect::<Vec<_>>().join(" ");
     shortened(&line, GLIMPSE_CHARS)

@@ -21,31 +21,31 @@ use super::time::{Time, now_ms};
 use super::timeline::{self, Timeline};
 use super::visit::Visit;
 
-/// Messages of one page.
+/// Messages per page.
 const ROWS: u32 = 25;
 
 /// Delayed messages that a search reads in one request to the shard.
 const SEARCHED_AT_ONCE: u32 = 200;
 
-/// A page ends after so many messages, if each one needs a request of its own to the shard.
+/// Maximum number of messages that a page scans when each needs its own request to the shard.
 const ASKED_SINGLY_MAX: u64 = 250;
 
-/// A list with more bytes of payloads does not renew itself.
+/// A list with more payload bytes than this is not auto-refreshed.
 const RENEWED_BYTES_MAX: usize = 256 << 10;
 
-/// Snoozed messages follow the failed ones in the list `retrying`. Their `after` begins with this.
+/// The cursor prefix for snoozed messages, which follow the failed ones in the `retrying` list.
 const AFTER_SNOOZED: &str = "snoozed-";
 
-/// A message that was found.
+/// A message to list.
 #[derive(Default)]
 struct Found {
     message: wire::Delivered,
     due_at_ms: u64,
-    /// How many of its parts have ended, if it waits for some.
+    /// For a fan-in message, a summary of how many parts have ended.
     parts: Option<String>,
-    /// Where it stands in the group that has begun it.
+    /// Its state in the group that has started processing it.
     begun: Option<wire::MessageState>,
-    /// How it has ended.
+    /// Its record, if it has finished.
     record: Option<wire::Tracked>,
 }
 
@@ -55,17 +55,17 @@ impl From<wire::Delivered> for Found {
     }
 }
 
-/// What one request has read of a list.
+/// The part of a list that one request has read.
 #[derive(Default)]
 pub(super) struct Step {
     found: Vec<Found>,
     searched: wire::Searched,
     bytes: usize,
-    /// The parameter with which the list continues.
+    /// The query parameter of the next page.
     next: Option<String>,
-    /// The parameter of an earlier page. Empty: the first page.
+    /// The query parameter of the previous page. Empty for the first page.
     previous: Option<String>,
-    /// It has reached the limit of a request before its page was full.
+    /// Whether the scan limit was reached before the page was full.
     is_cut_short: bool,
 }
 
@@ -74,7 +74,7 @@ impl Step {
         self.found.len() >= ROWS as usize || search::is_enough(self.searched.read, self.bytes)
     }
 
-    /// Adds those messages that the search takes.
+    /// Adds the messages that match `search`.
     async fn add(
         &mut self,
         visit: &mut Visit,
@@ -111,7 +111,7 @@ impl Step {
 
 struct Row {
     parts: Option<String>,
-    /// It is unique on the page, and stays the same while the message is in the list.
+    /// An element id that is unique on the page, and stable while the message is in the list.
     id: String,
     message: MessageView,
     due: Time,
@@ -125,7 +125,7 @@ struct Messages<'a> {
     head: &'a QueueHead,
     state: State,
     may_cancel: bool,
-    /// How to switch on the records, in the list of a queue that keeps none.
+    /// A hint on enabling records, shown in the finished list of a queue that keeps none.
     advice: Option<String>,
     rows: Vec<Row>,
     progress: Option<Progress>,
@@ -216,7 +216,8 @@ pub(super) async fn list(
     }
 }
 
-/// The search for lists that the broker cannot filter. `None`: all messages are wanted.
+/// Returns the search to apply locally, for lists that the broker cannot filter. Returns `None` if
+/// all messages match.
 async fn own_search(visit: &mut Visit, listing: &Listing<'_>) -> Option<Search> {
     let query = listing.query;
     if query.condition.is_empty() {
@@ -226,7 +227,7 @@ async fn own_search(visit: &mut Visit, listing: &Listing<'_>) -> Option<Search> 
     Some(query.search().with_filter(active.contract.filter(&query.condition).ok()?))
 }
 
-/// The delayed messages, in the order in which they fall due.
+/// Reads delayed messages, ordered by due time.
 pub(super) async fn delayed(visit: &mut Visit, listing: &Listing<'_>) -> Result<Step, ErrorPage> {
     let search = own_search(visit, listing).await;
     let mut request = wire::PeekDelayed {
@@ -259,7 +260,7 @@ pub(super) async fn delayed(visit: &mut Visit, listing: &Listing<'_>) -> Result<
     }
 }
 
-/// The messages that are in flight or retrying, by group and position.
+/// Reads in-flight or retrying messages, ordered by group and position.
 pub(super) async fn begun(
     visit: &mut Visit,
     listing: &Listing<'_>,
@@ -290,7 +291,8 @@ pub(super) async fn begun(
                 .await?
                 .into_iter()
                 .find(|message| message.seq == begun.seq);
-            // A damaged message has no id and cannot be read. Any other one was settled meanwhile.
+            // A damaged message has no id and cannot be read. Any other missing message was settled
+            // in the meantime.
             let message = stored.or_else(|| {
                 begun
                     .id
@@ -313,7 +315,7 @@ pub(super) async fn begun(
     }
 }
 
-/// The records of finished messages, the newest first.
+/// Reads the records of finished messages, newest first.
 pub(super) async fn finished(visit: &mut Visit, listing: &Listing<'_>) -> Result<Step, ErrorPage> {
     let query = listing.query;
     let search = query.has_text().then(|| query.search());
@@ -347,7 +349,7 @@ pub(super) async fn finished(visit: &mut Visit, listing: &Listing<'_>) -> Result
     }
 }
 
-/// The messages that have a position: all of them, or those that wait.
+/// Reads stored messages: all of them, or only the waiting ones.
 pub(super) async fn stored(
     visit: &mut Visit,
     listing: &Listing<'_>,
@@ -397,7 +399,7 @@ pub(super) async fn stored(
     Ok(step)
 }
 
-/// One page from a position on.
+/// Reads one unfiltered page, starting at a position.
 async fn browsed(
     visit: &mut Visit,
     listing: &Listing<'_>,
@@ -437,7 +439,8 @@ async fn browsed(
     }
 }
 
-/// Whether a stored message belongs into the list `stored` or `waiting`.
+/// Returns whether a stored message belongs in the list for `state`, which is `Stored` or
+/// `Waiting`.
 async fn is_in(
     visit: &mut Visit,
     queue: &wire::QueueInfo,
@@ -459,8 +462,8 @@ async fn is_in(
     }
 }
 
-/// A message whose next attempt is due waits like any other. The counts of the broker have it so
-/// too.
+/// Returns whether a message is waiting. As in the broker's counts, this includes a retry that is
+/// already due.
 fn is_waiting(state: &wire::MessageState) -> bool {
     state.state == "waiting" || state.next_try_ms.is_some_and(|at| at <= now_ms())
 }

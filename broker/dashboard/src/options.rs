@@ -16,17 +16,17 @@ use super::queue_head::{QueueHead, Tab};
 use super::time::Time;
 use super::visit::Visit;
 
-/// An option as option_fields.html prints it.
+/// The view model of one option in `option_fields.html`.
 pub(super) struct OptionView {
     /// Its name on the wire.
     pub(super) name: &'static str,
     /// Its flag on the command line.
     pub(super) flag: &'static str,
-    /// Its value as people write it.
+    /// Its value in human-readable form, such as `30s`.
     pub(super) value: String,
-    /// How `assets/actions.js` reads it: `text`, `number`, `duration` or `size`.
+    /// How `assets/actions.js` parses it: `text`, `number`, `duration` or `size`.
     pub(super) kind: &'static str,
-    /// Empty: any value.
+    /// The allowed values. Empty for a free-form input.
     pub(super) choices: Vec<&'static str>,
     pub(super) about: String,
 }
@@ -40,7 +40,7 @@ struct OptionsPage {
     facts: Vec<(&'static str, String)>,
     made: Time,
     depth: String,
-    /// How many records it has; `None`: it keeps none.
+    /// The number of records, or `None` if the queue keeps none.
     records: Option<String>,
 }
 
@@ -102,7 +102,7 @@ fn is_about_records(option: &str) -> bool {
     option.starts_with("keep_finished")
 }
 
-/// What the new queue is to be.
+/// The query parameters of the page that creates a queue.
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -118,7 +118,7 @@ struct CreatePage {
     options: Vec<OptionView>,
 }
 
-/// A form that makes a queue
+/// A form that creates a queue
 #[utoipa::path(
     get, path = "/new", tag = "dashboard", params(Wanted),
     responses((status = 200, description = "The page", body = String, content_type = "text/html"))
@@ -143,7 +143,7 @@ fn is_about_lanes(option: &str) -> bool {
     option.starts_with("lane_")
 }
 
-/// Every option with what it decides, in the order of the protocol.
+/// Returns every option with its description, in protocol order.
 pub(super) fn views(options: &wire::QueueOptions) -> Vec<OptionView> {
     let is_stream = options.mode() == "stream";
     let mut options = given(options);
@@ -153,7 +153,7 @@ pub(super) fn views(options: &wire::QueueOptions) -> Vec<OptionView> {
     options.sort_by_key(|(option, _)| option.number);
     let view = |(option, value): (&QueueOption, Value)| OptionView {
         name: option.name,
-        // Only the second value of the backoff has no flag of its own.
+        // Only the maximum backoff has no flag of its own.
         flag: option.flag.unwrap_or("retry-backoff"),
         value: option.kind.written(&value),
         kind: match option.kind {

@@ -19,26 +19,26 @@ use super::queue_table::{self, Entry};
 use super::status::StatusView;
 use super::visit::Visit;
 
-/// Troubles that the page shows at first, and when the visitor asks for all.
+/// Maximum number of problems shown by default, and when the visitor asks for all.
 const TROUBLES: u32 = 8;
 const TROUBLES_MAX: u32 = 1_000;
 
-/// What of the queues is shown.
+/// The query parameters of the overview.
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub(super) struct Shown {
     /// Part of a queue's name.
     q: String,
-    /// Only the job types of this router.
+    /// Show only the job types of this router.
     router: String,
-    /// `trouble`, `name`, `wait` or `backlog`.
+    /// The sort order: `trouble`, `name`, `wait` or `backlog`.
     sort: String,
-    /// From 1.
+    /// The page number, starting at 1.
     page: String,
-    /// The span of the chart: `15m`, `1h`, `6h`, `24h` or `7d`.
+    /// The chart's time range: `15m`, `1h`, `6h`, `24h` or `7d`.
     span: String,
-    /// `all` shows up to 1,000 troubles.
+    /// `all` shows up to 1,000 problems.
     troubles: String,
 }
 
@@ -47,7 +47,7 @@ struct Step {
     command: &'static str,
 }
 
-/// What a broker without queues suggests.
+/// The getting-started steps shown when there are no queues.
 const FIRST_STEPS: [Step; 3] = [
     Step {
         text: "Give the queue a contract: a message type of a .proto file.",
@@ -69,10 +69,11 @@ struct Overview {
     /// The number of queues. live.js uses it to notice that queues were created or deleted.
     queues: usize,
     first_steps: &'static [Step],
-    /// `None`: the visitor has asked for some queues only.
+    /// The overall status and chart. `None` if the list of queues is filtered.
     whole: Option<(StatusView, History)>,
     shows_all: bool,
-    /// The table names troubles only if the list above it does not have all of them.
+    /// Whether the table has a problem column. It does only if the list above does not show every
+    /// problem.
     names_troubles: bool,
     search: String,
     sorts: Vec<Choice>,
@@ -98,7 +99,7 @@ pub(super) async fn overview(
     let shows_all = shown.troubles == "all";
     let mut whole = None;
     if shown.q.trim().is_empty() && shown.router.is_empty() {
-        // The request STATUS would gather the figures of all queues a second time.
+        // A STATUS request would collect the metrics of all queues a second time.
         let limit = if shows_all { TROUBLES_MAX } else { TROUBLES };
         let request = wire::Status { limit, merge: true, ..wire::Status::default() };
         let status = visit.broker().status_from(visit.caller(), &stats, &checked, &request).await;
@@ -113,7 +114,8 @@ pub(super) async fn overview(
     found.retain(|(queue, _)| queue.name.contains(shown.q.trim()));
     found.retain(|(queue, _)| shown.router.is_empty() || queue.router() == Some(&shown.router));
 
-    // A search lists job types singly, because the totals of a part of a router would mislead.
+    // A search lists job types individually, because totals for part of a router would be
+    // misleading.
     let found = queue_table::arrange(found, &shown.sort, shown.q.trim().is_empty());
     let link = |number| {
         format!(

@@ -1,6 +1,6 @@
 //! Pagination links for lists.
 
-/// What pager.html prints.
+/// The view model of `pager.html`.
 #[derive(Debug, Default)]
 pub(super) struct Pager {
     pub(super) words: String,
@@ -10,11 +10,11 @@ pub(super) struct Pager {
     pub(super) next_text: &'static str,
 }
 
-/// Rows of one page of a list that is known as a whole.
+/// Rows per page of a list that is fully loaded.
 pub(super) const ROWS: usize = 100;
 
-/// The part of `all` on page `number` (from 1), and the links to other pages. `link` makes the URL
-/// of a page.
+/// Returns the rows on page `number`, which starts at 1, and links to the adjacent pages. `link`
+/// builds a page's URL.
 pub(super) fn numbered<T>(
     all: Vec<T>,
     number: usize,

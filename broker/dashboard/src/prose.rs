@@ -1,7 +1,7 @@
 //! Renders text written by the broker, showing names in backticks as code.
 //!
-//! It is not for the text of a client, such as the error of a handler. Pages show that text as it
-//! is.
+//! Do not use it for client-supplied text, such as a handler's error. Pages show that text
+//! verbatim.
 
 use askama::filters::{Html, Safe, escape};
 
@@ -11,8 +11,8 @@ pub(super) fn of(text: impl AsRef<str>) -> Safe<String> {
     Safe(html(text.as_ref()))
 }
 
-/// The error of a dead letter. A handler has written it if the message was rejected or has used up
-/// its attempts.
+/// Renders a dead letter's error. If the message was rejected or ran out of attempts, the error
+/// comes from a handler and is shown verbatim.
 pub(super) fn of_error(reason: impl AsRef<str>, error: impl AsRef<str>) -> Safe<String> {
     if matches!(reason.as_ref(), "rejected" | "max-deliveries") {
         Safe(escaped(error.as_ref()))

@@ -17,10 +17,10 @@ use super::visit::Visit;
 struct PublishPage {
     frame: Frame,
     head: QueueHead,
-    /// Empty without a contract.
+    /// The message type. Empty if the queue has no contract.
     root_type: String,
     contract: String,
-    /// The field that gives the lane.
+    /// The field that determines the lane.
     lane_by: Option<String>,
     delay: String,
     ttl: String,

@@ -5,17 +5,17 @@ use super::queue::Shown;
 use super::search::Search;
 use super::state::State;
 
-/// Text with one of these is an expression, if the queue has a contract.
+/// Input that contains one of these operators is an expression, if the queue has a contract.
 const OPERATORS: [&str; 6] = [" == ", " != ", " < ", " <= ", " > ", " >= "];
 
-/// What is searched for. Empty parts select all messages.
+/// A parsed search. Empty fields match all messages.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Query {
-    /// What the box shows.
+    /// The raw input, as shown in the search box.
     pub(super) typed: String,
-    /// A part of the payload, key, id, headers or error.
+    /// A substring of the payload, key, id, headers or error.
     text: String,
-    /// The whole ordering key.
+    /// An exact ordering key.
     key: String,
     pub(super) delay_key: String,
     /// The first position.
@@ -26,7 +26,7 @@ pub(super) struct Query {
 
 impl Query {
     pub(super) fn of(shown: &Shown, has_contract: bool) -> Query {
-        // Addresses may also have a parameter for each kind of search.
+        // A URL may also use a dedicated parameter for each kind of search.
         let parameters = [
             ("", &shown.q),
             ("where:", &shown.condition),
@@ -63,17 +63,17 @@ impl Query {
         Query { typed, ..query }
     }
 
-    /// Whether it looks for a text or a key.
+    /// Returns whether the query has a text or an ordering key.
     pub(super) fn has_text(&self) -> bool {
         !self.text.is_empty() || !self.key.is_empty()
     }
 
-    /// Whether it leaves out messages by their content.
+    /// Returns whether the query filters messages by content.
     pub(super) fn is_search(&self) -> bool {
         self.has_text() || !self.condition.is_empty()
     }
 
-    /// The state that it needs, if it has a meaning in only one.
+    /// Returns the state that the query implies, if it applies to only one.
     pub(super) fn only_state(&self) -> Option<State> {
         self.from.map(|_| State::Stored).or((!self.delay_key.is_empty()).then_some(State::Delayed))
     }
@@ -82,7 +82,7 @@ impl Query {
         Search::new(&self.key, &self.text)
     }
 
-    /// The parameters with which links keep the search. Each one begins with `&`.
+    /// Returns the query parameters that preserve this search in links. Each begins with `&`.
     pub(super) fn parameters(&self) -> String {
         match (self.is_search(), self.key.is_empty()) {
             (false, _) => String::new(),

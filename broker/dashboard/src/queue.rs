@@ -1,7 +1,7 @@
-//! The page of one queue: its problems, its messages by state, one search box, and its charts.
+//! The page of one queue: its problems, its messages by state, a search box, and its charts.
 //!
-//! `messages.rs` and `dead_letters.rs` make the lists. A search that names no state shows the hits
-//! of each state.
+//! `messages.rs` and `dead_letters.rs` render the lists. A search that names no state shows matches
+//! from every state.
 
 use askama::Template;
 use axum::response::Response;
@@ -25,16 +25,16 @@ use super::time::Time;
 use super::visit::Visit;
 use super::{dead_letters, groups, messages};
 
-/// Troubles that the page shows.
+/// Maximum number of problems shown.
 const TROUBLES: u32 = 10;
 
-/// Which messages are shown.
+/// The query parameters of a queue's page.
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub(super) struct Shown {
-    /// `delayed`, `waiting`, `in-flight`, `retrying`, `dead`, `finished` or `stored`. Empty: the
-    /// most urgent one, or all for a search.
+    /// `delayed`, `waiting`, `in-flight`, `retrying`, `dead`, `finished` or `stored`. Defaults to
+    /// the most urgent state, or to all states for a search.
     state: String,
     /// Search: text, an expression, `key:KEY`, `delay-key:KEY`, `from:POSITION` or
     /// `where:EXPRESSION`.
@@ -49,32 +49,33 @@ pub(super) struct Shown {
     #[serde(rename = "where")]
     #[param(rename = "where")]
     pub(super) condition: String,
-    /// First position of a list.
+    /// The position at which the list starts.
     pub(super) from: String,
-    /// Search, and finished messages: only before this position or record.
+    /// For searches and finished messages, show only those before this position or record.
     pub(super) before: String,
-    /// Where the page before has ended, in a list that is not ordered by position.
+    /// The cursor from the previous page, for lists that are not ordered by position.
     pub(super) after: String,
     /// Dead letters: `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`, `unmatched` or
     /// `parts-failed`.
     pub(super) reason: String,
-    /// Dead letters: the group that gave them up.
+    /// Dead letters: the group in which they failed.
     pub(super) group: String,
-    /// Dead letters: the error of one kind, with its placeholders. Empty: those without an error.
+    /// Dead letters: the error of one kind, with its placeholders. An empty value selects those
+    /// without an error.
     pub(super) error: Option<String>,
-    /// Dead letters: first position that is counted by error.
+    /// Dead letters: the position at which counting by error starts.
     pub(super) count_from: String,
-    /// The span of the charts: `15m`, `1h`, `6h`, `24h` or `7d`.
+    /// The charts' time range: `15m`, `1h`, `6h`, `24h` or `7d`.
     span: String,
-    /// `none` leaves out the messages.
+    /// `none` omits the list of messages.
     list: String,
-    /// As on the page of the consumers.
+    /// See the consumers page.
     about: String,
-    /// As on the page of the consumers, which is then shown instead.
+    /// See the consumers page, which is shown instead if this is set.
     which: String,
 }
 
-/// What a list needs to know of its page.
+/// The page context that a list is rendered in.
 pub(super) struct Listing<'a> {
     pub(super) queue: &'a wire::QueueInfo,
     pub(super) head: &'a QueueHead,
@@ -84,7 +85,7 @@ pub(super) struct Listing<'a> {
 }
 
 impl Listing<'_> {
-    /// The first page of a state, with the same search.
+    /// Returns the URL of a state's first page, keeping the current search.
     pub(super) fn address(&self, state: State) -> String {
         format!(
             "/queues/{}?state={}{}",
@@ -99,9 +100,9 @@ impl Listing<'_> {
 pub(super) struct List {
     pub(super) state: State,
     pub(super) html: String,
-    /// It has no message, and no further page.
+    /// Whether the list has no messages and no next page.
     pub(super) is_empty: bool,
-    /// It is cheap to read again, and holds nothing that the visitor has chosen.
+    /// Whether the list can be auto-refreshed: it is cheap to reload, and holds no user input.
     pub(super) renews: bool,
 }
 
@@ -110,15 +111,15 @@ pub(super) struct List {
 struct QueuePage<'a> {
     frame: Frame,
     head: &'a QueueHead,
-    /// The address that renews the page.
+    /// The URL for auto-refresh.
     renew: String,
     status: StatusView,
     running: Vec<RunningJob>,
-    /// Each state with its address.
+    /// Each state's count and URL.
     states: Vec<(&'a Count, String)>,
-    /// `None`: the page shows the hits of all states.
+    /// The state shown, or `None` if the page shows matches from all states.
     current: Option<State>,
-    /// The state that the search box searches. `None`: all.
+    /// The state that the search box searches, or `None` for all states.
     chosen: Option<State>,
     query: &'a Query,
     has_contract: bool,
@@ -130,7 +131,7 @@ struct QueuePage<'a> {
     charts: Vec<Chart>,
     stored: String,
     size: String,
-    /// How far back its records reach.
+    /// The time of the oldest record.
     records_since: Time,
 }
 
@@ -165,7 +166,7 @@ pub(super) async fn queue(
     show(visit, name, shown, None).await
 }
 
-/// The same page with the state `stored`
+/// A queue's page, showing stored messages
 #[utoipa::path(
     get, path = "/queues/{queue}/messages", operation_id = "messages", tag = "dashboard",
     params(("queue" = String, Path, description = "Name of the queue"), Shown),
@@ -183,7 +184,7 @@ pub(super) async fn stored(
     show(visit, name, shown, Some(State::Stored)).await
 }
 
-/// The same page with the state `delayed`
+/// A queue's page, showing delayed messages
 #[utoipa::path(
     get, path = "/queues/{queue}/delayed", tag = "dashboard", params(("queue" = String, Path, description = "Name of the queue"), Shown),
     responses(
@@ -200,7 +201,7 @@ pub(super) async fn delayed(
     show(visit, name, shown, Some(State::Delayed)).await
 }
 
-/// The same page with the state `dead`
+/// A queue's page, showing dead letters
 #[utoipa::path(
     get, path = "/queues/{queue}/dead-letters", tag = "dashboard", params(("queue" = String, Path, description = "Name of the queue"), Shown),
     responses(
@@ -290,15 +291,15 @@ async fn show(
     }))
 }
 
-/// The list of one state. Without a state: the lists that have hits, or may get some.
+/// Returns the list for one state. Without a state, it returns the lists that have matches or more
+/// to search.
 async fn lists(
     visit: &mut Visit,
     listing: &Listing<'_>,
     current: Option<State>,
 ) -> Result<Vec<List>, ErrorPage> {
     if !listing.query.condition.is_empty() {
-        // The broker says what is wrong with an expression, also if there is no message to try it
-        // on.
+        // Have the broker validate the expression, even if there are no messages to evaluate it on.
         let name = listing.queue.name.clone();
         let filter = listing.query.condition.clone();
         let peek = wire::Peek {
@@ -329,7 +330,7 @@ async fn lists(
     Ok(lists)
 }
 
-/// `12 of 1,000`, or `12` without a limit.
+/// Formats a value as `12 of 1,000`, or as `12` if there is no limit.
 fn of_limit(value: u64, limit: Option<u64>, form: fn(u64) -> String) -> String {
     limit
         .filter(|limit| *limit > 0)

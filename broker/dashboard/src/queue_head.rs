@@ -19,14 +19,14 @@ pub(super) enum Tab {
     Publish,
 }
 
-/// A link to one of them.
+/// A link to one of a queue's pages.
 pub(super) struct TabView {
     pub(super) text: &'static str,
     pub(super) href: String,
     pub(super) is_current: bool,
 }
 
-/// What queue_head.html prints.
+/// The view model of `queue_head.html`.
 pub(super) struct QueueHead {
     pub(super) name: String,
     /// The link to the parent page: its URL and its text.
@@ -38,26 +38,27 @@ pub(super) struct QueueHead {
     pub(super) is_stream: bool,
     pub(super) mode: String,
     pub(super) schema_mode: String,
-    /// `None` on the pages of messages, of which the first describes them.
+    /// The queue's problems. `None` on the Messages tab, where the queue's main page lists them in
+    /// full.
     pub(super) troubles: Option<Vec<ProblemView>>,
-    /// Who answers calls; `None`: nobody can call it.
+    /// The number of responders, or `None` if the queue does not accept calls.
     pub(super) responders: Option<u64>,
     pub(super) tabs: Vec<TabView>,
-    /// The pages that add messages.
+    /// Links to the pages that add messages.
     pub(super) buttons: Vec<TabView>,
-    /// Dead letters of the queue.
+    /// The number of dead letters.
     pub(super) dead: u64,
-    /// It names a dead letter queue, or is one. The figures do not tell whose dead letters such a
-    /// queue has.
+    /// Whether the queue uses a named dead letter queue, or is one. The metrics of such a queue do
+    /// not show which source its dead letters came from.
     pub(super) shares_dead_letters: bool,
-    /// Whether the visitor may change the queue with its dead letters, and its contract. Pages
-    /// offer only the actions that are allowed.
+    /// Whether the visitor may change the queue and its dead letters, and its contract. Pages offer
+    /// only permitted actions.
     pub(super) may_manage: bool,
     pub(super) may_contract: bool,
 }
 
 impl QueueHead {
-    /// The head of `queue`'s page `tab`.
+    /// Builds the header for `queue`, with `tab` selected.
     pub(super) async fn of(
         visit: &mut Visit,
         queue: &wire::QueueInfo,

@@ -13,7 +13,8 @@ use qwerq_json::Progress;
 use super::visit::Visit;
 use super::{chart, pager, running};
 
-/// The most job types of a page whose progress is looked up. Each costs a request to the shard.
+/// Maximum number of job types per page whose progress is looked up. Each lookup is a request to
+/// the shard.
 const PROGRESS_LOOKUPS_MAX: usize = 60;
 
 type CheckedQueue<'a> = (&'a QueueStats, &'a Checked);
@@ -54,14 +55,14 @@ pub(super) struct Row {
     pub(super) about: String,
     /// The progress of a job type's oldest running job.
     pub(super) progress: Option<Progress>,
-    /// The responders, if there are any.
+    /// A label with the number of responders, if there are any.
     pub(super) served: String,
     pub(super) worst: Option<ProblemView>,
     /// The queue's other problems.
     pub(super) others: Vec<String>,
     pub(super) oldest_wait: String,
     pub(super) backlog: String,
-    /// The path of the backlog in the last hour.
+    /// The sparkline path of the backlog over the last hour.
     pub(super) trend: String,
     pub(super) dead_letters: String,
     pub(super) consumers: String,

@@ -10,7 +10,7 @@ use super::visit::Visit;
 
 /// Messages of one client that broke the same rule at the same field.
 pub(super) struct RefusalView {
-    /// It stays the same while the count grows, so that an open row stays open.
+    /// An element id that stays stable as the count grows, so that an expanded row stays open.
     pub(super) id: String,
     pub(super) count: String,
     pub(super) first: Time,
@@ -20,8 +20,8 @@ pub(super) struct RefusalView {
     pub(super) told: wire::Refusal,
 }
 
-/// The refusal that began last comes first. In the broker's order the rows would change places all
-/// the time.
+/// Returns a queue's refusals by first occurrence, newest first. In the broker's order, the rows
+/// would move on every refresh.
 pub(super) async fn of(visit: &mut Visit, queue: &str) -> Result<Vec<RefusalView>, ErrorPage> {
     let mut all = visit.ask(op::RefusalsGet, &wire::QueueName { name: queue.to_owned() }).await?;
     all.refusals.sort_by_key(|refusal| std::cmp::Reverse(refusal.first_ms));

@@ -8,7 +8,7 @@ use qwerq_proto::{op, wire};
 use super::time::now_ms;
 use super::visit::Visit;
 
-/// How many messages in flight are examined, and how many of them are returned.
+/// Limits on the in-flight messages examined, and on the jobs returned.
 const EXAMINED_MAX: u32 = 25;
 const SHOWN_MAX: usize = 5;
 
@@ -19,7 +19,7 @@ pub(super) struct RunningJob {
     pub(super) elapsed: String,
 }
 
-/// Returns the oldest few, or none if the queue was deleted meanwhile.
+/// Returns the oldest running jobs that report progress, or none if the queue has been deleted.
 pub(super) async fn with_progress(visit: &mut Visit, queue: &str) -> Vec<RunningJob> {
     let request = wire::MessageList {
         queue: queue.to_owned(),

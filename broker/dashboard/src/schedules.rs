@@ -1,7 +1,7 @@
-//! The schedules of a queue: their times and what holds them up, with forms that create, pause,
-//! resume, run and delete them.
+//! A queue's schedules page: their run times and any problems, with forms to create, pause, resume,
+//! run and delete them.
 //!
-//! With a name, the page shows one schedule in full, and its form changes that schedule.
+//! Given a name, the page shows that schedule in full, and its form edits the schedule.
 
 use askama::Template;
 use axum::response::Response;
@@ -20,18 +20,18 @@ use super::queue_head::{QueueHead, Tab};
 use super::time::{Dated, Time};
 use super::visit::Visit;
 
-/// Which page of the list, or which schedule.
+/// The query parameters of the schedules page.
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub(super) struct SchedulesPart {
-    /// Where the previous page has ended.
+    /// The cursor from the previous page.
     after: String,
-    /// Only the schedule with this name, in full.
+    /// Show only this schedule, in full.
     name: String,
 }
 
-/// A schedule as schedules.html prints it.
+/// The view model of one schedule in `schedules.html`.
 struct ScheduleView {
     name: String,
     times: String,
@@ -41,13 +41,13 @@ struct ScheduleView {
     last_run: Dated,
     runs: String,
     missed: String,
-    /// Why it does not publish; empty: nothing holds it up.
+    /// Why the schedule is not publishing. Empty if nothing blocks it.
     trouble: String,
-    /// What other schedulers make of its expression; empty: the same.
+    /// How other schedulers would interpret the expression differently. Empty if they agree.
     warning: String,
 }
 
-/// What only the page of one schedule prints.
+/// The details shown only on the page of a single schedule.
 struct Details {
     name: String,
     facts: Vec<(&'static str, String)>,
@@ -63,7 +63,7 @@ struct SchedulesPage {
     details: Option<Details>,
     pager: Pager,
     may_change: bool,
-    /// The type of the queue's contract; empty: it has none.
+    /// The contract's message type. Empty if the queue has no contract.
     message_type: String,
 }
 
@@ -133,7 +133,7 @@ fn shown(time: Option<&wire::ScheduleTime>) -> String {
     time.map_or_else(|| "–".to_owned(), |time| time.local.replace('T', " "))
 }
 
-/// In the browser's zone, and after it in that of the schedule.
+/// Returns a time for display in the browser's zone, followed by the schedule's zone.
 fn dated(time: Option<&wire::ScheduleTime>) -> Dated {
     Dated {
         before: String::new(),
@@ -142,7 +142,7 @@ fn dated(time: Option<&wire::ScheduleTime>) -> Dated {
     }
 }
 
-/// What the schedule's row does not show.
+/// Returns the details that the schedule's row omits.
 fn facts(info: &wire::ScheduleInfo) -> Vec<(&'static str, String)> {
     let next = info
         .next

@@ -1,8 +1,8 @@
-//! Searches the messages of a queue or stream as pages show them, from the newest to the oldest.
+//! Searches the messages of a queue or stream, newest first, matching the text that pages display.
 //!
 //! One request scans a limited number of messages and returns a continuation cursor.
-//! `assets/search.js` repeats the request until it is stopped. The shard returns few messages at a
-//! time, and a separate thread decodes them.
+//! `assets/search.js` repeats the request until it is stopped. The shard returns a small batch at a
+//! time, and a separate thread decodes it.
 
 use qwerq_broker::quantity::{count, counted};
 use qwerq_contracts::{Filter, Unknown};
@@ -15,57 +15,57 @@ use super::state::State;
 use super::time::now_ms;
 use super::visit::Visit;
 
-/// The most messages in one request to the shard.
+/// Maximum number of messages in one request to the shard.
 const WINDOW: u64 = 200;
 
-/// Messages after which a request ends.
+/// Maximum number of messages that one page request scans.
 const LOOKED_AT_MAX: u64 = 5_000;
 
-/// Bytes of payloads after which a request ends, and how many of them one window should have.
+/// Maximum payload bytes that one page request scans, and the target size of one window.
 const BYTES_MAX: usize = 8 << 20;
 const WINDOW_BYTES: usize = 1 << 20;
 
-/// What messages must have.
+/// The criteria that messages must match.
 #[derive(Debug, Clone)]
 pub(super) struct Search {
-    /// The whole ordering key; empty: any.
+    /// An exact ordering key. Empty matches any key.
     key: String,
-    /// The text in the forms in which payloads may have it; none: any.
+    /// The search text, both raw and JSON-escaped. An empty list matches any message.
     texts: Vec<String>,
     filter: Option<Filter>,
 }
 
-/// What one request has found.
+/// The results of one request.
 #[derive(Debug, Default)]
 pub(super) struct Found {
     /// Newest first.
     pub(super) messages: Vec<wire::Delivered>,
     pub(super) looked_at: u64,
-    /// Of the payloads that were read.
+    /// The total size of the scanned payloads.
     pub(super) bytes: usize,
-    /// The next request looks before this position; `None`: everything was looked at.
+    /// The position before which the next request continues, or `None` if the scan is complete.
     pub(super) before: Option<u64>,
 }
 
-/// How far a search has come: what progress.html prints.
+/// The progress of a search, as the view model of `progress.html`.
 #[derive(Default)]
 pub(super) struct Progress {
-    /// The name of the list that gets the hits.
+    /// The name of the list that matches are appended to.
     pub(super) list: &'static str,
     pub(super) looked_at: u64,
-    /// The number of all messages.
+    /// The total number of messages to scan.
     pub(super) total: u64,
     pub(super) words: String,
-    /// Where the search continues. Empty: it is done.
+    /// The URL at which the search continues. Empty if it is complete.
     pub(super) next: String,
-    /// How many messages an expression could not be evaluated on, and why not on the first.
+    /// The number of messages on which the expression could not be evaluated, and the first error.
     pub(super) unevaluated: u64,
     pub(super) reason: String,
 }
 
 impl Progress {
     pub(super) fn new(found: usize, looked_at: u64, total: u64, next: String) -> Progress {
-        // Messages may have come or gone since they were counted.
+        // Messages may have been added or removed since they were counted.
         let total = if next.is_empty() { looked_at } else { total.max(looked_at) };
         let words = format!(
             "{} found, {} of {} looked at",
@@ -92,7 +92,7 @@ impl Progress {
         }
     }
 
-    /// The value of the bar.
+    /// Returns the value of the progress bar.
     pub(super) fn done(&self) -> u64 {
         if self.next.is_empty() { self.total.max(1) } else { self.looked_at }
     }
@@ -106,7 +106,7 @@ pub(super) fn warning(unevaluated: u64, reason: &str) -> String {
     format!("Not evaluated, so not shown: {}. The first: {reason}", count(unevaluated))
 }
 
-/// Adds a step of the broker's search with an expression to those before it.
+/// Adds the statistics of one step of a broker-side expression search to `all`.
 pub(super) fn add(all: &mut wire::Searched, step: Option<wire::Searched>) {
     let step = step.unwrap_or_default();
     if all.unevaluated == 0 {
@@ -115,13 +115,13 @@ pub(super) fn add(all: &mut wire::Searched, step: Option<wire::Searched>) {
     (all.read, all.unevaluated) = (all.read + step.read, all.unevaluated + step.unevaluated);
 }
 
-/// Whether one request has read as much as it may.
+/// Returns whether a request has reached its scan limit.
 pub(super) fn is_enough(looked_at: u64, bytes: usize) -> bool {
     looked_at >= LOOKED_AT_MAX || bytes >= BYTES_MAX
 }
 
 impl Search {
-    /// For a whole ordering key and a part of a message's text, of which one may be empty.
+    /// Creates a search for an exact ordering key and a substring. One of them may be empty.
     pub(super) fn new(key: &str, text: &str) -> Search {
         let escaped = serde_json::to_string(text).expect("text is JSON");
         let mut texts = vec![plain(text), plain(&escaped[1..escaped.len() - 1])];
@@ -134,8 +134,8 @@ impl Search {
         Search { filter: Some(filter), ..self }
     }
 
-    /// For each message whether it is a hit. Those that the filter cannot evaluate are none, and
-    /// are counted in `searched`.
+    /// Returns whether each message matches. A message on which the filter cannot be evaluated does
+    /// not match, and is counted in `searched`.
     pub(super) async fn verdicts(
         &self,
         visit: &mut Visit,
@@ -175,7 +175,7 @@ impl Search {
         readable: Option<&Readable>,
     ) -> Result<bool, String> {
         let Some(filter) = &self.filter else { return Ok(self.takes(message, readable)) };
-        // A payload that no version has accepted may be anything.
+        // A payload that was accepted without a contract may be invalid.
         if let Some(active) = readable.filter(|_| message.schema_version == 0) {
             let checked = active.version.contract.validate(&message.payload, Unknown::Accept);
             checked.map_err(|violation| {
@@ -208,8 +208,8 @@ fn plain(text: &str) -> String {
     text.to_lowercase().replace("\": ", "\":").replace(", \"", ",\"")
 }
 
-/// Scans backwards from a position to `first`, until it has found `rows` messages or has reached
-/// the limit of a scan.
+/// Scans backwards from `before` to `first`, until it finds `rows` messages or reaches the scan
+/// limit.
 pub(super) async fn back(
     visit: &mut Visit,
     queue: &str,
@@ -229,7 +229,7 @@ pub(super) async fn back(
         }
         let start = end.saturating_sub(width).max(first);
         let Some(window) = window(visit, queue, start, end).await? else {
-            // The window has more than one answer can hold.
+            // The window holds more messages than fit in one reply.
             width = (width / 4).max(1);
             continue;
         };
@@ -262,7 +262,7 @@ pub(super) async fn back(
     Ok(found)
 }
 
-/// The messages from `start` up to `end`; `None`: they are more than one answer holds.
+/// Returns the messages in `start..end`, or `None` if they do not fit in one reply.
 async fn window(
     visit: &mut Visit,
     queue: &str,
@@ -282,7 +282,7 @@ async fn window(
     Ok(is_whole.then_some(messages))
 }
 
-/// Messages from a position on.
+/// Returns up to `max` messages, starting at a position.
 pub(super) async fn peek(
     visit: &mut Visit,
     queue: &str,

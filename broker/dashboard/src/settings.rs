@@ -25,7 +25,7 @@ struct SettingsPage {
     groups: Vec<GroupView>,
 }
 
-/// The settings in force
+/// The effective settings
 #[utoipa::path(get, path = "/settings", tag = "dashboard", responses((status = 200, description = "The page", body = String, content_type = "text/html")))]
 pub(super) async fn settings(visit: Visit) -> Result<Response, ErrorPage> {
     let config = visit.broker().config();

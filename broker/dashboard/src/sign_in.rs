@@ -1,5 +1,5 @@
-//! The sign-in page. It has its own address, and also replaces any other page for a visitor without
-//! a login.
+//! The sign-in page. It has its own URL, and also replaces any other page for a visitor who is not
+//! signed in.
 
 use askama::Template;
 use axum::http::{HeaderMap, StatusCode};
@@ -10,12 +10,12 @@ use utoipa::IntoParams;
 use super::asked::Asked;
 use super::frame::{Frame, Look, page, page_with};
 
-/// Where to go afterwards.
+/// The query parameters of the sign-in page.
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub(super) struct Then {
-    /// A path of the dashboard.
+    /// The dashboard path to open after signing in.
     next: String,
 }
 
@@ -35,7 +35,7 @@ pub(super) async fn sign_in(headers: HeaderMap, Asked(then): Asked<Then>) -> Res
     page(&content(Look::of(&headers, false), &then.next))
 }
 
-/// The sign-in page in place of `path`. After the login the browser continues to `path`.
+/// Renders the sign-in page in place of `path`. After signing in, the browser continues to `path`.
 pub(super) fn in_place_of(path: &str, look: Look) -> Response {
     page_with(StatusCode::UNAUTHORIZED, &content(look, path))
 }

@@ -1,5 +1,5 @@
-//! The states in which a queue's page lists messages, with their counts. A new state is a variant,
-//! a place in `ALL`, and a list in `queue.rs`.
+//! The states by which a queue's page lists messages, and their counts. To add a state, add a
+//! variant, an entry in `ALL`, and a list in `queue.rs`.
 
 use qwerq_broker::quantity::count;
 use qwerq_proto::{name, op, wire};
@@ -7,24 +7,24 @@ use qwerq_proto::{name, op, wire};
 use super::queue_head::QueueHead;
 use super::visit::Visit;
 
-/// Where a message is in its life.
+/// A stage in a message's lifecycle.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum State {
     Delayed,
-    /// A group will get it as soon as it can.
+    /// Ready to be delivered to a group.
     Waiting,
-    /// It has a position, whatever the groups do with it. Streams and dead letter queues show this
-    /// instead of `Waiting`.
+    /// Present in the queue, whatever its state in each group. Streams and dead letter queues show
+    /// this instead of `Waiting`.
     Stored,
     InFlight,
-    /// It has failed or was snoozed, and its next attempt is not due yet.
+    /// Failed or snoozed, with the next attempt not yet due.
     Retrying,
     Dead,
-    /// A group has ended it, and the queue has a record of that.
+    /// Settled by a group, with a record kept.
     Finished,
 }
 
-/// In the order of a message's life.
+/// All states, in lifecycle order.
 const ALL: [State; 7] = [
     State::Delayed,
     State::Waiting,
@@ -46,12 +46,12 @@ const MOST_URGENT_FIRST: [State; 7] = [
     State::Finished,
 ];
 
-/// The words for a state.
+/// The display strings for a state.
 pub(super) struct Words {
-    /// In addresses, and as a class of the style sheet.
+    /// The name used in URLs and as a CSS class.
     pub(super) name: &'static str,
     pub(super) title: &'static str,
-    /// What an empty list says.
+    /// The text shown for an empty list.
     pub(super) none: &'static str,
 }
 
@@ -69,7 +69,7 @@ impl State {
         Words { name, title, none }
     }
 
-    /// The state that an address names.
+    /// Parses a state name from a URL.
     pub(super) fn named(name: &str, head: &QueueHead) -> Option<State> {
         match name {
             "waiting" if !State::Waiting.applies_to(head) => Some(State::Stored),
@@ -93,9 +93,9 @@ impl State {
 pub(super) struct Count {
     pub(super) state: State,
     messages: u64,
-    /// There may be more.
+    /// Whether the count is only a lower bound.
     is_partial: bool,
-    /// The queue does not keep these messages.
+    /// Whether the queue is configured not to keep these messages.
     is_off: bool,
 }
 
@@ -112,8 +112,8 @@ impl Count {
     }
 }
 
-/// The counts of all states. In flight and retrying are sums over the groups. Waiting is the count
-/// of the group with the most.
+/// The counts of all states. In-flight and retrying counts are summed over the groups. The waiting
+/// count is the largest of any group.
 pub(super) struct Counts(pub(super) Vec<Count>);
 
 impl Counts {

@@ -14,12 +14,12 @@ use super::time::{Dated, Time};
 use super::visit::Visit;
 
 pub(super) struct StatusView {
-    /// The worst first.
+    /// The problems, most severe first.
     pub(super) troubles: Vec<TroubleRow>,
     pub(super) total: u64,
-    /// How many queues there are, and how many are well.
+    /// How many queues there are, and how many are healthy.
     pub(super) summary: String,
-    /// Disk, cluster, certificate and last backup.
+    /// Facts about the broker: disk, memory, cluster, certificate and last backup.
     pub(super) machine: Vec<Dated>,
 }
 
@@ -32,9 +32,9 @@ pub(super) struct TroubleRow {
     pub(super) title: Vec<wire::Phrase>,
     pub(super) cause: Vec<wire::Phrase>,
     pub(super) since: Time,
-    /// That of the first remedy.
+    /// The command of the first remedy.
     pub(super) command: String,
-    /// The first remedy that the visitor may apply, unless it is destructive.
+    /// The first non-destructive remedy that the visitor may apply.
     pub(super) main: Option<Action>,
     pub(super) others: Vec<Action>,
 }
@@ -104,13 +104,13 @@ impl StatusView {
         self.rest() == 0 && self.troubles.iter().all(|trouble| trouble.queues.is_empty())
     }
 
-    /// How many troubles are not shown.
+    /// Returns the number of problems that are not shown.
     pub(super) fn rest(&self) -> u64 {
         self.total.saturating_sub(self.troubles.len() as u64)
     }
 }
 
-/// The title of a trouble without its punctuation, and the cause as sentences of their own.
+/// Splits a problem's text into a title without final punctuation, and a capitalised cause.
 fn split(mut title: Vec<wire::Phrase>) -> (Vec<wire::Phrase>, Vec<wire::Phrase>) {
     let end = title.iter().position(|phrase| phrase.style == "title-end").unwrap_or(title.len());
     let mut cause: Vec<_> = title.drain(end..).skip(1).collect();
@@ -150,7 +150,8 @@ fn machine(status: &wire::StatusResponse) -> Vec<Dated> {
     facts.into_iter().flatten().collect()
 }
 
-/// `None`: the visitor may not do it, or only the command line can.
+/// Converts a remedy to a button or link. Returns `None` if the visitor lacks the permission, or if
+/// only the command line supports it.
 fn action(
     trouble: &wire::Trouble,
     remedy: &wire::Remedy,

@@ -15,12 +15,12 @@ use super::frame::{ErrorPage, Frame, Section, page};
 use super::pager::{self, Pager};
 use super::visit::Visit;
 
-/// Which page.
+/// The query parameters of the streams page.
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub(super) struct Shown {
-    /// From 1.
+    /// The page number, starting at 1.
     page: String,
 }
 
@@ -93,7 +93,7 @@ fn row(stream: wire::QueueInfo, trend: String) -> Row {
     }
 }
 
-/// The limits of retention that are set.
+/// Describes the retention limits that are set.
 fn kept(options: &wire::QueueOptions) -> String {
     let set = |value: Option<u64>| value.filter(|value| *value > 0);
     let limits = [

@@ -7,14 +7,14 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use askama::filters::HtmlSafe;
 use qwerq_broker::timestamp;
 
-/// Milliseconds since 1970.
+/// Returns the current Unix time in milliseconds.
 pub(super) fn now_ms() -> u64 {
     SystemTime::now()
         .duration_since(UNIX_EPOCH)
         .map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }
 
-/// It prints a `<time>` element, or nothing for 0, which means that there is no time.
+/// A time that renders as a `<time>` element. The value 0 means unknown, and renders as nothing.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Time {
     ms: u64,
@@ -23,18 +23,18 @@ pub(super) struct Time {
 }
 
 impl Time {
-    /// With its date, to the second.
+    /// Returns a time that is shown with its date, to the second.
     pub(super) fn at(ms: u64) -> Time {
         Time { ms, is_short: false, omits_date: false }
     }
 
-    /// To the minute. The browser adds the date if it is not today's.
+    /// Returns a time that is shown to the minute. The browser adds the date unless it is today.
     pub(super) fn short(ms: u64) -> Time {
         Time { ms, is_short: true, omits_date: false }
     }
 
-    /// Returns the labels of a chart's axis. A label has a date only if its day differs from that
-    /// of the label before it, or for the first label from today. A short axis shows seconds.
+    /// Returns the labels of a chart's axis. A label has a date only if its day differs from the
+    /// previous label's, or from today for the first label. A short axis shows seconds.
     pub(super) fn axis(ticks: [u64; 3]) -> [Time; 3] {
         const MINUTE_MS: u64 = 60_000;
         const DAY_MS: u64 = 24 * 60 * MINUTE_MS;
@@ -48,7 +48,7 @@ impl Time {
         })
     }
 
-    /// From RFC 3339. Other text is no time.
+    /// Parses an RFC 3339 timestamp. Invalid text yields an unknown time.
     pub(super) fn parse(text: &str) -> Time {
         Time::at(timestamp::parse_ms(text).unwrap_or(0))
     }
@@ -80,10 +80,10 @@ impl fmt::Display for Time {
     }
 }
 
-/// It prints only digits and fixed text.
+/// The output contains only digits and fixed text.
 impl HtmlSafe for Time {}
 
-/// Words with a time among them, or without one.
+/// Text with an optional time in the middle.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Dated {
     pub(super) before: String,

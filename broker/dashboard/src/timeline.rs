@@ -10,12 +10,12 @@ use super::message::{MessageView, PageContracts};
 use super::time::Time;
 use super::visit::Visit;
 
-/// What timeline.html prints.
+/// The view model of `timeline.html`.
 pub(super) struct Timeline {
     pub(super) group: String,
-    /// Its failed attempts, and then where it stands.
+    /// The failed attempts, followed by the current state.
     pub(super) events: Vec<EventView>,
-    /// The last of them.
+    /// The last event.
     pub(super) last: EventView,
     pub(super) result: Option<String>,
     /// The time from the last delivery to the end, once the message has finished.
@@ -23,7 +23,7 @@ pub(super) struct Timeline {
 }
 
 pub(super) struct EventView {
-    /// Unknown: it holds now.
+    /// Unknown for the current state.
     pub(super) time: Time,
     pub(super) text: String,
     pub(super) is_failure: bool,
@@ -35,7 +35,7 @@ impl From<Event> for EventView {
     }
 }
 
-/// A message of `queue` with its timeline. `contracts` are those of that queue.
+/// Builds the views of a message and its timeline. `contracts` must belong to `queue`.
 pub(super) async fn view(
     visit: &mut Visit,
     contracts: &mut PageContracts,

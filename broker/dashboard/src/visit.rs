@@ -18,7 +18,7 @@ use qwerq_web::server::Peer;
 use super::frame::{ErrorPage, Frame, Look, Section};
 use super::message::Readable;
 
-/// One request.
+/// The context of one page request.
 pub(super) struct Visit {
     session: LocalSession,
     look: Look,
@@ -41,7 +41,7 @@ impl FromRequestParts<HttpState> for Visit {
 }
 
 impl Visit {
-    /// Makes a request. A refusal becomes an error page.
+    /// Sends a request to the broker. An error becomes an error page.
     pub(super) async fn ask<O: Operation>(
         &mut self,
         operation: O,
@@ -50,7 +50,7 @@ impl Visit {
         self.session.ask(operation, request).await.map_err(|error| self.refused(error))
     }
 
-    /// The same, where a refusal is something to show on the page.
+    /// Like [`Visit::ask`], but returns the error so that the page can show it.
     pub(super) async fn try_ask<O: Operation>(
         &mut self,
         operation: O,
@@ -59,15 +59,15 @@ impl Visit {
         self.session.ask(operation, request).await
     }
 
-    /// Refuses a page that offers what its visitor may not do.
+    /// Fails unless the visitor has the permission that the page's actions need.
     pub(super) fn demand(&self, right: Right, queue: &str) -> Result<(), ErrorPage> {
         self.broker()
             .demand(self.caller(), "dashboard.page", right, queue)
             .map_err(|error| self.refused(error))
     }
 
-    /// Refuses a page on a node that does not lead. Pages that send no request to the broker need
-    /// this check.
+    /// Fails if this node is not the leader. Pages that send no request to the broker need this
+    /// check.
     pub(super) fn leads(&self) -> Result<(), ErrorPage> {
         match self.broker().cluster_status() {
             Some(status) if status.role != Role::Leader => Err(self.refused(status.not_leader())),
@@ -79,7 +79,7 @@ impl Visit {
         ErrorPage { look: self.look, error: Box::new(error) }
     }
 
-    /// At most `limit` streams behind the name `after`.
+    /// Returns up to `limit` streams whose names sort after `after`.
     pub(super) async fn streams(
         &mut self,
         after: &str,
@@ -96,17 +96,18 @@ impl Visit {
         Ok(listed.queues)
     }
 
-    /// One queue.
+    /// Fetches one queue.
     pub(super) async fn queue(&mut self, name: &str) -> Result<wire::QueueInfo, ErrorPage> {
         self.ask(op::QueueInfo, &wire::QueueName { name: name.to_owned() }).await
     }
 
-    /// What the API's handlers look at besides the session.
+    /// Returns the state shared with the API's handlers.
     pub(super) fn state(&self) -> &HttpState {
         &self.state
     }
 
-    /// A version of the contract of `queue`. 0 is the active one. `None`: there is no such version.
+    /// Returns a version of the contract of `queue`, or `None` if it does not exist. Version 0 is
+    /// the active one.
     pub(super) async fn contract(&mut self, queue: &str, version: u32) -> Option<Readable> {
         let contract = self
             .session
@@ -122,7 +123,7 @@ impl Visit {
         })
     }
 
-    /// The type of the results in a version of the contract of `queue`.
+    /// Returns the result type of a version of the contract of `queue`.
     pub(super) async fn result_type(
         &mut self,
         queue: &str,
@@ -137,7 +138,7 @@ impl Visit {
             .clone()
     }
 
-    /// Who visits.
+    /// Returns the authenticated visitor.
     pub(super) fn caller(&self) -> &Caller {
         self.session.caller()
     }
