@@ -1,9 +1,8 @@
-//! QWER-Q, the one binary: the broker, and everything that an operator or a shell script does with
-//! one.
+//! The `qwer-q` command line: the broker, and all tools for operators and shell scripts.
 //!
-//! - `commands/` has a file per command: `queue create` is `commands/queue/create.rs`, `publish` is
-//!   `commands/publish/mod.rs`.
-//! - `cli/support` (the crate `qwerq-cli-support`) has what the commands share: input, output,
+//! - `commands/` has a file per command: `queue create` is `commands/queue/create.rs`, and
+//!   `publish` is `commands/publish/mod.rs`.
+//! - `cli/support` (the crate `qwerq-cli-support`) has the code that commands share: input, output,
 //!   connections and failures.
 //! - `cli/bench`, `cli/demo` and `cli/outbox` are the crates of those three commands.
 //!

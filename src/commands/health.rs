@@ -41,7 +41,7 @@ pub(crate) struct HealthArgs {
     live: bool,
 }
 
-/// Succeeds when the broker says that it is ready, or with `--live` when it answers.
+/// Succeeds if the broker reports ready or, with `--live`, if it responds.
 pub(crate) fn run(args: HealthArgs) -> Result<(), Failure> {
     let addresses = match args.address.filter(|address| !address.is_empty()) {
         Some(address) => vec![address],
@@ -76,12 +76,12 @@ fn ask(address: &str, live: bool) -> Result<(), Failure> {
     }
 }
 
-/// The address as a browser has it.
+/// Formats the address as a URL.
 fn shown(address: &str) -> String {
     if address.starts_with(TLS_SCHEME) { address.to_owned() } else { format!("http://{address}") }
 }
 
-/// A value parser for `--address`, which may be written as a browser has it.
+/// A value parser for `--address`, which may be written as a URL.
 fn given(text: &str) -> Result<String, String> {
     let (scheme, rest) = match text.strip_prefix(TLS_SCHEME) {
         Some(rest) => (TLS_SCHEME, rest),
@@ -100,8 +100,8 @@ fn given(text: &str) -> Result<String, String> {
     }
 }
 
-/// Where HTTP answers: at the address that the broker itself listens on, else at the hosts of
-/// `brokers`, else on this machine.
+/// Returns the default HTTP addresses: the broker's own bind address, else the hosts of `brokers`,
+/// else localhost.
 fn usual(bind: Option<IpAddr>, port: u16, brokers: &str) -> Result<Vec<String>, String> {
     let host = match bind {
         Some(IpAddr::V4(Ipv4Addr::UNSPECIFIED)) => IpAddr::V4(Ipv4Addr::LOCALHOST),

@@ -7,7 +7,7 @@ use clap::CommandFactory;
 
 use super::Arguments;
 
-/// Each command stands under one heading.
+/// The headings and their commands. Each command appears exactly once.
 pub(super) const GROUPS: [(&str, &[&str]); 3] = [
     (
         "Every day",
@@ -39,7 +39,7 @@ pub(super) const GROUPS: [(&str, &[&str]); 3] = [
     ),
 ];
 
-/// The whole command line, with that page.
+/// Returns the command-line definition, with the grouped help page.
 pub(crate) fn command_line() -> clap::Command {
     let root = Arguments::command();
     let header = *root.get_styles().get_header();

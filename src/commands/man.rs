@@ -1,4 +1,4 @@
-//! `qwer-q man`: the help of a command as a page for man(1), made from the command line itself.
+//! `qwer-q man`: generates man(1) pages from the clap definitions.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -67,7 +67,7 @@ fn page(command: &Command) -> Result<Vec<u8>, Failure> {
     Ok(page)
 }
 
-/// Writes the pages of a command and of all below it; how many.
+/// Writes the pages of a command and all its subcommands, and returns their number.
 fn write_pages(command: &Command, folder: &Path) -> Result<usize, Failure> {
     let file = folder.join(format!("{}.1", file_stem(command)));
     let write = |page: Vec<u8>| fs::create_dir_all(folder).and_then(|()| fs::write(&file, page));
@@ -79,7 +79,7 @@ fn write_pages(command: &Command, folder: &Path) -> Result<usize, Failure> {
         .try_fold(1, |count, child| Ok(count + write_pages(child, folder)?))
 }
 
-/// `qwer-q-queue-create`.
+/// Returns the page's file name without its extension, such as `qwer-q-queue-create`.
 fn file_stem(command: &Command) -> &str {
     command.get_display_name().unwrap_or_else(|| command.get_name())
 }

@@ -1,4 +1,4 @@
-//! `qwer-q peek`: stored messages to stdout, one JSON object a line, without leasing them.
+//! `qwer-q peek`: prints stored messages as JSON lines, without leasing them.
 
 use clap::Args;
 use qwerq_proto::wire;
@@ -13,7 +13,7 @@ use crate::output::Output;
 use crate::output::message_json::MessageLines;
 use crate::output::search::SearchReport;
 
-/// Messages of one request.
+/// Messages per request.
 const PAGE: u64 = 256;
 
 /// Text that `--help` prints after the flags.
@@ -86,8 +86,7 @@ async fn search(args: PeekArgs, expression: String) -> Result<(), Failure> {
         }
         report.print(&mut output, &lines)?;
         left = left.saturating_sub(lines.len() as u64);
-        // Publishers may be faster than the search, so it ends where the queue ended at its first
-        // step.
+        // Publishers may outpace the search, so stop where the queue ended at the first step.
         next = step
             .next_seq
             .filter(|next| *next < *end.get_or_insert(next.saturating_add(step.searched.left)));

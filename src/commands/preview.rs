@@ -12,7 +12,7 @@ use super::control;
 use crate::failure::Failure;
 use crate::output::say;
 
-/// The change of one group. With `create_at` it is new.
+/// Builds a preview request for one group. With `create_at`, the group is new.
 pub(super) fn of_group(
     queue: &str,
     group: &str,
@@ -28,14 +28,14 @@ fn sentences(effect: &wire::ChangeEffect) -> Vec<String> {
     [change_effect::of_filters(effect), change_effect::of_limits(effect)].concat()
 }
 
-/// The counts of a change that follows. There are none if the broker is too old, or if it will
-/// refuse the change.
+/// Describes the messages that a change would remove. Returns nothing if the broker is too old, or
+/// would refuse the change.
 pub(super) async fn counts(client: &Client, change: wire::ChangePreview) -> Vec<String> {
     client.preview_change(change).await.map(|effect| sentences(&effect)).unwrap_or_default()
 }
 
-/// The records that a change of options erases, in sentences. There are none if the broker will
-/// refuse the change.
+/// Describes the records that a change of options would erase. Returns nothing if the queue cannot
+/// be read.
 pub(super) async fn erased_records(client: &Client, change: &wire::ChangePreview) -> Vec<String> {
     let Some(changes) =
         change.options.as_ref().filter(|changes| change_effect::may_erase_records(changes))
@@ -49,7 +49,7 @@ pub(super) async fn erased_records(client: &Client, change: &wire::ChangePreview
         .unwrap_or_default()
 }
 
-/// `--dry-run`. `subject` is what would be updated.
+/// Implements `--dry-run`. `subject` names the queue or group to update.
 pub(super) async fn dry_run(
     client: &Client,
     subject: &str,

@@ -1,4 +1,4 @@
-//! `qwer-q restore`: checks a backup, or makes a data directory of it. It needs no broker.
+//! `qwer-q restore`: verifies a backup, or restores it into a data directory. It needs no broker.
 
 use std::fs::{self, File};
 use std::io::{self, IsTerminal, Read};
@@ -122,11 +122,12 @@ pub(crate) fn run(args: RestoreArgs) -> Result<(), Failure> {
     output.flush()
 }
 
-/// Makes dead letters of the damaged messages. A node sends no damaged message to other nodes, so
-/// no cluster could begin with them.
+/// Dead-letters the damaged messages. A node does not replicate damaged messages, so they would
+/// keep a cluster from bootstrapping.
 fn dead_letter_damaged(data_dir: &Path) {
     match doctor::repair(data_dir, doctor::LostDelays::default()) {
-        // The backup has the same data. If the folder stays, it only takes disk space.
+        // Remove the set-aside files, because the backup has the same data. A failure only wastes
+        // disk space.
         Ok(report) => drop(report.set_aside.map(fs::remove_dir_all)),
         Err(error) => output::note(format!(
             "warning: the damaged messages are not dead letters yet: {error}. Run `qwer-q doctor \
@@ -135,7 +136,7 @@ fn dead_letter_damaged(data_dir: &Path) {
     }
 }
 
-/// The input, and what errors call it.
+/// Opens the input, and returns its name for error messages and a reader.
 fn open(path: &Path) -> Result<(String, Box<dyn Read>), Failure> {
     if path == Path::new("-") {
         if io::stdin().is_terminal() {
@@ -173,7 +174,7 @@ fn check(from: &Path) -> Result<Contents, Failure> {
 }
 
 fn restore(args: &RestoreArgs) -> Result<Contents, Failure> {
-    // The mark comes first, so that no broker starts empty after any failure.
+    // Mark the directory first, so that no broker starts empty in it after a failed restore.
     let restore = Restore::begin(&args.data_dir).map_err(|error| failure(error, ""))?;
     // Only a file can be read twice.
     let is_file = args.from != Path::new("-") && args.from.is_file();
@@ -194,8 +195,8 @@ fn restore(args: &RestoreArgs) -> Result<Contents, Failure> {
     })
 }
 
-/// Tells a person what comes. A script finds the size in the summary or in the error, and may take
-/// text on stderr for a failure.
+/// Prints a note on a terminal only. Scripts find the size in the summary or the error, and may
+/// treat output on stderr as a failure.
 fn announce(text: impl AsRef<str>) {
     if io::stderr().is_terminal() {
         output::note(text);
@@ -214,7 +215,7 @@ fn read(
     work(backup, &|messages| bar.set_position(messages)).map_err(|error| failure(error, &name))
 }
 
-/// `name` is what errors call the input.
+/// Converts a restore error. `name` identifies the input in the message.
 fn failure(error: RestoreError, name: &str) -> Failure {
     match error {
         RestoreError::File(

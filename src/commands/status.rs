@@ -29,10 +29,10 @@ Examples:
   qwer-q status --check
   qwer-q status --json | jq -r '.troubles[].text'";
 
-/// How often `--watch` asks.
+/// The refresh interval of `--watch`.
 const PERIOD: Duration = Duration::from_secs(2);
 
-/// How long the broker may take to answer. A check that hangs tells its monitor nothing.
+/// How long to wait for the broker's reply, so that a monitoring check cannot hang.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Moves the cursor to the top of a terminal, and clears it.
@@ -83,7 +83,8 @@ pub(crate) fn run(args: StatusArgs) -> Result<(), Failure> {
     })
 }
 
-/// Prints the status again and again. After the first answer it outlasts a broker that is away.
+/// Prints the status periodically. After the first reply, it keeps running even if the broker is
+/// unreachable.
 async fn watch(args: &StatusArgs) -> Result<(), Failure> {
     let mut client = None;
     let mut answer = Ok(ask(args, &mut client).await?);
@@ -102,8 +103,8 @@ async fn watch(args: &StatusArgs) -> Result<(), Failure> {
     }
 }
 
-/// Asks on the connection that is `kept`, or on a new one. It keeps only a connection that has
-/// answered.
+/// Fetches the status on the `kept` connection, or on a new one. The connection is kept only if the
+/// request succeeds.
 async fn ask(args: &StatusArgs, kept: &mut Option<Client>) -> Result<StatusResponse, Failure> {
     let queue = args.queue.0.as_deref();
     let asked = async {
@@ -249,7 +250,8 @@ fn broker_line(status: &StatusResponse) -> String {
     )
 }
 
-/// Which releases can open the data, as the end of a line. A broker before 0.1.1 does not say it.
+/// Formats which releases can open the data, as a suffix for a line. It is empty for a broker
+/// before 0.1.1, which does not report its format.
 pub(super) fn format_clause(format: u32, oldest_release: &str) -> String {
     if format == 0 {
         String::new()

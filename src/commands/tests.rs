@@ -1,4 +1,4 @@
-//! The command line holds together, and the pages in docs/ say what it says.
+//! Tests that the command-line definition is consistent, and that the pages in docs/ match it.
 
 use super::*;
 use clap::CommandFactory;
@@ -75,8 +75,8 @@ fn the_reference_says_what_the_help_says() {
     );
 }
 
-/// The arguments of every `qwer-q` in shell text, as far as quotes, pipes, redirections and
-/// comments go.
+/// Extracts the arguments of each `qwer-q` command from shell text. It understands quotes, pipes,
+/// redirections and comments.
 fn commands(text: &str) -> Vec<Vec<String>> {
     let mut commands = Vec::new();
     for line in text.replace(" 2>&1", "").lines() {
@@ -107,7 +107,7 @@ fn commands(text: &str) -> Vec<Vec<String>> {
     commands
 }
 
-/// Begins a word unless one is begun.
+/// Starts a new word, unless one is in progress.
 fn begin(words: &mut Vec<String>, inside: bool) -> bool {
     if !inside {
         words.push(String::new());
@@ -115,8 +115,8 @@ fn begin(words: &mut Vec<String>, inside: bool) -> bool {
     true
 }
 
-/// The text of what a page shows as typed: its fenced blocks of these languages, with lines that go
-/// on joined, and with the ways in which the binary is run before it is installed.
+/// Returns the shell text of a page's fenced blocks. Continuation lines are joined, and `cargo run
+/// --` is replaced by `qwer-q`.
 fn typed(page: &str) -> String {
     let mut text = String::new();
     let mut lines = page.lines();
@@ -131,13 +131,13 @@ fn typed(page: &str) -> String {
     text.replace("\\\n", " ").replace("cargo run -- ", "qwer-q ")
 }
 
-/// Every page for users.
+/// Returns the paths of all user-facing pages.
 fn pages() -> Vec<std::path::PathBuf> {
     fn add(folder: &std::path::Path, pages: &mut Vec<std::path::PathBuf>) {
         for entry in std::fs::read_dir(folder).expect("the folder is there") {
             let path = entry.expect("the folder can be listed").path();
             let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-            // Those are made by others, from the command line, or record decisions of the past.
+            // Skip third-party pages, the generated reference, and the decision records.
             let is_left_out = matches!(&*name, "node_modules" | "commands.md" | "adr");
             match path.is_dir() {
                 _ if is_left_out => {}
@@ -173,7 +173,7 @@ fn every_command_of_the_pages_and_of_the_help_parses() {
     help(&Arguments::command(), &mut texts);
     let mut parsed = 0;
     for (place, text) in texts {
-        // A name alone is that of the package or the container.
+        // Without arguments, `qwer-q` is the name of the package or the container.
         for command in commands(&text).into_iter().filter(|command| command.len() > 1) {
             if let Err(error) = Arguments::try_parse_from(&command) {
                 panic!("{place}: {command:?}: {error}");

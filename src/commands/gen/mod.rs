@@ -1,4 +1,4 @@
-//! `qwer-q gen`: contracts in, typed clients out.
+//! `qwer-q gen`: generates typed clients from contracts.
 //!
 //! `qwerq-codegen` is the compiler; this module supplies its input. `plan` reads flags or
 //! qwerq.toml, `contracts` loads contracts from a broker, directory or lock file, and `emission`
@@ -182,7 +182,7 @@ pub(crate) struct ForceArgs {
 }
 
 impl ForceArgs {
-    /// Refuses a name that is none of the queues with a contract.
+    /// Fails if `--force` names a queue for which the file declares no contract.
     pub(crate) fn check<'a>(
         &self,
         with_contract: impl Iterator<Item = &'a String>,

@@ -8,8 +8,8 @@ use qwerq_codegen::output::Output;
 
 use super::go_module::GoModule;
 
-/// A warning for each pair of Go outputs that have a file or a type in common. Outputs of different
-/// modules are in different programs.
+/// Returns a warning for each pair of Go outputs that share a file or a type. Outputs in different
+/// modules are assumed to be in different programs.
 pub(super) fn clashes(outputs: &[(PathBuf, Output)]) -> Diagnostics {
     let go: Vec<_> =
         outputs.iter().filter(|(_, output)| !output.registered.files.is_empty()).collect();

@@ -19,7 +19,7 @@ use crate::failure::Failure;
 use crate::input::text;
 use crate::output;
 
-/// One run.
+/// The inputs and outputs of one run.
 #[derive(Debug)]
 pub(super) struct Plan {
     pub(super) targets: Vec<Target>,
@@ -36,7 +36,7 @@ pub(super) struct Plan {
     declared: BTreeSet<String>,
     /// The folder of qwerq.lock.
     pub(super) folder: PathBuf,
-    /// Whether the lock belongs to what is written and compared.
+    /// Whether the run writes and compares qwerq.lock.
     pub(super) keeps_lock: bool,
 }
 
@@ -149,7 +149,7 @@ impl Plan {
         matches!(self.source, Source::Folder { .. })
     }
 
-    /// Whether the contracts are those that a broker has now.
+    /// Whether the contracts are downloaded from a broker.
     pub(super) fn asks_broker(&self) -> bool {
         matches!(self.source, Source::Broker)
     }
@@ -161,7 +161,7 @@ impl Plan {
             || target.queues.iter().any(|pattern| pattern != "*" && matches(pattern, queue))
     }
 
-    /// The contracts and groups that the run works on.
+    /// Loads the contracts and groups for the run.
     pub(super) fn contracts(&self, broker: &BrokerArgs) -> Result<Input, Failure> {
         let mut input = self.of_source(broker)?;
         for (queue, groups) in self.groups.iter().flatten() {
@@ -216,7 +216,7 @@ impl Plan {
             true => Download::Skipped,
             false => foreign.download(input, &earlier.lock, broker),
         };
-        // If the broker has answered, deleting the lock must give a fresh one.
+        // Skip recovery if the download succeeded, so that deleting the lock produces a fresh one.
         if download != Download::Done && !self.is_frozen {
             earlier.adopt_incoming(|queue| foreign.contains(queue));
             earlier.complete(self.generated_queues().filter(|queue| foreign.contains(queue)));
@@ -258,7 +258,8 @@ impl Plan {
         })
     }
 
-    /// The files besides qwerq.toml that the contracts are made from; `None`: they are a broker's.
+    /// Returns the source files of the contracts, other than qwerq.toml, or `None` if they do not
+    /// come from files.
     pub(super) fn proto_files(&self) -> Option<Vec<PathBuf>> {
         let Source::Folder { dir, includes, queues, .. } = &self.source else { return None };
         let mut files = qwerq_codegen::folder::watched(dir, includes, queues);
@@ -305,7 +306,7 @@ impl Plan {
         self.used.iter().any(|pattern| self.fetches(pattern, &Lock::default()))
     }
 
-    /// The lock, which must be there.
+    /// Reads the lock. Fails if it does not exist.
     pub(super) fn lock(&self) -> Result<Lock, Failure> {
         let lock = Lock::read(&self.folder).map_err(|error| lock_failure(&error))?;
         lock.ok_or_else(|| {
@@ -327,7 +328,8 @@ fn used_queues(config: &Config, targets: &[Target]) -> Vec<String> {
     targets.iter().flat_map(|target| &target.queues).chain(declared).cloned().collect()
 }
 
-/// The folder itself, whatever a path calls it: outputs remove files that are not theirs.
+/// Returns the canonical form of a path that may not exist yet. Two paths to one folder must
+/// compare equal, because each output removes generated files that are not its own.
 pub(super) fn place(path: &Path) -> PathBuf {
     let absolute = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     absolute.components().fold(PathBuf::new(), |mut place, part| {
@@ -339,7 +341,7 @@ pub(super) fn place(path: &Path) -> PathBuf {
     })
 }
 
-/// qwerq.toml, which must be there.
+/// Reads qwerq.toml. Fails if it does not exist.
 pub(super) fn config(path: &Path) -> Result<Config, Failure> {
     read(path)?.ok_or_else(|| no_config(path))
 }

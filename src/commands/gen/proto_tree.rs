@@ -9,8 +9,8 @@ use qwerq_contracts::{bundled, proto_text};
 use crate::failure::Failure;
 use crate::output::Output;
 
-/// Writes every file of every contract once. Two contracts with different texts of one file have no
-/// common tree.
+/// Writes each file of the contracts once. Fails if two contracts have different texts for the same
+/// path.
 pub(super) fn write(contracts: &[ContractSource], folder: &Path) -> Result<(), Failure> {
     let mut output = Output::stdout();
     for (name, (_, text)) in files(contracts)? {
@@ -30,7 +30,7 @@ pub(super) fn write(contracts: &[ContractSource], folder: &Path) -> Result<(), F
     output.flush()
 }
 
-/// By path: the queue that it was first seen with, and the text.
+/// Returns the files by path, each with the first queue that uses it and its text.
 fn files(contracts: &[ContractSource]) -> Result<BTreeMap<String, (&str, String)>, Failure> {
     let mut tree: BTreeMap<String, (&str, String)> = BTreeMap::new();
     for contract in contracts {

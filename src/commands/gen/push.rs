@@ -58,7 +58,7 @@ pub(super) fn run(args: &PushArgs) -> Result<(), Failure> {
     let registered = broker::block_on(push(args, candidates, &files, &jobs))?;
     if args.record {
         for contract in &mut contracts.contracts {
-            // A number promises that the broker lists this very fingerprint.
+            // Record a version number only if the broker has exactly this fingerprint.
             let number = registered.iter().find(|Schema { version, .. }| {
                 version.queue == contract.queue && version.fingerprint == contract.fingerprint[..]
             });
@@ -70,7 +70,7 @@ pub(super) fn run(args: &PushArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Checks all, then registers all.
+/// Checks all contracts with a dry run, and then registers them.
 async fn push(
     args: &PushArgs,
     candidates: Vec<wire::SchemaRegister>,
@@ -129,8 +129,8 @@ async fn push(
     Ok(registered)
 }
 
-/// A first contract would create its queue with the broker's default mode, and a mode never
-/// changes. So this creates the streams first.
+/// Creates the declared streams. Otherwise registering the first contract would create the queue
+/// with the broker's default mode.
 async fn create_streams(
     client: &qwerq::Client,
     checked: &[Schema],

@@ -26,7 +26,7 @@ pub(crate) struct Repository {
     pub(crate) folders: Vec<PathBuf>,
 }
 
-/// The files of a repository. Its contracts are not compiled yet.
+/// Reads a repository's configuration files, without compiling its contracts.
 pub(crate) fn read(path: &Path) -> Result<Repository, Diagnostics> {
     let read = |path: &Path| Config::of(path, text::file(path));
     let mut repository = Repository::default();
@@ -68,7 +68,7 @@ impl Repository {
         Ok(())
     }
 
-    /// Finds the contracts. `wrong` converts compiler diagnostics into a failure.
+    /// Compiles the contracts. `wrong` converts compiler diagnostics into a failure.
     pub(crate) fn compile(
         &mut self,
         wrong: impl FnOnce(&Diagnostics) -> Failure,
@@ -99,8 +99,8 @@ impl Repository {
 /// A queue with the fingerprint and the predefined rules of its contract.
 pub(crate) type Identity = (String, Vec<u8>, Rules);
 
-/// The identity of each contract that `config` names in `dir`, in its
-/// order. It prints nothing.
+/// Returns the identity of each contract that `config` declares in `dir`, in order, without
+/// printing warnings.
 pub(crate) fn identities(dir: &Path, config: &Config) -> Result<Vec<Identity>, String> {
     let compiled = folder::read_queues(dir, &[], config).map_err(|found| found.to_string())?;
     let fingerprints =

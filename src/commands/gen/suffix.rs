@@ -1,7 +1,7 @@
-//! The suffix of TypeScript's imports, where neither a flag nor qwerq.toml names one.
+//! Chooses the suffix of TypeScript imports if neither a flag nor qwerq.toml sets one.
 //!
-//! Node needs `.js`, and most bundlers find `order.ts` by that name. Next.js does not, unless its
-//! project resolves modules as Node does.
+//! Node needs `.js`, and most bundlers resolve that to `order.ts`. Next.js does not, unless the
+//! project uses Node's module resolution.
 
 use std::path::Path;
 
@@ -49,7 +49,8 @@ fn uses_next(project: &Path) -> bool {
         || package.pointer("/devDependencies/next").is_some()
 }
 
-/// tsconfig.json may have comments, so it is no JSON.
+/// Returns whether tsconfig.json selects Node's module resolution. The file may have comments, so
+/// it cannot be parsed as JSON.
 fn resolves_as_node(project: &Path) -> bool {
     let config = text::file(&project.join("tsconfig.json")).unwrap_or_default().to_lowercase();
     let mut code = config.lines().filter_map(|line| line.split("//").next());

@@ -82,9 +82,9 @@ impl From<GoPackagesName> for GoPackages {
 pub(super) struct Target {
     pub(super) language: Language,
     pub(super) out: PathBuf,
-    /// Patterns of the queues that get a client; empty: all.
+    /// Patterns of the queues that get a client. If empty, all queues do.
     pub(super) queues: Vec<String>,
-    /// By queue the fields that its consumers read.
+    /// The fields that consumers read, by queue.
     pub(super) subset: BTreeMap<String, Vec<String>>,
     /// The compiler settings that do not depend on the contracts or on earlier runs.
     pub(super) settings: Settings,
@@ -184,7 +184,7 @@ impl Target {
         self.queues.is_empty() || self.queues.iter().any(|pattern| matches(pattern, queue))
     }
 
-    /// A queue that is asked for by its whole name and is not among these.
+    /// Returns a queue that the target names without a wildcard, but that is not in `queues`.
     pub(super) fn missing<'a>(&'a self, queues: &[&str]) -> Option<&'a str> {
         self.queues
             .iter()
@@ -228,8 +228,8 @@ fn language_name(lang: Lang) -> LanguageName {
     }
 }
 
-/// Refuses a place of the runtime that the language does not have, and additions to a runtime that
-/// is not there.
+/// Rejects `runtime` and `otel` settings that the language, or the chosen runtime, does not
+/// support.
 fn check_runtime(
     out: &Path,
     lang: LanguageName,
@@ -256,7 +256,8 @@ fn check_runtime(
     }
 }
 
-/// The import path of the output folder: the module's, and the way from its go.mod to the folder.
+/// Returns the import path of the output folder: the given one, or else the module path plus the
+/// folder's path within the module.
 fn go_module(given: Option<&String>, out: &Path, otherwise: &str) -> Result<String, Failure> {
     if let Some(module) = given {
         return Ok(module.clone());

@@ -1,7 +1,6 @@
-//! Warns of a program that publishes to an outbox and does not check the value rules of its
-//! contract.
+//! Warns about a program that publishes to an outbox without checking the contract's value rules.
 //!
-//! All generated code has an outbox, so only the program's sources tell whether it uses one. They
+//! All generated code has an outbox, so only the program's sources show whether it is used. They
 //! are read only if a contract has rules and the output lacks `validate`.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -19,13 +18,13 @@ use super::target::Target;
 /// Maximum number of files and directories to search, starting nearest to the project root.
 const ENTRIES_MAX: usize = 20_000;
 
-/// It reads so much of a file.
+/// Maximum bytes to read from each file.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// Folders with the code of others, or with what a compiler has written.
+/// Folders with third-party code or build output.
 const FOREIGN: [&str; 6] = ["node_modules", "site-packages", "vendor", "target", "build", "dist"];
 
-/// A warning for each queue with rules whose outbox the target's project uses.
+/// Returns a warning for each queue with rules whose outbox the target's project uses.
 pub(super) fn warnings(
     target: &Target,
     contracts: &[ContractSource],
@@ -57,8 +56,8 @@ pub(super) fn warnings(
     warnings
 }
 
-/// By the letters of a member: a file and a line that publish to its outbox. What cannot be read is
-/// left out.
+/// Returns a file and line that publish to each member's outbox, by normalized member name.
+/// Unreadable files are skipped.
 fn uses_in_project(target: &Target) -> BTreeMap<String, (PathBuf, usize)> {
     let (manifests, extensions): (&[&str], &[&str]) = match target.language {
         Language::Go(_) => (&["go.mod"], &["go"]),
@@ -104,8 +103,8 @@ fn uses_in_project(target: &Target) -> BTreeMap<String, (PathBuf, usize)> {
     used
 }
 
-/// The nearest folder above the output that has a manifest, or else the one that holds the output.
-/// An empty path is the working directory.
+/// Returns the nearest ancestor of the output that has a manifest, or else the output's parent. An
+/// empty path is the working directory.
 fn project(out: &Path, manifests: &[&str]) -> PathBuf {
     let above = || out.ancestors().skip(1);
     let found =
@@ -120,7 +119,8 @@ fn beginning(file: &Path) -> String {
     read.map(|_| String::from_utf8_lossy(&bytes).into_owned()).unwrap_or_default()
 }
 
-/// The members in `outbox.orders.publish` and `outbox().orders().row`, each with its line.
+/// Finds calls such as `outbox.orders.publish` and `outbox().orders().row`, and returns the member
+/// name and line of each.
 fn uses(source: &str) -> Vec<(String, usize)> {
     let source = source.to_ascii_lowercase();
     let mut line = 1;
@@ -136,7 +136,7 @@ fn uses(source: &str) -> Vec<(String, usize)> {
     source.match_indices("outbox").filter_map(used).collect()
 }
 
-/// The name after the next dot, and what follows it.
+/// Returns the identifier after the next dot, and the remaining text.
 fn next_name(text: &str) -> Option<(&str, &str)> {
     let text = text
         .trim_start_matches("()")

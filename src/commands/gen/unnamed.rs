@@ -1,5 +1,5 @@
-//! Generated code that no `[[output]]` of qwerq.toml names: `--check` does not compare it, and
-//! nobody would notice that it is stale.
+//! Finds generated code that no `[[output]]` of qwerq.toml names. `--check` does not compare such
+//! code, so it could go stale unnoticed.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -12,7 +12,7 @@ use qwerq_codegen::output::MANIFEST;
 use super::plan::{Plan, place};
 use crate::output;
 
-/// Warns of each folder of such code. What has a qwerq.toml of its own is none of this one's.
+/// Warns about each folder of such code. Folders with their own qwerq.toml are skipped.
 pub(super) fn warn(plan: &Plan) {
     let named: BTreeSet<PathBuf> = plan.targets.iter().map(|target| place(&target.out)).collect();
     let mut found = Vec::new();
@@ -28,7 +28,7 @@ pub(super) fn warn(plan: &Plan) {
 }
 
 fn find(dir: &Path, found: &mut Vec<PathBuf>) {
-    // A folder that cannot be listed has nothing that anybody could check.
+    // Skip folders that cannot be listed.
     for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
         let path = entry.path();
         let is_folder = entry.file_type().is_ok_and(|kind| kind.is_dir());

@@ -45,7 +45,7 @@ pub(super) struct VerifyArgs {
     broker: BrokerArgs,
 }
 
-/// How a queue's contract at the broker stands to the lock's.
+/// How a queue's contract on the broker compares with the one in the lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Standing {
     Same,
@@ -69,8 +69,8 @@ struct Checked {
     standing: Standing,
     what: String,
     findings: Vec<SchemaFinding>,
-    /// The version of the lock's contract as the broker numbers it, and the active one; none where
-    /// there is no such.
+    /// The broker's version numbers for the locked contract and for the active one, where they
+    /// exist.
     locked: Option<u32>,
     active: Option<u32>,
 }
@@ -252,7 +252,8 @@ fn is_strict(options: &QueueOptions) -> bool {
     matches!(options.schema_mode().parse(), Ok(SchemaMode::Strict))
 }
 
-/// The broker has no contract of the queue. A lock that never saw a version number is only early.
+/// Checks a locked contract whose queue has none on the broker. If the lock has no version number,
+/// the contract is simply not registered yet.
 async fn missing(client: &Client, contract: &ContractSource) -> Result<Checked, Failure> {
     Ok(match contract.version {
         0 if is_strict(&options(client, &contract.queue, None).await?) => {
@@ -314,7 +315,8 @@ async fn check(
     let ours = candidate(queue, known, &locked.descriptor_set, &locked.message_type, answer)?;
     let findings = match subset.filter(|_| known > 0) {
         Some(fields) => breaks_of_subset(ours, &theirs, fields, rule),
-        // A content that the broker has never seen is the newer one: what it adds was not removed.
+        // A contract that the broker has never seen is the newer one, so its extra fields are
+        // additions, not removals.
         None if number.is_none() => findings(theirs, &ours, rule),
         None => findings(ours, &theirs, rule).map(|mut findings| {
             if known > active.version {
@@ -389,8 +391,8 @@ fn breaks_of_subset(
     Ok(breaks)
 }
 
-/// The queue's level in both directions; a queue that allows everything is checked as by default,
-/// since code breaks all the same.
+/// Returns the queue's compatibility level, in both directions. The level `none` is replaced by the
+/// default, because the code would break regardless of the rule.
 fn rule(of_queue: Option<&str>) -> Compatibility {
     let level = of_queue.and_then(|text| text.parse::<Compatibility>().ok()).map(|rule| rule.level);
     let level = level.filter(|level| *level != Level::None).unwrap_or(Level::WireJson);

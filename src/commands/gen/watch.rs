@@ -15,14 +15,14 @@ use crate::broker;
 use crate::failure::Failure;
 use crate::output;
 
-/// Between two looks.
+/// The polling interval.
 const PAUSE: Duration = Duration::from_millis(500);
 
 /// The inputs of the last run.
 #[derive(Debug, PartialEq, Eq)]
 struct Seen {
     files: FileStamps,
-    /// Queue, version, router, and whether the broker could be asked.
+    /// Each contract's queue, version and router, or the error if the broker could not be reached.
     contracts: Result<Vec<(String, u32, String)>, String>,
 }
 
@@ -57,7 +57,7 @@ impl FileStamps {
 }
 
 pub(super) fn run(args: &RunArgs) -> Result<(), Failure> {
-    // Without a qwerq.toml there is nothing to watch; a wrong one can be corrected.
+    // Fail if qwerq.toml is missing. An invalid one can still be corrected while watching.
     if !args.config.config.exists() {
         plan::config(&args.config.config)?;
     }
@@ -86,7 +86,7 @@ async fn look(args: &RunArgs, client: &mut Option<Client>) -> Seen {
     Seen { files, contracts }
 }
 
-/// The broker's active contracts; a connection that fails is made anew at the next look.
+/// Lists the broker's active contracts. After a failure, the next poll reconnects.
 async fn ask(
     args: &RunArgs,
     client: &mut Option<Client>,

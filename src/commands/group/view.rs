@@ -11,7 +11,7 @@ use crate::input::queue_option;
 use crate::output::Output;
 use crate::output::table::{Table, Way};
 
-/// A group's numbers, and the options and pauses that hold for it.
+/// A group's counts, and the options and pauses that apply to it.
 pub(crate) struct Group {
     info: GroupInfo,
     in_force: InForce,

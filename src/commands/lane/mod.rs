@@ -1,7 +1,7 @@
 //! `qwer-q lane`: the lanes of a queue, and per-lane overrides.
 //!
-//! Each subcommand has its own file. `commands/control.rs` has what the changes share with queues
-//! and groups.
+//! Each subcommand has its own file. `commands/control.rs` has the code shared with queues and
+//! groups.
 
 mod list;
 mod pause;

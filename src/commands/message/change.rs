@@ -10,7 +10,7 @@ use crate::failure::Failure;
 use crate::input::confirmation::ConfirmationArgs;
 use crate::output::Output;
 
-/// The causes of `explain` for which a message that is due is not delivered now.
+/// The `explain` causes that keep a due message from being delivered.
 const WAITS: &[&str] = &[
     "no-consumer",
     "no-credit",
@@ -55,7 +55,7 @@ pub(super) async fn retry(args: ChangeArgs) -> Result<(), Failure> {
     let queue = &*args.name.target.queue;
     let group = args.group();
     args.check(&client, client.retry_message(queue, group, seq).await).await?;
-    // The retry is done, so a failure of this request is none of the command.
+    // The retry has succeeded, so an error from this request must not fail the command.
     let explain = Explain {
         queue: queue.to_owned(),
         group: group.to_owned(),
@@ -91,7 +91,7 @@ pub(super) async fn drop(DropArgs { change: args, confirmation }: DropArgs) -> R
 }
 
 impl ChangeArgs {
-    /// Empty: the queue's only group.
+    /// Returns the group, or an empty string for the queue's only group.
     fn group(&self) -> &str {
         self.name.target.group.as_deref().unwrap_or_default()
     }

@@ -20,16 +20,16 @@ use crate::output::message_json::{MessageLines, delayed_object};
 use crate::output::table::Table;
 use crate::output::{Output, note, with_field};
 
-/// Messages of one request.
+/// Messages per request.
 const PAGE: u32 = 1_000;
 
-/// Messages whose states are asked for at the same time.
+/// Number of message states to request concurrently.
 const ASKED_AT_ONCE: u32 = 32;
 
 const STATES: &[&str] =
     &["delayed", "waiting", "in-flight", "retrying", "snoozed", "dead", "finished"];
 
-/// Finished messages that are listed without `--count`. A queue may have millions.
+/// Number of finished messages to list without `--count`. A queue may have millions.
 const FINISHED: u32 = 100;
 
 #[derive(Debug, Args)]
@@ -66,7 +66,7 @@ pub(super) struct ListArgs {
 /// Prints JSON at once, or collects the rows of a table.
 struct Listing<Row> {
     output: Output,
-    /// `None`: JSON is printed.
+    /// The table's rows, or `None` if JSON is printed.
     rows: Option<Vec<Row>>,
     /// How many messages may still be listed.
     left: u32,
@@ -81,7 +81,7 @@ impl<Row> Listing<Row> {
         }
     }
 
-    /// Ignores a message beyond the count.
+    /// Adds a message, unless the count has been reached.
     fn add<Object: Serialize>(
         &mut self,
         row: Row,
@@ -122,7 +122,8 @@ pub(super) async fn run(args: ListArgs) -> Result<(), Failure> {
     }
 }
 
-/// The messages that a group has got and not settled. An empty `state` stands for all of them.
+/// Lists the messages that were delivered to a group and are not settled. An empty `state` selects
+/// all of them.
 async fn attempted(client: &Client, args: &ListArgs, state: &str) -> Result<(), Failure> {
     let queue = args.target.queue.clone();
     let group = args.target.group.clone().unwrap_or_default();
@@ -142,9 +143,9 @@ async fn attempted(client: &Client, args: &ListArgs, state: &str) -> Result<(), 
     listing.end(|states| view::table(&states, args.target.group.is_none()))
 }
 
-/// The messages that are due, and that a group has not got yet. The broker has no list of them, so
-/// this reads the stored messages and asks for the state of each one. It ends where the queue ended
-/// at its start.
+/// Lists the messages that are due but not yet delivered to a group. The broker has no such list,
+/// so this reads the stored messages and requests the state of each. It stops at the position where
+/// the queue ended when it began.
 async fn waiting(client: &Client, args: &ListArgs) -> Result<(), Failure> {
     let queue = &args.target.queue;
     let group = args.target.group.as_deref();
@@ -170,7 +171,7 @@ async fn waiting(client: &Client, args: &ListArgs) -> Result<(), Failure> {
             join_all(page.iter().map(|message| client.message(queue, group, message.seq))).await
         {
             if found.as_ref().is_err_and(|error| error.code() == Some(ErrorCode::MessageNotFound)) {
-                // It was settled meanwhile.
+                // The message was settled after it was read.
                 continue;
             }
             let found = explained(found, client, &args.target).await?;

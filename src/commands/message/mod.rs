@@ -1,6 +1,6 @@
-//! `qwer-q message`: single messages, in every state.
+//! `qwer-q message`: lists, shows and changes individual messages in any state.
 //!
-//! `change.rs` has the three verbs that change a message, and `view.rs` how its state is printed.
+//! `change.rs` has the three subcommands that change a message, and `view.rs` prints its state.
 
 mod change;
 mod list;
@@ -83,7 +83,7 @@ pub(crate) fn run(args: MessageArgs) -> Result<(), Failure> {
     })
 }
 
-/// One message.
+/// The flags that identify one message.
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("message").required(true)))]
 #[command(mut_arg(
@@ -115,7 +115,7 @@ impl NameArgs {
     }
 }
 
-/// The outcome of a request. A failure names the group that may have been meant.
+/// Converts a request's error to a failure, and suggests similar names for a missing group.
 async fn explained<T>(
     outcome: Result<T, qwerq::Error>,
     client: &Client,

@@ -20,10 +20,11 @@ use crate::input::time;
 use crate::output::Output;
 use crate::output::message_json::MessageLines;
 
-/// Messages of one request of a search.
+/// Messages per search request.
 const PAGE: u32 = 1_000;
 
-/// The newest records among which a position is looked for. Only an id finds an older one.
+/// How many of the newest records a search by position reads. Older records can only be found by
+/// id.
 const RECORDS_READ: u64 = 10_000;
 
 #[derive(Debug, Args)]
@@ -46,7 +47,7 @@ pub(super) struct ShowArgs {
 struct Shown {
     /// The message as JSON.
     line: String,
-    /// What it waits for, if it is delayed.
+    /// A description of the delay, if the message is delayed.
     delay: Option<String>,
     groups: Vec<MessageState>,
     dead_letters: Vec<Letter>,
@@ -116,7 +117,7 @@ async fn find(client: &Client, name: &NameArgs) -> Result<Shown, Failure> {
     let mut lines = MessageLines::default();
     let error = match name.get(client).await {
         Ok(MessageInfo { message, states, .. }) => {
-            // A group that has made a dead letter of it has settled it.
+            // Dead-lettering a message also settles it for that group.
             let is_settled = states.iter().any(|state| state.state == "settled");
             let dead = if is_settled {
                 dead_letters(client, target, Some(message.id), Some(message.seq)).await?
@@ -193,7 +194,7 @@ async fn find(client: &Client, name: &NameArgs) -> Result<Shown, Failure> {
     Err(failure.context(if is_old_broker { String::new() } else { reach(client, name).await? }))
 }
 
-/// Why there is no record of a message.
+/// Explains why there is no record of a message.
 async fn reach(client: &Client, name: &NameArgs) -> Result<String, Failure> {
     let queue = &name.target.queue;
     let info = explained(client.queue_info(queue).await, client, &name.target).await?;

@@ -8,7 +8,7 @@ use qwerq_text::quantity;
 use crate::input::time;
 use crate::output::table::{Table, Way};
 
-/// Characters of an error that a row of a list shows.
+/// Maximum characters of an error in a table row.
 const ERROR_CHARS: usize = 60;
 
 fn given(text: &str) -> Option<&str> {
@@ -19,7 +19,7 @@ fn cell(text: &str) -> String {
     given(text).unwrap_or("-").to_owned()
 }
 
-/// The first `chars` characters of a text, and dots if it has more.
+/// Truncates `text` to `chars` characters, and appends an ellipsis if it was longer.
 pub(in crate::commands) fn cut(text: &str, chars: usize) -> String {
     text.char_indices()
         .nth(chars)
@@ -30,12 +30,12 @@ fn progress(state: &MessageState) -> Option<Progress> {
     Progress::new(state.percent, state.progress_text.clone())
 }
 
-/// `15:53:10 (9 min)`.
+/// Formats a time with its age, such as `15:53:10 (9 min)`.
 fn with_age(ms: u64) -> String {
     format!("{} ({})", time::to_the_second(ms), quantity::age(time::ms_since(ms)))
 }
 
-/// A row for each message. Only `with_groups` it has the column GROUP.
+/// Builds a table with a row for each message. It has a GROUP column only if `with_groups` is set.
 pub(super) fn table(states: &[MessageState], with_groups: bool) -> Table {
     let columns = [
         "GROUP",
@@ -145,7 +145,7 @@ pub(super) fn finished_table(records: &[Tracked]) -> Table {
     table
 }
 
-/// `group billing: finished at TIME: acknowledged by billing-0 in attempt 3`.
+/// Formats a record as `group billing: finished at TIME: acknowledged by billing-0 in attempt 3`.
 pub(super) fn finished_sentence(record: &Tracked) -> String {
     let group = given(&record.group).map(|group| format!("group {group}: ")).unwrap_or_default();
     format!(
@@ -155,7 +155,7 @@ pub(super) fn finished_sentence(record: &Tracked) -> String {
     )
 }
 
-/// What a delayed message waits for.
+/// Describes when a delayed message becomes due.
 pub(super) fn delayed_sentence(delayed: &StoredMessage) -> Option<String> {
     let due_at = time::format(delayed.due_at?);
     Some(match (&delayed.parts, delayed.latest_due_at) {
@@ -170,7 +170,7 @@ pub(super) fn delayed_sentence(delayed: &StoredMessage) -> Option<String> {
     })
 }
 
-/// `group billing: dead since TIME (rejected): no such customer`.
+/// Formats a dead letter as `group billing: dead since TIME (rejected): no such customer`.
 pub(super) fn dead_sentence(letter: &Letter) -> String {
     let part = |before: &str, text: &Option<String>, after: &str| {
         text.as_ref().map(|text| format!("{before}{text}{after}")).unwrap_or_default()

@@ -1,7 +1,7 @@
-//! A warning for `peek | publish` and `queue dump | publish`: such lines describe messages, and
-//! `publish` takes each one for a payload.
+//! Warns about `peek | publish` and `queue dump | publish`. Those lines describe messages, but
+//! `publish` treats each as a payload.
 //!
-//! It refuses nothing, because somebody may want to store these lines.
+//! It is only a warning, because a user may really want to store such lines.
 
 use std::sync::Once;
 

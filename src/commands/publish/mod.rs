@@ -1,4 +1,4 @@
-//! `qwer-q publish`: JSON lines from stdin, one text, or bytes as they are.
+//! `qwer-q publish`: publishes lines from stdin, a single text, or raw bytes.
 //!
 //! Lines are read, encoded, sent and reported concurrently. Without `--atomic`, a refused line does
 //! not stop the others. The command reconnects if the broker restarts. `broker/contract.rs` encodes
@@ -37,7 +37,7 @@ use receipt::{Tally, words};
 use refusals::{Ranges, Refusals};
 use relations::RelationArgs;
 
-/// How often one reason is told in full, when many lines have it.
+/// How often the same error is printed in full before further lines are only counted.
 const REASON_TOLD_MAX: usize = 10;
 
 /// Text that `--help` prints after the flags.
@@ -195,7 +195,7 @@ async fn publish_one(client: &Client, args: &PublishArgs, payload: Vec<u8>) -> R
     }
 
     output.flush()?;
-    // A name that was mistyped makes a queue, too.
+    // A mistyped name also creates a queue.
     if published.seq == Some(0)
         && published.schema_version == 0
         && !published.duplicate
@@ -210,8 +210,8 @@ async fn publish_one(client: &Client, args: &PublishArgs, payload: Vec<u8>) -> R
     Ok(())
 }
 
-/// Three parts at once: a thread reads stdin, this task encodes and sends, another reports in the
-/// order of the lines.
+/// Publishes the lines of stdin in three concurrent stages: a thread reads them, one future encodes
+/// and sends them, and another reports the results in order.
 async fn publish_lines(client: &Client, args: &PublishArgs) -> Result<(), Failure> {
     let encoder = Encoder::fetch(client, &args.target.queue).await?;
     let publisher = client.publisher(&args.target.queue);
@@ -222,27 +222,27 @@ async fn publish_lines(client: &Client, args: &PublishArgs) -> Result<(), Failur
     let lines = reading::texts(io::stdin(), encoder.form(), encoder.bytes_max());
     let sending = send_lines(lines, attempt_sender, &encoder, &publisher, args);
     let mut reporting = std::pin::pin!(report_attempts(attempts, args));
-    // A report that ends early does not wait for the next line to come.
+    // If reporting stops early, do not wait for the next line of input.
     tokio::select! {
         report = &mut reporting => report,
         () = sending => reporting.await,
     }
 }
 
-/// A line that was read, and what became of it so far.
+/// An input line and the state of its publish.
 struct Attempt {
     line: u64,
     submitted: Submitted,
-    /// Its payload is kept until the broker has answered.
+    /// Counts the line against the read-ahead budget until the broker has replied.
     room: Room,
 }
 
 enum Submitted {
-    /// On its way.
+    /// The message was submitted, and awaits the broker's reply.
     Sent(Receipt),
-    /// It cannot be read, or does not fit the contract.
+    /// The line is unreadable, or does not match the contract.
     Unfit(Failure),
-    /// The client does not take it.
+    /// The client refused to submit the message.
     NotTaken(Error),
 }
 
@@ -262,8 +262,8 @@ async fn send_lines(
                 .map_or_else(Submitted::NotTaken, Submitted::Sent),
             Err(failure) => Submitted::Unfit(failure),
         };
-        // A line that is refused keeps its index, so that the same file with that line corrected
-        // has the same parts.
+        // A refused line still uses up its index, so that the part indexes stay the same once that
+        // line is corrected.
         before = before.saturating_add(1);
         if attempts.send(Attempt { line: number, submitted, room }).await.is_err() {
             // Reporting stopped early, so stop publishing.
@@ -313,8 +313,7 @@ async fn report_attempts(
                     &broker::failure(error, Some(&args.target.queue)),
                 );
             }
-            // The client is on its way back to the broker, and the lines behind this one wait for
-            // that.
+            // The client is reconnecting, and the following lines wait for that.
             Err(Error::Disconnected { maybe_stored: true }) => {
                 unknown.count += 1;
                 let is_first = unknown.lines.add(line);
@@ -355,10 +354,11 @@ async fn report_attempts(
     }
 }
 
-/// Why the client takes and sends nothing any more.
+/// Converts an error after which the client cannot send any more.
 fn gone(error: Error, args: &PublishArgs) -> Failure {
     match error {
-        // It has given up between two lines, or before a line was sent that it had taken.
+        // The client gave up reconnecting, either between two lines or before it sent a submitted
+        // one.
         Error::Closed | Error::Disconnected { .. } => args
             .broker
             .unreachable("the connection to the broker was lost, and reconnecting failed"),
@@ -371,7 +371,7 @@ fn gone(error: Error, args: &PublishArgs) -> Failure {
 #[derive(Debug, Default)]
 struct Unknown {
     count: u64,
-    /// Those that were lost together are a range.
+    /// The line numbers. Lines that were lost together form a range.
     lines: Ranges,
 }
 
@@ -388,8 +388,8 @@ impl Unknown {
     }
 }
 
-/// Nothing is sent before the last line is read, and nothing at all when one of them does not fit
-/// the contract.
+/// Implements `--atomic`. Nothing is sent until the last line is read, or at all if a line does not
+/// match the contract.
 async fn publish_all_or_none(client: &Client, args: &PublishArgs) -> Result<(), Failure> {
     let encoder = Encoder::fetch(client, &args.target.queue).await?;
     let mut lines = reading::texts(io::stdin(), encoder.form(), encoder.bytes_max());
@@ -451,7 +451,7 @@ fn report_all_or_none(
     for (line, result) in places.iter().zip(results) {
         match result {
             Ok(published) => stored.push(published),
-            // It was good; another one was not.
+            // This message was valid, and was refused only because of another one.
             Err(error) if error.code() == Some(ErrorCode::AtomicRefused) => {}
             Err(error) if error.refusal().is_some() => {
                 let failure = broker::failure(error, Some(&args.target.queue));
@@ -494,7 +494,7 @@ fn report_refusal(progress: &ProgressBar, refusals: &mut Refusals, line: u64, fa
     }
 }
 
-/// Text to payload: through the contract if there is one.
+/// Converts text to payloads, with the queue's contract if it has one.
 struct Encoder(Option<JsonContract>);
 
 impl Encoder {
@@ -515,12 +515,12 @@ impl Encoder {
         }
     }
 
-    /// The most bytes that a text for one message can have.
+    /// Returns the maximum size of one message's text.
     fn bytes_max(&self) -> usize {
         if self.0.is_some() { text::JSON_BYTES_MAX } else { text::MESSAGE_BYTES_MAX }
     }
 
-    /// The payload of a line that was read, or not.
+    /// Converts the result of reading a line to a payload.
     fn line(&self, text: io::Result<String>) -> Result<Vec<u8>, Failure> {
         let text = text.map_err(|error| match error.kind() {
             io::ErrorKind::InvalidData => Failure::failed(error.to_string()),
@@ -538,7 +538,7 @@ impl Encoder {
     }
 }
 
-/// Builds the message at index `before` in the input.
+/// Builds the message at `index` in the input.
 fn message(args: &PublishArgs, payload: Vec<u8>, before: u32) -> Message {
     let mut options = PublishOptions {
         headers: args.headers.iter().map(|(name, value)| (name, value)).collect(),

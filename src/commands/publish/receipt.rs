@@ -5,7 +5,7 @@
 use qwerq::Published;
 use qwerq_json::{self as json, NestedError, durability_word};
 
-/// A published message for programs.
+/// Returns the JSON object for a published message.
 pub(crate) fn object(published: &Published, has_delay_key: bool) -> json::Published {
     json::Published {
         id: published.id.to_string(),
@@ -55,7 +55,7 @@ pub(crate) fn words(published: &Published, known_by: &str) -> String {
 /// Summary counts for many published messages.
 #[derive(Debug, Default)]
 pub(crate) struct Tally {
-    /// All that the broker accepted.
+    /// Number of messages that the broker accepted.
     pub(crate) published: u64,
     duplicates: u64,
     replaced: u64,

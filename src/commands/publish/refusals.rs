@@ -4,13 +4,13 @@ use std::collections::HashMap;
 
 use crate::failure::Failure;
 
-/// Reasons that are remembered at most. Beyond them each line is told by itself.
+/// Maximum number of distinct errors to track. Lines with further errors are each reported in full.
 const REASONS_MAX: usize = 1_000;
 
 /// Refused lines by their reason.
 #[derive(Debug)]
 pub(super) struct Refusals {
-    /// How often a reason is told in full.
+    /// How often the same error is printed in full.
     told_max: usize,
     reasons: HashMap<String, Reason>,
     pub(super) count: u64,
@@ -67,10 +67,10 @@ impl Refusals {
     }
 }
 
-/// Ranges that are told at most. The lines behind them are counted.
+/// Maximum number of ranges to list. Further lines are only counted.
 const RANGES_MAX: usize = 10;
 
-/// Line numbers, of which those that follow each other are one range.
+/// A set of line numbers, with consecutive ones merged into ranges.
 #[derive(Debug, Default)]
 pub(super) struct Ranges {
     first: Vec<(u64, u64)>,
@@ -79,7 +79,7 @@ pub(super) struct Ranges {
 }
 
 impl Ranges {
-    /// Whether a new range begins with it.
+    /// Adds a line, and returns whether it starts a new range.
     pub(super) fn add(&mut self, line: u64) -> bool {
         let follows = self.last.replace(line).is_some_and(|last| last + 1 == line);
         let has_room = self.first.len() < RANGES_MAX;
@@ -95,7 +95,8 @@ impl Ranges {
         self.first.is_empty()
     }
 
-    /// Such as `lines 3 to 5, line 9`, and behind the tenth of these ` and 70 more up to line 200`.
+    /// Formats the ranges, such as `lines 3 to 5, line 9`. After the tenth range it appends text
+    /// such as ` and 70 more up to line 200`.
     pub(super) fn words(&self) -> String {
         let range = |(first, last): &(u64, u64)| {
             if first == last { format!("line {first}") } else { format!("lines {first} to {last}") }

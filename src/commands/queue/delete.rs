@@ -38,7 +38,7 @@ pub(super) async fn run(args: DeleteArgs) -> Result<(), Failure> {
     let mut deleted = vec![name];
     let mut kept = Vec::new();
     match client.delete_queue(name).await {
-        // An earlier call may have got no further than the queue itself.
+        // An earlier run may have deleted the queue but not its dead letters.
         Err(error) if args.with_dead_letters && dlq.is_some() && is_missing(&error) => {
             deleted.clear()
         }
@@ -72,7 +72,7 @@ pub(super) async fn run(args: DeleteArgs) -> Result<(), Failure> {
     output.flush()
 }
 
-/// How many dead letters there are; `None`: there is no queue of them.
+/// Returns the number of dead letters, or `None` if their queue does not exist.
 async fn dead_letters(client: &Client, queue: &str) -> Result<Option<u64>, Failure> {
     match client.queue_info(queue).await {
         Ok(info) => Ok(Some(info.depth)),

@@ -1,5 +1,5 @@
-//! `qwer-q queue dump`: the messages of a queue to stdout, page by page. `dump_file.rs` has the
-//! format, and `load.rs` reads it.
+//! `qwer-q queue dump`: writes a queue's messages to stdout, page by page. `dump_file.rs` defines
+//! the format, and `load.rs` reads it.
 
 use std::collections::HashSet;
 
@@ -15,7 +15,7 @@ use crate::failure::Failure;
 use crate::input::queue_arg::{QueueAndGroupArgs, group_help};
 use crate::output::{self, Output, progress};
 
-/// Messages of one request to an older broker.
+/// Messages per request to an older broker.
 const PAGE: u32 = 1_000;
 
 /// Text that `--help` prints after the flags.
@@ -77,7 +77,7 @@ pub(super) async fn run(args: DumpArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The dump on stdout. Its methods give warnings for the user.
+/// Writes a dump to stdout. The copy methods return warnings for the user.
 struct DumpFile {
     count: u64,
     progress: ProgressBar,
@@ -111,7 +111,8 @@ impl DumpFile {
         Ok((page.later > 0).then_some(later).into_iter().collect())
     }
 
-    /// An older broker has only PEEK. That shows neither delayed messages nor times to live.
+    /// Dumps from an older broker, which has only PEEK. That returns neither delayed messages nor
+    /// times to live.
     async fn copy_from_older(
         &mut self,
         client: &Client,
@@ -168,20 +169,20 @@ impl DumpFile {
     }
 }
 
-/// The messages of the dumped queue that wait for parts in the same queue, by id and delay key. A
-/// load binds a part only to a message that is there, so the dump has such a message before its
-/// first part.
+/// Tracks the fan-in messages that wait for parts in the dumped queue, by id and delay key. A load
+/// can only attach a part to a message that already exists, so the dump must list such a message
+/// before its first part.
 #[derive(Default)]
 struct Sets {
-    /// Those that the dump has, or that a part has named.
+    /// The fan-in messages that are already dumped, or that a part has referenced.
     known: HashSet<(Vec<u8>, String)>,
-    /// Those that it has before their turn.
+    /// The fan-in messages that were dumped early, and must be skipped at their own position.
     early: HashSet<(Vec<u8>, String)>,
 }
 
 impl Sets {
-    /// The messages of a page, with those that wait for them, and without those that the dump has
-    /// already.
+    /// Returns a page's messages, with each fan-in message moved before its first part, and without
+    /// those that were dumped early.
     async fn in_order(
         &mut self,
         client: &Client,
@@ -230,7 +231,7 @@ async fn write_line(line: &impl Serialize) -> Result<(), Failure> {
     write(text).await
 }
 
-/// Writes on another thread. So the connection stays alive, however slow the reader is.
+/// Writes on another thread, so that the connection stays alive however slow the reader is.
 async fn write(text: String) -> Result<(), Failure> {
     let write = move || {
         let mut output = Output::stdout();

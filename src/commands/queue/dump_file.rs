@@ -21,8 +21,8 @@ use crate::input::time;
 /// The version of the format.
 const VERSION: u64 = 1;
 
-/// The header that has a message's attachment in base64. An older version leaves out such a header
-/// with a warning, and would refuse a new key.
+/// The header that carries a message's attachment in base64. It is a header because older versions
+/// skip it with a warning, whereas they would refuse a new key.
 const ATTACHMENT_HEADER: &str = "qwerq-sqs";
 
 /// The first line.
@@ -87,7 +87,7 @@ pub(super) struct Entry {
     payload_base64: String,
 }
 
-/// A message that was read. Its options have no time to live yet, because that counts from the
+/// A message read from a dump. Its options have no time to live yet, because that counts from the
 /// publish.
 pub(super) struct Dumped {
     pub(super) message: Message,
@@ -142,7 +142,7 @@ impl Entry {
         self
     }
 
-    /// `keeps` chooses the headers by their names.
+    /// Converts the entry to a message. `keeps` selects the headers to keep, by name.
     fn read(mut self, keeps: &mut dyn FnMut(&str) -> bool) -> Result<Dumped, String> {
         let attachment = self
             .headers
@@ -216,17 +216,17 @@ pub(super) enum Read {
     End,
 }
 
-/// Reads the lines of a file, and checks that it is whole. Several dumps may follow one another.
+/// Parses a dump line by line, and checks that it is complete. Several dumps may be concatenated.
 #[derive(Debug, Default)]
 pub(super) struct Reader {
-    /// The messages since the last head. `None`: no dump is open.
+    /// Number of messages since the last header, or `None` between dumps.
     open: Option<u64>,
     /// The number of the last line.
     line: u64,
 }
 
 impl Reader {
-    /// Reads a line that is not blank. `keeps` chooses the headers by their names.
+    /// Parses a non-blank line. `keeps` selects the headers to keep, by name.
     pub(super) fn read(
         &mut self,
         number: u64,
@@ -275,7 +275,7 @@ impl Reader {
     }
 
     fn begin(&mut self, text: &str) -> Result<Read, Failure> {
-        // A list must not pass for a head.
+        // Parse it as an object first, because serde would also accept an array as a header.
         match serde_json::from_str(text)
             .and_then(|object: Map<String, Value>| serde_json::from_value::<Head>(object.into()))
         {
@@ -314,7 +314,7 @@ impl Reader {
         }
     }
 
-    /// The input has ended.
+    /// Checks that the input ended after a complete dump.
     pub(super) fn finish(&self) -> Result<(), Failure> {
         match (self.line, self.open) {
             (0, _) => Err(Failure::failed("the input is empty")

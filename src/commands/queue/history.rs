@@ -92,7 +92,7 @@ fn table(history: &HistoryResponse) -> Table {
     table
 }
 
-/// With two decimals. It rounds up, so that a single failure does not look like none.
+/// Formats a rate with two decimals. It rounds up, so that a single failure does not show as zero.
 fn per_second(count: u64, ms: u64) -> String {
     let hundredths = (count * 100_000).div_ceil(ms.max(1));
     format!("{}.{:02}", hundredths / 100, hundredths % 100)

@@ -28,13 +28,13 @@ use crate::input::reading::{self, Line};
 use crate::input::text;
 use crate::output::{self, Output, progress};
 
-/// Messages of one publish at most.
+/// Maximum messages per publish.
 const BATCH_MESSAGES: usize = 1_000;
 
-/// Bytes of their lines at most, unless it is one message.
+/// Maximum bytes of input per publish, unless it is a single message.
 const BATCH_BYTES: usize = 2 << 20;
 
-/// The names of left-out headers that the warning shows at most.
+/// Maximum number of omitted header names that the warning lists.
 const HEADER_NAMES_MAX: usize = 16;
 
 /// Text that `--help` prints after the flags.
@@ -93,7 +93,7 @@ pub(super) async fn run(args: LoadArgs) -> Result<(), Failure> {
         publisher: client.publisher(queue),
         batch: Vec::new(),
         done: args.skip,
-        // Other publishers need the rest of the queue's keys.
+        // Leave half of the queue's idempotency keys for other publishers.
         keyed_through: args.skip.saturating_add(keys_max / 2),
         may_have_delayed,
         takes_attachments: None,
@@ -154,9 +154,9 @@ fn check_file() -> Result<(), Failure> {
 #[derive(Debug, Default, Serialize)]
 struct Counts {
     loaded: u64,
-    /// An earlier load has stored them.
+    /// Messages that an earlier load has stored.
     duplicates: u64,
-    /// They were left out.
+    /// Messages that were skipped because they have expired.
     expired: u64,
     /// Delayed messages of the queue that loaded ones have replaced.
     replaced: u64,
@@ -205,7 +205,7 @@ struct Load {
     /// Whether the queue has delayed messages from this load or from before it, as far as the token
     /// can tell.
     may_have_delayed: bool,
-    /// Whether the broker takes attachments from this token. `None`: no message has had one yet.
+    /// Whether the broker accepts attachments from this token, or `None` until a message has one.
     takes_attachments: Option<bool>,
     counts: Counts,
     /// The `qwerq-` headers that were left out.
@@ -253,8 +253,8 @@ impl Load {
                     }
                 }
                 Read::Message(mut dumped) => {
-                    // The key of a message that was due is free, so it must not replace one that
-                    // waits.
+                    // A message that was already due has released its delay key, so it must not
+                    // replace one that still waits.
                     let options = &mut dumped.message.options;
                     self.may_have_delayed |= options.deliver_at.is_some();
                     if self.may_have_delayed
@@ -318,8 +318,7 @@ impl Load {
         Ok(*self.takes_attachments.insert(false))
     }
 
-    /// Publishes the batch. After a refusal it tries smaller parts, until it has found the message
-    /// that is refused.
+    /// Publishes the batch. After a refusal, it bisects to find the refused message.
     async fn send_batch(&mut self) -> Result<(), Failure> {
         let batch = std::mem::take(&mut self.batch);
         let mut rest = &batch[..];
@@ -385,7 +384,7 @@ impl Load {
         }
     }
 
-    /// Adds how far the load has come, and how to go on.
+    /// Adds the load's progress to a failure, and how to resume.
     fn stopped(&self, failure: Failure) -> Failure {
         failure
             .context(format!("done: the first {} of the dump", messages(self.done)))
@@ -417,7 +416,8 @@ impl Load {
         }
     }
 
-    /// The broker has stored all of `part`, or none of it.
+    /// Returns the failure for a publish without a reply. The broker has stored either all of
+    /// `part` or none of it.
     fn unanswered(&self, error: Error, part: &[(u64, Message)], is_keyed: bool) -> Failure {
         let (last, message) = part.last().expect("a part is not empty");
         let queue = self.publisher.queue();
@@ -442,8 +442,8 @@ fn id_of(message: &Message) -> qwerq::MessageId {
     message.options.id.expect("each message of a dump has its id")
 }
 
-/// The message with the delay and the time to live that keep its times, whatever the queue's
-/// defaults are. `None`: it has expired.
+/// Sets the delay and time to live that preserve the message's times, whatever the queue's defaults
+/// are. Returns `None` if it has expired.
 fn timed(
     Dumped { mut message, expires_at, latest_due_at, .. }: Dumped,
     knows_ttl: bool,
@@ -459,7 +459,7 @@ fn timed(
         Some(expires_at) => Some(
             expires_at.duration_since(options.deliver_at.map_or(now, |due| due.max(now))).ok()?,
         ),
-        // 0 means for ever.
+        // A time to live of 0 means that the message never expires.
         None => knows_ttl.then_some(Duration::ZERO),
     };
     Some(message)

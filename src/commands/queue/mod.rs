@@ -1,7 +1,7 @@
-//! `qwer-q queue`: queues, their options and how full they are.
+//! `qwer-q queue`: manages queues and shows their options and backlog.
 //!
-//! Each subcommand has its own file. How a queue is shown is in `view.rs`, and the file of `dump`
-//! and `load` in `dump_file.rs`. Its options are in `input/queue_option.rs`.
+//! Each subcommand has its own file. `view.rs` prints queues, and `dump_file.rs` defines the format
+//! of `dump` and `load`. The option flags are in `input/queue_option.rs`.
 
 mod create;
 mod delete;
@@ -123,12 +123,12 @@ pub(crate) fn run(args: QueueArgs) -> Result<(), Failure> {
     })
 }
 
-/// `1 message`, `2 messages`.
+/// Formats a count as `1 message` or `2 messages`.
 fn messages(count: u64) -> String {
     format!("{count} {}", if count == 1 { "message" } else { "messages" })
 }
 
-/// A limit that does nothing should not look like one. `given`: whether the command sets it.
+/// Warns that `--max-age` has no effect on a plain queue. `given` is whether the command sets it.
 fn warn_of_age(queue: &QueueInfo, given: bool) {
     let is_stream = queue.options.as_ref().is_some_and(|options| options.mode() == "stream");
     if given && !is_stream {

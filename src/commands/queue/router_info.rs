@@ -34,7 +34,7 @@ pub(super) async fn print(
     queues.retain(|(info, _)| jobs.contains_key(&info.name));
 
     let sum = |count: fn(&QueueInfo) -> u64| queues.iter().map(|(info, _)| count(info)).sum();
-    // Each count has the names that it has for a single queue, as text and as JSON.
+    // Each count has a name in text and a key in JSON, the same as for a single queue.
     let counts: [(&str, &str, u64); 6] = [
         ("backlog", "depth", sum(|info| info.depth)),
         ("ready", "ready", sum(|info| info.ready)),

@@ -116,7 +116,7 @@ pub(crate) fn print(
     group::table(&group::all(queue, controls)).print(output)
 }
 
-/// The facts about the records of its finished messages.
+/// Returns the rows about a queue's records of finished messages.
 fn records(records: RecordsInfo) -> impl Iterator<Item = (&'static str, String)> {
     let reach = |ms| format!("{} ({} ago)", timestamp::format_ms(ms), age(time::ms_since(ms)));
     let facts = [

@@ -34,7 +34,7 @@ pub(super) async fn run(args: &NameArgs) -> Result<(), Failure> {
     output.flush()
 }
 
-/// An empty value is left out.
+/// Returns the detail rows. The caller omits those with an empty value.
 fn facts(info: &ScheduleInfo) -> Vec<(&'static str, String)> {
     let local = |time: &Option<ScheduleTime>| {
         time.as_ref().map(|time| time.local.clone()).unwrap_or_default()

@@ -1,7 +1,8 @@
-//! `qwer-q schedule`: messages that the broker publishes at set times.
+//! `qwer-q schedule`: manages messages that the broker publishes at set times.
 //!
-//! `set.rs` has `create` and `update`, and `control.rs` the verbs that only name a schedule. How a
-//! schedule is shown is in `view.rs`. The broker checks expressions and zones, and finds the times.
+//! `set.rs` has `create` and `update`, `control.rs` has the subcommands that take only a schedule's
+//! name, and `view.rs` prints schedules. The broker validates cron expressions and time zones, and
+//! computes the run times.
 
 mod control;
 mod info;

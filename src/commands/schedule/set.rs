@@ -121,8 +121,8 @@ pub(super) async fn update(
     view::report(json, &info, "is updated")
 }
 
-/// Updates each schedule that waits for the clock. One that the broker refuses does not stop the
-/// others.
+/// Restarts each schedule that is stalled because the clock was set back. A refusal does not stop
+/// the others.
 async fn begin_anew(client: &Client, queue: Option<&str>, json: bool) -> Result<(), Failure> {
     let mut waiting =
         client.list_schedules(queue).await.map_err(|error| broker::failure(error, queue))?;

@@ -62,7 +62,7 @@ pub(super) fn times(info: &ScheduleInfo) -> String {
     }
 }
 
-/// Whether it runs, in a word.
+/// Returns the schedule's state as one word.
 pub(super) fn state(info: &ScheduleInfo) -> &'static str {
     match (info.paused, info.cause.is_empty()) {
         (true, _) => "paused",
@@ -71,7 +71,7 @@ pub(super) fn state(info: &ScheduleInfo) -> &'static str {
     }
 }
 
-/// How many times it has missed.
+/// Returns the total number of missed runs.
 pub(super) fn missed(info: &ScheduleInfo) -> u64 {
     info.missed_down + info.missed_refused + info.missed_unsettled
 }

@@ -13,19 +13,20 @@ use qwerq_proto::secret::Secret;
 use crate::failure::Failure;
 use crate::input::text;
 
-/// A larger file is no token, and a device such as /dev/urandom never ends.
+/// Maximum size of the token file. The limit also stops an endless read from a device such as
+/// /dev/urandom.
 const FILE_BYTES_MAX: usize = 64 << 10;
 
 /// The token must fit into HELLO beside the client's name.
 const PRESENTED_BYTES_MAX: usize = MAX_FRAME_BYTES_BEFORE_HELLO as usize - 256;
 
-/// An empty token would look like protection and be none.
+/// Parses a token. An empty one is refused, because it would only appear to protect the broker.
 pub(super) fn parse(text: &str) -> Result<Secret, String> {
     let token = text::token(text);
     if token.trim().is_empty() { Err("the token is empty".to_owned()) } else { Ok(token.into()) }
 }
 
-/// The token of a file.
+/// Reads the token from a file.
 pub(super) fn read(path: &Path) -> Result<Secret, Failure> {
     let shown = path.display();
     let mut bytes = Vec::new();
@@ -50,8 +51,8 @@ pub(super) fn read(path: &Path) -> Result<Secret, Failure> {
     })
 }
 
-/// Why clients may be refused although they have this token. It stays valid as it is, because
-/// running clients present it so.
+/// Returns a warning if clients are likely to be refused with this token. The token is not
+/// corrected, because running clients send it as it is.
 pub(super) fn warning(token: &Secret) -> Option<&'static str> {
     let token = token.expose();
     let is_quoted = ['"', '\'']

@@ -10,16 +10,16 @@ use qwerq_text::timestamp;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-/// The line, from 1, of a byte of the text.
+/// Returns the 1-based line number of a byte offset.
 pub(super) fn line_at(text: &str, at: usize) -> usize {
     text.bytes().take(at).filter(|byte| *byte == b'\n').count() + 1
 }
 
-/// Reads the value of the key `token` of the file `text`. `settings` are the other keys that the
+/// Parses the value of the key `token` in the file `text`. `settings` are the other keys that the
 /// file may have.
 ///
 /// # Errors
-/// What is wrong with it, in words.
+/// Returns a message with the line and the mistake.
 pub(super) fn tokens(
     text: &str,
     value: &Spanned<DeValue<'_>>,
@@ -62,7 +62,7 @@ pub(super) fn tokens(
     Ok(tokens)
 }
 
-/// The byte of the file at which something is wrong, and what.
+/// A byte offset in the file, and a description of the mistake there.
 type Mistake = (usize, String);
 
 /// Reads the table that begins at the byte `start`.
@@ -133,7 +133,7 @@ fn declared(start: usize, table: &DeTable<'_>, settings: &[String]) -> Result<De
         .map_err(|error| (start, error.message))
 }
 
-/// A list of queues, or one alone.
+/// Parses a list of queues, or a single one.
 fn queues<'a>(value: &'a DeValue<'_>) -> Option<Vec<&'a str>> {
     match value.as_array() {
         Some(list) => list.iter().map(|queue| queue.get_ref().as_str()).collect(),

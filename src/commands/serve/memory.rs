@@ -68,8 +68,8 @@ impl Memory {
     }
 }
 
-/// The lowest limit of the control groups that a process is in; `membership` is its
-/// `/proc/PID/cgroup`.
+/// Returns the lowest memory limit of a process's control groups. `membership` is the content of
+/// its `/proc/PID/cgroup`.
 fn limit_of_groups(membership: &str, mounted: &Path) -> Option<u64> {
     let limits = membership.lines().filter_map(|line| {
         let mut parts = line.splitn(3, ':').skip(1);
@@ -85,11 +85,11 @@ fn limit_of_groups(membership: &str, mounted: &Path) -> Option<u64> {
     limits.min()
 }
 
-/// The lowest limit of a group and those around it. In a container the path may be one of the host;
-/// then only the outermost group is there.
+/// Returns the lowest limit of a group and its ancestors. In a container the path may be the
+/// host's, in which case only the root group exists.
 fn lowest(mounted: &Path, group: &str, file: &str) -> Option<u64> {
     let group = PathBuf::from(group.trim_start_matches('/'));
-    // "max" is no number, and no limit.
+    // "max" means no limit, and does not parse as a number.
     let limit =
         |group: &Path| fs::read_to_string(mounted.join(group).join(file)).ok()?.trim().parse().ok();
     group.ancestors().filter_map(limit).min()

@@ -1,7 +1,7 @@
 //! `qwer-q serve`: reads the settings and runs the broker.
 //!
-//! What can be set is in `settings.rs`, where values come from in `sources.rs`; the broker itself
-//! is the crate `qwerq-broker`, and its other ports the crates `qwerq-http` and `qwerq-sqs`.
+//! `settings.rs` defines the settings, and `sources.rs` collects their values. The broker itself is
+//! the crate `qwerq-broker`, and its other ports are the crates `qwerq-http` and `qwerq-sqs`.
 
 mod admin_token;
 mod declared;
@@ -56,7 +56,7 @@ Examples:
 #[derive(Clone, Default)]
 pub(crate) struct ServeArgs(BTreeMap<String, String>);
 
-/// One of the values may be the token.
+/// Prints only the flag names, because one of the values may be the token.
 impl std::fmt::Debug for ServeArgs {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_list().entries(self.0.keys()).finish()
@@ -73,7 +73,8 @@ impl Args for ServeArgs {
             .args(BROKER_SETTINGS.iter().map(|setting| setting.argument(true)))
             .arg(config)
             .next_help_heading("Defaults for new queues")
-            // `config` says why `--lane-by` is no default.
+            // Field options such as `--lane-by` are hidden but accepted, so that `config` can
+            // explain why they cannot be defaults.
             .args(
                 queue_default_settings()
                     .map(|option| option.argument(true).hide(option.kind == ValueKind::FieldPath)),
@@ -103,7 +104,7 @@ impl FromArgMatches for ServeArgs {
     }
 }
 
-/// Runs a broker until it is told to stop.
+/// Runs a broker until it receives a shutdown signal.
 pub(crate) fn run(args: ServeArgs) -> Result<(), Failure> {
     let mut sources = Sources::new(args.0, own_variables()?);
     sources.read_file()?;
@@ -147,8 +148,8 @@ fn start(settings: Settings, log: &Log) -> Result<(), Failure> {
     let served =
         runtime.block_on(qwerq_broker::serve_with(options, config, front_ends, announce, stop));
 
-    // A connection may still wait for a slow peer; nothing of it matters once the broker is
-    // drained.
+    // A connection may still be waiting for a slow peer, which no longer matters once the broker
+    // has drained.
     runtime.shutdown_background();
     served.map_err(|error| chain(&error)).and(applied)
 }
@@ -181,13 +182,13 @@ fn interruption() -> Interruption {
 }
 
 fn announce(addresses: qwerq_broker::Addresses) {
-    // The one line on stdout, once all ports answer. A closed pipe is not an error, and an unread
-    // pipe must not block the broker.
+    // This is the only line on stdout, printed once all ports are listening. A closed pipe is not
+    // an error, and an unread pipe must not block the broker.
     let line = ready_line(&addresses) + "\n";
     let say = move || drop(std::io::stdout().write_all(line.as_bytes()));
     drop(std::thread::Builder::new().name("ready line".to_owned()).spawn(say));
-    // A node of a cluster reports readiness before there is a leader. Otherwise nodes that are
-    // started one after the other would wait for ever.
+    // A cluster node reports readiness before there is a leader. Otherwise nodes that are started
+    // sequentially would wait forever.
     systemd::notify("READY=1");
     // Some memory was needed only at startup, such as the description of the REST routes.
     trim();
@@ -260,8 +261,8 @@ fn config(settings: Settings, log_lines_dropped: Arc<AtomicU64>) -> Result<Confi
     })
 }
 
-/// Tests force a way of committing, so that what they cover does not depend on the speed of the
-/// disk. It is no setting for users.
+/// Returns the commit mode. Tests force one, so that their coverage does not depend on the speed of
+/// the disk. It is not a user setting.
 fn commits() -> Result<Commits, Failure> {
     match std::env::var("QWERQ_TEST_COMMITS").unwrap_or_default().as_str() {
         "" => Ok(Commits::Automatic),
@@ -360,16 +361,16 @@ fn cluster(settings: &Settings) -> Result<Option<ClusterConfig>, Failure> {
     }))
 }
 
-/// Where a broker with this process's variables answers HTTP: the address, if they or their
-/// settings file name one, and the port.
+/// Returns the HTTP bind address, if one is set, and the HTTP port that `serve` would use with this
+/// process's environment and its settings file.
 pub(crate) fn http_of_variables() -> Result<(Option<IpAddr>, u16), Failure> {
     let mut sources = Sources::new(BTreeMap::new(), own_variables()?);
     sources.read_file()?;
     sources.http()
 }
 
-/// A value that is not text is refused. If it counted as not set, a broker with such a token would
-/// be open.
+/// Returns the `QWERQ_*` variables. A value that is not UTF-8 is an error, because treating such a
+/// token as unset would leave the broker open.
 fn own_variables() -> Result<BTreeMap<String, String>, Failure> {
     let named =
         std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value)));

@@ -9,11 +9,11 @@ use qwerq_proto::wire::SourceFile;
 
 use crate::commands::contract::service_contracts;
 
-/// Most words and signs of all files. The compiler takes some hundred bytes for each, and the
-/// descriptors of more hardly fit a frame.
+/// Maximum number of lexical tokens in all files. The compiler needs a few hundred bytes for each,
+/// and the descriptors of more would hardly fit in a frame.
 const WORDS_MAX: usize = 1_000_000;
 
-/// Compiles text that is small enough.
+/// Compiles .proto text, unless it exceeds the token limit.
 fn compile(root: &str, files: &BTreeMap<String, String>) -> Result<Compiled, String> {
     let words: usize = files.values().map(|text| words(text.as_bytes())).sum();
     if words > WORDS_MAX {
@@ -25,7 +25,7 @@ fn compile(root: &str, files: &BTreeMap<String, String>) -> Result<Compiled, Str
     compile_texts(root, files).map_err(|error| error.to_string())
 }
 
-/// Counts the words, strings and signs outside of comments.
+/// Counts the identifiers, strings and punctuation outside of comments.
 fn words(mut text: &[u8]) -> usize {
     let is_letter = |byte: &u8| byte.is_ascii_alphanumeric() || *byte == b'_';
     let mut words = 0;

@@ -1,7 +1,7 @@
 //! The table of `serve` settings, and their parsed values.
 //!
-//! It does not know where a value came from (that is `sources.rs`), nor what the broker does with
-//! it.
+//! This module depends neither on where a value came from (see `sources.rs`) nor on how the broker
+//! uses it.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
@@ -48,7 +48,7 @@ pub(crate) struct Settings {
     pub(crate) port: u16,
     /// TCP port of HTTP; 0 lets the system choose.
     pub(crate) metrics_port: u16,
-    /// TCP port of the SQS API; 0 lets the system choose; none: it is off.
+    /// TCP port of the SQS API, or `None` if it is off. 0 lets the system choose.
     pub(crate) sqs_port: Option<u16>,
     /// The qwerq.toml that is applied before the broker is ready.
     pub(crate) apply: Option<PathBuf>,
@@ -79,13 +79,13 @@ pub(crate) struct Settings {
     pub(crate) fsync_interval: Duration,
     /// Whether the first publish or consume creates the queue.
     pub(crate) auto_create: bool,
-    /// Further values of the HTTP header Host.
+    /// Additional accepted values of the HTTP Host header.
     pub(crate) allowed_hosts: Vec<String>,
-    /// Further values of the HTTP header Origin.
+    /// Additional accepted values of the HTTP Origin header.
     pub(crate) allowed_origins: Vec<String>,
     /// Whether /metrics has per-queue series; `None` decides by the number of queues.
     pub(crate) metrics_per_queue: Option<bool>,
-    /// HTTP connections at a time, WebSockets included.
+    /// Maximum concurrent HTTP connections, including WebSockets.
     pub(crate) http_connections: usize,
     /// Memory for in-progress requests and responses, in bytes; `None` derives it from available
     /// memory.
@@ -102,13 +102,13 @@ pub(crate) struct Settings {
     pub(crate) cluster_bind: SocketAddr,
     /// Address advertised to other nodes, as `host` or `host:port`.
     pub(crate) cluster_advertise: Option<String>,
-    /// Other nodes and where they are.
+    /// The ids and addresses of the other nodes.
     pub(crate) cluster_peers: Vec<(u64, String)>,
-    /// Where a node's votes are kept; none: the data directory.
+    /// The directory for the node's votes. Defaults to the data directory.
     pub(crate) cluster_data_dir: Option<PathBuf>,
-    /// Whether this node begins a cluster.
+    /// Whether this node bootstraps a cluster.
     pub(crate) cluster_bootstrap: bool,
-    /// Defaults for new queues; what is absent has the broker's own default.
+    /// Defaults for new queues. Unset options have the broker's built-in default.
     pub(crate) queue_defaults: QueueOptions,
 }
 
@@ -509,7 +509,7 @@ pub(crate) const BROKER_SETTINGS: &[BrokerSetting] = &[
 /// The queue options that `serve` takes as defaults for new queues: all but `schema-mode`, which is
 /// the broker's own.
 pub(crate) fn queue_default_settings() -> impl Iterator<Item = &'static QueueOption> {
-    // As a default the dead letter queue would also name itself.
+    // If `dead_letter_queue` were a default, that queue would name itself.
     let defaults = queue_option::flags().filter(|option| option.name != "dead_letter_queue");
     defaults.filter(|option| BROKER_SETTINGS.iter().all(|setting| setting.flag != option.flag()))
 }
@@ -689,7 +689,7 @@ mod tests {
         flags.sort_unstable();
         flags.dedup();
         assert_eq!(flags.len(), count);
-        // Both have `schema-mode`, and `dead-letter-queue` is no default.
+        // Both tables have `schema-mode`, and `dead-letter-queue` cannot be a default.
         assert_eq!(count, BROKER_SETTINGS.len() + queue_option::flags().count() - 2);
     }
 

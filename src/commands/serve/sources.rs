@@ -1,8 +1,8 @@
-//! Where the values of `serve`'s settings come from: flags win over `QWERQ_*` variables, variables
-//! over the file of `--config`.
+//! Collects the values of `serve`'s settings. Flags override `QWERQ_*` variables, and variables
+//! override the `--config` file.
 //!
-//! Every value is text here; `settings.rs` parses it. Nothing here reads the process's environment:
-//! it is an argument.
+//! Every value is text here, and `settings.rs` parses it. The environment is passed in as an
+//! argument.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -17,11 +17,11 @@ use crate::failure::Failure;
 use crate::input::setting::Setting;
 use crate::input::text;
 
-/// The tables of the file that are no values.
+/// The key of the `[[token]]` tables, which are not settings.
 const TOKENS: &str = "token";
 
-/// Names the data directory if no source does. The unit for systemd sets it, so that a settings
-/// file still wins.
+/// The variable with the data directory to use if no source sets one. The systemd unit sets it, so
+/// that a settings file can still override it.
 const DEFAULT_DATA_DIR: &str = "QWERQ_DEFAULT_DATA_DIR";
 
 /// Text values by flag, by variable and by key. One may be the token, so it has no `Debug`.
@@ -33,7 +33,7 @@ pub(crate) struct Sources {
     environment: BTreeMap<String, String>,
     /// Values from the settings file, by key.
     file: BTreeMap<String, String>,
-    /// Its tokens.
+    /// The tokens declared in the settings file.
     tokens: Vec<Declared>,
     /// The settings file, as messages name it.
     file_name: String,
@@ -41,7 +41,7 @@ pub(crate) struct Sources {
     pub(crate) warnings: Vec<String>,
 }
 
-/// The strength of a source; a stronger one wins.
+/// The sources of a value, from lowest to highest precedence.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Source {
     File,
@@ -50,7 +50,7 @@ enum Source {
 }
 
 impl Sources {
-    /// Nothing from a file yet.
+    /// Creates the sources, without reading the settings file yet.
     pub(crate) fn new(
         flags: BTreeMap<String, String>,
         environment: BTreeMap<String, String>,
@@ -110,7 +110,7 @@ impl Sources {
         Ok(())
     }
 
-    /// The settings that follow from all sources.
+    /// Combines all sources into the settings.
     pub(crate) fn settings(&mut self) -> Result<Settings, Failure> {
         self.drop_injected_ports();
         let mut settings = Settings::default();
@@ -134,7 +134,7 @@ impl Sources {
         Ok(settings)
     }
 
-    /// Where HTTP listens: the address, if one is set, and the port.
+    /// Returns the HTTP bind address, if one is set, and the HTTP port.
     pub(crate) fn http(&mut self) -> Result<(Option<IpAddr>, u16), Failure> {
         self.drop_injected_ports();
         let mut settings = Settings::default();
@@ -163,8 +163,8 @@ impl Sources {
         })
     }
 
-    /// The strongest source's value. An empty variable counts as not set, as compose files leave
-    /// them.
+    /// Returns the value with the highest precedence. An empty variable counts as unset, because
+    /// Compose passes unset variables that way.
     fn find(&self, setting: &impl Setting) -> Option<(Source, &str)> {
         let flag = self.flags.get(setting.flag()).map(|text| (Source::Flag, text));
         let variable = self.environment.get(&setting.variable()).filter(|text| !text.is_empty());
@@ -186,8 +186,8 @@ impl Sources {
         }
     }
 
-    /// A token and a token file from the same source contradict each other; otherwise the stronger
-    /// source decides.
+    /// Chooses between a token and a token file by precedence. Setting both in the same source is
+    /// an error.
     fn choose_token(&self, settings: &mut Settings) -> Result<(), Failure> {
         let strength = |flag| {
             let setting = BROKER_SETTINGS.iter().find(|setting| setting.flag() == flag);
@@ -210,7 +210,7 @@ fn known_keys() -> Vec<String> {
     broker.chain(queue_default_settings().map(Setting::key)).collect()
 }
 
-/// A TOML value as the flag would carry it; lists are joined by commas.
+/// Formats a TOML value as a flag's text. Lists are joined by commas.
 fn plain(value: &toml::Value) -> Option<String> {
     match value {
         toml::Value::String(text) => Some(text.clone()),

@@ -1,4 +1,4 @@
-//! Tells systemd how the broker is doing, for a unit with `Type=notify`. `sd_notify(3)` describes
+//! Reports the broker's state to systemd, for a unit with `Type=notify`. `sd_notify(3)` describes
 //! the protocol.
 
 use std::ffi::OsStr;

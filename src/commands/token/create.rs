@@ -43,7 +43,7 @@ pub(super) struct CreateArgs {
     broker: BrokerArgs,
 }
 
-/// A value parser for how long something is valid.
+/// A value parser for a validity period.
 pub(super) fn length(text: &str) -> Result<Duration, String> {
     duration::parse(text).and_then(|length| {
         if length.is_zero() { Err("it must be longer than 0".to_owned()) } else { Ok(length) }

@@ -1,4 +1,4 @@
-//! `qwer-q token hash`: a secret and its hash, without a broker.
+//! `qwer-q token hash`: generates a secret and its hash, without a broker.
 
 use clap::Args;
 use qwerq_broker::token;

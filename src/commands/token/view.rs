@@ -57,7 +57,7 @@ fn expires(token: &Token) -> String {
     token.expires_at_ms.map_or_else(|| "never".to_owned(), timestamp::format_ms)
 }
 
-/// Prints a new secret: alone on stdout, so that scripts can take it from there.
+/// Prints a new secret, alone on stdout so that scripts can capture it.
 pub(super) fn say_secret(name: &str, secret: &Secret, as_json: bool) -> Result<(), Failure> {
     let mut output = Output::stdout();
     match as_json {
