@@ -3,8 +3,8 @@
 //! docs/contributing/architecture.md has the map; a message's life begins in `net/`. Other crates
 //! add protocols through [`front_end`].
 
-// The simulation of the cluster uses the disk of the journal's tests, which names this crate from
-// outside.
+// The cluster simulation uses the simulated disk of the journal tests, which imports this crate by
+// its external name.
 #[cfg(test)]
 extern crate self as qwerq_broker;
 

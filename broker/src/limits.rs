@@ -18,48 +18,50 @@ const FRAME_BYTES_MAX: usize = MAX_FRAME_BYTES as usize;
 #[expect(clippy::cast_possible_truncation, reason = "it is a few KiB")]
 const DELIVERY_BYTES: usize = DELIVERY_OVERHEAD_BYTES as usize;
 
-// A message, and the frame that it leaves in.
+// Messages and their delivery frames.
 
-/// Largest `max_message_bytes` of a queue: payload and headers of a message that a frame takes.
+/// The largest `max_message_bytes` of a queue: the payload and headers that fit into one frame.
 pub(crate) const MESSAGE_BYTES_MAX: u32 = MAX_FRAME_BYTES - FRAME_OVERHEAD_BYTES;
 
-/// Most headers of a message.
+/// The maximum number of headers of a message.
 pub(crate) const HEADERS_MAX: usize = 64;
 
-/// Most bytes of a message's header names and values.
+/// The maximum total size of a message's header names and values.
 pub const HEADER_BYTES_MAX: usize = 32 << 10;
 
 /// Longest idempotency or ordering key, in bytes.
 pub(crate) const KEY_BYTES_MAX: usize = 1_024;
 
-/// Most headers of all messages of one PUBLISH. Only headers of less than 16 bytes reach it before
-/// the frame is full.
+/// The maximum number of headers across all messages of one PUBLISH. Only headers below 16 bytes
+/// reach it before the frame is full.
 pub const PUBLISH_HEADERS_MAX: usize = 1 << 20;
 
-/// Most entries of a list in a request, unless the list has a limit of its own.
+/// The maximum number of entries of a list in a request, unless the list has its own limit.
 pub(crate) const LIST_ENTRIES_MAX: usize = 65_536;
 
-/// Headers by which a message says how its parts have ended.
+/// The number of headers that report the outcome of a fan-in's parts.
 pub(crate) const PARTS_HEADERS: usize = 4;
 
-/// Headers by which a dead letter says why it is one. One more may name the queue of its contract.
+/// The number of headers that describe a dead letter's failure. One more may name the queue of its
+/// contract.
 pub(crate) const DEAD_LETTER_HEADERS: usize = 9;
 
-/// Longest text in them, in bytes; a consumer's reason and stack may be any length.
+/// The length in bytes at which a dead letter's error text and stack trace are truncated. Consumers
+/// may send any length.
 pub(crate) const DEAD_LETTER_TEXT_BYTES_MAX: usize = 4 << 10;
 
-/// Most bytes of their names and values. Besides these two texts they name two queues and a group;
-/// times and numbers are short.
+/// The maximum total size of those headers. Besides the two texts, they hold two queue names, a
+/// group name, and short times and numbers.
 pub(crate) const DEAD_LETTER_OVERHEAD_BYTES: usize = 12 << 10;
 
-/// Largest attachment of a message: bytes that a front end keeps with it.
+/// The maximum size of an attachment: opaque bytes that a front end stores with a message.
 pub const ATTACHMENT_BYTES_MAX: usize = 3 << 20;
 
-/// Most labels of a queue.
+/// The maximum number of labels of a queue.
 pub(crate) const LABELS_MAX: usize = 128;
 
-/// Most bytes of their names and values. They stay in memory, and each checkpoint writes those of
-/// the queues that have changed.
+/// The maximum total size of a queue's label names and values. Labels stay in memory, and each
+/// checkpoint writes those of the changed queues.
 pub(crate) const LABEL_BYTES_MAX: usize = 128 << 10;
 
 /// Tags and lengths of one header.
@@ -82,67 +84,66 @@ const _: () = assert!(
 );
 const _: () = assert!(DELIVERY_BYTES + DEAD_LETTER_OVERHEAD_BYTES <= FRAME_OVERHEAD_BYTES as usize);
 
-// Frames that carry several things. The first one may be as large as a frame; nothing is put behind
-// others that would make it longer.
+// Frames that carry lists. The first entry may fill the frame, but no further entry is added that
+// would overflow it.
 
-/// Bytes after which a MESSAGE frame is sent and the next one begun.
+/// The size at which a MESSAGE frame is sent and a new one is started.
 pub(crate) const DELIVER_BYTES: usize = 256 << 10;
 
-/// Most messages that an answer to an operator has: PEEK, DEAD_LETTERS.
+/// The maximum number of messages in a reply to PEEK or DEAD_LETTERS.
 pub(crate) const LISTED_MAX: usize = 1_000;
 
-/// Payload and header bytes of such an answer, unless it has one message only. A redrive moves as
-/// much at once.
+/// The maximum payload and header bytes of such a reply, unless it holds a single message. One step
+/// of a redrive moves the same amount.
 pub(crate) const LISTED_BYTES_MAX: usize = 8 << 20;
 
-/// Most bytes of a list of queues for those who do not ask for pages: older clients do not know
-/// that there is a next one.
+/// The maximum size of a queue list for clients that do not request pages. Older clients would not
+/// fetch a second page.
 pub(crate) const LISTED_WHOLE_BYTES_MAX: usize = FRAME_BYTES_MAX - (64 << 10);
 
-/// Most groups that the facts about a queue have.
+/// The maximum number of groups in the description of a queue.
 pub(crate) const GROUPS_LISTED_MAX: usize = 20_000;
 
-/// Numbers, tags and lengths of a group in those facts.
+/// The size of a group's numbers, tags and lengths in that description.
 const GROUP_FACTS_BYTES: usize = 80;
 
-/// The pause and the own options of a group, without its name, which stands there twice.
+/// The size of a group's pause and its own options, excluding its name, which appears twice.
 const GROUP_CONTROLS_BYTES: usize = 200;
 
-/// Most groups that the controls of a queue have in a reply.
+/// The maximum number of groups in a reply with a queue's controls.
 pub(crate) const GROUP_CONTROLS_LISTED_MAX: usize = 10_000;
 
-/// Most bytes of the filters of all groups of a queue. Its controls have them.
+/// The maximum total size of the filters of a queue's groups, which are part of its controls.
 pub(crate) const GROUP_FILTERS_BYTES_MAX: usize = 1 << 20;
 
-/// The counts of a group's filter, and why it does not compile.
+/// The size of a group filter's counters and its compile error.
 const GROUP_FILTER_FACTS_BYTES: usize = 300;
 
-/// Longest lease that a consumer can ask for, in milliseconds: 12 hours. One that works longer
-/// renews its lease. A queue may have longer ones.
+/// The longest lease that a consumer can request, in milliseconds: 12 hours. Longer jobs renew
+/// their leases. A queue's own setting may be longer.
 pub(crate) const VISIBILITY_TIMEOUT_MS_MAX: u64 = 12 * 60 * 60 * 1_000;
 
 /// Longest delay of a snooze.
 pub(crate) const SNOOZE_MS_MAX: u64 = 365 * 24 * 60 * 60 * 1_000;
 
-/// Bytes of a PUBLISH_ACK after which errors are given in short.
+/// The size of a PUBLISH_ACK beyond which further errors are abbreviated.
 pub(crate) const PUBLISH_ACK_LONG_BYTES: usize = 6 << 20;
 
-/// Most bytes of a result whose error is given in short.
+/// The maximum size of a result with an abbreviated error.
 pub(crate) const SHORT_RESULT_BYTES_MAX: usize = 128;
 
-// What clients send again by themselves is known by its number, and no publish pushes out numbers
-// of its own.
+// Automatic retries are deduplicated by number, and one publish must not evict its own numbers.
 const _: () = assert!(qwerq_core::RETRY_NUMBERS_MAX == qwerq_proto::RETRY_NUMBERS_MAX);
 const _: () = assert!(PUBLISH_ITEMS_MAX as u64 <= qwerq_core::RETRY_NUMBERS_MAX);
 const _: () = assert!(DELIVER_BYTES < FRAME_BYTES_MAX);
 const _: () = assert!(LISTED_BYTES_MAX + LISTED_MAX * DELIVERY_BYTES <= FRAME_BYTES_MAX);
-// One step of DEAD_LETTERS_BY_ERROR leaves no kind out.
+// One step of DEAD_LETTERS_BY_ERROR must have space for every error kind that it finds.
 const _: () = assert!(LISTED_MAX <= qwerq_proto::error_kind::KINDS_MAX);
 const _: () = assert!(GROUPS_LISTED_MAX * (NAME_BYTES_MAX + GROUP_FACTS_BYTES) <= LISTED_BYTES_MAX);
 const _: () = assert!(
     GROUP_CONTROLS_LISTED_MAX * (2 * NAME_BYTES_MAX + GROUP_CONTROLS_BYTES) <= LISTED_BYTES_MAX
 );
-// The last error in full may name a long path.
+// The last unabbreviated error may contain a long path.
 const _: () = assert!(
     PUBLISH_ACK_LONG_BYTES + (1 << 20) + PUBLISH_ITEMS_MAX * SHORT_RESULT_BYTES_MAX
         <= FRAME_BYTES_MAX
@@ -154,28 +155,30 @@ const _: () = assert!(
         <= FRAME_BYTES_MAX
 );
 
-// A batch, and the journal that it goes to.
+// Batches and the journal.
 
 /// Size of a journal's segment. The largest batch fits, and an empty data directory stays small.
 pub(crate) const SEGMENT_BYTES: u32 = 20 << 20;
 
-/// What a batch keeps free for the heads of segment, batch and records.
+/// The space that a batch leaves for the segment, batch and record headers.
 pub(crate) const BATCH_SLACK_BYTES: usize = 64 << 10;
 
-/// Bytes of a batch after which a turn takes no more commands.
+/// The batch size at which a turn stops taking commands.
 pub(crate) const BATCH_BYTES_SOFT_MAX: usize = 4 << 20;
 
-/// What a message takes in a batch at most besides payload, headers and keys.
+/// The maximum size of a message in a batch, excluding its payload, headers and keys.
 pub(crate) const BATCH_ITEM_BYTES: usize = 128;
 
-/// Payload bytes after which an entry of messages that move ends: they fall due, or become dead
-/// letters.
+/// The payload bytes at which an entry of moved messages ends. Messages move when they become due
+/// or become dead letters.
 pub(crate) const MOVED_BYTES: usize = 2 << 20;
 
-/// Journal bytes between two checkpoints, unless they hold few messages.
+/// The journal bytes between two checkpoints, unless they hold fewer than [`GENERATION_MESSAGES`]
+/// messages.
 pub(crate) const GENERATION_BYTES: usize = 64 << 20;
 
-/// Few are less than this. Memory holds the place of each, and a start takes longer with each.
+/// The message count below which a generation may grow beyond [`GENERATION_BYTES`]. Each message
+/// adds a location in memory, and adds to the startup time.
 pub(crate) const GENERATION_MESSAGES: u64 = 64 << 10;
 
 /// Rows of delayed messages that fill a generation. A checkpoint has all of its rows in memory, and
@@ -186,7 +189,7 @@ pub(crate) const GENERATION_DELAYED: usize = 128 << 10;
 /// one are written once.
 pub(crate) const GENERATION_BYTES_MAX: usize = 256 << 20;
 
-/// Bytes that connections which publish little may add while others wait for a checkpoint.
+/// The bytes that low-volume publishers may still add while other publishers wait for a checkpoint.
 pub(crate) const LITTLE_BYTES_MAX: usize = 16 << 20;
 
 const BATCH_BYTES_MAX: usize = SEGMENT_BYTES as usize - 2 * BATCH_SLACK_BYTES;
@@ -202,32 +205,32 @@ const _: () = assert!(
         + MESSAGES_PER_ENTRY_MAX * BATCH_ITEM_BYTES
         <= BATCH_BYTES_MAX
 );
-// The last dead letter of an entry may bring a record, which has far less than another MiB:
-// headers, a short payload, errors or a result.
+// The last dead letter of an entry may add a record, which is far below 1 MiB: headers, a short
+// payload, and errors or a result.
 const _: () = assert!(MOVED_BYTES + FRAME_BYTES_MAX + (1 << 20) <= BATCH_BYTES_MAX);
 const _: () =
     assert!(SEGMENT_BYTES as usize <= GENERATION_BYTES && GENERATION_BYTES <= GENERATION_BYTES_MAX);
 
-// Schedules. docs/guides/schedules.md tells users of these limits.
+// Schedules. docs/guides/schedules.md documents these limits.
 
-/// Most schedules of a broker or cluster.
+/// The maximum number of schedules of a broker or cluster.
 pub(crate) const SCHEDULES_MAX: usize = 20_000;
 
-/// Most bytes of payload and headers of a schedule's message.
+/// The maximum size of the payload and headers of a schedule's message.
 pub(crate) const SCHEDULE_MESSAGE_BYTES_MAX: usize = 256 << 10;
 
-/// Most bytes of the messages of all schedules. They stay in memory, and a checkpoint may have to
-/// write them all.
+/// The maximum total size of the messages of all schedules. They stay in memory, and a checkpoint
+/// may have to write them all.
 pub(crate) const SCHEDULES_BYTES_MAX: usize = 32 << 20;
 
-/// What the run of a schedule takes in a batch at most.
+/// The maximum size of a schedule's run in a batch.
 pub(crate) const SCHEDULED_BYTES_MAX: usize =
     SCHEDULE_MESSAGE_BYTES_MAX + DELIVERY_BYTES + NAME_BYTES_MAX + 2 * BATCH_ITEM_BYTES;
 
 const _: () =
     assert!(SCHEDULED_BYTES_MAX <= MOVED_BYTES && SCHEDULES_BYTES_MAX <= GENERATION_BYTES);
 
-// A connection.
+// Connections.
 
 /// Largest publish window, in requests.
 pub const PUBLISH_WINDOW_REQUESTS: u32 = 1_024;
@@ -235,36 +238,35 @@ pub const PUBLISH_WINDOW_REQUESTS: u32 = 1_024;
 /// Largest publish window, in bytes.
 pub const PUBLISH_WINDOW_BYTES: u32 = 32 << 20;
 
-/// Most messages that a consumer can ask to hold, and most calls that a responder can take on at
-/// once.
+/// The maximum prefetch of a consumer, and the maximum number of concurrent calls of a responder.
 pub(crate) const PREFETCH_MAX: u32 = 65_536;
 
-/// Bytes that a consumer holds at most, unless it says otherwise.
+/// The default limit for the bytes that a consumer holds.
 pub(crate) const PREFETCH_BYTES_DEFAULT: u64 = 16 << 20;
 
-/// Bytes that may wait for a client that does not read. Beyond it the connection ends; what it had
-/// leased is delivered again.
+/// The maximum unsent bytes for a client that does not read. Beyond it, the connection is closed
+/// and its leased messages are redelivered.
 pub(crate) const OUTBOX_BYTES_MAX: usize = 64 << 20;
 
 /// The interval of heartbeats in both directions.
 pub const HEARTBEAT: Duration = Duration::from_secs(10);
 
-/// Silence that ends a connection.
+/// A connection is closed after this long without data.
 pub(crate) const SILENCE: Duration = HEARTBEAT.saturating_mul(2);
 
-/// How long a new connection may take to say HELLO.
+/// How long a new connection may take to send HELLO.
 pub(crate) const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
 
 const _: () = assert!(PUBLISH_WINDOW_BYTES >= MAX_FRAME_BYTES);
 const _: () = assert!(HELLO_TIMEOUT.as_millis() < SILENCE.as_millis());
 
-// Memory for what is under way. docs/operations/operating.md tells users of it.
+// The memory budget. docs/operations/operating.md documents it.
 
-/// Least and most memory for requests and answers in progress, unless a setting says otherwise.
+/// The range of the default memory budget for requests and replies in progress.
 pub const BUDGET_BYTES: RangeInclusive<u64> = 32 << 20..=256 << 20;
 
-/// What each connection may have under way without taking from that: as much in requests, and as
-/// much in answers.
+/// The bytes that each connection may use outside the budget, once for requests and once for
+/// replies.
 pub const ALLOWANCE_BYTES: u64 = 64 << 10;
 
 /// Memory of an item of a PUBLISH besides its bytes.
@@ -273,8 +275,8 @@ pub(crate) const ITEM_MEMORY_BYTES: u64 = 344;
 /// Memory of a header, or of an entry of another list, besides its bytes.
 pub const ENTRY_MEMORY_BYTES: u64 = 112;
 
-/// Bytes that a client may leave unread when the next large answer is made for it: the largest
-/// answer fits.
+/// The unread bytes that a client may have when its next large reply is built. The largest reply
+/// fits.
 pub(crate) const ANSWER_BYTES_MAX: u64 = FRAME_BYTES_MAX as u64 + ALLOWANCE_BYTES;
 
 /// Unread bytes beyond which a client gets no further deliveries.
@@ -283,8 +285,8 @@ pub(crate) const DELIVERED_BYTES_MAX: u64 = 8 << 20;
 /// Unread bytes beyond which the broker does not read further requests.
 pub(crate) const BACKLOG_BYTES_MAX: u64 = 32 << 20;
 
-/// Bytes of publishes that may be at the shard: a batch that is written, the one that is collected
-/// meanwhile, and the next.
+/// The maximum bytes of publishes queued at the shard: the batch being written, the batch being
+/// collected, and the next one.
 pub(crate) const AT_SHARD_BYTES: u64 = 3 * BATCH_BYTES_SOFT_MAX as u64;
 
 /// How long a client may keep memory that others wait for, without reading or sending
@@ -295,14 +297,13 @@ pub const STALL_TIMEOUT: Duration = Duration::from_secs(2);
 pub const PROGRESS_BYTES: u64 = 64 << 10;
 
 const _: () = assert!(*BUDGET_BYTES.start() / 2 >= FRAME_BYTES_MAX as u64);
-// A message that is delivered beyond the bound, and the answer to something else behind it, do not
-// stop further requests.
+// One delivery beyond the limit, followed by another reply, must not stop the reading of requests.
 const _: () = assert!(DELIVERED_BYTES_MAX + FRAME_BYTES_MAX as u64 <= BACKLOG_BYTES_MAX);
-// What was read before that and is not answered yet fits too.
+// Replies to requests that were already read must fit too.
 const _: () = assert!(BACKLOG_BYTES_MAX + FRAME_BYTES_MAX as u64 <= OUTBOX_BYTES_MAX as u64);
 const _: () = assert!(STALL_TIMEOUT.as_millis() < SILENCE.as_millis());
 
-// The memory limit. docs/operations/memory.md tells users of it.
+// The memory limit. docs/operations/memory.md documents it.
 
 /// The smallest memory limit that can be set.
 pub const MEMORY_LIMIT_MIN: u64 = 32 << 20;
@@ -331,7 +332,7 @@ const _: () = assert!(MEMORY_LOW_PERCENT < MEMORY_SHORT_PERCENT);
 const _: () = assert!(MEMORY_SHORT_PERCENT < MEMORY_FULL_PERCENT);
 const _: () = assert!(MEMORY_FULL_PERCENT < MEMORY_CEILING_PERCENT);
 
-// A cluster.
+// Clusters.
 
 /// Largest frame between nodes.
 pub(crate) const NODE_FRAME_BYTES_MAX: u32 = 64 << 20;
@@ -346,11 +347,10 @@ pub(crate) const LOG_CACHE_BYTES_MAX: usize = 24 << 20;
 /// Bytes that may be committed and wait for the shard.
 pub(crate) const COMMITTED_BYTES_MAX: usize = 64 << 20;
 
-/// Bytes of a snapshot's chunk, roughly: it ends behind the item that fills it.
+/// The approximate size of a snapshot chunk, which ends after the item that fills it.
 pub(crate) const SNAPSHOT_CHUNK_BYTES: usize = 1 << 20;
 
-/// How long a node may take over a chunk of a snapshot: the one that sends it, and the one that
-/// takes it.
+/// How long the sending or the receiving node may take for one snapshot chunk.
 pub(crate) const SNAPSHOT_CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The interval of a leader's heartbeats, and the timeout of a request to another node.
@@ -366,8 +366,8 @@ pub(crate) const VOTE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time that a node leaves to another candidate before it campaigns itself.
 pub(crate) const ELECTION_MIN: Duration = Duration::from_millis(500);
 
-/// The election timeout. A follower also refuses its vote for so long after each request of
-/// its leader.
+/// The election timeout. A follower also refuses to vote for this long after each request from its
+/// leader.
 pub(crate) const ELECTION_MAX: Duration = Duration::from_millis(1_000);
 
 /// The leader lease. It is shorter than [`ELECTION_MAX`] by a margin for clock drift.
@@ -376,11 +376,11 @@ pub(crate) const LEADER_LEASE: Duration = Duration::from_millis(800);
 /// How long a leader waits for a quorum before it stops serving.
 pub(crate) const QUORUM_TIMEOUT: Duration = ELECTION_MAX.saturating_mul(2);
 
-/// How long it waits for what it has proposed while a quorum follows it: the largest turn takes
-/// that long over 20 Mbit/s to two followers.
+/// How long a leader with a quorum waits for a proposal to commit. The largest turn takes this long
+/// to reach two followers at 20 Mbit/s.
 pub(crate) const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A node that answered the leader so short a time ago is alive.
+/// A node counts as alive if it has answered the leader within this time.
 pub(crate) const NODE_ALIVE: Duration = Duration::from_secs(1);
 
 // One turn of the shard is one entry of the log.
@@ -396,7 +396,8 @@ const _: () = assert!(
         && LEADER_LEASE.as_millis() < ELECTION_MAX.as_millis()
 );
 
-// A stop. Its steps follow one another, and each ends by itself when there is nothing to wait for.
+// Graceful shutdown. Its steps run in sequence, and each ends early when there is nothing to wait
+// for.
 
 /// How long container engines wait between SIGTERM and SIGKILL.
 const ENGINES_WAIT: Duration = Duration::from_secs(10);
@@ -407,28 +408,28 @@ pub(crate) const HAND_OVER: Duration = Duration::from_secs(3);
 /// How long a stopping broker waits, before GOAWAY, for jobs whose leases cannot be claimed.
 pub(crate) const FINISH_JOBS: Duration = Duration::from_secs(4);
 
-/// The same for a leader, before it hands over.
+/// Like [`FINISH_JOBS`], for a leader before it hands over.
 pub(crate) const FINISH_JOBS_IN_CLUSTER: Duration = Duration::from_secs(2);
 
 /// The time from the stop signal until the remaining connections are closed.
 pub(crate) const DRAIN: Duration = Duration::from_secs(5);
 
-/// The minimum time between GOAWAY and that moment.
+/// The minimum time between GOAWAY and closing the connections.
 pub(crate) const DRAIN_MIN: Duration = Duration::from_millis(750);
 
 const _: () = assert!(FINISH_JOBS.as_millis() + DRAIN_MIN.as_millis() <= DRAIN.as_millis());
 
-/// How long clients that do not read may hold up the last commit after that.
+/// How long clients that do not read may then delay the last commit.
 pub(crate) const LAST_FRAMES: Duration = Duration::from_secs(1);
 
-/// How long requests to front ends may go on after a stop.
+/// How long front ends may keep serving requests after the stop signal.
 pub(crate) const FRONT_END_DRAIN: Duration = Duration::from_secs(2);
 
-/// How long the last answers of front ends, the last spans of traces and the file of the history
-/// may take once the shard has ended.
+/// The time allowed after the shard has stopped for the last replies of front ends, the last trace
+/// spans, and the history file.
 pub(crate) const LAST_ANSWERS: Duration = Duration::from_secs(1);
 
-/// The longest stop, without the time that the disk takes for the last commit. In a cluster that
+/// The longest shutdown, excluding the disk time of the last commit. In a cluster, that commit
 /// waits for a quorum.
 const STOP_MAX: Duration =
     longer(DRAIN, FINISH_JOBS_IN_CLUSTER.saturating_add(HAND_OVER).saturating_add(DRAIN_MIN))

@@ -63,10 +63,12 @@ impl Background {
         self.under_way[work as usize].load(Ordering::Relaxed)
     }
 
+    /// Records that `bytes` were appended to the journal.
     pub(super) fn grew(&self, bytes: usize) {
         self.grown.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
+    /// Disables throttling, because the journal is closed.
     pub(super) fn end(&self) {
         self.is_over.store(true, Ordering::Relaxed);
     }

@@ -146,6 +146,7 @@ pub(super) struct BatchHeader {
 }
 
 impl BatchHeader {
+    /// Writes the header, with its checksum, to the start of `out`.
     pub(super) fn encode(&self, store_id: u128, offset: u32, out: &mut [u8]) {
         put(out, 0, &MAGIC.to_le_bytes());
         put(out, 8, &self.segment.to_le_bytes());
@@ -191,6 +192,7 @@ impl BatchHeader {
     }
 }
 
+/// Computes a header's checksum, which also covers the store id and the header's offset.
 pub(super) fn header_crc(store_id: u128, offset: u32, fields: &[u8]) -> u32 {
     let seed = crc32c::crc32c(&store_id.to_le_bytes());
     crc32c::crc32c_append(crc32c::crc32c_append(seed, &offset.to_le_bytes()), fields)

@@ -84,11 +84,13 @@ impl<H: File> EndMark<H> {
         self.file.write_at(self.turn % 2 * PLACE as u64, &place)
     }
 
+    /// Makes the last update of the mark durable.
     pub(super) fn sync(&self) -> std::io::Result<()> {
         self.file.sync_data()
     }
 }
 
+/// Returns the newest valid mark in the file, with its turn number.
 fn read<H: File>(file: &H, store_id: u128) -> std::io::Result<Option<(u64, End)>> {
     let mut bytes = [0; 2 * PLACE];
     let count = file.read_at(0, &mut bytes)?;
@@ -96,6 +98,7 @@ fn read<H: File>(file: &H, store_id: u128) -> std::io::Result<Option<(u64, End)>
     Ok(places.filter_map(|place| decode(place, store_id)).max_by_key(|(turn, _)| *turn))
 }
 
+/// Decodes one slot, or returns `None` if it is damaged or belongs to another store.
 fn decode(place: &[u8], store_id: u128) -> Option<(u64, End)> {
     let is_whole = place.starts_with(MAGIC)
         && u32_at(place, 8) == crc32c::crc32c(&place[12..USED])

@@ -2,16 +2,20 @@
 //! per batch.
 //!
 //! It stores opaque records in order, chained by checksum, in segments that are reused once a
-//! checkpoint covers them. It knows nothing of queues, of the store or of tokio: it is synchronous,
-//! owned by one thread, and group commit happens because the next batch collects while
-//! [`Journal::append`] blocks. In a cluster the same files are the Raft log. All file operations go
-//! through `files/`. Opening one is `recovery.rs`; the layouts are in `segment.rs`, `batch.rs` and
-//! `record.rs`.
+//! checkpoint covers them. It is independent of queues, the store and tokio: it is synchronous and
+//! owned by one thread. Group commit happens because the next batch accumulates while
+//! [`Journal::append`] blocks. In a cluster, the same files are the Raft log. All file operations
+//! go through `files/`. `recovery.rs` opens a journal, and `segment.rs`, `batch.rs` and `record.rs`
+//! define the layouts.
 //!
-//! Invariants: a batch is acknowledged only after it and all before it were synced
-//! (`Durability::Fsync`); a segment is reused only when a checkpoint covers it and nobody reads it;
-//! after a failed write or sync nothing is written or acknowledged any more; disk sectors that are
-//! not being written keep their bytes at a power loss.
+//! Invariants:
+//!
+//! - With `Durability::Fsync`, a batch is acknowledged only after it and all earlier batches are
+//!   synced.
+//! - A segment is reused only when a checkpoint covers it and nobody is reading it.
+//! - After a failed write or sync, nothing more is written or acknowledged.
+//!
+//! The journal assumes that a power loss does not change disk sectors that are not being written.
 
 mod background;
 mod batch;
@@ -64,8 +68,8 @@ pub(crate) use segment::{has_segments, is_its_file};
 use slow::{CommitTimes, SlowCommits};
 use sync::{Handles, Unsynced};
 
-/// Where batches are larger on average, the next segment is not written in advance: it would cost
-/// more than it saves their syncs.
+/// If batches are larger than this on average, the next segment is not pre-filled with zeros,
+/// because that would cost more than it saves in syncs.
 const LARGE_BATCH_BYTES: u64 = 128 << 10;
 
 /// The journal of one shard.
@@ -74,7 +78,7 @@ pub struct Journal<F: Files> {
     options: Options,
     shared: Arc<Shared<F::File>>,
     current: Arc<Segment<F::File>>,
-    /// Where the next batch goes in the current segment.
+    /// The offset of the next batch in the current segment.
     end: u32,
     last: Applied,
     /// Number of the last write, segment headers included.
@@ -83,31 +87,31 @@ pub struct Journal<F: Files> {
     synced: u64,
     /// Number of the last write whose sync was deferred in the mode `fsync`.
     deferred: u64,
-    /// Numbers of the pipelined batches whose sync is pending, in order.
+    /// The numbers of the pipelined batches whose sync is pending, in order.
     ahead: VecDeque<u64>,
-    /// Former segments with writes above `synced`, each with the number of its last one.
+    /// Earlier segments with writes above `synced`, each with the number of its last write.
     unsynced: Vec<(u64, Arc<Segment<F::File>>)>,
     handles: Handles<F::File>,
-    /// Recycled segments that somebody may still read.
+    /// Recycled segments that a reader may still hold.
     retired: Vec<Arc<Segment<F::File>>>,
     spares: Vec<Slot<F::File>>,
     spare: SpareRequest,
-    /// Batches that were written to the current segment, and their bytes.
+    /// The number of batches written to the current segment, and their total size.
     batches: (u64, u64),
-    /// How many spares are kept.
+    /// The maximum number of spare segments to keep.
     spares_max: usize,
     next_slot: u32,
-    /// None: the disk had no room for it.
+    /// The end mark, or `None` if it could not be created, for example on a full disk.
     mark: Option<EndMark<F::File>>,
     found: LastShutdown,
     background: Arc<Background>,
     slow: SlowCommits,
 }
 
-/// How the journal's last use has ended, as recovery found it.
+/// How the journal was last shut down, as determined by recovery.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LastShutdown {
-    /// Whether it was closed cleanly. `None`: there is no end mark.
+    /// Whether it was closed cleanly, or `None` if there is no end mark.
     pub in_order: Option<bool>,
     /// Recovery has corrected one bit of the last write.
     pub mended: bool,
@@ -116,7 +120,7 @@ pub struct LastShutdown {
     pub unread: Option<TornTail>,
 }
 
-/// Whether a spare was asked for since the current segment began.
+/// Whether a spare segment has been requested since the current segment began.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum SpareRequest {
     NotYet,
@@ -124,18 +128,18 @@ enum SpareRequest {
     Answered,
 }
 
-/// What an append did.
+/// The result of an append.
 #[derive(Clone, Debug)]
 pub struct Appended {
     /// Index of the batch's first record.
     pub first_index: u64,
     /// Index of its last record.
     pub last_index: u64,
-    /// The segment that it went to.
+    /// The segment that the batch was written to.
     pub segment: u32,
     /// Offset of `buffer[0]` in the segment: byte `i` of the buffer is at `base + i`.
     pub base: u32,
-    /// What was written, for the caller to keep as a cache.
+    /// The written bytes, which the caller may keep as a cache.
     pub buffer: Bytes,
     /// Whether it is synced, and not only in the page cache.
     pub synced: bool,
@@ -150,14 +154,14 @@ impl Appended {
 }
 
 impl<F: Files> Journal<F> {
-    /// Opens the journal, or creates it when the directory is empty and the store is new.
+    /// Opens the journal, or creates it if the directory is empty and the store is new.
     ///
-    /// Everything is checked before anything is handed out or changed: a torn tail is cut,
-    /// corruption refuses the start. Then `replay` gets the records above `after`, what the store's
-    /// last checkpoint holds, in order.
+    /// Recovery verifies everything before it changes anything. It cuts off a torn tail, and fails
+    /// on corruption. Then `replay` receives, in order, the records that follow `after`, the last
+    /// record in the store's checkpoint.
     ///
     /// # Panics
-    /// When `options.segment_bytes` is no multiple of eight or holds no batch.
+    /// Panics if `options.segment_bytes` is not a multiple of eight, or is too small for a batch.
     pub fn open(
         files: F,
         options: Options,
@@ -212,12 +216,12 @@ impl<F: Files> Journal<F> {
         Ok(journal)
     }
 
-    /// Writes a batch, and syncs it with [`Durability::Fsync`]. After an error of the system every
+    /// Writes a batch, and syncs it with [`Durability::Fsync`]. After an I/O error, every later
     /// call fails.
     ///
     /// # Panics
-    /// When the batch is empty, its last record was not ended, or a batch that was written ahead
-    /// has not arrived.
+    /// Panics if the batch is empty, its last record was not ended, or a pipelined batch is still
+    /// pending.
     pub fn append(&mut self, batch: Batch) -> Result<Appended, JournalError> {
         self.shared.healthy()?;
         assert!(self.ahead.is_empty(), "what was written ahead arrives first");
@@ -244,8 +248,8 @@ impl<F: Files> Journal<F> {
         Ok(appended)
     }
 
-    /// Syncs what [`Journal::append_deferred`] has written, unless the sync of a later batch covers
-    /// it.
+    /// Syncs the batches from [`Journal::append_deferred`], unless the sync of a later batch covers
+    /// them.
     pub fn sync_deferred(&mut self) -> Result<(), JournalError> {
         if self.deferred > self.synced && self.ahead.is_empty() {
             self.shared.healthy()?;
@@ -255,10 +259,11 @@ impl<F: Files> Journal<F> {
     }
 
     /// Writes a batch, and returns its sync for any thread to run. Several such syncs may overlap.
-    /// The batch is durable once [`Journal::arrived`] was called for it and for all earlier ones.
+    /// The batch is durable once [`Journal::arrived`] has been called for it and for all earlier
+    /// ones.
     ///
     /// # Panics
-    /// When the batch is empty or its last record was not ended.
+    /// Panics if the batch is empty or its last record was not ended.
     pub fn append_ahead(
         &mut self,
         batch: Batch,
@@ -266,7 +271,8 @@ impl<F: Files> Journal<F> {
         let mut took = self.make_room(&batch)?;
         let bytes = batch.len();
         let (appended, file) = self.poisoning(|journal| {
-            // Opened before the write, because only such a handle reports that the write failed.
+            // Open the handle before the write, because only such a handle reports that the write
+            // failed.
             let file = journal.current.slot.reopen(&journal.files)?;
             Ok((journal.write(batch, false, &mut took)?, file))
         })?;
@@ -288,7 +294,7 @@ impl<F: Files> Journal<F> {
     /// Records that a pipelined batch is synced.
     ///
     /// # Panics
-    /// When an earlier batch is still pending: recovery would find neither.
+    /// Panics if an earlier batch is still pending, because recovery would find neither of them.
     pub fn arrived(&mut self, arrived: PipelinedSyncDone) {
         let PipelinedSyncDone { synced, took, bytes } = arrived;
         assert_eq!(
@@ -314,7 +320,7 @@ impl<F: Files> Journal<F> {
         if self.end as usize + bytes > self.options.segment_bytes as usize {
             let began = Instant::now();
             let end = self.last;
-            // The sync of a batch that is written ahead covers only its own segment.
+            // A pipelined sync covers only its own segment, so sync deferred writes first.
             self.sync_deferred()?;
             self.poisoning(|journal| journal.begin_segment(end, false))?;
             took.segment = began.elapsed();
@@ -322,6 +328,7 @@ impl<F: Files> Journal<F> {
         Ok(took)
     }
 
+    /// Seals a batch, writes it at the end of the current segment, and syncs it if `sync` is set.
     fn write(
         &mut self,
         batch: Batch,
@@ -376,12 +383,12 @@ impl<F: Files> Journal<F> {
         Ok(())
     }
 
-    /// How the journal's last use has ended.
+    /// Returns how the journal was last shut down.
     pub fn found(&self) -> &LastShutdown {
         &self.found
     }
 
-    /// Moves the end mark up to what is synced.
+    /// Advances the end mark to the last synced write.
     fn mark(&mut self, closed: bool) {
         let end = End { number: self.synced, index: self.last.index, closed };
         if let Some(Err(error)) = self.mark.as_mut().map(|mark| mark.write(end)) {
@@ -394,7 +401,7 @@ impl<F: Files> Journal<F> {
         self.last
     }
 
-    /// The largest batch that an append takes, in bytes of [`Batch::len`].
+    /// Returns the size of the largest batch that can be appended, as measured by [`Batch::len`].
     pub fn batch_bytes_max(&self) -> usize {
         segment::capacity(self.options.segment_bytes)
     }
@@ -404,7 +411,7 @@ impl<F: Files> Journal<F> {
         self.current.number
     }
 
-    /// What the segments take on the disk, spares included.
+    /// Returns the disk usage of all segments, including spares.
     pub fn disk_bytes(&self) -> u64 {
         let segments = self.shared.live().len()
             + self.shared.kept.count()
@@ -413,7 +420,7 @@ impl<F: Files> Journal<F> {
         segments as u64 * u64::from(self.options.segment_bytes)
     }
 
-    /// A reader for any thread.
+    /// Returns a reader that any thread can use.
     pub fn reader(&self) -> Reader<F::File> {
         Reader::new(Arc::clone(&self.shared))
     }
@@ -423,8 +430,8 @@ impl<F: Files> Journal<F> {
         Arc::clone(&self.background)
     }
 
-    /// A sync of all that was appended so far, to be run on any thread; `None` when all of it is
-    /// synced.
+    /// Returns a job that syncs everything appended so far and can run on any thread, or `None` if
+    /// everything is synced.
     pub fn sync_job(&self, syncer: Syncer) -> Option<SyncJob<F::File>> {
         if self.synced == self.number {
             return None;
@@ -448,8 +455,7 @@ impl<F: Files> Journal<F> {
         self.close_synced_handles();
     }
 
-    /// Gives the syncers their handles of the current segment, in the modes in which they have
-    /// work.
+    /// Opens the syncers' handles for the current segment, unless the mode is `fsync`.
     fn open_handles(&mut self) -> Result<(), JournalError> {
         self.close_synced_handles();
         match self.options.durability {
@@ -460,21 +466,23 @@ impl<F: Files> Journal<F> {
         }
     }
 
+    /// Closes the syncers' handles for segments that are fully synced.
     fn close_synced_handles(&mut self) {
         self.handles.close_before(
             self.unsynced.first().map_or(self.current.number, |(_, segment)| segment.number),
         );
     }
 
-    /// Lets segments be reused whose records are all at or below `index`, but for those in `kept`,
-    /// which the store has messages in. Call it only after the checkpoint that says so is durable.
-    /// Segments that are held or being synced wait for that to end. The next checkpoint is expected
-    /// to cover as many.
+    /// Allows the reuse of segments whose records are all at or below `index`, except those in
+    /// `kept`, which hold messages of the store. Call it only after that checkpoint is durable.
+    ///
+    /// A segment that is being read or synced is reused only afterwards. The journal keeps as many
+    /// spares as the checkpoint covered segments, expecting the next one to be similar.
     pub fn recycle_through(&mut self, index: u64, kept: &BTreeSet<u32>) {
         let mut covered = 0;
         {
             let mut live = self.shared.live_mut();
-            // A kept segment is read by its name, so one that was deleted must stay open.
+            // A pinned segment is reopened by name, so one whose file was deleted must stay open.
             let must_stay = |segment: &Segment<F::File>| {
                 kept.contains(&segment.number)
                     && matches!(segment.slot.reopen(&self.files), Ok(None))
@@ -496,8 +504,8 @@ impl<F: Files> Journal<F> {
         self.reclaim();
     }
 
-    /// The next segment to be written in advance, once the current one is half full and no spare is
-    /// there.
+    /// Returns a job that preallocates the next segment, once the current one is half full and
+    /// there is no spare.
     pub fn wants_spare(&mut self) -> Option<SpareJob<F>> {
         let is_early = self.end < self.options.segment_bytes / 2;
         if is_early || self.spare != SpareRequest::NotYet {
@@ -525,8 +533,8 @@ impl<F: Files> Journal<F> {
         })
     }
 
-    /// Takes what a [`SpareJob`] made. Its failure is handed back for the caller to log: the
-    /// journal goes on and asks again in the next segment.
+    /// Adds the result of a [`SpareJob`]. An error is returned for the caller to log: the journal
+    /// continues, and requests another spare in the next segment.
     pub fn add_spare(
         &mut self,
         outcome: Result<Spare<F::File>, JournalError>,
@@ -536,16 +544,16 @@ impl<F: Files> Journal<F> {
         Ok(())
     }
 
-    /// Removes the files that were written in advance, for a disk that is nearly full.
+    /// Deletes the spare segments, to free space on a nearly full disk.
     pub fn give_back_spares(&mut self) {
         for slot in self.spares.drain(..) {
-            // A file that stays is found, and offered again, at the next start.
+            // If this fails, the next startup finds the file and uses it as a spare.
             let _ = self.files.remove(&slot.name);
         }
     }
 
-    /// Removes the records from `index` on, durably; the next append gets that index. It must not
-    /// be below the first index held.
+    /// Durably removes the records from `index` on, so that the next append gets that index. It
+    /// must not be below the first index in the journal.
     pub fn truncate_from(&mut self, index: u64) -> Result<(), JournalError> {
         self.shared.healthy()?;
         if index > self.last.index {
@@ -561,8 +569,8 @@ impl<F: Files> Journal<F> {
         })
     }
 
-    /// Forgets all records, durably, and goes on after `last`: for a store that was replaced by a
-    /// snapshot.
+    /// Durably discards all records, and continues after `last`. Used when a snapshot has replaced
+    /// the store.
     pub fn restart_after(&mut self, last: Applied) -> Result<(), JournalError> {
         self.shared.healthy()?;
         self.poisoning(|journal| {
@@ -602,8 +610,8 @@ impl<F: Files> Journal<F> {
         };
         slot.write(0, &header.encode(self.options.store_id))?;
 
-        // A batch behind a header that is not on the disk would be out of recovery's sight after a
-        // crash, and could come back once the same header is written again.
+        // If this header were lost in a crash, recovery would not see the batches after it. They
+        // could then reappear once the same header is written again.
         slot.sync()?;
         if self.synced == self.number {
             self.synced = header.number;
@@ -626,7 +634,7 @@ impl<F: Files> Journal<F> {
         self.open_handles()
     }
 
-    /// Syncs the current segment; with those before it, if they are not.
+    /// Syncs the current segment, and any earlier ones with unsynced writes.
     fn sync_current(&mut self) -> Result<(), JournalError> {
         for (_, segment) in &self.unsynced {
             segment.slot.sync()?;
@@ -637,7 +645,7 @@ impl<F: Files> Journal<F> {
         Ok(())
     }
 
-    /// Turns retired segments that nobody holds into spares, and removes what is too many of them.
+    /// Turns retired segments that nobody holds into spares, and deletes surplus spares.
     fn reclaim(&mut self) {
         let retired = std::mem::take(&mut self.retired);
         for segment in retired {
@@ -648,18 +656,20 @@ impl<F: Files> Journal<F> {
         }
         while self.spares.len() > self.spares_max {
             if let Some(slot) = self.spares.pop() {
-                // A file that stays is found, and offered again, at the next start.
+                // If this fails, the next startup finds the file and uses it as a spare.
                 let _ = self.files.remove(&slot.name);
             }
         }
     }
 
+    /// Allocates the id of a new segment file.
     fn take_slot_id(&mut self) -> u32 {
         let id = self.next_slot;
         self.next_slot += 1;
         id
     }
 
+    /// Runs an I/O operation, and poisons the journal if it fails.
     fn poisoning<T>(
         &mut self,
         run: impl FnOnce(&mut Self) -> Result<T, JournalError>,

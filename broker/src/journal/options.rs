@@ -19,30 +19,30 @@ pub enum Durability {
     None,
 }
 
-/// Set-up of a journal.
+/// The configuration of a journal.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// Id of the store that this journal belongs to; the caller made it up once, at random, and
-    /// keeps it.
+    /// The id of the store that this journal belongs to. The caller generates it randomly once, and
+    /// persists it.
     pub store_id: u128,
     /// Size of a segment in bytes, a multiple of eight.
     pub segment_bytes: u32,
     /// When appends are synced.
     pub durability: Durability,
-    /// The oldest index that must stay readable after opening; `None`: what follows the store's
-    /// checkpoint.
+    /// The oldest index that must stay readable after opening. Defaults to the first one after the
+    /// store's checkpoint.
     pub keep_from: Option<u64>,
-    /// Numbers of older segments that the store has messages in.
+    /// The numbers of the pinned segments, which hold messages of the store.
     pub kept: BTreeSet<u32>,
-    /// What an empty directory begins after; `None`: an empty directory is a new journal's, or a
-    /// lost one.
+    /// The record after which a journal in an empty directory begins. With `None`, an empty
+    /// directory means a new or a lost journal.
     pub begins_after: Option<Applied>,
-    /// The store has had a journal, so an empty directory is a lost one's.
+    /// The store has had a journal, so an empty directory means that it was lost.
     pub has_begun: bool,
-    /// Written segments kept for reuse, unless the last checkpoint covered more; further ones are
-    /// removed.
+    /// The number of segments to keep for reuse, unless the last checkpoint covered more. Further
+    /// ones are deleted.
     pub spares_max: usize,
-    /// Counts the commits that the disk was slow to take.
+    /// Counts the commits that a slow disk delayed.
     pub slow_commits: Arc<Counter>,
 }
 

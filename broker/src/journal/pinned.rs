@@ -13,7 +13,7 @@ use crate::files::File;
 use super::JournalError;
 use super::segment::{Slot, io_error};
 
-/// The file of a segment, while it is not open.
+/// Identifies the file of a pinned segment without keeping it open.
 pub(super) struct PinnedFile {
     id: u32,
     name: String,
@@ -22,7 +22,7 @@ pub(super) struct PinnedFile {
 
 type Open<H> = Box<dyn Fn(&str) -> io::Result<H> + Send + Sync>;
 
-/// The kept segments of a journal, by number.
+/// The pinned segments of a journal, by number.
 pub(super) struct PinnedSegments<H> {
     open: Open<H>,
     files: RwLock<BTreeMap<u32, Arc<PinnedFile>>>,
@@ -37,6 +37,7 @@ impl PinnedFile {
         &self.path
     }
 
+    /// Opens the segment's file.
     pub(super) fn open<H>(
         &self,
         open: &impl Fn(&str) -> io::Result<H>,
@@ -64,23 +65,25 @@ impl<H: File> PinnedSegments<H> {
         self.files.write().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Returns the number of pinned segments.
     pub(super) fn count(&self) -> usize {
         self.files().len()
     }
 
-    /// Keeps a segment that leaves the journal.
+    /// Pins a segment that leaves the list of live segments.
     pub(super) fn keep(&self, number: u32, slot: &Slot<H>) {
         self.files_mut().insert(number, Arc::new(PinnedFile::of(slot)));
     }
 
-    /// Fills `buffer` with the bytes at `offset` of a segment. `None`: it is not kept.
+    /// Fills `buffer` with the bytes at `offset` of a segment. Returns `None` if the segment is not
+    /// pinned.
     pub(super) fn read_into(
         &self,
         number: u32,
         offset: u32,
         buffer: &mut [u8],
     ) -> Option<Result<(), JournalError>> {
-        // It is not reused while this lives.
+        // This reference keeps the segment from being reused during the read.
         let file = Arc::clone(self.files().get(&number)?);
         Some(file.open(&self.open).and_then(|slot| slot.read_into(offset, buffer)))
     }
@@ -92,7 +95,7 @@ impl<H: File> PinnedSegments<H> {
             (!wanted.contains(number) && Arc::strong_count(file) == 1).then_some(*number)
         };
         let free: Vec<u32> = files.iter().filter_map(unread).collect();
-        // A file that cannot be opened is found, and offered again, at the next start.
+        // If a file cannot be opened, the next startup finds it and uses it as a spare.
         free.into_iter().filter_map(|number| files.remove(&number)?.open(&self.open).ok()).collect()
     }
 }

@@ -1,8 +1,9 @@
-//! [`PipelinedSync`]: the sync of a batch that was written while earlier batches were still being synced.
+//! [`PipelinedSync`]: the sync of a batch that was written while earlier batches were still being
+//! synced.
 //!
-//! Several run at once, each with its own file handle. The kernel reports a failed write once for
-//! each handle. Of two syncs that shared one, only the first would fail, and the other would take
-//! lost bytes for durable.
+//! Several run at once, each with its own file handle, because the kernel reports a failed write
+//! only once per handle. If two syncs shared a handle, only the first would fail, and the second
+//! would report lost bytes as durable.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -37,7 +38,7 @@ pub struct PipelinedSyncDone {
 }
 
 impl<H: File> PipelinedSync<H> {
-    /// Syncs. A failure poisons the journal.
+    /// Runs the sync. A failure poisons the journal.
     pub fn run(self) -> Result<PipelinedSyncDone, JournalError> {
         self.shared.healthy()?;
         let began = Instant::now();

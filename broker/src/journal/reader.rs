@@ -1,9 +1,9 @@
 //! Reads the journal concurrently with its writer, from any thread: bytes at a position, or records
 //! by index.
 //!
-//! Owns the list of segments that both sides share. A segment that a reader holds is not reused;
-//! one that was recycled is not found any more, so a stale position never yields another segment's
-//! bytes.
+//! This module owns the list of segments that both sides share. A segment is not reused while a
+//! reader holds it. A recycled segment can no longer be looked up, so a stale position never yields
+//! another segment's bytes.
 
 use std::collections::VecDeque;
 use std::io;
@@ -19,11 +19,11 @@ use super::record::{Applied, Position, Record};
 use super::scan::Scan;
 use super::segment::{LiveSegment, SEGMENT_HEADER, Segment};
 
-/// What the writer, the readers and the jobs share.
+/// The state that the writer, the readers and the jobs share.
 pub(super) struct Shared<H> {
     pub(super) store_id: u128,
     live: RwLock<VecDeque<LiveSegment<H>>>,
-    /// Former segments that stored messages are in.
+    /// Segments that a checkpoint covers, but that still hold stored messages.
     pub(super) kept: PinnedSegments<H>,
     poisoned: AtomicBool,
 }
@@ -43,14 +43,17 @@ impl<H> Shared<H> {
         self.live.read().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Locks the list of live segments for writing.
     pub(super) fn live_mut(&self) -> RwLockWriteGuard<'_, VecDeque<LiveSegment<H>>> {
         self.live.write().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Marks the journal as failed, so that all later writes and syncs are refused.
     pub(super) fn poison(&self) {
         self.poisoned.store(true, Ordering::Release);
     }
 
+    /// Fails if the journal is poisoned.
     pub(super) fn healthy(&self) -> Result<(), JournalError> {
         if self.poisoned.load(Ordering::Acquire) {
             return Err(JournalError::Poisoned);
@@ -58,7 +61,7 @@ impl<H> Shared<H> {
         Ok(())
     }
 
-    /// Passes `result` on; after a failure the journal refuses everything.
+    /// Returns `result`, and poisons the journal if it is an error.
     pub(super) fn or_poison<T>(&self, result: Result<T, JournalError>) -> Result<T, JournalError> {
         if result.is_err() {
             self.poison();
@@ -78,7 +81,7 @@ impl<H> Clone for Reader<H> {
     }
 }
 
-/// Keeps a segment from being reused for as long as it lives, and reads from it, recycled or not.
+/// Prevents a segment from being reused, and reads from it even after it has been recycled.
 pub struct Hold<H> {
     segment: Arc<Segment<H>>,
 }
@@ -95,8 +98,8 @@ impl<H: File> Reader<H> {
         Reader { shared }
     }
 
-    /// Fills `buffer` with the bytes at `position`. They are what was appended; no checksum covers
-    /// part of a record.
+    /// Fills `buffer` with the bytes at `position`. They are not verified, because checksums cover
+    /// only whole records.
     pub fn read_into(&self, position: Position, buffer: &mut [u8]) -> Result<(), JournalError> {
         let Position { segment, offset } = position;
         if let Some(hold) = self.hold(segment) {
@@ -120,18 +123,19 @@ impl<H: File> Reader<H> {
         }
     }
 
+    /// Returns whether the file of any live segment has been deleted.
     fn has_deleted_segment(&self) -> bool {
         self.shared.live().iter().any(|live| live.segment.slot.file.is_deleted())
     }
 
-    /// The `len` bytes at `position`.
+    /// Reads `len` bytes at `position`.
     pub fn read(&self, position: Position, len: usize) -> Result<Vec<u8>, JournalError> {
         let mut buffer = vec![0; len];
         self.read_into(position, &mut buffer)?;
         Ok(buffer)
     }
 
-    /// Holds a segment by number; `None` when a checkpoint has covered it.
+    /// Holds a segment by number. Returns `None` if a checkpoint has covered it.
     pub fn hold(&self, segment: u32) -> Option<Hold<H>> {
         let live = self.shared.live();
         // Numbers in the list are consecutive.
@@ -142,7 +146,8 @@ impl<H: File> Reader<H> {
         Some(Hold { segment })
     }
 
-    /// First and last index held; the first is one above the last when there are none.
+    /// Returns the first and the last index in the journal. If it is empty, the first is one above
+    /// the last.
     pub fn bounds(&self) -> (u64, u64) {
         let live = self.shared.live();
         let first = live.front().map_or(0, |front| front.previous.index) + 1;
@@ -151,8 +156,8 @@ impl<H: File> Reader<H> {
         (first.min(last + 1), last)
     }
 
-    /// The last index before the last `segments` segments. A log that keeps that many may be purged
-    /// up to it.
+    /// Returns the last index before the newest `segments` segments. A log that retains that many
+    /// may be purged up to this index.
     pub fn last_before(&self, segments: usize) -> u64 {
         let live = self.shared.live();
         let first_kept = live.len().saturating_sub(segments);
@@ -169,8 +174,8 @@ impl<H: File> Reader<H> {
         self.chained(range, |record, _| Ok(visit(record)))
     }
 
-    /// Term and CRC of the record at `index`, which may be the one before the first held: what a
-    /// checkpoint that ends there keeps.
+    /// Returns the term and CRC of the record at `index`, as a checkpoint that ends there stores
+    /// them. `index` may also be the one just before the journal's first.
     pub fn applied(&self, index: u64) -> Result<Applied, JournalError> {
         let before = self.shared.live().front().map(|front| front.previous);
         if let Some(previous) = before.filter(|previous| previous.index == index) {
@@ -184,6 +189,7 @@ impl<H: File> Reader<H> {
         Ok(found)
     }
 
+    /// Like [`Reader::records`], but `visit` also receives each record's identity, and may fail.
     pub(super) fn chained(
         &self,
         range: RangeInclusive<u64>,
@@ -220,7 +226,8 @@ impl<H: File> Reader<H> {
         Ok(())
     }
 
-    /// The segment with record `index`, an offset at or before it, and the segment's last index.
+    /// Returns the segment that holds record `index`, an offset at or before the record, and the
+    /// segment's last index.
     fn locate(&self, index: u64) -> Result<(Arc<Segment<H>>, u32, u64), JournalError> {
         let found = {
             let live = self.shared.live();
@@ -235,6 +242,7 @@ impl<H: File> Reader<H> {
         found.ok_or_else(|| self.missing(format!("record {index}")))
     }
 
+    /// Builds the error for a position or an index that the journal does not hold.
     fn missing(&self, wanted: String) -> JournalError {
         let (first, last) = self.bounds();
         JournalError::Absent { wanted, first, last }

@@ -14,8 +14,8 @@ const LENGTH: usize = 4;
 const TERM: usize = 8;
 const KIND: usize = 16;
 
-/// Where bytes of a record are: the number of a segment (not of a file, which is reused) and a byte
-/// offset in it.
+/// A location in the journal: a segment number and a byte offset. It does not name a file, because
+/// files are reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Position {
     /// Number of the segment.
@@ -24,12 +24,12 @@ pub struct Position {
     pub offset: u32,
 }
 
-/// A record as recovery and readers hand it out.
+/// A record, as returned by recovery and readers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Record<'a> {
     /// Index in the journal; the first is 1, and there are no gaps.
     pub index: u64,
-    /// Raft term in which it was written; the caller's on one node.
+    /// The Raft term in which it was written. On a single broker, the caller chooses it.
     pub term: u64,
     /// The caller's record type.
     pub kind: u8,
@@ -39,8 +39,8 @@ pub struct Record<'a> {
     pub payload: &'a [u8],
 }
 
-/// Identifies a record and, through the chain, everything before it. The default stands before the
-/// first record.
+/// Identifies a record and, through the checksum chain, everything before it. The default value
+/// precedes the first record.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Applied {
     /// Term of the record.
@@ -101,7 +101,7 @@ pub(super) fn parse(bytes: &[u8], start: usize, previous: u32) -> Option<Raw> {
     (crc == raw.crc).then_some(raw)
 }
 
-/// The record at `start` of bytes that were checked before.
+/// Reads the record at `start` without verifying it.
 pub(super) fn at(bytes: &[u8], start: usize) -> Raw {
     let payload = start + RECORD_HEADER;
     Raw {

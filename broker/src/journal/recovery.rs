@@ -24,7 +24,7 @@ use super::segment::{
 use super::torn_tail::{self, Expected, TornTail};
 use super::{JournalError, LastShutdown, Options};
 
-/// A journal as it was found, checked and cut, ready to append to.
+/// A recovered journal: verified, truncated to its end, and ready for appends.
 pub(super) struct Recovered<H> {
     pub(super) live: VecDeque<LiveSegment<H>>,
     /// Where the newest segment ends.
@@ -33,7 +33,7 @@ pub(super) struct Recovered<H> {
     /// Number of the last write; all are synced.
     pub(super) number: u64,
     pub(super) spares: Vec<Slot<H>>,
-    /// Segments before them that the store has messages in.
+    /// The pinned segments that precede the live ones.
     pub(super) kept: BTreeMap<u32, PinnedFile>,
     pub(super) next_slot: u32,
     pub(super) ending: LastShutdown,
@@ -41,17 +41,19 @@ pub(super) struct Recovered<H> {
 
 type HeadedSegment<H> = (SegmentHeader, Arc<Segment<H>>);
 
-/// The files of the directory, by what their headers say.
+/// The files of the directory, classified by their headers.
 struct Found<H> {
-    /// With a header of this store, by segment number.
+    /// The segments with a valid header of this store, sorted by number.
     headed: Vec<HeadedSegment<H>>,
-    /// Those that the store has messages in, unless records are needed from them.
+    /// The pinned segments, except those whose records are still needed.
     kept: BTreeMap<u32, PinnedFile>,
-    /// Never used, or with a torn header.
+    /// The files that were never used, or have a torn header.
     damaged: Vec<Slot<H>>,
     next_slot: u32,
 }
 
+/// Verifies the journal against the store's checkpoint `after`, erases anything unacknowledged
+/// beyond its end, and returns it ready for appends.
 pub(super) fn recover<F: Files>(
     files: &F,
     options: &Options,
@@ -106,7 +108,7 @@ pub(super) fn recover<F: Files>(
     Ok(keep(options, found, walk, ending))
 }
 
-/// Why a start would refuse this journal, if it would. Nothing is changed.
+/// Returns the error with which startup would refuse this journal, if any. It changes nothing.
 pub fn refusal<F: Files>(files: &F, options: &Options, after: Applied) -> Option<JournalError> {
     match recover(&ReadOnlyFiles(files.clone()), options, after) {
         // All checks come before the first change.
@@ -115,8 +117,8 @@ pub fn refusal<F: Files>(files: &F, options: &Options, after: Applied) -> Option
     }
 }
 
-/// Opens all slots and reads their headers from the disk itself. Records are needed from the index
-/// `wanted` on.
+/// Opens all segment files and reads their headers from the disk, bypassing the page cache. Records
+/// are needed from index `wanted` on.
 fn find<F: Files>(
     files: &F,
     options: &Options,
@@ -138,8 +140,8 @@ fn find<F: Files>(
         let file = files.open(&name).map_err(|error| io_error(&path, "open", error))?;
         let slot = Slot { id, name, path, file };
 
-        // A killed process leaves bytes that the system has and the disk does not; a failed sync
-        // leaves bytes that never will be there. What counts is what the disk holds.
+        // After a killed process, the page cache may hold bytes that are not on the disk yet. After
+        // a failed sync, it may hold bytes that never will be. Only the disk's content counts.
         slot.sync()?;
         let forgotten = slot.file.forget_cache();
         forgotten.map_err(|error| slot.read_failed(error))?;
@@ -190,6 +192,7 @@ fn find<F: Files>(
     Ok(found)
 }
 
+/// Builds the error for two files that claim the same segment number.
 fn twins(file: &str, twin: &str, segment: u32) -> JournalError {
     JournalError::Misplaced {
         file: file.to_owned(),
@@ -197,7 +200,7 @@ fn twins(file: &str, twin: &str, segment: u32) -> JournalError {
     }
 }
 
-/// Refuses the start when a pinned segment is missing.
+/// Fails if a pinned segment is missing.
 fn refuse_gone<F: Files>(
     files: &F,
     options: &Options,
@@ -215,6 +218,8 @@ fn refuse_gone<F: Files>(
     }
 }
 
+/// Reads a file's segment header. Returns `None` if it is absent or torn, and fails if it belongs
+/// to another store or format.
 fn header_of<H: File>(
     slot: &Slot<H>,
     options: &Options,
@@ -239,7 +244,7 @@ fn header_of<H: File>(
     }
 }
 
-/// Begins a journal where there is none.
+/// Creates a new journal in a directory without segments.
 fn create<F: Files>(
     files: &F,
     options: &Options,
@@ -279,7 +284,7 @@ fn create<F: Files>(
         segment: 1,
         cut: false,
         number: 1,
-        // Synced below, before anything is written behind it.
+        // The header is synced below, before any batch is written after it.
         synced: 0,
         previous: begins_after,
         file_bytes: options.segment_bytes,
@@ -299,9 +304,9 @@ fn create<F: Files>(
     })
 }
 
-/// How far the journal could be followed.
+/// The result of following the checksum chain.
 struct Walk<H> {
-    /// The segments that hold it; the last one is where it ends.
+    /// The segments that the chain passes through. It ends in the last one.
     live: VecDeque<LiveSegment<H>>,
     end: u32,
     last: Applied,
@@ -372,7 +377,7 @@ fn walk<F: Files>(
 }
 
 impl<H> Walk<H> {
-    /// Whether a segment with this header continues what was followed so far.
+    /// Returns whether a segment with this header continues the chain.
     fn is_followed_by(&self, header: &SegmentHeader) -> bool {
         let follows = match self.live.back() {
             Some(live) => live.segment.number + 1 == header.segment,
@@ -391,7 +396,7 @@ impl<H> Walk<H> {
     }
 }
 
-/// Refuses the start when a needed file was truncated.
+/// Fails if a needed file was truncated.
 fn refuse_truncated<H: File>(header: &SegmentHeader, slot: &Slot<H>) -> Result<(), JournalError> {
     let length = slot.file.len().map_err(|error| slot.read_failed(error))?;
     if length < u64::from(header.file_bytes) {
@@ -404,7 +409,7 @@ fn refuse_truncated<H: File>(header: &SegmentHeader, slot: &Slot<H>) -> Result<(
     Ok(())
 }
 
-/// Refuses the start when the journal ends before what is known to have been on the disk.
+/// Fails if the journal ends before a write that the end mark shows to be synced.
 fn refuse_early_end<H>(walk: &Walk<H>, mark: &End) -> Result<(), JournalError> {
     let Some(tail) = walk.live.back().filter(|_| walk.number < mark.number) else { return Ok(()) };
     Err(JournalError::EndsEarly {
@@ -416,8 +421,8 @@ fn refuse_early_end<H>(walk: &Walk<H>, mark: &End) -> Result<(), JournalError> {
     })
 }
 
-/// Corrects the write after the end, if exactly one bit of it is wrong. It was written in full, and
-/// may have been acknowledged.
+/// Corrects the batch after the end of the chain if exactly one bit of it is wrong, and returns
+/// whether it did. Such a batch was written in full, and may have been acknowledged.
 fn repair_last_write<H: File>(options: &Options, walk: &Walk<H>) -> Result<bool, JournalError> {
     let Some(tail) = walk.live.back() else { return Ok(false) };
     let slot = &tail.segment.slot;
@@ -459,8 +464,7 @@ fn read_torn_tail<H: File>(
     torn_tail::at_end(&tail.segment.slot, options.store_id, walk.end, &expected)
 }
 
-/// Refuses the start when a later write proves that the journal was synced beyond the end of the
-/// walk.
+/// Fails if a later write proves that the journal was synced beyond the end of the chain.
 fn refuse_corruption<H: File>(
     options: &Options,
     found: &Found<H>,
@@ -502,8 +506,8 @@ fn refuse_corruption<H: File>(
     Ok(())
 }
 
-/// Where, from `offset` on, there is a batch that was written when a write above `number` was known
-/// to be synced.
+/// Searches from `offset` for a batch which proves that a write above `number` had been synced, and
+/// returns its offset.
 fn proof<H: File>(
     slot: &Slot<H>,
     options: &Options,
@@ -515,6 +519,7 @@ fn proof<H: File>(
     Ok(headers.iter().find(proves).map(|(place, _)| *place))
 }
 
+/// Finds the batch headers at or after `offset` whose number is above `number`.
 fn headers_above<H: File>(
     slot: &Slot<H>,
     options: &Options,
@@ -526,8 +531,8 @@ fn headers_above<H: File>(
     headers.map_err(|error| slot.read_failed(error))
 }
 
-/// Overwrites the headers of what was written after the end and never acknowledged. The chain alone
-/// would reject it, unless what is appended now is the same to the byte.
+/// Erases the headers of the unacknowledged writes after the end of the chain. The chain alone
+/// would reject them, except if the next appends happened to repeat the lost bytes exactly.
 fn erase_unacknowledged<H: File>(
     options: &Options,
     found: &Found<H>,
@@ -536,7 +541,8 @@ fn erase_unacknowledged<H: File>(
 ) -> Result<(), JournalError> {
     let tail = walk.live.back().expect("the walk has seen a segment");
     wipe_batches(&tail.segment.slot, options, walk.end, walk.number)?;
-    // From the last one down: a gap must not make the rest look like a continuation.
+    // Erase from the last segment backwards, so that a gap cannot make the rest look like a
+    // continuation.
     let rest: Vec<_> = walk.rest(found, start).collect();
     for (_, segment) in rest.into_iter().rev() {
         wipe_batches(&segment.slot, options, HEADER_END, walk.number)?;
@@ -546,6 +552,7 @@ fn erase_unacknowledged<H: File>(
     Ok(())
 }
 
+/// Durably zeroes the batch headers at or after `offset` whose number is above `number`.
 fn wipe_batches<H: File>(
     slot: &Slot<H>,
     options: &Options,
@@ -571,7 +578,7 @@ fn keep<H>(
 ) -> Recovered<H> {
     let Found { headed, mut kept, damaged: mut spares, next_slot } = found;
     for (_, segment) in headed {
-        // The live ones are held by the walk, too.
+        // Skip the live segments, which the walk also holds.
         let Some(Segment { number, slot }) = Arc::into_inner(segment) else { continue };
         match options.kept.contains(&number) {
             true => drop(kept.insert(number, PinnedFile::of(&slot))),
@@ -590,6 +597,7 @@ fn keep<H>(
     }
 }
 
+/// Builds the error for a journal that does not continue the store's checkpoint.
 fn behind<F: Files>(files: &F, after: Applied, state: String) -> JournalError {
     JournalError::Behind { applied: after.index, directory: files.display(""), state }
 }

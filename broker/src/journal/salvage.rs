@@ -21,12 +21,12 @@ use super::segment::{
 };
 use super::torn_tail::{self, Expected};
 
-/// A damage in the journal.
+/// One instance of damage in the journal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Flaw {
     /// Path of the file.
     pub file: String,
-    /// Where, in bytes.
+    /// The byte offset in the file.
     pub offset: u64,
     /// What is wrong.
     pub what: String,
@@ -36,14 +36,14 @@ pub struct Flaw {
     pub may_be_more: bool,
 }
 
-/// A record, and what is known of it.
+/// A salvaged record and its condition.
 #[derive(Clone, Copy, Debug)]
 pub struct Salvaged<'a> {
-    /// The record. Of a damaged one only the length is certain.
+    /// The record. If it is damaged, only its length is reliable.
     pub record: Record<'a>,
-    /// Its checksum, as it stands in the file.
+    /// Its checksum, as stored in the file.
     pub crc: u32,
-    /// Whether it is what was written.
+    /// Whether the record is intact, or has been corrected.
     pub is_sound: bool,
     /// Records that are missing between this one and the one before it.
     pub missing: u64,
@@ -64,7 +64,7 @@ impl<F: Files> Salvage<F> {
     /// Opens the segments of this store.
     ///
     /// # Errors
-    /// When the system refuses to read them.
+    /// Fails on an I/O error.
     pub fn open(files: F, store_id: u128) -> Result<Salvage<F>, JournalError> {
         let mut salvage = Salvage {
             files,
@@ -94,8 +94,8 @@ impl<F: Files> Salvage<F> {
         Ok(salvage)
     }
 
-    /// The header of a segment; of a damaged one what its first readable batch says. `None`: the
-    /// file holds nothing of this journal.
+    /// Reads a segment's header, or reconstructs a damaged one from the first readable batch.
+    /// Returns `None` if the file holds nothing of this journal.
     fn header_of(&mut self, slot: &Slot<F::File>) -> Result<Option<SegmentHeader>, JournalError> {
         let mut head = [0; SEGMENT_HEADER];
         let read = slot.file.read_at(0, &mut head).map_err(|error| slot.read_failed(error))?;
@@ -124,8 +124,8 @@ impl<F: Files> Salvage<F> {
             ParsedHeader::Damaged => {}
         }
 
-        // A start wipes the header of a segment that it does not need. If this one is needed, the
-        // walk or a start says so.
+        // Startup wipes the header of a segment that it does not need. If this segment is needed
+        // after all, the walk or the startup check reports that.
         let is_wiped = head.iter().all(|byte| *byte == 0);
         mend_segment_header(&mut head);
         if let ParsedHeader::Whole(header) = SegmentHeader::decode(&head, self.store_id) {
@@ -133,7 +133,7 @@ impl<F: Files> Salvage<F> {
             return Ok(Some(header));
         }
 
-        // The file may still have batches of the segment that it was before.
+        // The file may still contain batches from its previous use.
         let batches = Scan::new(&slot.file, self.store_id)
             .headers_above(HEADER_END, 0)
             .map_err(|error| slot.read_failed(error))?;
@@ -158,11 +158,11 @@ impl<F: Files> Salvage<F> {
         }))
     }
 
-    /// Passes the readable records above `after` to `each`, in order. Record `known` is known to
-    /// have existed.
+    /// Passes the readable records that follow `after` to `each`, in order. Record `known` is known
+    /// to have existed.
     ///
     /// # Errors
-    /// When the system refuses to read them.
+    /// Fails on an I/O error.
     pub fn walk(
         &mut self,
         after: Applied,
@@ -221,7 +221,7 @@ impl<F: Files> Salvage<F> {
             }
         }
 
-        // What the store has may be gone from the journal.
+        // Records that the store has applied may be missing from the journal.
         let last = if walk.last.index < after.index { after } else { walk.last };
         let reached = mark.map_or(0, |End { index, .. }| index).max(known);
         if reached > last.index || walk.reached < after.index {
@@ -244,7 +244,7 @@ impl<F: Files> Salvage<F> {
         Ok(())
     }
 
-    /// Follows one segment; returns where it ends.
+    /// Reads the batches of one segment, and returns the offset at which it ends.
     fn segment(
         &mut self,
         header: &SegmentHeader,
@@ -296,6 +296,7 @@ impl<F: Files> Salvage<F> {
         }
     }
 
+    /// Reads the records of one batch, correcting or skipping damaged ones.
     fn batch(
         &mut self,
         slot: &Slot<F::File>,
@@ -377,10 +378,10 @@ impl<F: Files> Salvage<F> {
         Ok(())
     }
 
-    /// Fills `out` with what was written at a position.
+    /// Fills `out` with the bytes at `position`, including corrections.
     ///
     /// # Errors
-    /// When the segment is not there, or ends before.
+    /// Fails if the segment is missing or too short.
     pub fn read_into(&self, position: Position, out: &mut [u8]) -> io::Result<()> {
         let slot = self.slot_of(position.segment).ok_or(io::ErrorKind::NotFound)?;
         if slot.file.read_at(u64::from(position.offset), out)? < out.len() {
@@ -399,7 +400,7 @@ impl<F: Files> Salvage<F> {
         Ok(())
     }
 
-    /// Whether no segment is missing from the one with the record after `after` to the newest one.
+    /// Returns whether all segments exist from the record following `after` to the newest segment.
     pub fn has_segments_after(&self, after: Applied) -> bool {
         let start =
             self.segments.iter().rposition(|(header, _)| header.first_index() <= after.index + 1);
@@ -408,7 +409,7 @@ impl<F: Files> Salvage<F> {
         })
     }
 
-    /// The file of a segment; `None`: it is not there.
+    /// Returns the path of a segment, or `None` if it is missing.
     pub fn path_of(&self, segment: u32) -> Option<&str> {
         self.slot_of(segment).map(|slot| slot.path.as_str())
     }
@@ -425,11 +426,12 @@ impl<F: Files> Salvage<F> {
         self.last
     }
 
-    /// What is wrong, in the order of the journal.
+    /// Returns the damage found, in journal order.
     pub fn flaws(&self) -> &[Flaw] {
         &self.flaws
     }
 
+    /// Records damage at `offset` of a file.
     fn flaw(&mut self, slot: &Slot<F::File>, offset: u64, what: String, lost: u64) {
         self.flaws.push(Flaw { file: slot.path.clone(), offset, what, lost, may_be_more: false });
     }
@@ -442,10 +444,10 @@ impl<F: Files> Salvage<F> {
     }
 }
 
-/// The store that the segments belong to, by the first header that is whole.
+/// Returns the id of the store that the segments belong to, from the first intact header.
 ///
 /// # Errors
-/// When the system refuses to read them.
+/// Fails on an I/O error.
 pub fn store_of<F: Files>(files: &F) -> Result<Option<u128>, JournalError> {
     for name in files.list().map_err(|error| io_error(&files.display(""), "list", error))? {
         if Slot::<F::File>::id_of(&name).is_none() {
@@ -462,24 +464,24 @@ pub fn store_of<F: Files>(files: &F) -> Result<Option<u128>, JournalError> {
     Ok(None)
 }
 
-/// How far a walk has come.
+/// The progress of a salvage walk.
 struct Walk<'a> {
     after: Applied,
     each: &'a mut dyn FnMut(Salvaged<'_>),
     last: Applied,
-    /// The last record that the journal has itself.
+    /// The index of the last record found in the journal itself.
     reached: u64,
     number: u64,
     missing: u64,
 }
 
 impl Walk<'_> {
-    /// How many records above `from` up to `to` the store does not have.
+    /// Counts the records in `from + 1..=to` that the store has not applied.
     fn lost(&self, from: u64, to: u64) -> u64 {
         to.saturating_sub(from.max(self.after.index))
     }
 
-    /// Goes on behind `previous`; returns how many records that passes over.
+    /// Continues after `previous`, and returns the number of records lost in between.
     fn skip_to(&mut self, previous: Applied) -> u64 {
         let lost = self.lost(self.last.index, previous.index);
         self.last = previous;
@@ -488,6 +490,7 @@ impl Walk<'_> {
     }
 }
 
+/// Corrects a single flipped bit in a segment header, if there is one.
 fn mend_segment_header(head: &mut [u8; SEGMENT_HEADER]) {
     let crc = header_crc(head);
     match flipped_bit(u32_at(head, 12), crc, SEGMENT_HEADER - 12) {

@@ -17,7 +17,7 @@ const WINDOW_BYTES: RangeInclusive<usize> = 8 * 1024..=256 * 1024;
 /// Why there is no batch at an offset.
 pub(super) type Defect = &'static str;
 
-/// A file, seen through the part of it that was read last.
+/// A file with a buffer of the part that was read last.
 pub(super) struct Scan<'a, H> {
     file: &'a H,
     store_id: u128,
@@ -31,7 +31,7 @@ impl<'a, H: File> Scan<'a, H> {
         Scan { file, store_id, start: 0, window: Vec::new() }
     }
 
-    /// The bytes at `offset`, at most `count`: fewer at the end of the file.
+    /// Returns `count` bytes at `offset`, or fewer at the end of the file.
     fn bytes(&mut self, offset: u32, count: usize) -> io::Result<&[u8]> {
         let within = |scan: &Self| -> Option<usize> {
             let at = offset.checked_sub(scan.start)? as usize;
@@ -49,7 +49,7 @@ impl<'a, H: File> Scan<'a, H> {
         Ok(&self.window[at..self.window.len().min(at + count)])
     }
 
-    /// The whole batch at `offset`, or what is wrong there.
+    /// Reads and verifies the batch at `offset`, or returns its defect.
     pub(super) fn batch_at(&mut self, offset: u32) -> io::Result<Result<WholeBatch<'_>, Defect>> {
         let store_id = self.store_id;
         let header = BatchHeader::decode(self.bytes(offset, BATCH_HEADER)?, store_id, offset);
@@ -65,8 +65,8 @@ impl<'a, H: File> Scan<'a, H> {
         Ok(whole.ok_or("the records of a batch do not match their checksums"))
     }
 
-    /// All batch headers at or after `offset` whose number is above `number`, whatever is between
-    /// them.
+    /// Finds all batch headers at or after `offset` whose number is above `number`, skipping any
+    /// bytes between them.
     pub(super) fn headers_above(
         &mut self,
         mut offset: u32,
@@ -81,7 +81,7 @@ impl<'a, H: File> Scan<'a, H> {
             }
             let last = bytes.len() - BATCH_HEADER;
 
-            // Most of a segment that was written in advance is zeros, which are quick to compare.
+            // A preallocated segment is mostly zeros, which are quick to skip.
             let is_blank = bytes[0] == 0 && bytes[1..] == bytes[..bytes.len() - 1];
             for at in (0..=last).step_by(ALIGN).take_while(|_| !is_blank) {
                 if u32_at(bytes, at) != MAGIC {

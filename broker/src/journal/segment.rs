@@ -1,15 +1,15 @@
-//! A segment: one numbered stretch of the journal, in a file that earlier segments may have used
-//! before it.
+//! A segment: one numbered section of the journal, in a file that earlier segments may have used
+//! before.
 //!
-//! Owns the header, which names the store, the segment and the record before its first; a header
-//! also re-chains the journal after a truncation. Files are slots (`0003.seg`) whose name says
-//! nothing about the segment in them, so that reuse renames nothing and needs no directory sync.
-//! Recovery (`recovery.rs`) puts them in order.
+//! The segment header names the store, the segment, and the record before its first one. It also
+//! restarts the checksum chain after a truncation. Files are slots (`0003.seg`) whose names are
+//! unrelated to segment numbers, so that reuse needs no rename and no directory sync. Recovery
+//! (`recovery.rs`) puts them in order.
 //!
 //! Header, 512 bytes, little-endian: `magic [8] | version u32 | crc u32 | store id u128 | segment
-//! u32 | cut u32 | number u64 | synced u64 | first index u64 | previous term u64 | previous crc
-//! u32 | file bytes u32 | 0`. Brokers before the end mark (`end_mark.rs`) wrote no length and let
-//! files grow.
+//! u32 | cut u32 | number u64 | synced u64 | first index u64 | previous term u64 | previous crc u32
+//! | file bytes u32 | 0`. Brokers older than the end mark (`end_mark.rs`) recorded no file length,
+//! and let files grow.
 
 use std::ffi::OsStr;
 use std::io;
@@ -27,7 +27,7 @@ use super::record::Applied;
 
 /// Bytes of a segment before its first batch: one sector.
 pub(super) const SEGMENT_HEADER: usize = 512;
-/// The same as the offset of the first batch.
+/// The offset of the first batch, equal to [`SEGMENT_HEADER`].
 pub(super) const HEADER_END: u32 = 512;
 pub(super) const MAGIC: &[u8; 8] = b"QWERQSEG";
 const VERSION: u32 = 1;
@@ -38,8 +38,8 @@ const USED: usize = 80;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct SegmentHeader {
     pub(super) segment: u32,
-    /// Whether the journal was cut here: `previous` is then not the last record of the segment
-    /// before.
+    /// Whether the journal was truncated here, so that `previous` is not the last record of the
+    /// preceding segment.
     pub(super) cut: bool,
     /// Number of this write; segment headers and batches count in one sequence.
     pub(super) number: u64,
@@ -47,11 +47,12 @@ pub(super) struct SegmentHeader {
     pub(super) synced: u64,
     /// The record before the first of this segment.
     pub(super) previous: Applied,
-    /// Length of the file when the segment began; 0: not told. It never becomes shorter.
+    /// The length of the file when the segment began, or 0 if it was not recorded. A file never
+    /// shrinks.
     pub(super) file_bytes: u32,
 }
 
-/// What the first bytes of a file turned out to be.
+/// The result of decoding a file's first bytes.
 pub(super) enum ParsedHeader {
     Whole(SegmentHeader),
     /// Never written, or torn.
@@ -61,6 +62,7 @@ pub(super) enum ParsedHeader {
 }
 
 impl SegmentHeader {
+    /// Encodes the header, with its checksum.
     pub(super) fn encode(&self, store_id: u128) -> [u8; SEGMENT_HEADER] {
         let mut out = [0; SEGMENT_HEADER];
         put(&mut out, 0, MAGIC);
@@ -79,6 +81,7 @@ impl SegmentHeader {
         out
     }
 
+    /// Decodes a header, and checks its checksum, version and store id.
     pub(super) fn decode(bytes: &[u8; SEGMENT_HEADER], store_id: u128) -> ParsedHeader {
         if !bytes.starts_with(MAGIC) || u32_at(bytes, 12) != header_crc(bytes) {
             return ParsedHeader::Damaged;
@@ -116,7 +119,8 @@ impl SegmentHeader {
     }
 }
 
-/// Covers the version too, and what later versions may put behind the fields of this one.
+/// Computes a header's checksum. It covers the version, and the unused bytes that later versions
+/// may fill.
 pub(super) fn header_crc(bytes: &[u8; SEGMENT_HEADER]) -> u32 {
     debug_assert!(bytes[USED..].len() + USED == SEGMENT_HEADER);
     crc32c::crc32c_append(crc32c::crc32c(&bytes[8..12]), &bytes[16..])
@@ -124,22 +128,23 @@ pub(super) fn header_crc(bytes: &[u8; SEGMENT_HEADER]) -> u32 {
 
 pub(super) const VERSION_READ: u32 = VERSION;
 
-/// The largest batch that a segment of this size takes.
+/// Returns the size of the largest batch that fits into a segment of this size.
 pub(super) fn capacity(segment_bytes: u32) -> usize {
     segment_bytes as usize - SEGMENT_HEADER
 }
 
-/// Whether a segment of this size can work at all.
+/// Returns whether a segment of this size is aligned and can hold a batch.
 pub(super) fn is_valid_size(segment_bytes: u32) -> bool {
     let bytes = segment_bytes as usize;
     bytes.is_multiple_of(ALIGN) && bytes >= SEGMENT_HEADER + BATCH_BYTES_MIN
 }
 
+/// Returns whether `name` is the name of a segment file.
 fn is_segment(name: &OsStr) -> bool {
     name.to_str().is_some_and(|name| Slot::<()>::id_of(name).is_some())
 }
 
-/// Whether a journal makes files of this name.
+/// Returns whether `name` is the name of a journal file.
 pub(crate) fn is_its_file(name: &OsStr) -> bool {
     is_segment(name) || name == super::end_mark::NAME
 }
@@ -151,7 +156,7 @@ pub(crate) fn has_segments(directory: &Path) -> bool {
     })
 }
 
-/// An open file that segments live in, one after the other.
+/// An open segment file. Successive segments reuse it.
 pub(super) struct Slot<H> {
     pub(super) id: u32,
     pub(super) name: String,
@@ -161,11 +166,12 @@ pub(super) struct Slot<H> {
 }
 
 impl<H> Slot<H> {
+    /// Returns the file name of the slot `id`.
     pub(super) fn file_name(id: u32) -> String {
         format!("{id:04}.seg")
     }
 
-    /// The slot that a file name stands for, if it is one.
+    /// Parses the slot id from a file name, or returns `None` if it is not a segment file.
     pub(super) fn id_of(name: &str) -> Option<u32> {
         let id = name.strip_suffix(".seg")?.parse().ok()?;
         (Slot::<H>::file_name(id) == name).then_some(id)
@@ -183,9 +189,9 @@ impl<H> Slot<H> {
 }
 
 impl<H: File> Slot<H> {
-    /// Creates the file and writes so many zeros to it: overwriting written blocks is what makes a
-    /// sync cheap (`fallocate` does not help). With a pace it is synced in pieces. All of it is
-    /// durable afterwards.
+    /// Durably creates the file, and fills its first `prewrite_bytes` with zeros. Overwriting
+    /// allocated blocks makes later syncs cheap, which `fallocate` does not achieve. With a `pace`,
+    /// the zeros are written and synced in pieces.
     pub(super) fn create<F: Files<File = H>>(
         files: &F,
         id: u32,
@@ -224,6 +230,7 @@ impl<H: File> Slot<H> {
         self.sync()
     }
 
+    /// Fills `range` with zeros, without using the disk reserve.
     fn write_zeros(&self, range: Range<u32>) -> Result<(), JournalError> {
         const ZEROS: &[u8] = &[0; 64 << 10];
         range.clone().step_by(ZEROS.len()).try_for_each(|at| {
@@ -234,11 +241,13 @@ impl<H: File> Slot<H> {
         })
     }
 
+    /// Writes `bytes` at `offset`.
     pub(super) fn write(&self, offset: u32, bytes: &[u8]) -> Result<(), JournalError> {
         let written = self.file.write_at(u64::from(offset), bytes);
         written.map_err(|error| io_error(&self.path, "write", error))
     }
 
+    /// Makes all writes to the file durable.
     pub(super) fn sync(&self) -> Result<(), JournalError> {
         let synced = self.file.sync_data();
         synced.map_err(|error| io_error(&self.path, "sync", error))
@@ -257,11 +266,13 @@ impl<H: File> Slot<H> {
         Ok(())
     }
 
+    /// Wraps a read error with the file's path.
     pub(super) fn read_failed(&self, error: io::Error) -> JournalError {
         io_error(&self.path, "read", error)
     }
 }
 
+/// Wraps an I/O error with the file and the operation that failed.
 pub(super) fn io_error(path: &str, operation: &'static str, source: io::Error) -> JournalError {
     JournalError::Io { file: path.to_owned(), operation, source }
 }
@@ -275,13 +286,13 @@ pub(super) struct Segment<H> {
 /// Bytes between two entries of a segment's sparse index.
 const INDEX_INTERVAL_BYTES: u32 = 64 * 1024;
 
-/// A segment with what it holds.
+/// A segment with the range of records that it holds.
 pub(super) struct LiveSegment<H> {
     pub(super) segment: Arc<Segment<H>>,
     /// The record before its first.
     pub(super) previous: Applied,
-    /// Last record of this segment that was not cut off; at most `previous.index` when there is
-    /// none.
+    /// The last record of this segment that was not truncated. At most `previous.index` if the
+    /// segment has none.
     pub(super) last_index: u64,
     /// The index of the first record and the offset of some batches, in order.
     sparse_index: Vec<(u64, u32)>,
@@ -307,7 +318,7 @@ impl<H> LiveSegment<H> {
         self.sparse_index.retain(|(first, _)| *first < index);
     }
 
-    /// Where to begin looking for `index`: the offset of a batch at or before it.
+    /// Returns the offset of a batch at or before record `index`, from which to search for it.
     pub(super) fn offset_before(&self, index: u64) -> Option<u32> {
         let after = self.sparse_index.partition_point(|(first, _)| *first <= index);
         Some(self.sparse_index[after.checked_sub(1)?].1)

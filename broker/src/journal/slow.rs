@@ -8,7 +8,7 @@ use crate::metrics::Counter;
 
 use super::background::{Background, BackgroundWork};
 
-/// A commit that takes so long is slow.
+/// The duration from which a commit counts as slow.
 const SLOW: Duration = Duration::from_millis(10);
 
 /// The shortest time between two log lines.
@@ -17,11 +17,11 @@ const BETWEEN_LINES: Duration = Duration::from_secs(60);
 /// The durations of the parts of a commit.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct CommitTimes {
-    /// To begin a segment, if the batch was the first of one.
+    /// The time to begin a new segment, if the batch needed one.
     pub(super) segment: Duration,
-    /// To hand the batch to the system.
+    /// The time to write the batch.
     pub(super) write: Duration,
-    /// To have it on the disk.
+    /// The time to sync it.
     pub(super) sync: Duration,
 }
 
@@ -29,7 +29,7 @@ pub(super) struct CommitTimes {
 pub(super) struct SlowCommits {
     counter: Arc<Counter>,
     logged: Option<Instant>,
-    /// Those since the last line.
+    /// The number of slow commits since the last log line.
     unlogged: u64,
 }
 
@@ -38,7 +38,7 @@ impl SlowCommits {
         SlowCommits { counter, logged: None, unlogged: 0 }
     }
 
-    /// Records a commit of this size.
+    /// Counts a commit if it was slow, and logs it unless another one was logged recently.
     pub(super) fn note(&mut self, took: CommitTimes, bytes: usize, background: &Background) {
         if took.segment + took.write + took.sync < SLOW {
             return;

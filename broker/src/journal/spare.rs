@@ -16,7 +16,7 @@ pub struct SpareJob<F> {
     pub(super) files: F,
     pub(super) slot: u32,
     pub(super) segment_bytes: u32,
-    /// Its blocks are written; otherwise the file only has its length.
+    /// Whether to fill the file with zeros. Otherwise it is sparse.
     pub(super) is_written: bool,
     pub(super) pace: Pace,
 }
@@ -27,15 +27,14 @@ pub struct Spare<H> {
 }
 
 impl<F: Files> SpareJob<F> {
-    /// Writes the file and syncs it. What a failure leaves behind is cleaned up as far as possible.
+    /// Writes and syncs the file. On failure, it tries to delete the partial file.
     pub fn run(mut self) -> Result<Spare<F::File>, JournalError> {
         let prewrite_bytes = if self.is_written { self.segment_bytes } else { 0 };
         let created = Slot::create(&self.files, self.slot, prewrite_bytes, Some(&mut self.pace));
         match created.and_then(|slot| slot.lengthen(self.segment_bytes).map(|()| slot)) {
             Ok(slot) => Ok(Spare { slot }),
             Err(error) => {
-                // The disk may be full: give back what it took. The first error is the one that
-                // matters.
+                // The disk may be full, so free the space. Only the first error matters.
                 let _ = self.files.remove(&Slot::<F::File>::file_name(self.slot));
                 Err(error)
             }

@@ -1,8 +1,8 @@
 //! Syncs the journal from another thread while appends continue.
 //!
-//! Used at intervals in the modes that do not sync each append, and before every checkpoint in all
-//! modes. The two may run at once, and beside the last sync of the journal itself. Linux reports a
-//! failed write once for each handle, so each of them has its own.
+//! A timer does so in the modes that do not sync each append, and every checkpoint does so in all
+//! modes. Both may run at once, and concurrently with the journal's own last sync. Linux reports a
+//! failed write only once per handle, so each of them has its own handle.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use super::reader::Shared;
 use super::record::Applied;
 use super::segment::{Segment, io_error};
 
-/// Who syncs. Each runs one job at a time.
+/// The threads that sync the journal. Each runs one job at a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Syncer {
     /// The timer of the durability mode `interval`.
@@ -31,8 +31,8 @@ impl<H> Handles<H> {
         Handles(BTreeMap::new())
     }
 
-    /// Call it before the segment's first unsynced write: a handle does not hear of a failure that
-    /// was reported before it was opened.
+    /// Opens the handles for a segment. Call it before the segment's first unsynced write, because
+    /// a handle does not see a failure that was reported before it was opened.
     pub(super) fn open(
         &mut self,
         files: &impl Files<File = H>,
@@ -45,16 +45,18 @@ impl<H> Handles<H> {
         Ok(())
     }
 
+    /// Returns the handle of `syncer` for a segment, if one is open.
     pub(super) fn of(&self, syncer: Syncer, segment: u32) -> Option<Arc<H>> {
         self.0.get(&segment).map(|handles| Arc::clone(&handles[syncer as usize]))
     }
 
+    /// Closes the handles of all segments before `segment`.
     pub(super) fn close_before(&mut self, segment: u32) {
         self.0.retain(|number, _| *number >= segment);
     }
 }
 
-/// One sync of all that was appended before the job was made.
+/// Syncs everything that was appended before the job was created.
 pub struct SyncJob<H> {
     pub(super) shared: Arc<Shared<H>>,
     pub(super) segments: Vec<Unsynced<H>>,
@@ -79,7 +81,7 @@ pub struct Synced {
 }
 
 impl<H: File> SyncJob<H> {
-    /// Syncs. A failure poisons the journal.
+    /// Runs the sync. A failure poisons the journal.
     pub fn run(self) -> Result<Synced, JournalError> {
         for Unsynced { segment, handle } in &self.segments {
             self.shared.healthy()?;

@@ -9,10 +9,11 @@ use super::layout::{u32_at, u64_at};
 use super::record::{self, Applied};
 use super::segment::Slot;
 
-/// Bytes of a batch that are read at most.
+/// The maximum number of bytes to read of a torn batch.
 const BYTES_MAX: usize = 32 << 20;
 
-/// Fields of a header that must have the expected value for it to count as a damaged header.
+/// The number of fields that must have their expected value for invalid bytes to count as a damaged
+/// header.
 const FIELDS_ALIKE: usize = 4;
 
 /// A stretch of the journal that cannot be read.
@@ -36,8 +37,8 @@ pub(super) struct Expected {
     pub(super) previous: Applied,
 }
 
-/// Reads what is left of the batch that was to follow at `offset`; `None` when none was written
-/// there.
+/// Reads the remains of the batch that should follow at `offset`. Returns `None` if none was
+/// written there.
 pub(super) fn at_end<H: File>(
     slot: &Slot<H>,
     store_id: u128,

@@ -13,35 +13,35 @@ use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use qwerq_proto::secret::{self, Secret};
 use qwerq_proto::{Class, Excerpt, wire};
 
-/// How long refusals of a kind are summed up, in milliseconds.
+/// How long refusals of one kind are aggregated, in milliseconds.
 const SUMMED_MS: u64 = 60_000;
 
-/// So many kinds of one token, or of clients without one, are told apart at a time. Further ones
-/// lose their address and their queue.
+/// The maximum number of distinct kinds per token, or for all clients without one. Further refusals
+/// are aggregated without their address and queue.
 const KINDS_OF_TOKEN_MAX: usize = 100;
 
-/// So many kinds are told apart at a time. Further ones keep only their action and their outcome.
+/// The maximum number of distinct kinds in total. Further refusals lose their token as well.
 const KINDS_MAX: usize = 1_000;
 
-/// Stands for the addresses that are not told apart.
+/// The placeholder for addresses that are not tracked individually.
 const OTHERS: &str = "others";
 
-/// Who was refused what.
+/// The caller and the action of a refused request.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Denied {
-    /// Whose token was presented; empty: none that is known.
+    /// The name of the presented token, or empty if it is unknown.
     pub who: Excerpt,
-    /// Address of the other side, without its port.
+    /// The peer's address, without its port.
     pub from: Excerpt,
     /// The protocol that it used.
     pub by: Excerpt,
-    /// What was asked for, such as `queue.delete`.
+    /// The requested action, such as `queue.delete`.
     pub action: Excerpt,
-    /// Of which queue; empty: of none.
+    /// The queue, or empty if the action has none.
     pub queue: Excerpt,
 }
 
-/// Who was refused what, and the name of the error.
+/// The aggregation key: the refused request and the name of the error.
 type Kind = (Denied, Excerpt);
 
 /// Refusals that are not in the audit trail yet.
@@ -69,12 +69,12 @@ struct Sum {
 
 impl Denials {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Kind, Sum>> {
-        // Nothing in here can be half done.
+        // A panic cannot leave the map inconsistent.
         self.sums.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Has the first refusal of each minute call `wake`, so that an idle shard begins to watch the
-    /// time.
+    /// Registers `wake`, which is called when the first refusal of a period arrives, so that an
+    /// idle shard sets its timer.
     pub(crate) fn wake_by(&self, wake: impl Fn() + Send + Sync + 'static) {
         self.wake.get_or_init(|| Box::new(wake));
     }
@@ -84,7 +84,7 @@ impl Denials {
         self.auth_token.get_or_init(|| auth_token);
     }
 
-    /// Counts a refusal at that time, in milliseconds since 1970.
+    /// Counts a refusal at the time `at`, in milliseconds since 1970.
     pub fn note(&self, at: u64, denied: Denied, error: &wire::Error) {
         // A refusal quotes what the client has sent, and that may be a secret in the wrong place.
         let hidden = |text: &str| {
@@ -99,7 +99,7 @@ impl Denials {
         );
     }
 
-    /// Counts sums that [`Denials::take`] has given, here or on another node.
+    /// Adds sums that [`Denials::take`] returned, on this node or another one.
     pub(crate) fn merge(&self, sums: Vec<wire::AuditRecord>) {
         for wire::AuditRecord {
             who,
@@ -163,7 +163,7 @@ impl Denials {
         self.lock().is_empty()
     }
 
-    /// How long until sums are to be written, if there are any.
+    /// Returns the milliseconds until the sums must be written, or `None` if there are none.
     #[must_use]
     pub fn until_due(&self, now: u64) -> Option<u64> {
         let first = self.lock().values().map(|sum| sum.first).min()?;
@@ -178,7 +178,7 @@ impl Denials {
         std::mem::take(&mut *self.lock()).into_iter().map(record).collect()
     }
 
-    /// The sums as they are now, the newest first; they go on.
+    /// Returns a copy of the current sums, newest first, without resetting them.
     #[must_use]
     pub fn so_far(&self) -> Vec<wire::AuditRecord> {
         let mut sums: Vec<_> = self.lock().clone().into_iter().map(record).collect();
@@ -203,8 +203,8 @@ fn record(((denied, outcome), sum): (Kind, Sum)) -> wire::AuditRecord {
     }
 }
 
-/// Whether somebody was denied something; other errors say that it has to be asked again, or that
-/// the broker failed.
+/// Returns whether `error` rejects the request, as opposed to a temporary error or a broker
+/// failure.
 #[must_use]
 pub fn is_denial(error: &wire::Error) -> bool {
     error

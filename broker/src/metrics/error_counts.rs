@@ -7,11 +7,11 @@ use qwerq_proto::{ErrorCode, Excerpt, excerpt, wire};
 
 use super::instrument::Counter;
 
-/// Queues with a count of their own. Further ones share one.
+/// The maximum number of queues with their own count. Further queues share one.
 pub(super) const QUEUES_MAX: usize = 1_000;
 
-/// Stands for all queues that are not told apart. No queue has this name: names begin with a letter
-/// or a digit.
+/// The placeholder for queues that are not counted individually. No queue has this name, because
+/// names begin with a letter or a digit.
 pub(super) const OTHER: &str = "_other";
 
 /// Holds the counts of deleted queues, so that sums over all queues never decrease. It has no
@@ -45,8 +45,8 @@ impl ErrorCounts {
     }
 }
 
-/// Counts of payloads that were not accepted because of a contract, by queue and code. A lock,
-/// since only what is refused comes here.
+/// Counts the payloads that a contract refused, by queue and code. A lock is acceptable, because
+/// accepted payloads never take it.
 #[derive(Debug, Default)]
 pub(super) struct Violations {
     queues: Mutex<BTreeMap<Excerpt, BTreeMap<&'static str, u64>>>,
@@ -74,7 +74,7 @@ impl Violations {
         }
     }
 
-    /// Queue, code and count.
+    /// Calls `each` with every queue, code and count.
     pub(super) fn each(&self, mut each: impl FnMut(&str, &str, u64)) {
         let queues = self.queues.lock().unwrap_or_else(PoisonError::into_inner);
         for (queue, codes) in queues.iter() {
@@ -85,7 +85,7 @@ impl Violations {
     }
 }
 
-/// Whether a contract is why a payload was refused.
+/// Returns whether `code` reports a refusal because of a contract.
 fn is_contracts(code: ErrorCode) -> bool {
     matches!(
         code,

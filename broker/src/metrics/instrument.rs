@@ -4,7 +4,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// A number that only rises while the process lives.
+/// A monotonically increasing counter.
 #[derive(Debug, Default)]
 pub struct Counter(AtomicU64);
 
@@ -41,17 +41,17 @@ impl Gauge {
         self.0.store(number, Ordering::Relaxed);
     }
 
-    /// The number now.
+    /// Returns the current value.
     #[must_use]
     pub fn get(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
 }
 
-/// How often values fell into each of a few fixed ranges, and their sum.
+/// A histogram with fixed buckets, and the sum of its values.
 #[derive(Debug)]
 pub struct Histogram {
-    /// Upper bounds, inclusive and ascending; what is above the last falls into the extra bucket.
+    /// The inclusive upper bounds, in ascending order. Larger values fall into an extra bucket.
     bounds: &'static [u64],
     buckets: Box<[AtomicU64]>,
     sum: AtomicU64,
@@ -101,7 +101,7 @@ impl Histogram {
     }
 }
 
-/// What one thread observes, without atomics: for what happens a million times a second.
+/// A histogram for one thread, without atomics, for events that occur a million times a second.
 #[derive(Debug)]
 pub struct Tally {
     bounds: &'static [u64],

@@ -34,7 +34,7 @@ pub use refusals::{Outcome, Refusal, Sender, Sent, readable_payload, text_of_pay
 pub use stats::{Activity, GroupStats, GroupsOf, MemoryStats, Occurrences, QueueStats, Stats};
 pub use warnings::Warnings;
 
-/// What a client connects by.
+/// The transport of a client connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Transport {
     /// The broker port.
@@ -56,22 +56,22 @@ impl Transport {
     }
 }
 
-/// What the broker counts since its start. Shared by all shards.
+/// The broker's counters since startup.
 #[derive(Debug)]
 pub struct Metrics {
-    /// Messages that were accepted and are durable; a duplicate is not one.
+    /// Messages that were accepted and are durable, excluding duplicates.
     pub published: Counter,
     /// Publishes whose idempotency key was known.
     pub duplicates: Counter,
-    /// Deliveries, repeats included.
+    /// Deliveries, including redeliveries.
     pub consumed: Counter,
     /// Leases that an ack settled.
     pub acked: Counter,
-    /// Leases that a nack gave back.
+    /// Leases that a nack ended.
     pub nacked: Counter,
     /// Messages that became dead letters.
     pub dead_lettered: Counter,
-    /// Dead letters that went back.
+    /// Dead letters that were redriven.
     pub redriven: Counter,
     /// Delayed messages that a publish with the same delay key has replaced.
     pub replaced: Counter,
@@ -89,7 +89,7 @@ pub struct Metrics {
     pub job_steps: Counter,
     /// Messages that the disk has damaged.
     pub damaged: Counter,
-    /// Messages that ended without the record that their queue keeps.
+    /// Finished messages whose record could not be stored.
     pub records_missed: Counter,
     /// Records that were deleted early to free disk space.
     pub records_evicted: Counter,
@@ -103,15 +103,15 @@ pub struct Metrics {
     errors: ErrorCounts,
     violations: Violations,
     refusals: Refusals,
-    /// Refusals that the audit trail is to have.
+    /// Refusals that have yet to be written to the audit trail.
     pub denials: Denials,
     open: [Gauge; Transport::ALL.len()],
     opened: [Counter; Transport::ALL.len()],
     /// Microseconds from a PUBLISH's arrival to its PUBLISH_ACK.
     pub publish_us: Histogram,
-    /// Milliseconds from a message's being there to its first delivery.
+    /// Milliseconds from when a message became available to its first delivery.
     pub deliver_ms: Histogram,
-    /// Spans that the collector has taken.
+    /// Spans that the collector has accepted.
     pub spans_exported: Counter,
     /// Spans that the collector has refused, or that did not fit into the queue.
     pub spans_dropped: Counter,
@@ -119,8 +119,8 @@ pub struct Metrics {
     pub tls_handshakes_failed: Counter,
     /// New certificates that could not be used.
     pub tls_reloads_failed: Counter,
-    /// When the certificates for clients and for nodes expire, in seconds since 1970; 0: there is
-    /// none.
+    /// When the client-facing and the node certificate expire, in seconds since 1970. 0 if there is
+    /// no certificate.
     pub tls_valid_until: [Gauge; 2],
     /// When they became valid, likewise.
     pub tls_valid_from: [Gauge; 2],
@@ -130,7 +130,7 @@ pub struct Metrics {
     pub journal_batch_bytes: Histogram,
     /// Microseconds that each sync of the journal took.
     pub journal_sync_us: Histogram,
-    /// Commits that the disk was slow to take.
+    /// Commits that a slow disk delayed.
     pub journal_slow_commits: Arc<Counter>,
     /// The health of the data directory's disk.
     pub(crate) disk: Arc<DiskHealth>,
@@ -211,46 +211,46 @@ impl Default for Metrics {
 }
 
 impl Metrics {
-    /// All at zero; the uptime begins.
+    /// Creates zeroed metrics, and starts counting the uptime.
     #[must_use]
     pub fn new() -> Metrics {
         Metrics::default()
     }
 
-    /// The same with the log's counter of dropped lines.
+    /// Like [`Metrics::new`], sharing the logger's counter of dropped lines.
     #[must_use]
     pub fn beside(log_lines_dropped: Arc<AtomicU64>) -> Metrics {
         Metrics { log_lines_dropped, ..Metrics::default() }
     }
 
-    /// Time since the start.
+    /// Returns the time since startup.
     #[must_use]
     pub fn uptime(&self) -> Duration {
         self.started.elapsed()
     }
 
-    /// Open connections, whatever they came by.
+    /// Returns the number of open connections on all transports.
     #[must_use]
     pub fn connections(&self) -> u64 {
         self.open.iter().map(Gauge::get).sum()
     }
 
-    /// Open connections by a transport.
+    /// Returns the number of open connections on a transport.
     pub fn open(&self, transport: Transport) -> u64 {
         self.open[transport as usize].get()
     }
 
-    /// Connections by a transport since the start.
+    /// Returns the number of connections opened on a transport since startup.
     pub fn opened(&self, transport: Transport) -> u64 {
         self.opened[transport as usize].get()
     }
 
-    /// Calls that ended so.
+    /// Returns the number of calls with this outcome.
     pub fn calls(&self, outcome: CallOutcome) -> u64 {
         self.calls[outcome as usize].get()
     }
 
-    /// Every code, and how often a client was told an error with it.
+    /// Returns every error code, and how often it was sent to a client.
     pub fn refusals(&self) -> impl Iterator<Item = (ErrorCode, u64)> {
         self.errors.all()
     }
@@ -275,14 +275,14 @@ impl Metrics {
         Connected(open)
     }
 
-    /// Counts an error that a client is told.
+    /// Counts an error that is sent to a client.
     pub fn refused(&self, error: &wire::Error) {
         if let Some(code) = error.known_code() {
             self.errors.add(code);
         }
     }
 
-    /// Counts a payload for a queue that was not accepted, if a contract is why.
+    /// Counts a refused payload as a violation, if `error` is caused by the queue's contract.
     pub fn checked(&self, queue: &str, error: &wire::Error) {
         self.violations.add(queue, error);
     }
@@ -290,9 +290,9 @@ impl Metrics {
 
 /// The last refusals of each queue.
 impl Metrics {
-    /// Notes the messages of one request that were refused, became dead letters, or only got a
-    /// warning. Their sender must have a right for the queue. It takes a lock, so call it once for
-    /// a request, and only if there is something to note.
+    /// Records the messages of one request that were refused, became dead letters, or only got a
+    /// warning. Their sender must have a permission for the queue. This takes a lock, so call it
+    /// once per request, and only if there is something to record.
     pub fn note_refusals<'a>(
         &self,
         sent: Sent<'_>,
@@ -307,8 +307,8 @@ impl Metrics {
         self.refusals.of(queue)
     }
 
-    /// The same for all queues, but only the rows whose last message came at `since_ms` or later.
-    /// Some names may be of no queue.
+    /// Returns the refusals of all queues, limited to rows whose last message arrived at `since_ms`
+    /// or later. Some names may not belong to an existing queue.
     #[must_use]
     pub fn refusals_since(&self, since_ms: u64) -> HashMap<String, Vec<wire::Refusal>> {
         self.refusals.since(since_ms)
@@ -329,14 +329,14 @@ impl Metrics {
         self.rule_warnings.forget(queue);
     }
 
-    /// Forgets the refusals of queues that another leader has deleted. `created_at` says when a
-    /// queue was created, if it exists.
+    /// Forgets the refusals of queues that another leader has deleted. `created_at` returns a
+    /// queue's creation time, if it exists.
     pub(crate) fn forget_refusals_of_deleted(&self, created_at: impl Fn(&str) -> Option<u64>) {
         self.refusals.forget_deleted(created_at);
     }
 }
 
-/// What the shard's wall clock shows, in milliseconds since 1970.
+/// Returns the shard's wall-clock time, in milliseconds since 1970.
 pub(crate) fn now_ms() -> u64 {
     let now = SystemTime::now()
         .duration_since(UNIX_EPOCH)
@@ -345,14 +345,14 @@ pub(crate) fn now_ms() -> u64 {
     u64::try_from(now.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// The same at the time when a message was `received`, as `now` of its value rules. It is rounded
-/// up, so that it is not before a time that the publisher has just read.
+/// Returns the wall-clock time at which a message was `received`, for `now` in its value rules. It
+/// is rounded up, so that it never precedes a time that the publisher has just read.
 pub(crate) fn arrival_ms(received: Instant) -> u64 {
     let waited_ms = u64::try_from(received.elapsed().as_millis()).unwrap_or(u64::MAX);
     now_ms().saturating_sub(waited_ms) + 1
 }
 
-/// An open connection, as it is counted.
+/// A guard that counts an open connection until it is dropped.
 #[derive(Debug)]
 pub struct Connected<'a>(&'a Gauge);
 

@@ -11,18 +11,18 @@ use qwerq_core::dispatch::Symptom;
 /// The number of queues that [`Stats::largest_in_memory`] returns at most.
 const LARGEST_MAX: usize = 3;
 
-/// Which queues' groups the figures include. There can be many groups.
+/// Selects whether statistics include each queue's groups, of which there can be many.
 #[derive(Debug, Clone, Copy, Default)]
 pub enum GroupsOf {
-    /// Nobody's.
+    /// No groups.
     #[default]
     None,
-    /// All, if there are no more than so many queues.
+    /// All groups, if there are at most this many queues.
     AtMost(usize),
 }
 
 impl GroupsOf {
-    /// Whether groups are wanted, where there are so many queues.
+    /// Returns whether to include groups on a broker with `queues` queues.
     #[must_use]
     pub fn wants(self, queues: usize) -> bool {
         match self {
@@ -44,7 +44,7 @@ pub struct MemoryStats {
     pub is_refusing: bool,
 }
 
-/// What a shard holds.
+/// The statistics of a shard.
 #[derive(Debug, Clone, Default)]
 pub struct Stats {
     /// The format of the data directory.
@@ -57,46 +57,46 @@ pub struct Stats {
     pub consumers: u64,
     /// Consumer groups.
     pub groups: u64,
-    /// Messages that they have not settled, each group by itself.
+    /// The sum of all groups' backlogs.
     pub lag: u64,
-    /// Messages that consumers would take beside what they hold.
+    /// The number of further messages that consumers have credit for.
     pub credit: u64,
     /// Bytes of frames that clients have not read yet.
     pub outbox_bytes: u64,
     /// Bytes of the last batches, kept in memory for deliveries.
     pub tail_bytes: u64,
-    /// What the journal takes on the disk.
+    /// The disk usage of the journal.
     pub journal_bytes: u64,
-    /// What the store takes in its map.
+    /// The used size of the store's memory map.
     pub store_bytes: u64,
-    /// What its map can grow to.
+    /// The size that the map can grow to.
     pub store_bytes_max: u64,
-    /// What may still be written on the store's disk.
+    /// The free space on the store's disk.
     pub disk_free_bytes: u64,
-    /// When the last whole backup ended, in milliseconds since 1970; 0: there was none.
+    /// When the last complete backup ended, in milliseconds since 1970. 0 if there was none.
     pub last_backup_ms: u64,
-    /// Publishes are refused, since room is short.
+    /// Publishes are refused for lack of disk space.
     pub storage_full: bool,
-    /// Dead letters that wait for room. More messages may have expired meanwhile.
+    /// Dead letters that wait for disk space. More messages may have expired meanwhile.
     pub dead_letters_without_room: u64,
-    /// Delayed messages are due, and wait for room.
+    /// Delayed messages are due, but wait for disk space.
     pub has_delayed_without_room: bool,
-    /// There is less than twice the room at which publishes are refused.
+    /// Free space is below twice the threshold at which publishes are refused.
     pub storage_nearly_full: bool,
     /// The memory of the process.
     pub memory: MemoryStats,
     /// The shard's wall clock, in milliseconds since 1970.
     pub at_ms: u64,
-    /// How many queues the shard has, also those that are not in this part.
+    /// The total number of queues, including those that are not on this page.
     pub all_queues: usize,
-    /// There are more queues behind the last one.
+    /// More queues follow after the last one on this page.
     pub is_partial: bool,
     /// Queues are left out that the caller may not see.
     pub are_some_hidden: bool,
 }
 
 impl Stats {
-    /// Adds what `more` tells of further queues; about the shard as a whole both say the same.
+    /// Appends the next page of queues. Both pages have the same shard-wide values.
     pub(crate) fn append(&mut self, more: Stats) {
         self.queues.reserve(more.all_queues.saturating_sub(self.queues.len()));
         self.queues.extend(more.queues);
@@ -129,12 +129,12 @@ impl Stats {
     }
 }
 
-/// What one queue holds at one moment, in messages unless named otherwise.
+/// The statistics of one queue. Numbers count messages unless noted otherwise.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct QueueStats {
-    /// The queue's name, which keeps the naming rule.
+    /// The queue's name, which is always a valid name.
     pub name: Arc<str>,
-    /// Another queue names it for its dead letters.
+    /// Another queue uses it as its dead letter queue.
     pub takes_dead_letters: bool,
     /// It is a stream.
     pub is_stream: bool,
@@ -146,14 +146,13 @@ pub struct QueueStats {
     pub bytes: u64,
     /// An estimate of the memory that the queue holds, in bytes.
     pub memory_bytes: u64,
-    /// What waits for a group: of a queue its depth, of a stream what the group that is furthest
-    /// behind has not settled.
+    /// The backlog: a queue's depth, or the unsettled messages of a stream's slowest group.
     pub backlog: u64,
     /// Could be delivered now.
     pub ready: u64,
     /// Not due yet.
     pub delayed: u64,
-    /// Wait for their next attempt.
+    /// In backoff before their next attempt.
     pub backing_off: u64,
     /// Leased.
     pub in_flight: u64,
@@ -161,13 +160,13 @@ pub struct QueueStats {
     pub blocked_keys: u64,
     /// What is wrong with its groups.
     pub symptoms: Vec<(GroupId, Symptom)>,
-    /// Of a dead letter queue: its messages that came in the last ten seconds.
+    /// For a dead letter queue, the messages that arrived in the last ten seconds.
     pub arrived_lately: u64,
     /// Its last responder left a moment ago, and may come back.
     pub awaits_responder: bool,
-    /// For how long the schedule has waited that is most overdue.
+    /// How late the most overdue schedule is.
     pub schedule_overdue_ms: u64,
-    /// How far the wall clock is behind the last time of a schedule, at most.
+    /// The largest amount by which the wall clock is behind a schedule's last run.
     pub schedule_ahead_ms: u64,
     /// Messages that wait for a set of parts which cannot complete.
     pub stuck_sets: u64,
@@ -175,44 +174,44 @@ pub struct QueueStats {
     pub settlements: u64,
     /// The sum of their times from delivery to settlement.
     pub settlement_ms: u64,
-    /// The same without the time that they waited in a consumer's prefetch.
+    /// Like `settlement_ms`, excluding the time in a consumer's prefetch buffer.
     pub handler_ms: u64,
     /// Messages of a queue that has no group, since nobody has ever consumed it. Delayed messages
     /// do not count.
     pub unclaimed: u64,
-    /// For how long the oldest message has waited for a group that has consumers; of several groups
-    /// the longest.
+    /// The longest wait of a message for a group that has consumers.
     pub behind_ms: u64,
-    /// How long the oldest message has waited that a group, or a first group, has not got. `None`:
-    /// none waits.
+    /// The age of the oldest message that waits for delivery to a group, or for the queue's first
+    /// group. `None` if no message waits.
     pub oldest_wait_ms: Option<u64>,
     /// An operator has paused the whole queue.
     pub is_paused: bool,
-    /// Groups that get nothing, because they or the queue are paused.
+    /// Groups that receive nothing, because they or the queue are paused.
     pub paused_groups: u64,
     /// Groups that are at a limit.
     pub limited_groups: u64,
     /// Open subscriptions and waiting fetches.
     pub consumers: u64,
-    /// A dead letter queue that holds more than its limits; it refuses nothing.
+    /// It is a dead letter queue above its limits. Such a queue never refuses messages.
     pub over_limit: bool,
-    /// How near it is to the nearer of its limits: 0 empty, 1 full.
+    /// Its usage of the closest limit, from 0 (empty) to 1 (full).
     pub fill: f64,
-    /// When it is full it refuses.
+    /// It refuses publishes when it is full.
     pub refuses: bool,
-    /// The contract's active version; 0: none.
+    /// The contract's active version, or 0 without a contract.
     pub schema_version: u32,
     /// When that version was registered, or else the queue was created, in milliseconds since 1970.
     pub contract_since_ms: u64,
-    /// What has happened since the broker's start.
+    /// Its counters since startup.
     pub activity: Activity,
     /// How many schedules it has.
     pub schedules: u64,
-    /// Those of them that are due and cannot publish, or that wait for a clock that was set back.
+    /// The schedules that are due but cannot publish, or that wait for a clock that was set back.
     pub schedules_waiting: u64,
-    /// Messages that it has dropped because they matched no group. 0: none in the last ten minutes.
+    /// Messages that were dropped because they matched no group. 0 if none was dropped in the last
+    /// ten minutes.
     pub unmatched_lately: u64,
-    /// Messages that its filters could not evaluate. 0: none in the last ten minutes.
+    /// Messages that its filters could not evaluate. 0 if there were none in the last ten minutes.
     pub unevaluated_lately: u64,
     /// One of its groups has a filter.
     pub has_filters: bool,
@@ -222,7 +221,7 @@ pub struct QueueStats {
     pub records_evicted_lately: u64,
     /// How many groups it has.
     pub group_count: u64,
-    /// Messages that they have not settled, each group by itself.
+    /// The sum of its groups' backlogs.
     pub lag: u64,
     /// Its groups by name, if they were asked for.
     pub groups: Vec<GroupStats>,
@@ -242,26 +241,27 @@ impl QueueStats {
         self.name.ends_with(".dlq")
     }
 
-    /// Whether its messages count as dead letters: it is a `.dlq`, or another queue names it.
+    /// Returns whether its messages count as dead letters: it is a `.dlq`, or another queue uses it
+    /// as its dead letter queue.
     #[must_use]
     pub fn holds_dead_letters(&self) -> bool {
         self.takes_dead_letters || self.is_dlq()
     }
 
-    /// Whether it is unused as a queue of messages. If its contract has a reply type, it is then
-    /// there for calls.
+    /// Returns whether the queue is not used for messages. If its contract has a reply type, it
+    /// then exists for calls.
     #[must_use]
     pub fn has_no_messages(&self) -> bool {
         self.depth == 0 && self.activity.published == 0 && self.consumers == 0
     }
 }
 
-/// Messages that came to a queue and left it since the broker's start.
+/// A queue's message counters since startup.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Activity {
     /// Accepted and durable; dead letters that arrive in a dead letter queue are not counted.
     pub published: u64,
-    /// Handed out, repeats included.
+    /// Delivered, including redeliveries.
     pub delivered: u64,
     /// Settled by an ack.
     pub acked: u64,
@@ -269,14 +269,13 @@ pub struct Activity {
     pub failed: u64,
     /// Became dead letters.
     pub dead_lettered: u64,
-    /// Ended without the record that it keeps, because the disk was full or the message was
-    /// damaged.
+    /// Finished without a record, because the disk was full or the message was damaged.
     pub records_missed: u64,
     /// Their records were deleted early to free disk space.
     pub records_evicted: Occurrences,
     /// Published by its schedules.
     pub schedule_runs: u64,
-    /// Times for which its schedules have published no message.
+    /// Runs that its schedules have missed.
     pub schedule_missed: u64,
     /// Matched the filter of no group, and became dead letters.
     pub unmatched_kept: u64,
@@ -289,7 +288,7 @@ pub struct Activity {
 /// How often something has happened, and when. The times are those of the shard's logical clock.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Occurrences {
-    /// Since the broker's start.
+    /// The count since startup.
     pub count: u64,
     /// The first time.
     pub first_at: u64,
@@ -298,7 +297,7 @@ pub struct Occurrences {
 }
 
 impl Occurrences {
-    /// It is a trouble for so long after the last time, in milliseconds.
+    /// How long after the last occurrence it still counts as a problem, in milliseconds.
     const RECENT_MS: u64 = 10 * 60_000;
 
     pub(crate) fn add(&mut self, count: u64, now: u64) {
@@ -311,16 +310,16 @@ impl Occurrences {
         }
     }
 
-    /// The count, or 0 if the last time is long ago.
+    /// Returns the count, or 0 if the last occurrence is not recent.
     pub(crate) fn if_recent(self, now: u64) -> u64 {
         if now < self.last_at + Occurrences::RECENT_MS { self.count } else { 0 }
     }
 }
 
-/// What one group holds.
+/// The statistics of one group.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct GroupStats {
-    /// The group's name, which keeps the naming rule.
+    /// The group's name, which is always a valid name.
     pub name: String,
     /// Everything before it is settled.
     pub ack_floor: u64,
@@ -328,13 +327,13 @@ pub struct GroupStats {
     pub lag: u64,
     /// Leased.
     pub in_flight: u64,
-    /// Wait for their next attempt.
+    /// In backoff before their next attempt.
     pub backing_off: u64,
     /// Ordering keys whose next message waits for the one before it.
     pub blocked_keys: u64,
     /// Open subscriptions and waiting fetches.
     pub consumers: u64,
-    /// For how long the oldest message that no consumer has yet has waited.
+    /// The age of the oldest message that has not been delivered yet.
     pub waiting_ms: u64,
     /// An operator has paused it or its queue.
     pub is_paused: bool,
@@ -346,16 +345,16 @@ pub struct GroupStats {
     pub settlements: u64,
     /// The sum of their times from delivery to settlement.
     pub settlement_ms: u64,
-    /// The same without the time that they waited in a consumer's prefetch.
+    /// Like `settlement_ms`, excluding the time in a consumer's prefetch buffer.
     pub handler_ms: u64,
-    /// How many messages its filters have settled. `None`: it has no filter.
+    /// The number of messages that its filters have settled, or `None` if it has no filter.
     pub filtered: Option<u64>,
 }
 
 impl GroupStats {
-    /// How far consumers are behind. Without any the group is not behind, but unattended. A pause
-    /// or a limit is not their fault. A consumer that fetches shows only by its leases while it
-    /// works.
+    /// Returns how far the consumers are behind. It is 0 for a group without consumers, which is a
+    /// different problem, and for a group held back by a pause or a limit. A fetching consumer is
+    /// visible only through its leases while it works.
     #[must_use]
     pub fn behind_ms(&self) -> u64 {
         if self.consumers + self.in_flight == 0 || self.is_paused || self.is_at_limit {

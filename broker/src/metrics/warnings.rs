@@ -1,8 +1,7 @@
-//! Counts messages that the broker accepts with a warning, and writes the warning to the log now
-//! and then.
+//! Counts messages that the broker accepts with a warning, and logs the warning at a limited rate.
 //!
 //! Such a message breaks a value rule, or its client was generated from a contract that the queue
-//! does not have. This module decides neither: the registry does.
+//! does not have. The registry detects both cases.
 
 use std::collections::BTreeMap;
 use std::sync::{LazyLock, Mutex, PoisonError};
@@ -17,7 +16,7 @@ use super::{Metrics, Outcome, Refusal, Sent};
 /// The shortest time between two warnings of one kind about one queue.
 const WARN_AGAIN: Duration = Duration::from_secs(600);
 
-/// What the list of refusals says about messages with an unknown contract.
+/// The error that the list of refusals shows for messages with an unknown contract.
 static UNKNOWN_CONTRACT: LazyLock<wire::Error> = LazyLock::new(|| {
     ErrorCode::ContractUnknown.with(
         "the client was generated from a contract that this queue does not have, so others may \
@@ -36,8 +35,8 @@ struct Seen {
 }
 
 impl Warnings {
-    /// Counts messages. `queue` is a valid name. Returns the count so far if it is time for a line
-    /// in the log.
+    /// Counts messages for `queue`, which must be a valid name. Returns the total if a log line is
+    /// due.
     fn add(&self, queue: &str, messages: u64) -> Option<u64> {
         // A panic cannot leave a count half written.
         let mut queues = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -75,8 +74,8 @@ impl Warnings {
 }
 
 impl Metrics {
-    /// Notes and counts accepted messages of a client whose contract the queue does not have.
-    /// `payload` is that of one of them.
+    /// Records and counts accepted messages from a client whose contract the queue does not have.
+    /// `payload` is a sample.
     pub(crate) fn note_unknown_contract(&self, sent: Sent<'_>, payload: &[u8], messages: u64) {
         if let Some(so_far) = self.unknown_contracts.add(sent.queue, messages) {
             tracing::warn!(
@@ -94,8 +93,8 @@ impl Metrics {
         );
     }
 
-    /// Notes and counts the accepted messages of one request that break a value rule: each with its
-    /// violation and its payload.
+    /// Records and counts the accepted messages of one request that break a value rule. `broken`
+    /// holds each violation with its payload.
     pub(crate) fn note_broken_rules(&self, sent: Sent<'_>, broken: &[(&wire::Error, &[u8])]) {
         let Some((first, _)) = broken.first() else { return };
         if let Some(so_far) = self.rule_warnings.add(sent.queue, broken.len() as u64) {

@@ -18,7 +18,8 @@ pub(super) fn status(shared: &Shared, requester: Requester) {
     reply(shared, op::ClusterStatus, requester, &status.ok_or_else(cluster::runs_alone));
 }
 
-/// Answers CLUSTER_CHANGE when it is done; the connection goes on meanwhile.
+/// Starts a CLUSTER_CHANGE, and replies when it is done. The connection keeps serving requests
+/// meanwhile.
 pub(super) fn change(
     shared: &Arc<Shared>,
     requester: Requester,
@@ -33,8 +34,8 @@ pub(super) fn change(
     });
 }
 
-/// Makes a change, and notes it or its refusal in the audit trail. It must run to its end, because
-/// the change goes on in any case.
+/// Applies a change, and records it or its refusal in the audit trail. The future must run to
+/// completion, because the change continues even if it is dropped.
 pub(crate) async fn carry_out(
     shared: &Shared,
     caller: Arc<Caller>,

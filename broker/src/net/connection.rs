@@ -37,14 +37,14 @@ use super::transport::{
 };
 use super::{Shared, hello, requests, running_time, stopped, websocket};
 
-/// How much is read at once.
+/// The size of one read from the socket.
 const READ_BYTES: usize = 128 << 10;
 
-/// How often the reader tells the shard that the connection is alive.
+/// How often the reader reports to the shard that the connection is alive.
 const LIVENESS_INTERVAL: Duration = Duration::from_secs(1);
 
-/// After the broker has not read from a connection for this long, it keeps that connection's leases
-/// from expiring.
+/// If the broker stops reading a connection for longer than this, it suspends the expiry of that
+/// connection's leases.
 const SHORT_WAIT: Duration = Duration::from_millis(100);
 
 /// How often to check whether a stalled client holds memory that others need, and whether a token
@@ -75,6 +75,7 @@ pub(super) async fn serve(
     drop((connection, descriptor));
 }
 
+/// Serves a client over plain TCP.
 async fn serve_plain(
     socket: TcpStream,
     shared: &Arc<Shared>,
@@ -137,12 +138,13 @@ async fn serve_either(
     let (read, write) = socket.into_split();
     let mut sink = StreamSink(write);
 
-    // A peer that is gone needs no answer.
+    // Ignore errors, because the peer may already be gone.
     let _ = timeout(FLUSH_TIMEOUT, sink.write(&frame, &|_| {})).await;
     sink.close(&CloseReason::Refused(error.name)).await;
     linger(&mut StreamSource(read)).await;
 }
 
+/// Builds the error for a client that sent no HELLO in time.
 fn hello_timeout() -> wire::Error {
     ErrorCode::HelloTimeout.with("no HELLO arrived within 5 s")
 }
@@ -163,7 +165,8 @@ pub(crate) async fn serve_websocket(
     drop(connection);
 }
 
-/// Serves the set-up of this process, which is the admin without a token.
+/// Serves the in-process connection of the startup configuration, which has admin permissions
+/// without a token.
 pub(crate) async fn serve_setup(stream: tokio::io::DuplexStream, shared: Arc<Shared>) {
     let (read, write) = tokio::io::split(stream);
     let stop = shared.draining.subscribe();
@@ -178,7 +181,8 @@ pub(crate) async fn serve_setup(stream: tokio::io::DuplexStream, shared: Arc<Sha
     .await;
 }
 
-/// Speaks the protocol over any transport.
+/// Runs a session over any transport: spawns the writer, performs the handshake, reads requests
+/// until the connection ends, and then cleans up.
 async fn run_session(
     mut source: impl Source,
     sink: impl Sink,
@@ -225,7 +229,7 @@ async fn run_session(
             let end = tokio::select! {
                 end = reader.run(&mut source, buffer, stop) => end,
                 error = token_expiry => Err(Disconnect::protocol(error)),
-                // The peer is gone, or it was cut off since it does not read.
+                // The peer is gone, or was disconnected because it does not read.
                 _ = &mut writer => Err(Disconnect::Gone),
             };
             if let Err(Disconnect::Protocol(error)) = &end {
@@ -240,7 +244,7 @@ async fn run_session(
                 Err(Disconnect::Protocol(error)) => CloseReason::Refused(error.name.clone()),
             });
 
-            // The shard closes the outbox once it has answered all that came before.
+            // The shard closes the outbox after it has replied to all earlier requests.
             shared.send(Command::Closed { session, graceful: end.is_ok() });
             refused = matches!(end, Err(Disconnect::Protocol(_)));
         }
@@ -300,13 +304,13 @@ fn token_expiry(
 struct Handshake {
     request_id: Option<u32>,
     principal: Principal,
-    /// What the client calls itself.
+    /// The name that the client reported.
     client: Excerpt,
     client_version: Excerpt,
     ack: wire::HelloAck,
 }
 
-/// Reads HELLO and makes the answer.
+/// Reads the HELLO frame, authenticates the client, and builds the HELLO_ACK.
 async fn handshake(
     source: &mut impl Source,
     buffer: &mut BytesMut,
@@ -383,13 +387,13 @@ async fn handshake(
     })
 }
 
-/// The reading side of a connection that has said HELLO.
+/// The reading side of a connection after its handshake.
 struct Reader<'a> {
     client: Client,
     shared: &'a Arc<Shared>,
     outbox: &'a Arc<Outbox>,
     decoder: FrameDecoder,
-    /// When the reader last told the shard that the connection is alive.
+    /// When the reader last reported to the shard that the connection is alive.
     reported_alive: Instant,
     /// The large frame that is being read.
     partial: Option<PartialFrame>,
@@ -408,7 +412,7 @@ struct Unhandled {
 }
 
 impl Unhandled {
-    /// Requests, and bytes of them, between two marks.
+    /// The number of requests, and below their total size, between two marks.
     const REQUESTS: usize = 4_096;
     const BYTES: usize = 1 << 20;
 
@@ -426,12 +430,13 @@ impl Unhandled {
 struct PartialFrame {
     /// The memory that is reserved for the whole frame.
     room: MemoryPermit,
-    /// When the frame last made progress, and how many of its bytes were there then.
+    /// When the frame last made progress, and how many bytes had arrived by then.
     moved: (Instant, usize),
 }
 
 impl Reader<'_> {
-    /// Reads until the connection ends. `Ok`: the broker has ended it to shut down.
+    /// Reads and handles requests until the connection ends. Returns `Ok` if the broker closed it
+    /// for a graceful shutdown.
     async fn run(
         &mut self,
         source: &mut impl Source,
@@ -565,7 +570,8 @@ impl Reader<'_> {
         done
     }
 
-    /// Calls bypass the shard, so the reader must tell it that the connection is alive.
+    /// Reports to the shard that the connection is alive, at a limited rate. The shard would not
+    /// notice a connection that only makes calls.
     fn report_alive(&mut self, now: Instant) {
         if now.duration_since(self.reported_alive) >= LIVENESS_INTERVAL {
             self.reported_alive = now;
@@ -573,7 +579,7 @@ impl Reader<'_> {
         }
     }
 
-    /// Sends an ERROR about the connection, behind all replies so far.
+    /// Sends a connection-level ERROR after all pending replies.
     fn send_error(&self, error: &wire::Error) {
         let mut frames = Vec::new();
         encode_frame(&mut frames, Opcode::Error, None, error);
@@ -581,6 +587,7 @@ impl Reader<'_> {
     }
 }
 
+/// Converts a framing error to the error that the client receives.
 fn frame_error(error: &FrameError) -> wire::Error {
     let detailed = error.code().with(error.to_string());
     match error {
@@ -664,8 +671,8 @@ impl Writer {
         sink.close(close_reason.get().unwrap_or(&CloseReason::Left)).await;
     }
 
-    /// Writes frames. `taken`: they come from the outbox. It fails if this node has lost its
-    /// leadership, or if the client does not read while others need the memory.
+    /// Writes `frames`. `taken` is true if they come from the outbox. Fails if this node has lost
+    /// its leadership, or if the client does not read while others need the memory.
     async fn write(&self, sink: &mut impl Sink, frames: &[u8], taken: bool) -> io::Result<()> {
         let wrote = |bytes| {
             if taken && self.outbox.wrote(bytes) {
@@ -849,7 +856,7 @@ mod tests {
         assert!(inbox.try_recv().is_err(), "the shard never hears of it");
     }
 
-    /// A connection that has said HELLO, and the broker's side of it.
+    /// Connects a client and completes the handshake. Returns the client's stream and read buffer.
     async fn greeted(shared: &Arc<Shared>) -> (DuplexStream, BytesMut) {
         let (mut client, server) = tokio::io::duplex(1 << 16);
         let (read, write) = tokio::io::split(server);
@@ -957,11 +964,11 @@ mod tests {
         let (mut client, mut buffer) = greeted(&shared).await;
         let mut frame = Vec::new();
         qwerq_proto::encode_header(&mut frame, Opcode::Publish, None, MAX_FRAME_BYTES as usize);
-        // It has begun to come.
+        // Send only the start of the frame.
         frame.resize(100 << 10, 0);
         client.write_all(&frame).await.expect("a pipe");
         tokio::time::sleep(STALL_TIMEOUT).await;
-        // Nobody has needed it until now.
+        // Now another connection needs the memory.
         let _room = shared.budget.requests.take(1 << 40).await;
         let error = next(&mut client, &mut buffer).await;
         assert!(
@@ -984,7 +991,7 @@ mod tests {
         shared.budget.answers.add(1 << 40);
         tokio::time::sleep(2 * CHECK_INTERVAL).await;
         assert!(matches!(inbox.try_recv(), Ok(Command::Closed { graceful: false, .. })));
-        // What it had not read is gone.
+        // The unread frames have been discarded.
         assert_eq!(outbox.waiting_bytes(), 0);
         let _ = client.shutdown().await;
     }

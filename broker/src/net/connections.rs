@@ -20,11 +20,11 @@ pub(crate) struct Connections {
 pub struct ConnectionInfo {
     /// Its number in this process.
     pub session: SessionId,
-    /// Address and port of the other side.
+    /// The peer's address and port.
     pub peer: String,
-    /// What the client calls itself.
+    /// The name that the client reported.
     pub client: String,
-    /// When it said HELLO.
+    /// When the handshake completed.
     pub since: SystemTime,
 }
 
@@ -41,6 +41,7 @@ impl Connections {
         self.lock().values().cloned().collect()
     }
 
+    /// Adds a connection to the list, until the returned entry is dropped.
     pub(super) fn enter(
         self: &Arc<Connections>,
         session: SessionId,

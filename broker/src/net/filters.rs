@@ -14,7 +14,7 @@ use super::Shared;
 use crate::session::Operation;
 use crate::shard::{Command, FilterErrors, version_for};
 
-/// The filters of an operation.
+/// Returns the non-empty filter expressions of an operation.
 pub(super) fn expressions_of(operation: &Operation) -> Vec<&str> {
     let (own, groups): (&str, &[wire::GroupUpdate]) = match operation {
         Operation::Peek(peek) => (&peek.filter, &[]),
@@ -53,7 +53,7 @@ pub(super) async fn compile(shared: &Shared, queue: &str, expression: &str) {
     }
 }
 
-/// Gives the shard a command with a filter, and returns when the shard has come past it. Each such
+/// Sends a command with a filter to the shard, and waits until the shard has handled it. Each such
 /// command may evaluate a costly expression. If a connection could send many at once, the commands
 /// of other clients would wait behind all of them.
 pub(super) async fn send_and_wait(shared: &Shared, command: Command) {
@@ -61,11 +61,12 @@ pub(super) async fn send_and_wait(shared: &Shared, command: Command) {
     let session = command.session();
     shared.send(command);
     shared.send(Command::Mark(session, mark));
-    // The shard drops the sender when it comes to it, and when it ends.
+    // The shard drops the sender when it reaches the mark, and when it stops.
     let _ = passed.await;
 }
 
-/// Compiles the filters of a queue's groups under a contract that is to become its active one.
+/// Compiles the filters of a queue's groups against a contract that is about to become active, and
+/// returns their errors.
 pub(super) async fn errors_under(
     shared: &Shared,
     queue: &str,

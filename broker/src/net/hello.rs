@@ -20,7 +20,7 @@ const CLUSTER: &str = "cluster";
 /// Checks a HELLO. Returns the client's identity and the HELLO_ACK.
 ///
 /// # Errors
-/// The ERROR after which the connection closes.
+/// Returns the error to send before closing the connection.
 pub(super) fn check(
     shared: &Shared,
     session: SessionId,
@@ -61,8 +61,7 @@ pub(super) fn check(
         if status.role != Role::Leader {
             return Err(status.not_leader());
         }
-        // A node accepts connections during its set-up, so that operators can ask about the
-        // cluster.
+        // A node accepts connections during startup, so that operators can query the cluster.
         if interface != Interface::Setup && shared.lifecycle.phase() == Phase::Starting {
             return Err(ErrorCode::Starting
                 .with("the broker is still applying the --apply file; try again in a moment"));
@@ -90,7 +89,7 @@ pub(super) fn is_for_any_node(hello: &wire::Hello) -> bool {
     hello.features.iter().any(|feature| feature == ANY_NODE)
 }
 
-/// Whether this HELLO_ACK grants that.
+/// Returns whether this HELLO_ACK grants the feature `any-node`.
 pub(super) fn is_any_node(ack: &wire::HelloAck) -> bool {
     ack.features.iter().any(|feature| feature == ANY_NODE)
 }

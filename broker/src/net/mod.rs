@@ -53,7 +53,7 @@ use connections::Connections;
 use phase::Lifecycle;
 pub use phase::Phase;
 
-/// What every connection shares.
+/// The state that all connections share.
 #[derive(Debug)]
 pub(crate) struct Shared {
     /// The settings.
@@ -70,18 +70,18 @@ pub(crate) struct Shared {
     pub(crate) policies: Arc<Policies>,
     /// Calls in flight.
     pub(crate) calls: Arc<Calls>,
-    /// Who is connected.
+    /// The open connections.
     pub(crate) connections: Arc<Connections>,
     /// Memory for requests and replies in progress.
     pub(crate) budget: Arc<Budget>,
     /// File descriptors for connections.
     pub(crate) descriptors: Descriptors,
-    /// The broker's certificate. `None`: it has no TLS.
+    /// The broker's TLS configuration, if TLS is enabled.
     pub(crate) tls: Option<Arc<Tls>>,
     shard: Sender<Command>,
-    /// Exports spans. `None`: tracing is off.
+    /// The exporter of spans, if tracing is enabled.
     pub(crate) tracer: Option<Arc<Tracer>>,
-    /// The cluster that this broker is a node of; `None`: it runs alone.
+    /// The cluster that this broker belongs to, or `None` for a single broker.
     pub(crate) cluster: Option<Cluster>,
     /// Whether the broker takes requests.
     pub(crate) lifecycle: Lifecycle,
@@ -95,7 +95,7 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    /// What connections of a broker share.
+    /// Assembles the shared state from the broker's components.
     #[must_use]
     #[expect(
         clippy::too_many_arguments,
@@ -143,7 +143,7 @@ impl Shared {
         }
     }
 
-    /// A broker without stored tokens, whose shard is played by a test.
+    /// Creates the shared state for a test that acts as the shard. It has no stored tokens.
     pub(crate) fn in_tests(config: Config, shard: Sender<Command>) -> Shared {
         let metrics = Arc::new(Metrics::new());
         let registry = Arc::new(Registry::new());
@@ -169,8 +169,8 @@ impl Shared {
         )
     }
 
-    /// Notes in the audit trail that a client was kept out because of its token or its origin. It
-    /// ignores other errors.
+    /// Records in the audit trail that a client was refused because of its token or its origin.
+    /// Other errors are ignored.
     pub(crate) fn record_refused_login(
         &self,
         peer: &str,
@@ -192,7 +192,7 @@ impl Shared {
         );
     }
 
-    /// Notes in the audit trail that a caller was refused an action.
+    /// Records in the audit trail that a caller was refused an action.
     pub(crate) fn denied(&self, caller: &Caller, action: &str, error: &wire::Error) {
         self.note_denied(
             Denied { action: action.into(), queue: detail(error, "queue"), ..denied_to(caller) },
@@ -200,6 +200,7 @@ impl Shared {
         );
     }
 
+    /// Adds a refusal to the sums for the audit trail, at the current time.
     fn note_denied(&self, denied: Denied, error: &wire::Error) {
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         self.metrics.denials.note(
@@ -217,7 +218,7 @@ impl Shared {
     pub(crate) async fn learn_tokens(&self, peer: Option<IpAddr>) -> Result<(), wire::Error> {
         let Some(cluster) = &self.cluster else { return Ok(()) };
         if let Err(error) = cluster.catch_up().await {
-            // Guessing must not be faster here than at the leader.
+            // Guessing tokens must not be faster here than at the leader.
             self.tokens.refuse(peer).await;
             return Err(error);
         }
@@ -228,7 +229,8 @@ impl Shared {
         timeout(CATCH_UP_TIMEOUT, passed).await.map(drop).map_err(|_| cluster.status().not_leader())
     }
 
-    /// Stops deliveries for good. Completes when all running jobs have finished or can be claimed.
+    /// Stops deliveries permanently. Completes when all running jobs have finished or can be
+    /// claimed.
     pub(crate) async fn drain(&self) {
         let (waiter, drained) = oneshot::channel();
         self.send(Command::Drain(waiter));
@@ -236,31 +238,33 @@ impl Shared {
         let _ = drained.await;
     }
 
+    /// Creates an outbox that counts against the memory budget for replies.
     pub(crate) fn new_outbox(&self) -> Arc<Outbox> {
         Arc::new(Outbox::new(&self.budget.answers))
     }
 
+    /// Allocates a session id that is unique in this process.
     pub(crate) fn new_session(&self) -> SessionId {
         SessionId(self.next_session.fetch_add(1, Ordering::Relaxed))
     }
 
-    /// Hands a command to the shard. When the shard is gone the process is ending, and so is every
-    /// connection.
+    /// Sends a command to the shard. It is dropped if the shard has stopped, because the process is
+    /// then exiting.
     pub(crate) fn send(&self, command: Command) {
         let _ = self.shard.send(command);
     }
 }
 
-/// A detail of an error; empty: it has none of that name.
+/// Returns the detail `name` of an error, or an empty text if there is none.
 fn detail(error: &wire::Error, name: &str) -> Excerpt {
     error.details.get(name).map_or("", String::as_str).into()
 }
 
-/// Serves clients until `stop` gives a deadline. Each client then gets GOAWAY, and may finish its
-/// requests until then.
+/// Spawns the task that serves clients until `stop` yields a deadline. Each client then receives
+/// GOAWAY, and may finish its requests until the deadline.
 ///
-/// It is not `async`: such a function is compiled where it is awaited, and that crate is not
-/// optimised for messages (docs/adr/development/0026).
+/// The function is not `async`, because an async function is compiled in the crate that awaits it,
+/// and that crate is not optimised (docs/adr/development/0026).
 #[inline(never)]
 pub(crate) fn start(
     listener: TcpListener,
@@ -270,6 +274,7 @@ pub(crate) fn start(
     tokio::spawn(serve(listener, shared, stop))
 }
 
+/// Accepts connections until `stop` yields a deadline, then waits for all connections to close.
 async fn serve(
     listener: TcpListener,
     shared: Arc<Shared>,

@@ -3,14 +3,14 @@
 
 use std::sync::atomic::{AtomicU8, Ordering};
 
-/// Where the broker is between its start and its stop.
+/// A phase of the broker's lifecycle.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Phase {
-    /// It reads its stored data.
+    /// The broker is loading its stored data.
     Starting,
     /// Recovery is done, and the port of the binary protocol accepts connections.
     Ready,
-    /// It finishes what is in progress, and takes nothing new.
+    /// The broker is finishing the work in progress, and accepts nothing new.
     Draining,
 }
 
@@ -24,6 +24,7 @@ impl Lifecycle {
         self.0.fetch_max(phase as u8, Ordering::Release);
     }
 
+    /// Returns the current phase.
     pub(crate) fn phase(&self) -> Phase {
         [Phase::Starting, Phase::Ready, Phase::Draining]
             [usize::from(self.0.load(Ordering::Acquire))]

@@ -18,19 +18,19 @@ pub(super) use field::field_of;
 pub use payload::{readable_payload, text_of_payload};
 use queue::{Batch, OfQueue};
 
-/// The most queues and rows among the queues that are known to exist.
+/// The limits for queues that are known to exist.
 const EXISTING: Limits = Limits { queues: 1_000, rows: 4_000 };
 
-/// The same among all other names. They have their own room, so that they cannot push out a queue
-/// that exists.
+/// The limits for all other names. They are separate, so that such names cannot evict an existing
+/// queue.
 const OTHER_NAMES: Limits = Limits { queues: 100, rows: 400 };
 
 /// The client that has sent messages.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Sender<'a> {
-    /// The name that it gives itself.
+    /// The name that the client reported.
     pub client: &'a str,
-    /// Its address. Empty: the broker itself.
+    /// Its address, or empty for the broker itself.
     pub from: &'a str,
 }
 
@@ -71,13 +71,13 @@ impl Outcome {
 /// Messages with the same error.
 #[derive(Debug, Clone, Copy)]
 pub struct Refusal<'a> {
-    /// What became of them.
+    /// What happened to the messages.
     pub outcome: Outcome,
     /// The error. Its details `path` and `rule` name the field and the value rule.
     pub error: &'a wire::Error,
     /// The payload of one of them. Only its beginning is copied.
     pub payload: &'a [u8],
-    /// How many they are.
+    /// The number of messages.
     pub messages: u64,
 }
 
@@ -146,7 +146,7 @@ impl Refusals {
         found.map_or_else(Vec::new, |refusals| refusals.since(0))
     }
 
-    /// What `read` gives for each queue. Queues for which it gives nothing are left out.
+    /// Applies `read` to each queue, omitting queues for which it returns `None`.
     fn each<T>(&self, read: impl Fn(&OfQueue) -> Option<T>) -> HashMap<String, T> {
         let tables = self.lock();
         let queues = tables.existing.queues.iter().chain(&tables.other_names.queues);
@@ -169,8 +169,8 @@ impl Refusals {
         tables.other_names.remove(queue);
     }
 
-    /// Forgets the queues that were deleted since their last refusal. `created_at` says when a
-    /// queue was created, if it exists.
+    /// Forgets the queues that were deleted since their last refusal. `created_at` returns a
+    /// queue's creation time, if it exists.
     pub(super) fn forget_deleted(&self, created_at: impl Fn(&str) -> Option<u64>) {
         let table = &mut self.lock().existing;
         table.queues.retain(|queue, refusals| {

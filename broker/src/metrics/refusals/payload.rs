@@ -2,8 +2,8 @@
 
 use qwerq_proto::wire;
 
-/// The beginning as text, if it is UTF-8 without control characters other than white space. A
-/// character that was cut is left out.
+/// Returns the retained prefix as text, if it is UTF-8 without control characters other than
+/// whitespace. A truncated last character is omitted.
 #[must_use]
 pub fn text_of_payload(refusal: &wire::Refusal) -> Option<&str> {
     let bytes = &refusal.payload[..];
@@ -17,8 +17,8 @@ pub fn text_of_payload(refusal: &wire::Refusal) -> Option<&str> {
     (!text.contains(|c: char| c.is_control() && !matches!(c, '\n' | '\r' | '\t'))).then_some(text)
 }
 
-/// The beginning as text, or else with `\x08` for each byte that is no printable ASCII. `...` at
-/// the end says that there was more.
+/// Returns the retained prefix as text, or else with escapes such as `\x08` for bytes that are not
+/// printable ASCII. A trailing `...` marks a truncated payload.
 #[must_use]
 pub fn readable_payload(refusal: &wire::Refusal) -> String {
     let shown = text_of_payload(refusal)

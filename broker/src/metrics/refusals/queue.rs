@@ -11,19 +11,19 @@ use qwerq_proto::{Excerpt, excerpt, secret, wire};
 use super::field::field_of;
 use super::{Outcome, Refusal, Sender};
 
-/// The most rows of a queue.
+/// The maximum number of rows per queue.
 pub(super) const ROWS_MAX: usize = 20;
 
 /// How much of a payload is kept.
 pub(super) const PAYLOAD_BYTES_MAX: usize = 256;
 
-/// After this long without a refusal of its kind a row is closed. So its first time says since when
-/// the present trouble lasts.
+/// A row is closed after this long without a matching refusal, so that its first timestamp shows
+/// when the current problem began.
 pub(super) const QUIET_MS: u64 = 3_600_000;
 
 const MINUTE_MS: u64 = 60_000;
 
-/// How many minutes "lately" is. The present minute is one of them.
+/// The number of minutes that count as recent, including the current one.
 const LATELY_MINUTES: u64 = 10;
 
 /// What the messages of a row have in common, besides their client.
@@ -58,8 +58,8 @@ impl<'a> Kind<'a> {
     }
 }
 
-/// The refusals of one request, folded. Each kind keeps its first message, because later errors of
-/// a long request have no text.
+/// The refusals of one request, aggregated by kind. Each kind keeps its first message, because
+/// later errors of a long request have no text.
 pub(super) struct Batch<'a> {
     at_ms: u64,
     kinds: Vec<(Kind<'a>, Refusal<'a>)>,
@@ -110,7 +110,7 @@ struct Last {
 pub(super) struct OfQueue {
     /// In the order of their last refusals, the newest last.
     rows: Vec<Row>,
-    /// The last minutes in which the queue has refused messages, each with their number.
+    /// The recent minutes, each with the number of messages that the queue refused in it.
     minutes: VecDeque<(u64, u64)>,
 }
 
@@ -165,8 +165,8 @@ impl OfQueue {
         }
     }
 
-    /// A client, or a kind of error, that has half of the rows gives up its oldest. So neither can
-    /// push out all others.
+    /// Evicts a row if the queue has no space for another one. A client or an error kind that holds
+    /// half of the rows loses its own oldest, so that it cannot evict all others.
     fn make_room(&mut self, client: &Excerpt, kind: &Kind<'_>) {
         if self.rows.len() < ROWS_MAX {
             return;
