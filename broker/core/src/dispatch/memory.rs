@@ -25,7 +25,7 @@ const RETRY_BYTES: u64 = 128;
 const LEASE_BYTES: u64 = 200;
 
 impl GroupDispatch {
-    /// Whether the cursor must stop because the tracked messages take all the memory that they may.
+    /// Whether the cursor must stop because the tracked messages have reached their memory limit.
     #[inline]
     pub(crate) fn is_at_lookahead(&self) -> bool {
         self.step.lookahead.is_some_and(|bytes| {
@@ -39,7 +39,8 @@ impl GroupDispatch {
         self.lanes.waiting() as u64 + self.keys.waiting()
     }
 
-    /// Leases are left out, because they come and go while the backlog stays the same.
+    /// Estimates the memory of the tracked messages. Leases are left out, because their number
+    /// varies while the backlog stays the same.
     fn memory_bytes(&self) -> u64 {
         self.lanes.named() as u64 * LANE_BYTES
             + self.waiting() * WAITING_BYTES
@@ -49,8 +50,8 @@ impl GroupDispatch {
 }
 
 impl Dispatch {
-    /// Sets how many bytes the tracked messages of each group may take, from the next step on.
-    /// `None` is no limit.
+    /// Limits the memory of each group's tracked messages, from the next step on. `None` removes
+    /// the limit.
     pub fn set_lookahead(&mut self, bytes: Option<u64>) {
         let before = std::mem::replace(&mut self.steps.lookahead, bytes);
         if before.is_some_and(|before| bytes.is_none_or(|after| after > before)) {

@@ -67,12 +67,12 @@ use select::unmatched::Routing;
 use steps::StepScheduler;
 pub use unique_keys::{UniqueKey, UniqueKeys};
 
-/// Returns whether the payload of a message is in memory. If not, the message gets no lease yet,
-/// and its lane or reader waits for [`Dispatch::payloads_ready`]. Other lanes of the same priority
-/// continue, so one pass may ask for many messages.
+/// A callback that returns whether the payload of a message is in memory. If not, the message is
+/// not leased yet, and its lane or reader waits for [`Dispatch::payloads_ready`]. Other lanes of
+/// the same priority continue, so one pass may ask about many messages.
 pub type IsReady<'a> = &'a mut dyn FnMut(QueueId, Seq) -> bool;
 
-/// A group of a queue.
+/// Identifies a consumer group across all queues.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct GroupKey {
     /// The queue.
@@ -86,96 +86,96 @@ pub struct GroupKey {
 pub struct Delivery {
     /// The recipient.
     pub subscription: SubscriptionKey,
-    /// What an ack must present.
+    /// The token that an ack must present.
     pub lease_id: LeaseId,
-    /// From which queue.
+    /// The message's queue.
     pub queue: QueueId,
-    /// Which message.
+    /// The message's position.
     pub seq: Seq,
     /// 1 for the first delivery.
     pub attempt: u32,
     /// Whether the message is dead-lettered or dropped if this attempt fails.
     pub is_last_attempt: bool,
-    /// Streams: messages that retention removed since the group's last delivery.
+    /// For a stream, the number of messages that retention removed since the group's last delivery.
     pub skipped: u64,
     /// How long the lease lasts, in milliseconds.
     pub lease_ms: u64,
-    /// When the message was published; a delayed one, when it fell due.
+    /// When the message was published, or became due if it was delayed.
     pub at: Millis,
 }
 
 /// A durable change that dispatch proposes. The shard turns it into an entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Proposal {
-    /// The group is done with the message.
+    /// Settle a message for a group.
     Settle {
         /// The group.
         group: GroupKey,
-        /// Which.
+        /// The message's position.
         seq: Seq,
-        /// How.
+        /// The reason.
         ending: Ending,
     },
-    /// The group is done with messages that do not match its filter.
+    /// Settle messages that do not match a group's filter.
     FilterOut {
         /// The group.
         group: GroupKey,
-        /// Which.
+        /// The messages' positions.
         seqs: Vec<Seq>,
-        /// How many of them the queue drops by that, because no group has taken them.
+        /// How many of them are dropped as a result, because no group has accepted them.
         unmatched: u64,
     },
-    /// The group is done with such messages, and they stay for other groups.
+    /// Settle messages that do not match a group's filter, but keep them for other groups.
     Reroute(Box<Rerouted>),
-    /// A delivery ended and counts.
+    /// Record the end of a delivery, and schedule the retry.
     AttemptEnded {
         /// The group.
         group: GroupKey,
         /// The message, and why its delivery ended.
         ended: Ended,
     },
-    /// Deliveries with receipts begin, or get other deadlines. If the shard does not write this, a
-    /// restart ends those leases.
+    /// Store new leases with receipts, or their new deadlines. Without this entry, a restart ends
+    /// those leases.
     Leased(Box<Leased>),
-    /// The message becomes a dead letter.
+    /// Move a message to the dead letter queue.
     DeadLetter(Box<DeadLetter>),
-    /// Messages are removed for all groups.
+    /// Remove messages for all groups.
     Remove {
-        /// From which queue.
+        /// The messages' queue.
         queue: QueueId,
-        /// Which.
+        /// The messages' positions.
         seqs: Vec<Seq>,
-        /// How.
+        /// The reason.
         ending: Ending,
     },
-    /// Everything below a sequence is removed.
+    /// Remove all messages below a position.
     Floor {
-        /// From which queue.
+        /// The queue.
         queue: QueueId,
-        /// The first that stays.
+        /// The first position to keep.
         to: Seq,
     },
-    /// The group has been idle for too long.
+    /// Delete a group that has been idle for too long.
     DeleteGroup {
-        /// Which.
+        /// The group.
         group: GroupKey,
     },
 }
 
-/// How a message ends, for the metrics.
+/// The reason why a message was settled or removed, for the metrics.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Ending {
     /// A consumer acknowledged it.
     Acked,
-    /// It failed, and the queue drops what fails; or an operator dropped it.
+    /// It failed under `on_failure = drop`, or an operator dropped it.
     Dropped,
     /// Its time to live passed.
     Expired,
-    /// It was the oldest of a full queue.
+    /// It was evicted as the oldest message of a full queue.
     MadeRoom,
 }
 
-/// What a group is doing, for operators.
+/// The current activity of a group, for operators.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct GroupStats {
     /// Leased messages.
@@ -184,13 +184,13 @@ pub struct GroupStats {
     pub backing_off: u64,
     /// Open subscriptions and waiting pulls.
     pub consumers: u32,
-    /// Ordering keys whose next message waits for one that was delivered.
+    /// Ordering keys whose next message waits for a delivered one.
     pub blocked_keys: u64,
     /// Deliveries that were settled since the broker started, failed ones included.
     pub settlements: u64,
     /// The sum of their times from delivery to settlement.
     pub settlement_ms: u64,
-    /// The same without the time that they waited in a consumer's prefetch.
+    /// Like `settlement_ms`, without the time spent waiting in a consumer's prefetch.
     pub handler_ms: u64,
 }
 
@@ -199,29 +199,29 @@ pub struct GroupStats {
 pub struct Dispatch {
     began_at: Millis,
     groups: FxHashMap<GroupKey, GroupDispatch>,
-    /// The same groups, in order.
+    /// The keys of `groups`, in order.
     listed: BTreeSet<GroupKey>,
     subscriptions: BTreeMap<SubscriptionKey, Subscription>,
-    /// Closed subscriptions that still hold leases. The serial tells them from a later subscription
-    /// with the same key.
+    /// Closed subscriptions that still hold leases. The serial distinguishes them from a later
+    /// subscription with the same key.
     closed: BTreeMap<(SubscriptionKey, u64), Subscription>,
-    /// How many subscriptions were ever opened. It gives each one its serial.
+    /// The number of subscriptions opened so far, from which each takes its serial.
     opened: u64,
     leases: Leases,
     grace: GracePeriods,
     /// Retries that are not due yet.
     retries: BTreeSet<(Millis, GroupKey, Seq)>,
-    /// When suspects are delivered although their consumer is not idle.
+    /// The deadlines at which suspects are delivered even if their reserved consumer is not idle.
     isolations: BTreeSet<(Millis, GroupKey)>,
-    /// When consumers get messages again after a recall.
+    /// The times at which consumers receive messages again after a recall.
     skips: BTreeSet<(Millis, SubscriptionKey)>,
-    /// The open subscriptions of each group that follow controls, and the rates that each has seen
-    /// last.
+    /// The open subscriptions of each group that follow controls, each with a hash of the rate
+    /// limits that it saw last.
     followers: BTreeMap<GroupKey, BTreeMap<SubscriptionKey, Option<u64>>>,
     /// Groups that may have something to deliver.
     runnable: VecDeque<GroupKey>,
-    /// Throttled subscriptions: a lease expired, or the socket is full. They get nothing until a
-    /// frame arrives from their connection.
+    /// Subscriptions that are throttled because a lease expired or the socket is full. They receive
+    /// nothing until a frame arrives from their connection.
     silent: BTreeSet<SubscriptionKey>,
     /// Connections that the broker does not read from.
     unheard: BTreeSet<SessionId>,
@@ -237,14 +237,14 @@ pub struct Dispatch {
 }
 
 impl Dispatch {
-    /// A dispatch that begins at the state's last recorded time.
+    /// Like [`Dispatch::beginning_at`], at the state's last recorded time.
     #[must_use]
     pub fn new(state: &State, secret: u64) -> Dispatch {
         Dispatch::beginning_at(state, secret, state.clock())
     }
 
-    /// A dispatch over what is durable, with the stored leases. `secret` makes lease ids
-    /// unguessable. Each rate waits one interval from `now` on.
+    /// Rebuilds the dispatch state from `state`, including its stored leases. `secret` makes lease
+    /// ids unguessable. Each rate limit waits one interval from `now`.
     #[must_use]
     pub fn beginning_at(state: &State, secret: u64, now: Millis) -> Dispatch {
         let mut dispatch = Dispatch {
@@ -315,7 +315,8 @@ impl Dispatch {
         self.restart_filter(context);
     }
 
-    /// The next message that goes out now, if there is a message and a consumer with credit for it.
+    /// Leases the next deliverable message to a consumer with credit. Call it until it returns
+    /// `None`.
     pub fn next_delivery(
         &mut self,
         state: &State,
@@ -344,7 +345,7 @@ impl Dispatch {
         None
     }
 
-    /// Lets the groups and readers of a queue continue whose next payload was not [ready](IsReady).
+    /// Wakes the groups and readers of a queue whose next payload was not [ready](IsReady).
     pub fn payloads_ready(&mut self, queue: QueueId) {
         for key in self.keys_of(queue) {
             self.groups.get_mut(&key).expect("just listed").lanes.end_waits_for_disk();
@@ -427,8 +428,8 @@ impl Dispatch {
         Some(self.leases.grant(context, live, to, subscription, &picked))
     }
 
-    /// Runs the timers: lease timeouts, retries, message expiry and retention. It also begins the
-    /// [next step](Dispatch::next_step).
+    /// Runs the timers for lease timeouts, retries, message expiry and retention, and returns the
+    /// resulting proposals. It also begins the [next step](Dispatch::next_step).
     pub fn tick(&mut self, state: &State, now: Millis) -> Vec<Proposal> {
         while let Some(&(at, key, seq)) = self.retries.first().filter(|(at, ..)| *at <= now) {
             self.retries.remove(&(at, key, seq));
@@ -487,7 +488,7 @@ impl Dispatch {
         proposals
     }
 
-    /// When [`Dispatch::tick`] has something to do next.
+    /// Returns the next time at which [`Dispatch::tick`] has work.
     #[must_use]
     pub fn next_deadline(&self) -> Option<Millis> {
         let lease = self.leases.next_deadline().map(|deadline| self.grace.postpone(deadline));
@@ -511,7 +512,7 @@ impl Dispatch {
         self.listed.range(key(GroupId(0))..=key(GroupId(u32::MAX))).copied().collect()
     }
 
-    /// Subscriptions whose group is gone since the last call.
+    /// Takes the subscriptions whose group was deleted since the last call.
     pub fn take_ended(&mut self) -> Vec<SubscriptionKey> {
         std::mem::take(&mut self.ended)
     }
@@ -527,14 +528,14 @@ impl Dispatch {
         }
     }
 
-    /// Active leases, settling ones included.
+    /// Returns the number of active leases, including settling ones.
     #[must_use]
     pub fn in_flight(&self) -> u64 {
         self.leases.count() as u64
     }
 
-    /// Messages that open subscriptions would take beside what they hold; waiting pulls count too,
-    /// readers do not.
+    /// Returns how many more messages all subscriptions and waiting pulls could accept. Readers do
+    /// not count.
     #[must_use]
     pub fn free_credit(&self) -> u64 {
         let able = self.subscriptions.values().filter(|subscription| subscription.is_able());
@@ -542,13 +543,14 @@ impl Dispatch {
             .sum()
     }
 
-    /// How long a group has had no consumer, since the broker started; `None`: it has one.
+    /// Returns how long a group has had no consumer, counted from startup at the earliest, or
+    /// `None` if it has one.
     #[must_use]
     pub fn idle_ms(&self, key: GroupKey, now: Millis) -> Option<u64> {
         self.groups.get(&key)?.idle_since.map(|since| now.saturating_sub(since))
     }
 
-    /// What a group is doing.
+    /// Returns the current activity of a group.
     #[must_use]
     pub fn group_stats(&self, key: GroupKey) -> GroupStats {
         self.groups.get(&key).map_or_else(GroupStats::default, |live| GroupStats {
@@ -562,8 +564,7 @@ impl Dispatch {
         })
     }
 
-    /// Messages of a group that no consumer could have now, since they wait for another one of
-    /// their ordering key.
+    /// Estimates how many messages of a group wait behind another message of their ordering key.
     #[must_use]
     pub fn waiting_for_keys(&self, queue: &Queue, group: &Group) -> u64 {
         self.groups
@@ -571,7 +572,7 @@ impl Dispatch {
             .map_or(0, |live| live.waiting_for_keys(queue, group))
     }
 
-    /// Since when the oldest message of a group waits for a consumer; `None`: nothing waits.
+    /// Returns the arrival time of the oldest message that waits for a consumer, if any.
     #[must_use]
     pub fn waiting_since(&self, queue: &Queue, group: &Group) -> Option<Millis> {
         self.groups
@@ -580,8 +581,8 @@ impl Dispatch {
             .map(|facts| facts.at)
     }
 
-    /// The messages that a group is likely to deliver next: the head of each open lane, then those
-    /// beyond the cursor.
+    /// Returns the messages that a group is likely to deliver next: the head of each open lane,
+    /// then those beyond the cursor.
     pub fn upcoming<'a>(
         &'a self,
         queue: &'a Queue,
@@ -604,16 +605,16 @@ impl Dispatch {
         )
     }
 
-    /// Whether a subscription is open, a reader's included.
+    /// Whether a subscription or reader with this key is open.
     #[must_use]
     pub fn has_subscription(&self, key: SubscriptionKey) -> bool {
         self.subscriptions.contains_key(&key) || self.readers.contains(key)
     }
 
-    /// The invariants of docs/contributing/architecture.md that leases must keep.
+    /// Checks the dispatch invariants of docs/contributing/architecture.md.
     ///
     /// # Panics
-    /// When one does not hold.
+    /// Panics if an invariant does not hold.
     pub fn check_invariants(&self, state: &State) {
         for (counter, lease) in self.leases.iter() {
             let live = &self.groups[&lease.group];

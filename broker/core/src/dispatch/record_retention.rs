@@ -1,26 +1,27 @@
 //! Deletes records of finished messages: those older than `keep_finished`, and the oldest ones
 //! beyond `keep_finished_bytes`.
 //!
-//! Each removal is an entry. So records are deleted once a second, or a 64th of the limit at once,
-//! and an ack seldom causes a second commit. `retention.rs` decides when a stream is checked.
+//! Each removal is an entry. So records are deleted in bulk, once a second or a 64th of the limit
+//! at a time, and an ack seldom causes a second commit. `retention.rs` decides when a stream is
+//! checked.
 
 use crate::ids::{Millis, Seq};
 use crate::queue::Queue;
 
-/// Ages are compared at whole multiples of this.
+/// The granularity of age checks.
 const AGE_STEP_MS: Millis = 1_000;
 
-/// Beyond the limit of bytes, this part of it is freed besides.
+/// When the byte limit is exceeded, an additional 1/`FREED_PART` of it is freed.
 const FREED_PART: u64 = 64;
 
-/// What to do with a stream of records.
+/// The result of checking a stream of records.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Trim {
-    /// The records below this number go.
+    /// Delete the records below this position.
     Below(Seq),
-    /// All stay until this time.
+    /// No record expires before this time.
     NotBefore(Millis),
-    /// It has none.
+    /// The stream is empty.
     Nothing,
 }
 
@@ -29,8 +30,8 @@ pub(super) fn is_over_limit(stream: &Queue) -> bool {
     stream.options.max_bytes != 0 && stream.messages().bytes() > stream.options.max_bytes
 }
 
-/// What goes at `now`, but at most `count_max` records. The stream of a queue that no longer keeps
-/// records has the age 0, and loses all.
+/// Decides which records to delete at `now`, up to `count_max`. If the queue no longer keeps
+/// records, the maximum age is 0 and all are deleted.
 pub(super) fn trim(stream: &Queue, now: Millis, count_max: u64) -> Trim {
     let records = stream.messages();
     let age = stream.options.max_age_ms;

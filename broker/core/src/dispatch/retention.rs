@@ -1,9 +1,9 @@
 //! Retention: removes messages older than `max_age`, the oldest messages beyond a queue's limits,
 //! and unused groups.
 //!
-//! The newest messages stay, as many as the limits allow, whether or not they are leased. An older
-//! one that is leased stays until its lease ends, as long as the queue holds no more than twice its
-//! limits and the message is no older than twice `max_age`.
+//! The newest messages are kept, as many as the limits allow, whether or not they are leased. An
+//! older message that is leased is kept until its lease ends, unless the queue exceeds twice its
+//! limits or the message is older than twice `max_age`.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -43,7 +43,7 @@ pub(crate) struct Retention {
 }
 
 impl Retention {
-    /// A queue got messages.
+    /// Schedules a check of a queue that has new messages, if it needs one.
     pub(crate) fn grew(&mut self, queue: &Queue) {
         // If the queue keeps leased messages, its timer may cover only those.
         let is_watched = self.age_of.contains_key(&queue.id) && !self.holding.contains(&queue.id);
@@ -56,20 +56,21 @@ impl Retention {
         }
     }
 
-    /// Messages of a queue have ended, so it may have more records.
+    /// Schedules a check of a queue's records, which may have grown because messages were finished.
     pub(crate) fn messages_ended(&mut self, state: &State, queue: QueueId) {
         if let Some(stream) = state.queue(queue.records()) {
             self.grew(stream);
         }
     }
 
-    /// A queue lost messages, or has other options.
+    /// Reschedules a queue after messages were removed or its options changed.
     pub(crate) fn queue_changed(&mut self, queue: &Queue) {
         self.forget_age(queue.id);
         self.grew(queue);
     }
 
-    /// A lease has ended, and `live` no longer has it.
+    /// Schedules the checks that the end of a lease may require. `live` must no longer contain the
+    /// lease.
     pub(crate) fn lease_ended(&mut self, key: GroupKey, live: &GroupDispatch) {
         self.leases_gone(key.queue);
         if !is_used(live) {
@@ -77,7 +78,7 @@ impl Retention {
         }
     }
 
-    /// Messages of a queue are no longer leased.
+    /// Schedules a check if a queue kept messages only because of leases, some of which have ended.
     pub(crate) fn leases_gone(&mut self, queue: QueueId) {
         if !self.holding.is_empty() && self.holding.contains(&queue) {
             self.due.insert(queue);
@@ -102,7 +103,7 @@ impl Retention {
         self.forget_age(queue);
     }
 
-    /// Notes that the consumers, the options or the pause of a group have changed.
+    /// Schedules an idle check of a group whose consumers, options or pause have changed.
     pub(crate) fn use_changed(&mut self, key: GroupKey) {
         self.changed.push(key);
     }
@@ -123,7 +124,8 @@ impl Retention {
     }
 }
 
-/// A worker that has fetched messages is no consumer while it handles them, so leases count too.
+/// Whether a group is in use. Leases count too, because a worker that fetches has no subscription
+/// while it handles its messages.
 fn is_used(live: &GroupDispatch) -> bool {
     live.consumers > 0 || !live.leased.is_empty()
 }
@@ -140,17 +142,17 @@ fn max_age(options: &QueueOptions) -> Option<u64> {
     Some(options.max_age_ms).filter(|age| *age != 0 && options.mode == Mode::Stream)
 }
 
-/// How much a queue holds, as limits count it.
+/// A queue's usage, as its limits count it.
 #[derive(Debug, Clone, Copy)]
 pub struct Held {
-    /// Delayed ones included.
+    /// The number of messages, including delayed ones.
     pub messages: u64,
-    /// Payloads and headers.
+    /// The bytes of payloads and headers.
     pub bytes: u64,
 }
 
 impl Held {
-    /// All that a queue holds.
+    /// Returns the current usage of a queue.
     #[must_use]
     pub fn by(queue: &Queue) -> Held {
         Held { messages: queue.stored_messages(), bytes: queue.stored_bytes() }
@@ -162,15 +164,16 @@ impl Held {
         self.bytes = self.bytes.saturating_sub(u64::from(facts.size));
     }
 
-    /// Whether a queue with these options that holds so much removes its oldest message, once that
-    /// is not leased.
+    /// Whether a queue with this usage and these options removes its oldest message, once that is
+    /// not leased.
     #[must_use]
     pub fn lets_go(self, options: &QueueOptions, oldest: Facts, now: Millis) -> bool {
         (self.messages > 1 && self.exceeds(options, 1))
             || max_age(options).is_some_and(|age| oldest.at.saturating_add(age) <= now)
     }
 
-    /// Whether it exceeds `times` times the limits of a queue with `on_full = drop-oldest`.
+    /// Whether the usage exceeds the limits multiplied by `times`. Only `on_full = drop-oldest`
+    /// counts.
     fn exceeds(self, options: &QueueOptions, times: u64) -> bool {
         let over = |held: u64, max: u64| max != 0 && held > max.saturating_mul(times);
         makes_room(options)
@@ -185,12 +188,12 @@ struct Surplus {
     gone: Vec<Seq>,
     /// The messages that stay only because they are leased.
     leased: VecDeque<(Seq, Facts)>,
-    /// When the next message reaches an age that matters.
+    /// When the next message reaches its maximum age.
     next: Option<Millis>,
 }
 
 impl Dispatch {
-    /// Proposes the removals that retention asks for.
+    /// Runs the retention checks that are due, and proposes their removals.
     pub(crate) fn apply_retention(
         &mut self,
         state: &State,
@@ -260,7 +263,8 @@ impl Dispatch {
             |facts: Facts, times: u64| outlives(facts, times).is_some_and(|until| until <= now);
         let mut surplus = Surplus::default();
 
-        // What is left: `newer` than the message that is examined, and `all` in the end.
+        // `newer` is the usage from the examined message on, and `all` the usage after the
+        // removals.
         let mut newer = Held::by(queue);
         let mut all = Held::by(queue);
         let mut next = queue.messages().next_at(0);
@@ -310,7 +314,8 @@ impl Dispatch {
             live.idle_since = (live.consumers == 0).then(|| live.idle_since.unwrap_or(now));
             let Some(context) = Context::of(state, key, now) else { continue };
             let expiry = context.queue.options.group_expiry_ms;
-            // A paused group does not expire, and its workers get the whole time to come back.
+            // A paused group does not expire, and its workers get the full period to return
+            // afterwards.
             let at = now.max(context.rules().pause().0).saturating_add(expiry);
             if !is_used(live) && expiry != 0 && at != NEVER {
                 self.retention.idle.insert((at, key));

@@ -15,11 +15,11 @@ use crate::dispatch::{Dispatch, GroupKey};
 use crate::ids::{Millis, SubscriptionKey};
 use crate::state::State;
 
-/// The messages and lanes that all groups examine in one step without delivering them. That takes a
-/// few milliseconds.
+/// The number of messages and lanes that all groups may examine in one step without delivering
+/// them. That takes a few milliseconds.
 const LOOKS_PER_STEP: u64 = 16_384;
 
-/// The retired lanes that one step frees.
+/// The number of retired lanes that one step frees.
 const LANES_FREED_PER_STEP: usize = 16_384;
 
 /// The budget is divided into at most this many shares, however many groups sort.
@@ -36,16 +36,16 @@ pub(crate) struct StepScheduler {
     /// See [`Dispatch::set_lookahead`].
     pub(crate) lookahead: Option<u64>,
     interrupted: BTreeSet<GroupKey>,
-    /// Groups in which settled messages still hold keys. Each tick releases some, also in a group
-    /// without consumers.
+    /// Groups in which settled messages still hold keys. Each tick releases some, even if the group
+    /// has no consumers.
     releasing: BTreeSet<GroupKey>,
-    /// Large key tables that a seek or the deletion of a group has left. Each tick frees a part.
+    /// Large key tables left by a seek or a group deletion. Each tick frees a part.
     retired: Vec<Keys>,
-    /// The same for many lanes.
+    /// Large lane tables, which are freed in the same way.
     retired_lanes: Vec<Vec<Lane>>,
-    /// How many the last step interrupted.
+    /// The number of groups that the last step interrupted.
     resumed: usize,
-    /// When a rate or a pause may let a group continue.
+    /// The times at which a rate limit or a pause may let a group continue.
     wakes: BTreeSet<(Millis, GroupKey)>,
 }
 
@@ -111,7 +111,7 @@ impl StepScheduler {
         Ok(true)
     }
 
-    /// Lets the next ticks release the stale keys of a group, if it has any.
+    /// Schedules the release of a group's stale keys, if it has any.
     #[inline]
     pub(crate) fn watch_stale_keys(&mut self, key: GroupKey, live: &GroupDispatch) {
         if live.keys.has_stale() {
@@ -119,8 +119,8 @@ impl StepScheduler {
         }
     }
 
-    /// Takes away the keys and lanes of a group that restarts or is deleted. The next ticks free
-    /// them if they are many.
+    /// Removes the keys and lanes of a group that restarts or is deleted. If there are many, the
+    /// next ticks free them.
     pub(crate) fn retire(&mut self, live: &mut GroupDispatch) {
         self.retired_lanes
             .extend(Some(live.lanes.restart()).filter(|lanes| lanes.len() > LANES_FREED_PER_STEP));
@@ -140,7 +140,7 @@ impl StepScheduler {
         self.interrupted.insert(key);
     }
 
-    /// Lets these groups continue in the next step.
+    /// Schedules these groups for the next step.
     pub(crate) fn resume(&mut self, groups: impl Iterator<Item = GroupKey>) {
         self.interrupted.extend(groups);
     }
@@ -163,14 +163,14 @@ impl StepScheduler {
 }
 
 impl Dispatch {
-    /// Sets how many messages a step examines without delivering them, at least 1. Tests make steps
-    /// short.
+    /// Sets how many messages a step may examine without delivering them, at least 1. Tests use it
+    /// to shorten steps.
     pub fn set_step(&mut self, looks: u64) {
         self.steps.looks = looks.max(1);
     }
 
-    /// Begins a step: the groups that the last one interrupted continue. [`Dispatch::tick`] does
-    /// this too.
+    /// Begins a step, and resumes the groups that the last step interrupted. [`Dispatch::tick`]
+    /// calls this too.
     pub fn next_step(&mut self) {
         self.steps.number += 1;
         self.steps.resumed = self.steps.interrupted.len();
@@ -230,7 +230,7 @@ impl Dispatch {
         }
     }
 
-    /// Lets the groups continue whose rate or pause may allow it now.
+    /// Wakes the groups whose rate limit or pause may now allow a delivery.
     pub(crate) fn end_waits_for_limits(&mut self, now: Millis) {
         while let Some(&(_, key)) = self.steps.wakes.first().filter(|(at, _)| *at <= now) {
             self.steps.wakes.pop_first();

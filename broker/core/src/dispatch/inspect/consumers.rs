@@ -8,38 +8,38 @@ use crate::ids::{GroupId, QueueId, SessionId, SubscriptionKey};
 /// A consumer of a queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Consumer {
-    /// The connection and its number there.
+    /// Its connection and subscription number.
     pub subscription: SubscriptionKey,
-    /// From which queue.
+    /// The queue that it consumes.
     pub queue: QueueId,
-    /// For which group; `None`: it reads without one.
+    /// Its group, or `None` for a reader.
     pub group: Option<GroupId>,
-    /// What it may hold; of a reader, what is left of its last grant.
+    /// Its prefetch limits, or a reader's remaining credit.
     pub bounds: Bounds,
-    /// Messages that it works on at once; of a reader 0.
+    /// The number of messages that it handles concurrently, or 0 for a reader.
     pub concurrency: u32,
-    /// Messages that it holds and has not acknowledged.
+    /// The number of messages that it has not acknowledged yet.
     pub in_flight: u32,
     /// It is throttled until a frame arrives from its connection.
     pub silent: bool,
-    /// What it has settled lately.
+    /// Its recent settlements.
     pub settled: Settlements,
 }
 
 impl Dispatch {
-    /// The queue that an open subscription of a group consumes.
+    /// Returns the queue of an open subscription, unless it is a reader.
     #[must_use]
     pub fn queue_of_subscription(&self, key: SubscriptionKey) -> Option<QueueId> {
         self.subscriptions.get(&key).map(|subscription| subscription.group.queue)
     }
 
-    /// The group that an open subscription consumes for.
+    /// Returns the group of an open subscription.
     #[must_use]
     pub fn group_of_subscription(&self, key: SubscriptionKey) -> Option<GroupKey> {
         self.subscriptions.get(&key).map(|subscription| subscription.group)
     }
 
-    /// The group of each open subscription of a connection. A waiting pull is no subscription.
+    /// Returns the group of each open subscription of a connection, not counting pulls.
     pub fn groups_of(&self, session: SessionId) -> impl Iterator<Item = GroupKey> {
         let all =
             SubscriptionKey { session, number: 0 }..=SubscriptionKey { session, number: u64::MAX };
@@ -49,7 +49,7 @@ impl Dispatch {
             .map(|(_, subscription)| subscription.group)
     }
 
-    /// Every consumer, by connection.
+    /// Returns all consumers: subscriptions and pulls first, then readers.
     pub fn consumers(&self) -> impl Iterator<Item = Consumer> {
         let subscriptions = self.subscriptions.iter().map(|(key, subscription)| Consumer {
             subscription: *key,

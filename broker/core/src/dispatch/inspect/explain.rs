@@ -1,6 +1,6 @@
-//! Explains why a message, an ordering key or a group is not making progress. The shard writes the
-//! sentences, and adds details that require payloads: ids and dead letters. `explain_flow.rs`
-//! covers limits and the order of lanes.
+//! Explains why a message, an ordering key or a group is not making progress. The shard formats the
+//! text, and adds details that require payloads: ids and dead letters. `explain_flow.rs` covers
+//! limits and the order of lanes.
 
 use crate::dispatch::context::Context;
 use crate::dispatch::inspect::obstacle::{Consumers, Obstacle};
@@ -10,20 +10,20 @@ use crate::dispatch::{Dispatch, GroupKey};
 use crate::ids::{Millis, Seq};
 use crate::state::State;
 
-/// Messages that a search for an ordering key examines, at most; they are in memory.
+/// The maximum number of messages that a search for an ordering key examines. It reads only memory.
 const LOOKED_AT_MAX: usize = 1_000_000;
 
-/// A message that explains a key or a group.
+/// The explanation for a key or a group: its first relevant message, and what blocks it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Head {
-    /// Which; none: no message is concerned.
+    /// The message's position, or `None` if no message is involved.
     pub seq: Option<Seq>,
-    /// What is in its way, or the group's.
+    /// The obstacle of that message, or of the whole group.
     pub obstacle: Obstacle,
 }
 
 impl Dispatch {
-    /// What blocks one message in a group that exists.
+    /// Returns the reason why a message is not being delivered to a group.
     #[must_use]
     pub fn explain_message(&self, state: &State, now: Millis, key: GroupKey, seq: Seq) -> Obstacle {
         let Some(context @ Context { queue, group, .. }) = Context::of(state, key, now) else {
@@ -91,7 +91,7 @@ impl Dispatch {
         }
     }
 
-    /// What blocks an ordering key, by its hash: what blocks its first message.
+    /// Explains the first unsettled message of the ordering key with this hash.
     #[must_use]
     pub fn explain_key(&self, state: &State, now: Millis, key: GroupKey, hash: u64) -> Head {
         let nothing = Head { seq: None, obstacle: Obstacle::NotFound };
@@ -115,8 +115,7 @@ impl Dispatch {
         Head { seq: Some(seq), obstacle: self.explain_message(state, now, key, seq) }
     }
 
-    /// What blocks a group: of what it would deliver next, or else of the first message that it has
-    /// not settled.
+    /// Explains the message that a group would deliver next, or else its first unsettled message.
     #[must_use]
     pub fn explain_group(&self, state: &State, now: Millis, key: GroupKey) -> Head {
         let (Some(context @ Context { queue, group, .. }), Some(live)) =
@@ -128,7 +127,7 @@ impl Dispatch {
         if queue.lag(group) == 0 {
             return Head { seq: None, obstacle: Obstacle::Idle };
         }
-        // One that waits for its ordering key is nothing that a consumer could have.
+        // A message that waits for its ordering key cannot be the next delivery.
         let fresh = || {
             live.fresh(queue, group)
                 .take(LOOKED_AT_MAX)
@@ -171,7 +170,7 @@ impl Dispatch {
         }
     }
 
-    /// Why no consumer takes a message, if none does.
+    /// Returns the reason why no consumer can take a message, or `None` if a consumer has credit.
     fn explain_consumers(&self, key: GroupKey) -> Option<Obstacle> {
         let live = self.groups.get(&key)?;
         if live.consumers == 0 {

@@ -13,11 +13,11 @@ use crate::dispatch::select::meter::Meter;
 use crate::ids::Seq;
 use crate::messages::properties::{Priority, Properties};
 
-/// [`Obstacle::LowerPriority`] counts no further.
+/// The limit at which [`Obstacle::LowerPriority`] stops counting.
 pub const AHEAD_COUNTED_MAX: usize = 100_000;
 
 impl GroupDispatch {
-    /// The pause or limit that stops the messages of a lane. Of several pauses it is the longest.
+    /// Returns the pause or limit that blocks a lane. Of several pauses, it reports the longest.
     pub(crate) fn explain_limits(&self, context: Context<'_>, name: u64) -> Option<Obstacle> {
         let Context { queue, group, now } = context;
         let rules = context.rules();
@@ -58,7 +58,7 @@ impl GroupDispatch {
             .or_else(|| stops(Scope::Group, rules.limits(), self.leased.len() as u64, &self.meter))
     }
 
-    /// What goes before a message that can go, besides the older ones of its lane.
+    /// Reports the higher priorities or other lanes that are served before a deliverable message.
     pub(crate) fn explain_turn(
         &self,
         context: Context<'_>,
@@ -81,7 +81,7 @@ impl GroupDispatch {
         })
     }
 
-    /// The messages with a higher priority in the lanes that are open.
+    /// Returns the messages of open lanes that have a higher priority.
     fn more_urgent<'a>(
         &'a self,
         context: Context<'a>,
@@ -106,7 +106,8 @@ impl GroupDispatch {
         sorted.chain(plain).filter(move |seq| !is_spent(context, *seq))
     }
 
-    /// The message in a lane that goes next, or else the oldest one that a lane holds back.
+    /// Returns the next message of the lane whose turn it is, or else the oldest message that a
+    /// lane holds back.
     pub(crate) fn next_in_lanes(&self, context: Context<'_>) -> Option<Seq> {
         let is_alive = |seq: &Seq| !is_spent(context, *seq);
         let first = self

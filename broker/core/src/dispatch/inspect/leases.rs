@@ -9,31 +9,31 @@ use crate::group::Group;
 use crate::ids::{Millis, Seq, SessionId};
 use crate::queue::Queue;
 
-/// A message that a consumer holds.
+/// A leased message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Holding {
-    /// Which message.
+    /// The message's position.
     pub seq: Seq,
-    /// The connection that got it. It may be closed if the lease is detached.
+    /// The connection that received it. That connection may be closed if the lease is detached.
     pub session: SessionId,
     /// When it was delivered. An extension of the lease does not change this.
     pub since: Millis,
     /// 1 for the first delivery.
     pub attempt: u32,
-    /// It waits in its client, as far as the broker knows.
+    /// Whether the message is believed to be waiting in the client's prefetch buffer.
     pub waits: bool,
-    /// The counter of its lease. No other lease of this leader has it.
+    /// The counter of its lease, which is unique for this leader.
     pub lease: u64,
 }
 
 impl Dispatch {
-    /// Who holds a message of a group. A lease counts until its end is durable.
+    /// Returns the lease on a message of a group. A lease counts until its end is durable.
     #[must_use]
     pub fn holding(&self, key: GroupKey, seq: Seq) -> Option<Holding> {
         self.holding_of(*self.groups.get(&key)?.leased.get(&seq)?)
     }
 
-    /// All messages that the consumers of a group hold, in no order.
+    /// Returns all leased messages of a group, in arbitrary order.
     pub fn holdings(&self, key: GroupKey) -> impl Iterator<Item = Holding> {
         self.groups
             .get(&key)
@@ -42,10 +42,10 @@ impl Dispatch {
             .filter_map(|counter| self.holding_of(*counter))
     }
 
-    /// The group and the position of a leased message, if `session` may settle the lease.
+    /// Returns the group and position of a leased message.
     ///
     /// # Errors
-    /// [`Rejection::StaleLease`].
+    /// Returns [`Rejection::StaleLease`] unless `session` may settle the lease.
     pub fn leased_message(
         &self,
         session: SessionId,
@@ -68,7 +68,7 @@ impl Dispatch {
         })
     }
 
-    /// For each detached lease, the connection that got it.
+    /// Returns the connection that received each detached lease.
     pub fn detached_holders(&self) -> impl Iterator<Item = SessionId> {
         self.leases
             .iter()
@@ -81,8 +81,8 @@ impl Dispatch {
         self.groups.get(&key).is_some_and(|live| live.leased.contains_key(&seq))
     }
 
-    /// Whether a limit or the pause of a lane keeps waiting messages from a group. Their age is
-    /// then not the fault of its consumers.
+    /// Whether a limit or a lane's pause is holding back a group's messages. If so, their age is
+    /// not the fault of its consumers.
     #[must_use]
     pub fn is_at_limit(&self, queue: &Queue, group: &Group, now: Millis) -> bool {
         let key = GroupKey { queue: queue.id, group: group.id };
@@ -91,8 +91,8 @@ impl Dispatch {
             return false;
         };
         let Some(oldest) = live.oldest_waiting(queue, group) else { return false };
-        // A fast rate often allows a delivery at this very moment. A consumer that has room while
-        // messages wait shows it all the same.
+        // A high rate limit often allows a delivery at this very moment. The limit still shows if a
+        // consumer has credit while messages wait.
         let busy = || {
             (live.leased.len() + live.backing_off.len()) as u64
                 + live.waiting_for_keys(queue, group)

@@ -4,113 +4,115 @@ use crate::ids::{Seq, SessionId};
 use crate::messages::properties::Priority;
 use crate::queue::rate::Rate;
 
-/// What blocks a message, or what is happening to it.
+/// The state of a message, or the reason why it is not being delivered.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Obstacle {
-    /// The queue has no such message, and never had or has no more.
+    /// The message never existed, or was deleted.
     NotFound,
-    /// The group is done with it.
+    /// The group has settled it.
     Settled,
-    /// Its time to live has passed, and it is being taken away.
+    /// Its time to live has passed, and it is being removed.
     Expired,
-    /// The group's filter has not evaluated it yet, or must evaluate others first, or is settling
-    /// it.
+    /// The group's filter has not evaluated it yet, must evaluate other messages first, or is
+    /// settling it.
     Filtering,
-    /// A consumer has it.
+    /// It is leased to a consumer.
     Leased {
-        /// The connection that got it.
+        /// The connection that received it.
         session: SessionId,
         /// The lease outlives the connection.
         is_detached: bool,
         /// 1 for the first delivery.
         attempt: u32,
-        /// Until the lease expires.
+        /// The time until the lease expires.
         remaining_ms: u64,
-        /// A suspect: its consumer gets nothing else.
+        /// It is an isolated suspect, so its consumer receives nothing else.
         is_alone: bool,
-        /// It waits in its client, as far as the broker knows.
+        /// It is believed to be waiting in the client's prefetch buffer.
         waits: bool,
     },
-    /// The end of its lease is on its way to the disk.
+    /// The end of its lease is being committed.
     Settling {
-        /// Which delivery ends.
+        /// The attempt that is ending.
         attempt: u32,
     },
-    /// It waits for its next delivery.
+    /// It waits for its retry.
     BackingOff {
-        /// Deliveries that ended and counted.
+        /// The number of failed attempts.
         attempts: u32,
-        /// Until then.
+        /// The time until the retry.
         remaining_ms: u64,
     },
-    /// Another message of its ordering key is first, or one of its unique key is leased.
+    /// It waits behind another message of its ordering key, or a leased message with its unique
+    /// key.
     KeyBlocked {
-        /// Which.
+        /// The position of that message.
         by: Seq,
-        /// What that one waits for.
+        /// The obstacle of that message.
         because: Box<Obstacle>,
     },
-    /// A suspect, to be delivered alone.
+    /// It is a suspect that waits to be delivered alone.
     IsolatedSuspect {
-        /// The suspect whose turn it is.
+        /// The suspect that is currently leased.
         after: Option<Seq>,
-        /// A consumer is kept until it is idle, and this long at most.
+        /// The maximum remaining wait for the reserved consumer to become idle.
         remaining_ms: Option<u64>,
     },
     /// The group has no consumer.
     NoConsumer,
-    /// No consumer may hold more than it does.
+    /// No consumer has credit.
     NoCredit(Consumers),
-    /// After a lease expired nothing was heard from any consumer.
+    /// Every consumer has been silent since one of its leases expired.
     SilentConsumers(Consumers),
-    /// The group has settled too much out of order.
+    /// The group has settled too many messages out of order.
     Paused {
-        /// Intervals of settled messages above the floor.
+        /// The number of settled intervals above the floor.
         intervals: u64,
-        /// How many the queue allows: its option `max_unsettled`.
+        /// The queue's `max_unsettled`.
         limit: u64,
     },
     /// An operator has paused the deliveries.
     PausedByOperator {
         /// The scope of the pause.
         scope: Scope,
-        /// Until the pause ends; `None`: an operator must end it.
+        /// The time until the pause ends, or `None` if an operator must end it.
         remaining_ms: Option<u64>,
     },
-    /// The group or the lane has as many leases as it may.
+    /// The group or the lane has reached its in-flight limit.
     AtLimit {
-        /// Which.
+        /// The scope of the limit.
         scope: Scope,
-        /// Its leases. They are more than the limit if that was lowered.
+        /// The number of leases. It can exceed a limit that was lowered.
         in_flight: u64,
-        /// How many it may have.
+        /// The limit.
         limit: u64,
     },
-    /// The group or the lane has had as many deliveries as its rate allows.
+    /// The group or the lane has reached its rate limit.
     OverRate {
-        /// Which.
+        /// The scope of the limit.
         scope: Scope,
-        /// Its rate.
+        /// The rate limit.
         rate: Rate,
-        /// Until the next delivery.
+        /// The time until the next delivery is allowed.
         remaining_ms: u64,
     },
     /// The consumers are busy, and more urgent messages wait.
     LowerPriority {
-        /// The message's own.
+        /// The priority of this message.
         priority: Priority,
-        /// How many, up to [`AHEAD_COUNTED_MAX`](crate::dispatch::AHEAD_COUNTED_MAX).
+        /// The number of more urgent messages, up to
+        /// [`AHEAD_COUNTED_MAX`](crate::dispatch::AHEAD_COUNTED_MAX).
         ahead: u64,
     },
     /// The consumers are busy, and other lanes have their turn first.
     OtherLanes {
-        /// How many.
+        /// The number of those lanes.
         ahead: u64,
-        /// The leases of the message's lane.
+        /// The number of leases in the message's lane.
         in_flight: u64,
     },
-    /// Nothing: it goes to the next consumer.
+    /// Nothing blocks it, so the next consumer receives it.
     Ready,
     /// The group has settled everything.
     Idle,
@@ -121,20 +123,20 @@ pub enum Obstacle {
 pub struct Consumers {
     /// Open subscriptions and waiting pulls.
     pub all: u32,
-    /// Those that have sent nothing since a lease of theirs expired.
+    /// Consumers that have sent nothing since one of their leases expired.
     pub silent: u32,
-    /// Those that have asked for nothing: their prefetch is 0.
+    /// Consumers whose prefetch is 0.
     pub paused: u32,
-    /// Those that are reserved for a suspect.
+    /// Consumers that are reserved for a suspect.
     pub reserved: u32,
-    /// Those that get no messages for now, because messages were recalled from them.
+    /// Consumers that are temporarily skipped after a recall.
     pub stalled: u32,
-    /// What they hold together.
+    /// The total number of their leases.
     pub in_flight: u64,
 }
 
 impl Obstacle {
-    /// Its stable name in kebab case.
+    /// Returns its stable name, in kebab case.
     #[must_use]
     pub fn name(&self) -> &'static str {
         match self {

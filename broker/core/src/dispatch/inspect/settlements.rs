@@ -6,8 +6,8 @@ use crate::ids::Seq;
 use crate::state::State;
 
 impl Dispatch {
-    /// Whether a delivery or a publish may be waiting until a group has settled these messages. In
-    /// doubt it says yes.
+    /// Whether a delivery or a publish may be blocked until a group has settled these messages.
+    /// Returns `true` when in doubt.
     #[must_use]
     pub fn waits_for_settlement(&self, state: &State, key: GroupKey, seqs: &[Seq]) -> bool {
         let (Some(queue), Some(live)) = (state.queue(key.queue), self.groups.get(&key)) else {
@@ -25,7 +25,8 @@ impl Dispatch {
         }
 
         let has_backlog = group.lag(queue.next_seq()) > live.leased.len() as u64;
-        // Only the ack of a plain message under no limit lets no other message go.
+        // An ack can unblock another message, unless the acked message has no key and no limit
+        // applies.
         let is_plain = |seq: &Seq| {
             live.leased.contains_key(seq)
                 && messages.get(*seq).is_some_and(|facts| facts.properties.key == 0)

@@ -16,54 +16,55 @@ use crate::group::Group;
 use crate::ids::{Millis, Seq, SessionId};
 use crate::queue::Queue;
 
-/// Consumers may be away for this long, as during a restart. A key may be blocked for this long, as
-/// during a few retries.
+/// How long a group may have no consumers, as during a restart, or a key may be blocked, as during
+/// a few retries, before that is a symptom.
 pub const GRACE_MS: Millis = 30_000;
 
-/// A group is late when a message has waited for this long. No handler hangs before this time.
+/// A group is late when a message has waited this long. It is also the minimum time after which a
+/// handler counts as hung.
 pub const LATE_MS: Millis = 60_000;
 
-/// A message keeps failing when its first attempt has failed this long ago.
+/// A message counts as repeatedly failing if its first attempt failed this long ago.
 const FAILING_MS: Millis = 10 * 60_000;
 
-/// The most failed messages, and the most new messages, that one check of a group examines.
+/// The maximum number of failed messages, and of new messages, that one check of a group examines.
 const LOOKED_AT_MAX: usize = 1_000;
 
-/// One thing that is wrong with a group.
+/// A problem that was detected in a group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Symptom {
-    /// What it is.
+    /// The kind of problem.
     pub kind: SymptomKind,
-    /// Since when.
+    /// When it began.
     pub since: Millis,
-    /// For how long. Of a group that is late: how long its oldest message has waited.
+    /// Its duration. For a late group, this is how long the oldest message has waited.
     pub age_ms: u64,
 }
 
-/// What is wrong with a group.
+/// The kinds of problems that a group can have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SymptomKind {
-    /// Messages wait, and nobody consumes.
+    /// Messages are waiting, and the group has no consumer.
     NoConsumer {
-        /// How many.
+        /// The number of waiting messages.
         waiting: u64,
     },
-    /// A consumer holds a message far longer than its lease at first, and than the group needs for
-    /// others, without reporting progress.
+    /// A consumer has held a message without reporting progress for longer than its initial lease,
+    /// and far longer than the group needs for other messages.
     Hanging {
-        /// The message that has begun first.
+        /// The message that has gone longest without progress.
         seq: Seq,
     },
-    /// Messages wait behind one of their ordering key that has failed.
+    /// Messages wait behind a failed message of their ordering key.
     BlockedKeys {
         /// The first such message that has failed.
         seq: Seq,
-        /// How many wait behind it, at least.
+        /// A lower bound for the number of messages that wait behind it.
         behind: u64,
-        /// How many keys are blocked, at least.
+        /// A lower bound for the number of blocked keys.
         keys: u64,
     },
-    /// A message fails again and again.
+    /// A message fails repeatedly.
     Failing {
         /// The first such message.
         seq: Seq,
@@ -75,7 +76,7 @@ pub enum SymptomKind {
 }
 
 impl Dispatch {
-    /// What is wrong with a group at `now`.
+    /// Returns the symptoms of a group at `now`.
     #[must_use]
     pub fn symptoms(&self, queue: &Queue, group: &Group, now: Millis) -> Vec<Symptom> {
         let Some(live) = self.groups.get(&GroupKey { queue: queue.id, group: group.id }) else {
@@ -93,7 +94,7 @@ impl Dispatch {
             let unattended = live.unattended(context);
             let blocked = live.blocked(context);
             found.extend(unattended.into_iter().chain(blocked.or_else(|| failing(context))));
-            // Messages that are late only because of another symptom are no symptom of their own.
+            // Lateness that is caused by another symptom is not reported separately.
             let stands_still =
                 hanging.is_some() && live.settled.throughput.last_at + LATE_MS <= now;
             if unattended.is_none() && !stands_still {
@@ -121,25 +122,25 @@ impl Dispatch {
         found.into_iter().map(symptom).collect()
     }
 
-    /// The recent settlements of a group.
+    /// Returns the recent settlements of a group.
     #[must_use]
     pub fn recent_settlements(&self, key: GroupKey) -> Settlements {
         self.groups.get(&key).map(|live| live.settled.throughput.recent()).unwrap_or_default()
     }
 
-    /// The connection whose subscription or pull of a group has closed last.
+    /// Returns the connection whose subscription or pull on a group closed most recently.
     #[must_use]
     pub fn last_consumer(&self, key: GroupKey) -> Option<SessionId> {
         self.groups.get(&key)?.last_consumer
     }
 
-    /// Whether the consumers of a group have room, while its messages wait for their ordering keys.
+    /// Whether a group has an idle consumer while its messages wait for their ordering keys.
     #[must_use]
     pub fn is_held_up_by_keys(&self, key: GroupKey) -> bool {
         self.groups.get(&key).is_some_and(|live| live.keys.waiting() > 0 && live.idle().is_some())
     }
 
-    /// When the broker started, or became the leader.
+    /// Returns when the broker started, or became the leader.
     #[must_use]
     pub fn began_at(&self) -> Millis {
         self.began_at
@@ -176,8 +177,8 @@ impl GroupDispatch {
         &self,
         Context { queue, group, now }: Context<'_>,
     ) -> Option<(SymptomKind, Millis)> {
-        // A client that fetches is no consumer between two fetches. Its leases and settlements show
-        // that it is there.
+        // A client that fetches has no subscription between two fetches. Its leases and settlements
+        // show that it is active.
         if self.consumers > 0 || !self.leased.is_empty() {
             return None;
         }
@@ -230,8 +231,8 @@ impl GroupDispatch {
         ))
     }
 
-    /// Since when the oldest message has waited for a consumer, if that is too long. A retry waits
-    /// from the end of its backoff on.
+    /// Returns when the oldest message began to wait for a consumer, if it is late. A retry starts
+    /// waiting when its backoff ends.
     fn late_since(&self, context: Context<'_>, without_blocked: bool) -> Option<Millis> {
         let Context { queue, group, now } = context;
         let is_late = |since: &Millis| since.saturating_add(LATE_MS) <= now;

@@ -43,7 +43,7 @@ pub(crate) struct Claims {
 }
 
 impl Claims {
-    /// Makes sure that a scan will find a lease that is granted at `now`.
+    /// Schedules a scan, so that a lease granted at `now` will be found.
     #[inline]
     pub(super) fn schedule_scan(&mut self, now: Millis) {
         self.next_scan.get_or_insert(now + STORE_AFTER_MS);
@@ -100,8 +100,8 @@ impl Leases {
 }
 
 impl Dispatch {
-    /// Makes the leases of a new subscription claimable, and gives it those that its connection has
-    /// claimed for it. Call it after [`Dispatch::count_slots`].
+    /// Makes the leases of a new subscription claimable, and attaches those that its connection has
+    /// already claimed for it. Call it after [`Dispatch::count_slots`].
     pub fn allow_claims(&mut self, now: Millis, key: SubscriptionKey) {
         let Some(subscription) = self.subscriptions.get_mut(&key) else { return };
         subscription.claims = true;
@@ -120,7 +120,7 @@ impl Dispatch {
     /// renews it. `may_consume` returns whether the connection may consume for a group.
     ///
     /// # Errors
-    /// [`Rejection::StaleLease`]. Nothing has changed then.
+    /// Returns [`Rejection::StaleLease`] if the lease cannot be claimed, and changes nothing.
     pub fn claim(
         &mut self,
         now: Millis,
@@ -173,7 +173,7 @@ impl Dispatch {
         live.offer(to, subscription);
     }
 
-    /// Takes a lease away from its subscription. The caller must insert it again.
+    /// Removes a lease from its subscription. The caller must insert it again.
     fn detach(&mut self, counter: u64) -> Lease {
         let group = self.leases.get(counter).expect("the caller has found it").group;
         self.make_runnable(group);
@@ -190,7 +190,7 @@ impl Dispatch {
     }
 
     fn add_placeholder(&mut self, key: SubscriptionKey, group: GroupKey) -> u64 {
-        // It has no credit, and all of its leases count as begun.
+        // It has no credit, and all of its leases count as started.
         let mut placeholder = Subscription::new(&Subscribe {
             group,
             bounds: Bounds { messages: 0, bytes: 0 },
@@ -229,7 +229,7 @@ impl Dispatch {
         }
     }
 
-    /// When [`Dispatch::take_claimable`] may have entries next.
+    /// Returns the next time at which [`Dispatch::take_claimable`] may have entries.
     #[must_use]
     #[inline]
     pub fn claimable_due(&self) -> Option<Millis> {
@@ -271,7 +271,7 @@ impl Dispatch {
 
     /// Returns the leases to store now, and whether others may have to be stored later.
     ///
-    /// The broker cannot know exactly which messages have begun. So once the oldest job of a
+    /// The broker cannot know exactly which handlers have started. So once the oldest job of a
     /// subscription is long, all of its old leases are stored.
     fn scan(&self, now: Millis) -> (Vec<u64>, bool) {
         let old = now.saturating_sub(STORE_AFTER_MS);

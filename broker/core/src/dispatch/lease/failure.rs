@@ -15,11 +15,11 @@ pub enum Reason {
     MaxDeliveries,
     /// A consumer rejected it.
     Rejected,
-    /// It breaks the contract.
+    /// It violates the contract.
     Invalid,
     /// Its time to live passed.
     Expired,
-    /// The disk has damaged it.
+    /// Its stored bytes are corrupt.
     Damaged,
     /// It matches the filter of no group.
     Unmatched,
@@ -28,7 +28,7 @@ pub enum Reason {
 }
 
 impl Reason {
-    /// The word in the header `qwerq-reason`.
+    /// Returns the value of the `qwerq-reason` header.
     #[must_use]
     pub fn word(self) -> &'static str {
         match self {
@@ -43,42 +43,42 @@ impl Reason {
     }
 }
 
-/// A message that is to become a dead letter.
+/// A message to move to a dead letter queue.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeadLetter {
-    /// From which queue.
+    /// The source queue.
     pub queue: QueueId,
-    /// The group that a redrive returns it to. `None`: the queue has no group, or no group takes
-    /// the message.
+    /// The group that a redrive returns it to, or `None` if the queue has no group or no group
+    /// accepts the message.
     pub group: Option<GroupId>,
-    /// Which message.
+    /// The message's position.
     pub seq: Seq,
-    /// Why.
+    /// The reason for the move.
     pub reason: Reason,
     /// The error text, from the consumer or the broker.
     pub error: String,
-    /// Where the handler failed. The shard adds it.
+    /// The handler's stack trace. The shard adds it.
     pub stack: String,
-    /// Deliveries that ended.
+    /// The number of failed attempts.
     pub attempts: u32,
-    /// When the first of them ended.
+    /// When the first attempt ended.
     pub first_at: Millis,
 }
 
 impl DeadLetter {
-    /// The group for which the move settles the message. `None`: the message leaves all groups, as
-    /// an unmatched one always does.
+    /// Returns the group for which the move settles the message, or `None` if the message leaves
+    /// all groups, as an unmatched one always does.
     #[must_use]
     pub fn settling_group(&self) -> Option<GroupId> {
         self.group.filter(|_| self.reason != Reason::Unmatched)
     }
 }
 
-/// How a delivery ended that was not acknowledged.
+/// Describes a failed delivery.
 pub(crate) struct Failure<'a> {
     pub(crate) cause: Cause,
     pub(crate) now: Millis,
-    /// Earliest next delivery, if there is one.
+    /// The earliest time of the retry, if there is one.
     pub(crate) not_before: Millis,
     /// The consumer's error text. It may be empty.
     pub(crate) error: &'a str,
@@ -96,11 +96,10 @@ impl Failure<'_> {
 }
 
 impl Dispatch {
-    /// Ends a delivery as failed; the message comes back after its group's backoff, or after
-    /// `delay_ms`.
+    /// Fails a delivery. A retry follows after `delay_ms`, or by default after the group's backoff.
     ///
     /// # Errors
-    /// [`Rejection::StaleLease`].
+    /// Returns [`Rejection::StaleLease`] unless `session` may settle the lease.
     pub fn nack(
         &mut self,
         state: &State,
@@ -119,11 +118,11 @@ impl Dispatch {
         ))
     }
 
-    /// Ends a delivery without counting it. The message keeps its ordering key, and comes back as
-    /// after a [nack](Dispatch::nack).
+    /// Ends a delivery without counting an attempt. The message keeps its ordering key, and is
+    /// redelivered as after a [nack](Dispatch::nack).
     ///
     /// # Errors
-    /// [`Rejection::StaleLease`].
+    /// Returns [`Rejection::StaleLease`] unless `session` may settle the lease.
     pub fn snooze(
         &mut self,
         state: &State,
@@ -147,10 +146,10 @@ impl Dispatch {
         })
     }
 
-    /// Sends a message to failure handling at once.
+    /// Applies `on_failure` to a message immediately, whatever attempts remain.
     ///
     /// # Errors
-    /// [`Rejection::StaleLease`].
+    /// Returns [`Rejection::StaleLease`] unless `session` may settle the lease.
     pub fn reject(
         &mut self,
         state: &State,
@@ -170,12 +169,12 @@ impl Dispatch {
         ))
     }
 
-    /// Ends a lease whose ack has a wrong result. The message becomes a dead letter whatever
-    /// `on_failure` says: a retry would do the work again, and a drop would hide the fault. Its
-    /// queue must be no dead letter queue.
+    /// Dead-letters a message whose ack has an invalid result. It ignores `on_failure`, because a
+    /// retry would repeat the work and a drop would hide the fault. The queue must not be a dead
+    /// letter queue.
     ///
     /// # Errors
-    /// [`Rejection::StaleLease`].
+    /// Returns [`Rejection::StaleLease`] unless `session` may settle the lease.
     pub fn reject_result(
         &mut self,
         state: &State,
@@ -217,8 +216,8 @@ impl Dispatch {
     }
 }
 
-/// When a delivery began, if it is the first one and has a receipt. Later deliveries with receipts
-/// tell that time.
+/// Returns the start time of a delivery, if it is the first attempt and has a receipt. Later
+/// deliveries with receipts report that time.
 pub(super) fn first_receipt_at(lease: &Lease) -> Option<Millis> {
     (lease.holder == Holder::Receipt && lease.attempt == 1).then_some(lease.granted_at)
 }
@@ -272,7 +271,7 @@ fn fail_by(
     }
 }
 
-/// The jitter of a retry. It is a hash, so that a replay gives the same result.
+/// Returns the jitter of a retry. It is a hash, so that a replay has the same result.
 fn jitter(lease: &Lease) -> u64 {
     let mixed = u64::from(lease.group.queue.0)
         .wrapping_mul(0x9e37_79b9_7f4a_7c15)

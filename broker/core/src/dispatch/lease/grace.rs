@@ -1,8 +1,8 @@
 //! Grace periods after the broker itself was paused, for example by a VM migration.
 //!
-//! A paused broker reads no renewals, so a lease that ran out meanwhile says nothing about its
-//! worker. During a grace period, leases expire as if the time were still that of the pause's
-//! start. Delays, retries and times to live are not affected.
+//! A paused broker reads no renewals, so a lease that ran out meanwhile does not mean that its
+//! worker failed. During a grace period, leases expire as if the time were still that of the
+//! pause's start. Delays, retries and times to live are not affected.
 
 use std::collections::VecDeque;
 
@@ -17,7 +17,7 @@ pub const PAUSE_MIN_MS: Millis = 500;
 const GRACE_MIN_MS: Millis = 1_000;
 const GRACE_MAX_MS: Millis = 10_000;
 
-/// During a pause of this length, a healthy client may give up its connection.
+/// During a pause of this length, a healthy client may close its connection.
 const LONG_PAUSE_MS: Millis = 5_000;
 
 #[derive(Debug)]

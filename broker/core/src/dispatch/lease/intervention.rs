@@ -1,8 +1,8 @@
 //! Operator actions on one message of one group: retry it now, dead-letter it, or drop it.
 //!
-//! Each intervention is one of the proposals that consumers cause too, so no entry knows of
-//! operators. The queue's `on_failure` and `max_deliveries` do not apply: the operator has chosen.
-//! `applied.rs` ends the lease and passes the ordering key on.
+//! An intervention uses the same proposals as consumers do, so it needs no entry type of its own.
+//! It overrides the queue's `on_failure` and `max_deliveries`. `applied.rs` ends the lease and
+//! passes the ordering key on.
 
 use crate::dispatch::consumers::notices::NoticeKind;
 use crate::dispatch::context::Context;
@@ -13,7 +13,7 @@ use crate::entry::{Cause, Ended};
 use crate::ids::{Millis, Seq};
 use crate::state::State;
 
-/// What an operator asks for.
+/// An operator's action on a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Intervention<'a> {
     /// The next attempt is due now. A running attempt ends and counts. The message stays the first
@@ -21,7 +21,7 @@ pub enum Intervention<'a> {
     Retry,
     /// The message becomes a dead letter with this error.
     Reject(&'a str),
-    /// The group is done with the message.
+    /// The message is settled for the group.
     Drop,
 }
 
@@ -30,7 +30,7 @@ pub enum Intervention<'a> {
 pub enum Inapplicable {
     /// The queue never had a message at that position, or the group does not exist.
     NotFound,
-    /// The group is done with the message.
+    /// The group has already settled the message.
     Settled,
     /// The end of its lease is being written.
     Settling,
@@ -41,10 +41,10 @@ pub enum Inapplicable {
 }
 
 impl Dispatch {
-    /// Proposes what an operator asks for. A lease of the message is held as settling, so its
-    /// consumer's ack is stale from now on.
+    /// Returns the proposal for an operator's action. If the message is leased, the lease is marked
+    /// as settling, so its consumer's ack becomes stale.
     ///
-    /// The caller commits all earlier proposals first, and this one before the next tick or
+    /// The caller must commit all earlier proposals first, and this one before the next tick or
     /// delivery.
     ///
     /// # Errors
@@ -114,9 +114,10 @@ impl Dispatch {
         Ok(proposal)
     }
 
-    /// Revokes a lease whose handler may hang. Its consumer would often be the least loaded one
-    /// afterwards. So it is throttled if another consumer has credit, and that one gets the message
-    /// or the next one of its key.
+    /// Revokes a lease whose handler may be hung.
+    ///
+    /// Its consumer would often be the least loaded one afterwards. So it is throttled if another
+    /// consumer has credit, which then receives the message or the next one of its key.
     fn take_away(&mut self, counter: u64) {
         let Lease { group, subscription: key, serial, .. } = *self.hold(counter);
         let live = self.groups.get_mut(&group).expect("the leases of a group end with it");

@@ -2,14 +2,14 @@
 //! crash its consumers. So its last attempt is delivered alone, and costs no other message an
 //! attempt.
 //!
-//! A consumer without leases gets the suspect at once. Otherwise the least loaded one is reserved:
-//! it gets nothing new until it is idle and then the suspect, or after one visibility timeout the
-//! suspect beside what it still has. While a suspect is leased nothing else goes to its consumer. A
-//! group isolates one suspect at a time. Which messages are suspects is in `select/suspects.rs`.
+//! An idle consumer receives the suspect at once. Otherwise the least loaded consumer is reserved,
+//! and receives no new messages. It gets the suspect when it is idle, or after one visibility
+//! timeout at the latest. While a suspect is leased, its consumer receives nothing else. A group
+//! isolates one suspect at a time. `select/suspects.rs` decides which messages are suspects.
 //!
-//! A suspect skips the turns of lanes and priorities, but obeys limits and pauses. No consumer is
-//! reserved for a suspect that cannot be delivered. A pull with receipts takes suspects first, but
-//! not alone (`receipts.rs`).
+//! A suspect bypasses the order of lanes and priorities, but obeys limits and pauses. No consumer
+//! is reserved for a suspect that cannot be delivered. A pull with receipts takes suspects first,
+//! but not alone (`receipts.rs`).
 
 use crate::dispatch::context::Context;
 use crate::dispatch::select::choice::Picked;
@@ -46,7 +46,7 @@ impl Dispatch {
         self.next_suspect(context, key).map(|suspect| self.isolate(context, key, to, &suspect))
     }
 
-    /// The suspect that can go. Nobody stays reserved for another one.
+    /// Returns the next deliverable suspect, and cancels a reservation for any other.
     fn next_suspect(&mut self, context: Context<'_>, key: GroupKey) -> Option<Picked> {
         let live = self.groups.get(&key).filter(|live| live.may_isolate())?;
         let next = live.pick_suspect(context);
@@ -57,7 +57,7 @@ impl Dispatch {
         next
     }
 
-    /// The consumer that gets the suspect now. If none is idle, it reserves one.
+    /// Returns the consumer that receives the suspect now. If none is idle, it reserves one.
     fn consumer_for_suspect(
         &mut self,
         now: Millis,
@@ -109,7 +109,7 @@ impl Dispatch {
         until
     }
 
-    /// Offers a reserved consumer again.
+    /// Cancels a group's reservation, so that the consumer receives messages again.
     pub(crate) fn unreserve(&mut self, key: GroupKey) {
         let Some(live) = self.groups.get_mut(&key) else { return };
         let Some(Isolation::Reserved { consumer, until, .. }) = live.isolation else { return };
@@ -155,7 +155,8 @@ impl Dispatch {
         delivery
     }
 
-    /// Lets groups deliver their suspect whose consumer took too long to become idle.
+    /// Wakes the groups whose reserved consumer did not become idle in time, so that they deliver
+    /// their suspect anyway.
     pub(crate) fn end_waits_for_idle(&mut self, now: Millis) {
         while let Some(&(until, key)) = self.isolations.first().filter(|(until, _)| *until <= now) {
             self.isolations.remove(&(until, key));

@@ -14,7 +14,8 @@ use crate::ids::{Millis, QueueId, SessionId, SubscriptionKey};
 use crate::options::OnFailure;
 
 impl Leases {
-    /// Leases a message that its group has picked.
+    /// Leases a picked message to a subscription, charges its credit, and returns the delivery to
+    /// send.
     pub(crate) fn grant(
         &mut self,
         context: Context<'_>,
@@ -152,12 +153,14 @@ impl Leases {
 }
 
 impl Dispatch {
-    /// Checks a lease and marks it as settling. The message is settled when the proposal is
-    /// applied. The consumer gets its credit back at once, so it need not wait for the disk.
-    /// Ordering keys and limits do wait.
+    /// Acknowledges a delivery: marks its lease as settling, and returns the proposal that settles
+    /// the message.
+    ///
+    /// The consumer gets its credit back at once, so it need not wait for the disk. Ordering keys
+    /// and limits are released only when the proposal is applied.
     ///
     /// # Errors
-    /// [`Rejection::StaleLease`]; it never settles somebody else's delivery.
+    /// Returns [`Rejection::StaleLease`] unless `session` may settle the lease.
     pub fn ack(&mut self, session: SessionId, id: LeaseId) -> Result<Proposal, Rejection> {
         let counter = self.check(session, id)?;
         let lease = self.leases.hold(counter).expect("just checked");
@@ -182,24 +185,24 @@ impl Dispatch {
         Ok(Proposal::Settle { group, seq, ending: Ending::Acked })
     }
 
-    /// Puts a message back without counting the delivery.
+    /// Requeues a message without counting an attempt.
     ///
     /// # Errors
-    /// [`Rejection::StaleLease`].
+    /// Returns [`Rejection::StaleLease`] unless `session` may settle the lease.
     pub fn release(&mut self, session: SessionId, id: LeaseId) -> Result<(), Rejection> {
         let counter = self.check(session, id)?;
         self.give_back(counter);
         Ok(())
     }
 
-    /// The queue whose message is leased; `None`: the lease is stale.
+    /// Returns the queue of a leased message, or `None` if the lease is stale.
     #[must_use]
     pub fn queue_of(&self, id: LeaseId) -> Option<QueueId> {
         self.lease(id).map(|lease| lease.group.queue)
     }
 
-    /// The group of a lease that any connection can settle; `None`: the lease is stale, or belongs
-    /// to a connection.
+    /// Returns the group of a detached lease, or `None` if the lease is stale or belongs to a
+    /// connection.
     #[must_use]
     pub fn group_of_detached(&self, id: LeaseId) -> Option<GroupKey> {
         self.lease(id).filter(|lease| lease.is_detached()).map(|lease| lease.group)
@@ -211,10 +214,11 @@ impl Dispatch {
             .filter(|lease| id.epoch == self.leases.ids.epoch && lease.secret == id.secret)
     }
 
-    /// Lets a lease last `visibility_timeout_ms` from now; 0: as long as at its delivery.
+    /// Extends a lease to `visibility_timeout_ms` from now. A value of 0 uses its original
+    /// duration.
     ///
     /// # Errors
-    /// [`Rejection::StaleLease`].
+    /// Returns [`Rejection::StaleLease`] unless `session` may settle the lease.
     pub fn extend(
         &mut self,
         now: Millis,
@@ -265,7 +269,8 @@ impl Dispatch {
         self.leases.hold(counter).expect("only known leases are held")
     }
 
-    /// Ends a lease without counting it. Its message is ready at once, unless the lease is stored.
+    /// Releases a lease without counting an attempt. Its message is ready at once, unless the lease
+    /// is stored.
     pub(crate) fn give_back(&mut self, counter: u64) {
         match self.leases.get(counter).filter(|lease| !lease.settling) {
             Some(lease) if lease.claiming == Claiming::Stored => self.release_stored(counter),
@@ -284,7 +289,7 @@ impl Dispatch {
         }
     }
 
-    /// Ends a lease that is in force.
+    /// Ends an active lease, and removes it from its group.
     pub(crate) fn free(&mut self, counter: u64) -> Lease {
         let Lease { group, seq, lane, .. } =
             *self.leases.get(counter).expect("the caller has found it");

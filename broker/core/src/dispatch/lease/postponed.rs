@@ -9,8 +9,8 @@ use crate::dispatch::{Dispatch, GroupKey};
 use crate::ids::Millis;
 
 impl Dispatch {
-    /// Notes that a proposed dead letter is written later. With `ends_lease` its consumer gets its
-    /// credit back now.
+    /// Records that a proposed dead letter will be written later. With `ends_lease`, its consumer
+    /// gets the credit back now.
     pub fn postpone(&mut self, dead_letter: &DeadLetter, ends_lease: bool) {
         self.sweeps.hold();
         let Some(key) =
@@ -26,8 +26,8 @@ impl Dispatch {
         }
     }
 
-    /// Whether a postponed dead letter is still to be written. A purge, a seek or an operator may
-    /// have come first.
+    /// Whether a postponed dead letter must still be written. A purge, a seek or an operator may
+    /// have made it obsolete.
     #[must_use]
     pub fn is_postponed(&self, dead_letter: &DeadLetter) -> bool {
         let live = |group| self.groups.get(&GroupKey { queue: dead_letter.queue, group });
@@ -36,7 +36,8 @@ impl Dispatch {
         })
     }
 
-    /// No dead letter is postponed any more, so expired messages may become dead letters again.
+    /// Resumes the expiry sweeps that produce dead letters. Call it when no dead letter is
+    /// postponed any more.
     pub fn resume_expiry(&mut self, now: Millis) {
         self.sweeps.resume(now);
     }

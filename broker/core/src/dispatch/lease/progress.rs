@@ -1,10 +1,10 @@
 //! Tracks which leased messages are being handled, and which are still in the client's prefetch
 //! buffer.
 //!
-//! A renewal may report that. Until one does, the oldest `concurrency` leases of a subscription
-//! count as begun. Under a rate, a subscription that follows controls reports each start, and may
+//! A renewal may report that. Until then, the oldest `concurrency` leases of a subscription count
+//! as started. Under a rate limit, a subscription that follows controls reports each start, and may
 //! hold only a few unreported messages. Otherwise they would pile up behind a slow one, and then
-//! start faster than the rate allows.
+//! start faster than the limit allows.
 
 use crate::dispatch::consumers::subscription::Subscription;
 use crate::dispatch::consumers::window::Window;
@@ -14,7 +14,7 @@ use crate::dispatch::select::limits::NEVER;
 use crate::dispatch::{Dispatch, GroupKey};
 use crate::ids::{Millis, Seq, SessionId, SubscriptionKey};
 
-/// What a client has reported of a leased message.
+/// The state of a leased message, as last reported by its client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Report {
     Nothing,
@@ -22,17 +22,17 @@ enum Report {
     Begun,
 }
 
-/// How far a leased message is in its client.
+/// The progress of a leased message in its client.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Progress {
-    /// Since when it counts as begun. [`NEVER`]: it waits.
+    /// When its handler is assumed to have started, or [`NEVER`] while it waits.
     since: Millis,
     /// When its handler last reported progress, or 0 if it never did.
     pub(crate) alive_at: Millis,
     report: Report,
     /// It is among the oldest `concurrency` leases of its subscription.
     is_in_front: bool,
-    /// Its client must report its beginning, and has not.
+    /// Its client must report the start of its handler, and has not done so yet.
     is_unreported: bool,
 }
 
@@ -49,18 +49,18 @@ impl Progress {
         Progress { since, ..Progress::WAITING }
     }
 
-    /// Since when it counts as begun.
+    /// Returns when its handler is assumed to have started, or `None` while it waits.
     pub(crate) fn since(self) -> Option<Millis> {
         (self.since != NEVER).then_some(self.since)
     }
 
-    /// Whether its handler may have begun at `time` or earlier. A client does not report when a
-    /// message gets the shared slot that it has waited for.
+    /// Whether its handler may have started by `time`. A client does not report when a message gets
+    /// the shared slot that it has waited for.
     pub(crate) fn may_have_begun_by(self, time: Millis) -> bool {
         self.since <= time || (self.is_in_front && self.since == NEVER)
     }
 
-    /// Whether the client has said that it has begun.
+    /// Whether the client has reported the start of its handler.
     pub(crate) fn is_certain(self) -> bool {
         self.report == Report::Begun
     }
@@ -74,23 +74,23 @@ impl Progress {
 /// Tracks which leases of a subscription have started.
 #[derive(Debug, Default)]
 pub(crate) struct Starts {
-    /// How many of its leases are in front.
+    /// The number of leases *in front*, that is, among the oldest `concurrency`.
     in_front: u32,
-    /// The oldest lease behind those. 0: there is none.
+    /// The oldest lease that is not in front, or 0 if there is none.
     next: u64,
-    /// Its messages go out with the request to report their beginning.
+    /// Whether deliveries ask the client to report when their handler starts.
     pub(crate) are_reported: bool,
     unreported: u32,
-    /// The reports of the last moments.
+    /// The recent start reports.
     pub(crate) window: Window,
 }
 
 impl Subscription {
-    /// The progress of the lease that it gets next.
+    /// Counts a new lease, and returns its initial progress.
     #[inline]
     pub(crate) fn begin(&mut self, counter: u64, now: Millis) -> Progress {
         let starts = &mut self.starts;
-        // All messages of a fetch count as begun.
+        // All messages of a fetch count as started.
         let is_in_front = starts.in_front < self.concurrency || self.pull.is_some();
         if is_in_front {
             starts.in_front += 1;
@@ -113,7 +113,8 @@ impl Subscription {
         Progress { since, report: Report::Begun, is_unreported: false, ..progress }
     }
 
-    /// Whether it holds as many unreported messages as it may. An idle handler always gets one.
+    /// Whether it has reached its limit of unreported messages. An idle handler always receives a
+    /// message.
     #[inline]
     pub(crate) fn awaits_reports(&mut self, now: Millis) -> bool {
         let starts = &mut self.starts;
@@ -127,8 +128,8 @@ impl Subscription {
 }
 
 impl Leases {
-    /// A lease has left its subscription, so the next one may move to the front. A settlement also
-    /// reports a beginning.
+    /// Moves the next lease to the front after a lease has left its subscription. A settlement also
+    /// counts as a start report.
     #[inline]
     pub(crate) fn move_up(&mut self, starts: &mut Starts, counter: u64, ended: &Lease, link: Link) {
         let now = self.applied_at;
@@ -149,15 +150,15 @@ impl Leases {
 }
 
 impl Dispatch {
-    /// Records what a renewal says: the message `waits` in its client, or has begun. A stale lease
-    /// changes nothing.
+    /// Records a renewal's report that the message `waits` in its client, or has started. A stale
+    /// lease is ignored.
     pub fn note_progress(&mut self, now: Millis, session: SessionId, id: LeaseId, waits: bool) {
         let Ok(counter) = self.check(session, id) else { return };
         let (lease, _) = self.leases.get_mut_and_next(counter).expect("just checked");
         let progress = &mut lease.progress;
         match (progress.report, waits) {
             (Report::Begun, _) => return,
-            // An older client renews all its leases alike.
+            // An older client does not distinguish waiting from started leases.
             (Report::Nothing, false) if !lease.follows_controls => return,
             (_, true) => {
                 (progress.report, progress.since) = (Report::Waits, NEVER);
@@ -196,7 +197,8 @@ impl Dispatch {
         }
     }
 
-    /// Whether the messages of a subscription go out with the request to report their beginning.
+    /// Whether a subscription's deliveries should ask the client to report when their handler
+    /// starts.
     #[must_use]
     pub fn wants_reports(&self, key: SubscriptionKey) -> bool {
         self.subscriptions.get(&key).is_some_and(|subscription| {
@@ -204,7 +206,7 @@ impl Dispatch {
         })
     }
 
-    /// How many messages wait in the subscription that holds this one.
+    /// Counts the messages that wait for a handler in the subscription that holds this message.
     #[must_use]
     pub fn waiting_behind(&self, key: GroupKey, seq: Seq) -> u64 {
         let Some(live) = self.groups.get(&key) else { return 0 };

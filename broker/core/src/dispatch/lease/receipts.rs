@@ -20,62 +20,62 @@ use crate::entry::{Cause, Ended, Leased};
 use crate::ids::{Millis, QueueId, Seq};
 use crate::state::State;
 
-/// A round of retries begins anew at so many messages that are settled or have expired.
+/// A round of retries restarts after skipping this many settled or expired messages.
 const SPENT_SKIPPED_MAX: usize = 64;
 
-/// Names one delivery.
+/// Identifies one delivery.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Receipt {
-    /// To which group.
+    /// The receiving group.
     pub group: GroupKey,
-    /// Of which message.
+    /// The message's position.
     pub seq: Seq,
-    /// When that message got its position. After the restore of a backup another message may have
-    /// the same position.
+    /// When the message got its position. After a backup is restored, another message may have the
+    /// same position.
     pub arrived_at: Millis,
     /// 1 for the first delivery.
     pub attempt: u32,
-    /// The epoch and the number of its lease. A lease that a crash loses counts no attempt, so two
-    /// deliveries may have the same one.
+    /// The epoch and counter of its lease. A lease that is lost in a crash counts no attempt, so
+    /// two deliveries may have the same attempt number.
     pub lease: (u64, u64),
 }
 
-/// What the holder of a receipt asks for.
+/// The action that the holder of a receipt requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Redemption {
-    /// The group is done with the message.
+    /// Settle the message for the group.
     Settle,
-    /// Nobody gets the message for so long from now on. 0 is a nack without delay.
+    /// Hide the message from all consumers for some time. A duration of 0 is a nack without delay.
     Hide {
-        /// How long.
+        /// The duration, counted from now.
         for_ms: u64,
     },
 }
 
-/// What came of that.
+/// The outcome of a [`Redemption`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Redeemed {
-    /// It is done.
+    /// It succeeded.
     Done,
     /// The group no longer has the message, or does not exist.
     Gone,
-    /// A later delivery exists, or the group has sought. Nothing has changed.
+    /// A later delivery exists, or a seek has moved the group. Nothing has changed.
     Superseded,
-    /// The lease has ended, and late receipts were to be refused; or a crash has lost it, so it
-    /// cannot hide. Nothing has changed.
+    /// The lease has ended and the caller refuses late receipts, or the message cannot be hidden
+    /// because a crash lost the lease. Nothing has changed.
     Late,
-    /// It is no receipt of this queue and group. Only the shell says so.
+    /// The receipt does not belong to this queue and group. Only the shard returns this.
     Invalid,
 }
 
-/// What has become of the delivery that a receipt names.
+/// The current state of the delivery that a receipt identifies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Standing {
-    /// Its lease runs.
+    /// Its lease is active.
     Leased,
-    /// It has failed, and that is being written.
+    /// It has failed, and the failure is being committed.
     Failing,
-    /// It has ended, and was the last one of its message.
+    /// It has ended, and no later delivery exists.
     Ended,
     /// It has ended, and its message is a dead letter that no consumer holds.
     DeadLettered,
@@ -86,7 +86,7 @@ pub enum Standing {
 }
 
 impl Receipt {
-    /// The receipt of a delivery to this group.
+    /// Returns the receipt for a delivery to this group.
     #[must_use]
     pub fn of(group: GroupKey, delivery: &Delivery) -> Receipt {
         let Delivery { seq, at, attempt, lease_id, .. } = *delivery;
@@ -95,7 +95,7 @@ impl Receipt {
 }
 
 impl Dispatch {
-    /// What has become of the delivery of a receipt.
+    /// Returns the current state of a receipt's delivery.
     #[must_use]
     pub fn standing(&self, state: &State, receipt: &Receipt) -> Standing {
         let (Some(Context { queue, group, .. }), Some(live)) =
@@ -149,8 +149,8 @@ impl Dispatch {
         }
     }
 
-    /// Where the message of a receipt is, if that delivery has made it a dead letter, and no
-    /// consumer holds it there.
+    /// Returns the queue and position of the dead letter that a receipt's delivery produced, unless
+    /// it is gone or leased.
     fn dead_letter_of(&self, state: &State, receipt: &Receipt) -> Option<(QueueId, Seq)> {
         let moved =
             Context::of(state, receipt.group, 0)?.group.leases.dead_lettered.get(&receipt.seq)?;
@@ -166,10 +166,10 @@ impl Dispatch {
         (is_there && !is_held).then_some((queue.id, moved.seq))
     }
 
-    /// Does what the holder of a receipt asks for.
+    /// Settles or hides the message of a receipt. Returns the outcome, and the proposal to write.
     ///
-    /// If the delivery is failing, has ended or has made a dead letter ([`Standing`]), the caller
-    /// commits all earlier proposals first, and this one before the next tick or delivery.
+    /// If the delivery is failing, has ended or was dead-lettered ([`Standing`]), the caller must
+    /// commit all earlier proposals first, and this one before the next tick or delivery.
     pub fn redeem(
         &mut self,
         state: &State,
@@ -229,8 +229,8 @@ impl Dispatch {
 
                 match redemption {
                     Redemption::Settle => Some(settle),
-                    // Without attempts the message is a new one since the restart, and goes in its
-                    // turn.
+                    // Without stored attempts the message counts as new since the restart, and is
+                    // delivered in its turn.
                     Redemption::Hide { for_ms: 1.. } if tried.is_none() => {
                         return (Redeemed::Late, None);
                     }
@@ -252,8 +252,7 @@ impl Dispatch {
         }))
     }
 
-    /// Proposes another time for the retry of a message, and takes it from where it waits for a
-    /// consumer.
+    /// Takes a message out of its lane, and proposes a new time for its retry.
     fn hide_again(
         &mut self,
         context: Context<'_>,
@@ -293,8 +292,8 @@ impl Dispatch {
 }
 
 impl GroupDispatch {
-    /// What a pull with receipts gets next: the next message of its run, a suspect, or else the
-    /// message whose turn it is.
+    /// Picks the next message for a pull with receipts: the next one of its key batch, a suspect,
+    /// or else the regular choice.
     #[inline(never)]
     pub(crate) fn pick_for_receipt(
         &mut self,
@@ -315,9 +314,9 @@ impl GroupDispatch {
         Ok(self.pick(context, is_ready)?.map(|picked| self.next_in_round(context, picked)))
     }
 
-    /// Lets the retries of a lane and a priority take turns, if `picked` is the oldest of them.
-    /// Such pulls often have neither a backoff nor a limit of deliveries, so a message that always
-    /// comes back would keep the later ones from their retries.
+    /// Rotates through the retries of a lane and priority, if `picked` is the oldest of them. Such
+    /// pulls often have neither a backoff nor a delivery limit, so a message that always fails
+    /// would starve the later retries.
     fn next_in_round(&mut self, context: Context<'_>, picked: Picked) -> Picked {
         let Some(oldest) = picked.retry() else { return picked };
         let again = &self.lanes.get(picked.lane).again;

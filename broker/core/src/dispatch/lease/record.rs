@@ -8,7 +8,7 @@ use crate::dispatch::select::lanes::Slot;
 use crate::ids::{Millis, Seq, SessionId, SubscriptionKey};
 use crate::messages::properties::Priority;
 
-/// What an ack presents. It is unguessable. In a later epoch it is void unless it is claimed.
+/// The unguessable token that an ack presents. It is stale in a later epoch unless it is claimed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct LeaseId {
     /// The epoch that granted it.
@@ -19,7 +19,7 @@ pub struct LeaseId {
     pub secret: u64,
 }
 
-/// Makes the ids of an epoch.
+/// Generates the lease ids of an epoch.
 #[derive(Debug)]
 pub(crate) struct LeaseIds {
     pub(crate) epoch: u64,
@@ -43,7 +43,7 @@ impl LeaseIds {
 }
 
 impl LeaseId {
-    /// The 24 bytes on the wire: each part big-endian.
+    /// Returns the 24-byte wire form: all three fields in big-endian order.
     #[must_use]
     pub fn to_bytes(self) -> [u8; 24] {
         let mut bytes = [0; 24];
@@ -53,7 +53,7 @@ impl LeaseId {
         bytes
     }
 
-    /// Reads what [`LeaseId::to_bytes`] wrote; `None` when the length is wrong.
+    /// Parses the output of [`LeaseId::to_bytes`]. Returns `None` if the length is wrong.
     #[must_use]
     pub fn from_bytes(bytes: &[u8]) -> Option<LeaseId> {
         let bytes: &[u8; 24] = bytes.try_into().ok()?;
@@ -66,11 +66,11 @@ impl LeaseId {
 /// Who may settle a lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Holder {
-    /// The connection that got it.
+    /// The connection that received it.
     Connection,
-    /// Whoever is authorised and has its id.
+    /// Any authorized client that has its id.
     Anybody,
-    /// Whoever is authorised and has its [receipt](crate::dispatch::Receipt).
+    /// Any authorized client that has its [receipt](crate::dispatch::Receipt).
     Receipt,
     /// Nobody, until its client claims it.
     Unclaimed,
@@ -81,27 +81,27 @@ pub(crate) enum Holder {
 pub(crate) enum Claiming {
     /// Its client does not claim leases.
     Never,
-    /// Only from this leader.
+    /// It can be claimed only from this leader.
     Unstored,
-    /// Also from later leaders, once the proposed entry is committed.
+    /// It can also be claimed from later leaders, once the proposed entry is committed.
     Stored,
 }
 
 /// A granted lease.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Lease {
-    /// The proof in its id.
+    /// The secret part of its id.
     pub(crate) secret: u64,
     pub(crate) group: GroupKey,
     pub(crate) seq: Seq,
     pub(crate) lane: Slot,
-    /// The subscription that got it.
+    /// The subscription that received it.
     pub(crate) subscription: SubscriptionKey,
     /// The serial of that subscription, whose key may be used again.
     pub(crate) serial: u64,
     pub(crate) holder: Holder,
     pub(crate) claiming: Claiming,
-    /// Its length when it was granted.
+    /// Its duration when it was granted.
     pub(crate) visibility_timeout_ms: u64,
     pub(crate) granted_at: Millis,
     pub(crate) deadline: Millis,
@@ -109,20 +109,20 @@ pub(crate) struct Lease {
     pub(crate) bytes: u32,
     /// Its end is proposed and not durable yet.
     pub(crate) settling: bool,
-    /// That end is an ack.
+    /// The proposed end is an ack.
     pub(crate) is_acked: bool,
     /// Its subscription got the credit back with the ack.
     pub(crate) has_returned_credit: bool,
     pub(crate) priority: Priority,
     pub(crate) progress: Progress,
-    /// Its client gets notices.
+    /// Its client receives notices.
     pub(crate) follows_controls: bool,
     /// A notice has recalled it.
     pub(crate) is_wanted: bool,
 }
 
 impl Lease {
-    /// The connection that may settle it; `None`: any.
+    /// Returns the connection that may settle it, or `None` if any connection may.
     pub(crate) fn owner(&self) -> Option<SessionId> {
         (!self.is_detached()).then_some(self.subscription.session)
     }

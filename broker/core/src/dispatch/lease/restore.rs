@@ -16,9 +16,11 @@ use crate::ids::{Millis, Seq, SessionId, SubscriptionKey};
 use crate::state::State;
 
 impl Dispatch {
-    /// What to write before the client of a pull gets these receipts, which are of one group. Their
-    /// leases come first. The ends of those without length follow, so that the next pull finds
-    /// their messages.
+    /// Returns the proposals to write before a pull's client receives these receipts, which belong
+    /// to one group.
+    ///
+    /// The first stores the leases. The others end the leases with a duration of 0, so that the
+    /// next pull finds their messages.
     pub fn store_leases(
         &mut self,
         state: &State,
@@ -50,7 +52,7 @@ impl Dispatch {
         proposals
     }
 
-    /// The running lease with this number, as the state keeps it.
+    /// Returns the durable form of the active lease with this counter.
     pub(super) fn stored_lease(&self, receipt: &Receipt, counter: u64) -> (Seq, StoredLease) {
         let Lease { seq, attempt, granted_at, deadline, .. } =
             *self.leases.get(counter).expect("it runs");
@@ -59,14 +61,15 @@ impl Dispatch {
 }
 
 impl Leases {
-    /// Lets the stored leases of a rebuilt group run until their deadlines, or wait for claims.
+    /// Restores the stored leases of a rebuilt group. They run until their deadlines, or wait for
+    /// claims.
     pub(crate) fn restore(&mut self, context: Context<'_>, live: &mut GroupDispatch) {
         let Context { queue, group, now } = context;
         for (&seq, stored) in &group.leases.running {
             let Some(facts) = queue.messages().get(seq) else { continue };
             let counter = self.next_number();
             let lane = live.lanes.find_or_add(facts.properties.lane, context);
-            // A lease without length would end as a nack, and this one times out.
+            // A duration of 0 would count as a nack, but this lease must time out.
             let left_ms = stored.deadline.saturating_sub(now).max(1);
             let lease = Lease {
                 secret: self.ids.id(counter).secret,

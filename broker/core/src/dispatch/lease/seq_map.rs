@@ -1,14 +1,14 @@
-//! A hash map by position that keeps neighbours together in memory.
+//! A hash map keyed by position that keeps neighbouring positions together in memory.
 //!
-//! A group leases and settles positions mostly in order. With an ordinary hash each of them would
-//! miss the processor's cache.
+//! A group leases and settles positions mostly in order. With an ordinary hash, each access would
+//! miss the CPU cache.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hasher};
 
 use crate::ids::Seq;
 
-/// This many low bits of a position stay as they are.
+/// The number of low bits of a position that are not hashed.
 const NEIGHBOUR_BITS: u32 = 3;
 
 pub(crate) type SeqMap<T> = HashMap<Seq, T, BuildHasherDefault<SeqHasher>>;
@@ -23,8 +23,8 @@ impl Hasher for SeqHasher {
 
     #[inline]
     fn write_u64(&mut self, seq: Seq) {
-        // The table finds the place by the low bits of a hash, and tells neighbours apart by the
-        // high ones.
+        // The table selects a bucket by the low bits of a hash, and distinguishes entries by the
+        // high bits.
         let block = (seq >> NEIGHBOUR_BITS).wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(26);
         let within = seq & ((1 << NEIGHBOUR_BITS) - 1);
         self.0 = (block << NEIGHBOUR_BITS | within) ^ within << (u64::BITS - NEIGHBOUR_BITS);

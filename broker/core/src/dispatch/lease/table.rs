@@ -14,10 +14,10 @@ use crate::dispatch::lease::claims::Claims;
 use crate::dispatch::lease::record::{Lease, LeaseIds};
 use crate::ids::Millis;
 
-/// This many empty timer lists are kept, because the next lease mostly has the same duration.
+/// The number of empty timer lists to keep, because the next lease usually has the same duration.
 const EMPTY_LISTS_MAX: usize = 64;
 
-/// The first and the last lease of a list; 0: there is none.
+/// The first and the last lease of a list, or 0 if it is empty.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct List {
     first: u64,
@@ -30,14 +30,14 @@ impl List {
     }
 }
 
-/// The neighbours of a lease in a list; 0: there is none.
+/// The neighbours of a lease in a list, or 0 at either end.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Link {
     before: u64,
     pub(crate) after: u64,
 }
 
-/// In which list a link is.
+/// The list that a link belongs to.
 #[derive(Debug, Clone, Copy)]
 enum ListKind {
     Subscription,
@@ -83,7 +83,7 @@ impl LeaseSlots {
         Link { before, after: 0 }
     }
 
-    /// Takes a lease out of a list, whose ends only change when it is at one of them.
+    /// Removes a lease from a list. `list` is needed only if the lease is its first or last.
     fn unlink(&mut self, of: ListKind, list: Option<&mut List>, Link { before, after }: Link) {
         if let Some(slot) = self.get_mut(before) {
             slot.links[of as usize].after = after;
@@ -120,7 +120,7 @@ struct TimerList {
 #[derive(Debug)]
 pub(crate) struct Leases {
     pub(crate) ids: LeaseIds,
-    /// When the last durable change was applied. A lease that is settling ends by such a change.
+    /// When the last entry was applied. This is the end time of the settling leases that it ends.
     pub(crate) applied_at: Millis,
     /// The notices that wait to be sent.
     pub(crate) notices: Vec<Notice>,
@@ -129,11 +129,11 @@ pub(crate) struct Leases {
     pub(crate) claims: Claims,
     slots: LeaseSlots,
     count: usize,
-    /// The number that was given last. They begin at 1.
+    /// The most recently assigned number. Numbers start at 1.
     newest: u64,
     /// The timer lists, by duration.
     timers: FxHashMap<u64, TimerList>,
-    /// When to check which timer list.
+    /// The next check time and the duration of each timer list.
     deadlines: BTreeSet<(Millis, u64)>,
 }
 
@@ -161,20 +161,20 @@ impl Leases {
         self.slots.get(number).map(|slot| &slot.lease)
     }
 
-    /// A lease, and the number of the next one of its subscription; 0: there is none. Only
-    /// [`Leases::restart`] may change its deadline.
+    /// Returns a lease, and the number of the next lease of its subscription or 0. Only
+    /// [`Leases::restart`] may change the deadline.
     pub(crate) fn get_mut_and_next(&mut self, number: u64) -> Option<(&mut Lease, u64)> {
         self.slots
             .get_mut(number)
             .map(|slot| (&mut slot.lease, slot.links[ListKind::Subscription as usize].after))
     }
 
-    /// The number that was given last.
+    /// Returns the most recently assigned number.
     pub(crate) fn newest(&self) -> u64 {
         self.newest
     }
 
-    /// A number for the next lease: higher than all before it, and with a free slot.
+    /// Assigns the next lease number whose slot is free. Numbers always increase.
     #[inline]
     pub(crate) fn next_number(&mut self) -> u64 {
         if self.count * 4 >= self.slots.0.len() * 3 {
@@ -200,8 +200,8 @@ impl Leases {
         self.slots = slots;
     }
 
-    /// Puts a lease under the number that was just given or removed, and at the end of what its
-    /// subscription holds.
+    /// Inserts a lease under a number that was just assigned or removed, appends it to its
+    /// subscription's list, and starts its timer.
     pub(crate) fn insert(&mut self, number: u64, lease: Lease, held: &mut List) {
         let index = self.slots.index(number);
         let length_ms = lease.visibility_timeout_ms;
@@ -287,7 +287,7 @@ impl Leases {
         }
     }
 
-    /// The next expired lease. It is returned again until it is held, removed or restarted.
+    /// Returns the next expired lease. It is returned again until it is held, removed or restarted.
     pub(crate) fn next_expired(&mut self, now: Millis) -> Option<u64> {
         while let Some(&(at, length_ms)) = self.deadlines.first().filter(|(at, _)| *at <= now) {
             let timers =
@@ -311,12 +311,12 @@ impl Leases {
         None
     }
 
-    /// No lease expires before then.
+    /// Returns a lower bound for the next lease expiry.
     pub(crate) fn next_deadline(&self) -> Option<Millis> {
         self.deadlines.first().map(|(at, _)| *at)
     }
 
-    /// What a subscription holds, the oldest first.
+    /// Returns the leases in a subscription's list, oldest first.
     pub(crate) fn of(&self, held: List) -> impl Iterator<Item = u64> {
         self.slots.of(ListKind::Subscription, held).map(|slot| slot.number)
     }
@@ -393,7 +393,7 @@ mod tests {
         #[test]
         fn agrees_with_a_sorted_map(steps in proptest::collection::vec((0_u8..12, 0_u64..80, 0_usize..90), 0..400)) {
             let mut leases = Leases::new(LeaseIds::new(1, 1));
-            // Of each lease its end, unless it is settling.
+            // `plain` maps each lease to its deadline, unless it is settling.
             let (mut plain, mut held, mut now, mut last) = (BTreeMap::<u64, Option<Millis>>::new(), List::default(), 0, 0);
             for (step, length_ms, which) in steps {
                 let any = plain.keys().copied().nth(which % plain.len().max(1));

@@ -6,7 +6,7 @@ use crate::ids::Seq;
 #[derive(Debug)]
 pub(crate) struct Interrupted;
 
-/// What a group may still do in a step.
+/// The work that a group may still do in the current step.
 #[derive(Debug, Default)]
 pub(crate) struct StepBudget {
     pub(crate) number: u64,

@@ -1,10 +1,10 @@
 //! Chooses the next delivery: the highest priority; then the lane with the fewest messages in
 //! flight; then the lane that has waited longest; then the oldest message, where retries and new
-//! messages alternate. While the group's rate is the [bottleneck](super::limits::Bottleneck),
+//! messages alternate. While the group's rate limit is the [bottleneck](super::limits::Bottleneck),
 //! messages in flight do not count, so the lanes are served round-robin.
 //!
-//! `eligibility.rs` has put those messages into their lanes. A suspect skips these turns
-//! (`lease/isolation.rs`).
+//! `eligibility.rs` sorts the deliverable messages into their lanes first. A suspect bypasses this
+//! order (`lease/isolation.rs`).
 
 use crate::dispatch::IsReady;
 use crate::dispatch::consumers::subscription::Subscription;
@@ -20,11 +20,11 @@ use crate::ids::{Millis, Seq};
 use crate::messages::Facts;
 use crate::messages::properties::Priority;
 
-/// A message that is to be leased, and what its lease needs to know.
+/// A message that was chosen for delivery, with the data that its lease needs.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Picked {
     pub(crate) seq: Seq,
-    /// Payload and headers.
+    /// The size of the payload and headers.
     pub(crate) bytes: u32,
     /// 1 for the first delivery.
     pub(crate) attempt: u32,
@@ -67,7 +67,7 @@ impl Picked {
         }
     }
 
-    /// A message that waits for its retry in this lane, and is not spent.
+    /// Picks a retry from this lane. The message must be neither settled nor expired.
     pub(crate) fn for_retry(context: Context<'_>, place: PlaceInLine, lane: Slot) -> Picked {
         let facts = context
             .queue
@@ -77,12 +77,12 @@ impl Picked {
         Picked::new(context, place.seq(), facts, lane, Source::Again(place))
     }
 
-    /// Its place among the retries of its lane, if it is one.
+    /// Returns its place among the retries of its lane, if it is a retry.
     pub(crate) fn retry(&self) -> Option<PlaceInLine> {
         if let Source::Again(place) = self.from { Some(place) } else { None }
     }
 
-    /// A message that joins the batch of its ordering key.
+    /// Picks a message that joins the batch of its ordering key.
     pub(crate) fn for_batch(context: Context<'_>, seq: Seq, facts: Facts, lane: Slot) -> Picked {
         Picked::new(context, seq, facts, lane, Source::Batch(facts.properties.key))
     }
@@ -111,8 +111,8 @@ impl GroupDispatch {
         }
     }
 
-    /// The next message to deliver, once the group is [sorted](GroupDispatch::sort). It stays the
-    /// next one until it is [taken](GroupDispatch::take).
+    /// Returns the next message to deliver, once the group is [sorted](GroupDispatch::sort). It
+    /// remains the next message until it is [taken](GroupDispatch::take).
     #[inline]
     pub(crate) fn pick(
         &mut self,
@@ -148,7 +148,8 @@ impl GroupDispatch {
         // Nothing competes with the message at the cursor.
         let found = self.next_plain(context)?;
         if found.is_some_and(|(seq, _)| seq < context.queue.messages().plain_from()) {
-            // The lookahead had stopped the sorting, and spent messages have made room since.
+            // The lookahead limit had stopped the sorting, and settled or expired messages have
+            // freed memory since.
             return Err(Interrupted);
         }
 
@@ -158,8 +159,8 @@ impl GroupDispatch {
         }))
     }
 
-    /// The next message of the first lane, if the lane's rank is still correct. Otherwise it
-    /// corrects the rank.
+    /// Returns the next message of the first lane, if the lane's rank is still correct. Otherwise
+    /// it corrects the rank and returns `None`.
     fn confirm(
         &mut self,
         context: Context<'_>,
@@ -190,7 +191,7 @@ impl GroupDispatch {
         None
     }
 
-    /// The oldest suspect that can go.
+    /// Returns the oldest deliverable suspect.
     pub(crate) fn pick_suspect(&self, context: Context<'_>) -> Option<Picked> {
         let (seq, suspect) = self.suspects.iter().find(|(seq, suspect)| {
             self.lanes.get(suspect.lane).is_open()
@@ -206,8 +207,8 @@ impl GroupDispatch {
         ))
     }
 
-    /// Removes the picked message from its lane, and counts it against the limits. `room`: how many
-    /// more its fetch can take.
+    /// Removes the picked message from its lane, and counts it against the limits. `room` is the
+    /// number of further messages that its fetch can take.
     #[inline]
     pub(crate) fn take(&mut self, context: Context<'_>, picked: &Picked, room: u32) {
         if room > 0 {

@@ -68,12 +68,12 @@ impl GroupDispatch {
         }
     }
 
-    /// Unparks the next copy of a message that is not leased any more, unless another one is.
+    /// Unparks the next copy after a message's lease has ended, unless another copy is leased.
     #[inline]
     pub(crate) fn unpark_next_copy(&mut self, seq: Seq) {
         let Some(set) = self.copies.set_of(seq) else { return };
         set.leased.take_if(|leased| *leased == seq);
-        // An operator's retry may have brought a parked message back already.
+        // An operator's retry may have requeued a parked message already.
         if set.leased.is_none()
             && let Some(next) = set.parked.pop_first()
             && !self.was_delivered(next)

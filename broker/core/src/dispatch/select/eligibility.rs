@@ -16,8 +16,8 @@ use crate::messages::Facts;
 use crate::messages::properties::Priority;
 
 impl GroupDispatch {
-    /// The earliest time at which the group-wide limits and pause allow a delivery, unless a lease
-    /// ends before.
+    /// Returns the earliest time at which the group-wide limits and pause allow a delivery, or
+    /// [`NEVER`] if a lease must end first.
     #[inline]
     pub(crate) fn opens_at(&self, context: Context<'_>) -> Millis {
         let rules = context.rules();
@@ -30,7 +30,7 @@ impl GroupDispatch {
         }
     }
 
-    /// Brings the lanes up to date.
+    /// Sorts returned, reopened and new messages into their lanes, within the step's budget.
     #[inline]
     pub(crate) fn sort(&mut self, context: Context<'_>) -> Result<(), Interrupted> {
         let messages = context.queue.messages();
@@ -105,8 +105,8 @@ impl GroupDispatch {
         }
     }
 
-    /// Lets the next message beyond the cursor compete, unless its lane has one that goes before
-    /// it.
+    /// Sorts the next plain message into the unnamed lane, so that it competes with other lanes.
+    /// Does nothing if that lane already has a message that precedes it.
     #[inline]
     pub(crate) fn sort_next_plain(&mut self, context: Context<'_>) -> Result<(), Interrupted> {
         let first = self.lanes.get(Slot::UNNAMED).new.first_below(self.lanes.horizon());
@@ -119,8 +119,8 @@ impl GroupDispatch {
         Ok(())
     }
 
-    /// Moves the cursor of a sorted group to the next message that can go. It is of the unnamed
-    /// lane, and has the default priority, unless the lookahead has stopped the sorting.
+    /// Moves the cursor of a sorted group to the next deliverable message. That message is *plain*,
+    /// with no lane and the default priority, unless the lookahead limit has stopped the sorting.
     #[inline]
     pub(crate) fn next_plain(
         &mut self,
@@ -156,8 +156,8 @@ impl GroupDispatch {
             }
 
             let facts = queue.messages().get(seq).expect("what a group has not settled is stored");
-            // After a rebuild the cursor passes messages that wait for their retry; they come by
-            // themselves.
+            // After a rebuild the cursor passes messages that wait for their retry. Their timers
+            // requeue them.
             let is_new = (group.attempts().is_empty() || !group.attempts().contains_key(&seq))
                 && !group.leases.has(seq)
                 && (self.restored.is_empty() || !self.restored.contains(&seq))
@@ -182,9 +182,9 @@ impl GroupDispatch {
     }
 }
 
-/// The first sequence that `max_unsettled` holds back: the one after the last settled message.
-/// Earlier messages must still be delivered, or a group with many gaps would never close them. The
-/// gaps of a filter are bounded in `filtering.rs` instead.
+/// Returns the first position that `max_unsettled` holds back: the one after the last settled
+/// message. Earlier messages must still be delivered, or a group with many gaps would never close
+/// them. `filtering.rs` bounds the gaps of a filter instead.
 #[inline]
 pub(crate) fn horizon(Context { queue, group, .. }: Context<'_>) -> Seq {
     let is_paused =

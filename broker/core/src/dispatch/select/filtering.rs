@@ -1,10 +1,10 @@
 //! The progress of a group's filter, and the settlement of messages that do not match.
 //!
-//! A filter runs ahead of the group's cursor, and needs no consumer. The cursor takes only what has
-//! passed it, so any other message never meets a lane, an ordering key or a limit. The shard
-//! evaluates the expression, supplies each [`Verdict`], and limits their number per turn. Only
-//! settlements are durable, so waiting messages are evaluated again after a restart. `unmatched.rs`
-//! decides about a message that no group takes.
+//! A filter runs ahead of the group's cursor, and needs no consumer. The cursor takes only matching
+//! messages, so the others never affect a lane, an ordering key or a limit. The shard evaluates the
+//! expression, supplies each [`Verdict`], and limits their number per turn. Only settlements are
+//! durable, so waiting messages are evaluated again after a restart. `unmatched.rs` handles
+//! messages that no group accepts.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,8 +17,8 @@ use crate::entry::MESSAGES_PER_ENTRY_MAX;
 use crate::ids::{Millis, Seq, SubscriptionKey};
 use crate::state::State;
 
-/// The groups of a queue evaluate this many messages together in one round. Removing a message
-/// costs a look-up in each group.
+/// The number of messages that all groups of a queue together evaluate in one round. Removing a
+/// message costs a lookup in each group.
 const ROUND: usize = 32_768;
 
 /// A filter waits for its consumers when the group has this many settled ranges, or `max_unsettled`
@@ -42,32 +42,34 @@ pub enum Verdict {
 /// The progress of one group's filter.
 #[derive(Debug, Default)]
 pub(crate) struct Filtering {
-    /// The first message that it has not evaluated. `Seq::MAX`: the filter was removed, and only
-    /// its last settlements are under way.
+    /// The first message that it has not evaluated. It is `Seq::MAX` if the filter was removed and
+    /// only its last settlements are pending.
     pub(crate) next: Seq,
-    /// Messages below were in lanes, leased, tried or leaving before this filter began.
+    /// Messages below this position may have been sorted, leased, attempted or settling before this
+    /// filter was set.
     begun_below: Seq,
-    /// Messages below had a lane or a priority when this filter began. The group must know them all
-    /// to choose the first.
+    /// Messages below this position may have a lane or a priority. All of them must be evaluated
+    /// before the group can choose the first.
     unsorted_below: Seq,
-    /// Messages that do not match, until their settlement is durable; and whether it is proposed.
+    /// The non-matching messages whose settlement is not durable yet, each with whether it was
+    /// proposed.
     leaving: BTreeMap<Seq, bool>,
-    /// Those of them that the next tick proposes.
+    /// The subset of `leaving` that the next tick proposes.
     unproposed: Vec<Seq>,
     /// Messages that do not match, but were leased before. Their consumers may finish them.
     leased: BTreeSet<Seq>,
-    /// Another group may hand it older messages. It waits for them, so that ordering keys keep
-    /// their order.
+    /// Another group may hand over older messages. The group waits for them, so that ordering keys
+    /// keep their order.
     pub(crate) awaits_handover: bool,
 }
 
 impl Filtering {
-    /// The progress of a group whose filter was removed.
+    /// Returns the state for a group whose filter was removed.
     pub(crate) fn removed() -> Filtering {
         Filtering { next: Seq::MAX, ..Filtering::default() }
     }
 
-    /// Whether the group may get a message that is not settled.
+    /// Whether an unsettled message has matched the filter.
     #[inline]
     pub(crate) fn has_passed(&self, seq: Seq) -> bool {
         seq < self.next && !self.leaving.contains_key(&seq)
@@ -91,7 +93,7 @@ impl Filtering {
                 || self.limit_reached(context).is_some())
     }
 
-    /// Whether the group must deliver nothing for now.
+    /// Whether the filter currently blocks all deliveries of the group.
     pub(crate) fn holds_group(&self, context: Context<'_>) -> bool {
         self.awaits_handover
             || self.next < self.begun_below
@@ -99,8 +101,8 @@ impl Filtering {
             || (self.next < self.unsorted_below && self.limit_reached(context).is_none())
     }
 
-    /// The limit of settled ranges, if it stops the filter. The group then has messages before
-    /// `next`, and closes ranges by settling them.
+    /// Returns the limit of settled ranges, if it has stopped the filter. The group then has
+    /// messages before `next`, and closes ranges by settling them.
     fn limit_reached(&self, Context { queue, group, .. }: Context<'_>) -> Option<u64> {
         let limit = queue.options.max_unsettled.max(RANGES_MAX);
         (group.settled_intervals() as u64 >= limit
@@ -108,7 +110,7 @@ impl Filtering {
         .then_some(limit)
     }
 
-    /// Why the filter blocks a message that is neither settled nor leased.
+    /// Returns the reason why the filter blocks a message that is neither settled nor leased.
     pub(crate) fn explain(&self, context: Context<'_>, seq: Seq) -> Option<Obstacle> {
         match self.limit_reached(context) {
             Some(limit) if seq >= self.next => Some(Obstacle::Paused {
@@ -128,20 +130,21 @@ impl Filtering {
         }
     }
 
-    /// A lease has ended, and its message is not settled. The caller makes the group runnable.
+    /// Settles a non-matching message whose lease has ended without a settlement. The caller makes
+    /// the group runnable.
     pub(crate) fn lease_ended(&mut self, seq: Seq) {
         if self.leased.remove(&seq) {
             self.settle(seq);
         }
     }
 
-    /// A message is settled.
+    /// Drops the state of a settled message.
     pub(crate) fn forget(&mut self, seq: Seq) {
         self.leaving.remove(&seq);
         self.leased.remove(&seq);
     }
 
-    /// Everything below `to` is settled.
+    /// Drops the state of the messages below `to`, which are settled.
     pub(crate) fn forget_below(&mut self, to: Seq) {
         self.leaving = self.leaving.split_off(&to);
         self.leased = self.leased.split_off(&to);
@@ -151,11 +154,11 @@ impl Filtering {
 /// The groups whose filters have work.
 #[derive(Debug, Default)]
 pub(crate) struct Filters {
-    /// They may have messages to evaluate.
+    /// The groups that may have messages to evaluate.
     waiting: BTreeSet<GroupKey>,
-    /// The last one that had its turn.
+    /// The group that had the last turn.
     last: Option<GroupKey>,
-    /// They have settlements to propose.
+    /// The groups that have settlements to propose.
     proposing: BTreeSet<GroupKey>,
 }
 
@@ -180,15 +183,15 @@ impl Filters {
 }
 
 impl Dispatch {
-    /// Whether [`Dispatch::next_to_filter`] may have a group.
+    /// Whether [`Dispatch::next_to_filter`] may return a group.
     #[must_use]
     #[inline]
     pub fn has_to_filter(&self) -> bool {
         !self.filters.waiting.is_empty()
     }
 
-    /// The group whose filter has its turn. It stays the same until [`Dispatch::filter`] is called
-    /// for it.
+    /// Returns the group whose filter runs next. It stays the same until [`Dispatch::filter`] is
+    /// called for it.
     pub fn next_to_filter(&mut self, state: &State) -> Option<GroupKey> {
         while let Some(key) = self.filters.next_waiting() {
             if Context::of(state, key, 0).is_some_and(|context| context.group.filter().is_some()) {
@@ -203,7 +206,7 @@ impl Dispatch {
         None
     }
 
-    /// Asks `judge` about the next messages of a group, in order. The next [tick](Dispatch::tick)
+    /// Calls `judge` for the next messages of a group, in order. The next [tick](Dispatch::tick)
     /// proposes the settlements.
     pub fn filter(
         &mut self,
@@ -256,8 +259,8 @@ impl Dispatch {
         self.end_handover(state, key.queue);
     }
 
-    /// Whether a consumer or pull has credit, and its group's filter must continue before anybody
-    /// knows if there is a message for it among those below `end`.
+    /// Whether a consumer or pull has credit, but its group's filter must advance before it is
+    /// known whether a message below `end` is available.
     #[must_use]
     pub fn is_filtering(&self, state: &State, now: Millis, key: SubscriptionKey, end: Seq) -> bool {
         let Some(key) =
@@ -277,7 +280,7 @@ impl Dispatch {
                 && filter.limit_reached(context).is_none())
     }
 
-    /// A group has another filter or none, or its filter must evaluate all messages again.
+    /// Restarts a group's filter after a change that requires all messages to be evaluated again.
     pub(crate) fn filter_changed(&mut self, state: &State, now: Millis, key: GroupKey) {
         if let Some(context) = Context::of(state, key, now) {
             self.restart_filter(context);
@@ -298,7 +301,7 @@ impl Dispatch {
 
         let filter = live.filter.get_or_insert_default();
         filter.leased.clear();
-        // If a crash undid one of those settlements, the new filter might let that message come
+        // If a crash undid one of those settlements, the new filter might deliver that message
         // after a later one of its key.
         let last_begun = group
             .attempts()
@@ -311,13 +314,13 @@ impl Dispatch {
         filter.unsorted_below = queue.messages().plain_from().min(queue.next_seq());
         filter.next = if group.filter().is_some() { group.ack_floor() } else { Seq::MAX };
         if group.filter().is_none() {
-            // Sweeps have left out what the filter had not evaluated.
+            // Expiry sweeps have skipped the messages that the filter had not evaluated.
             self.sweeps.again(queue.id);
         }
         self.make_runnable(key);
     }
 
-    /// Lets a group's filter go back to a message that is no longer settled.
+    /// Rewinds a group's filter to a message that is no longer settled.
     pub(crate) fn rewind_filter(&mut self, Context { queue, group, .. }: Context<'_>, to: Seq) {
         let key = GroupKey { queue: queue.id, group: group.id };
         let Some(live) = self.groups.get_mut(&key) else { return };

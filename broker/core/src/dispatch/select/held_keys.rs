@@ -8,17 +8,17 @@ use std::collections::btree_map::Entry;
 
 use crate::ids::Seq;
 
-/// The positions of one block.
+/// The number of positions in a block.
 const BLOCK: usize = 32;
 
-/// A map from a position to a key that is not 0.
+/// A map from positions to nonzero keys.
 #[derive(Debug, Default)]
 pub(super) struct HeldKeys {
-    /// No block is all 0.
+    /// Zero marks an empty position. Empty blocks are removed.
     blocks: BTreeMap<u64, Box<[u64; BLOCK]>>,
 }
 
-/// The block of a position, and its index there.
+/// Returns the block of a position, and its index in that block.
 fn split(seq: Seq) -> (u64, usize) {
     (seq / BLOCK as u64, usize::try_from(seq % BLOCK as u64).expect("it is below BLOCK"))
 }
@@ -33,7 +33,7 @@ impl HeldKeys {
         Some(self.blocks.get(&block)?[index]).filter(|key| *key != 0)
     }
 
-    /// The lowest position.
+    /// Returns the lowest position.
     pub(super) fn first(&self) -> Option<Seq> {
         let (block, keys) = self.blocks.first_key_value()?;
         Some(block * BLOCK as u64 + keys.iter().position(|key| *key != 0)? as u64)

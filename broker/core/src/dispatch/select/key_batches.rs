@@ -1,10 +1,10 @@
 //! Key batches: one pull leases several messages of an ordering key, in order. The key stays locked
 //! until the batch has ended.
 //!
-//! The first message holds the key. The others keep their places among those that wait for it
-//! (`keys.rs`), also while they are leased. One that comes back is *parked* until it holds the key,
-//! or until the pull that has got the one before it takes it. So the same messages are redelivered
-//! in order. The holder of the key is delivered immediately, also while later ones are leased.
+//! The first message holds the key. The others keep their places among its waiters (`keys.rs`),
+//! even while they are leased. If one of them is requeued, it is *parked* until it holds the key,
+//! or until the pull that received its predecessor takes it. So the messages are redelivered in
+//! order. The holder of the key is redelivered immediately, even while later messages are leased.
 
 use std::collections::BTreeSet;
 
@@ -20,11 +20,11 @@ use crate::ids::{Millis, Seq};
 use crate::options::OnFailure;
 use crate::state::State;
 
-/// Most messages of a batch.
+/// The maximum number of messages in a batch.
 pub const KEY_BATCH_MAX: usize = 32;
 
-/// How many messages beyond the cursor a batch searches for its key. It does not search while as
-/// many wait in their lanes.
+/// How many messages beyond the cursor a batch searches for its key. It does not search while this
+/// many messages already wait in lanes.
 const SEARCHED_MAX: usize = 256;
 
 /// How often a lease whose last attempt has failed checks for the earlier ones of its batch, in
@@ -32,9 +32,9 @@ const SEARCHED_MAX: usize = 256;
 const ORDER_WAIT_MS: u64 = 50;
 
 impl Dispatch {
-    /// Lets a lease last a little longer if its message is about to become a dead letter before an
-    /// earlier one of its batch. Returns whether it does. So the dead letters of a key keep their
-    /// order.
+    /// Briefly extends a lease whose message would become a dead letter before an earlier message
+    /// of its batch, so that the dead letters of a key keep their order. Returns whether it
+    /// extended the lease.
     pub(crate) fn keeps_batch_order(&mut self, state: &State, now: Millis, counter: u64) -> bool {
         let Some(&Lease { holder: Holder::Receipt, group, seq, attempt, .. }) =
             self.leases.get(counter)
@@ -67,7 +67,8 @@ impl Dispatch {
 }
 
 impl GroupDispatch {
-    /// The next message of the key of `last`, which the same pull has just got.
+    /// Picks the next message with the ordering key of `last`, which the same pull has just
+    /// received.
     pub(crate) fn pick_for_batch(&mut self, context: Context<'_>, last: Seq) -> Option<Picked> {
         let Context { queue, group, now } = context;
         let key = Some(queue.messages().get(last)?.properties.key).filter(|key| *key != 0)?;
@@ -93,7 +94,8 @@ impl GroupDispatch {
         can_go.then(|| Picked::for_batch(context, seq, facts, lane))
     }
 
-    /// Parks a message that has come back, if it must wait for its batch. Returns whether it must.
+    /// Parks a requeued message if an earlier message of its batch holds the key. Returns whether
+    /// it was parked.
     pub(crate) fn park(&mut self, key: u64, seq: Seq) -> bool {
         self.batches.unpark(seq);
         if self.keys.holder(key).is_none_or(|holder| holder == seq) {
@@ -111,7 +113,7 @@ impl GroupDispatch {
         }
     }
 
-    /// A message is settled.
+    /// Removes a settled message from its batch.
     pub(crate) fn leave_batch(&mut self, seq: Seq) {
         self.batches.unpark(seq);
         self.batches.members.remove(&seq);
@@ -121,7 +123,7 @@ impl GroupDispatch {
         self.leased.contains_key(&seq) || self.backing_off.contains_key(&seq)
     }
 
-    /// How many messages are out although they wait for their key.
+    /// Counts the batch members that are leased or backing off without holding their key.
     pub(crate) fn out_in_batches(&self) -> u64 {
         self.batches
             .members
@@ -130,9 +132,12 @@ impl GroupDispatch {
             .count() as u64
     }
 
-    /// Gives the keys of a rebuilt group to their first messages. A lease may be lost, so a message
-    /// with attempts may stand behind others of its batch that have none. Only a queue with a
-    /// receipt key can have had batches, so no other one pays for this search.
+    /// Restores the key locks of a rebuilt group, so that the first unsettled message of each key
+    /// holds it.
+    ///
+    /// A crash may lose a lease, so a message with attempts may follow others of its batch that
+    /// have none. Only a queue with a receipt key can have had batches, so other queues skip this
+    /// search.
     pub(crate) fn restore_keys(&mut self, context: Context<'_>) {
         let Context { queue, group, .. } = context;
         let properties = |seq: Seq| {
@@ -162,7 +167,8 @@ impl GroupDispatch {
             if self.keys.holder(properties.key).is_none() {
                 self.keys.lock(properties.key, seq);
                 if seq == last_tried[&properties.key] {
-                    // It is the only one of its key that was tried, as always without batches.
+                    // It is the only attempted message of its key, which is always the case without
+                    // batches.
                     continue;
                 }
             } else {
@@ -177,7 +183,7 @@ impl GroupDispatch {
         }
     }
 
-    /// A parked message is nowhere else, unless it waits to be sorted again.
+    /// Checks that no parked message is leased, backing off or a suspect.
     pub(crate) fn check_batches(&self) {
         let is_elsewhere = |seq: &Seq| self.is_out(*seq) || self.suspects.contains_key(seq);
         assert!(

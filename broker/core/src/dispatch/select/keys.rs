@@ -14,15 +14,16 @@ use crate::dispatch::select::lanes::Slot;
 use crate::dispatch::select::line::PlaceInLine;
 use crate::ids::Seq;
 
-/// The keys that are held. Messages without a key have the key 0, which nobody holds.
+/// The locks on a group's ordering keys. Messages without a key have the key 0, which is never
+/// locked.
 #[derive(Debug, Default)]
 pub(crate) struct Keys {
     locks: PartitionedMap<KeyLock>,
     /// The key that a message holds.
     held: HeldKeys,
-    /// Messages that wait, of all keys.
+    /// The number of waiting messages over all keys.
     waiting: u64,
-    /// All holders below are settled. 0: there is no such holder.
+    /// All holders below this position are settled. It is 0 if there are none.
     stale_below: Seq,
     /// Other holders that are settled.
     stale: Vec<Seq>,
@@ -54,18 +55,19 @@ impl Keys {
         self.locks.len()
     }
 
-    /// The message of a key that is in flight or next.
+    /// Returns the message that holds a key. It is in flight, or next in line.
     #[inline]
     pub(crate) fn holder(&self, key: u64) -> Option<Seq> {
         if key == 0 { None } else { self.locks.get(key).map(|lock| lock.holder) }
     }
 
-    /// How many messages that the cursor has passed wait for a key.
+    /// Counts the messages behind the cursor that wait for a key.
     pub(crate) fn waiting_for(&self, key: u64) -> u64 {
         self.locks.get(key).map_or(0, |lock| lock.waiting.len() as u64)
     }
 
-    /// Those messages in order, with their lanes. Some may be settled.
+    /// Returns the messages that wait for a key, in order and with their lanes. Some may be
+    /// settled.
     pub(crate) fn behind(&self, key: u64) -> impl Iterator<Item = (Seq, Slot)> {
         self.locks
             .get(key)
@@ -85,17 +87,17 @@ impl Keys {
         self.stale_below > 0 || !self.stale.is_empty()
     }
 
-    /// Notes that a holder is settled.
+    /// Records that a holder is settled.
     pub(crate) fn mark_stale(&mut self, seq: Seq) {
         self.stale.push(seq);
     }
 
-    /// Notes that all holders below `end` are settled.
+    /// Records that all holders below `end` are settled.
     pub(crate) fn mark_stale_below(&mut self, end: Seq) {
         self.stale_below = self.stale_below.max(end);
     }
 
-    /// The next stale holder. The caller passes its key on.
+    /// Returns the next stale holder. The caller must pass its key on.
     pub(crate) fn next_stale(&mut self) -> Option<Seq> {
         let next =
             self.stale.pop().or_else(|| self.held.first().filter(|seq| *seq < self.stale_below));
@@ -113,7 +115,7 @@ impl Keys {
         !self.held.is_empty()
     }
 
-    /// Gives a key that nobody holds to a message.
+    /// Locks a free key for a message.
     #[inline]
     pub(crate) fn lock(&mut self, key: u64, seq: Seq) {
         if key != 0 {
@@ -122,7 +124,7 @@ impl Keys {
         }
     }
 
-    /// Lets a message wait for a key that is held.
+    /// Appends a message to the waiters of a locked key.
     pub(crate) fn wait(&mut self, key: u64, place: PlaceInLine, lane: Slot) {
         self.locks
             .get_mut(key)
@@ -146,7 +148,8 @@ impl Keys {
         true
     }
 
-    /// Takes its key from a message, and gives it to the next one, if there is one.
+    /// Passes the key that a message holds to the next waiter, and returns that waiter. Frees the
+    /// key if there is none.
     pub(crate) fn pass_on(&mut self, seq: Seq) -> Option<(PlaceInLine, Slot)> {
         let key = self.held.remove(seq)?;
         let lock = self.locks.get_mut(key).expect("a held key has a lock");
@@ -186,12 +189,12 @@ impl KeyBatches {
         self.unpark(seq);
     }
 
-    /// Returns whether it was parked.
+    /// Unparks a message, and returns whether it was parked.
     pub(crate) fn unpark(&mut self, seq: Seq) -> bool {
         self.parked.remove(&seq)
     }
 
-    /// Everything below `to` is settled.
+    /// Drops the messages below `to`, which are settled.
     pub(crate) fn forget_below(&mut self, to: Seq) {
         self.members.retain(|seq, _| *seq >= to);
         self.parked.retain(|seq| *seq >= to);

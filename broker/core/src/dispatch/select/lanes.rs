@@ -16,13 +16,13 @@ use crate::dispatch::select::rank::{Moment, Next, Rank, Share, next_of};
 use crate::dispatch::select::turns::Turns;
 use crate::ids::{Millis, Seq};
 
-/// Lanes that wait for the disk at once, at most.
+/// The maximum number of lanes that wait for the disk at the same time.
 const AWAITED_MAX: usize = 1_024;
 
-/// Up to this many settled messages in the lines, or free slots, are not worth a clean-up.
+/// Up to this many settled messages in the lines, or free slots, are not worth a cleanup.
 const WASTE_KEPT: usize = 1_024;
 
-/// One review tidies at most this many messages of each line of a lane.
+/// The maximum number of messages that one review cleans up in each line of a lane.
 const TIDIED_AT_ONCE: usize = 4_096;
 
 /// The index of a lane within its group.
@@ -43,15 +43,15 @@ impl Slot {
 
 #[derive(Debug, Default)]
 pub(crate) struct Lane {
-    /// The hash of its name. 0: it is the unnamed lane, or its slot is free.
+    /// The hash of its name. It is 0 for the unnamed lane and for a free slot.
     name: u64,
     /// Messages that were never delivered, and hold their ordering key.
     pub(crate) new: Line,
-    /// Messages that were delivered before.
+    /// Messages that wait for redelivery.
     pub(crate) again: BTreeSet<PlaceInLine>,
     pub(crate) in_flight: u32,
-    /// Counts its messages outside the lines, which keep the lane alive: they wait for their key,
-    /// their retry or their isolation.
+    /// The number of its messages outside the lines, which keep the lane allocated. They wait for
+    /// their key, their retry or their isolation.
     pins: u32,
     max_in_flight: u64,
     pub(crate) meter: Meter,
@@ -60,14 +60,14 @@ pub(crate) struct Lane {
     timer: Option<Millis>,
     pub(crate) redelivered_last: bool,
     has_rate: bool,
-    /// A pause or its rate stops it.
+    /// Whether a pause or its rate limit stops it.
     is_stopped: bool,
-    /// It is in the list of those that wait for the disk.
+    /// Whether it is in [`Lanes::awaited`].
     is_awaited: bool,
 }
 
 impl Lane {
-    /// Whether no pause and no limit of its own stops it.
+    /// Whether its own pause and limits allow a delivery.
     #[inline]
     pub(crate) fn is_open(&self) -> bool {
         !self.is_stopped && limits::has_room(self.max_in_flight, self.in_flight.into())
@@ -78,7 +78,7 @@ impl Lane {
     }
 
     /// Removes the messages that fail `stays`, from `from` on and within [`TIDIED_AT_ONCE`].
-    /// Returns where the rest begins, if any.
+    /// Returns where to continue, if messages remain.
     fn tidy(
         &mut self,
         from: PlaceInLine,
@@ -115,31 +115,31 @@ pub(crate) struct Lanes {
     all: Vec<Lane>,
     slots: PartitionedMap<Slot>,
     free: Vec<Slot>,
-    /// The open lanes that have messages. A stale rank is only ever too good: its message may be
-    /// settled or expired.
+    /// The open lanes that have messages. A rank may be too favourable if its message was settled
+    /// or has expired, but never too low.
     pub(crate) turns: Turns,
-    /// The same lanes in the order of [`Share::Deliveries`], if the group has a rate.
+    /// The same lanes in the order of [`Share::Deliveries`], if the group has a rate limit.
     turns_by_deliveries: Option<Turns>,
     pub(crate) bottleneck: Bottleneck,
     timers: BTreeSet<(Millis, Slot)>,
     pub(crate) start: InitialRates,
-    /// New messages from here on are held back by `max_unsettled`.
+    /// New messages from this position on are held back by `max_unsettled`.
     horizon: Seq,
     /// The last delivery of any lane.
     last_delivery: Moment,
-    /// The entries in all lines.
+    /// The number of entries in all lines.
     waiting: usize,
-    /// Whether some of those may be settled.
+    /// Whether some of those entries may be settled.
     pub(crate) may_hold_settled: bool,
     /// The lanes below this index still need a review.
     unreviewed: usize,
-    /// That review also removes settled messages.
+    /// Whether the current review also removes settled messages.
     is_tidying: bool,
-    /// Where it continues in the lane that it has begun.
+    /// Where the cleanup continues in the current lane.
     tidy_from: PlaceInLine,
-    /// Lanes that left their turn to wait for the disk.
+    /// The lanes that left the heap to wait for the disk.
     awaited: Vec<Slot>,
-    /// The most urgent message that one of them waits for.
+    /// The most urgent message that those lanes wait for.
     pub(crate) first_awaited: Option<PlaceInLine>,
 }
 
@@ -177,7 +177,7 @@ impl Lanes {
         self.all.iter()
     }
 
-    /// A lane by the hash of its name, if it is known.
+    /// Looks up a lane by the hash of its name.
     pub(crate) fn find(&self, name: u64) -> Option<Slot> {
         if name == 0 { Some(Slot::UNNAMED) } else { self.slots.get(name).copied() }
     }
@@ -187,7 +187,7 @@ impl Lanes {
         self.slots.len()
     }
 
-    /// Messages in the lines of all lanes. Some may be settled.
+    /// Returns the number of messages in the lines of all lanes. Some may be settled.
     pub(crate) fn waiting(&self) -> usize {
         self.waiting
     }
@@ -196,13 +196,13 @@ impl Lanes {
         self.horizon
     }
 
-    /// Whether no lane has a message in its lines that can go, now or when the disk has answered.
+    /// Whether no lane has a deliverable message, not even one that waits for the disk.
     #[inline]
     pub(crate) fn are_idle(&self) -> bool {
         self.turns.is_empty() && self.first_awaited.is_none()
     }
 
-    /// What the lanes share at present.
+    /// Returns the resource that is currently scarce.
     #[inline]
     pub(crate) fn share(&self, context: Context<'_>) -> Share {
         let is_rate = self.turns_by_deliveries.is_some()
@@ -210,7 +210,7 @@ impl Lanes {
         if is_rate { Share::Deliveries } else { Share::Consumers }
     }
 
-    /// The lane whose turn it is, and its rank.
+    /// Returns the lane whose turn it is, and its rank.
     #[inline]
     pub(crate) fn first(&self, share: Share) -> Option<(Slot, Rank)> {
         match share {
@@ -219,12 +219,13 @@ impl Lanes {
         }
     }
 
-    /// When a lane may open by itself.
+    /// Returns the next time at which a lane's pause or rate limit may end.
     pub(crate) fn next_timer(&self) -> Millis {
         self.timers.first().map_or(NEVER, |(at, _)| *at)
     }
 
-    /// A lane by the hash of its name. The caller gives a new one a message at once.
+    /// Looks up a lane by the hash of its name, or allocates it. The caller must add a message to a
+    /// new lane immediately.
     pub(crate) fn find_or_add(&mut self, name: u64, context: Context<'_>) -> Slot {
         self.find(name).unwrap_or_else(|| {
             let slot = self.free.pop().unwrap_or_else(|| {
@@ -238,7 +239,7 @@ impl Lanes {
         })
     }
 
-    /// Adds a message to the end of its lane, or to its place by age.
+    /// Inserts a new message into its lane, in order of priority and age.
     pub(crate) fn add_new(&mut self, slot: Slot, place: PlaceInLine) {
         let line = &mut self.all[slot.index()].new;
         let is_behind = line.push(place) && self.horizon == Seq::MAX;
@@ -248,13 +249,14 @@ impl Lanes {
         }
     }
 
-    /// Adds a message that was delivered before, unless its lane has it.
+    /// Adds a message for redelivery, unless its lane already has it.
     pub(crate) fn add_again(&mut self, slot: Slot, place: PlaceInLine) {
         self.waiting += usize::from(self.all[slot.index()].again.insert(place));
         self.arrange(slot);
     }
 
-    /// Takes a message out of its lane's lines. [`Lanes::arrange`] or [`Lanes::delivered`] follows.
+    /// Removes a message from its lane's lines. [`Lanes::arrange`] or [`Lanes::delivered`] must
+    /// follow.
     pub(crate) fn take(&mut self, slot: Slot, place: PlaceInLine, is_again: bool) {
         let lane = &mut self.all[slot.index()];
         if !is_again {
@@ -266,7 +268,7 @@ impl Lanes {
         self.may_hold_settled &= self.waiting > 0;
     }
 
-    /// Keeps a lane alive for a message that is in none of its lines.
+    /// Keeps a lane allocated for a message that is in none of its lines.
     pub(crate) fn pin(&mut self, slot: Slot) {
         self.all[slot.index()].pins += 1;
     }
@@ -280,8 +282,8 @@ impl Lanes {
         }
     }
 
-    /// Counts a delivery. `is_again`: `None` for one outside the lane's order. `room`: how many
-    /// more its fetch can take.
+    /// Counts a delivery. `is_again` is `None` if it bypassed the lane's order. `room` is the
+    /// number of further messages that its fetch can take.
     #[inline]
     pub(crate) fn delivered(
         &mut self,
@@ -307,7 +309,7 @@ impl Lanes {
         self.arrange(slot);
     }
 
-    /// A lease of an earlier run counts against the limit of its lane, and not against the rate.
+    /// Counts a restored lease against its lane's in-flight limit, but not against the rate limit.
     pub(crate) fn lease_restored(&mut self, slot: Slot) {
         self.all[slot.index()].in_flight += 1;
         self.arrange(slot);
@@ -319,16 +321,16 @@ impl Lanes {
         self.arrange(slot);
     }
 
-    /// The next message of a lane, whether or not the lane is open.
+    /// Returns the next message of a lane, whether or not the lane is open.
     #[inline]
     pub(crate) fn next_of(&self, slot: Slot) -> Option<Next> {
         next_of(self.get(slot), self.horizon)
     }
 
-    /// Updates the rank of a lane, or removes it from the heap. Frees a lane that nothing needs.
+    /// Updates the rank of a lane, or removes it from the heap. Frees the lane if it is unused.
     #[inline]
     pub(crate) fn arrange(&mut self, slot: Slot) {
-        // A plain queue ends here.
+        // A queue without lanes and priorities skips this.
         if slot != Slot::UNNAMED || self.waiting > 0 || !self.turns.is_empty() {
             self.arrange_among_others(slot);
         }
@@ -383,7 +385,7 @@ impl Lanes {
         (self.unreviewed, self.tidy_from) = (self.all.len(), PlaceInLine::default());
     }
 
-    /// Updates the horizon, and begins a clean-up if the lines hold far more entries than the queue
+    /// Updates the horizon, and begins a cleanup if the lines hold far more entries than the queue
     /// has messages.
     #[inline]
     pub(crate) fn follow(&mut self, horizon: Seq, stored: u64) {
@@ -413,7 +415,7 @@ impl Lanes {
     /// Reviews one lane, or tidies a slice of a large one. Returns how many messages it has
     /// examined.
     pub(crate) fn review_next(&mut self, context: Context<'_>) -> usize {
-        // A new rate begins a review of all lanes, which gives each its second rank.
+        // A new rate limit starts a review of all lanes, which adds each to the second heap.
         if context.rules().limits().rate.is_some() != self.turns_by_deliveries.is_some() {
             self.turns_by_deliveries = self.turns_by_deliveries.is_none().then(Turns::default);
         }
@@ -446,7 +448,8 @@ impl Lanes {
         looked_at
     }
 
-    /// Gives a lane its limits, and a timer for when it opens or its rate has recovered.
+    /// Refreshes a lane's limits, and sets a timer for when it opens or its rate limit has
+    /// recovered.
     fn read_rules(&mut self, slot: Slot, context: Context<'_>) {
         let lane = &mut self.all[slot.index()];
         let rules = context.rules();
@@ -467,8 +470,8 @@ impl Lanes {
         }
     }
 
-    /// Forgets all messages and turns. What the rates have counted stays: such a lane has a timer.
-    /// Returns the former lanes, because freeing many takes long.
+    /// Drops all messages and ranks, but keeps the rate meters of the lanes that have a timer.
+    /// Returns the former lanes, because freeing many of them is slow.
     pub(crate) fn restart(&mut self) -> Vec<Lane> {
         self.end_waits_for_disk();
         let mut former = std::mem::take(&mut self.all);
@@ -491,8 +494,8 @@ impl Lanes {
         former
     }
 
-    /// `leases` has the lane of each lease, and `pins` counts the other messages that keep lanes
-    /// alive.
+    /// Panics if the counts disagree. `leases` yields the lane of each lease, and `pins` counts the
+    /// other messages that keep lanes allocated.
     pub(crate) fn check_invariants(&self, leases: impl Iterator<Item = Slot>, pins: u64) {
         let mut in_flight = vec![0; self.all.len()];
         leases.for_each(|slot| in_flight[slot.index()] += 1);

@@ -8,16 +8,18 @@ use crate::ids::Millis;
 use crate::queue::Queue;
 use crate::queue::rate::Rate;
 
-/// A time that never comes.
+/// A time that is never reached.
 pub(crate) const NEVER: Millis = Millis::MAX;
 
-/// If a rate went unused for lack of consumers, they count as scarce for this many times as long.
+/// If a rate limit went unused for lack of consumers, they count as scarce for this multiple of the
+/// unused time.
 const SCARCE_TIMES: Millis = 4;
 
 /// The upper bound of that time.
 const SCARCE_MS_MAX: Millis = 600_000;
 
-/// The limits of a group, those of its lanes, and those of each lane that has an exception.
+/// Returns the limits of a group, the default limits of its lanes, and those of each lane that has
+/// an exception.
 pub(crate) fn all_limits<'a>(
     queue: &'a Queue,
     group: &'a Group,
@@ -32,23 +34,24 @@ pub(crate) fn all_limits<'a>(
     [rules.limits(), rules.usual_lane_limits()].into_iter().chain(exceptions)
 }
 
-/// Whether this many leases leave room for one more.
+/// Whether the in-flight limit allows another lease.
 #[inline]
 pub(crate) fn has_room(max_in_flight: u64, in_flight: u64) -> bool {
     max_in_flight == 0 || in_flight < max_in_flight
 }
 
-/// Whether the rate of a group holds its messages back, or a lack of consumers. Lanes share what is
-/// scarce (`choice.rs`).
+/// Estimates whether a group is limited by its rate limit or by a lack of consumers. Lanes share
+/// the scarce resource fairly (`choice.rs`).
 ///
-/// A group cannot see how many workers are free. It sees whether they take what the rate allows.
+/// A group cannot see how many workers are free, only whether they take all the deliveries that the
+/// rate limit allows.
 #[derive(Debug, Default)]
 pub(crate) struct Bottleneck {
-    /// The rate of the last delivery that had one.
+    /// The rate limit at the last rate-limited delivery.
     rate: Option<Rate>,
-    /// The time from which the consumers have let a whole delivery of that rate go unused.
+    /// The time from which the consumers will have left a whole allowed delivery unused.
     unused_from: Millis,
-    /// Since they last did so, a delivery has used the rate up.
+    /// Whether a delivery has exhausted the rate limit since one was last left unused.
     is_used_up: bool,
     /// The last delivery was ranked by the rate and went to a lane with messages in flight, so it
     /// may have taken the last consumer.
@@ -57,7 +60,7 @@ pub(crate) struct Bottleneck {
 }
 
 impl Bottleneck {
-    /// Whether this rate is the bottleneck.
+    /// Whether this rate limit is the bottleneck.
     #[inline]
     pub(crate) fn is_rate(&self, rate: Option<Rate>, now: Millis) -> bool {
         self.is_used_up
@@ -65,8 +68,8 @@ impl Bottleneck {
             && (self.consumers_scarce_until..self.unused_from).contains(&now)
     }
 
-    /// Records a delivery, after which the rate allows the next one at `allows_at`. Its message
-    /// came at `arrived`, and its lane had `in_flight` others.
+    /// Records a delivery, after which the rate limit allows the next one at `allows_at`. Its
+    /// message arrived at `arrived`, and its lane had `in_flight` other leases.
     pub(crate) fn count(
         &mut self,
         rate: Rate,

@@ -11,7 +11,7 @@ use crate::messages::properties::Priority;
 /// The bits of a [`PlaceInLine`] that hold the position.
 const SEQ_BITS: u32 = 60;
 
-/// A line keeps at least this capacity.
+/// The capacity below which a line is not shrunk.
 const ROOM_KEPT: usize = 64;
 
 /// A line caches this many of its first places.
@@ -22,7 +22,7 @@ const AT_HAND: usize = 4;
 pub(crate) struct PlaceInLine(u64);
 
 impl PlaceInLine {
-    /// Behind all messages.
+    /// A place after all messages.
     pub(crate) const END: PlaceInLine = PlaceInLine(u64::MAX);
 
     pub(crate) fn new(priority: Priority, seq: Seq) -> PlaceInLine {
@@ -34,12 +34,12 @@ impl PlaceInLine {
         self.0 & ((1 << SEQ_BITS) - 1)
     }
 
-    /// How far its priority is below the highest.
+    /// Returns how far its priority is below the highest.
     pub(crate) fn level(self) -> u64 {
         self.0 >> SEQ_BITS
     }
 
-    /// The first place of the next lower priority.
+    /// Returns the first place of the next lower priority.
     fn next_level(self) -> PlaceInLine {
         PlaceInLine((self.level() + 1) << SEQ_BITS)
     }
@@ -80,7 +80,7 @@ impl Line {
         !is_empty
     }
 
-    /// The first place whose position is below `end`.
+    /// Returns the first place whose position is below `end`.
     #[inline]
     pub(crate) fn first_below(&self, end: Seq) -> Option<PlaceInLine> {
         let mut first = lower(self.first_rising(), self.others.first())?;
@@ -98,7 +98,7 @@ impl Line {
         self.others.contains(&place) || self.rising.binary_search(&place).is_ok()
     }
 
-    /// Removes a place that it has.
+    /// Removes a place, which must exist.
     pub(crate) fn remove(&mut self, place: PlaceInLine) {
         if self.first_rising() == Some(&place) {
             self.rising.pop_front();
@@ -118,8 +118,8 @@ impl Line {
         self.shrink();
     }
 
-    /// The end of a slice that begins at `from`, and has at least `count` places and at most twice
-    /// as many. `None`: fewer are left.
+    /// Returns the end of a slice that begins at `from`, and has between `count` and twice as many
+    /// places. Returns `None` if the line ends sooner.
     pub(crate) fn slice_end(&self, from: PlaceInLine, count: usize) -> Option<PlaceInLine> {
         lower(
             self.rising.get(self.rising.partition_point(|place| *place < from) + count),
@@ -150,7 +150,7 @@ impl Line {
         self.shrink();
     }
 
-    /// The places before `end`, in no order.
+    /// Returns the places before `end`, in arbitrary order.
     pub(crate) fn before(&self, end: PlaceInLine) -> impl Iterator<Item = PlaceInLine> {
         self.rising
             .iter()

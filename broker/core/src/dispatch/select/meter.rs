@@ -1,11 +1,11 @@
-//! [`Meter`]: counts the deliveries of a group or lane against its rate.
+//! [`Meter`]: counts the deliveries of a group or lane against its rate limit.
 //!
-//! It is the generic cell rate algorithm (GCRA). For N deliveries in the time T the interval is
-//! 1.01 T/N. The tolerance is T/100, and one more interval for each delivery of the burst.
+//! It uses the generic cell rate algorithm (GCRA). For N deliveries per period T, the interval is
+//! 1.01 T/N. The tolerance is T/100, plus one interval for each delivery of the burst.
 //!
-//! A fetch of several messages also gets what the rate has left unused since the last delivery. The
-//! algorithm alone would then allow too many in the span that begins with this batch. So the meter
-//! counts the deliveries in each such span.
+//! A fetch of several messages may also use the allowance that has accumulated since the last
+//! delivery. GCRA alone would then allow too many deliveries in the period that begins with this
+//! batch, so the meter also counts the deliveries in each such span.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -16,35 +16,35 @@ use crate::ids::Millis;
 use crate::queue::Queue;
 use crate::queue::rate::Rate;
 
-/// The state of one rate.
+/// The state of one rate limit.
 #[derive(Debug)]
 struct Gcra {
     rate: Rate,
     burst: u32,
-    /// The theoretical time of the next delivery. It counts in 1/(100 N) ms, in which interval and
-    /// tolerance are whole numbers.
+    /// The theoretical time of the next delivery, in units of 1/(100 N) ms. In these units the
+    /// interval and the tolerance are integers.
     due: u128,
     /// Unused deliveries that the last fetch may still take.
     saved: u32,
-    /// Counts the deliveries.
+    /// The total number of deliveries.
     delivered: u64,
-    /// The spans that began with a batch, the oldest first. Their ends are rounded up to T/100, so
+    /// The spans that began with a batch, oldest first. Their ends are rounded up to T/100, so
     /// there are about 100 at most.
     spans: VecDeque<Span>,
 }
 
-/// The time T after a batch.
+/// The period T that starts with a batch.
 #[derive(Debug, Clone, Copy)]
 struct Span {
     /// The first millisecond after it.
     end: Millis,
-    /// The deliveries before it.
+    /// The number of deliveries before it.
     delivered: u64,
 }
 
 impl Gcra {
-    /// A rate that was in force at the start may have been exhausted just before it, with its
-    /// burst.
+    /// Creates the state. A limit that was in force at startup begins exhausted, including its
+    /// burst, because it may have been used up just before.
     fn new(rate: Rate, burst: u32, start: &InitialRates) -> Gcra {
         let mut gcra = Gcra { rate, burst, due: 0, saved: 0, delivered: 0, spans: VecDeque::new() };
         if start.rates.contains(&(rate.count, rate.span_ms)) {
@@ -66,13 +66,13 @@ impl Gcra {
             + u128::from(self.burst) * self.interval()
     }
 
-    /// The first millisecond after a time. Two readings of the clock that differ by T may be less
-    /// than T apart, so "at" is too early.
+    /// Returns the first millisecond strictly after a time. Two clock readings that differ by T may
+    /// be less than T apart, so the same millisecond is too early.
     fn after(&self, time: u128) -> Millis {
         Millis::try_from(time / self.time(1) + 1).unwrap_or(NEVER)
     }
 
-    /// The time of the next delivery that is not a saved one.
+    /// Returns the time of the next delivery, ignoring saved ones.
     fn next_at(&self) -> Millis {
         self.due.checked_sub(self.tolerance()).map_or(0, |earliest| self.after(earliest))
     }
@@ -113,15 +113,15 @@ impl Gcra {
     }
 }
 
-/// What the meters of a group do not know about earlier deliveries.
+/// The starting conditions of a group's meters, which cannot know about earlier deliveries.
 #[derive(Debug, Default)]
 pub(crate) struct InitialRates {
     /// When this dispatch began.
     at: Millis,
-    /// The rates that were in force then. Each waits one interval, since nobody knows what an
-    /// earlier dispatch delivered.
+    /// The rate limits that were in force then. Each waits one interval, because the deliveries of
+    /// an earlier dispatch are unknown.
     rates: BTreeSet<(u32, u64)>,
-    /// When a fetch first had room for a batch. Until then lanes drop their meters early, so no
+    /// When a fetch first asked for a batch. Until then lanes drop their meters early, so no
     /// earlier time counts as unused.
     first_batch_at: Option<Millis>,
 }
@@ -135,18 +135,19 @@ impl InitialRates {
         InitialRates { at, rates, first_batch_at: None }
     }
 
-    /// Notes that a fetch has room for a batch.
+    /// Records that a fetch can take several messages.
     pub(crate) fn note_batch(&mut self, now: Millis) {
         self.first_batch_at.get_or_insert(now);
     }
 }
 
-/// Counts the deliveries of a group or lane against its rate. A changed rate or burst resets it.
+/// Counts the deliveries of a group or lane against its rate limit. Changing the limit or burst
+/// resets it.
 #[derive(Debug, Default)]
 pub(crate) struct Meter(Option<Box<Gcra>>);
 
 impl Meter {
-    /// The time from which the rate of these limits allows the next delivery.
+    /// Returns the time from which the rate limit allows the next delivery.
     #[inline]
     pub(crate) fn allows_at(&self, limits: Limits, start: &InitialRates) -> Millis {
         let Some(rate) = limits.rate else { return 0 };
@@ -156,14 +157,14 @@ impl Meter {
         }
     }
 
-    /// The time from which neither a rate nor a pause stops the next delivery.
+    /// Returns the time from which both the rate limit and the pause allow the next delivery.
     #[inline]
     pub(crate) fn opens_at(&self, limits: Limits, pause: Pause, start: &InitialRates) -> Millis {
         self.allows_at(limits, start).max(pause.0)
     }
 
-    /// Counts a delivery, if these limits have a rate. `room`: how many more messages its fetch can
-    /// take; 0 for a subscription.
+    /// Counts a delivery, if there is a rate limit. `room` is the number of further messages that
+    /// its fetch can take, or 0 for a subscription.
     pub(crate) fn count(&mut self, limits: Limits, start: &InitialRates, now: Millis, room: u32) {
         let Some(rate) = limits.rate else { return };
         self.0.take_if(|gcra| (gcra.rate, gcra.burst) != (rate, limits.burst));
@@ -172,11 +173,10 @@ impl Meter {
             .count(start, now, room);
     }
 
-    /// The time from which the deliveries that it has counted make no difference.
+    /// Returns the time from which the counted deliveries no longer have any effect.
     pub(crate) fn recovers_at(&self, start: &InitialRates) -> Millis {
         let Some(gcra) = self.0.as_deref() else { return 0 };
-        // After N intervals a fetch finds as much unused as it can ever take, and all spans have
-        // ended.
+        // After N intervals the unused allowance has reached its maximum, and all spans have ended.
         let unused = if start.first_batch_at.is_some() {
             (u128::from(gcra.rate.count) + 1) * gcra.interval()
         } else {

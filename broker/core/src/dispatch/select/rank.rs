@@ -30,7 +30,7 @@ impl Moment {
         Moment { arrived: seq + 1, delivered: 0 }
     }
 
-    /// The moment of the delivery after this one.
+    /// Returns the timestamp for the next delivery.
     #[inline]
     pub(crate) fn next(self, next_seq: Seq) -> Moment {
         Moment {
@@ -40,12 +40,12 @@ impl Moment {
     }
 }
 
-/// What a lane delivers next.
+/// The message that a lane delivers next.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Next {
     pub(crate) place: PlaceInLine,
     pub(crate) is_again: bool,
-    /// The oldest message of that priority. The lane has had work since it came.
+    /// The oldest message of that priority. The lane has had work since it arrived.
     pub(crate) oldest: PlaceInLine,
     rank: Rank,
 }
@@ -61,7 +61,7 @@ impl Next {
     }
 }
 
-/// The next message of a lane, of whose new messages only those below `horizon` can go.
+/// Returns the next message of a lane. New messages count only if they are below `horizon`.
 #[inline]
 pub(crate) fn next_of(lane: &Lane, horizon: Seq) -> Option<Next> {
     let new = lane.new.first_below(horizon);

@@ -12,7 +12,7 @@ use crate::ids::{Millis, Seq};
 use crate::state::State;
 
 impl Dispatch {
-    /// A group has not settled these messages any more. They are in ascending order.
+    /// Requeues messages that are no longer settled for a group. `seqs` must be in ascending order.
     pub(crate) fn reopen(&mut self, state: &State, now: Millis, key: GroupKey, seqs: &[Seq]) {
         let (Some(context), Some(live), Some(&first)) =
             (Context::of(state, key, now), self.groups.get_mut(&key), seqs.first())
@@ -28,8 +28,8 @@ impl Dispatch {
 }
 
 impl GroupDispatch {
-    /// Puts a message into its lane, or behind its ordering key. Either may still have it from
-    /// before it was settled.
+    /// Puts a reopened message into its lane, or behind its ordering key. Either may still contain
+    /// it from before it was settled.
     pub(crate) fn sort_reopened(&mut self, context: Context<'_>, seq: Seq) {
         let Some(facts) = context.queue.messages().get(seq).filter(|_| !is_spent(context, seq))
         else {

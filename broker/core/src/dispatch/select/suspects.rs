@@ -18,13 +18,13 @@ pub(crate) struct Suspect {
 /// The state of the group's current isolation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Isolation {
-    /// A consumer gets nothing new until it is idle, or until the time is up.
+    /// A consumer receives no new messages until it is idle, or until the deadline.
     Reserved {
-        /// Which.
+        /// The reserved consumer.
         consumer: SubscriptionKey,
-        /// For which suspect.
+        /// The suspect that it is reserved for.
         suspect: Seq,
-        /// When the suspect goes out anyway.
+        /// When the suspect is delivered even if the consumer is not idle.
         until: Millis,
     },
     /// The suspect is leased.

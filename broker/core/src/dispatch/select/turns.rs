@@ -6,7 +6,7 @@
 use crate::dispatch::select::lanes::Slot;
 use crate::dispatch::select::rank::Rank;
 
-/// Children of a node. Four ranks fill one cache line.
+/// The number of children of a node. Four ranks fill one cache line.
 const CHILDREN: usize = 4;
 
 /// The index of a lane that is not in the heap.
@@ -17,7 +17,7 @@ pub(crate) struct Turns {
     ranks: Vec<Rank>,
     /// The lane of each rank.
     slots: Vec<Slot>,
-    /// By slot: where its rank is.
+    /// The heap index of each lane, by slot.
     indexes: Vec<usize>,
 }
 
@@ -26,17 +26,17 @@ impl Turns {
         self.slots.is_empty()
     }
 
-    /// The lane with the lowest rank.
+    /// Returns the lane with the lowest rank.
     pub(crate) fn first(&self) -> Option<(Slot, Rank)> {
         Some((*self.slots.first()?, self.ranks[0]))
     }
 
-    /// All lanes, in no order.
+    /// Returns all lanes, in arbitrary order.
     pub(crate) fn slots(&self) -> &[Slot] {
         &self.slots
     }
 
-    /// Gives a lane a rank, whether or not it has one.
+    /// Inserts a lane, or updates its rank.
     pub(crate) fn set(&mut self, slot: Slot, rank: Rank) {
         if self.indexes.len() <= slot.index() {
             self.indexes.resize(slot.index() + 1, ABSENT);

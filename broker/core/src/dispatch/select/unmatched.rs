@@ -3,7 +3,7 @@
 //!
 //! | the message | what happens |
 //! |---|---|
-//! | a former filter of another group has settled it | That group judges it again: a *handover*. Read on in `reopening.rs`. |
+//! | a former filter of another group has settled it | That group evaluates it again: a *handover*. See `reopening.rs`. |
 //! | it is older than a change of a filter or of the contract, or was a dead letter | It becomes a dead letter. In a `.dlq` it stays. |
 //! | any other | The option `on_unmatched` decides. |
 //!
@@ -40,22 +40,22 @@ pub(crate) struct Routing {
 struct History {
     /// Messages that must not be dropped when no filter matches.
     kept: IntervalSet,
-    /// Neither are the delayed messages below this number.
+    /// Delayed messages below this number must not be dropped either.
     kept_delayed_below: u64,
     /// Messages below this position were published before the last restart, so their former filters
     /// are unknown.
     inherited_below: Seq,
-    /// They were handed over since the last change of a filter.
+    /// The messages that were handed over since the last change of a filter.
     handed_over: IntervalSet,
 }
 
-/// Groups evaluate a queue's backlog with new filters, and others wait for what these no longer
-/// match.
+/// A handover in progress: some groups re-evaluate the backlog with new filters, while others wait
+/// for the messages that no longer match.
 #[derive(Debug, Default)]
 struct Handover {
-    /// Those groups, each with the end that the queue had at its change.
+    /// The re-evaluating groups, each with the end of the queue when its filter changed.
     judging: BTreeMap<GroupId, Seq>,
-    /// Entries of [`Proposal::Reroute`] that are not applied yet.
+    /// The number of [`Proposal::Reroute`] entries that are not applied yet.
     proposed: usize,
     waiting: BTreeSet<GroupId>,
 }
@@ -68,7 +68,7 @@ impl History {
     }
 
     fn forget_gone(&mut self, queue: &Queue) {
-        // One interval costs nothing.
+        // A single interval is not worth trimming.
         for set in [&mut self.kept, &mut self.handed_over].into_iter().filter(|set| set.len() > 1) {
             set.remove_below(queue.first_seq());
         }
@@ -129,7 +129,8 @@ impl Routing {
         }
     }
 
-    /// `arrived` has the new position of each message, and its index in the origin.
+    /// Protects moved messages from being dropped, where required. `arrived` yields the new
+    /// position of each message, and its index in the origin.
     fn moved(
         &mut self,
         state: &State,
@@ -156,14 +157,15 @@ impl Routing {
 }
 
 impl Dispatch {
-    /// Returns whether [`Proposal::Reroute`] may be written. If not, its messages become dead
-    /// letters, and those of a `.dlq` are dropped.
+    /// Sets whether [`Proposal::Reroute`] may be written. If not, its messages become dead letters,
+    /// and those of a `.dlq` are dropped.
     pub fn allow_rerouting(&mut self, is_allowed: bool) {
         self.routing.may_reroute = is_allowed;
     }
 
-    /// Whether a group would evaluate a message again that it has settled, if a change left that
-    /// without a group. `is_changed`: the change also replaces or removes the filter of this group.
+    /// Whether a group would re-evaluate a message that it has settled, if a change left the
+    /// message without a group. `is_changed` is true if that change also replaces or removes this
+    /// group's filter.
     #[must_use]
     pub fn would_judge_again(
         &self,
@@ -177,7 +179,7 @@ impl Dispatch {
         seq >= live.skipped_below && (seq < live.formerly_judged_below || is_changed)
     }
 
-    /// A group has another filter, or none.
+    /// Restarts a group's filter after it was replaced or removed, and begins a handover if needed.
     pub(crate) fn filter_replaced(&mut self, state: &State, now: Millis, key: GroupKey) {
         let (Some(context), Some(live)) = (Context::of(state, key, now), self.groups.get_mut(&key))
         else {
@@ -218,7 +220,7 @@ impl Dispatch {
         self.end_handover(state, queue.id);
     }
 
-    /// Lets the groups continue that wait for a handover, if it is over.
+    /// Resumes the groups that wait for a queue's handover, if it has finished.
     #[inline]
     pub(crate) fn end_handover(&mut self, state: &State, queue: QueueId) {
         let Some(handover) = self.routing.handovers.get_mut(&queue) else { return };
@@ -246,8 +248,8 @@ impl Dispatch {
         }
     }
 
-    /// Proposes what becomes of messages that a group's filter has rejected. They are in ascending
-    /// order, and fit one entry.
+    /// Proposes to settle, reroute or dead-letter the messages that a group's filter has rejected.
+    /// `seqs` must be in ascending order, and fit into one entry.
     pub(crate) fn propose_for_rejected(
         &mut self,
         state: &State,
@@ -294,7 +296,7 @@ impl Dispatch {
         }
     }
 
-    /// Those of the messages that no group has handled, and that no other group waits for.
+    /// Returns the subset of `seqs` that no group has handled, and that no other group still needs.
     fn without_group(
         &self,
         state: &State,
@@ -305,7 +307,7 @@ impl Dispatch {
             return Vec::new();
         }
         let mut left = seqs.to_vec();
-        // Filters run in the order of their groups. So the next group mostly still waits for the
+        // Filters run in the order of their groups. So the next group usually still needs the
         // messages, and the others need no check.
         for (id, other) in
             queue.groups().range(group.id..).skip(1).chain(queue.groups().range(..group.id))
@@ -325,7 +327,7 @@ impl Dispatch {
         left
     }
 
-    /// The other groups that may have settled such a message by a former filter.
+    /// Returns the other groups whose former filter may have settled this message.
     fn takers(
         &self,
         state: &State,
@@ -347,7 +349,7 @@ impl Dispatch {
     }
 }
 
-/// The dead letter of a message that the filter of its last group has rejected.
+/// Builds the dead letter for a message that the filter of its last group has rejected.
 fn unmatched_dead_letter(
     state: &State,
     Context { queue, group, now }: Context<'_>,
