@@ -30,8 +30,10 @@ pub(crate) struct Args {
 }
 
 /// The simulations that the suite `slow` runs again, and with how many new seeds.
-pub(crate) const NEW_SEEDS: [(&str, u64); 2] =
-    [("simulation::the_core_keeps_its_promises_through_any_crash", 3_000), (CLUSTER_TEST, 20)];
+pub(crate) const NEW_SEEDS: [(&str, u64); 2] = [
+    ("simulation::scenarios::delivery::the_core_keeps_its_promises_through_any_crash", 3_000),
+    (CLUSTER_TEST, 20),
+];
 
 /// The name of the cluster's simulation.
 pub(crate) const CLUSTER_TEST: &str =

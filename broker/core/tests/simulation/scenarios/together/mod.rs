@@ -21,10 +21,11 @@ use qwerq_core::options::{OnExpiry, OnFailure, OnFull, OnUnmatched};
 use qwerq_core::stored::key_hash;
 use qwerq_core::{
     Body, DelayedMessage, Delivery, Dispatch, GroupId, Holder, MessageId, Millis, NewRelation,
-    Part, Pending, Priority, Properties, Queue, QueueId, QueueOptions, Rate, Seq, SessionId, Set,
-    State, SubscriptionKey,
+    Part, Priority, Properties, Queue, QueueId, QueueOptions, Rate, Seq, SessionId, Set, State,
+    SubscriptionKey,
 };
 
+use crate::harness::{Log, Scenario, seeds};
 use crate::random::Random;
 use acks::Acks;
 use ledger::{Ledger, Meaning, Name, Published, stored};
@@ -44,15 +45,10 @@ struct World {
     now: Millis,
     state: State,
     dispatch: Dispatch,
-    pending: Pending,
     unique_keys: UniqueKeys,
     ledger: Ledger,
     acks: Acks,
-    batch: Vec<Written>,
-    under_way: VecDeque<Vec<Written>>,
-    /// The entries since the last checkpoint.
-    journal: Vec<(u8, Vec<u8>)>,
-    rows: BTreeMap<Vec<u8>, Vec<u8>>,
+    log: Log<Written>,
     has_room: bool,
     postponed: VecDeque<DeadLetter>,
     /// By unique key: the last message since the start, until a group gets it, ends it or passes it
@@ -107,14 +103,10 @@ impl World {
             now: 1_000_000,
             state: State::default(),
             dispatch: Dispatch::new(&State::default(), 1),
-            pending: Pending::default(),
             unique_keys: UniqueKeys::default(),
             ledger: Ledger::default(),
             acks: Acks::default(),
-            batch: Vec::new(),
-            under_way: VecDeque::new(),
-            journal: Vec::new(),
-            rows: BTreeMap::new(),
+            log: Log::default(),
             has_room: true,
             postponed: VecDeque::new(),
             untouched: BTreeMap::new(),
@@ -206,13 +198,13 @@ impl World {
                 return;
             }
             self.untouched.insert(key, new.name);
-            self.pending.add_unique(WORK, [key, 0], id_of(new.name), Properties::PLAIN);
+            self.log.pending.add_unique(WORK, [key, 0], id_of(new.name), Properties::PLAIN);
             new.unique_key = Some(key);
         } else {
             let waits_under = if delay_key == "a" { "b" } else { self.any(&["a", "a", "b"]) };
             if let Some(set) = self
                 .queue(WORK)
-                .holder_relation(&self.pending, self.now, waits_under)
+                .holder_relation(&self.log.pending, self.now, waits_under)
                 .set
                 .filter(|_| waits_under != delay_key)
             {
@@ -249,15 +241,15 @@ impl World {
             ..Properties::PLAIN
         };
         if !delay_key.is_empty() {
-            let replaced = self.queue(WORK).holder_of(&self.pending, self.now, delay_key);
+            let replaced = self.queue(WORK).holder_of(&self.log.pending, self.now, delay_key);
             new.replaces = replaced.map(|replaced| replaced.size);
-            self.pending.pass_delay_key(
+            self.log.pending.pass_delay_key(
                 WORK,
                 delay_key,
                 replaced,
                 Some((due, DelayedMessage { size: new.name, properties })),
             );
-            self.pending.set_holder_relation(
+            self.log.pending.set_holder_relation(
                 WORK,
                 delay_key,
                 Holder { latest: relation.latest, set: relation.set.clone() },
@@ -285,7 +277,7 @@ impl World {
         new: &mut Published,
         relation: &mut NewRelation,
     ) -> bool {
-        let holder = self.queue(WORK).holder_relation(&self.pending, self.now, delay_key);
+        let holder = self.queue(WORK).holder_relation(&self.log.pending, self.now, delay_key);
         let mut max_delay_ms = None;
         if delay_key == "a" || self.dice.one_in(3) {
             let (count, group) = if self.dice.one_in(6) { (1, "") } else { (3, "render") };
@@ -304,7 +296,7 @@ impl World {
 
     fn is_duplicate(&mut self, key: u64) -> bool {
         let work = self.queue(WORK);
-        let pending = self.pending.unique(WORK, [key, 0]).map(|(id, _)| id);
+        let pending = self.log.pending.unique(WORK, [key, 0]).map(|(id, _)| id);
         let first = pending.or(self
             .unique_keys
             .waiting(&self.dispatch, work, self.now, [key, 0])
@@ -515,8 +507,8 @@ impl World {
 
     fn cancel(&mut self) {
         let delay_key = self.any(&["a", "b"]);
-        if let Some(gone) = self.queue(WORK).holder_of(&self.pending, self.now, delay_key) {
-            self.pending.pass_delay_key(WORK, delay_key, Some(gone), None);
+        if let Some(gone) = self.queue(WORK).holder_of(&self.log.pending, self.now, delay_key) {
+            self.log.pending.pass_delay_key(WORK, delay_key, Some(gone), None);
             self.enter(
                 Body::Cancelled { queue: WORK, which: Cancelled::ByDelayKey(delay_key.to_owned()) },
                 Meaning::Taken,
@@ -571,5 +563,5 @@ impl World {
 
 #[test]
 fn with_all_features_no_message_record_or_last_step_is_lost_or_doubled() {
-    super::run_small("the features together", SEEDS, 12, World::run);
+    seeds::run("the features together", SEEDS, 12, World::run);
 }

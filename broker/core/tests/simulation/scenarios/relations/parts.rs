@@ -11,7 +11,7 @@ impl World {
     pub(super) fn publish_part(&mut self) {
         self.names += 1;
         let delay_key = self.any(&["a", "a", "b"]);
-        let set = self.queue(REPORTS).holder_relation(&self.pending, self.now, delay_key).set;
+        let set = self.queue(REPORTS).holder_relation(&self.log.pending, self.now, delay_key).set;
         let expected =
             self.model.holder(delay_key, self.now).filter(|message| message.parts.is_some());
         assert_eq!(
@@ -29,7 +29,7 @@ impl World {
         );
         let has_parts = waiting.roster.as_ref().is_some_and(|roster| !roster.is_empty());
         assert_eq!(
-            self.queue(REPORTS).has_known_parts(&self.pending, self.now, delay_key),
+            self.queue(REPORTS).has_known_parts(&self.log.pending, self.now, delay_key),
             has_parts
         );
 
@@ -37,7 +37,7 @@ impl World {
         let digest = u64::from(self.dice.one_in(5));
         let known = self.queue(REPORTS).known_part(
             &self.state,
-            &self.pending,
+            &self.log.pending,
             self.now,
             delay_key,
             &set,
@@ -95,7 +95,7 @@ impl World {
             is_dead_letter: false,
             identity,
         };
-        self.pending.add_part(WORK, &part);
+        self.log.pending.add_part(WORK, &part);
         let due = if self.dice.one_in(5) { self.now + self.dice.within(1, 10) } else { 0 };
         self.publish(WORK, due, "", NewRelation { latest: 0, set: None, part: Some(part) });
     }
@@ -126,7 +126,7 @@ impl World {
     fn check_index_of_content(&self, waiting: &Waiting, set: &Set, digest: u64) {
         let found = self.queue(REPORTS).index_of_content(
             &self.state,
-            &self.pending,
+            &self.log.pending,
             self.now,
             waiting.delay_key,
             set,

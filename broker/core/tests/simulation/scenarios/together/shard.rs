@@ -4,7 +4,7 @@
 //! It chooses nothing that a client chooses. Read on in `ledger.rs`, which sees each entry that is
 //! applied.
 
-use qwerq_core::dispatch::{DeadLetter, Ending, GroupKey, Reason, Verdict};
+use qwerq_core::dispatch::{DeadLetter, Ending, GroupKey, Reason, UniqueKeys, Verdict};
 use qwerq_core::entry::{
     AttemptEnded, Cancelled, Endings, EntryKind, ItemHead, ItemWriter, MOVED_KIND, Origin, Settle,
 };
@@ -15,6 +15,7 @@ use qwerq_core::{
 
 use super::ledger::{Meaning, Name, Published, takes};
 use super::{WORK, World, id_of};
+use crate::harness::{Batched, Log, Record, Scenario, encode};
 
 /// An entry that is not durable yet.
 pub(super) struct Written {
@@ -22,6 +23,12 @@ pub(super) struct Written {
     payload: Vec<u8>,
     entry: Entry,
     meaning: Meaning,
+}
+
+impl Batched for Written {
+    fn record(&self) -> Record {
+        (self.kind, self.payload.clone())
+    }
 }
 
 impl Written {
@@ -52,13 +59,11 @@ fn head(size: u32, properties: Properties) -> ItemHead {
 impl World {
     pub(super) fn write(&mut self, kind: u8, payload: Vec<u8>, meaning: Meaning) {
         let entry = Entry::decode(kind, &payload).expect("it was just written");
-        self.batch.push(Written { kind, payload, entry, meaning });
+        self.log.batch.push(Written { kind, payload, entry, meaning });
     }
 
     pub(super) fn enter(&mut self, body: Body, meaning: Meaning) {
-        let kind = body.kind();
-        let mut payload = Vec::new();
-        Entry { now: self.now, body }.encode(&mut payload);
+        let (kind, payload) = encode(self.now, body);
         self.write(kind, payload, meaning);
     }
 
@@ -139,7 +144,7 @@ impl World {
                     facts.size,
                     facts.properties.of_dead_letter(),
                 );
-                self.batch.last_mut().expect("it was just written").meaning =
+                self.log.batch.last_mut().expect("it was just written").meaning =
                     Meaning::Unmatched { group: dead_letter.group };
             }
             (_, None) => {}
@@ -232,13 +237,13 @@ impl World {
     }
 
     fn fall_due(&mut self) {
-        let is_moving = self.under_way.iter().flatten().chain(&self.batch).any(Written::moves_due);
+        let is_moving = self.log.unapplied().any(Written::moves_due);
         if is_moving || self.state.next_due().is_none_or(|at| at > self.now) {
             return;
         }
         for (key, message) in Vec::from_iter(self.queue(WORK).falling_due(self.now)) {
             let work = self.state.queue(WORK).expect("it was created first");
-            let (message, _) = work.fall_due(&mut self.pending, self.now, key, message);
+            let (message, _) = work.fall_due(&mut self.log.pending, self.now, key, message);
             self.write_move(
                 &Origin::Due { queue: WORK, keys: vec![key] },
                 message.size,
@@ -252,7 +257,7 @@ impl World {
         loop {
             self.commit();
             self.run_timers(u64::MAX);
-            if self.batch.is_empty() {
+            if self.log.batch.is_empty() {
                 break;
             }
         }
@@ -265,93 +270,67 @@ impl World {
 /// Commits.
 impl World {
     pub(super) fn end_turn(&mut self) {
-        if !self.batch.iter().all(Written::may_overlap) {
+        if !self.log.batch.iter().all(Written::may_overlap) {
             self.commit();
         }
         self.state.check_invariants();
         self.dispatch.check_invariants(&self.state);
     }
 
-    pub(super) fn depart(&mut self) {
-        self.pending.depart();
-        self.under_way.push_back(std::mem::take(&mut self.batch));
-    }
-
-    /// The oldest batch becomes durable, and is applied.
-    pub(super) fn arrive(&mut self) {
-        let Some(batch) = self.under_way.pop_front() else { return };
-        for Written { kind, payload, entry, meaning } in batch {
-            self.ledger.before(&self.state, &meaning);
-            let applied = self.state.apply(entry);
-            self.dispatch.applied(&self.state, self.now, &applied);
-            if let (
-                Applied::Published { first, .. },
-                Meaning::Published(Published { name, unique_key: Some(key), .. }),
-            ) = (&applied, &meaning)
-            {
-                self.unique_keys.stored(
-                    self.state.queue(WORK).expect("it has got the message"),
-                    [*key, 0],
-                    id_of(*name),
-                    *first,
-                );
-            }
-
-            self.ledger.after(&self.state, &meaning, &applied);
-            self.acks.applied(&meaning, &applied);
-            self.journal.push((kind, payload));
-        }
-        self.unique_keys.tidy(&self.state);
-        self.pending.arrived();
-    }
-
-    pub(super) fn commit(&mut self) {
-        self.depart();
-        while !self.under_way.is_empty() {
-            self.arrive();
-        }
-    }
-
     pub(super) fn commit_alone(&mut self, body: Body) {
         self.enter(body, Meaning::Other);
         self.commit();
     }
+}
 
-    pub(super) fn checkpoint(&mut self) {
-        crate::rows::write(&mut self.rows, self.state.take_changes().rows);
-        self.journal.clear();
+impl Scenario for World {
+    type Written = Written;
+
+    fn state_and_log(&mut self) -> (&mut State, &mut Log<Written>) {
+        (&mut self.state, &mut self.log)
     }
 
-    /// Some of the batches under way have become durable.
-    pub(super) fn crash(&mut self) {
-        for _ in 0..self.dice.within(0, self.under_way.len() as u64) {
+    fn apply(&mut self, entry: Entry, Written { meaning, .. }: Written) {
+        self.ledger.before(&self.state, &meaning);
+        let applied = self.state.apply(entry);
+        self.dispatch.applied(&self.state, self.now, &applied);
+
+        if let Applied::Published { first, .. } = &applied
+            && let Meaning::Published(Published { name, unique_key: Some(key), .. }) = &meaning
+        {
+            let work = self.state.queue(WORK).expect("it was created first");
+            self.unique_keys.stored(work, [*key, 0], id_of(*name), *first);
+        }
+
+        self.ledger.after(&self.state, &meaning, &applied);
+        self.acks.applied(&meaning, &applied);
+    }
+
+    fn after_batch(&mut self) {
+        self.unique_keys.tidy(&self.state);
+    }
+
+    /// Some of the departed batches have become durable.
+    fn before_crash(&mut self) {
+        for _ in 0..self.dice.within(0, self.log.under_way.len() as u64) {
             self.arrive();
         }
-        (
-            self.batch,
-            self.under_way,
-            self.pending,
-            self.postponed,
-            self.unique_keys,
-            self.untouched,
-        ) = Default::default();
 
-        // Sometimes the last checkpoint is that of an older release, which lacks the rows of
-        // handled messages. Only those begin with `F` here.
+        // Sometimes an older release wrote the last checkpoint, so it lacks the rows of handled
+        // messages. No other row of this scenario begins with `F`.
         if self.dice.one_in(4) {
-            self.rows.retain(|key, _| !key.starts_with(b"F"));
+            self.log.disk.rows.retain(|key, _| !key.starts_with(b"F"));
         }
+    }
 
-        self.state = State::default();
-        self.rows
-            .iter()
-            .for_each(|(key, value)| self.state.load(key, value).expect("it was written"));
-        self.state.loaded();
-        for (kind, payload) in &self.journal {
-            self.state.apply(Entry::decode(*kind, payload).expect("it was written"));
-        }
-
+    fn check_recovered(&mut self) {
         self.ledger.check(&self.state);
+    }
+
+    fn restart(&mut self) {
+        self.postponed.clear();
+        self.unique_keys = UniqueKeys::default();
+        self.untouched.clear();
         self.commit_alone(Body::Epoch { epoch: self.state.epoch() + 1 });
         self.dispatch = Dispatch::beginning_at(&self.state, 1, self.now);
     }

@@ -8,8 +8,8 @@ use qwerq_core::entry::{ItemHead, ItemWriter, MOVED_KIND, Moved, Origin};
 use qwerq_core::{Body, GroupId, Millis, Properties, QueueId, Seq};
 
 use super::batch::PendingEntry;
+use super::model::id_of;
 use super::{World, count};
-use crate::model::id_of;
 
 impl World {
     /// Enters a move with the messages in the form in which they arrive.
@@ -21,7 +21,7 @@ impl World {
             writer.item(&mut payload, head, |out| out.extend_from_slice(&stored));
         }
         let body = Body::Moved(Moved { origin: origin.clone(), items: writer.finish() });
-        self.batch.push(PendingEntry {
+        self.log.batch.push(PendingEntry {
             now: self.now,
             kind: MOVED_KIND,
             payload: payload[start..].to_vec(),
@@ -53,7 +53,7 @@ impl World {
             );
 
             let due = &due[..due.len().min(usize::try_from(most).expect("few"))];
-            say!(self, "due in {queue:?}: {due:?}");
+            trace!(self, "due in {queue:?}: {due:?}");
             let items = due.iter().map(|(key, delayed)| {
                 let message = self.model.queues[&queue].delayed[key].message;
                 let known = self
@@ -147,7 +147,7 @@ impl World {
                 None => return,
             },
         };
-        say!(self, "redrive {seqs:?} of {from:?} to {to:?}, only {only:?}");
+        trace!(self, "redrive {seqs:?} of {from:?} to {to:?}, only {only:?}");
         *if Some(to) != source {
             &mut self.covered.redriven_elsewhere
         } else if only.is_some() {

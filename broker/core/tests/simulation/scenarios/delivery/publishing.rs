@@ -37,7 +37,7 @@ impl World {
             };
             let message = NewMessage { size: size.into(), lane: "", idempotency_key };
             let given = self.state.queue(queue).expect("the model has it").admit(
-                &self.admission,
+                &self.log.pending,
                 self.now,
                 &message,
             );
@@ -47,7 +47,7 @@ impl World {
                 "admission of {message:?} to {queue:?}"
             );
 
-            say!(
+            trace!(
                 self,
                 "publish {size} bytes to {queue:?}, key {ordering_key:?}, idempotency key \
                  `{idempotency_key:.5}`, due {due}, expires {expires_at}: {given:?}"
@@ -57,13 +57,13 @@ impl World {
                     let stored = self.stored_form(size);
                     let mut id = MessageId([0; 16]);
                     id.0[..8].copy_from_slice(&stored[..8]);
-                    self.admission.add(
+                    self.log.pending.add(
                         self.state.queue(queue).expect("the model has it"),
                         &message,
                         id,
                     );
                     let idempotency_key = idempotency_key.to_owned();
-                    self.admitted.push(crate::model::PendingItem {
+                    self.admitted.push(super::model::PendingItem {
                         queue,
                         size,
                         idempotency_key: idempotency_key.clone(),
@@ -93,7 +93,7 @@ impl World {
 
         if !writer.is_empty() {
             let body = Body::Publish(Publish { queue, items: writer.finish() });
-            self.batch.push(PendingEntry {
+            self.log.batch.push(PendingEntry {
                 now: self.now,
                 kind: PUBLISH_KIND,
                 payload: payload[start..].to_vec(),
@@ -129,7 +129,7 @@ impl World {
         let heads: Vec<_> = items.collect();
         let items: Vec<_> =
             heads.into_iter().map(|(head, size)| (head, self.stored_form(size))).collect();
-        say!(self, "publish {} invalid messages to {queue:?}", items.len());
+        trace!(self, "publish {} invalid messages to {queue:?}", items.len());
         self.covered.dead_letters_invalid += super::count(items.len());
         self.enter_moved(&Origin::Invalid { queue, count: items.len() }, items);
     }

@@ -5,6 +5,7 @@ use qwerq_core::options::{Mode, OnExpiry, OnFailure, OnFull};
 use qwerq_core::{Body, QueueOptions, Seq};
 
 use super::World;
+use crate::harness::Scenario;
 use crate::random::Random;
 
 impl World {
@@ -51,7 +52,7 @@ impl World {
         let name = *self.dice.pick(&["orders", "mails", "invoices"]).expect("three");
         let mode = if self.dice.one_in(4) { Mode::Stream } else { Mode::Queue };
         let options = self.any_options(mode);
-        say!(self, "create queue {name}: {options:?}");
+        trace!(self, "create queue {name}: {options:?}");
         let body = self.state.create_queue(name, options);
         self.enter(body);
     }
@@ -59,13 +60,13 @@ impl World {
     pub(super) fn update_queue(&mut self) {
         let Some(queue) = self.any_source() else { return };
         let options = self.any_options(self.model.queues[&queue].options.mode);
-        say!(self, "update {queue:?}: {options:?}");
+        trace!(self, "update {queue:?}: {options:?}");
         self.enter(Body::QueueUpdated { queue, options });
     }
 
     pub(super) fn delete_queue(&mut self) {
         let Some(queue) = self.any_queue() else { return };
-        say!(self, "delete {queue:?}");
+        trace!(self, "delete {queue:?}");
         self.enter(Body::QueueDeleted { queue });
     }
 
@@ -82,14 +83,14 @@ impl World {
         let Some(queue) = self.any_queue() else { return };
         let name = *self.dice.pick(&["default", "billing", "audit"]).expect("three");
         let floor = self.any_position(self.model.queues[&queue].next_seq);
-        say!(self, "create group {name} of {queue:?} at {floor}");
+        trace!(self, "create group {name} of {queue:?} at {floor}");
         let body = self.state.create_group(queue, name, floor);
         self.enter(body);
     }
 
     pub(super) fn delete_group(&mut self) {
         let Some(GroupKey { queue, group }) = self.any_group() else { return };
-        say!(self, "delete {group:?} of {queue:?}");
+        trace!(self, "delete {group:?} of {queue:?}");
         self.enter(Body::GroupDeleted { queue, group });
     }
 
@@ -99,7 +100,7 @@ impl World {
         let next_delayed = self.model.queues[&queue].next_delayed;
         let to = self.dice.within(0, next_seq + 1);
         let delayed_to = self.dice.within(0, next_delayed + 1);
-        say!(self, "purge {queue:?} below {to}, of what is delayed below {delayed_to}");
+        trace!(self, "purge {queue:?} below {to}, of what is delayed below {delayed_to}");
         self.enter(Body::Purged { queue, to, delayed_to });
         self.covered.purges += 1;
     }
@@ -110,7 +111,7 @@ impl World {
         let known: Vec<_> =
             self.model.queues[&queue].keys.iter().filter_map(|known| known.seq).collect();
         let Some(seq) = self.dice.pick(&known).copied() else { return };
-        say!(self, "forget the key of {seq} of {queue:?}");
+        trace!(self, "forget the key of {seq} of {queue:?}");
         self.enter(Body::KeysForgotten { queue, seqs: vec![seq] });
         self.covered.forgotten_keys += 1;
     }
@@ -120,7 +121,7 @@ impl World {
         self.commit();
         let Some(GroupKey { queue, group }) = self.any_group() else { return };
         let to = self.any_position(self.model.queues[&queue].next_seq);
-        say!(self, "{group:?} of {queue:?} seeks {to}");
+        trace!(self, "{group:?} of {queue:?} seeks {to}");
         self.enter(Body::Sought { queue, group, to });
         self.covered.seeks += 1;
         self.commit();
@@ -129,7 +130,7 @@ impl World {
     pub(super) fn settle_through(&mut self) {
         let Some(GroupKey { queue, group }) = self.any_group() else { return };
         let through = self.dice.within(0, self.model.queues[&queue].next_seq + 1);
-        say!(self, "{group:?} of {queue:?} is done with everything through {through}");
+        trace!(self, "{group:?} of {queue:?} is done with everything through {through}");
         self.enter(Body::SettledThrough { queue, group, through });
         self.covered.settled_through += 1;
     }

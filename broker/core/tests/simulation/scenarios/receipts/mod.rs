@@ -20,6 +20,7 @@ use qwerq_core::{
     QueueId, QueueOptions, Seq, SessionId, State, SubscriptionKey,
 };
 
+use crate::harness::{Log, Record, Scenario, encode, seeds};
 use crate::random::Random;
 use model::{Lease, Message, Model, Pull};
 
@@ -37,11 +38,7 @@ struct World {
     state: State,
     dispatch: Dispatch,
     model: Model,
-    /// Entries that are not durable yet.
-    batch: Vec<(u8, Vec<u8>)>,
-    /// The entries since the last checkpoint.
-    journal: Vec<(u8, Vec<u8>)>,
-    rows: BTreeMap<Vec<u8>, Vec<u8>>,
+    log: Log<Record>,
     /// The stored form of each message of the queue, as its entry has it.
     stored: BTreeMap<Seq, Vec<u8>>,
     receipts: Vec<Receipt>,
@@ -64,9 +61,7 @@ impl World {
             dispatch: Dispatch::new(&state, 1),
             state,
             model: Model::default(),
-            batch: Vec::new(),
-            journal: Vec::new(),
-            rows: BTreeMap::new(),
+            log: Log::default(),
             stored: BTreeMap::new(),
             receipts: Vec::new(),
             lease_ids: Vec::new(),
@@ -126,7 +121,7 @@ impl World {
                 },
             );
         }
-        self.batch.push((PUBLISH_KIND, payload));
+        self.log.batch.push((PUBLISH_KIND, payload));
     }
 
     /// A pull that is answered at once, or one that waits until it is offered something.
@@ -476,32 +471,18 @@ impl World {
                     head,
                     |out| out.extend(&self.stored[&seq]),
                 );
-                self.batch.push((MOVED_KIND, payload));
+                self.log.batch.push((MOVED_KIND, payload));
             }
         }
     }
 
     fn enter(&mut self, body: Body) {
-        let kind = body.kind();
-        let mut payload = Vec::new();
-        Entry { now: self.now, body }.encode(&mut payload);
-        self.batch.push((kind, payload));
+        self.log.batch.push(encode(self.now, body));
     }
 
     fn commit_alone(&mut self, body: Body) {
         self.enter(body);
         self.commit();
-    }
-
-    fn commit(&mut self) {
-        for (kind, payload) in std::mem::take(&mut self.batch) {
-            let entry = Entry::decode(kind, &payload).expect("just encoded");
-            let applied = self.state.apply(entry.clone());
-            self.dispatch.applied(&self.state, self.now, &applied);
-            self.follow(&entry, &payload, &applied);
-            self.journal.push((kind, payload));
-        }
-        self.state.check_invariants();
     }
 
     /// Applies an entry to the model.
@@ -595,42 +576,13 @@ impl World {
         }
     }
 
-    fn checkpoint(&mut self) {
-        crate::rows::write(&mut self.rows, self.state.take_changes().rows);
-        self.journal.clear();
-    }
-
-    fn crash(&mut self) {
-        self.batch.clear();
-        self.state = State::default();
-        self.rows
-            .iter()
-            .for_each(|(key, value)| self.state.load(key, value).expect("it was written"));
-        self.state.loaded();
-        for (kind, payload) in &self.journal {
-            self.state.apply(Entry::decode(*kind, payload).expect("it was written"));
-        }
-        self.begin_epoch();
-    }
-
     /// Another node leads. It has applied the same entries, and the first ones of those that the
     /// former leader has proposed last.
     fn fail_over(&mut self) {
-        let committed = self.dice.below(self.batch.len() as u64 + 1);
-        self.batch.truncate(usize::try_from(committed).expect("a batch is small"));
+        let committed = self.dice.below(self.log.batch.len() as u64 + 1);
+        self.log.batch.truncate(usize::try_from(committed).expect("a batch is small"));
         self.commit();
-        self.begin_epoch();
-    }
-
-    fn begin_epoch(&mut self) {
-        self.now += self.dice.within(1, 10);
-        self.model.restart(self.now);
-        self.note(
-            "a lease outlives its epoch",
-            self.model.messages.values().any(|message| message.hidden_until > self.now),
-        );
-        self.commit_alone(Body::Epoch { epoch: self.state.epoch() + 1 });
-        self.dispatch = Dispatch::beginning_at(&self.state, 1, self.now);
+        self.restart();
     }
 
     /// Every message ends, as a dead letter at the latest.
@@ -657,7 +609,46 @@ impl World {
     }
 }
 
+impl Scenario for World {
+    type Written = Record;
+
+    fn state_and_log(&mut self) -> (&mut State, &mut Log<Record>) {
+        (&mut self.state, &mut self.log)
+    }
+
+    fn apply(&mut self, entry: Entry, (_, payload): Record) {
+        let applied = self.state.apply(entry.clone());
+        self.dispatch.applied(&self.state, self.now, &applied);
+        self.follow(&entry, &payload, &applied);
+    }
+
+    fn after_batch(&mut self) {
+        self.state.check_invariants();
+    }
+
+    /// The whole batch is lost. [`World::fail_over`] covers a partial one.
+    fn before_crash(&mut self) {}
+
+    fn check_recovered(&mut self) {
+        let queue = self.state.queue(QUEUE).expect("created first");
+        for seq in self.model.messages.keys() {
+            assert!(queue.messages().has(*seq), "unsettled message {seq} survives a crash");
+        }
+    }
+
+    fn restart(&mut self) {
+        self.now += self.dice.within(1, 10);
+        self.model.restart(self.now);
+        self.note(
+            "a lease outlives its epoch",
+            self.model.messages.values().any(|message| message.hidden_until > self.now),
+        );
+        self.commit_alone(Body::Epoch { epoch: self.state.epoch() + 1 });
+        self.dispatch = Dispatch::beginning_at(&self.state, 1, self.now);
+    }
+}
+
 #[test]
 fn receipts_settle_only_their_own_deliveries_and_runs_keep_their_order() {
-    super::run_small("receipts", SEEDS, 13, World::run);
+    seeds::run("receipts", SEEDS, 13, World::run);
 }

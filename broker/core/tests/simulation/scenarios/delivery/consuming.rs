@@ -3,8 +3,8 @@
 use qwerq_core::dispatch::{Bounds, IsReady, Obstacle, Subscribe};
 use qwerq_core::{Delivery, Millis, Seq, SessionId, SubscriptionKey};
 
+use super::model::Pull;
 use super::{World, count};
-use crate::model::Pull;
 
 impl World {
     pub(super) fn any_session(&mut self) -> SessionId {
@@ -46,10 +46,10 @@ impl World {
         let subscribe =
             Subscribe { group, bounds: self.any_bounds(), concurrency, visibility_timeout_ms };
         let given = self.dispatch.subscribe(key, &subscribe);
-        say!(self, "{key:?}: {subscribe:?}: {given:?}");
+        trace!(self, "{key:?}: {subscribe:?}: {given:?}");
         assert_eq!(given, self.model.subscribe(key, &subscribe));
         if given.is_ok() && self.dice.one_in(3) {
-            say!(self, "its prefetch is adaptive");
+            trace!(self, "its prefetch is adaptive");
             self.dispatch.adapt(key);
             self.model.adapt(key);
         }
@@ -58,7 +58,7 @@ impl World {
     pub(super) fn unsubscribe(&mut self) {
         let key = self.any_subscription();
         let keep_leases = self.dice.one_in(2);
-        say!(self, "unsubscribe {key:?}, keep leases: {keep_leases}");
+        trace!(self, "unsubscribe {key:?}, keep leases: {keep_leases}");
         assert_eq!(
             self.dispatch.unsubscribe(key, keep_leases),
             self.model.unsubscribe(key, keep_leases)
@@ -68,13 +68,13 @@ impl World {
     pub(super) fn credit(&mut self) {
         let key = self.any_subscription();
         let bounds = self.any_bounds();
-        say!(self, "credit {key:?} {bounds:?}");
+        trace!(self, "credit {key:?} {bounds:?}");
         assert_eq!(self.dispatch.credit(key, bounds), self.model.credit(key, bounds));
     }
 
     pub(super) fn hear(&mut self) {
         let session = self.any_session();
-        say!(self, "heard {session:?}");
+        trace!(self, "heard {session:?}");
         self.dispatch.heard(session);
         self.model.heard(session);
         self.covered.heard += 1;
@@ -88,7 +88,7 @@ impl World {
     }
 
     pub(super) fn end_session(&mut self, session: SessionId, graceful: bool) {
-        say!(self, "disconnect {session:?}, graceful: {graceful}");
+        trace!(self, "disconnect {session:?}, graceful: {graceful}");
         self.sessions.retain(|other| *other != session);
         let given = self.dispatch.disconnect(&self.state, self.now, session, graceful);
         let expected = self.model.disconnect(self.now, session, graceful);
@@ -128,7 +128,7 @@ impl World {
             self.dispatch.next_step();
         }
         while let Some(reading) = self.dispatch.next_reading(&self.state, is_ready) {
-            say!(
+            trace!(
                 self,
                 "read {} of {:?} by {:?}, skipped {}",
                 reading.seq,
@@ -143,7 +143,7 @@ impl World {
     }
 
     fn delivered(&mut self, delivery: &Delivery, asked: bool) {
-        say!(
+        trace!(
             self,
             "deliver {} #{} of {:?} to {:?}",
             delivery.seq,
@@ -195,7 +195,7 @@ impl World {
             visibility_timeout_ms,
         };
         let detached = self.dice.one_in(2);
-        say!(self, "{key:?} pulls, detached: {detached}: {subscribe:?}");
+        trace!(self, "{key:?} pulls, detached: {detached}: {subscribe:?}");
         self.dispatch.open_pull(key, &subscribe, detached);
         self.model.open_as(key, &subscribe, Some(Pull { detached }));
         while self.dispatch.is_sorting(&self.state, self.now, key) {
@@ -233,7 +233,7 @@ impl World {
     }
 
     fn close_pull(&mut self, key: SubscriptionKey) {
-        say!(self, "{key:?} is answered");
+        trace!(self, "{key:?} is answered");
         assert!(self.dispatch.close_pull(key), "the pull was open");
         assert!(self.model.unsubscribe(key, true), "the pull was open");
     }
@@ -244,7 +244,7 @@ impl World {
         let from = self.dice.within(0, self.model.queues[&queue].next_seq);
         let credit = self.any_bounds();
         let given = self.dispatch.read(key, queue, from, credit);
-        say!(self, "{key:?} reads {queue:?} from {from} with {credit:?}: {given:?}");
+        trace!(self, "{key:?} reads {queue:?} from {from} with {credit:?}: {given:?}");
         assert_eq!(given, self.model.read(key, queue, from, credit));
     }
 }

@@ -145,7 +145,7 @@ impl World {
                 pause: self.any_pause(),
             }),
         };
-        say!(self, "control {:?}, {group:?}: {control:?}", key.queue);
+        trace!(self, "control {:?}, {group:?}: {control:?}", key.queue);
         self.enter(Body::Controlled { queue: key.queue, group, control });
         self.covered.controls += 1;
     }

@@ -6,14 +6,15 @@
 //! the same answers before its entries are applied, and the same messages afterwards. A new leader
 //! is a start from the log, so crashes stand for changes of the leader too.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 
 use qwerq_core::entry::{Cancelled, ItemHead, ItemWriter, MOVED_KIND, Origin, PUBLISH_KIND};
 use qwerq_core::{
-    Admission, Applied, Body, DelayedMessage, Entry, MessageId, Millis, NewMessage, Pending,
-    Properties, Queue, QueueId, QueueOptions, State,
+    Admission, Applied, Body, DelayedMessage, Entry, MessageId, Millis, NewMessage, Properties,
+    Queue, QueueId, QueueOptions, State,
 };
 
+use crate::harness::{Batched, Log, Record, Scenario, encode, seeds};
 use crate::random::Random;
 
 const SEEDS: u64 = 1_000;
@@ -92,19 +93,20 @@ struct Written {
     promised: Vec<u64>,
 }
 
+impl Batched for Written {
+    fn record(&self) -> Record {
+        (self.kind, self.payload.clone())
+    }
+}
+
 struct World {
     dice: Random,
     now: Millis,
     state: State,
-    pending: Pending,
     /// With all that is pending.
     model: Model,
     durable: Model,
-    batch: Vec<Written>,
-    under_way: VecDeque<Vec<Written>>,
-    /// The entries since the last checkpoint.
-    journal: Vec<(u8, Vec<u8>)>,
-    rows: BTreeMap<Vec<u8>, Vec<u8>>,
+    log: Log<Written>,
     promised: BTreeSet<u64>,
     names: u64,
     happened: BTreeSet<&'static str>,
@@ -116,13 +118,9 @@ impl World {
             dice: Random::new(seed),
             now: 1_000_000,
             state: State::default(),
-            pending: Pending::default(),
             model: Model::default(),
             durable: Model::default(),
-            batch: Vec::new(),
-            under_way: VecDeque::new(),
-            journal: Vec::new(),
-            rows: BTreeMap::new(),
+            log: Log::default(),
             promised: BTreeSet::new(),
             names: 0,
             happened: BTreeSet::new(),
@@ -174,10 +172,8 @@ impl World {
     }
 
     fn enter(&mut self, body: Body, promised: Vec<u64>) {
-        let kind = body.kind();
-        let mut payload = Vec::new();
-        Entry { now: self.now, body }.encode(&mut payload);
-        self.batch.push(Written { kind, payload, after: self.model.clone(), promised });
+        let (kind, payload) = encode(self.now, body);
+        self.log.batch.push(Written { kind, payload, after: self.model.clone(), promised });
     }
 
     fn publish(&mut self) {
@@ -197,7 +193,7 @@ impl World {
             let idempotency_key =
                 *self.dice.pick(&["", "", "", "", "", "", "1", "2"]).expect("eight");
             let message = NewMessage { size: new.size.into(), idempotency_key, lane: "" };
-            let replaced = self.queue().holder_of(&self.pending, now, new.delay_key);
+            let replaced = self.queue().holder_of(&self.log.pending, now, new.delay_key);
             let expected = self.model.holder(new.delay_key, now);
             assert_eq!(
                 replaced.map(|old| old.properties.key),
@@ -212,7 +208,8 @@ impl World {
             let fits = (expected.is_some() || !is_full)
                 && bytes + message.size - expected.map_or(0, |old| old.size.into()) <= BYTES_MAX;
             let is_duplicate = self.model.idempotency_keys.contains(idempotency_key);
-            let admission = self.queue().admit_in_place_of(&self.pending, now, &message, replaced);
+            let admission =
+                self.queue().admit_in_place_of(&self.log.pending, now, &message, replaced);
             assert_eq!(
                 (admission == Ok(Admission::New), admission.is_err()),
                 (fits && !is_duplicate, !fits && !is_duplicate),
@@ -232,11 +229,11 @@ impl World {
 
             let id = MessageId(u128::from(new.name).to_be_bytes());
             let properties = Properties { key: new.name, ..Properties::PLAIN };
-            self.pending.add(self.state.queue(QUEUE).expect("it was created"), &message, id);
+            self.log.pending.add(self.state.queue(QUEUE).expect("it was created"), &message, id);
             if !new.delay_key.is_empty() {
                 let next =
                     (due != 0).then_some((due, DelayedMessage { size: new.size, properties }));
-                self.pending.pass_delay_key(QUEUE, new.delay_key, replaced, next);
+                self.log.pending.pass_delay_key(QUEUE, new.delay_key, replaced, next);
             }
 
             let dedup = (!idempotency_key.is_empty()).then(|| (idempotency_key.to_owned(), id));
@@ -252,7 +249,7 @@ impl World {
             if due == 0 { self.model.ready.push(new) } else { self.model.delayed.push(new) }
         }
 
-        self.batch.push(Written {
+        self.log.batch.push(Written {
             kind: PUBLISH_KIND,
             payload,
             after: self.model.clone(),
@@ -262,7 +259,7 @@ impl World {
 
     fn cancel(&mut self) {
         let delay_key = self.any_delay_key();
-        let gone = self.queue().holder_of(&self.pending, self.now, delay_key);
+        let gone = self.queue().holder_of(&self.log.pending, self.now, delay_key);
         let expected = self.model.holder(delay_key, self.now);
         assert_eq!(
             gone.map(|gone| gone.properties.key),
@@ -275,7 +272,7 @@ impl World {
             "a cancel of a pending message",
             self.durable.delayed.iter().all(|message| message.name != name),
         );
-        self.pending.pass_delay_key(QUEUE, delay_key, gone, None);
+        self.log.pending.pass_delay_key(QUEUE, delay_key, gone, None);
         self.model.remove(name);
         self.enter(
             Body::Cancelled { queue: QUEUE, which: Cancelled::ByDelayKey(delay_key.to_owned()) },
@@ -311,7 +308,7 @@ impl World {
             self.model.ready.extend(moved);
         }
 
-        self.batch.push(Written {
+        self.log.batch.push(Written {
             kind: MOVED_KIND,
             payload,
             after: self.model.clone(),
@@ -330,38 +327,6 @@ impl World {
         self.commit();
     }
 
-    fn depart(&mut self) {
-        self.pending.depart();
-        self.under_way.push_back(std::mem::take(&mut self.batch));
-    }
-
-    /// The oldest batch becomes durable, is applied, and is answered.
-    fn arrive(&mut self) {
-        let Some(batch) = self.under_way.pop_front() else { return };
-        for Written { kind, payload, after, promised } in batch {
-            let removed =
-                match self.state.apply(Entry::decode(kind, &payload).expect("it was just written"))
-                {
-                    Applied::Published { replaced, .. } => replaced.len(),
-                    Applied::Cancelled { .. } => 1,
-                    _ => 0,
-                };
-            assert_eq!(removed, promised.len(), "the answer says what the entry does");
-            self.journal.push((kind, payload));
-            self.promised.extend(promised);
-            self.durable = after;
-            self.check();
-        }
-        self.pending.arrived();
-    }
-
-    fn commit(&mut self) {
-        self.depart();
-        while !self.under_way.is_empty() {
-            self.arrive();
-        }
-    }
-
     fn check(&self) {
         let delivered = ready(self.queue()).into_iter().find(|name| self.promised.contains(name));
         assert_eq!(
@@ -370,40 +335,48 @@ impl World {
         );
         self.durable.check(&self.state);
     }
+}
 
-    fn checkpoint(&mut self) {
-        crate::rows::write(&mut self.rows, self.state.take_changes().rows);
-        self.journal.clear();
+impl Scenario for World {
+    type Written = Written;
+
+    fn state_and_log(&mut self) -> (&mut State, &mut Log<Written>) {
+        (&mut self.state, &mut self.log)
     }
 
-    /// Some entries have become durable, and nobody was answered. The next clock may be behind this
-    /// one, or far ahead.
-    fn crash(&mut self) {
-        let written: Vec<_> =
-            self.under_way.drain(..).flatten().chain(self.batch.drain(..)).collect();
-        let durable =
-            usize::try_from(self.dice.within(0, written.len() as u64)).expect("at most a length");
-        for Written { kind, payload, after, .. } in written.into_iter().take(durable) {
-            self.journal.push((kind, payload));
-            self.durable = after;
-        }
+    fn apply(&mut self, entry: Entry, written: Written) {
+        let removed = match self.state.apply(entry) {
+            Applied::Published { replaced, .. } => replaced.len(),
+            Applied::Cancelled { .. } => 1,
+            _ => 0,
+        };
+        assert_eq!(removed, written.promised.len(), "the reply matches the entry's effect");
 
-        self.state = State::default();
-        self.rows.iter().for_each(|(key, value)| {
-            self.state.load(key, value).expect("a row that was written can be read")
-        });
-        self.state.loaded();
-        for (kind, payload) in &self.journal {
-            self.state.apply(Entry::decode(*kind, payload).expect("it was written"));
-        }
-
-        (self.pending, self.model) = (Pending::default(), self.durable.clone());
-        self.now = self.state.clock().max(self.now + self.dice.below(80) - 50);
+        self.promised.extend(written.promised);
+        self.durable = written.after;
         self.check();
+    }
+
+    /// Some entries have become durable, but no client received their replies.
+    fn before_crash(&mut self) {
+        for written in self.log.take_survivors(&mut self.dice) {
+            self.log.disk.append(written.record());
+            self.durable = written.after;
+        }
+    }
+
+    fn check_recovered(&mut self) {
+        self.check();
+    }
+
+    /// The clock of the next leader may be behind or ahead.
+    fn restart(&mut self) {
+        self.model = self.durable.clone();
+        self.now = self.state.clock().max(self.now + self.dice.below(80) - 50);
     }
 }
 
 #[test]
 fn a_cancel_that_answers_removed_is_never_followed_by_a_delivery() {
-    super::run_small("delay keys", SEEDS, 6, World::run);
+    seeds::run("delay keys", SEEDS, 6, World::run);
 }

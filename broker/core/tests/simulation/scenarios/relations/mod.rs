@@ -8,7 +8,7 @@
 mod model;
 mod parts;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 
 use qwerq_core::dispatch::{Bounds, GroupKey, Subscribe, UniqueKeys};
 use qwerq_core::entry::{
@@ -18,10 +18,11 @@ use qwerq_core::entry::{
 use qwerq_core::record::Outcome;
 use qwerq_core::{
     Applied, Body, DelayedMessage, Delivery, Dispatch, Entry, Format, GroupId, Holder, MessageId,
-    Millis, NewRelation, Pending, Properties, Proposal, Queue, QueueId, QueueOptions, Seq,
-    SessionId, Set, State, SubscriptionKey,
+    Millis, NewRelation, Properties, Proposal, Queue, QueueId, QueueOptions, Seq, SessionId, Set,
+    State, SubscriptionKey,
 };
 
+use crate::harness::{Batched, Log, Record, Scenario, encode, seeds};
 use crate::random::Random;
 use model::{Model, OF_ANOTHER_GROUP, Waiting};
 
@@ -42,12 +43,17 @@ struct Written {
     unique: Option<(u64, u64)>,
 }
 
+impl Batched for Written {
+    fn record(&self) -> Record {
+        (self.kind, self.payload.clone())
+    }
+}
+
 struct World {
     dice: Random,
     now: Millis,
     state: State,
     dispatch: Dispatch,
-    pending: Pending,
     unique_keys: UniqueKeys,
     /// With all that is pending.
     model: Model,
@@ -56,11 +62,7 @@ struct World {
     /// gets it or a purge takes it.
     untouched: BTreeMap<u64, u64>,
     held: Vec<Delivery>,
-    batch: Vec<Written>,
-    under_way: VecDeque<Vec<Written>>,
-    /// The entries since the last checkpoint.
-    journal: Vec<(u8, Vec<u8>)>,
-    rows: BTreeMap<Vec<u8>, Vec<u8>>,
+    log: Log<Written>,
     names: u64,
     happened: BTreeSet<&'static str>,
 }
@@ -119,16 +121,12 @@ impl World {
             now: 1_000_000,
             state: State::default(),
             dispatch: Dispatch::new(&State::default(), 1),
-            pending: Pending::default(),
             unique_keys: UniqueKeys::default(),
             model: Model::default(),
             durable: Model::default(),
             untouched: BTreeMap::new(),
             held: Vec::new(),
-            batch: Vec::new(),
-            under_way: VecDeque::new(),
-            journal: Vec::new(),
-            rows: BTreeMap::new(),
+            log: Log::default(),
             names: 0,
             happened: BTreeSet::new(),
         };
@@ -166,13 +164,11 @@ impl World {
     }
 
     fn write(&mut self, kind: u8, payload: Vec<u8>) {
-        self.batch.push(Written { kind, payload, after: self.model.clone(), unique: None });
+        self.log.batch.push(Written { kind, payload, after: self.model.clone(), unique: None });
     }
 
     fn enter(&mut self, body: Body) {
-        let kind = body.kind();
-        let mut payload = Vec::new();
-        Entry { now: self.now, body }.encode(&mut payload);
+        let (kind, payload) = encode(self.now, body);
         self.write(kind, payload);
     }
 
@@ -203,7 +199,7 @@ impl World {
         });
         let max_delay_ms = (!opens && self.dice.one_in(2)).then(|| self.dice.within(1, 60));
         let wanted = now + self.dice.within(1, if opens { 200 } else { 60 });
-        let holder = self.queue(REPORTS).holder_relation(&self.pending, now, delay_key);
+        let holder = self.queue(REPORTS).holder_relation(&self.log.pending, now, delay_key);
         let expected = self.model.holder(delay_key, now);
 
         let repeated =
@@ -249,10 +245,14 @@ impl World {
             set.requires_success = requires_success;
         }
 
-        let replaced = self.queue(REPORTS).holder_of(&self.pending, now, delay_key);
+        let replaced = self.queue(REPORTS).holder_of(&self.log.pending, now, delay_key);
         let message = DelayedMessage { size: 1, properties: head(name, due).properties };
-        self.pending.pass_delay_key(REPORTS, delay_key, replaced, Some((due, message)));
-        self.pending.set_holder_relation(REPORTS, delay_key, Holder { latest, set: set.clone() });
+        self.log.pending.pass_delay_key(REPORTS, delay_key, replaced, Some((due, message)));
+        self.log.pending.set_holder_relation(
+            REPORTS,
+            delay_key,
+            Holder { latest, set: set.clone() },
+        );
         self.publish(REPORTS, due, delay_key, NewRelation { latest, set, part: None });
     }
 
@@ -263,7 +263,7 @@ impl World {
             .unique_keys
             .waiting(&self.dispatch, self.queue(WORK), self.now, [key, 0])
             .map(|(id, _)| id);
-        let first = self.pending.unique(WORK, [key, 0]).map(|(id, _)| id).or(stored);
+        let first = self.log.pending.unique(WORK, [key, 0]).map(|(id, _)| id).or(stored);
         let expected = self.untouched.get(&key).copied().map(id_of);
         assert_eq!(
             first, expected,
@@ -280,15 +280,15 @@ impl World {
                 .is_some_and(|(_, seq)| self.queue(WORK).messages().has(seq));
             self.note("a begun message lets another one in", is_stored);
             self.untouched.insert(key, self.names);
-            self.pending.add_unique(WORK, [key, 0], id_of(self.names), Properties::PLAIN);
+            self.log.pending.add_unique(WORK, [key, 0], id_of(self.names), Properties::PLAIN);
             self.publish(WORK, 0, "", NewRelation { latest: 0, set: None, part: None });
-            self.batch.last_mut().expect("just written").unique = Some((key, self.names));
+            self.log.batch.last_mut().expect("just written").unique = Some((key, self.names));
         }
     }
 
     fn cancel(&mut self) {
         let delay_key = self.any(&["a", "b", "c"]);
-        let gone = self.queue(REPORTS).holder_of(&self.pending, self.now, delay_key);
+        let gone = self.queue(REPORTS).holder_of(&self.log.pending, self.now, delay_key);
         let expected = self.model.holder(delay_key, self.now);
         assert_eq!(
             gone.map(|gone| gone.properties.key),
@@ -296,7 +296,7 @@ impl World {
             "what a cancel removes"
         );
         let Some(Waiting { name, .. }) = expected else { return };
-        self.pending.pass_delay_key(REPORTS, delay_key, gone, None);
+        self.log.pending.pass_delay_key(REPORTS, delay_key, gone, None);
         self.model.remove(name);
         self.enter(Body::Cancelled {
             queue: REPORTS,
@@ -426,7 +426,10 @@ impl World {
         self.commit();
         match queue {
             REPORTS => self.model.waiting.clear(),
-            WORK => (self.untouched, self.held) = Default::default(),
+            WORK => {
+                self.untouched.clear();
+                self.held.clear();
+            }
             _ => {}
         }
         self.enter(Body::Purged {
@@ -459,7 +462,7 @@ impl World {
             .flat_map(|queue| queue.falling_due(now).map(move |due| (queue, due)))
         {
             let name = message.properties.key;
-            let (_, tally) = queue.fall_due(&mut self.pending, now, key, message);
+            let (_, tally) = queue.fall_due(&mut self.log.pending, now, key, message);
             assert_eq!(
                 tally,
                 self.durable
@@ -504,80 +507,10 @@ impl World {
         );
     }
 
-    fn depart(&mut self) {
-        self.pending.depart();
-        self.under_way.push_back(std::mem::take(&mut self.batch));
-    }
-
-    /// The oldest batch becomes durable, and is applied.
-    fn arrive(&mut self) {
-        let Some(batch) = self.under_way.pop_front() else { return };
-        for Written { kind, payload, after, unique } in batch {
-            let applied =
-                self.state.apply(Entry::decode(kind, &payload).expect("it was just written"));
-            self.dispatch.applied(&self.state, self.now, &applied);
-            if let Applied::Moved { origin: Origin::PartsFailed { .. }, to, .. } = &applied {
-                assert_eq!(&*self.queue(*to).name, "reports.dlq");
-            }
-
-            if let (Applied::Published { first, .. }, Some((key, name))) = (applied, unique) {
-                self.unique_keys.stored(
-                    self.state.queue(WORK).expect("it was created"),
-                    [key, 0],
-                    id_of(name),
-                    first,
-                );
-            }
-
-            self.journal.push((kind, payload));
-            self.durable = after;
-            self.check();
-        }
-        self.unique_keys.tidy(&self.state);
-        self.pending.arrived();
-    }
-
-    fn commit(&mut self) {
-        self.depart();
-        while !self.under_way.is_empty() {
-            self.arrive();
-        }
-    }
-
     fn check(&self) {
         self.state.check_invariants();
         self.durable.check(self.queue(REPORTS));
         self.check_missing_parts();
-    }
-
-    fn checkpoint(&mut self) {
-        crate::rows::write(&mut self.rows, self.state.take_changes().rows);
-        self.journal.clear();
-    }
-
-    /// Some entries have become durable, and nobody was answered.
-    fn crash(&mut self) {
-        let written: Vec<_> =
-            self.under_way.drain(..).flatten().chain(self.batch.drain(..)).collect();
-        let durable =
-            usize::try_from(self.dice.within(0, written.len() as u64)).expect("at most a length");
-        for Written { kind, payload, after, .. } in written.into_iter().take(durable) {
-            self.journal.push((kind, payload));
-            self.durable = after;
-        }
-
-        self.state = State::default();
-        self.rows.iter().for_each(|(key, value)| {
-            self.state.load(key, value).expect("a row that was written can be read")
-        });
-        self.state.loaded();
-        for (kind, payload) in &self.journal {
-            self.state.apply(Entry::decode(*kind, payload).expect("it was written"));
-        }
-
-        (self.dispatch, self.model) = (Dispatch::new(&self.state, 1), self.durable.clone());
-        (self.pending, self.unique_keys, self.untouched, self.held) = Default::default();
-        self.check();
     }
 
     /// No relation outlives its message, in memory or in a row.
@@ -587,7 +520,12 @@ impl World {
         }
         self.checkpoint();
         assert!(
-            !self.rows.iter().any(|(key, value)| Format::of_row(key, value) == Format::V0_1_2),
+            !self
+                .log
+                .disk
+                .rows
+                .iter()
+                .any(|(key, value)| Format::of_row(key, value) == Format::V0_1_2),
             "a roster has outlived its set"
         );
         for _ in ["before a start", "after it"] {
@@ -600,7 +538,55 @@ impl World {
     }
 }
 
+impl Scenario for World {
+    type Written = Written;
+
+    fn state_and_log(&mut self) -> (&mut State, &mut Log<Written>) {
+        (&mut self.state, &mut self.log)
+    }
+
+    fn apply(&mut self, entry: Entry, written: Written) {
+        let applied = self.state.apply(entry);
+        self.dispatch.applied(&self.state, self.now, &applied);
+        if let Applied::Moved { origin: Origin::PartsFailed { .. }, to, .. } = &applied {
+            assert_eq!(&*self.queue(*to).name, "reports.dlq");
+        }
+
+        if let (Applied::Published { first, .. }, Some((key, name))) = (applied, written.unique) {
+            let work = self.state.queue(WORK).expect("it was created");
+            self.unique_keys.stored(work, [key, 0], id_of(name), first);
+        }
+
+        self.durable = written.after;
+        self.check();
+    }
+
+    fn after_batch(&mut self) {
+        self.unique_keys.tidy(&self.state);
+    }
+
+    /// Some entries have become durable, but no client received their replies.
+    fn before_crash(&mut self) {
+        for written in self.log.take_survivors(&mut self.dice) {
+            self.log.disk.append(written.record());
+            self.durable = written.after;
+        }
+    }
+
+    fn check_recovered(&mut self) {
+        self.check();
+    }
+
+    fn restart(&mut self) {
+        self.dispatch = Dispatch::new(&self.state, 1);
+        self.model = self.durable.clone();
+        self.unique_keys = UniqueKeys::default();
+        self.untouched.clear();
+        self.held.clear();
+    }
+}
+
 #[test]
 fn latest_times_unique_keys_and_parts_hold_through_any_crash() {
-    super::run_small("relations", SEEDS, 20, World::run);
+    seeds::run("relations", SEEDS, 20, World::run);
 }

@@ -7,6 +7,7 @@ use qwerq_core::options::Mode;
 use qwerq_core::{SessionId, SubscriptionKey};
 
 use super::World;
+use crate::harness::Scenario;
 
 /// Longer than any delay that the dice give.
 const LONG_MS: Millis = 1_000_000;
@@ -15,7 +16,7 @@ const IDLE_ROUNDS_MAX: u32 = 5;
 
 impl World {
     pub(super) fn drain(&mut self) {
-        say!(self, "drain");
+        trace!(self, "drain");
         for session in self.sessions.clone() {
             self.end_session(session, true);
         }

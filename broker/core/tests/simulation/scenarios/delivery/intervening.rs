@@ -4,6 +4,7 @@
 use qwerq_core::dispatch::{Inapplicable, Intervention};
 
 use super::World;
+use crate::harness::Scenario;
 
 impl World {
     pub(super) fn intervene(&mut self) {
@@ -52,7 +53,7 @@ impl World {
             .expect("three");
         let is_leased = self.model.is_leased(key, seq);
         let given = self.dispatch.intervene(&self.state, self.now, key, seq, asked);
-        say!(self, "an operator asks {asked:?} of {seq} of {key:?}: {given:?}");
+        trace!(self, "an operator asks {asked:?} of {seq} of {key:?}: {given:?}");
         match (given, self.model.intervene(self.now, key, seq, asked)) {
             (Ok(given), Ok(expected)) => {
                 self.covered.holders_passed_over +=

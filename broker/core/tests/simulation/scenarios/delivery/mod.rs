@@ -1,10 +1,10 @@
-//! The shell's part of the simulation: it batches entries, journals and applies them, writes
-//! checkpoints and crashes, all by the dice.
+//! The main scenario: all basic operations in random order, against the reference model in
+//! `model/`.
 //!
-//! Every entry goes through its bytes. After each step the machines are held against the model,
-//! which knows the rules.
+//! The other files here play the shard and its clients. After each step, the state and dispatch
+//! must agree with the model.
 
-macro_rules! say {
+macro_rules! trace {
     ($world:expr, $($what:tt)*) => {
         if $world.trace {
             println!("[{}] {}", $world.now, format_args!($($what)*));
@@ -21,21 +21,28 @@ mod drain;
 mod flow;
 mod foretold;
 mod intervening;
+#[expect(clippy::unwrap_used, reason = "the model reports a broken rule by panicking")]
+mod model;
 mod moving;
 mod publishing;
 mod settling;
 mod timing;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
+use std::panic::catch_unwind;
+use std::sync::Mutex;
 
 use qwerq_core::dispatch::GroupKey;
-use qwerq_core::{Dispatch, LeaseId, Millis, Pending, QueueId, RowChange, SessionId, Space, State};
+use qwerq_core::{Dispatch, LeaseId, Millis, QueueId, SessionId, Space, State};
 
-use crate::model::{Model, PendingItem};
+use crate::harness::{Log, Scenario, seeds};
 use crate::random::Random;
-use batch::{Departed, PendingEntry};
-pub(crate) use covered::Covered;
+use batch::PendingEntry;
+use covered::Covered;
+use model::{Model, PendingItem};
 
+/// The seeds of a run: about a minute on two cores, in the optimised build of `cargo xtask`.
+const SEEDS: u64 = 10_000;
 /// Steps of one seed, before the queues are drained.
 const STEPS: u64 = 150;
 const STEPS_LARGE: u64 = 80;
@@ -43,7 +50,7 @@ const STEPS_LARGE: u64 = 80;
 /// leave.
 const LARGE_ONE_IN: u64 = 300;
 
-pub(crate) struct World {
+struct World {
     dice: Random,
     trace: bool,
     large: bool,
@@ -54,17 +61,11 @@ pub(crate) struct World {
     state: State,
     dispatch: Dispatch,
     model: Model,
-    admission: Pending,
+    log: Log<PendingEntry>,
+    /// The messages of all unapplied entries, for the model's admission.
     admitted: Vec<PendingItem>,
-    batch: Vec<PendingEntry>,
-    under_way: VecDeque<Departed>,
-    /// Kind and payload of every durable entry.
-    journal: Vec<(u8, Vec<u8>)>,
-    /// The store, and how many entries it has seen.
-    rows: BTreeMap<Vec<u8>, Vec<u8>>,
-    rows_at: usize,
-    /// A checkpoint that has been taken and is not durable yet.
-    checkpoint: Option<(Vec<RowChange>, usize)>,
+    /// How many of those each departed batch has.
+    admitted_by_batch: VecDeque<usize>,
     /// The entry from which on the state has changes that no checkpoint took.
     dirty_since: usize,
     removed: Vec<(usize, QueueId, Space, u64)>,
@@ -80,7 +81,7 @@ pub(crate) struct World {
 }
 
 impl World {
-    pub(crate) fn new(seed: u64, trace: bool) -> World {
+    fn new(seed: u64, trace: bool) -> World {
         let state = State::default();
         let dispatch = Dispatch::new(&state, 0);
         let mut dice = Random::new(seed);
@@ -95,14 +96,9 @@ impl World {
             state,
             dispatch,
             model: Model::default(),
-            admission: Pending::default(),
+            log: Log::default(),
             admitted: Vec::new(),
-            batch: Vec::new(),
-            under_way: VecDeque::new(),
-            journal: Vec::new(),
-            rows: BTreeMap::new(),
-            rows_at: 0,
-            checkpoint: None,
+            admitted_by_batch: VecDeque::new(),
             dirty_since: 0,
             removed: Vec::new(),
             dropped: Vec::new(),
@@ -115,7 +111,7 @@ impl World {
         }
     }
 
-    pub(crate) fn run(mut self) -> Covered {
+    fn run(mut self) -> Covered {
         self.choose_flow();
         self.restart();
         self.create_queue();
@@ -221,4 +217,33 @@ impl World {
 
 fn count(n: usize) -> u64 {
     u64::try_from(n).expect("a length fits 64 bits")
+}
+
+#[test]
+fn the_core_keeps_its_promises_through_any_crash() {
+    if let Some(seed) = seeds::replayed() {
+        let covered = World::new(seed, true).run();
+        println!("seed {seed} holds: {covered:?}");
+        return;
+    }
+
+    let range = seeds::requested(SEEDS);
+    let total = Mutex::new(Covered::default());
+    let failure = seeds::first_failure(range.clone(), |seed| {
+        let covered = World::new(seed, false).run();
+        total.lock().unwrap().add(&covered);
+    });
+    if let Some(seed) = failure {
+        // The replay prints the trace, and then the broken rule.
+        let outcome = catch_unwind(|| World::new(seed, true).run());
+        assert!(outcome.is_err(), "seed {seed} has failed, but its replay passes");
+        panic!("seed {seed} breaks a rule; replay it: cargo xtask simulate --seed {seed}");
+    }
+
+    let total = total.into_inner().unwrap();
+    println!("seeds {range:?} hold: {total:?}");
+    // The rarest events occur about ten times in a whole run.
+    if range.end - range.start >= SEEDS {
+        total.check_everything_happened();
+    }
 }

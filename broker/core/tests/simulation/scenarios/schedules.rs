@@ -16,15 +16,12 @@ use qwerq_core::{
     Applied, Body, Entry, Millis, Priority, Properties, QueueId, QueueOptions, State,
 };
 
+use crate::harness::{Log, Record, Scenario, encode, seeds};
 use crate::random::Random;
-use crate::variable;
 
 const SEEDS: u64 = 600;
 const STEPS: usize = 300;
 const QUEUES: [&str; 3] = ["orders", "reports", "stream"];
-
-/// An entry as the journal has it: its kind and its payload.
-type Record = (u8, Vec<u8>);
 
 /// The times of an interval.
 #[derive(Debug, Clone, Copy)]
@@ -77,12 +74,9 @@ struct World {
     wall: Millis,
     state: State,
     agenda: Agenda,
-    batch: Vec<Record>,
+    log: Log<Record>,
     /// What a former leader has proposed, and may still arrive.
     late: Vec<Record>,
-    rows: BTreeMap<Vec<u8>, Vec<u8>>,
-    /// The entries since the last checkpoint.
-    journal: Vec<Record>,
     refusing: BTreeSet<QueueId>,
     books: BTreeMap<Key, Books>,
     happened: BTreeSet<&'static str>,
@@ -96,10 +90,8 @@ impl World {
             wall: 1 << 40,
             state: State::default(),
             agenda: Agenda::default(),
-            batch: Vec::new(),
+            log: Log::default(),
             late: Vec::new(),
-            rows: BTreeMap::new(),
-            journal: Vec::new(),
             refusing: BTreeSet::new(),
             books: BTreeMap::new(),
             happened: BTreeSet::new(),
@@ -116,7 +108,8 @@ impl World {
         match self.dice.below(40) {
             0..8 => {
                 let passed = self.dice.below(4_000);
-                (self.now, self.wall) = (self.now + passed, self.wall + passed);
+                self.now += passed;
+                self.wall += passed;
             }
             8 => {
                 self.wall += if self.dice.one_in(30) { 1_200_000 } else { self.dice.below(30_000) }
@@ -138,7 +131,7 @@ impl World {
             35 | 36 => self.checkpoint(),
             37 => self.check_that_none_sleeps(),
             _ => {
-                self.batch = std::mem::take(&mut self.late);
+                self.log.batch = std::mem::take(&mut self.late);
                 self.commit();
             }
         }
@@ -238,36 +231,13 @@ impl World {
         let head = ItemHead { size: 1, properties: Properties::PLAIN, due: 0, dedup: None };
         ItemWriter::begin_moved(&mut payload, self.now, origin)
             .item(&mut payload, head, |out| out.push(7));
-        self.batch.push((MOVED_KIND, payload));
+        self.log.batch.push((MOVED_KIND, payload));
     }
 
     /// Commits an entry without messages.
     fn enter(&mut self, body: Body) {
-        let entry = Entry { now: self.now, body };
-        let mut payload = Vec::new();
-        entry.encode(&mut payload);
-        assert_eq!(Entry::decode(entry.body.kind(), &payload).as_ref(), Ok(&entry));
-        self.batch.push((entry.body.kind(), payload));
+        self.log.batch.push(encode(self.now, body));
         self.commit();
-    }
-
-    fn commit(&mut self) {
-        for (kind, payload) in std::mem::take(&mut self.batch) {
-            let stored = |state: &State| state.queues().map(|queue| queue.next_seq()).sum::<u64>();
-            let entry = Entry::decode(kind, &payload).expect("it was just written");
-            let before = stored(&self.state);
-            let is_run = matches!(&entry.body, Body::Moved(moved) if matches!(moved.origin, Origin::Scheduled(_)));
-            let applied = self.state.apply(entry);
-            if let Applied::Moved { origin: Origin::Scheduled(run), .. } = &applied {
-                assert_eq!(stored(&self.state), before + 1, "{run:?} stores its message");
-                self.book(run);
-            } else if is_run {
-                assert_eq!(stored(&self.state), before, "a run that does not count stores nothing");
-                self.happened.insert("a run that was overtaken");
-            }
-            self.agenda.applied(&self.state, &applied);
-            self.journal.push((kind, payload));
-        }
     }
 
     fn book(&mut self, run: &Run) {
@@ -373,7 +343,8 @@ impl World {
                     self.late.clear();
                 }
                 if is_set_back {
-                    (books.published, books.resumed) = (BTreeSet::new(), 0);
+                    books.published.clear();
+                    books.resumed = 0;
                     self.happened.insert("a new beginning after a step back");
                 }
                 schedule.update(definition, Some(&grid), wall)
@@ -390,36 +361,6 @@ impl World {
             _ => return,
         };
         self.enter(Body::Schedule { key, change });
-    }
-
-    fn checkpoint(&mut self) {
-        crate::rows::write(&mut self.rows, self.state.take_changes().rows);
-        self.journal.clear();
-    }
-
-    /// The leader ends while its batch is under way. The next one has another clock, and may still
-    /// get the rest of that batch.
-    fn crash(&mut self) {
-        let durable = usize::try_from(self.dice.within(0, self.batch.len() as u64))
-            .expect("at most a length");
-        self.late = self.batch.split_off(durable);
-        self.commit();
-        let mut state = State::default();
-        self.rows.iter().for_each(|(key, value)| {
-            state.load(key, value).expect("a row that was written can be read")
-        });
-        state.loaded();
-        for (kind, payload) in &self.journal {
-            state.apply(Entry::decode(*kind, payload).expect("it was read before"));
-        }
-
-        assert_eq!(
-            state.schedules(),
-            self.state.schedules(),
-            "the rows and the journal have all of the schedules"
-        );
-        (self.agenda, self.state) = (Agenda::new(&state), state);
-        self.wall = self.wall + self.dice.below(10_000) - 3_000;
     }
 
     /// Each time up to a schedule's last one is published, missed or dropped, and only one of
@@ -471,6 +412,50 @@ impl World {
     }
 }
 
+impl Scenario for World {
+    type Written = Record;
+
+    fn state_and_log(&mut self) -> (&mut State, &mut Log<Record>) {
+        (&mut self.state, &mut self.log)
+    }
+
+    fn apply(&mut self, entry: Entry, _: Record) {
+        let stored = |state: &State| state.queues().map(|queue| queue.next_seq()).sum::<u64>();
+        let before = stored(&self.state);
+        let is_run = match &entry.body {
+            Body::Moved(moved) => matches!(moved.origin, Origin::Scheduled(_)),
+            _ => false,
+        };
+
+        let applied = self.state.apply(entry);
+        if let Applied::Moved { origin: Origin::Scheduled(run), .. } = &applied {
+            assert_eq!(stored(&self.state), before + 1, "{run:?} stores its message");
+            self.book(run);
+        } else if is_run {
+            assert_eq!(stored(&self.state), before, "a run that does not count stores nothing");
+            self.happened.insert("a run that was overtaken");
+        }
+        self.agenda.applied(&self.state, &applied);
+    }
+
+    /// The leader fails in the middle of its batch. The next leader may still receive the rest.
+    fn before_crash(&mut self) {
+        let durable = self.dice.within(0, self.log.batch.len() as u64);
+        self.late = self.log.batch.split_off(usize::try_from(durable).expect("at most a length"));
+        self.commit();
+    }
+
+    fn check_recovered(&mut self) {
+        self.check_books();
+    }
+
+    /// The next leader has another wall clock.
+    fn restart(&mut self) {
+        self.agenda = Agenda::new(&self.state);
+        self.wall = self.wall + self.dice.below(10_000) - 3_000;
+    }
+}
+
 #[test]
 fn a_schedule_that_is_planned_while_its_run_is_written_does_not_sleep() {
     assert!(std::panic::catch_unwind(|| World::run(283_282_705)).is_ok());
@@ -478,23 +463,6 @@ fn a_schedule_that_is_planned_while_its_run_is_written_does_not_sleep() {
 
 #[test]
 fn no_time_is_published_twice_and_every_missed_time_is_counted() {
-    let first = variable("QWERQ_SIM_SEED").or(variable("QWERQ_SIM_FIRST_SEED")).unwrap_or(0);
-    let seeds = if variable("QWERQ_SIM_SEED").is_some() {
-        1
-    } else {
-        variable("QWERQ_SIM_SEEDS").unwrap_or(SEEDS)
-    };
-    let mut happened = BTreeSet::new();
-    for seed in first..first + seeds {
-        let outcome = std::panic::catch_unwind(|| World::run(seed));
-        let why = |panic: Box<dyn std::any::Any + Send>| {
-            panic.downcast::<String>().map(|text| *text).unwrap_or_default()
-        };
-        happened.extend(outcome.unwrap_or_else(|panic| {
-            panic!("seed {seed} breaks a rule of schedules: {}", why(panic))
-        }));
-    }
-
     let all = [
         "a new beginning after a step back",
         "a run that was overtaken",
@@ -503,5 +471,7 @@ fn no_time_is_published_twice_and_every_missed_time_is_counted() {
         "too many to catch up",
         "unsettled",
     ];
-    assert!(seeds < SEEDS || happened.iter().eq(&all), "only this has happened: {happened:?}");
+    if let Some(happened) = seeds::run("schedules", SEEDS, all.len(), World::run) {
+        assert!(happened.iter().eq(&all), "only these cases occurred: {happened:?}");
+    }
 }

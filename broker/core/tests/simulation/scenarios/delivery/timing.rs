@@ -30,7 +30,7 @@ impl World {
             given.extend(self.dispatch.tick(&self.state, self.now));
         }
 
-        say!(self, "tick: {given:?}");
+        trace!(self, "tick: {given:?}");
         let expected = self.model.tick(self.now);
         let is_retention = |proposal: &Proposal| {
             matches!(

@@ -4,7 +4,7 @@ use qwerq_core::entry::{AttemptEnded, MESSAGES_PER_ENTRY_MAX, Settle};
 use qwerq_core::{Body, LeaseId, Proposal, Rejection, SessionId};
 
 use super::World;
-use crate::model::Expected;
+use super::model::Expected;
 
 impl World {
     /// Acks, nacks, snoozes, rejects, releases or extends: mostly leases in force, sometimes any
@@ -50,7 +50,7 @@ impl World {
 
     pub(super) fn ack(&mut self, session: SessionId, id: LeaseId) {
         let given = self.dispatch.ack(session, id);
-        say!(self, "{session:?} acks {id:?}: {given:?}");
+        trace!(self, "{session:?} acks {id:?}: {given:?}");
         let expected = self.model.ack(session, id);
         self.covered.acked += u64::from(expected.is_some());
         self.covered.settled_by_anybody += u64::from(
@@ -71,7 +71,7 @@ impl World {
         };
         let error = self.any_words();
         let given = self.dispatch.nack(&self.state, self.now, session, id, delay_ms, error);
-        say!(self, "{session:?} nacks {id:?} with {delay_ms:?}: {given:?}");
+        trace!(self, "{session:?} nacks {id:?} with {delay_ms:?}: {given:?}");
         let expected = self.model.nack(self.now, session, id, delay_ms, error);
         self.covered.nacked += u64::from(expected.is_some());
         self.covered.dropped += u64::from(matches!(given, Ok(Proposal::Settle { .. })));
@@ -81,7 +81,7 @@ impl World {
     fn snooze(&mut self, session: SessionId, id: LeaseId) {
         let delay_ms = if self.dice.one_in(4) { 0 } else { self.dice.below(3_000) };
         let given = self.dispatch.snooze(&self.state, self.now, session, id, Some(delay_ms));
-        say!(self, "{session:?} snoozes {id:?} for {delay_ms}: {given:?}");
+        trace!(self, "{session:?} snoozes {id:?} for {delay_ms}: {given:?}");
         let expected = self.model.snooze(self.now, session, id, delay_ms);
         self.covered.snoozed += u64::from(expected.is_some());
         self.stale_or(given.map(Some), expected.map(Some));
@@ -90,7 +90,7 @@ impl World {
     fn reject(&mut self, session: SessionId, id: LeaseId) {
         let error = self.any_words();
         let given = self.dispatch.reject(&self.state, self.now, session, id, error);
-        say!(self, "{session:?} rejects {id:?}: {given:?}");
+        trace!(self, "{session:?} rejects {id:?}: {given:?}");
         let expected = self.model.reject(self.now, session, id, error);
         self.covered.rejected += u64::from(expected.is_some());
         self.covered.dropped += u64::from(matches!(given, Ok(Proposal::Settle { .. })));
@@ -101,7 +101,7 @@ impl World {
 
     fn release(&mut self, session: SessionId, id: LeaseId) {
         let given = self.dispatch.release(session, id);
-        say!(self, "{session:?} releases {id:?}: {given:?}");
+        trace!(self, "{session:?} releases {id:?}: {given:?}");
         let expected = self.model.release(session, id);
         self.stale_or(given.map(|()| None), expected.then_some(None));
         self.covered.released += u64::from(expected);
@@ -110,14 +110,14 @@ impl World {
     fn extend(&mut self, session: SessionId, id: LeaseId) {
         let length = if self.dice.one_in(2) { 0 } else { self.dice.within(1, 5_000) };
         let given = self.dispatch.extend(self.now, session, id, length);
-        say!(self, "{session:?} extends {id:?} by {length}: {given:?}");
+        trace!(self, "{session:?} extends {id:?} by {length}: {given:?}");
         let expected = self.model.extend(self.now, session, id, length);
         self.stale_or(given.map(|()| None), expected.then_some(None));
         self.covered.extended += u64::from(expected);
     }
 
     fn renew_in_transit(&mut self, counter: u64) {
-        say!(self, "lease {counter} is in transit");
+        trace!(self, "lease {counter} is in transit");
         let is_running = self.model.renew(self.now, counter);
         assert_eq!(self.dispatch.is_running(counter), is_running, "whether lease {counter} runs");
         self.dispatch.renew(self.now, counter);
@@ -143,7 +143,7 @@ impl World {
         let expected = holder
             .map_or(Some(Vec::new()), |holder| self.model.must_recall(self.now, holder, &waiting));
         let given = self.dispatch.recall(self.now, session, &waiting);
-        say!(self, "in {session:?} wait {waiting:?}: {given:?} are recalled");
+        trace!(self, "in {session:?} wait {waiting:?}: {given:?} are recalled");
         assert!(
             expected.as_ref().is_none_or(|expected| *expected == given),
             "the rules recall {expected:?}"
@@ -195,7 +195,7 @@ impl World {
 
     /// Makes an entry of a proposal, or adds it to the last one of the batch.
     pub(super) fn propose(&mut self, proposal: Proposal) {
-        match (proposal, self.batch.last_mut().map(|waiting| &mut waiting.body)) {
+        match (proposal, self.log.batch.last_mut().map(|waiting| &mut waiting.body)) {
             (Proposal::Settle { group, seq, .. }, Some(Body::Settle(settle)))
                 if (settle.queue, settle.group) == (group.queue, group.group)
                     && settle.seqs.len() < MESSAGES_PER_ENTRY_MAX =>

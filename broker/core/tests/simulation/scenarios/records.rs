@@ -2,7 +2,7 @@
 //! letter, drop or expiry while the disk has room, until retention takes it. Commits overlap, and
 //! there are crashes, seeks, purges and new options. `QWERQ_SIM_SEED` runs one seed.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 
 use qwerq_core::dispatch::{Bounds, Ending, GroupKey, Intervention, Subscribe};
 use qwerq_core::entry::{
@@ -15,6 +15,7 @@ use qwerq_core::{
     QueueOptions, Seq, SessionId, State, SubscriptionKey,
 };
 
+use crate::harness::{Log, Record as Encoded, Scenario, encode, seeds};
 use crate::random::Random;
 
 const SEEDS: u64 = 400;
@@ -90,11 +91,7 @@ struct World {
     state: State,
     dispatch: Dispatch,
     model: Model,
-    /// Entries that are not durable yet.
-    batch: VecDeque<(u8, Vec<u8>)>,
-    /// The entries since the last checkpoint.
-    journal: Vec<(u8, Vec<u8>)>,
-    rows: BTreeMap<Vec<u8>, Vec<u8>>,
+    log: Log<Encoded>,
     /// The bytes that the shell would read for each record.
     stored: BTreeMap<u64, Vec<u8>>,
     leases: Vec<LeaseId>,
@@ -120,9 +117,7 @@ impl World {
             dispatch: Dispatch::new(&state, 1),
             state,
             model: Model::default(),
-            batch: VecDeque::new(),
-            journal: Vec::new(),
-            rows: BTreeMap::new(),
+            log: Log::default(),
             stored: BTreeMap::new(),
             leases: Vec::new(),
             pulls: 0,
@@ -157,6 +152,8 @@ impl World {
         world.checkpoint();
         assert!(
             !world
+                .log
+                .disk
                 .rows
                 .keys()
                 .any(|key| key.starts_with(&[b"Q", &QUEUE.records().0.to_be_bytes()[..]].concat())),
@@ -201,7 +198,7 @@ impl World {
                 |out| out.push(0),
             );
         }
-        self.batch.push_back((PUBLISH_KIND, payload));
+        self.log.batch.push((PUBLISH_KIND, payload));
     }
 
     fn pull(&mut self) {
@@ -282,7 +279,7 @@ impl World {
         self.now += self.dice.within(1, 900);
         self.tick();
         if self.dice.one_in(2) {
-            while !self.batch.is_empty()
+            while !self.log.batch.is_empty()
                 || self.dispatch.next_deadline().is_some_and(|at| at <= self.now)
             {
                 self.commit();
@@ -360,14 +357,11 @@ impl World {
                 out.extend_from_slice(&stored)
             });
         }
-        self.batch.push_back((EntryKind::Finished.byte(), payload));
+        self.log.batch.push((EntryKind::Finished.byte(), payload));
     }
 
     fn push(&mut self, body: Body) {
-        let kind = body.kind();
-        let mut payload = Vec::new();
-        Entry { now: self.now, body }.encode(&mut payload);
-        self.batch.push_back((kind, payload));
+        self.log.batch.push(encode(self.now, body));
     }
 
     fn commit_alone(&mut self, body: Body) {
@@ -376,29 +370,12 @@ impl World {
         self.commit();
     }
 
-    fn commit(&mut self) {
-        while !self.batch.is_empty() {
-            self.commit_first();
-        }
-    }
-
-    /// The others stay under way.
+    /// Commits a random prefix of the batch. The other entries stay pending.
     fn commit_some(&mut self) {
-        for _ in 0..self.dice.within(0, self.batch.len() as u64) {
-            self.commit_first();
-        }
-    }
-
-    fn commit_first(&mut self) {
-        let (kind, payload) = self.batch.pop_front().expect("the caller has looked");
-        let entry = Entry::decode(kind, &payload).expect("it was just written");
-        match &entry.body {
-            Body::Finished(finished) => self.finished(entry.now, finished, &payload),
-            body => self.model_applies(body),
-        }
-        let applied = self.state.apply(entry);
-        self.dispatch.applied(&self.state, self.now, &applied);
-        self.journal.push((kind, payload));
+        let count = self.dice.within(0, self.log.batch.len() as u64);
+        let count = usize::try_from(count).expect("at most a length");
+        let durable = self.log.batch.drain(..count).collect();
+        self.apply_batch(durable);
     }
 
     fn finished(&mut self, now: Millis, finished: &Finished, payload: &[u8]) {
@@ -459,27 +436,6 @@ impl World {
         }
     }
 
-    fn checkpoint(&mut self) {
-        crate::rows::write(&mut self.rows, self.state.take_changes().rows);
-        self.journal.clear();
-    }
-
-    /// Some of the entries that were under way have become durable.
-    fn crash(&mut self) {
-        self.commit_some();
-        self.batch.clear();
-        self.state = State::default();
-        self.rows
-            .iter()
-            .for_each(|(key, value)| self.state.load(key, value).expect("it was written"));
-        self.state.loaded();
-        for (kind, payload) in &self.journal {
-            self.state.apply(Entry::decode(*kind, payload).expect("it was written"));
-        }
-        self.commit_alone(Body::Epoch { epoch: self.state.epoch() + 1 });
-        self.dispatch = Dispatch::beginning_at(&self.state, 1, self.now);
-    }
-
     fn stream(&self) -> Option<&Queue> {
         self.state.queue(QUEUE.records())
     }
@@ -487,6 +443,10 @@ impl World {
     fn check(&self) {
         self.state.check_invariants();
         self.dispatch.check_invariants(&self.state);
+        self.check_records();
+    }
+
+    fn check_records(&self) {
         assert!(
             self.state.queues().all(|queue| matches!(&*queue.name, "q" | "q.dlq")),
             "the records are listed as a queue"
@@ -519,7 +479,37 @@ impl World {
     }
 }
 
+impl Scenario for World {
+    type Written = Encoded;
+
+    fn state_and_log(&mut self) -> (&mut State, &mut Log<Encoded>) {
+        (&mut self.state, &mut self.log)
+    }
+
+    fn apply(&mut self, entry: Entry, (_, payload): Encoded) {
+        match &entry.body {
+            Body::Finished(finished) => self.finished(entry.now, finished, &payload),
+            body => self.model_applies(body),
+        }
+        let applied = self.state.apply(entry);
+        self.dispatch.applied(&self.state, self.now, &applied);
+    }
+
+    fn before_crash(&mut self) {
+        self.commit_some();
+    }
+
+    fn check_recovered(&mut self) {
+        self.check_records();
+    }
+
+    fn restart(&mut self) {
+        self.commit_alone(Body::Epoch { epoch: self.state.epoch() + 1 });
+        self.dispatch = Dispatch::beginning_at(&self.state, 1, self.now);
+    }
+}
+
 #[test]
 fn each_ending_has_one_record_until_retention_takes_it() {
-    super::run_small("records", SEEDS, 9, World::run);
+    seeds::run("records", SEEDS, 9, World::run);
 }

@@ -1,0 +1,12 @@
+//! The scenarios. Each has its own clients and model, and runs on the shared harness.
+//!
+//! `delivery` checks all basic operations against a full reference model. `together` enables all
+//! features at random, and each of the others checks one feature in depth.
+
+mod delay_keys;
+mod delivery;
+mod receipts;
+mod records;
+mod relations;
+mod schedules;
+mod together;
