@@ -114,7 +114,7 @@ pub(crate) fn oneofs(Scope { lock, contract }: Scope<'_>) -> TokenStream {
 pub(crate) fn into_failure(output: &Type) -> TokenStream {
     let kind = quote_spanned!(output.span()=> (&error).failure_kind());
     quote! {{
-        use ::qwerq::__private::{ByCauses as _, ByDebug as _, BySaying as _, ByText as _, NotDebug as _};
+        use ::qwerq::__private::{ByCauses as _, ByDebug as _, ByIntoFailure as _, ByText as _, NotDebug as _};
         let (kind, debug) = (#kind, (&error).failure_debug());
         kind.failure(error).with_debug(&debug)
     }}

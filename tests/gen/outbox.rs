@@ -112,7 +112,7 @@ fn all_clients_have_the_statement_of_the_relays_crate() {
     for file in [
         "go/runtime/outbox_transaction.go",
         "python/runtime/qwerq/outbox.py",
-        "rust/runtime/src/outbox.rs",
+        "rust/runtime/src/publish/outbox.rs",
         "typescript/runtime/src/outbox_insert.ts",
     ] {
         assert!(read(&format!("sdk-templates/{file}")).contains(&statement), "{file}");

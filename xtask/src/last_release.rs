@@ -8,7 +8,7 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 
 use crate::clients::{Client, OTHER_LANGUAGES, RUST};
 use crate::source_copy::copy_sources;
@@ -29,6 +29,9 @@ const CLIENT_TESTS: [&str; 5] = [
 
 /// The file that lists the release's tests that are not run.
 const EXCLUSIONS: &str = "sdk-templates/last-release-exclusions.txt";
+
+/// The file that lists the private names that have changed since the release.
+const RENAMES: &str = "sdk-templates/last-release-renames.txt";
 
 /// Returns the release's binary: the one in `QWERQ_OLDER_BINARY`, a prebuilt one beside the
 /// repository, or else one built from Git.
@@ -62,8 +65,8 @@ impl ClientTests {
     /// Makes the copy.
     ///
     /// # Errors
-    /// When the clone lacks the release's commit, or an exclusion is malformed or names no test of
-    /// the release.
+    /// When the clone lacks the release's commit, or an exclusion or rename is malformed or matches
+    /// nothing in the release.
     pub(crate) fn check_out() -> Result<ClientTests> {
         let tree = target_dir().join("last-release/clients");
         copy_sources(&tree)?;
@@ -79,6 +82,7 @@ impl ClientTests {
             .filter(|file| file.exists())
             .try_for_each(fs::remove_file)?;
         extract(&CLIENT_TESTS, &tree)?;
+        rename_private_names(&tree)?;
         let modules = Path::new(typescript::RUNTIME).join("node_modules");
         symlink(root().join(&modules), tree.join(&modules))?;
 
@@ -158,6 +162,23 @@ impl Exclusion {
         }
         Ok(())
     }
+}
+
+/// Applies [`RENAMES`] to the release's tests in `tree`.
+fn rename_private_names(tree: &Path) -> Result<()> {
+    let list = fs::read_to_string(root().join(RENAMES))?;
+    for line in list.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
+        let fields: Vec<&str> = line.split('|').map(str::trim).collect();
+        let [file, old, new] = fields[..] else {
+            bail!("{RENAMES}: expected `FILE | OLD TEXT | NEW TEXT`: {line}");
+        };
+
+        let file = tree.join("sdk-templates").join(file);
+        let text = fs::read_to_string(&file).with_context(|| format!("{RENAMES}: {line}"))?;
+        ensure!(text.contains(old), "{RENAMES}: the file has no such text: {line}");
+        fs::write(file, text.replace(old, new))?;
+    }
+    Ok(())
 }
 
 /// Writes the release's files that match the pathspecs into a folder. Without pathspecs it writes

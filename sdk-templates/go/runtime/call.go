@@ -210,14 +210,14 @@ func (i *incomingCall) serve(ctx context.Context, c *Client, queue string, handl
 	ctx, cancel := context.WithDeadline(ctx, i.deadline)
 	defer cancel()
 	stuck := time.AfterFunc(time.Until(i.deadline)+returnTimeout, func() {
-		c.log.say(line{event: "a handler is stuck", queue: queue, why: "still running 5 s after the call's deadline", isError: true})
+		c.log.report(line{event: "a handler is stuck", queue: queue, why: "still running 5 s after the call's deadline", isError: true})
 	})
 	defer stuck.Stop()
 	answered := false
 	defer func() {
 		// Only a panic or runtime.Goexit leaves the caller without an answer.
 		if !answered {
-			c.log.say(failure(line{queue: queue, why: errGoexit.Error()}, errGoexit))
+			c.log.report(failure(line{queue: queue, why: errGoexit.Error()}, errGoexit))
 			i.reply(c, &wireCallResponse{Error: toWireError(Fail(ErrInternal, "the responder failed without a reply"))})
 		}
 	}()
@@ -227,7 +227,7 @@ func (i *incomingCall) serve(ctx context.Context, c *Client, queue string, handl
 	if err = cmp.Or(readable(err), checkReply(reply)); err != nil {
 		said := toWireError(err)
 		if Code(said.Code) == ErrInternal {
-			c.log.say(failure(line{queue: queue, why: withType(err)}, err))
+			c.log.report(failure(line{queue: queue, why: withType(err)}, err))
 		}
 		i.reply(c, &wireCallResponse{Error: said})
 		return

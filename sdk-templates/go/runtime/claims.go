@@ -53,7 +53,7 @@ func (s *session) suspend() {
 func (s *session) carry(l *lease) {
 	c := s.client
 	l.carried = true
-	c.addSurvivor(l)
+	c.addOrphan(l)
 	l.afterMaxLease(func(r *run) {
 		c.mu.Lock()
 		isOffline := c.suspended == s
@@ -90,7 +90,7 @@ func (c *Client) failOverdueWaiters() {
 func (c *Client) dropClaims() {
 	if c.hasUnsentSettlements() {
 		const why = "their connection has ended, so their messages may be delivered again"
-		c.sayBeforeClose(line{event: "the last settlements were not sent", why: why})
+		c.reportBeforeClose(line{event: "the last settlements were not sent", why: why})
 	}
 	if c.suspended != nil {
 		c.suspended.end()
@@ -122,7 +122,7 @@ func (s *session) resume(now time.Time) {
 			extends = append(extends, n)
 		} else {
 			n.claims = true
-			s.sayNote(n)
+			s.sendNote(n)
 		}
 	}
 	old.notes = nil
@@ -131,12 +131,12 @@ func (s *session) resume(now time.Time) {
 	s.reports, old.reports = old.reports, s.reports
 	for _, l := range oldestFirst(s.leases) {
 		l.session, l.renewedAt = s, now
-		what := say{op: opExtendVisibility, lengthMS: milliseconds(l.length), claims: true, subscription: l.subscription}
-		s.write(what, l.id, false)
+		action := leaseAction{op: opExtendVisibility, lengthMS: milliseconds(l.length), claims: true, subscription: l.subscription}
+		s.write(action, l.id, false)
 		s.sweepBy(now.Add(part(l.length)))
 	}
 	s.notes = append(s.notes, extends...)
-	s.sayNotes()
+	s.sendNotes()
 }
 
 // recentSettlements holds the latest settlement frames, which the broker may not have committed.

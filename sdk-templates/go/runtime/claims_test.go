@@ -47,7 +47,7 @@ func TestAnExtendInFlightIsSentAgainAfterItsClaim(t *testing.T) {
 
 func TestAnOfflineConfirmationFailsWhenTheClientEnds(t *testing.T) {
 	_, d := offlineWithMessage(t, func(*peer, *Delivery) {})
-	confirmed, err := d.client.settle(d.lease, say{op: opAck}, true)
+	confirmed, err := d.client.settle(d.lease, leaseAction{op: opAck}, true)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -59,7 +59,7 @@ func TestAnOfflineConfirmationFailsWhenTheClientEnds(t *testing.T) {
 
 func TestALongOutageFailsAConfirmationButKeepsItsAck(t *testing.T) {
 	b, d := offlineWithMessage(t, func(*peer, *Delivery) {})
-	confirmed, err := d.client.settle(d.lease, say{op: opAck}, true)
+	confirmed, err := d.client.settle(d.lease, leaseAction{op: opAck}, true)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -126,7 +126,7 @@ func TestASurvivingBatchBlocksItsMessagesButNoSlot(t *testing.T) {
 
 func TestRecentSettlementsAreBounded(t *testing.T) {
 	var recent recentSettlements
-	ack := note{say: say{op: opAck}, leases: [][]byte{leaseID(1)}}
+	ack := note{leaseAction: leaseAction{op: opAck}, leases: [][]byte{leaseID(1)}}
 	for _, test := range []struct{ bytes, frames int }{{26, recentLeasesMax}, {resultBytesMax, 16}} {
 		payload := make([]byte, test.bytes)
 		for range 2 * recentLeasesMax {

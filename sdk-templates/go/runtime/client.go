@@ -43,7 +43,7 @@ type Client struct {
 	session          *session          // nil while there is no connection
 	suspended        *session          // the lost session, until its leases are claimed
 	suspendedAt      time.Time         // when that session was lost
-	excluded         map[exclusion]int // number of survivors that block each message or key
+	excluded         map[exclusion]int // number of orphans that block each message or key
 	out              []*request
 	cancelled        int // upper bound on cancelled requests in out
 	publishQueues    map[destination]*publishQueue
@@ -194,7 +194,7 @@ func (c *Client) run(s *session) {
 		link, err := c.reconnect(patience, leader)
 		if err != nil {
 			if err != ErrClosed {
-				c.log.say(line{event: "giving up reconnecting; the client is closed", why: err.Error(), isError: true})
+				c.log.report(line{event: "giving up reconnecting; the client is closed", why: err.Error(), isError: true})
 			}
 			c.mu.Lock()
 			c.fail(err)
@@ -263,13 +263,13 @@ func (c *Client) fail(err error) {
 	}
 }
 
-// sayBeforeClose logs a line that must not get lost when the program ends after Close. The caller
+// reportBeforeClose logs a line that must not get lost when the program ends after Close. The caller
 // must hold Client.mu.
-func (c *Client) sayBeforeClose(l line) {
+func (c *Client) reportBeforeClose(l line) {
 	c.telling.Add(1)
 	go func() {
 		defer c.telling.Done()
-		c.log.say(l)
+		c.log.report(l)
 	}()
 }
 

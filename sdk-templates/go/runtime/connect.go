@@ -91,7 +91,7 @@ func (c *Client) connectPatiently(ctx context.Context) (*link, error) {
 }
 
 func (c *Client) cannotConnect(err error) {
-	c.log.say(line{event: "cannot connect; the client tries again", why: err.Error()})
+	c.log.report(line{event: "cannot connect; the client tries again", why: err.Error()})
 }
 
 // electingFor reports whether err indicates a cluster without a leader, and returns the minimum

@@ -116,7 +116,7 @@ func TestAcksOfOneMomentShareAFrame(t *testing.T) {
 	deliveries := []*Delivery{take(t, s), take(t, s), take(t, s)}
 	c.mu.Lock() // The session cannot look in between.
 	for _, d := range deliveries {
-		d.lease.session.write(say{op: opAck}, d.lease.id, false)
+		d.lease.session.write(leaseAction{op: opAck}, d.lease.id, false)
 	}
 	c.ring()
 	c.mu.Unlock()

@@ -110,31 +110,31 @@ func (d *Delivery) Stale() bool {
 //
 // Ack, Nack, Reject and Release always return nil. If the lease was already lost, for example after
 // a long outage, the message is redelivered. Use [Delivery.AckConfirmed] to detect this.
-func (d *Delivery) Ack() error { return d.settle(say{op: opAck}) }
+func (d *Delivery) Ack() error { return d.settle(leaseAction{op: opAck}) }
 
 // AckConfirmed acknowledges the message and waits until the acknowledgement is durable. It returns
 // [ErrStaleLease] if the lease is no longer held. While the client is reconnecting, it waits.
 func (d *Delivery) AckConfirmed(ctx context.Context) error {
-	return d.settleConfirmed(ctx, say{op: opAck})
+	return d.settleConfirmed(ctx, leaseAction{op: opAck})
 }
 
 // Nack marks the attempt as failed. The message is redelivered after the queue's backoff. The
 // optional reason is recorded if the message becomes a dead letter.
 func (d *Delivery) Nack(reason string) error {
-	return d.settle(say{op: opNack, reason: reasonOf(reason), stack: d.stackInHandler()})
+	return d.settle(leaseAction{op: opNack, reason: reasonOf(reason), stack: d.stackInHandler()})
 }
 
 // NackAfter is like [Delivery.Nack] but redelivers the message after delay. A negative delay is
 // treated as zero and logs a warning.
 func (d *Delivery) NackAfter(delay time.Duration, reason string) error {
 	d.warnIfNegative(delay)
-	return d.settle(say{op: opNack, hasDelay: true, delayMS: milliseconds(delay), reason: reasonOf(reason), stack: d.stackInHandler()})
+	return d.settle(leaseAction{op: opNack, hasDelay: true, delayMS: milliseconds(delay), reason: reasonOf(reason), stack: d.stackInHandler()})
 }
 
 // warnIfNegative logs a negative retry delay. Returning an error would leave the message unsettled.
 func (d *Delivery) warnIfNegative(delay time.Duration) {
 	if delay < 0 && d.lease != nil {
-		d.client.log.say(line{event: "the retry delay is negative, so the message is redelivered at once", queue: d.Queue, id: d.ID})
+		d.client.log.report(line{event: "the retry delay is negative, so the message is redelivered at once", queue: d.Queue, id: d.ID})
 	}
 }
 
@@ -145,7 +145,7 @@ func (d *Delivery) Snooze(delay time.Duration) error {
 	if err := checkDuration("snooze delay", &delay); err != nil {
 		return err
 	}
-	return d.settle(snoozed(delay).say())
+	return d.settle(snoozed(delay).action())
 }
 
 // stackInHandler is the caller's stack if a handler has the message.
@@ -159,17 +159,17 @@ func (d *Delivery) stackInHandler() string {
 // Reject fails the message without further retries. The queue's failure policy applies, which by
 // default dead-letters the message with the given reason.
 func (d *Delivery) Reject(reason string) error {
-	return d.settle(say{op: opReject, reason: reasonOf(reason), stack: d.stackInHandler()})
+	return d.settle(leaseAction{op: opReject, reason: reasonOf(reason), stack: d.stackInHandler()})
 }
 
 // RejectConfirmed is like [Delivery.Reject] but waits until the rejection is durable. It returns
 // [ErrStaleLease] if the lease is no longer held.
 func (d *Delivery) RejectConfirmed(ctx context.Context, reason string) error {
-	return d.settleConfirmed(ctx, say{op: opReject, reason: reasonOf(reason), stack: d.stackInHandler()})
+	return d.settleConfirmed(ctx, leaseAction{op: opReject, reason: reasonOf(reason), stack: d.stackInHandler()})
 }
 
 // Release returns the message to the queue without using up an attempt.
-func (d *Delivery) Release() error { return d.settle(say{op: opRelease}) }
+func (d *Delivery) Release() error { return d.settle(leaseAction{op: opRelease}) }
 
 // Extend sets the lease to expire length from now, and uses that length for later renewals. It is
 // rarely needed, because the client renews leases automatically. It returns [ErrStaleLease] if the
@@ -191,21 +191,21 @@ func (d *Delivery) awaitTurn(ctx context.Context) {
 	}
 }
 
-func (d *Delivery) settle(what say) error {
+func (d *Delivery) settle(action leaseAction) error {
 	if d.lease == nil {
 		return nil
 	}
 	d.cleanup.Stop()
-	_, _ = d.client.settle(d.lease, what, false)
+	_, _ = d.client.settle(d.lease, action, false)
 	return nil
 }
 
-func (d *Delivery) settleConfirmed(ctx context.Context, what say) error {
+func (d *Delivery) settleConfirmed(ctx context.Context, action leaseAction) error {
 	if d.lease == nil {
 		return nil
 	}
 	d.cleanup.Stop()
-	waiter, err := d.client.settle(d.lease, what, true)
+	waiter, err := d.client.settle(d.lease, action, true)
 	if err != nil {
 		return err
 	}

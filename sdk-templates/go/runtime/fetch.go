@@ -48,21 +48,21 @@ func (c *Client) Fetch(ctx context.Context, queue string, limit int, options ...
 // AckLeases acknowledges messages by lease ID and waits until that is durable. It returns one error
 // per ID, which is nil on success. See [Detached].
 func (c *Client) AckLeases(ctx context.Context, ids ...[]byte) []error {
-	return c.settleLeases(ctx, say{op: opAck}, ids)
+	return c.settleLeases(ctx, leaseAction{op: opAck}, ids)
 }
 
 // ReleaseLeases returns messages to the queue by lease ID, without using up an attempt. It returns
 // one error per ID, which is nil on success.
 func (c *Client) ReleaseLeases(ctx context.Context, ids ...[]byte) []error {
-	return c.settleLeases(ctx, say{op: opRelease}, ids)
+	return c.settleLeases(ctx, leaseAction{op: opRelease}, ids)
 }
 
 // RejectLeases rejects messages by lease ID. It returns one error per ID, which is nil on success.
 func (c *Client) RejectLeases(ctx context.Context, reason string, ids ...[]byte) []error {
-	return c.settleLeases(ctx, say{op: opReject, reason: reasonOf(reason)}, ids)
+	return c.settleLeases(ctx, leaseAction{op: opReject, reason: reasonOf(reason)}, ids)
 }
 
-func (c *Client) settleLeases(ctx context.Context, what say, ids [][]byte) []error {
+func (c *Client) settleLeases(ctx context.Context, action leaseAction, ids [][]byte) []error {
 	results := make([]error, len(ids))
 	waiters := make([]chan error, len(ids))
 	c.mu.Lock()
@@ -77,7 +77,7 @@ func (c *Client) settleLeases(ctx context.Context, what say, ids [][]byte) []err
 		case s == nil:
 			results[i] = &DisconnectedError{}
 		default:
-			waiters[i] = s.write(what, id, true)
+			waiters[i] = s.write(action, id, true)
 		}
 	}
 	c.ring()

@@ -67,8 +67,8 @@ func oldestFirst(leases map[*lease]struct{}) []*lease {
 	return slices.SortedFunc(maps.Keys(leases), func(a, b *lease) int { return cmp.Compare(a.number, b.number) })
 }
 
-// say is a settlement or renewal. Leases with equal values share a frame.
-type say struct {
+// leaseAction is a settlement or renewal. Leases with equal values share a frame.
+type leaseAction struct {
 	op       opcode
 	hasDelay bool
 	delayMS  uint64
@@ -85,7 +85,7 @@ type say struct {
 }
 
 type note struct {
-	say
+	leaseAction
 	leases [][]byte
 	// One channel per lease, or nil if no confirmation was requested.
 	waiters []chan error
@@ -178,7 +178,7 @@ func (s *session) renew(l *lease, now time.Time) {
 	}
 	if since >= part(l.length) {
 		l.renewedAt = now
-		s.write(say{op: opExtendVisibility, lengthMS: milliseconds(l.length), waiting: l.waits()}, l.id, false)
+		s.write(leaseAction{op: opExtendVisibility, lengthMS: milliseconds(l.length), waiting: l.waits()}, l.id, false)
 	}
 	s.sweepBy(now.Add(part(l.length)))
 }
@@ -212,10 +212,10 @@ func (s *session) forfeit(l *lease, why string) {
 }
 
 // strand forfeits a lease that ends with its connection. Its handler either never starts, or
-// becomes a survivor.
+// becomes an orphan.
 func (s *session) strand(l *lease, why string) {
 	l.ended.Store(true)
-	s.client.addSurvivor(l)
+	s.client.addOrphan(l)
 	s.forfeit(l, why)
 }
 
@@ -228,7 +228,7 @@ func (l *lease) afterMaxLease(act func(*run)) {
 }
 
 func (s *session) logLost(l *lease, why string) {
-	go s.client.log.say(line{event: "a lease is lost", queue: l.queue, id: l.message, why: why})
+	go s.client.log.report(line{event: "a lease is lost", queue: l.queue, id: l.message, why: why})
 }
 
 func (c *Client) prune() {
@@ -238,8 +238,8 @@ func (c *Client) prune() {
 }
 
 // write queues a settlement or renewal, batching it with equal ones.
-func (s *session) write(what say, id []byte, confirm bool) chan error {
-	n := s.noteFor(what, confirm)
+func (s *session) write(action leaseAction, id []byte, confirm bool) chan error {
+	n := s.noteFor(action, confirm)
 	n.leases = append(n.leases, id)
 	s.noted++
 	if !confirm {
@@ -253,23 +253,23 @@ func (s *session) write(what say, id []byte, confirm bool) chan error {
 // writeEach queues settlements without confirmation.
 func (s *session) writeEach(settlements []settlement) {
 	for _, each := range settlements {
-		s.write(each.say, each.lease, false)
+		s.write(each.leaseAction, each.lease, false)
 	}
 }
 
 // noteFor returns the note to append to. A confirmation also confirms all earlier settlements, so
 // it may join only the last note.
-func (s *session) noteFor(what say, confirm bool) *note {
+func (s *session) noteFor(action leaseAction, confirm bool) *note {
 	first := 0
 	if confirm {
 		first = max(len(s.notes)-1, 0)
 	}
 	for _, n := range s.notes[first:] {
-		if n.say == what && (n.waiters != nil) == confirm && len(n.leases) < noteLeasesMax {
+		if n.leaseAction == action && (n.waiters != nil) == confirm && len(n.leases) < noteLeasesMax {
 			return n
 		}
 	}
-	n := &note{say: what}
+	n := &note{leaseAction: action}
 	if confirm {
 		n.waiters = []chan error{}
 	}
@@ -284,13 +284,13 @@ func (s *session) partWith(subscription uint32, taken bool) (said []settlement) 
 		if l.subscription != subscription || l.taken && !taken {
 			continue
 		}
-		what := say{op: opRelease}
+		action := leaseAction{op: opRelease}
 		if l.taken {
-			what = say{op: opNack, reason: closedUnsettled}
+			action = leaseAction{op: opNack, reason: closedUnsettled}
 		}
 		s.client.stopAwaiting(l)
 		s.drop(l)
-		said = append(said, settlement{what, l.id})
+		said = append(said, settlement{action, l.id})
 	}
 	return said
 }
@@ -340,7 +340,7 @@ func (c *Client) take(l *lease, work *share) {
 		work.begin()
 	}
 	if l.reportBegun {
-		l.session.write(say{op: opExtendVisibility, lengthMS: milliseconds(l.length)}, l.id, false)
+		l.session.write(leaseAction{op: opExtendVisibility, lengthMS: milliseconds(l.length)}, l.id, false)
 		c.ring()
 	}
 }
@@ -355,25 +355,25 @@ func (c *Client) stopAwaiting(l *lease) {
 }
 
 // settle drops a lease and queues its settlement for the next write.
-func (c *Client) settle(l *lease, what say, confirm bool) (chan error, error) {
+func (c *Client) settle(l *lease, action leaseAction, confirm bool) (chan error, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.stopAwaiting(l)
 	if !l.held {
 		return nil, staleLease()
 	}
-	if what.snooze && !l.session.agreed.v011 {
-		what.reason = snoozedOnOldBroker
+	if action.snooze && !l.session.agreed.v011 {
+		action.reason = snoozedOnOldBroker
 		if !c.warnedOfSnooze {
 			c.warnedOfSnooze = true
-			c.sayBeforeClose(line{event: "a snooze counts as a failed attempt; update the broker", queue: l.queue, why: what.reason})
+			c.reportBeforeClose(line{event: "a snooze counts as a failed attempt; update the broker", queue: l.queue, why: action.reason})
 		}
 	}
 	// Send the last progress report before the settlement, so that tests can observe it.
-	l.session.sayReport(l)
+	l.session.sendReport(l)
 	l.session.drop(l)
 	// Always confirm a result, so that a refusal can be logged.
-	waiter := l.session.write(what, l.id, confirm || what.result != nil)
+	waiter := l.session.write(action, l.id, confirm || action.result != nil)
 	c.ring()
 	return waiter, nil
 }
@@ -401,7 +401,7 @@ func (c *Client) extend(ctx context.Context, l *lease, length time.Duration) err
 	if length <= 0 {
 		l.length = l.granted
 	}
-	waiter := l.session.write(say{op: opExtendVisibility, lengthMS: milliseconds(length)}, l.id, true)
+	waiter := l.session.write(leaseAction{op: opExtendVisibility, lengthMS: milliseconds(length)}, l.id, true)
 	l.session.sweepBy(l.renewedAt.Add(part(length)))
 	c.ring()
 	c.mu.Unlock()

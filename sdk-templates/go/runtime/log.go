@@ -64,8 +64,8 @@ type logger struct {
 
 func newLogger(to *slog.Logger) *logger { return &logger{to: to, folded: map[line]*folded{}} }
 
-// say logs a line immediately the first time, and later logs the number of repeats.
-func (g *logger) say(l line) {
+// report logs a line immediately the first time, and later logs the number of repeats.
+func (g *logger) report(l line) {
 	l.why = reasonOf(l.why)
 	key, repeated := l.key(), l
 	repeated.stack = ""

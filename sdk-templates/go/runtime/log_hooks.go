@@ -11,10 +11,10 @@ import (
 // LogHooks returns hooks that log every publish and handler call: successes at Debug level and
 // failures at Warn level.
 func LogHooks(log *slog.Logger) Hooks {
-	say := func(ctx context.Context, well, badly string, err error, began time.Time, facts ...any) {
-		level, text := slog.LevelDebug, well
+	record := func(ctx context.Context, success, failure string, err error, began time.Time, facts ...any) {
+		level, text := slog.LevelDebug, success
 		if err != nil {
-			level, text = slog.LevelWarn, badly
+			level, text = slog.LevelWarn, failure
 			facts = append(facts, "error", err)
 		}
 		log.Log(ctx, level, text, append(facts, "duration_ms", time.Since(began).Milliseconds())...)
@@ -27,7 +27,7 @@ func LogHooks(log *slog.Logger) Hooks {
 				if result.Err == nil {
 					facts = append(facts, "id", result.Published.ID.String())
 				}
-				say(ctx, "published", "publish failed", result.Err, began, facts...)
+				record(ctx, "published", "publish failed", result.Err, began, facts...)
 			}
 		},
 		Handle: func(ctx context.Context, attempt *Attempt, next func(context.Context) error) error {
@@ -39,9 +39,9 @@ func LogHooks(log *slog.Logger) Hooks {
 				facts = append(facts, "id", d.ID.String(), "seq", d.Seq, "attempt", d.Attempt)
 			}
 			if IsSnooze(err) {
-				say(ctx, "snoozed", "", nil, began, facts...)
+				record(ctx, "snoozed", "", nil, began, facts...)
 			} else {
-				say(ctx, "handled", "not handled", err, began, facts...)
+				record(ctx, "handled", "not handled", err, began, facts...)
 			}
 			return err
 		},

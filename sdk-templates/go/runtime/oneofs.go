@@ -49,7 +49,7 @@ func (w *oneofWatch) check(d *Delivery, body protoreflect.ProtoMessage, read par
 			const text = "the message has unknown field %d and no known member of oneof %s; " +
 				"it may be a new member: regenerate and deploy this consumer"
 			why := fmt.Sprintf(text, member.number, member.oneof)
-			d.client.log.say(line{event: "unknown oneof member", queue: d.Queue, id: d.ID, why: why, unique: true})
+			d.client.log.report(line{event: "unknown oneof member", queue: d.Queue, id: d.ID, why: why, unique: true})
 			return
 		}
 	}

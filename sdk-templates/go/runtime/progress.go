@@ -44,19 +44,19 @@ func (d *Delivery) Progress(percent int, text string) error {
 	return nil
 }
 
-// sayReports sends the reports that wait, if they are due. The caller must hold Client.mu.
-func (s *session) sayReports(now time.Time) {
+// sendReports sends the reports that wait, if they are due. The caller must hold Client.mu.
+func (s *session) sendReports(now time.Time) {
 	if len(s.reports) == 0 || now.Before(s.reportsDue) {
 		return
 	}
 	s.reportsDue = now.Add(progressPause)
 	for l := range s.reports {
-		s.sayReport(l)
+		s.sendReport(l)
 	}
 }
 
-// sayReport sends the report of a lease, if one waits. The caller must hold Client.mu.
-func (s *session) sayReport(l *lease) {
+// sendReport sends the report of a lease, if one waits. The caller must hold Client.mu.
+func (s *session) sendReport(l *lease) {
 	if report, waits := s.reports[l]; waits {
 		delete(s.reports, l)
 		s.put(opProgress, 0, marshal(&wireProgress{LeaseID: l.id, Percent: uint32(report.Percent), Text: report.Text}))

@@ -183,7 +183,7 @@ func (c *Client) resolve(b *batch, result func(position int) (Published, error))
 			c.retryKeys.settle(e.retry)
 		}
 		if r := e.receipt; r.err != nil && r.submittedTo != "" {
-			c.sayBeforeClose(line{event: "a submitted message is not confirmed", queue: r.submittedTo, why: r.err.Error(), isError: true})
+			c.reportBeforeClose(line{event: "a submitted message is not confirmed", queue: r.submittedTo, why: r.err.Error(), isError: true})
 		}
 		c.tell(e.receipt)
 		messages += e.messages
@@ -224,8 +224,8 @@ func (c *Client) withKey(item []byte, keyed bool) (_ []byte, isKeyed bool, retry
 	return appendString(item, itemIdempotencyKey, key), true, retry
 }
 
-// survivors returns the messages that are safe to resend after a disconnect, and fails the rest.
-func (c *Client) survivors(b *batch, maybeStored bool) *batch {
+// resendable returns the messages that are safe to resend after a disconnect, and fails the rest.
+func (c *Client) resendable(b *batch, maybeStored bool) *batch {
 	if b = c.wanted(b); b == nil || !maybeStored {
 		return b
 	}

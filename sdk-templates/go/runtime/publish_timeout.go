@@ -32,7 +32,7 @@ func (c *Client) lookAtPublishes() {
 		if c.session == nil {
 			why = "there is no connection"
 		}
-		go c.log.say(line{event: "a publish has waited 5 s for a broker", why: why})
+		go c.log.report(line{event: "a publish has waited 5 s for a broker", why: why})
 		left = slowPublish
 	}
 	c.publishWatch.Reset(left)

@@ -39,7 +39,7 @@ func (s *session) endLeases(leases []*lease, why string, cancel bool) {
 		l.ended.Store(true)
 		if l.carried {
 			// Its handler may have started after the disconnect.
-			s.client.addSurvivor(l)
+			s.client.addOrphan(l)
 		}
 		s.client.stopAwaiting(l)
 		s.drop(l)

@@ -162,7 +162,7 @@ func (s *session) onPublishAck(r *request, f frame, now time.Time) error {
 
 func (s *session) logUnknownContract(queue string) {
 	why := "it checks messages against the active version; register the contract, or run `qwer-q gen` again"
-	go s.client.log.say(line{event: "the broker does not know the contract of this program", queue: queue, why: why})
+	go s.client.log.report(line{event: "the broker does not know the contract of this program", queue: queue, why: why})
 }
 
 func (s *session) publishLater(l *publishQueue, b *batch, pause time.Duration, now time.Time) {
@@ -229,7 +229,7 @@ func (s *session) onSettled(n *note, f frame) error {
 // logRefusedResult logs a refused result, because no caller waits for a handler's ack.
 func (s *session) logRefusedResult(n *note, err error) {
 	if n.result != nil && err != nil {
-		s.client.sayBeforeClose(line{event: "the broker refused a result", queue: n.result.queue, why: err.Error(), isError: true})
+		s.client.reportBeforeClose(line{event: "the broker refused a result", queue: n.result.queue, why: err.Error(), isError: true})
 	}
 }
 
@@ -297,7 +297,7 @@ func (s *session) onStatement(said *wireError) error {
 	case Code(said.Code).protocol():
 		return err
 	default:
-		go s.client.log.say(line{event: "the broker refused a one-way frame", why: err.Error()})
+		go s.client.log.report(line{event: "the broker refused a one-way frame", why: err.Error()})
 	}
 	return nil
 }
@@ -317,7 +317,7 @@ func (s *session) endSubscription(number uint32, reason error) {
 		delete(s.client.subscriptions, number)
 		sub.end(reason)
 		why := cmp.Or(reason, errors.New("no reason given")).Error()
-		go s.client.log.say(line{event: "the broker has ended a subscription", queue: sub.queue, why: why})
+		go s.client.log.report(line{event: "the broker has ended a subscription", queue: sub.queue, why: why})
 	}
 }
 
@@ -378,7 +378,7 @@ func (s *session) onGoAway(f frame, now time.Time) error {
 	if err := f.decode(opGoAway, &away); err != nil {
 		return err
 	}
-	go s.client.log.say(line{event: "the broker is going away", why: away.Reason})
+	go s.client.log.report(line{event: "the broker is going away", why: away.Reason})
 	if !s.draining {
 		s.draining, s.drainUntil, s.leader = true, now.Add(drainLimit), away.Leader
 	}
@@ -402,7 +402,7 @@ func (s *session) lost() {
 		maybeStored := r.end <= s.written
 		switch r.kind {
 		case kindPublish:
-			b := c.survivors(r.batch, maybeStored)
+			b := c.resendable(r.batch, maybeStored)
 			if b != nil {
 				publishes = append(publishes, &request{publishQueue: r.publishQueue, batch: b})
 			}

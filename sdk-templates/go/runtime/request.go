@@ -44,7 +44,7 @@ type request struct {
 }
 
 type settlement struct {
-	say
+	leaseAction
 	lease []byte
 }
 

@@ -52,7 +52,7 @@ func (d *Delivery) ackWith(result *ackResult) error {
 	if d.lease != nil && !d.brokerKeepsResults() {
 		return unsupported("results", false)
 	}
-	_ = d.settle(say{op: opAck, result: result})
+	_ = d.settle(leaseAction{op: opAck, result: result})
 	return result.wrong
 }
 
@@ -76,13 +76,13 @@ func (d *Delivery) returned(result *ackResult) error {
 
 // withResult attaches the handler's result to a settlement. An invalid result dead-letters the
 // message regardless of the hooks.
-func (d *Delivery) withResult(what say) say {
+func (d *Delivery) withResult(action leaseAction) leaseAction {
 	if d.lease != nil {
-		if result := d.lease.result.Load(); result != nil && (what.op == opAck || result.wrong != nil) {
-			return say{op: opAck, result: result}
+		if result := d.lease.result.Load(); result != nil && (action.op == opAck || result.wrong != nil) {
+			return leaseAction{op: opAck, result: result}
 		}
 	}
-	return what
+	return action
 }
 
 // returnsResults marks a handler as returning results, so that it refuses to subscribe on an older

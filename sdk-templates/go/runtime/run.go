@@ -43,8 +43,8 @@ type run struct {
 	decided atomic.Bool
 	// Fires if the handler does not return in time. After the return it is `returned`.
 	watch atomic.Pointer[time.Timer]
-	// Whether the call has outlived a connection, and what it blocks. See survivors.go.
-	survives atomic.Bool
+	// Whether the call has outlived a connection, and what it blocks. See orphans.go.
+	isOrphan atomic.Bool
 	excludes []exclusion // guarded by Client.mu
 	giveUp   *time.Timer // guarded by Client.mu
 }
@@ -81,18 +81,18 @@ func (r *run) cancel(reason error) {
 		return
 	}
 	s := r.subscription
-	r.settle(say{op: opNack, reason: reason.Error(), stack: r.whereItHangs()})
+	r.settle(leaseAction{op: opNack, reason: reason.Error(), stack: r.whereItHangs()})
 	r.stop(reason)
-	r.limitSurvival()
-	s.client.log.say(r.line("a handler is cancelled", reason.Error()))
+	r.limitOrphanWait()
+	s.client.log.report(r.line("a handler is cancelled", reason.Error()))
 	r.unlessReturned(returnTimeout, func() {
 		stuck := r.line("a handler is stuck", "still running 5 s after its context was cancelled")
 		stuck.unique, stuck.isError = true, true
-		s.client.log.say(stuck)
+		s.client.log.report(stuck)
 	})
 	if abandoned := s.abandoned.Add(1); s.isPaused() {
 		why := fmt.Sprintf("%d cancelled handlers are still running", abandoned)
-		s.client.log.say(line{event: "no message is taken until a stuck handler returns", queue: s.queue, why: why, isError: true})
+		s.client.log.report(line{event: "no message is taken until a stuck handler returns", queue: s.queue, why: why, isError: true})
 	}
 	s.options.limit.release()
 	r.leave()
@@ -114,12 +114,12 @@ func (r *run) whereItHangs() string {
 }
 
 // fail settles the messages of a handler that has returned an error, and logs it.
-func (r *run) fail(what say, err error) {
+func (r *run) fail(action leaseAction, err error) {
 	s := r.subscription
-	what.stack = stackOfFailure(err, s.options.handlerPlace)
-	r.settle(what)
-	s.client.log.say(failure(r.line("", what.reason), err))
-	if later := new(delayed); what.hasDelay && errors.As(err, &later) {
+	action.stack = stackOfFailure(err, s.options.handlerPlace)
+	r.settle(action)
+	s.client.log.report(failure(r.line("", action.reason), err))
+	if later := new(delayed); action.hasDelay && errors.As(err, &later) {
 		r.deliveries[0].warnIfNegative(later.delay)
 	}
 }
@@ -142,8 +142,8 @@ func (r *run) finish() bool {
 	if timer := r.watch.Swap(returned); timer != nil {
 		timer.Stop()
 	}
-	if r.survives.Load() {
-		r.subscription.client.removeSurvivor(r)
+	if r.isOrphan.Load() {
+		r.subscription.client.removeOrphan(r)
 	}
 	if !r.decided.Swap(true) {
 		return true
@@ -154,9 +154,9 @@ func (r *run) finish() bool {
 }
 
 // settle settles the messages that the handler has not settled itself.
-func (r *run) settle(what say) {
+func (r *run) settle(action leaseAction) {
 	for _, d := range r.deliveries {
-		_ = d.settle(d.withResult(what))
+		_ = d.settle(d.withResult(action))
 	}
 }
 

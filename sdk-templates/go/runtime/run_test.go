@@ -85,7 +85,7 @@ func TestTheTableOfFoldedLinesIsBounded(t *testing.T) {
 	log := newLogger(slog.New(slog.DiscardHandler))
 	defer log.flush()
 	for n := range 2 * foldedMax {
-		log.say(line{event: "a handler failed", why: strings.Repeat("x", n)})
+		log.report(line{event: "a handler failed", why: strings.Repeat("x", n)})
 	}
 	log.mu.Lock()
 	defer log.mu.Unlock()

@@ -128,7 +128,7 @@ func (s *session) run() (leader string, closed bool) {
 		err = errors.New("the broker is unresponsive, and another node is now the leader")
 	}
 	if err != nil && err != ErrClosed {
-		s.client.log.say(line{event: "the connection to the broker is lost", why: err.Error()})
+		s.client.log.report(line{event: "the connection to the broker is lost", why: err.Error()})
 	}
 	return s.leader, closed
 }
@@ -287,7 +287,7 @@ func (s *session) tick(now time.Time) error {
 		return protocolError("the broker was silent for %v", s.agreed.silence)
 	}
 	s.sweep(now)
-	s.sayReports(now)
+	s.sendReports(now)
 	if s.draining && !now.Before(s.drainUntil) {
 		// A broker shutdown must not use up attempts.
 		s.giveBack(false)
@@ -311,7 +311,7 @@ func (s *session) tick(now time.Time) error {
 // pump encodes pending work into the write buffer, subject to flow control.
 func (s *session) pump() {
 	c := s.client
-	s.sayNotes()
+	s.sendNotes()
 	waiting := c.out
 	c.out = nil
 	for _, r := range waiting {
@@ -322,22 +322,22 @@ func (s *session) pump() {
 			s.writeEach(r.after)
 		}
 	}
-	s.sayNotes()
+	s.sendNotes()
 	s.sendPublishes()
 	if c.closing {
 		s.finishClosing()
 	}
 }
 
-func (s *session) sayNotes() {
+func (s *session) sendNotes() {
 	notes := s.notes
 	s.notes = nil
 	for _, n := range notes {
-		s.sayNote(n)
+		s.sendNote(n)
 	}
 }
 
-func (s *session) sayNote(n *note) {
+func (s *session) sendNote(n *note) {
 	r := &request{op: n.op, kind: kindNote, payload: n.payload(), note: n}
 	if s.agreed.claims {
 		s.recent.add(*n, r.payload)
@@ -442,7 +442,7 @@ func (s *session) finishClosing() {
 	}
 	if s.unconfirmed {
 		// An empty confirmed ACK confirms all earlier settlements.
-		s.sayNote(&note{say: say{op: opAck}, waiters: []chan error{}})
+		s.sendNote(&note{leaseAction: leaseAction{op: opAck}, waiters: []chan error{}})
 		return
 	}
 	s.finished = !waiting

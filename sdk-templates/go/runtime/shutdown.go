@@ -305,9 +305,9 @@ func (s *session) giveBack(counts bool) {
 			continue
 		case counts && l.taken && !failed[l.fetch]:
 			failed[l.fetch] = l.fetch != 0
-			s.write(say{op: opNack, reason: closedUnsettled}, l.id, false)
+			s.write(leaseAction{op: opNack, reason: closedUnsettled}, l.id, false)
 		default:
-			s.write(say{op: opRelease}, l.id, false)
+			s.write(leaseAction{op: opRelease}, l.id, false)
 		}
 		if counts {
 			s.drop(l)

@@ -427,7 +427,7 @@ func (c *Client) unsubscribeLocked(s *Subscription, keepTaken bool) chan error {
 func (c *Client) release(l *lease) {
 	if l != nil && l.held {
 		l.session.drop(l)
-		l.session.write(say{op: opRelease}, l.id, false)
+		l.session.write(leaseAction{op: opRelease}, l.id, false)
 		c.ring()
 	}
 }

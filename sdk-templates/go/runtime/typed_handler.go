@@ -34,7 +34,7 @@ func (q *Queue[M]) BatchHandler(handler func(context.Context, []*Message[M]) err
 			return errors.Join(broken...)
 		}
 		if err := errors.Join(broken...); err != nil {
-			q.client.log.say(line{event: "undecodable messages in a batch are rejected", queue: q.contract.Queue, why: err.Error()})
+			q.client.log.report(line{event: "undecodable messages in a batch are rejected", queue: q.contract.Queue, why: err.Error()})
 		}
 		return handler(ctx, messages)
 	}

@@ -41,8 +41,8 @@ type snoozed time.Duration
 
 func (s snoozed) Error() string { return "snoozed for " + time.Duration(s).String() }
 
-func (s snoozed) say() say {
-	return say{op: opNack, snooze: true, hasDelay: true, delayMS: milliseconds(time.Duration(s)), reason: "snoozed"}
+func (s snoozed) action() leaseAction {
+	return leaseAction{op: opNack, snooze: true, hasDelay: true, delayMS: milliseconds(time.Duration(s)), reason: "snoozed"}
 }
 
 var errNoReason = errors.New("")
@@ -105,25 +105,25 @@ func withType(err error) string {
 
 // verdict returns the settlement for a handler's error. ctx is done when shutdown starts, and
 // graceful when the grace period ends.
-func verdict(ctx, graceful context.Context, err error) say {
+func verdict(ctx, graceful context.Context, err error) leaseAction {
 	if err == nil {
-		return say{op: opAck}
+		return leaseAction{op: opAck}
 	}
 	var rejected *rejection
 	var later *delayed
 	var snooze snoozed
 	switch {
 	case errors.As(err, &rejected):
-		return say{op: opReject, reason: reasonOf(err.Error())}
+		return leaseAction{op: opReject, reason: reasonOf(err.Error())}
 	case errors.As(err, &later):
-		return say{op: opNack, hasDelay: true, delayMS: milliseconds(later.delay), reason: reasonOf(err.Error())}
+		return leaseAction{op: opNack, hasDelay: true, delayMS: milliseconds(later.delay), reason: reasonOf(err.Error())}
 	case errors.As(err, &snooze):
-		return snooze.say()
+		return snooze.action()
 	case graceful.Err() == nil && ctx.Err() != nil && errors.Is(err, ctx.Err()):
 		// The handler declined the message because of the shutdown.
-		return say{op: opRelease}
+		return leaseAction{op: opRelease}
 	default:
-		return say{op: opNack, reason: reasonOf(withType(err))}
+		return leaseAction{op: opNack, reason: reasonOf(withType(err))}
 	}
 }
 
@@ -137,8 +137,8 @@ func readable(err error) (same error) {
 		return fmt.Errorf("the handler returned a nil %T as its error, which is a non-nil interface value; return a literal nil", err)
 	}
 	defer func() {
-		if what := recover(); what != nil {
-			same = fmt.Errorf("the handler returned a %T that cannot be read: %v", err, what)
+		if action := recover(); action != nil {
+			same = fmt.Errorf("the handler returned a %T that cannot be read: %v", err, action)
 		}
 	}()
 	_ = err.Error()

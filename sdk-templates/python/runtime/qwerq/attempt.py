@@ -13,7 +13,7 @@ from .delivery import Message
 from .django_connections import ORM, AsyncConnections, with_fresh_connections
 from .errors import DecodeError
 from .event_loop import running_loop
-from .failure import say_of, verdict_of
+from .failure import action_of, verdict_of
 from .hooks import Attempt, Hooks
 from .lease import ACK
 from .report import warn
@@ -122,22 +122,22 @@ async def attempt(
     except BaseException as error:
         if isinstance(error, SystemExit) and running_loop() is None:
             exit_at_once(exit_code(error))  # a child that the handler has forked
-        say = say_of(error)
+        action = action_of(error)
         # If the client cancelled the handler and settled its messages, it already logged why.
-        if not say.snooze and (
+        if not action.snooze and (
             not isinstance(error, asyncio.CancelledError)
             or any(message.is_held for message in messages)
         ):
-            say = say._replace(stack=say.stack or stack_of_error(error))
+            action = action._replace(stack=action.stack or stack_of_error(error))
             # Deliberate verdicts such as `Reject` are logged without a stack trace.
             log_failure(
                 group,
                 messages,
-                say.reason,
+                action.reason,
                 None if isinstance(error, DecodeError) or verdict_of(error) is error else error,
             )
         for message in messages:
-            message._settle(say)
+            message._settle(action)
         raise_if_fatal(error)
     else:
         for message in messages:

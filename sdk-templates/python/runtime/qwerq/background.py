@@ -9,12 +9,12 @@ import sys
 from collections.abc import Awaitable, Callable, Iterable
 from typing import TypeVar
 
+from .borrowed_socket import BorrowedSocket, SocketLender
 from .client import Client, ConnectOptions, connect
 from .durations import Duration, seconds
 from .errors import ClosedError, ConnectError
 from .event_loop import call_soon, refuse_callers, release_callers, result_of
-from .green import leave_hubs, new_event_loop, new_wakeup, start_thread
-from .loan import Lender, Loan
+from .gevent_support import leave_hubs, new_event_loop, new_wakeup, start_thread
 from .publish import Published, PublishOptions
 from .queue import Queue
 
@@ -32,7 +32,7 @@ class Background:
     """A blocking client's thread. It connects on the first call, and retries on later calls."""
 
     loop: asyncio.AbstractEventLoop
-    _lender: Lender | None
+    _lender: SocketLender | None
 
     def __init__(self, address: str | Iterable[str], options: ConnectOptions) -> None:
         self.client: Client | None = None
@@ -40,7 +40,7 @@ class Background:
         self._connecting: asyncio.Task[None] | None = None
         self._ending: asyncio.Task[None] | None = None
         self._error: Exception | None = None
-        self._lender = Lender()
+        self._lender = SocketLender()
         started = new_wakeup()
         start_thread(lambda: self._live(started.send))
         try:
@@ -74,8 +74,8 @@ class Background:
         options: PublishOptions,
     ) -> Published:
         """Publishes to the queue that `on` returns, from the calling thread if uncontended."""
-        if self.client is not None and (loan := self._loan) is not None:
-            published = loan.publish(on(self.client), message, timeout, options)
+        if self.client is not None and (borrowed := self._borrowed_socket) is not None:
+            published = borrowed.publish(on(self.client), message, timeout, options)
             if published is not None:
                 return published
 
@@ -88,13 +88,13 @@ class Background:
         return self.run(in_the_loop, timeout)
 
     @property
-    def _loan(self) -> Loan | None:
+    def _borrowed_socket(self) -> BorrowedSocket | None:
         session = None if self.client is None else self.client._connection.session
-        return None if session is None else session.loan
+        return None if session is None else session.borrowed_socket
 
     def _result_of(self, act: Callable[[], Awaitable[T]]) -> T:
-        if (loan := self._loan) is not None:
-            loan.revoke()
+        if (borrowed := self._borrowed_socket) is not None:
+            borrowed.revoke()
         return result_of(self.loop, act)
 
     def begin_close(self) -> None:

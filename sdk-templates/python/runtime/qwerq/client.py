@@ -29,7 +29,7 @@ from .event_loop import call_soon
 from .failure import limited
 from .hooks import Hooks
 from .identity import presentable, program, token_of_environment
-from .lease import ACK, RELEASE, Say
+from .lease import ACK, RELEASE, LeaseAction
 from .publish_window import Window
 from .publisher import Publisher
 from .queue import BaseQueue, BaseResultQueue, Queue, ResultQueue
@@ -241,16 +241,18 @@ class Client:
     @watched
     async def reject_leases(self, reason: str, *ids: bytes) -> list[QwerqError | None]:
         """Like `ack_leases`, but rejects the messages with `reason`."""
-        return await self._settle_leases(Say(opcode.REJECT, limited(reason)), ids)
+        return await self._settle_leases(LeaseAction(opcode.REJECT, limited(reason)), ids)
 
-    async def _settle_leases(self, say: Say, ids: Sequence[bytes]) -> list[QwerqError | None]:
+    async def _settle_leases(
+        self, action: LeaseAction, ids: Sequence[bytes]
+    ) -> list[QwerqError | None]:
         if self._connection.closed is not None:
             raise self._connection.closed
         self._connection.check_loop()
         session = self._connection.session
         if session is None:
             raise ClosedError()
-        waiters = [session.leases.say_confirmed(say, id) for id in ids]
+        waiters = [session.leases.send_confirmed(action, id) for id in ids]
         session.leases.settled_by_id(ids)
         results = await asyncio.gather(*waiters, return_exceptions=True)
         return [result if isinstance(result, QwerqError) else None for result in results]

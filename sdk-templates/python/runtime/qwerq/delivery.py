@@ -15,7 +15,7 @@ from .errors import DecodeError, invalid
 from .event_loop import DONE, call_soon, confirmed
 from .failure import limited
 from .flow_control import PRIORITY_DEFAULT
-from .lease import ACK, HELD, LOST, RELEASE, Lease, Say, snoozed
+from .lease import ACK, HELD, LOST, RELEASE, Lease, LeaseAction, snoozed
 from .message_id import MessageId
 from .parts import PartCounts
 from .progress import progress_of
@@ -154,7 +154,7 @@ class Message(StoredMessage[T]):
     """
 
     _lease: Lease | None = None
-    _ack: Say = ACK
+    _ack: LeaseAction = ACK
     """The settlement to send when the handler returns."""
 
     @property
@@ -193,7 +193,9 @@ class Message(StoredMessage[T]):
         letter records `reason`.
         """
         self._settle(
-            Say(opcode.NACK, limited(reason), None if delay is None else delay_milliseconds(delay))
+            LeaseAction(
+                opcode.NACK, limited(reason), None if delay is None else delay_milliseconds(delay)
+            )
         )
 
     def snooze(self, delay: Duration) -> None:
@@ -205,7 +207,7 @@ class Message(StoredMessage[T]):
 
     def reject(self, reason: str = "") -> None:
         """Dead-letters the message without further retries, and records `reason`."""
-        self._settle(Say(opcode.REJECT, limited(reason)))
+        self._settle(LeaseAction(opcode.REJECT, limited(reason)))
 
     def release(self) -> None:
         """Returns the message to the queue without using up an attempt."""
@@ -224,7 +226,7 @@ class Message(StoredMessage[T]):
 
         Raises `RefusedError` (`stale-lease`) if the lease has ended.
         """
-        return self._settle_confirmed(Say(opcode.REJECT, limited(reason)))
+        return self._settle_confirmed(LeaseAction(opcode.REJECT, limited(reason)))
 
     def extend(self, length: Duration) -> Awaitable[None]:
         """Sets the lease to expire `length` from now, and uses that length for later renewals.
@@ -239,25 +241,25 @@ class Message(StoredMessage[T]):
         leases, new = lease.grant.leases, seconds(length)
         return confirmed(leases.loop, lambda: leases.extend(lease, new))
 
-    def _settle(self, say: Say) -> None:
+    def _settle(self, action: LeaseAction) -> None:
         lease = self._lease
         if lease is None:
             return
         leases = lease.grant.leases
         if leases.thread != get_ident():
-            call_soon(leases.loop, self._settle, say)
+            call_soon(leases.loop, self._settle, action)
             return
         if (
             monotonic() > lease.ends_at if lease.state == HELD else lease.state == LOST
-        ) and say is not RELEASE:
+        ) and action is not RELEASE:
             self._log_too_late(lease)
-        leases.settle(lease, say)
+        leases.settle(lease, action)
 
     def _returned(self, result: bytes, contract: bytes) -> None:
         """Stores the handler's result, to be sent with the ack."""
         if self._lease is None:
             raise invalid("a reader without a consumer group cannot acknowledge messages")
-        self._ack = Say(opcode.ACK, result=result, contract=contract)
+        self._ack = LeaseAction(opcode.ACK, result=result, contract=contract)
 
     def _refuse_result(self, reason: str) -> None:
         """An ack with an empty result and a reason makes a dead letter. A reject would follow
@@ -265,7 +267,7 @@ class Message(StoredMessage[T]):
         """
         if self._lease is not None and self._lease.state == HELD:
             self._lease.grant.leases.settle_answered(
-                self._lease, Say(opcode.ACK, limited(reason), result=b"")
+                self._lease, LeaseAction(opcode.ACK, limited(reason), result=b"")
             )
 
     def _ack_result(self) -> None:
@@ -301,12 +303,12 @@ class Message(StoredMessage[T]):
                 queue=self.queue,
             )
 
-    def _settle_confirmed(self, say: Say) -> Awaitable[None]:
+    def _settle_confirmed(self, action: LeaseAction) -> Awaitable[None]:
         lease = self._lease
         if lease is None:
             return DONE
         leases = lease.grant.leases
-        return confirmed(leases.loop, lambda: leases.settle_confirmed(lease, say))
+        return confirmed(leases.loop, lambda: leases.settle_confirmed(lease, action))
 
     def __del__(self) -> None:
         lease = self._lease

@@ -8,7 +8,7 @@ from typing import TypeVar
 from weakref import WeakSet
 
 from .errors import ClosedError
-from .green import Wakeup, new_wakeup
+from .gevent_support import Wakeup, new_wakeup
 
 __all__ = [
     "DONE",

@@ -9,7 +9,7 @@ from typing import cast
 from . import opcode
 from .durations import Duration, delay_milliseconds, milliseconds
 from .errors import CallError, DecodeError, QwerqError
-from .lease import ACK, Say, snoozed
+from .lease import ACK, LeaseAction, snoozed
 from .wire import Error
 
 __all__ = [
@@ -20,11 +20,11 @@ __all__ = [
     "Retry",
     "Snooze",
     "Verdict",
+    "action_of",
     "cause_of",
     "limited",
     "members_of",
     "reason_of",
-    "say_of",
     "verdict_of",
     "wire_error",
 ]
@@ -90,9 +90,9 @@ Verdict = Reject | Retry | Snooze
 class ChildTraceback(Exception):
     """The cause of an exception from a process pool: its original traceback and its settlement."""
 
-    def __init__(self, trace: str, say: Say) -> None:
+    def __init__(self, trace: str, action: LeaseAction) -> None:
         super().__init__(f"\n{trace}")
-        self.say = say
+        self.action = action
 
 
 def verdict_of(error: BaseException | None, depth: int = 0) -> Verdict | None:
@@ -125,24 +125,24 @@ def _strongest(verdicts: Sequence[Verdict | None]) -> Verdict | None:
     return max(waits, key=lambda verdict: _delay_of(verdict) or 0, default=None)
 
 
-def say_of(error: BaseException | None) -> Say:
+def action_of(error: BaseException | None) -> LeaseAction:
     """Returns the settlement for a handler's exception. Never raises."""
     if error is None:
         return ACK
     if isinstance(error.__cause__, ChildTraceback):
-        return error.__cause__.say
+        return error.__cause__.action
     verdict = verdict_of(error)
     if isinstance(verdict, Snooze):
         return snoozed(_delay_of(verdict) or 0)
     if isinstance(verdict, Reject) or isinstance(error, DecodeError):
-        return Say(opcode.REJECT, reason_of(_ungrouped(error)))
+        return LeaseAction(opcode.REJECT, reason_of(_ungrouped(error)))
     if verdict is not None:
-        return Say(
+        return LeaseAction(
             opcode.NACK, reason_of(_ungrouped(error), with_types=True), delay_ms=_delay_of(verdict)
         )
     if isinstance(error, asyncio.CancelledError):
-        return Say(opcode.NACK, CANCELLED)
-    return Say(opcode.NACK, reason_of(error, with_types=True))
+        return LeaseAction(opcode.NACK, CANCELLED)
+    return LeaseAction(opcode.NACK, reason_of(error, with_types=True))
 
 
 def _ungrouped(error: BaseException) -> BaseException:

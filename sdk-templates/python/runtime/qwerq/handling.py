@@ -25,7 +25,7 @@ from .delivery import Message
 from .errors import ClosedError
 from .failure import CANCELLED, limited
 from .hooks import Hooks
-from .lease import MAX_LEASE_OVER, SETTLED, Say
+from .lease import MAX_LEASE_OVER, SETTLED, LeaseAction
 from .report import warn
 from .results import Around
 from .shared_limit import SharedLimit
@@ -146,9 +146,9 @@ class Handling:
         self._error: Exception | None = None
         # The batch that is being filled.
         self._filling: Sequence[Message[Any]] = ()
-        # The calls that have outlived their connection, each with its callback for `Survivors`.
-        self._survivors: dict[Task[None], Callable[[], None]] = {}
-        subscription._survivors = connection.work.survivors
+        # The calls that have outlived their connection, each with its callback for `Orphans`.
+        self._orphans: dict[Task[None], Callable[[], None]] = {}
+        subscription._orphans = connection.work.orphans
         connection.work.before_disconnect.add(self._before_disconnect)
         connection.work.cancellers.add(self._cancel_taken)
         self._begin()
@@ -285,8 +285,8 @@ class Handling:
             finally:
                 if self._slot_holders:
                     self._free_slot(task, messages)
-                if task in self._survivors:
-                    self._after_thread(messages, self._survivors.pop(task))
+                if task in self._orphans:
+                    self._after_thread(messages, self._orphans.pop(task))
             # Drop the references before waiting for more messages.
             del messages
             if (
@@ -387,11 +387,11 @@ class Handling:
     # Reconnects.
 
     def _before_disconnect(self) -> None:
-        """Records the running calls as survivors, and releases a batch that has not started."""
+        """Records the running calls as orphans, and releases a batch that has not started."""
         work = self._connection.work
         for task, running in self._tasks.items():
-            if running is not None and task not in self._survivors:
-                self._survivors[task] = work.survivors.add(self._subscription.group, running[0])
+            if running is not None and task not in self._orphans:
+                self._orphans[task] = work.orphans.add(self._subscription.group, running[0])
         work.leases.release([message._lease_id for message in self._filling if message.is_held])
 
     # Process pools.
@@ -480,19 +480,19 @@ class Handling:
     def _abandon(self, task: Task[None], messages: Sequence[Message[Any]], reason: str) -> None:
         """Fails the attempt, and goes on without waiting for the handler."""
         log_failure(self._subscription.group, messages, reason, None)
-        say = Say(opcode.NACK, limited(reason), stack=stack_of_task(task))
+        action = LeaseAction(opcode.NACK, limited(reason), stack=stack_of_task(task))
         for message in messages:
-            message._settle(say)
+            message._settle(action)
         task.cancel(reason)
         if self._runs_in_loop:
             self._free_slot(task)
         self._abandoned.add(task, describe(messages))
-        if task in self._survivors:
-            self._wait_for(task).add_done_callback(lambda _: self._give_up_on_survivor(task))
+        if task in self._orphans:
+            self._wait_for(task).add_done_callback(lambda _: self._give_up_on_orphan(task))
         self._replace(task)
 
-    def _give_up_on_survivor(self, task: Task[None]) -> None:
-        if (returned := self._survivors.pop(task, None)) is not None:
+    def _give_up_on_orphan(self, task: Task[None]) -> None:
+        if (returned := self._orphans.pop(task, None)) is not None:
             returned()
 
     def _wait_for(self, handler: Future[Any]) -> Future[None]:

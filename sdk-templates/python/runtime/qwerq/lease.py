@@ -26,7 +26,17 @@ from .shutdown import Running
 from .unawaited import watched
 from .varint import write
 
-__all__ = ["ACK", "MAX_LEASE_OVER", "RELEASE", "Grant", "Lease", "Leases", "Note", "Say", "snoozed"]
+__all__ = [
+    "ACK",
+    "MAX_LEASE_OVER",
+    "RELEASE",
+    "Grant",
+    "Lease",
+    "LeaseAction",
+    "Leases",
+    "Note",
+    "snoozed",
+]
 
 NOTE_LEASES_MAX = 4096
 """The maximum number of leases per frame."""
@@ -48,7 +58,7 @@ OVERDUE_MIN = 2.0
 MAX_LEASE_OVER = "the lease ran out after max_lease"
 
 
-class Say(NamedTuple):
+class LeaseAction(NamedTuple):
     """An operation on leases, such as an ack or a renewal: its opcode and arguments."""
 
     opcode: int
@@ -76,15 +86,15 @@ class Say(NamedTuple):
         return self.opcode not in (opcode.EXTEND_VISIBILITY, opcode.PROGRESS)
 
 
-def snoozed(delay_ms: int) -> Say:
+def snoozed(delay_ms: int) -> LeaseAction:
     """Returns the settlement that snoozes a message."""
-    return Say(opcode.NACK, "snoozed", delay_ms, snooze=True)
+    return LeaseAction(opcode.NACK, "snoozed", delay_ms, snooze=True)
 
 
-ACK = Say(opcode.ACK)
-RELEASE = Say(opcode.RELEASE)
+ACK = LeaseAction(opcode.ACK)
+RELEASE = LeaseAction(opcode.RELEASE)
 
-UNSETTLED = Say(opcode.NACK, "the consumer ended before it had settled the message")
+UNSETTLED = LeaseAction(opcode.NACK, "the consumer ended before it had settled the message")
 """The settlement of messages still in progress when the client closes."""
 
 HELD = 0
@@ -172,18 +182,18 @@ class Lease:
 class Note:
     """One operation on several leases, sent as one frame."""
 
-    __slots__ = ("leases", "say", "waiters")
+    __slots__ = ("action", "leases", "waiters")
 
-    def __init__(self, say: Say, waiters: list[Future[None]] | None) -> None:
-        self.say = say
+    def __init__(self, action: LeaseAction, waiters: list[Future[None]] | None) -> None:
+        self.action = action
         self.leases: list[bytes] = []
         # One future per lease, or None if no confirmation is requested.
         self.waiters = waiters
 
     def payload(self) -> bytes:
         """Encodes the frame's payload."""
-        if self.say.progress is not None:
-            return encode(wire.Progress(self.leases[0], False, *self.say.progress))
+        if self.action.progress is not None:
+            return encode(wire.Progress(self.leases[0], False, *self.action.progress))
         out: list[bytes] = []
         if all([len(lease) == LEASE_ID_BYTES for lease in self.leases]):
             if self.leases:
@@ -194,26 +204,26 @@ class Note:
                 *(lease.ljust(LEASE_ID_BYTES, b"\0")[:LEASE_ID_BYTES] for lease in self.leases),
             ]
         rest = b"\x10\x01" if self.waiters is not None else b""
-        if self.say.delay_ms is not None:
-            rest += b"\x18" + write(self.say.delay_ms)
-        if self.say.reason:
-            reason = utf8(self.say.reason, "the reason")
+        if self.action.delay_ms is not None:
+            rest += b"\x18" + write(self.action.delay_ms)
+        if self.action.reason:
+            reason = utf8(self.action.reason, "the reason")
             rest += b"\x22" + write(len(reason)) + reason
-        if self.say.length_ms:
-            rest += b"\x28" + write(self.say.length_ms)
-        if self.say.waiting:
+        if self.action.length_ms:
+            rest += b"\x28" + write(self.action.length_ms)
+        if self.action.waiting:
             rest += b"\x30\x01"
-        if self.say.snooze:
+        if self.action.snooze:
             rest += b"\x38\x01"
-        if self.say.stack:
-            stack = self.say.stack.encode()
+        if self.action.stack:
+            stack = self.action.stack.encode()
             rest += b"\x42" + write(len(stack)) + stack
-        if self.say.result is not None:
-            rest += b"\x4a" + write(len(self.say.result)) + self.say.result
-        if self.say.contract:
-            rest += b"\x52" + write(len(self.say.contract)) + self.say.contract
-        if self.say.claim is not None:
-            rest += b"\x58" + write(self.say.claim)
+        if self.action.result is not None:
+            rest += b"\x4a" + write(len(self.action.result)) + self.action.result
+        if self.action.contract:
+            rest += b"\x52" + write(len(self.action.contract)) + self.action.contract
+        if self.action.claim is not None:
+            rest += b"\x58" + write(self.action.claim)
         return b"\x0a\x18".join(out) + rest
 
     def agree(self) -> None:
@@ -248,7 +258,7 @@ class Leases:
         self._has_claims = False
         self._notes: list[Note] = []
         # Notes that need no confirmation and can still take more leases.
-        self._open: dict[Say, Note] = {}
+        self._open: dict[LeaseAction, Note] = {}
         # Not empty while there is no connection.
         self._closed_because = ""
         self.sweep_due: float | None = None
@@ -265,7 +275,7 @@ class Leases:
     def has_unsent(self) -> bool:
         """Whether a settlement waits for a connection. A lost RELEASE does no harm."""
         return bool(self._closed_because) and any(
-            note.say.settles and note.say != RELEASE for note in self._notes
+            note.action.settles and note.action != RELEASE for note in self._notes
         )
 
     @property
@@ -306,7 +316,8 @@ class Leases:
         """A renewal without `waiting` tells the broker that the program has the message."""
         lease.renew(monotonic(), lease.grant.length)
         self._write(
-            Say(opcode.EXTEND_VISIBILITY, length_ms=milliseconds(lease.grant.length)), lease.id
+            LeaseAction(opcode.EXTEND_VISIBILITY, length_ms=milliseconds(lease.grant.length)),
+            lease.id,
         )
 
     def stop_awaiting(self, lease: Lease) -> None:
@@ -321,7 +332,7 @@ class Leases:
         if lease.state == HELD and not lease.grant.detached and not self._running.is_stopping:
             self._remove(lease, DROPPED)
 
-    def settle(self, lease: Lease, say: Say) -> bool:
+    def settle(self, lease: Lease, action: LeaseAction) -> bool:
         """Queues a settlement. Returns False if the lease has already ended."""
         if lease.is_awaited:
             self.stop_awaiting(lease)
@@ -331,21 +342,21 @@ class Leases:
             lease.throttle.flush()
         lease.state = SETTLED
         del self._held[lease.id]
-        note = self._open.get(say)
+        note = self._open.get(action)
         if note is None or len(note.leases) >= NOTE_LEASES_MAX:
-            note = Note(say, None)
+            note = Note(action, None)
             self._notes.append(note)
-            self._open[say] = note
+            self._open[action] = note
             self._changed()
         note.leases.append(lease.id)
         return True
 
     @watched
-    async def settle_confirmed(self, lease: Lease, say: Say) -> None:
+    async def settle_confirmed(self, lease: Lease, action: LeaseAction) -> None:
         """Settles and waits until durable. Raises `stale-lease` if the lease has ended."""
-        await self.settle_answered(lease, say)
+        await self.settle_answered(lease, action)
 
-    def settle_answered(self, lease: Lease, say: Say) -> Future[None]:
+    def settle_answered(self, lease: Lease, action: LeaseAction) -> Future[None]:
         """As `settle_confirmed`, but it settles at once, and nobody needs to await the answer."""
         self.stop_awaiting(lease)
         if lease.state != HELD:
@@ -353,7 +364,7 @@ class Leases:
         if lease.throttle is not None:
             lease.throttle.flush()
         self._remove(lease, SETTLED)
-        return self.say_confirmed(say, lease.id)
+        return self.send_confirmed(action, lease.id)
 
     def progress(self, lease: Lease, progress: Progress) -> None:
         """Reports progress from any thread. Has no effect once the lease has ended."""
@@ -366,7 +377,7 @@ class Leases:
 
     def _report(self, id: bytes, progress: Progress) -> None:
         if id in self._held and self._report_now is not None and not self._closed_because:
-            note = Note(Say(opcode.PROGRESS, progress=progress), None)
+            note = Note(LeaseAction(opcode.PROGRESS, progress=progress), None)
             note.leases.append(id)
             self._notes.append(note)
             # The handler may block the event loop next.
@@ -389,11 +400,11 @@ class Leases:
         lease.renew(now, lease.length)
         if not lease.grant.detached:
             self._expect_sweep(now + lease.length / RENEW_PART)
-        return self.say_confirmed(
-            Say(opcode.EXTEND_VISIBILITY, length_ms=milliseconds(lease.length)), lease.id
+        return self.send_confirmed(
+            LeaseAction(opcode.EXTEND_VISIBILITY, length_ms=milliseconds(lease.length)), lease.id
         )
 
-    def say_confirmed(self, say: Say, id: bytes) -> Future[None]:
+    def send_confirmed(self, action: LeaseAction, id: bytes) -> Future[None]:
         """Queues an operation, and returns a future that completes once it is durable."""
         waiter: Future[None] = get_running_loop().create_future()
         # Avoid asyncio's "exception was never retrieved" warning.
@@ -404,11 +415,11 @@ class Leases:
             last is None
             or last.waiters is None
             or not last.leases
-            or last.say != say
-            or say.result is not None
+            or last.action != action
+            or action.result is not None
             or len(last.leases) >= NOTE_LEASES_MAX
         ):
-            last = Note(say, [])
+            last = Note(action, [])
             self._notes.append(last)
         assert last.waiters is not None
         last.leases.append(id)
@@ -454,7 +465,7 @@ class Leases:
                 if since >= length / RENEW_PART:
                     lease.renew(now, length)
                     self._write(
-                        Say(
+                        LeaseAction(
                             opcode.EXTEND_VISIBILITY,
                             length_ms=milliseconds(length),
                             waiting=not lease.is_taken,
@@ -508,10 +519,10 @@ class Leases:
             if not lease.grant.detached and not self._is_claimable(lease):
                 self._give_back(lease, RELEASE)
 
-    def _give_back(self, lease: Lease, say: Say) -> None:
+    def _give_back(self, lease: Lease, action: LeaseAction) -> None:
         self.stop_awaiting(lease)
         self._lose(lease, "its lease ended when the subscription or the connection was closed")
-        self._write(say, lease.id)
+        self._write(action, lease.id)
 
     def give_back_untaken(self, subscription: int) -> None:
         """Releases a subscription's prefetched messages without using up an attempt."""
@@ -548,9 +559,9 @@ class Leases:
         self._closed_because = ""
 
         queued = list(self.take_notes())
-        self._notes = [note for note in queued if note.say.settles]
+        self._notes = [note for note in queued if note.action.settles]
         for note in self._notes:
-            note.say = note.say._replace(claim=0)
+            note.action = note.action._replace(claim=0)
 
         now = monotonic()
         for lease in self._held.values():
@@ -558,13 +569,13 @@ class Leases:
             lease.renewed_at = now
             lease.ends_at = now + length
             subscription = cast(int, lease.grant.source)
-            claim = Say(
+            claim = LeaseAction(
                 opcode.EXTEND_VISIBILITY, length_ms=milliseconds(length), claim=subscription
             )
             self._write(claim, lease.id)
 
         # Of the other notes only `extend` is still needed, and it has to follow its lease's claim.
-        self._notes += [note for note in queued if not note.say.settles and note.waiters]
+        self._notes += [note for note in queued if not note.action.settles and note.waiters]
 
     def disconnected(self, why: object) -> None:
         """Keeps the leases and notes that the next connection can claim, and gives up the rest."""
@@ -584,7 +595,7 @@ class Leases:
 
     def unanswered(self, note: Note) -> None:
         """Fails a note that was in flight, except an `extend` that can follow a claim."""
-        if self._has_claims and not note.say.settles:
+        if self._has_claims and not note.action.settles:
             self._notes.append(note)
         else:
             note.fail(DisconnectedError(True))
@@ -614,12 +625,12 @@ class Leases:
         lease.state = state
         self._held.pop(lease.id, None)
 
-    def _write(self, say: Say, id: bytes) -> None:
-        note = self._open.get(say)
+    def _write(self, action: LeaseAction, id: bytes) -> None:
+        note = self._open.get(action)
         if note is None or len(note.leases) >= NOTE_LEASES_MAX:
-            note = Note(say, None)
+            note = Note(action, None)
             self._notes.append(note)
-            self._open[say] = note
+            self._open[action] = note
         note.leases.append(id)
         self._changed()
 

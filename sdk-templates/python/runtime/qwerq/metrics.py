@@ -8,7 +8,7 @@ from time import monotonic
 
 from . import opcode
 from .errors import QwerqError
-from .failure import say_of
+from .failure import action_of
 from .hooks import Attempt, Done, Hooks, Publishing
 from .publish import Published
 
@@ -67,8 +67,8 @@ class Metrics(Hooks):
             raise
         finally:
             self._handle_seconds[labels].observe(monotonic() - began)
-            say = say_of(error)
-            outcome = "snoozed" if say.snooze else OUTCOMES.get(say.opcode, "retried")
+            action = action_of(error)
+            outcome = "snoozed" if action.snooze else OUTCOMES.get(action.opcode, "retried")
             what_became = (*labels, ("outcome", outcome))
             self._handled[what_became] += len(attempt.messages)
 

@@ -20,7 +20,7 @@ from typing import Any
 from . import opcode
 from .event_loop import call_soon
 from .failure import ChildTraceback, limited
-from .lease import Say
+from .lease import LeaseAction
 from .process_host import Host
 from .process_main import main
 from .process_protocol import Call, Failure, Job, Outcome, Reply, Report
@@ -83,9 +83,11 @@ class Child:
 
         if failure is not None:
             self.dismiss()
-            error = ChildProcessError(f"the handler's process cannot start: {failure.say.reason}")
-            say = Say(opcode.NACK, limited(str(error)), stack=failure.say.stack)
-            raise error from ChildTraceback(failure.trace, say)
+            error = ChildProcessError(
+                f"the handler's process cannot start: {failure.action.reason}"
+            )
+            action = LeaseAction(opcode.NACK, limited(str(error)), stack=failure.action.stack)
+            raise error from ChildTraceback(failure.trace, action)
 
     async def run(self, job: Job, host: Host) -> Any:
         """Runs a job, and returns its result or raises its exception."""

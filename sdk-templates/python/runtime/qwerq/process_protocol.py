@@ -10,8 +10,8 @@ import pickle
 import traceback
 from typing import Any, NamedTuple
 
-from .failure import ChildTraceback, say_of, verdict_of
-from .lease import Say
+from .failure import ChildTraceback, action_of, verdict_of
+from .lease import LeaseAction
 from .progress import Progress
 from .stack import stack_of_error
 
@@ -24,25 +24,25 @@ class Failure(NamedTuple):
     error: bytes
     verdict: bytes
     """The pickled verdict among the error's causes, which pickling the error drops."""
-    say: Say
+    action: LeaseAction
     trace: str
 
     @classmethod
     def of(cls, error: BaseException) -> Failure:
         """Captures an exception with its settlement and stack."""
-        say = say_of(error)
-        if not say.snooze:
-            say = say._replace(stack=stack_of_error(error))
+        action = action_of(error)
+        if not action.snooze:
+            action = action._replace(stack=stack_of_error(error))
         trace = "".join(traceback.format_exception(error)).rstrip()
-        return cls(_pickled(error), _pickled(verdict_of(error)), say, trace)
+        return cls(_pickled(error), _pickled(verdict_of(error)), action, trace)
 
     def exception(self) -> Exception:
         """Returns a copy of the exception, or a `RuntimeError` if it cannot be copied."""
-        return _unpickled(self.error) or RuntimeError(self.say.reason)
+        return _unpickled(self.error) or RuntimeError(self.action.reason)
 
     def cause(self) -> ChildTraceback:
         """Returns the cause from which the worker raises a handler's exception."""
-        cause = ChildTraceback(self.trace, self.say)
+        cause = ChildTraceback(self.trace, self.action)
         cause.__cause__ = _unpickled(self.verdict)
         return cause
 

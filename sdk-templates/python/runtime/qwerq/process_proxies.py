@@ -23,7 +23,7 @@ from .client import Client
 from .delivery import Message
 from .durations import Duration
 from .event_loop import DONE
-from .lease import Say
+from .lease import LeaseAction
 from .process_protocol import Call, Job, Reply, Report
 from .progress import Progress, progress_of
 from .request import Request
@@ -123,11 +123,11 @@ class MessageProxy(Message[Any]):
         self._forward("extend", length)
         return DONE
 
-    def _settle(self, say: Say) -> None:
-        self._forward("_settle", say)
+    def _settle(self, action: LeaseAction) -> None:
+        self._forward("_settle", action)
 
-    def _settle_confirmed(self, say: Say) -> Awaitable[None]:
-        self._forward("_settle_confirmed", say)
+    def _settle_confirmed(self, action: LeaseAction) -> Awaitable[None]:
+        self._forward("_settle_confirmed", action)
         return DONE
 
     def _forward(self, member: str, *arguments: Any) -> Any:

@@ -103,7 +103,7 @@ class Publisher:
     def adopt(
         self, queue: PublishQueue, item: bytes, size: int, options: PublishOptions, retry: int
     ) -> Receipt:
-        """Registers a message that a caller sent on the borrowed socket; see `loan`."""
+        """Registers a message that a caller sent on the borrowed socket; see `borrowed_socket`."""
         receipt = self._noted(queue, item, size, options, retry)
         self._window.take_at_once(1, receipt.cost)
         self._connection.wake_to_publish()
@@ -258,7 +258,7 @@ class Publisher:
         if connection.closed is not None:
             raise connection.closed
         if connection.is_cluster and self.needs_retry_key(options):
-            # A loan has keys that are not counted yet.
+            # A borrow has keys that are not counted yet.
             if (session := connection.session) is not None:
                 session.take_back()
             number, key = self._work.retry_keys.take()

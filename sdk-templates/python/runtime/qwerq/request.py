@@ -11,12 +11,12 @@ from .delivery_decoder import Deliver
 from .errors import DisconnectedError, ProtocolError, QwerqError, call_lost
 from .frame import Frame
 from .lease import Leases
+from .orphans import Orphans
 from .publish_batch import PublishQueue
 from .publish_window import Window
 from .recent_settlements import RecentSettlements
 from .retry_key import RetryKeys
 from .shutdown import Running
-from .survivors import Survivors
 from .wire import Call, Consume, ConsumeAck
 
 if TYPE_CHECKING:
@@ -109,7 +109,7 @@ class Work:
         self.calls = 0
         self.leases = Leases(self.running, max_lease)
         self.settlements = RecentSettlements()
-        self.survivors = Survivors()
+        self.orphans = Orphans()
         # Called just before a connection ends, while its leases are still held.
         self.before_disconnect: set[Callable[[], None]] = set()
         # Each cancels those of its handlers whose messages an operator has taken. They run on after

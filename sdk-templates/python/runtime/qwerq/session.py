@@ -50,8 +50,8 @@ from .wire import (
 from .wire import Error as WireError
 
 if TYPE_CHECKING:
+    from .borrowed_socket import BorrowedSocket
     from .connect import Link
-    from .loan import Loan
     from .publish import PublishOptions
 
 __all__ = ["Agreed", "Exit", "Session"]
@@ -137,7 +137,7 @@ class Session(asyncio.Protocol):
         self.ended: Future[Exit] = asyncio.get_running_loop().create_future()
         self.gone = asyncio.Event()
         # Callers of a blocking client have the socket.
-        self.loan: Loan | None = None
+        self.borrowed_socket: BorrowedSocket | None = None
         self._loop = asyncio.get_running_loop()
         self._transport = link.transport
         self._decoder = link.decoder
@@ -175,7 +175,7 @@ class Session(asyncio.Protocol):
         report_now = self.catch_up if self.agreed.has_0_1_1 else None
         self.leases.connected(self.wake, report_now, self.agreed.has_claims)
         for note in self.leases.take_notes():
-            self._say(note)
+            self._send_note(note)
 
         for receiver in list(self.work.receivers.values()):
             self.open(receiver)
@@ -233,7 +233,7 @@ class Session(asyncio.Protocol):
         """
         self.take_back()
         if not self.is_over:
-            self._say_what_is_due(monotonic())
+            self._send_due_frames(monotonic())
             self._write()
 
     def open(self, receiver: Receiver) -> None:
@@ -318,7 +318,7 @@ class Session(asyncio.Protocol):
         """Aborts the connection and marks the session as lost."""
         self._finish(Exit("lost", why), self._transport.abort)
 
-    # Lending the socket; see `loan`.
+    # Lending the socket; see `borrowed_socket`.
 
     @property
     def is_idle(self) -> bool:
@@ -329,7 +329,7 @@ class Session(asyncio.Protocol):
             or self._is_scheduled
             or self._later
             or self._out
-            or self.loan is not None
+            or self.borrowed_socket is not None
             or self._drain_until is not None
         ):
             return False
@@ -366,22 +366,22 @@ class Session(asyncio.Protocol):
             agreed.has_0_1_1 or SET_OPTIONS.isdisjoint(options)
         )
 
-    def lend(self, loan: Loan) -> None:
+    def lend(self, borrowed: BorrowedSocket) -> None:
         """Leaves the socket alone until `take_back`."""
         self._transport.pause_reading()
-        self.loan = loan
+        self.borrowed_socket = borrowed
 
     def take_back(self) -> None:
-        """Ends the loan, if there is one. What a caller has read may end the session."""
-        loan = self.loan
-        if loan is not None:
-            # A signal handler finds the loan here for as long as the event loop may wait for its
+        """Ends the borrow, if there is one. What a caller has read may end the session."""
+        borrowed = self.borrowed_socket
+        if borrowed is not None:
+            # A signal handler finds the borrow here for as long as the event loop may wait for its
             # lock.
-            loan.recall()
-            self.loan = None
-            self._heard_at = self._said_at = self.answered_at = loan.answered_at
+            borrowed.recall()
+            self.borrowed_socket = None
+            self._heard_at = self._said_at = self.answered_at = borrowed.answered_at
             self._transport.resume_reading()
-            loan.hand_over()
+            borrowed.hand_over()
 
     def adopt(self, id: int, sent: SentPublish, unwritten: bytes, read: bytes) -> None:
         """Goes on with a PUBLISH that a caller has begun."""
@@ -410,7 +410,7 @@ class Session(asyncio.Protocol):
             return
         self.pumped_at = monotonic()
         for note in self.leases.take_notes():
-            self._say(note)
+            self._send_note(note)
         if self.work.requests:
             self._send_requests()
         if self.work.publish_queues:
@@ -421,21 +421,23 @@ class Session(asyncio.Protocol):
         self._leave_when_done()
         self._arm()
 
-    def _say(self, note: Note) -> None:
-        if note.say.snooze and not self.agreed.has_0_1_1:
-            note.say = note.say._replace(reason=SNOOZE_COUNTS)
+    def _send_note(self, note: Note) -> None:
+        if note.action.snooze and not self.agreed.has_0_1_1:
+            note.action = note.action._replace(reason=SNOOZE_COUNTS)
             if not self.work.is_warned_of_snooze:
                 self.work.is_warned_of_snooze = True
                 warn(f"a message was {SNOOZE_COUNTS}; update the broker")
         payload = note.payload()
-        if self.agreed.has_claims and note.leases and note.say.settles:
-            self.work.settlements.add(note.say.opcode, payload, len(note.leases))
+        if self.agreed.has_claims and note.leases and note.action.settles:
+            self.work.settlements.add(note.action.opcode, payload, len(note.leases))
         if note.waiters is not None:
-            self._send(note.say.opcode, payload, _SentNote(note))
+            self._send(note.action.opcode, payload, _SentNote(note))
             self.is_unconfirmed = False
         else:
-            self._put(encode_frame(note.say.opcode, None, payload))
-            self.is_unconfirmed = self.is_unconfirmed or note.say.opcode != opcode.EXTEND_VISIBILITY
+            self._put(encode_frame(note.action.opcode, None, payload))
+            self.is_unconfirmed = (
+                self.is_unconfirmed or note.action.opcode != opcode.EXTEND_VISIBILITY
+            )
 
     def _may_send(self) -> bool:
         """Whether the transport has capacity. Until then, work stays queued and cancellable."""
@@ -501,7 +503,7 @@ class Session(asyncio.Protocol):
             return
         if self.is_unconfirmed:
             # An empty confirmed ACK acts as a barrier for all earlier frames.
-            self._say(Note(ACK, []))
+            self._send_note(Note(ACK, []))
         else:
             self._is_done = not waits
 
@@ -518,7 +520,7 @@ class Session(asyncio.Protocol):
                 self._notify_handlers()
                 self.leases.release_unclaimable()
                 for note in self.leases.take_notes():
-                    self._say(note)
+                    self._send_note(note)
                 self._flush()
                 self._finish(
                     Exit("goaway", "the broker is going away", self._leader), self._transport.close
@@ -702,7 +704,7 @@ class Session(asyncio.Protocol):
         self._later = [(at, act) for at, act in self._later if at > now]
         for act in due:
             act()
-        self._say_what_is_due(now)
+        self._send_due_frames(now)
         self._pump()
 
     def _warn_if_blocked(self, now: float) -> None:
@@ -715,7 +717,7 @@ class Session(asyncio.Protocol):
                 f"connection and delivers its messages again. {BLOCKED_ADVICE}"
             )
 
-    def _say_what_is_due(self, now: float) -> None:
+    def _send_due_frames(self, now: float) -> None:
         self.leases.sweep(now)
         if now >= self._said_at + self.agreed.heartbeat and not self._out_bytes:
             if self._is_blocked:
@@ -822,7 +824,7 @@ class _SentNote:
         self._note = note
 
     def answered(self, session: Session, frame: Frame) -> None:
-        is_extension = self._note.say.opcode == opcode.EXTEND_VISIBILITY
+        is_extension = self._note.action.opcode == opcode.EXTEND_VISIBILITY
         expect(frame, opcode.EXTEND_VISIBILITY_ACK if is_extension else opcode.SETTLED)
         refused = {lease.index: lease.error for lease in decode(Settled, frame.payload).refused}
         for index, waiter in enumerate(self._note.waiters or ()):

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 from . import opcode
 from .contract import MessageType, decoder
-from .lease import Say
+from .lease import LeaseAction
 from .progress import Progress
 
 if TYPE_CHECKING:
@@ -74,19 +74,19 @@ _SETTLEMENTS = {
 
 
 def outcome_of(
-    say: Say, published: Sequence[Sent] = (), progress: Sequence[Progress] = ()
+    action: LeaseAction, published: Sequence[Sent] = (), progress: Sequence[Progress] = ()
 ) -> Outcome:
     """Converts a settlement to an `Outcome`."""
-    if say.opcode == opcode.ACK and say.reason:
+    if action.opcode == opcode.ACK and action.reason:
         # Its result could not be sent.
-        say = Say(opcode.REJECT, say.reason)
-    delay = None if say.delay_ms is None else say.delay_ms / 1000
+        action = LeaseAction(opcode.REJECT, action.reason)
+    delay = None if action.delay_ms is None else action.delay_ms / 1000
     return Outcome(
-        "snoozed" if say.snooze else _SETTLEMENTS[say.opcode],
-        say.reason,
+        "snoozed" if action.snooze else _SETTLEMENTS[action.opcode],
+        action.reason,
         delay,
-        say.stack,
+        action.stack,
         published,
-        say.result,
+        action.result,
         progress,
     )

@@ -24,7 +24,7 @@ from .failure import wire_error
 from .flow_control import PRIORITY_DEFAULT
 from .frame import FRAME_BYTES_DEFAULT, Frame, FrameDecoder, encode_frame
 from .hooks import Hooks
-from .lease import Say
+from .lease import LeaseAction
 from .message_id import MessageId
 from .progress import Progress
 from .session import Agreed
@@ -315,7 +315,7 @@ class StandIn:
     def _settle(self, frame: Frame) -> None:
         settle = decode(wire.Settle, frame.payload)
         if frame.opcode != opcode.EXTEND_VISIBILITY:
-            say = Say(
+            action = LeaseAction(
                 frame.opcode,
                 settle.reason,
                 settle.delay_ms,
@@ -326,7 +326,7 @@ class StandIn:
             for lease in settle.lease_ids:
                 lent = self._lent.get(lease)
                 if lent is not None and not lent.outcome.done():
-                    lent.outcome.set_result(outcome_of(say, progress=lent.reports))
+                    lent.outcome.set_result(outcome_of(action, progress=lent.reports))
                     if lent.kept is not None:
                         lent.kept.settle(lent.outcome.result())
         if settle.confirm:

@@ -21,8 +21,8 @@ from .durations import Duration, epoch_milliseconds, milliseconds
 from .errors import ClosedError, QwerqError, invalid
 from .flow_control import PRIORITY_MAX
 from .lease import HELD, Lease
+from .orphans import Orphans
 from .shared_limit import SharedLimit, wake
-from .survivors import Survivors
 from .unawaited import watched
 from .wire import ROLE_CONSUME, ROLE_TAIL, Call, Consume, ConsumeAck, Reads
 from .wire import StartAt as WireStartAt
@@ -224,8 +224,8 @@ class Subscription(Generic[T]):
         self._careful = CAREFUL_COUNT
         self._has_redelivery = False
         self._is_halted = False
-        # Only handlers wait for survivors, because a loop could deadlock.
-        self._survivors: Survivors | None = None
+        # Only handlers wait for orphans, because a loop could deadlock.
+        self._orphans: Orphans | None = None
         closed = connection.closed or (
             ClosedError() if connection.work.running.is_stopping else None
         )
@@ -379,10 +379,10 @@ class Subscription(Generic[T]):
         """Returns whether a buffered message may start now. If so, it is the first one."""
         if self._is_halted or not self._items:
             return False
-        survivors = self._survivors
-        if survivors is None or not survivors.keys:
+        orphans = self._orphans
+        if orphans is None or not orphans.keys:
             return True
-        return survivors.advance(self.group, self._items, self._wake_all)
+        return orphans.advance(self.group, self._items, self._wake_all)
 
     def _report_begun(self, lease: Lease) -> None:
         """Notifies the broker immediately, because the application may block next."""

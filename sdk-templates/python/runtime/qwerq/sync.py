@@ -1,7 +1,7 @@
 """The blocking client, for programs without an event loop: scripts, Django, notebooks.
 
 It runs the asyncio client in a background thread and behaves the same way. As an optimization, a
-single publisher writes to the socket from its own thread; see `loan`.
+single publisher writes to the socket from its own thread; see `borrowed_socket`.
 """
 
 from __future__ import annotations

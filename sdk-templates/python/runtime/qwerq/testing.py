@@ -37,7 +37,7 @@ from .contract import (
 from .delivery import Message, Source, raw
 from .flow_control import PRIORITY_DEFAULT
 from .hooks import Hooks
-from .lease import Lease, Leases, Say
+from .lease import Lease, LeaseAction, Leases
 from .parts import PartCounts
 from .progress import Progress
 from .queue import payload_of, result_writer
@@ -187,13 +187,13 @@ async def _settled(
     messages: Sequence[Message[Any]], hooks: Sequence[Hooks], act: Callable[[], Any]
 ) -> list[Outcome]:
     """Leases the messages, runs `act`, and returns their outcomes."""
-    said: dict[bytes, Say] = {}
+    said: dict[bytes, LeaseAction] = {}
 
     def hear() -> None:
         """Records and confirms pending settlements."""
         for note in leases.take_notes():
-            if note.say.opcode != opcode.EXTEND_VISIBILITY:
-                said.update(dict.fromkeys(note.leases, note.say))
+            if note.action.opcode != opcode.EXTEND_VISIBILITY:
+                said.update(dict.fromkeys(note.leases, note.action))
             note.agree()
 
     loop = asyncio.get_running_loop()

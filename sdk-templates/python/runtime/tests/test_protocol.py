@@ -18,7 +18,7 @@ from qwerq.delivery import Message, Source
 from qwerq.delivery_decoder import decode_deliver, decode_fetched, read_message
 from qwerq.errors import ProtocolError, QwerqError, from_wire
 from qwerq.frame import Frame, FrameDecoder, encode_frame
-from qwerq.lease import Note, Say
+from qwerq.lease import LeaseAction, Note
 from qwerq.message_id import MessageId
 from qwerq.publish import Published, decode_publish_ack, encode_item
 from qwerq.publish_batch import Batch, PublishQueue, Receipt
@@ -156,14 +156,14 @@ def read_by_hand(code: str, fields: dict[str, Any], frame: Frame) -> None:
         )
         assert queue.payload([entry.item for entry in batch.entries], batch.atomic) == frame.payload
     elif MESSAGES[code] == "Settle":
-        say = Say(
+        action = LeaseAction(
             frame.opcode,
             fields.get("reason", ""),
             int(fields["delay_ms"]) if "delay_ms" in fields else None,
             int(fields.get("visibility_timeout_ms", 0)),
             result=base64.b64decode(fields["result"]) if "result" in fields else None,
         )
-        note = Note(say, [] if fields.get("confirm") else None)
+        note = Note(action, [] if fields.get("confirm") else None)
         note.leases += [base64.b64decode(lease) for lease in fields["lease_ids"]]
         assert note.payload() == frame.payload
 

@@ -17,7 +17,7 @@ import pytest
 from support import storing
 
 import qwerq
-from qwerq import loan, opcode, wire
+from qwerq import borrowed_socket, opcode, wire
 from qwerq.codec import encode
 from qwerq.frame import encode_frame
 
@@ -79,7 +79,7 @@ async def greeting(context: ssl.SSLContext | None) -> AsyncGenerator[int]:
 def test_a_lone_blocking_caller_writes_nothing_past_tls(
     certificate: tuple[Path, Path], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(loan, "STREAK", 1)
+    monkeypatch.setattr(borrowed_socket, "STREAK", 1)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(*certificate)
     trusting = ssl.create_default_context(cafile=certificate[0])
@@ -89,7 +89,7 @@ def test_a_lone_blocking_caller_writes_nothing_past_tls(
     ):
         for _ in range(3):
             client.queue("notes").publish(b"x")
-            assert client._background()._loan is None
+            assert client._background()._borrowed_socket is None
 
 
 def test_the_authorities_are_those_of_the_environment_or_of_the_program(

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use qwerq_proto::{Class, ErrorCode, wire};
 
-use crate::tls;
+use crate::connection::tls;
 
 /// The error detail that records whether the request was sent: `no` or `maybe`.
 const SENT: &str = "sent";

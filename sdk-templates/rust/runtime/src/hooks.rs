@@ -7,7 +7,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use crate::error::Error;
-use crate::message::{Headers, Message, Published};
+use crate::publish::message::{Headers, Message, Published};
 use crate::worker::ctx::Ctx;
 use crate::worker::failure::Failure;
 

@@ -58,103 +58,35 @@
 //! heartbeats (20 s). The client logs this and other failures with `tracing`, or to stderr if the
 //! program has no subscriber.
 //!
-//! Internally, callers encode publishes into batches (`publish_batch`). A background task writes
+//! Internally, callers encode publishes into batches (`publish::batch`). A background task writes
 //! them (`session`), renews leases (`lease`) and reconnects (`connection`). Generated code builds
 //! on [`Contract`], [`Queue`] and [`Service`].
 
-mod addresses;
 mod admin;
-mod any_contract;
 mod app;
-mod backoff;
-mod backup;
-mod builder;
 mod call;
-mod cancel;
 mod client;
-mod client_users;
-mod cluster;
+mod codec;
 mod connection;
-mod connection_state;
+mod consume;
 mod contract;
-mod contracts;
-mod controls;
-mod credit;
-mod dead_letter;
-mod dead_letters;
-mod delivery;
-mod delivery_decoder;
-mod dial;
-mod enum_numbers;
 mod error;
-mod feature;
 mod field;
-mod fields;
-mod filters;
-mod find;
-mod flow_control;
-mod group_change;
-mod history;
 mod hooks;
 mod id;
-mod identity;
 mod lease;
 mod log;
 mod macro_support;
-mod message;
-mod message_control;
-mod oneofs;
 #[cfg(feature = "otel")]
 pub mod otel;
-mod outbox;
-mod outbox_row;
-mod outcome;
-mod outline;
 mod own_types;
-mod parts;
 pub mod payload;
-mod probe;
-mod progress;
-mod publish_all;
-mod publish_batch;
-mod publish_frame;
-mod publish_window;
-mod publisher;
+mod publish;
 mod queue;
-mod queue_control;
-mod queue_schedules;
-mod reconnect;
-mod request;
-mod result;
-mod retry_key;
 mod router;
-mod schedules;
-mod schema_type;
-mod service;
-mod serving;
 mod session;
-mod settlement;
-mod shared;
-mod shutdown;
-mod signals;
-mod socket;
-mod status;
-mod stored;
-mod subscription;
-mod subscription_buffer;
-mod subset;
+mod sync;
 pub mod testing;
-mod tls;
-mod tokens;
-mod tracking;
-mod troubles;
-mod turn;
-mod unpoisoned;
-mod value_rules;
-mod wake_up;
-mod watchdog;
-mod wire_time;
-mod without_records;
 pub mod worker;
 
 pub use bytes::Bytes;
@@ -164,61 +96,63 @@ pub use qwerq_macros::{Field, contracts, enumeration, message, oneof, queue};
 pub use qwerq_proto as proto;
 pub use qwerq_proto::ErrorCode;
 
+pub use admin::cluster::{ClusterMember, ClusterStatus};
+pub use admin::controls::Target;
+pub use admin::dead_letters::{
+    DeadLetterFilter, DeadLetterKind, DeadLetterKinds, DeadLetterPage, DeadLetterSelection,
+    RedriveTo, Redriven,
+};
+pub use admin::filters::{SearchStep, Searched};
+pub use admin::group_change::{GroupChange, GroupEffect};
+pub use admin::message_control::{
+    FailedAttempt, MessageInfo, MessageList, MessageState, MessageStates,
+};
+pub use admin::stored::{StoredMessage, StoredPage};
+pub use admin::tokens::{Token, TokenList, TokenRight};
 pub use admin::{
     Audit, AuditRecord, AuditRecords, AuditValue, Explain, Explanation, GroupInfo, NewSchema,
     QueueInfo, QueueOptions, Schema, SchemaClient, SchemaFinding, SchemaVersion, SourceFile,
 };
-pub use any_contract::{AnyCallContract, AnyContract, AnyResultContract};
 pub use app::{App, AppError};
-pub use builder::{ClientBuilder, Reconnect};
+pub use call::service::{Service, TypedCall, TypedResponder};
+pub use call::serving::{Method, Serve};
+pub use call::status::Status;
 pub use call::{Call, CallInfo, Replied, Responder, ServeOptions};
+pub use client::builder::{ClientBuilder, Reconnect};
 pub use client::{Client, FetchOptions};
-pub use cluster::{ClusterMember, ClusterStatus};
-pub use connection_state::ConnectionState;
-pub use contract::{CallContract, Contract, ContractInfo, ResultContract};
-pub use contracts::{
+pub use connection::dial::{Dial, Stream};
+pub use connection::state::ConnectionState;
+pub use consume::delivery::{Delivery, LeaseId, Peeked, Settlement};
+pub use consume::progress::Progress;
+pub use consume::subscription::{ConsumeOptions, StartAt, Subscription};
+pub use contract::any::{AnyCallContract, AnyContract, AnyResultContract};
+pub use contract::schema_type::{EnumType, MessageType, OneofType};
+pub use contract::startup_check::{
     BrokerContract, ContractDifference, ContractPolicy, Contracts, ContractsError,
 };
-pub use controls::Target;
-pub use dead_letter::{DeadLetter, DeadLetterInfo, DeadLetters};
-pub use dead_letters::{
-    DeadLetterFilter, DeadLetterKind, DeadLetterKinds, DeadLetterPage, DeadLetterSelection,
-    RedriveTo, Redriven,
-};
-pub use delivery::{Delivery, LeaseId, Peeked, Settlement};
-pub use dial::{Dial, Stream};
+pub use contract::value_rules::{RuleCheck, ValueRules};
+pub use contract::{CallContract, Contract, ContractInfo, ResultContract};
 pub use error::{BrokenRule, ConnectError, DecodeError, Error, Refusal};
 pub use field::{Field, FieldError};
-pub use filters::{SearchStep, Searched};
-pub use group_change::{GroupChange, GroupEffect};
 pub use hooks::{HandlerFuture, Hooks, Next, PublishEnd, Publishing};
 pub use id::{MessageId, ParseIdError};
-pub use message::{Durability, Headers, Message, PublishOptions, Published};
-pub use message_control::{FailedAttempt, MessageInfo, MessageList, MessageState, MessageStates};
-pub use outbox::{CheckedInsert, OutboxInsert, QueueOutbox};
-pub use parts::{AfterParts, PartCounts, PartsError, PublishedParts};
-pub use progress::Progress;
-pub use publish_all::{BatchError, Outgoing};
-pub use publisher::{BatchReceipt, Publisher, Receipt};
+pub use publish::all::{BatchError, Outgoing};
+pub use publish::message::{Durability, Headers, Message, PublishOptions, Published};
+pub use publish::outbox::{CheckedInsert, OutboxInsert, QueueOutbox};
+pub use publish::parts::{AfterParts, PartCounts, PartsError, PublishedParts};
+pub use publish::publisher::{BatchReceipt, Publisher, Receipt};
+pub use queue::control::{PauseOptions, QueueCounts};
+pub use queue::dead_letter::{DeadLetter, DeadLetterInfo, DeadLetters};
+pub use queue::result::ResultQueue;
+pub use queue::schedules::{MissedRuns, Schedule, ScheduleOptions};
+pub use queue::tracking::{Ending, MessageStatus, Stage};
+pub use queue::without_records::WithoutRecords;
 pub use queue::{Queue, ReceiveError, Typed, TypedSubscription, Undecodable};
-pub use queue_control::{PauseOptions, QueueCounts};
-pub use queue_schedules::{MissedRuns, Schedule, ScheduleOptions};
 pub use qwerq_macros::{consumer, jobs, service};
-pub use result::ResultQueue;
 pub use router::error::RouterError;
 pub use router::jobs::{Job, Jobs};
 pub use router::options::JobOptions;
 pub use router::{Router, RouterCounts};
-pub use schema_type::{EnumType, MessageType, OneofType};
-pub use service::{Service, TypedCall, TypedResponder};
-pub use serving::{Method, Serve};
-pub use status::Status;
-pub use stored::{StoredMessage, StoredPage};
-pub use subscription::{ConsumeOptions, StartAt, Subscription};
-pub use tokens::{Token, TokenList, TokenRight};
-pub use tracking::{Ending, MessageStatus, Stage};
-pub use value_rules::{RuleCheck, ValueRules};
-pub use without_records::WithoutRecords;
 pub use worker::body::Raw;
 pub use worker::ctx::{Ctx, FromCtx};
 pub use worker::failure::{Failure, IntoFailure, Verdict};
@@ -228,13 +162,15 @@ pub use worker::state::State;
 /// Support code for macro expansions. Not part of the public API.
 #[doc(hidden)]
 pub mod __private {
-    pub use crate::enum_numbers::{debug_variants, variant_or_default};
+    pub use crate::contract::oneofs::Oneofs;
+    pub use crate::contract::schema_type::is_same;
+    pub use crate::contract::subset::{OmittedField, omitted_below, require_whole, whole_reply};
+    pub use crate::macro_support::enum_numbers::{debug_variants, variant_or_default};
+    pub use crate::macro_support::outline::{Comparison, Outline, UnknownFields, compare};
     pub use crate::macro_support::{
-        Bound, ByCauses, ByDebug, BySaying, ByText, NotBound, NotDebug, Processed, Returned,
+        Bound, ByCauses, ByDebug, ByIntoFailure, ByText, NotBound, NotDebug, Processed, Returned,
         joined, length, text,
     };
-    pub use crate::oneofs::Oneofs;
-    pub use crate::outline::{Comparison, Outline, UnknownFields, compare};
     pub use crate::own_types::encoded::Encoded;
     pub use crate::own_types::selection::{Converts, ConvertsWithin, FieldTypes, Select, any};
     pub use crate::own_types::{
@@ -242,7 +178,5 @@ pub mod __private {
         to_text,
     };
     pub use crate::router::builder::JobsBuilder;
-    pub use crate::schema_type::is_same;
-    pub use crate::subset::{OmittedField, omitted_below, require_whole, whole_reply};
     pub use crate::worker::attempt::{Attempting, Outcome};
 }

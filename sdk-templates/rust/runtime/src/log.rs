@@ -14,7 +14,7 @@ use tracing::subscriber::NoSubscriber;
 
 use crate::contract::ContractInfo;
 use crate::id::MessageId;
-use crate::unpoisoned::Unpoisoned;
+use crate::sync::unpoisoned::Unpoisoned;
 use crate::worker::ctx::Ctx;
 
 /// How long the repeats of a line are counted.

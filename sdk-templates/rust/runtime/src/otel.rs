@@ -13,7 +13,7 @@ use opentelemetry_sdk::propagation::TraceContextPropagator;
 
 use crate::hooks::{HandlerFuture, Hooks, Next, PublishEnd, Publishing};
 use crate::id::MessageId;
-use crate::message::Headers;
+use crate::publish::message::Headers;
 use crate::worker::ctx::Ctx;
 
 /// Hooks that trace and measure publishes and handlers.

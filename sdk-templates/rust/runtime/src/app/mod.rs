@@ -1,6 +1,8 @@
 //! The lifecycle of an app: starts its workers and services and shuts them down. Message handling
 //! is in `worker`, and call handling in `serving`.
 
+pub(crate) mod signals;
+
 use std::convert::Infallible;
 use std::fmt;
 use std::future::{Future, pending};
@@ -10,14 +12,14 @@ use std::time::Duration;
 
 use tokio::task::JoinSet;
 
+use crate::app::signals::Signals;
 use crate::call::ServeOptions;
+use crate::call::serving::{self, Method, Serve};
 use crate::client::Client;
+use crate::codec::wire_time::millis;
+use crate::consume::subscription::ConsumeOptions;
 use crate::error::Error;
 use crate::router::jobs::Jobs;
-use crate::serving::{self, Method, Serve};
-use crate::signals::Signals;
-use crate::subscription::ConsumeOptions;
-use crate::wire_time::millis;
 use crate::worker::limit::SharedLimit;
 use crate::worker::running::Running;
 use crate::worker::state::States;

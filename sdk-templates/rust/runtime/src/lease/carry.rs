@@ -6,8 +6,8 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 use super::{Held, Leases, Slot, Stage};
+use crate::consume::settlement::{LeaseAction, LeaseId, NOTE_LEASES_MAX, Note};
 use crate::error::Error;
-use crate::settlement::{LeaseId, NOTE_LEASES_MAX, Note, Say};
 
 /// The leases and settlements that wait for the next connection.
 #[derive(Debug)]
@@ -42,7 +42,7 @@ impl Leases {
     pub(crate) fn suspend(&self, mut unanswered: Vec<Note>) -> Vec<Note> {
         let mut state = self.state.lock();
         state.closed = true;
-        let is_wanted = |note: &Note| note.outcome.is_some() || note.say.settlement().is_some();
+        let is_wanted = |note: &Note| note.outcome.is_some() || note.action.settlement().is_some();
         unanswered.extend(state.notes.drain(..).filter(is_wanted));
 
         state.lose(|held| held.subscription.is_none());
@@ -75,13 +75,13 @@ impl Leases {
         let mut notes = Vec::new();
         for ((subscription, length_ms), leases) in claims {
             for leases in leases.chunks(NOTE_LEASES_MAX) {
-                let say = Say::Extend { length_ms, waiting: false };
-                notes.push((Note { say, leases: leases.to_vec(), outcome: None }, subscription));
+                let action = LeaseAction::Extend { length_ms, waiting: false };
+                notes.push((Note { action, leases: leases.to_vec(), outcome: None }, subscription));
             }
         }
 
         for note in state.notes.drain(..) {
-            let claim = note.say.settlement().map(|_| 0);
+            let claim = note.action.settlement().map(|_| 0);
             notes.push((note, claim));
         }
         notes

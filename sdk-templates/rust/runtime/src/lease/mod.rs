@@ -13,16 +13,16 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::delivery::Delivery;
-use crate::delivery_decoder::{Arrival, Fetched};
+use crate::codec::delivery_decoder::{Arrival, Fetched};
+use crate::codec::wire_time::millis;
+use crate::connection::feature;
+use crate::consume::delivery::Delivery;
+use crate::consume::progress::{Progress, Reports};
+use crate::consume::settlement::{LeaseAction, LeaseId, NOTE_LEASES_MAX, Note, Settlement};
 use crate::error::Error;
-use crate::feature;
-use crate::outcome::Outcome;
-use crate::progress::{Progress, Reports};
-use crate::settlement::{LeaseId, NOTE_LEASES_MAX, Note, Say, Settlement};
-use crate::unpoisoned::Unpoisoned;
-use crate::wake_up::WakeUp;
-use crate::wire_time::millis;
+use crate::sync::outcome::Outcome;
+use crate::sync::unpoisoned::Unpoisoned;
+use crate::sync::wake_up::WakeUp;
 
 /// A lease is due for renewal after a sixth of its length. Sweeps run at that interval, so it is
 /// renewed within a third of its length.
@@ -198,7 +198,7 @@ impl Lease {
             return false;
         };
         held.renewed_at = Instant::now();
-        let renewal = Say::Extend { length_ms: held.length_ms, waiting: false };
+        let renewal = LeaseAction::Extend { length_ms: held.length_ms, waiting: false };
         state.write(renewal, self.lease, false);
         drop(state);
         self.leases.wake_up.wake();
@@ -244,24 +244,25 @@ impl Lease {
 
     /// Settles without waiting. Returns whether the lease was still valid.
     pub(crate) fn settle(self, settlement: Settlement) -> bool {
-        self.settle_saying(Say::Settle(settlement))
+        self.settle_with(LeaseAction::Settle(settlement))
     }
 
     /// Like `settle`, with an optional stack trace or result.
-    pub(crate) fn settle_saying(self, say: Say) -> bool {
+    pub(crate) fn settle_with(self, action: LeaseAction) -> bool {
         // The client logs the refusal of a result, so it asks for the answer.
-        let confirm = matches!(say, Say::Result(_));
-        self.end(say, confirm).is_ok()
+        let confirm = matches!(action, LeaseAction::Result(_));
+        self.end(action, confirm).is_ok()
     }
 
     /// Settles and returns a confirmation that resolves once that is durable.
     pub(crate) fn settle_confirmed(self, settlement: Settlement) -> Result<Confirmation, Error> {
-        self.say_confirmed(Say::Settle(settlement))
+        self.end_confirmed(LeaseAction::Settle(settlement))
     }
 
     /// Like `settle_confirmed`, with an optional result.
-    pub(crate) fn say_confirmed(self, say: Say) -> Result<Confirmation, Error> {
-        self.end(say, true).map(|confirmation| confirmation.expect("a confirmation was requested"))
+    pub(crate) fn end_confirmed(self, action: LeaseAction) -> Result<Confirmation, Error> {
+        self.end(action, true)
+            .map(|confirmation| confirmation.expect("a confirmation was requested"))
     }
 
     /// Whether the broker supports progress and results.
@@ -297,13 +298,14 @@ impl Lease {
         if held.renew {
             state.sweep_due = earlier(state.sweep_due, now + renew_part(held.length_ms));
         }
-        let confirmation = state.write(Say::Extend { length_ms, waiting: false }, self.lease, true);
+        let confirmation =
+            state.write(LeaseAction::Extend { length_ms, waiting: false }, self.lease, true);
         self.leases.wake_up.wake();
         Ok(confirmation.expect("a confirmation was requested"))
     }
 
     /// Frees the slot and writes the note under one lock.
-    fn end(mut self, say: Say, confirm: bool) -> Result<Option<Confirmation>, Error> {
+    fn end(mut self, action: LeaseAction, confirm: bool) -> Result<Option<Confirmation>, Error> {
         self.put_down();
         let slot = std::mem::replace(&mut self.slot, SETTLED);
         let mut state = self.leases.state.lock();
@@ -315,7 +317,7 @@ impl Lease {
             self.leases.wake_up.wake();
             return Err(Error::stale_lease());
         }
-        let confirmation = state.write(say, self.lease, confirm);
+        let confirmation = state.write(action, self.lease, confirm);
         drop(state);
         self.leases.wake_up.wake();
         Ok(confirmation)
@@ -407,7 +409,7 @@ impl Leases {
 
     /// Returns whether a settlement was queued since the last [`Leases::take_notes`].
     pub(crate) fn has_settlements(&self) -> bool {
-        self.state.lock().notes.iter().any(|note| note.say.settlement().is_some())
+        self.state.lock().notes.iter().any(|note| note.action.settlement().is_some())
     }
 
     /// Takes the queued notes and any progress reports that are due.
@@ -439,7 +441,7 @@ impl Leases {
             return ran_out;
         }
 
-        let mut due: Vec<(u64, Say, LeaseId)> = Vec::new();
+        let mut due: Vec<(u64, LeaseAction, LeaseId)> = Vec::new();
         let mut over: Vec<u32> = Vec::new();
         let mut next: Option<Instant> = None;
         for (slot, held) in (0..).zip(&mut state.slots) {
@@ -466,7 +468,7 @@ impl Leases {
                 }
                 if held.is_waiting() {
                     // The broker's clock may not have ended it yet.
-                    due.push((held.order, Say::Settle(Settlement::Release), held.lease));
+                    due.push((held.order, LeaseAction::Settle(Settlement::Release), held.lease));
                     over.push(slot);
                     continue;
                 }
@@ -482,7 +484,7 @@ impl Leases {
                 held.renewed_at = now;
                 due.push((
                     held.order,
-                    Say::Extend { length_ms: held.length_ms, waiting: held.is_waiting() },
+                    LeaseAction::Extend { length_ms: held.length_ms, waiting: held.is_waiting() },
                     held.lease,
                 ));
             }
@@ -492,8 +494,8 @@ impl Leases {
         state.sweep_due = next;
         over.into_iter().for_each(|slot| state.lose_slot(slot));
         due.sort_unstable_by_key(|(order, ..)| *order);
-        for (_, say, lease) in due {
-            state.write(say, lease, false);
+        for (_, action, lease) in due {
+            state.write(action, lease, false);
         }
         ran_out
     }
@@ -688,7 +690,7 @@ impl State {
             // The program never received this message.
             Stage::Waiting | Stage::Dropped(_) => {
                 self.free(slot);
-                self.write(Say::Settle(Settlement::Release), lease, false);
+                self.write(LeaseAction::Settle(Settlement::Release), lease, false);
                 true
             }
         }
@@ -742,7 +744,7 @@ impl State {
         });
         ending.sort_by_key(|(order, ..)| *order);
         for (_, settlement, lease) in ending {
-            self.write(Say::Settle(settlement), lease, false);
+            self.write(LeaseAction::Settle(settlement), lease, false);
         }
     }
 
@@ -768,10 +770,17 @@ impl State {
         }
     }
 
-    fn write(&mut self, say: Say, lease: LeaseId, confirm: bool) -> Option<Confirmation> {
-        let leases_max = if matches!(say, Say::Result(_)) { 1 } else { NOTE_LEASES_MAX };
+    fn write(
+        &mut self,
+        action: LeaseAction,
+        lease: LeaseId,
+        confirm: bool,
+    ) -> Option<Confirmation> {
+        let leases_max = if matches!(action, LeaseAction::Result(_)) { 1 } else { NOTE_LEASES_MAX };
         let fits = |note: &Note| {
-            note.leases.len() < leases_max && note.say == say && note.outcome.is_some() == confirm
+            note.leases.len() < leases_max
+                && note.action == action
+                && note.outcome.is_some() == confirm
         };
         // A confirmation also covers all earlier settlements, so it can only join the last note.
         let position = match confirm {
@@ -780,7 +789,7 @@ impl State {
         };
         let position = position.unwrap_or_else(|| {
             let outcome = confirm.then(|| Arc::new(Outcome::new()));
-            self.notes.push(Note { say, leases: Vec::new(), outcome });
+            self.notes.push(Note { action, leases: Vec::new(), outcome });
             self.notes.len() - 1
         });
         let note = &mut self.notes[position];

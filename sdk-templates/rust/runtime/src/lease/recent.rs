@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::settlement::{Note, Say, Settlement};
+use crate::consume::settlement::{LeaseAction, Note, Settlement};
 
 /// The memory budget for settlements.
 const BYTES_MAX: usize = 1 << 20;
@@ -44,13 +44,13 @@ impl RecentSettlements {
 }
 
 fn cost(note: &Note) -> usize {
-    let reason = match note.say.settlement() {
+    let reason = match note.action.settlement() {
         Some(Settlement::Nack { reason, .. } | Settlement::Reject { reason }) => reason.len(),
         _ => 0,
     };
-    let attached = match &note.say {
-        Say::Failed(_, stack) => stack.len(),
-        Say::Result(result) => result.payload.len(),
+    let attached = match &note.action {
+        LeaseAction::Failed(_, stack) => stack.len(),
+        LeaseAction::Result(result) => result.payload.len(),
         _ => 0,
     };
     note.leases.len() * LEASE_BYTES + reason + attached

@@ -12,10 +12,10 @@ use std::str::FromStr;
 
 use super::encoded::Encoded;
 use super::selection::ConvertsWithin;
+use crate::contract::schema_type::{EnumType, MessageType, OneofType};
 use crate::field::{self, FieldError};
-use crate::outline::Outline;
+use crate::macro_support::outline::Outline;
 use crate::payload::Payload;
-use crate::schema_type::{EnumType, MessageType, OneofType};
 
 /// The answers for a type that does not meet a probe's bound.
 pub trait Fallback {

@@ -3,10 +3,10 @@
 use std::pin::Pin;
 use std::sync::Arc;
 
-use crate::any_contract::{AnyContract, AnyResultContract};
 use crate::contract::ContractInfo;
+use crate::contract::any::{AnyContract, AnyResultContract};
 use crate::payload::Payload;
-use crate::result::AckResult;
+use crate::queue::result::AckResult;
 use crate::router::jobs::Jobs;
 use crate::worker::ctx::Ctx;
 use crate::worker::failure::Failure;

@@ -9,7 +9,7 @@ use tokio::task::JoinSet;
 
 use crate::client::Client;
 use crate::error::Error;
-use crate::queue_control::{self, PauseOptions, QueueCounts};
+use crate::queue::control::{self, PauseOptions, QueueCounts};
 
 pub(crate) mod builder;
 pub(crate) mod error;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::subscription::StartAt;
+use crate::consume::subscription::StartAt;
 use crate::worker::limit::SharedLimit;
 use crate::worker::{OnUndecodable, Worker};
 

@@ -8,15 +8,17 @@ use std::time::Duration;
 use qwerq_proto::{ErrorCode, Opcode};
 use tokio::time::Instant;
 
-use super::{Later, Phase, Sent, Session, What};
+use super::{Deferred, InFlight, Phase, Sent, Session};
+use crate::client::shared::{AnyBuffer, Command};
+use crate::client::shutdown::{Close, Shutdown};
+use crate::connection::reconnect::{
+    Resumable, answer, fail_note, lose_leases, put_back, resendable,
+};
+use crate::consume::settlement::{LeaseAction, Note, Settlement};
 use crate::error::Error;
 use crate::lease::carry::Carried;
-use crate::outcome::Outcome;
-use crate::publish_batch::{Batch, PublishQueue};
-use crate::reconnect::{Resumable, answer, fail_note, lose_leases, put_back, survivors};
-use crate::settlement::{Note, Say, Settlement};
-use crate::shared::{AnyBuffer, Command};
-use crate::shutdown::{Close, Shutdown};
+use crate::publish::batch::{Batch, PublishQueue};
+use crate::sync::outcome::Outcome;
 
 /// The reason for a graceful end of a session.
 #[derive(Debug)]
@@ -73,35 +75,37 @@ impl Session {
         sent.sort_by_key(|sent| sent.end);
         // Either a caller receives an error below, or an acknowledged message may be redelivered.
         let has_unconfirmed_notes =
-            self.unconfirmed_ack || sent.iter().any(|sent| matches!(sent.what, What::Note(_)));
+            self.unconfirmed_ack || sent.iter().any(|sent| matches!(sent.what, InFlight::Note(_)));
         let unconfirmed = (has_unconfirmed_notes && !claims)
-            || sent.iter().any(|sent| matches!(sent.what, What::Publish(..)));
+            || sent.iter().any(|sent| matches!(sent.what, InFlight::Publish(..)));
         let mut extensions = Vec::new();
         let mut batches: Vec<(Arc<PublishQueue>, Batch)> = Vec::new();
         for Sent { end, what } in sent {
             let maybe_stored = end <= self.written;
             match what {
-                What::Publish(publish_queue, batch) => batches.extend(
-                    survivors(&self.shared, batch, maybe_stored, now).map(|b| (publish_queue, b)),
+                InFlight::Publish(publish_queue, batch) => batches.extend(
+                    resendable(&self.shared, batch, maybe_stored, now).map(|b| (publish_queue, b)),
                 ),
-                What::Request(request) if !maybe_stored || request.may_repeat => {
+                InFlight::Request(request) if !maybe_stored || request.may_repeat => {
                     self.resumable.requests.insert(request.id, request);
                 }
                 // The caller may have stopped waiting, so send errors are ignored.
-                What::Request(request) if self.agreed.cluster && request.opcode == Opcode::Call => {
+                InFlight::Request(request)
+                    if self.agreed.cluster && request.opcode == Opcode::Call =>
+                {
                     let text = "the leader changed, or the connection to it was lost, while the \
                         call was under way; whether it ran is not known";
                     drop(request.reply.send(Err(Error::local(ErrorCode::ResponderLost, text))));
                 }
-                What::Request(request) => {
+                InFlight::Request(request) => {
                     drop(request.reply.send(Err(Error::Disconnected { maybe_stored })))
                 }
-                What::Consume(_) => {}
-                What::Unsubscribe(_, reply) => answer(reply, Ok(())),
-                What::Note(note) if claims && note.say.settlement().is_none() => {
+                InFlight::Consume(_) => {}
+                InFlight::Unsubscribe(_, reply) => answer(reply, Ok(())),
+                InFlight::Note(note) if claims && note.action.settlement().is_none() => {
                     extensions.push(note)
                 }
-                What::Note(note) => fail_note(note, &Error::Disconnected { maybe_stored }),
+                InFlight::Note(note) => fail_note(note, &Error::Disconnected { maybe_stored }),
             }
         }
 
@@ -115,11 +119,11 @@ impl Session {
 
         for (_, later) in self.later {
             match later {
-                Later::Publish(publish_queue, batch) => batches.push((publish_queue, batch)),
-                Later::Request(request) => {
+                Deferred::Publish(publish_queue, batch) => batches.push((publish_queue, batch)),
+                Deferred::Request(request) => {
                     self.resumable.requests.insert(request.id, request);
                 }
-                Later::Consume(_) => {}
+                Deferred::Consume(_) => {}
             }
         }
 
@@ -146,11 +150,11 @@ impl Session {
         };
         self.leases = carried.leases;
         for note in carried.repeats {
-            self.say_claiming(note, Some(0));
+            self.send_note_claiming(note, Some(0));
         }
 
         for (note, claim) in self.leases.resume(now) {
-            self.say_claiming(note, claim);
+            self.send_note_claiming(note, claim);
         }
 
         // The client may have begun to close while it was disconnected.
@@ -189,8 +193,8 @@ impl Session {
             || self
                 .sent
                 .values()
-                .any(|sent| matches!(&sent.what, What::Publish(_, batch) if is_wanted(batch)))
-            || self.later.iter().any(|(_, later)| matches!(later, Later::Publish(..)))
+                .any(|sent| matches!(&sent.what, InFlight::Publish(_, batch) if is_wanted(batch)))
+            || self.later.iter().any(|(_, later)| matches!(later, Deferred::Publish(..)))
     }
 
     /// Whether settlements were written that the broker has not confirmed.
@@ -258,8 +262,8 @@ impl Session {
 
         if self.unconfirmed {
             // An empty confirmed ack acts as a barrier for all earlier settlements.
-            self.say(Note {
-                say: Say::Settle(Settlement::Ack),
+            self.send_note(Note {
+                action: LeaseAction::Settle(Settlement::Ack),
                 leases: Vec::new(),
                 outcome: Some(Arc::new(Outcome::new())),
             });
@@ -270,7 +274,7 @@ impl Session {
 
     /// Cancels pending requests with these opcodes.
     fn cancel_waiting(&mut self, opcodes: &[Opcode]) {
-        let waiting = |sent: &Sent| matches!(&sent.what, What::Request(request) if opcodes.contains(&request.opcode));
+        let waiting = |sent: &Sent| matches!(&sent.what, InFlight::Request(request) if opcodes.contains(&request.opcode));
         let ids: Vec<u32> =
             self.sent.iter().filter(|(_, sent)| waiting(sent)).map(|(id, _)| *id).collect();
         ids.into_iter().for_each(|id| self.cancel(id));

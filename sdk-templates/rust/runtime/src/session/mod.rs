@@ -18,16 +18,16 @@ use qwerq_proto::{
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use crate::client::shared::{Command, Shared};
+use crate::connection::feature::{self, Feature, Features};
+use crate::connection::reconnect::{Opened, Resumable};
+use crate::connection::request::Request;
+use crate::consume::settlement::{LeaseAction, Note, SNOOZED_AND_COUNTED, Settlement};
+use crate::consume::watchdog::Watch;
 use crate::error::Error;
-use crate::feature::{self, Feature, Features};
 use crate::lease::Leases;
 use crate::lease::recent::RecentSettlements;
-use crate::publish_batch::{Batch, PublishQueue};
-use crate::reconnect::{Opened, Resumable};
-use crate::request::Request;
-use crate::settlement::{Note, SNOOZED_AND_COUNTED, Say, Settlement};
-use crate::shared::{Command, Shared};
-use crate::watchdog::Watch;
+use crate::publish::batch::{Batch, PublishQueue};
 
 mod ending;
 mod publishes;
@@ -93,7 +93,7 @@ pub(crate) struct Session {
     /// Whether the unconfirmed settlements include an ack.
     unconfirmed_ack: bool,
     /// Delayed retries and their due times.
-    later: Vec<(Instant, Later)>,
+    later: Vec<(Instant, Deferred)>,
     /// Handlers waiting for this task, each with the stream offset that must be written first.
     /// `None` stands for the end of the queued settlements.
     turns: Vec<(Option<u64>, oneshot::Sender<()>)>,
@@ -118,11 +118,11 @@ struct Sent {
     /// The frame's end offset in the output stream. The broker cannot have acted on it until that
     /// many bytes are written.
     end: u64,
-    what: What,
+    what: InFlight,
 }
 
 #[derive(Debug)]
-enum What {
+enum InFlight {
     Publish(Arc<PublishQueue>, Batch),
     Request(Request),
     Consume(u32),
@@ -131,7 +131,7 @@ enum What {
 }
 
 #[derive(Debug)]
-enum Later {
+enum Deferred {
     Publish(Arc<PublishQueue>, Batch),
     Request(Request),
     Consume(u32),
@@ -260,7 +260,7 @@ impl Session {
         // Send UNSUBSCRIBE before releasing messages, or the subscription would receive them again.
         self.obey_commands();
         self.finish_work();
-        self.say_notes();
+        self.send_notes();
         for (end, _) in &mut self.turns {
             end.get_or_insert(self.settled);
         }
@@ -315,18 +315,18 @@ impl Session {
         self.sweep_leases(now);
         self.time_publishes(now);
         self.shared.log.flush();
-        self.say_notes();
+        self.send_notes();
         for (_, later) in self.later.extract_if(.., |(due, _)| *due <= now).collect::<Vec<_>>() {
             match later {
-                Later::Publish(publish_queue, batch) => {
+                Deferred::Publish(publish_queue, batch) => {
                     if publish_queue.push_front(std::iter::once(batch)) {
                         self.resumable.publish_queues.push_back(publish_queue);
                     }
                 }
-                Later::Request(request) => {
+                Deferred::Request(request) => {
                     self.resumable.requests.insert(request.id, request);
                 }
-                Later::Consume(number) => self.send_consume(number),
+                Deferred::Consume(number) => self.send_consume(number),
             }
         }
 
@@ -343,22 +343,22 @@ impl Session {
         Ok(())
     }
 
-    fn say_notes(&mut self) {
+    fn send_notes(&mut self) {
         for note in self.leases.take_notes() {
-            self.say(note);
+            self.send_note(note);
         }
     }
 
-    fn say(&mut self, note: Note) {
-        self.say_claiming(note, None);
+    fn send_note(&mut self, note: Note) {
+        self.send_note_claiming(note, None);
     }
 
-    fn say_claiming(&mut self, mut note: Note, claim: Option<u32>) {
-        if let Say::Settle(Settlement::Snooze { delay }) = note.say
+    fn send_note_claiming(&mut self, mut note: Note, claim: Option<u32>) {
+        if let LeaseAction::Settle(Settlement::Snooze { delay }) = note.action
             && !self.agreed.features.has(Feature::V0_1_1)
         {
             self.shared.log.snooze_counts();
-            note.say = Say::Settle(Settlement::Nack {
+            note.action = LeaseAction::Settle(Settlement::Nack {
                 delay: Some(delay),
                 reason: SNOOZED_AND_COUNTED.to_owned(),
             });
@@ -368,26 +368,29 @@ impl Session {
         let before = self.out.len();
         note.encode(&mut self.out, id, claim);
         self.queued += (self.out.len() - before) as u64;
-        if note.say.settlement().is_some() {
+        if note.action.settlement().is_some() {
             self.settled = self.queued;
         }
 
         if id.is_some() {
             (self.unconfirmed, self.unconfirmed_ack) = (false, false);
         } else {
-            self.unconfirmed |= note.say.settlement().is_some();
-            self.unconfirmed_ack |= note.say == Say::Settle(Settlement::Ack);
+            self.unconfirmed |= note.action.settlement().is_some();
+            self.unconfirmed_ack |= note.action == LeaseAction::Settle(Settlement::Ack);
         }
 
         let may_repeat =
-            self.agreed.claims && note.say.settlement().is_some() && !note.leases.is_empty();
+            self.agreed.claims && note.action.settlement().is_some() && !note.leases.is_empty();
         if let Some(id) = id {
             if may_repeat {
-                let copy =
-                    Note { say: note.say.clone(), leases: note.leases.clone(), outcome: None };
+                let copy = Note {
+                    action: note.action.clone(),
+                    leases: note.leases.clone(),
+                    outcome: None,
+                };
                 self.recent.push(copy, self.said_at);
             }
-            self.remember(id, What::Note(note));
+            self.remember(id, InFlight::Note(note));
         } else if may_repeat {
             self.recent.push(note, self.said_at);
         }
@@ -423,7 +426,7 @@ impl Session {
                 Command::Post { opcode, payload } => self.put_payload(opcode, None, &payload),
                 Command::Settle(note) => {
                     self.leases.settled_by_id(&note.leases);
-                    self.say(note);
+                    self.send_note(note);
                 }
                 Command::Turn { until_written, done } => {
                     self.turns.push(((!until_written).then_some(0), done))
@@ -468,14 +471,14 @@ impl Session {
             return;
         }
         self.put_payload(request.opcode, Some(request.id), &request.payload);
-        self.remember(request.id, What::Request(request));
+        self.remember(request.id, InFlight::Request(request));
     }
 
     fn cancel(&mut self, id: u32) {
         if self.resumable.requests.remove(&id).is_some() {
             return;
         }
-        let Some(What::Request(request)) = self.sent.get(&id).map(|sent| &sent.what) else {
+        let Some(InFlight::Request(request)) = self.sent.get(&id).map(|sent| &sent.what) else {
             return;
         };
         // Other requests complete before a cancellation could arrive.
@@ -498,7 +501,7 @@ impl Session {
         self.queued += (self.out.len() - before) as u64;
     }
 
-    fn remember(&mut self, id: u32, what: What) {
+    fn remember(&mut self, id: u32, what: InFlight) {
         self.sent.insert(id, Sent { end: self.queued, what });
     }
 
@@ -508,7 +511,7 @@ impl Session {
         if let Some(shutdown) = &mut self.resumable.shutdown {
             shutdown.answered(self.heard_at);
         }
-        if let What::Publish(_, batch) = &sent.what {
+        if let InFlight::Publish(_, batch) = &sent.what {
             self.resumable.publish_slow_at = None;
             self.publishing -= 1;
             self.publishing_bytes -= batch.items.len();

@@ -7,14 +7,14 @@ use qwerq_proto::ErrorCode;
 use tokio::time::Instant;
 
 use super::{
-    Later, OUT_BYTES_MAX, OVERLOADED_PAUSE, OVERLOADED_RETRIES_MAX, Phase, Session, What,
+    Deferred, InFlight, OUT_BYTES_MAX, OVERLOADED_PAUSE, OVERLOADED_RETRIES_MAX, Phase, Session,
     is_not_leader, is_overloaded,
 };
+use crate::codec::publish_frame;
+use crate::connection::feature::{self, Feature};
+use crate::connection::reconnect::{in_time, resendable, resolve, resolve_all, wanted};
 use crate::error::Error;
-use crate::feature::{self, Feature};
-use crate::publish_batch::{BATCH_BYTES_MAX, Batch, Entry, PublishQueue};
-use crate::publish_frame;
-use crate::reconnect::{in_time, resolve, resolve_all, survivors, wanted};
+use crate::publish::batch::{BATCH_BYTES_MAX, Batch, Entry, PublishQueue};
 
 impl Session {
     /// See [`Resumable::time_publishes`].
@@ -109,7 +109,7 @@ impl Session {
         self.queued += (self.out.len() - before) as u64;
         self.publishing += 1;
         self.publishing_bytes += batch.items.len();
-        self.remember(id, What::Publish(publish_queue, batch));
+        self.remember(id, InFlight::Publish(publish_queue, batch));
     }
 
     pub(super) fn on_publish_ack(
@@ -138,8 +138,8 @@ impl Session {
             .find(|error| is_not_leader(error));
         if let Some(error) = deposed {
             self.depose(error);
-            if let Some(batch) = survivors(&self.shared, batch, true, now) {
-                self.later.push((now, Later::Publish(publish_queue, batch)));
+            if let Some(batch) = resendable(&self.shared, batch, true, now) {
+                self.later.push((now, Deferred::Publish(publish_queue, batch)));
             }
             return Ok(());
         }
@@ -157,7 +157,7 @@ impl Session {
                 .unwrap_or(OVERLOADED_PAUSE);
             if let Some(mut part) = batch.filter(|position, _| retried(&ack.results[position])) {
                 part.refused += 1;
-                self.later.push((now + pause, Later::Publish(publish_queue, part)));
+                self.later.push((now + pause, Deferred::Publish(publish_queue, part)));
             }
             if let Some(rest) = batch.filter(|position, _| !retried(&ack.results[position])) {
                 let results = ack.results.into_iter().filter(|result| !retried(result));

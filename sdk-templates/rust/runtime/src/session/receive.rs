@@ -9,14 +9,14 @@ use tokio::time::Instant;
 use tracing::debug;
 
 use super::{
-    Later, OVERLOADED_PAUSE, OVERLOADED_RETRIES_MAX, Phase, Session, What, decode, expect,
+    Deferred, InFlight, OVERLOADED_PAUSE, OVERLOADED_RETRIES_MAX, Phase, Session, decode, expect,
     is_not_leader, is_overloaded,
 };
+use crate::codec::publish_frame;
+use crate::connection::reconnect::{answer, fail_note, resolve_all};
+use crate::connection::request::Reply;
+use crate::consume::settlement::{LeaseAction, Note};
 use crate::error::Error;
-use crate::publish_frame;
-use crate::reconnect::{answer, fail_note, resolve_all};
-use crate::request::Reply;
-use crate::settlement::{Note, Say};
 
 /// The time allowed for in-flight work after GOAWAY.
 const DRAIN_LIMIT: Duration = Duration::from_secs(5);
@@ -65,14 +65,14 @@ impl Session {
             return self.on_orphan(frame, now);
         };
         match sent.what {
-            What::Publish(publish_queue, batch) => {
+            InFlight::Publish(publish_queue, batch) => {
                 let ack = publish_frame::Ack::decode(
                     &expect(frame, Opcode::PublishAck)?,
                     batch.entries.len(),
                 )?;
                 self.on_publish_ack(publish_queue, batch, ack, now)
             }
-            What::Request(request) => {
+            InFlight::Request(request) => {
                 let reply = Reply {
                     opcode: frame.opcode,
                     payload: frame.payload,
@@ -88,17 +88,17 @@ impl Session {
                 }
                 Ok(())
             }
-            What::Consume(number) => {
+            InFlight::Consume(number) => {
                 self.on_consume_ack(number, decode(expect(frame, Opcode::ConsumeAck)?)?);
                 Ok(())
             }
-            What::Unsubscribe(number, reply) => {
+            InFlight::Unsubscribe(number, reply) => {
                 expect(frame, Opcode::SubscriptionEnded)?;
                 self.forget_subscription(number);
                 answer(reply, Ok(()));
                 Ok(())
             }
-            What::Note(note) => {
+            InFlight::Note(note) => {
                 let settled: wire::Settled = decode(frame)?;
                 let mut refused: BTreeMap<u32, Error> = BTreeMap::new();
                 for lease in settled.refused {
@@ -125,7 +125,7 @@ impl Session {
 
     /// Logs a refused result, since no caller awaits a handler's ack.
     fn log_refused_result(&self, note: &Note, error: &Error) {
-        if matches!(note.say, Say::Result(_)) {
+        if matches!(note.action, LeaseAction::Result(_)) {
             self.shared.log.warn(format_args!("the broker refused a result: {error}"));
         }
     }
@@ -151,32 +151,32 @@ impl Session {
         };
         let pause = error.retry_after().unwrap_or(OVERLOADED_PAUSE);
         match sent.what {
-            What::Publish(publish_queue, mut batch) => {
+            InFlight::Publish(publish_queue, mut batch) => {
                 if is_overloaded(&error) && batch.refused < OVERLOADED_RETRIES_MAX {
                     batch.refused += 1;
-                    self.later.push((now + pause, Later::Publish(publish_queue, batch)));
+                    self.later.push((now + pause, Deferred::Publish(publish_queue, batch)));
                 } else {
                     resolve_all(&self.shared, &batch, &error);
                 }
             }
-            What::Request(mut request) => {
+            InFlight::Request(mut request) => {
                 if is_overloaded(&error)
                     && !request.may_wait()
                     && request.refused < OVERLOADED_RETRIES_MAX
                 {
                     request.refused += 1;
-                    self.later.push((now + pause, Later::Request(request)));
+                    self.later.push((now + pause, Deferred::Request(request)));
                 } else {
                     let _ = request.reply.send(Err(error));
                 }
             }
-            What::Consume(number) => self.on_consume_refused(number, error, now),
-            What::Unsubscribe(number, reply) => {
+            InFlight::Consume(number) => self.on_consume_refused(number, error, now),
+            InFlight::Unsubscribe(number, reply) => {
                 self.forget_subscription(number);
                 let gone = error.code() == Some(ErrorCode::UnknownSubscription);
                 answer(reply, if gone { Ok(()) } else { Err(error) });
             }
-            What::Note(note) => {
+            InFlight::Note(note) => {
                 self.log_refused_result(&note, &error);
                 fail_note(note, &error);
             }

@@ -8,17 +8,18 @@ use qwerq_proto::{Frame, Opcode, wire};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::{Later, Session, What, decode};
+use super::{Deferred, InFlight, Session, decode};
+use crate::admin::filters;
 use crate::call::{self, Call};
-use crate::delivery_decoder;
+use crate::client::shared::AnyBuffer;
+use crate::client::shutdown::Shutdown;
+use crate::codec::delivery_decoder;
+use crate::connection::feature;
+use crate::connection::feature::Feature;
+use crate::connection::reconnect::answer;
 use crate::error::Error;
-use crate::feature::Feature;
 use crate::lease::{Keep, RanOut};
-use crate::reconnect::answer;
-use crate::result::RESULTS;
-use crate::shared::AnyBuffer;
-use crate::shutdown::Shutdown;
-use crate::{feature, filters};
+use crate::queue::result::RESULTS;
 
 /// The delay before resubscribing after a temporary error.
 const RESUBSCRIBE_PAUSE: Duration = Duration::from_secs(1);
@@ -63,7 +64,7 @@ impl Session {
                 &wire::Credit { subscription: number, prefetch, prefetch_bytes },
             );
         }
-        self.remember(id, What::Consume(number));
+        self.remember(id, InFlight::Consume(number));
     }
 
     pub(super) fn on_consume_ack(&mut self, number: u32, ack: wire::ConsumeAck) {
@@ -89,7 +90,7 @@ impl Session {
             }
             None if error.is_retryable() => {
                 let pause = error.retry_after().unwrap_or(RESUBSCRIBE_PAUSE);
-                self.later.push((now + pause, Later::Consume(number)));
+                self.later.push((now + pause, Deferred::Consume(number)));
             }
             None => {
                 opened.open.buffer.end(Some(error));
@@ -125,7 +126,7 @@ impl Session {
             Some(id),
             &wire::Unsubscribe { subscription: number, keep_leases: true },
         );
-        self.remember(id, What::Unsubscribe(number, reply));
+        self.remember(id, InFlight::Unsubscribe(number, reply));
     }
 
     /// Removes the subscription and closes its buffer.

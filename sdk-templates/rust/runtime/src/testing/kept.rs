@@ -7,11 +7,11 @@ use bytes::Bytes;
 use qwerq_proto::tracked::{outcome, state};
 use qwerq_proto::{ErrorCode, wire};
 
+use crate::codec::wire_time::epoch_millis;
+use crate::consume::progress::Watched;
 use crate::id::MessageId;
-use crate::progress::Watched;
+use crate::sync::unpoisoned::Unpoisoned;
 use crate::testing::{Fate, Outgoing, Parcel};
-use crate::unpoisoned::Unpoisoned;
-use crate::wire_time::epoch_millis;
 
 #[derive(Debug, Default)]
 pub(super) struct Kept {

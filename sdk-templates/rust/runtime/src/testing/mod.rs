@@ -39,8 +39,8 @@ pub use service::TestService;
 pub use stand_in::{Outbox, Outgoing, StandIn};
 pub use worker::{Fate, Handled, TestWorker};
 
+use crate::call::serving::Serve;
 use crate::router::jobs::{Job, Jobs};
-use crate::serving::Serve;
 use crate::worker::{Consumer, ConsumerFn};
 
 /// Creates a test harness for a `#[qwerq::consumer]` function.

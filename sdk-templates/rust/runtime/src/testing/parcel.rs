@@ -8,15 +8,15 @@ use qwerq_proto::parts::{ACKNOWLEDGED_HEADER, COUNT_HEADER, FAILED_HEADER, MISSI
 use qwerq_proto::wire;
 
 use crate::app::stop::{Stop, Stopper};
-use crate::delivery::Delivery;
-use crate::delivery_decoder::Arrival;
-use crate::flow_control::FlowOptions;
+use crate::codec::delivery_decoder::Arrival;
+use crate::codec::wire_time::epoch_millis;
+use crate::consume::delivery::Delivery;
+use crate::consume::progress::Watched;
 use crate::id::MessageId;
-use crate::message::Message;
 use crate::payload::Encode;
-use crate::progress::Watched;
-use crate::unpoisoned::Unpoisoned;
-use crate::wire_time::epoch_millis;
+use crate::publish::flow_control::FlowOptions;
+use crate::publish::message::Message;
+use crate::sync::unpoisoned::Unpoisoned;
 use crate::worker::States;
 use crate::worker::ctx::Ctx;
 

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use crate::call::serving::{Method, Serve};
+use crate::call::status::Status;
 use crate::call::{CallInfo, TIMEOUT_DEFAULT};
 use crate::log::Log;
-use crate::message::Headers;
 use crate::payload::{Encode, Payload};
-use crate::serving::{Method, Serve};
-use crate::status::Status;
+use crate::publish::message::Headers;
 
 /// A service that is driven by a test.
 #[derive(Debug)]

@@ -14,21 +14,21 @@ use qwerq_proto::{
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::sync::mpsc;
 
-use crate::builder::Reconnect;
 use crate::call::CallInfo;
+use crate::call::serving::{Method, Serve};
 use crate::client::Client;
-use crate::dial::Dial;
-use crate::flow_control::FlowOptions;
+use crate::client::builder::Reconnect;
+use crate::codec::wire_time::from_epoch_millis;
+use crate::connection::dial::Dial;
 use crate::id::MessageId;
 use crate::log::Log;
-use crate::message::{Headers, Message, PublishOptions};
 use crate::payload::Payload;
+use crate::publish::flow_control::FlowOptions;
+use crate::publish::message::{Headers, Message, PublishOptions};
 use crate::router::jobs::Jobs;
-use crate::serving::{Method, Serve};
+use crate::sync::unpoisoned::Unpoisoned;
 use crate::testing::kept::Kept;
 use crate::testing::{Fate, TestWorker};
-use crate::unpoisoned::Unpoisoned;
-use crate::wire_time::from_epoch_millis;
 use crate::worker::attempt::caught;
 
 /// Bytes that wait between client and stand-in before a writer waits.

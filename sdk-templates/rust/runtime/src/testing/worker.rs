@@ -6,10 +6,10 @@ use bytes::Bytes;
 
 use crate::app::stop::{Stop, Stopper};
 use crate::client::Client;
+use crate::consume::progress::Progress;
+use crate::consume::settlement::Settlement;
 use crate::hooks::HookList;
 use crate::payload::{Encode, Payload};
-use crate::progress::Progress;
-use crate::settlement::Settlement;
 use crate::testing::Parcel;
 use crate::worker::attempt::{self, End};
 use crate::worker::failure::Failure;

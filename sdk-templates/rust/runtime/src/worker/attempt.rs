@@ -11,12 +11,12 @@ use std::task::Poll;
 
 use tracing::{Instrument as _, Level, Span};
 
+use crate::client::shared::Shared;
+use crate::consume::settlement::{LeaseAction, Settlement};
+use crate::consume::yielding;
+use crate::contract::oneofs;
 use crate::hooks::{HandlerFuture, HookList, Next};
-use crate::oneofs;
-use crate::result::AckResult;
-use crate::settlement::{Say, Settlement};
-use crate::shared::Shared;
-use crate::turn;
+use crate::queue::result::AckResult;
 use crate::worker::ctx::Ctx;
 use crate::worker::failure::Failure;
 use crate::worker::{OnUndecodable, Worker, stack};
@@ -141,7 +141,7 @@ pub(crate) async fn settle(worker: Arc<Worker>, shared: Arc<Shared>, ctx: Ctx) {
 
     // A signal may have come in that turn.
     if ctx.is_stopping() || !ctx.begin(now) {
-        ctx.settle(Say::Settle(Settlement::Release));
+        ctx.settle(LeaseAction::Settle(Settlement::Release));
         return;
     }
 
@@ -158,12 +158,12 @@ pub(crate) async fn settle(worker: Arc<Worker>, shared: Arc<Shared>, ctx: Ctx) {
     let is_refused = result.as_ref().is_some_and(|result| result.reason.is_some());
     match if is_refused { Ok(()) } else { ended } {
         Ok(()) => {
-            ctx.settle(
-                result.map_or(Say::Settle(Settlement::Ack), |result| Say::Result(Box::new(result))),
-            );
+            ctx.settle(result.map_or(LeaseAction::Settle(Settlement::Ack), |result| {
+                LeaseAction::Result(Box::new(result))
+            }));
         }
         Err(failure) => {
-            if ctx.settle(failure.clone().into_say(&worker)) && failure.snoozes().is_none() {
+            if ctx.settle(failure.clone().into_action(&worker)) && failure.snoozes().is_none() {
                 shared.log.failed(worker.name, &ctx, failure.reason());
             }
         }
@@ -176,7 +176,7 @@ struct Unfinished<'c>(&'c Ctx, &'c Worker);
 
 impl Drop for Unfinished<'_> {
     fn drop(&mut self) {
-        self.0.settle(Failure::retry(STOPPED).into_say(self.1));
+        self.0.settle(Failure::retry(STOPPED).into_action(self.1));
     }
 }
 

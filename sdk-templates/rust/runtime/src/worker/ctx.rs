@@ -12,15 +12,15 @@ use tokio::time::Instant;
 
 use crate::app::stop::Stop;
 use crate::client::Client;
-use crate::delivery::Delivery;
+use crate::consume::delivery::Delivery;
+use crate::consume::progress::{Progress, Watched};
+use crate::consume::settlement::LeaseAction;
 use crate::error::Error;
 use crate::id::MessageId;
 use crate::lease::{Lease, Taken};
-use crate::message::Headers;
-use crate::progress::{Progress, Watched};
-use crate::result::AckResult;
-use crate::settlement::Say;
-use crate::unpoisoned::Unpoisoned;
+use crate::publish::message::Headers;
+use crate::queue::result::AckResult;
+use crate::sync::unpoisoned::Unpoisoned;
 use crate::worker::Worker;
 use crate::worker::failure::Failure;
 use crate::worker::state::{MissingState, States};
@@ -324,7 +324,7 @@ impl Ctx {
 
     /// Fails the attempt and tells its handler. Returns false if the attempt had ended before.
     pub(crate) fn cancel(&self, worker: &Worker, reason: &str) -> bool {
-        let is_first = self.settle(Failure::retry(reason).into_say(worker));
+        let is_first = self.settle(Failure::retry(reason).into_action(worker));
         if is_first {
             self.attempt.cancelled.get_or_init(|| reason.to_owned());
             self.attempt.cancellation.notify_waiters();
@@ -349,14 +349,14 @@ impl Ctx {
     }
 
     /// Settles the message. Only the first call takes effect and returns `true`.
-    pub(crate) fn settle(&self, say: Say) -> bool {
+    pub(crate) fn settle(&self, action: LeaseAction) -> bool {
         if self.attempt.is_settled.swap(true, Ordering::AcqRel) {
             return false;
         }
         let lease = self.attempt.lease.lock().take();
         if let Some(lease) = lease {
             // If the lease has ended, the connection's task has logged why.
-            lease.settle_saying(say);
+            lease.settle_with(action);
         }
         true
     }

@@ -7,7 +7,7 @@ use std::fmt;
 use std::panic::Location;
 use std::time::Duration;
 
-use crate::settlement::{SNOOZED, Say, Settlement};
+use crate::consume::settlement::{LeaseAction, SNOOZED, Settlement};
 use crate::worker::{Worker, stack};
 
 /// The maximum length of a reason that is sent, in bytes, which is as much as the broker keeps of
@@ -144,16 +144,16 @@ impl Failure {
     }
 
     /// Converts the failure to a settlement with a stack trace for `worker`.
-    pub(crate) fn into_say(self, worker: &Worker) -> Say {
+    pub(crate) fn into_action(self, worker: &Worker) -> LeaseAction {
         if self.snoozes().is_some() {
-            return Say::Settle(self.into_settlement());
+            return LeaseAction::Settle(self.into_settlement());
         }
         let stack = if self.frames.is_empty() {
             stack::of(worker, &stack::line(self.place))
         } else {
             stack::of(worker, &self.frames)
         };
-        Say::Failed(self.into_settlement(), stack)
+        LeaseAction::Failed(self.into_settlement(), stack)
     }
 
     /// Returns the error text, which is recorded if the message is dead-lettered.

@@ -17,10 +17,10 @@ use qwerq_proto::CLAIM_REFUSED;
 use tokio::task::{AbortHandle, Id, JoinSet};
 use tokio::time::{Instant, Sleep};
 
-use crate::delivery::Delivery;
-use crate::shared::Shared;
-use crate::wake_up::WakeUp;
-use crate::wire_time::YEAR;
+use crate::client::shared::Shared;
+use crate::codec::wire_time::YEAR;
+use crate::consume::delivery::Delivery;
+use crate::sync::wake_up::WakeUp;
 use crate::worker::ctx::Ctx;
 use crate::worker::limit::Slot;
 use crate::worker::{Worker, attempt, stack};
@@ -47,10 +47,10 @@ pub(crate) struct Handlers {
     /// Signals that the broker cancelled one of this client's handlers.
     taken_back: Arc<WakeUp>,
     /// The handlers that began before the last disconnect and have not returned.
-    survivors: HashMap<Id, Ctx>,
-    /// When each cancelled handler stops counting as a survivor, since it may never return.
+    orphans: HashMap<Id, Ctx>,
+    /// When each cancelled handler stops counting as an orphan, since it may never return.
     given_up_at: HashMap<Id, Instant>,
-    /// The client's number of disconnects when `survivors` was last filled.
+    /// The client's number of disconnects when `orphans` was last filled.
     disconnects: usize,
 }
 
@@ -93,7 +93,7 @@ impl Handlers {
             cancelled: HashMap::new(),
             timer,
             taken_back,
-            survivors: HashMap::new(),
+            orphans: HashMap::new(),
             given_up_at: HashMap::new(),
             disconnects: 0,
         }
@@ -115,7 +115,7 @@ impl Handlers {
         if std::mem::replace(&mut self.disconnects, disconnects) != disconnects {
             let cancelled = self.cancelled.iter().map(|(id, (handler, _))| (id, handler));
             let handlers = self.running.iter().chain(cancelled);
-            self.survivors.extend(handlers.map(|(id, handler)| (*id, handler.ctx.clone())));
+            self.orphans.extend(handlers.map(|(id, handler)| (*id, handler.ctx.clone())));
         }
 
         let key = delivery.ordering_key.as_deref();
@@ -123,7 +123,7 @@ impl Handlers {
             (ctx.seq(), ctx.id()) == (delivery.seq, delivery.id)
                 || (key.is_some() && ctx.ordering_key() == key)
         };
-        self.survivors.values().any(conflicts) && delivery.lease_id().is_some()
+        self.orphans.values().any(conflicts) && delivery.lease_id().is_some()
     }
 
     pub(crate) fn start(&mut self, ctx: Ctx, slot: Option<Slot>) {
@@ -149,8 +149,8 @@ impl Handlers {
                 for ended in std::iter::once(ended).chain(others) {
                     // The task has caught the handler's panic, and has settled its message.
                     let id = ended.map_or_else(|error| error.id(), |(id, ())| id);
-                    if !self.survivors.is_empty() {
-                        self.survivors.remove(&id);
+                    if !self.orphans.is_empty() {
+                        self.orphans.remove(&id);
                     }
                     if self.running.remove(&id).is_none() {
                         self.cancelled.remove(&id);
@@ -168,7 +168,7 @@ impl Handlers {
         self.timer.as_mut().reset(now + YEAR);
         self.cancel_late(now);
         self.report_stuck(now);
-        self.give_up_on_survivors(now);
+        self.give_up_on_orphans(now);
     }
 
     /// Cuts all handlers short. One that blocks its thread does not notice, so its attempt fails
@@ -243,9 +243,9 @@ impl Handlers {
     }
 
     /// Stops holding back messages for the cancelled handlers that have not returned in time.
-    fn give_up_on_survivors(&mut self, now: Instant) {
+    fn give_up_on_orphans(&mut self, now: Instant) {
         for (id, _) in self.given_up_at.extract_if(|_, at| *at <= now) {
-            self.survivors.remove(&id);
+            self.orphans.remove(&id);
         }
         if let Some(next) = self.given_up_at.values().copied().min() {
             self.wake_by(next);

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore};
 
-use crate::subscription::PREFETCH_MAX;
+use crate::consume::subscription::PREFETCH_MAX;
 
 static NEXT_ID: AtomicU32 = AtomicU32::new(1);
 

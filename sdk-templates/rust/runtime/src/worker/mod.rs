@@ -9,10 +9,10 @@ use std::fmt;
 use std::panic::{Location, RefUnwindSafe, UnwindSafe};
 use std::time::Duration;
 
+use crate::codec::wire_time::YEAR;
+use crate::consume::subscription::{ConsumeOptions, PREFETCH_MAX, StartAt};
 use crate::contract::ContractInfo;
-use crate::oneofs::Oneofs;
-use crate::subscription::{ConsumeOptions, PREFETCH_MAX, StartAt};
-use crate::wire_time::YEAR;
+use crate::contract::oneofs::Oneofs;
 
 pub(crate) mod attempt;
 pub(crate) mod body;

@@ -9,11 +9,11 @@ use tokio::task::JoinSet;
 
 use crate::app::stop::Stop;
 use crate::client::Client;
-use crate::delivery::Delivery;
+use crate::client::shared::Shared;
+use crate::consume::buffer::SubscriptionBuffer;
+use crate::consume::delivery::Delivery;
+use crate::consume::subscription::Subscription;
 use crate::error::Error;
-use crate::shared::Shared;
-use crate::subscription::Subscription;
-use crate::subscription_buffer::SubscriptionBuffer;
 use crate::worker::Worker;
 use crate::worker::ctx::Ctx;
 use crate::worker::handlers::Handlers;

@@ -1,0 +1,139 @@
+//! Applies or previews changes to consumer groups and counts the affected messages.
+//!
+//! A preview is a request of its own, so a broker that does not know it refuses it and changes
+//! nothing. `admin.rs` has the other requests about groups.
+
+use qwerq_proto::wire::control::Change;
+use qwerq_proto::{change_effect, op, wire};
+
+use crate::admin::group_request;
+use crate::client::Client;
+use crate::connection::feature::Feature;
+use crate::consume::subscription::StartAt;
+use crate::error::Error;
+
+/// A change of a consumer group. See [`Client::change_group`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum GroupChange {
+    /// Deletes the group and its progress.
+    Delete,
+    /// Moves the group to this position.
+    Seek(StartAt),
+}
+
+/// The numbers of messages affected by a [`GroupChange`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct GroupEffect {
+    /// The number of unsettled messages that the group will no longer receive.
+    pub dropped: u64,
+    /// The number of messages deleted because no group needs them any more.
+    pub removed: u64,
+    /// The number of settled or skipped messages that will be replayed to the group.
+    pub repeated: u64,
+}
+
+impl GroupChange {
+    fn request(self, queue: &str, group: &str) -> wire::GroupRequest {
+        group_request(queue, group, if let GroupChange::Seek(to) = self { Some(to) } else { None })
+    }
+}
+
+impl GroupEffect {
+    fn of(done: wire::Done) -> Option<GroupEffect> {
+        Some(GroupEffect {
+            dropped: done.dropped?,
+            removed: done.removed?,
+            repeated: done.repeated?,
+        })
+    }
+}
+
+impl Client {
+    /// Like [`Client::delete_group`] or [`Client::seek_group`], but also returns the numbers of
+    /// affected messages, or `None` if the broker is too old to count them.
+    ///
+    /// # Errors
+    /// Fails with `group-not-found` or `queue-not-found`; see [`Error`].
+    pub async fn change_group(
+        &self,
+        queue: &str,
+        group: &str,
+        change: GroupChange,
+    ) -> Result<Option<GroupEffect>, Error> {
+        let request = change.request(queue, group);
+        Ok(GroupEffect::of(match change {
+            GroupChange::Delete => self.ask(op::GroupDelete, &request).await?,
+            GroupChange::Seek(_) => self.ask(op::Seek, &request).await?,
+        }))
+    }
+
+    /// Counts what [`Client::change_group`] would do, and changes nothing.
+    ///
+    /// # Errors
+    /// Fails with `group-not-found`, `queue-not-found`, or with `unsupported` if the broker is too
+    /// old to count; see [`Error`].
+    pub async fn preview_group_change(
+        &self,
+        queue: &str,
+        group: &str,
+        change: GroupChange,
+    ) -> Result<GroupEffect, Error> {
+        let done = self.ask(op::GroupPreview, &change.request(queue, group)).await?;
+        GroupEffect::of(done)
+            .ok_or_else(|| Error::protocol("the reply to GROUP_PREVIEW has no counts"))
+    }
+
+    /// Updates or creates several groups of a queue atomically, so that no message is matched
+    /// against a mix of old and new filters.
+    ///
+    /// # Errors
+    /// Fails with `group-exists`, or with `unsupported` if the broker is older than 0.1.1, or any
+    /// error of [`Client::update_own_options`].
+    pub async fn update_groups(
+        &self,
+        queue: &str,
+        mut groups: Vec<wire::GroupUpdate>,
+    ) -> Result<wire::Controlled, Error> {
+        if groups.is_empty() {
+            return Ok(wire::Controlled::default());
+        }
+        let wire::GroupUpdate { group, update, create_at } = groups.remove(0);
+        let change = Some(Change::Update(update.unwrap_or_default()));
+        let request = wire::Control {
+            queue: queue.to_owned(),
+            group,
+            lane: None,
+            change,
+            create_at,
+            others: groups,
+        };
+        let needed = Feature::V0_1_1.needed_for("a change of several groups in one step");
+        self.ask_needing(needed, op::Control, &request).await
+    }
+
+    /// Counts the messages that new filters or lower limits would take from groups, and changes
+    /// nothing. It reads the whole backlog.
+    ///
+    /// # Errors
+    /// Fails as the change itself would, or with `unsupported` if the broker is older than 0.1.1.
+    pub async fn preview_change(
+        &self,
+        mut request: wire::ChangePreview,
+    ) -> Result<wire::ChangeEffect, Error> {
+        let mut effect = wire::ChangeEffect::default();
+        loop {
+            let step = self.ask(op::ChangePreview, &request).await?;
+            if !change_effect::add_step(&mut effect, step, &mut request) {
+                return Ok(effect);
+            }
+        }
+    }
+}
+
+impl From<StartAt> for wire::StartAt {
+    fn from(start: StartAt) -> wire::StartAt {
+        start.into_wire()
+    }
+}

@@ -1,0 +1,275 @@
+//! A queue whose contract has a reply type: typed calls and typed serving over the untyped client.
+
+use std::fmt;
+use std::future::Future;
+use std::marker::PhantomData;
+use std::time::Duration;
+
+use crate::call::serving::{Method, take_calls};
+use crate::call::status::Status;
+use crate::call::{Call, CallInfo, Responder, ServeOptions, TIMEOUT_DEFAULT};
+use crate::client::Client;
+use crate::contract::ContractInfo;
+use crate::contract::any::AnyCallContract;
+use crate::contract::subset::{OmittedField, encode_whole, whole_reply};
+use crate::contract::value_rules::PayloadCheck;
+use crate::error::{DecodeError, Error};
+use crate::payload::{Encode, Payload};
+use crate::publish::message::Message;
+use qwerq_proto::ErrorCode;
+
+/// A handle to a queue that is called with `Req` and replies with `Rep`. Cheap to clone.
+///
+/// ```no_run
+/// # async fn example(pricing: qwerq::Service<u64, u64>, item: u64) -> Result<(), qwerq::Error> {
+/// let quote = pricing.call(&item).await?;
+/// println!("{quote:?}");
+/// # Ok(())
+/// # }
+/// ```
+pub struct Service<Req, Rep> {
+    client: Client,
+    contract: ContractInfo,
+    reply_type: &'static str,
+    value_rules: Option<PayloadCheck>,
+    omitted_from_request: OmittedField<Req>,
+    omitted_from_reply: OmittedField<Rep>,
+}
+
+impl<Req, Rep> Service<Req, Rep>
+where
+    Req: Payload,
+    Rep: Payload,
+{
+    pub(crate) fn new<C: AnyCallContract<Body = Req, ReplyBody = Rep>>(
+        client: &Client,
+    ) -> Service<Req, Rep> {
+        Service {
+            value_rules: C::PAYLOAD_CHECK,
+            omitted_from_request: C::OMITTED_FROM_BODY,
+            omitted_from_reply: C::OMITTED_FROM_REPLY_BODY,
+            ..Service::of(client, ContractInfo::of::<C>(), C::REPLY_NAME)
+        }
+    }
+
+    /// A handle by values instead of a [`AnyCallContract`]; for generated code.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of(
+        client: &Client,
+        contract: ContractInfo,
+        reply_type: &'static str,
+    ) -> Service<Req, Rep> {
+        Service {
+            client: client.clone(),
+            contract,
+            reply_type,
+            value_rules: None,
+            omitted_from_request: |_| None,
+            omitted_from_reply: |_| None,
+        }
+    }
+
+    /// Returns the contract that this handle was made for.
+    #[must_use]
+    pub fn contract(&self) -> &ContractInfo {
+        &self.contract
+    }
+
+    /// Sends a request and waits up to 30 s for the reply.
+    ///
+    /// # Errors
+    /// See [`Client::call`]; [`Error::Decode`] when the reply is not a `Rep`.
+    pub async fn call(&self, request: &Req) -> Result<Rep, Error> {
+        self.call_within(TIMEOUT_DEFAULT, request).await
+    }
+
+    /// Sends a request and waits up to `timeout` for the reply.
+    ///
+    /// # Errors
+    /// See [`Service::call`].
+    pub async fn call_within(&self, timeout: Duration, request: &Req) -> Result<Rep, Error> {
+        let message = Message::new(encode_whole(request, self.omitted_from_request)?);
+        self.value_rules.map_or(Ok(()), |check| check(&message.payload))?;
+        let fingerprint = self.contract.known_fingerprint();
+        let replied =
+            self.client.call_under(self.contract.queue, fingerprint, message, timeout).await?;
+        Rep::decode_payload(replied.payload)
+            .map_err(|source| decode_error(self.contract.queue, self.reply_type, source))
+    }
+
+    /// Serves up to 32 calls concurrently with `handler`, until the client closes or the future is
+    /// dropped.
+    ///
+    /// A panic is reported to the caller as `internal`. Handlers are not interrupted at the
+    /// caller's deadline; they can check [`CallInfo::remaining`].
+    ///
+    /// # Errors
+    /// Fails like [`Client::serve`], or with the error that later ends the subscription.
+    pub async fn serve<H, F>(&self, handler: H) -> Result<(), Error>
+    where
+        H: Fn(Req, CallInfo) -> F + Send + Sync + 'static,
+        F: Future<Output = Result<Rep, Status>> + Send + 'static,
+        Req: 'static,
+        Rep: 'static,
+    {
+        self.serve_until(std::future::pending(), ServeOptions::default(), handler).await
+    }
+
+    /// Like [`Service::serve`], but stops accepting calls when `stop` completes, then waits for
+    /// running handlers.
+    ///
+    /// # Errors
+    /// See [`Service::serve`].
+    pub async fn serve_until<H, F>(
+        &self,
+        stop: impl Future<Output = ()>,
+        options: ServeOptions,
+        handler: H,
+    ) -> Result<(), Error>
+    where
+        H: Fn(Req, CallInfo) -> F + Send + Sync + 'static,
+        F: Future<Output = Result<Rep, Status>> + Send + 'static,
+        Req: 'static,
+        Rep: 'static,
+    {
+        let at_once = options.at_once();
+        let responder = self.responder(options).await?.inner;
+        let omitted = self.omitted_from_reply;
+        let method = Method::new("", self.contract, move |request, info| {
+            let reply = handler(request, info);
+            async move { whole_reply(reply.await, omitted) }
+        });
+        let (mut running, ended) = take_calls(&method, responder, at_once, stop).await;
+        while running.join_next().await.is_some() {}
+        ended
+    }
+
+    /// Returns a responder for receiving calls in a manual loop.
+    ///
+    /// # Errors
+    /// See [`Client::serve`].
+    pub async fn responder(
+        &self,
+        options: ServeOptions,
+    ) -> Result<TypedResponder<Req, Rep>, Error> {
+        let options = ServeOptions { contract: self.contract.known_fingerprint(), ..options };
+        let inner = self.client.serve(self.contract.queue, options).await?;
+        Ok(TypedResponder {
+            inner,
+            contract: self.contract,
+            omitted_from_reply: self.omitted_from_reply,
+            request: PhantomData,
+        })
+    }
+}
+
+fn decode_error(queue: &str, message_type: &str, source: prost::DecodeError) -> Error {
+    Error::Decode(std::sync::Arc::new(DecodeError {
+        queue: queue.to_owned(),
+        seq: 0,
+        message_type: message_type.to_owned(),
+        source,
+    }))
+}
+
+impl<Req, Rep> Clone for Service<Req, Rep> {
+    fn clone(&self) -> Service<Req, Rep> {
+        Service {
+            client: self.client.clone(),
+            contract: self.contract,
+            reply_type: self.reply_type,
+            value_rules: self.value_rules,
+            omitted_from_request: self.omitted_from_request,
+            omitted_from_reply: self.omitted_from_reply,
+        }
+    }
+}
+
+impl<Req, Rep> fmt::Debug for Service<Req, Rep> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Service")
+            .field("contract", &self.contract)
+            .field("reply_type", &self.reply_type)
+            .finish_non_exhaustive()
+    }
+}
+
+/// Yields decoded calls. See [`Responder`].
+#[derive(Debug)]
+pub struct TypedResponder<Req, Rep> {
+    inner: Responder,
+    contract: ContractInfo,
+    omitted_from_reply: OmittedField<Rep>,
+    request: PhantomData<fn(Req)>,
+}
+
+impl<Req, Rep> TypedResponder<Req, Rep>
+where
+    Req: Payload,
+    Rep: Payload,
+{
+    /// Waits for the next call, like [`Responder::next`]. Calls that fail to decode are answered
+    /// with an error and skipped.
+    pub async fn next(&mut self) -> Option<Result<TypedCall<Req, Rep>, Error>> {
+        loop {
+            let call = match self.inner.next().await? {
+                Ok(call) => call,
+                Err(error) => return Some(Err(error)),
+            };
+            match Req::decode_payload(call.payload.clone()) {
+                Ok(body) => {
+                    return Some(Ok(TypedCall { body, call, omitted: self.omitted_from_reply }));
+                }
+                Err(source) => {
+                    let error =
+                        decode_error(self.contract.queue, self.contract.message_type, source);
+                    // If the connection is gone, the caller has already received an error.
+                    let _ = call.fail(ErrorCode::SchemaViolation, error.to_string());
+                }
+            }
+        }
+    }
+
+    /// Stops serving. See [`Responder::close`].
+    ///
+    /// # Errors
+    /// See [`Responder::close`].
+    pub async fn close(self) -> Result<(), Error> {
+        self.inner.close().await
+    }
+}
+
+/// A decoded call that waits for its reply.
+#[derive(Debug)]
+pub struct TypedCall<Req, Rep> {
+    /// The request.
+    pub body: Req,
+    /// The underlying call, with its headers, deadline and raw payload.
+    pub call: Call,
+    omitted: OmittedField<Rep>,
+}
+
+impl<Req, Rep: Encode> TypedCall<Req, Rep> {
+    /// Sends the reply to the caller.
+    ///
+    /// # Errors
+    /// See [`Call::reply`].
+    pub fn reply(self, reply: &Rep) -> Result<(), Error> {
+        match encode_whole(reply, self.omitted) {
+            Ok(payload) => self.call.reply(Message::new(payload)),
+            Err(error) => {
+                self.call.fail(ErrorCode::Internal, error.to_string())?;
+                Err(error)
+            }
+        }
+    }
+
+    /// Sends an error to the caller instead of a reply.
+    ///
+    /// # Errors
+    /// See [`Call::fail`].
+    pub fn fail(self, code: ErrorCode, message: impl Into<String>) -> Result<(), Error> {
+        self.call.fail(code, message)
+    }
+}

@@ -1,0 +1,86 @@
+//! Correlated requests, their replies and their retry policy after a disconnect.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use qwerq_proto::Opcode;
+use qwerq_proto::op::Operation;
+use tokio::sync::oneshot;
+
+use crate::connection::feature::Needed;
+use crate::error::Error;
+use crate::lease::Leases;
+
+/// An encoded request with its properties from the opcode table.
+pub(crate) struct Encoded {
+    pub(crate) opcode: Opcode,
+    pub(crate) reply: Opcode,
+    pub(crate) payload: Vec<u8>,
+    pub(crate) may_repeat: bool,
+    pub(crate) needed: Option<Needed>,
+}
+
+impl Encoded {
+    /// `needed` is a feature that its fields need. It must not be older than the feature of the
+    /// opcode.
+    pub(crate) fn new<O: Operation>(needed: Option<Needed>, _: O, request: &O::Request) -> Encoded {
+        let payload = O::encode(request);
+        let may_repeat = O::may_repeat(request);
+        Encoded {
+            opcode: O::OPCODE,
+            reply: O::REPLY,
+            payload,
+            may_repeat,
+            needed: needed.or(O::feature()),
+        }
+    }
+}
+
+/// A pending request.
+#[derive(Debug)]
+pub(crate) struct Request {
+    pub(crate) id: u32,
+    pub(crate) opcode: Opcode,
+    pub(crate) payload: Vec<u8>,
+    /// Whether it may be sent again on the next connection after it was written.
+    pub(crate) may_repeat: bool,
+    /// The feature that its broker must have.
+    pub(crate) needed: Option<Needed>,
+    /// How often the broker has answered `overloaded`.
+    pub(crate) refused: u32,
+    pub(crate) reply: oneshot::Sender<Result<Reply, Error>>,
+}
+
+impl Request {
+    /// Returns whether the reply depends on another client and may take long.
+    pub(crate) fn may_wait(&self) -> bool {
+        matches!(self.opcode, Opcode::Call | Opcode::Fetch)
+    }
+}
+
+/// A reply frame and the lease table of its connection.
+#[derive(Debug)]
+pub(crate) struct Reply {
+    pub(crate) opcode: u8,
+    pub(crate) payload: Bytes,
+    pub(crate) leases: Arc<Leases>,
+}
+
+impl Reply {
+    /// Refuses a frame of another opcode.
+    pub(crate) fn expect(self, expected: Opcode) -> Result<Reply, Error> {
+        if self.opcode == expected as u8 {
+            return Ok(self);
+        }
+        let got = Opcode::from_u8(self.opcode).map_or("an unknown opcode", Opcode::name);
+        Err(Error::protocol(format_args!(
+            "the broker answered {got} instead of {}",
+            expected.name()
+        )))
+    }
+}
+
+/// The error for a reply whose payload is not its message.
+pub(crate) fn undecodable(reply: Opcode, error: &prost::DecodeError) -> Error {
+    Error::protocol(format_args!("{} does not decode: {error}", reply.name()))
+}

@@ -1,0 +1,189 @@
+//! The buffer between the connection task and a subscription's consumer. The prefetch limit bounds
+//! its size.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll, Waker};
+
+use qwerq_proto::wire::Searched;
+
+use crate::error::Error;
+use crate::sync::unpoisoned::Unpoisoned;
+use crate::worker::limit::SharedLimit;
+
+#[derive(Debug)]
+pub(crate) struct SubscriptionBuffer<T> {
+    pub(crate) number: u32,
+    pub(crate) queue: Arc<str>,
+    /// The filter of a tail. Empty if it has none.
+    pub(crate) filter: String,
+    /// Its holder acknowledges with results, which an older broker would drop.
+    pub(crate) returns_results: bool,
+    /// The limit that its worker shares with others.
+    pub(crate) limit: Option<SharedLimit>,
+    /// Leased messages of different priorities have come, so the holder must sort them.
+    has_priorities: AtomicBool,
+    state: Unpoisoned<State<T>>,
+}
+
+#[derive(Debug)]
+struct State<T> {
+    items: VecDeque<T>,
+    waker: Option<Waker>,
+    end: End,
+    /// The position after the last item, for readers that keep their own.
+    position: Option<u64>,
+    /// The message and byte limits, if the consumer changed them after subscribing.
+    credit: Option<(u32, u64)>,
+    /// The messages that the filter could not evaluate.
+    unevaluated: Searched,
+    /// The priority of the first leased message.
+    priority: Option<u8>,
+}
+
+#[derive(Debug)]
+enum End {
+    Open,
+    Failed(Error),
+    Over,
+}
+
+impl<T> SubscriptionBuffer<T> {
+    pub(crate) fn new(number: u32, queue: Arc<str>) -> SubscriptionBuffer<T> {
+        let state = State {
+            items: VecDeque::new(),
+            waker: None,
+            end: End::Open,
+            position: None,
+            credit: None,
+            unevaluated: Searched::default(),
+            priority: None,
+        };
+        SubscriptionBuffer {
+            number,
+            queue,
+            filter: String::new(),
+            returns_results: false,
+            limit: None,
+            has_priorities: AtomicBool::new(false),
+            state: Unpoisoned::new(state),
+        }
+    }
+
+    /// Looks at the priorities of leased messages before they are added.
+    pub(crate) fn note_priorities(&self, mut priorities: impl Iterator<Item = u8>) {
+        let mut state = self.state.lock();
+        if priorities.any(|priority| *state.priority.get_or_insert(priority) != priority) {
+            self.has_priorities.store(true, Ordering::Release);
+        }
+    }
+
+    /// Whether the order of arrival may differ from that of the priorities.
+    pub(crate) fn has_priorities(&self) -> bool {
+        self.has_priorities.load(Ordering::Acquire)
+    }
+
+    /// Adds what arrived; `position` is the one after the last item.
+    pub(crate) fn push(&self, items: impl Iterator<Item = T>, position: Option<u64>) {
+        let mut state = self.state.lock();
+        if matches!(state.end, End::Open) {
+            state.items.extend(items);
+            state.position = position.or(state.position);
+        }
+        state.wake();
+    }
+
+    /// Adds to the messages that the filter could not evaluate.
+    pub(crate) fn add_unevaluated(&self, more: Searched) {
+        let sum = &mut self.state.lock().unevaluated;
+        if sum.unevaluated == 0 {
+            sum.reason = more.reason;
+        }
+        sum.unevaluated = sum.unevaluated.saturating_add(more.unevaluated);
+    }
+
+    pub(crate) fn unevaluated(&self) -> Searched {
+        self.state.lock().unevaluated.clone()
+    }
+
+    /// Adds one item, or gives it back when the buffer has ended.
+    pub(crate) fn offer(&self, item: T) -> Option<T> {
+        let mut state = self.state.lock();
+        if !matches!(state.end, End::Open) {
+            return Some(item);
+        }
+        state.items.push_back(item);
+        state.wake();
+        None
+    }
+
+    /// Closes the buffer. The consumer receives the remaining items, then `error` if set.
+    pub(crate) fn end(&self, error: Option<Error>) {
+        let mut state = self.state.lock();
+        if matches!(state.end, End::Open) {
+            state.end = error.map_or(End::Over, End::Failed);
+        }
+        state.wake();
+    }
+
+    /// Removes all buffered items.
+    pub(crate) fn clear(&self) -> VecDeque<T> {
+        std::mem::take(&mut self.state.lock().items)
+    }
+
+    /// Keeps only the buffered items that satisfy `keep`.
+    pub(crate) fn retain(&self, keep: impl Fn(&T) -> bool) {
+        self.state.lock().items.retain(keep);
+    }
+
+    /// Stores new prefetch limits, to be restored after a reconnect.
+    pub(crate) fn set_credit(&self, messages: u32, bytes: u64) {
+        self.state.lock().credit = Some((messages, bytes));
+    }
+
+    /// Returns the changed prefetch limits, if any.
+    pub(crate) fn credit(&self) -> Option<(u32, u64)> {
+        self.state.lock().credit
+    }
+
+    /// Returns the resume position of a reader without a group.
+    pub(crate) fn position(&self) -> Option<u64> {
+        self.state.lock().position
+    }
+
+    /// Appends all buffered items to `into`. A closed, empty buffer returns its error once, if any,
+    /// and then `None`.
+    pub(crate) fn poll_take(
+        &self,
+        into: &mut VecDeque<T>,
+        cx: &Context<'_>,
+    ) -> Poll<Option<Result<(), Error>>> {
+        let mut state = self.state.lock();
+        if !state.items.is_empty() {
+            if into.is_empty() {
+                std::mem::swap(into, &mut state.items);
+            } else {
+                into.append(&mut state.items);
+            }
+            return Poll::Ready(Some(Ok(())));
+        }
+        match std::mem::replace(&mut state.end, End::Over) {
+            End::Over => Poll::Ready(None),
+            End::Failed(error) => Poll::Ready(Some(Err(error))),
+            End::Open => {
+                state.end = End::Open;
+                state.waker = Some(cx.waker().clone());
+                Poll::Pending
+            }
+        }
+    }
+}
+
+impl<T> State<T> {
+    fn wake(&mut self) {
+        if let Some(waker) = self.waker.take() {
+            waker.wake();
+        }
+    }
+}

@@ -1,0 +1,504 @@
+//! Publishing to one queue: one message and its receipt, many at once, or pipelined under the
+//! window.
+//!
+//! A publish is encoded by its caller, joins the batch that waits for the connection and goes out
+//! with it. See `publish::batch`.
+
+use std::collections::VecDeque;
+use std::future::Future;
+use std::ops::Range;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use qwerq_proto::ErrorCode;
+use tokio::time::Instant;
+
+use crate::client::Client;
+use crate::codec::wire_time::YEAR;
+use crate::contract::value_rules::PayloadCheck;
+use crate::error::Error;
+use crate::hooks::PublishEnd;
+use crate::publish::all::{self, BatchError};
+use crate::publish::batch::{Batch, Place, PublishQueue};
+use crate::publish::message::{Message, PublishOptions, Published};
+use crate::sync::outcome::Outcome;
+
+/// Publishes to one queue. Cheap to clone; all clones share the client's window and connection.
+///
+/// Messages that one task submits to one queue are stored in that order, as long as the broker does
+/// not answer `overloaded`, which sends them a second time.
+///
+/// ```no_run
+/// # async fn example(client: qwerq::Client) -> Result<(), qwerq::Error> {
+/// let publisher = client.publisher("events");
+/// let events = (0..1000).map(|n| qwerq::Message::new(format!("event {n}")));
+/// let receipt = publisher.submit_many(events).await;
+/// for result in receipt.await {
+///     result?;
+/// }
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Debug, Clone)]
+pub struct Publisher {
+    client: Client,
+    publish_queue: Arc<PublishQueue>,
+    value_rules: Option<PayloadCheck>,
+}
+
+/// The maximum number of messages enqueued per lock acquisition.
+const CHUNK_MESSAGES_MAX: u32 = 256;
+
+/// The maximum payload bytes enqueued per lock acquisition, unless one message is larger.
+const CHUNK_BYTES_MAX: u32 = 256 * 1024;
+
+impl Publisher {
+    pub(crate) fn new(client: Client, publish_queue: Arc<PublishQueue>) -> Publisher {
+        Publisher { client, publish_queue, value_rules: None }
+    }
+
+    pub(crate) fn with_value_rules(self, value_rules: Option<PayloadCheck>) -> Publisher {
+        Publisher { value_rules, ..self }
+    }
+
+    /// Validates the message's options, size and value rules.
+    pub(crate) fn check(&self, message: &Message) -> Result<(), Error> {
+        self.client.check(message)?;
+        self.check_rules(message)
+    }
+
+    fn check_rules(&self, message: &Message) -> Result<(), Error> {
+        self.value_rules.map_or(Ok(()), |check| check(&message.payload))
+    }
+
+    /// Returns the queue's name.
+    #[must_use]
+    pub fn queue(&self) -> &str {
+        &self.publish_queue.queue
+    }
+
+    /// Returns the client that this publisher uses.
+    #[must_use]
+    pub fn client(&self) -> &Client {
+        &self.client
+    }
+
+    /// Publishes one message and waits until it is durable. When the future is dropped before the
+    /// message was written, it is not sent.
+    ///
+    /// # Errors
+    /// Fails with [`Error::Refused`] if the broker rejects the message (`schema-violation`,
+    /// `queue-full`, ...), [`Error::Unavailable`] if it stays overloaded, [`Error::Disconnected`]
+    /// if the connection is lost while a message without an idempotency key is in flight, or
+    /// [`Error::Closed`].
+    pub async fn publish(&self, message: Message) -> Result<Published, Error> {
+        let receipt = self.submit(message).await?;
+        Awaited::new(self, receipt).result().await
+    }
+
+    /// Publishes one message and waits at most `limit` until it is durable.
+    ///
+    /// # Errors
+    /// See [`Publisher::publish`]. After a `timeout`, [`Error::maybe_stored`] reports whether the
+    /// message may have been sent.
+    pub async fn publish_within(
+        &self,
+        limit: Duration,
+        message: Message,
+    ) -> Result<Published, Error> {
+        let until = Instant::now() + limit.min(YEAR);
+        let Ok(receipt) = tokio::time::timeout_at(until, self.submit(message)).await else {
+            return Err(Error::publish_timeout(limit, false));
+        };
+        let mut awaited = Awaited::new(self, receipt?);
+        let result = tokio::time::timeout_at(until, awaited.result()).await;
+        result.unwrap_or_else(|_| Err(Error::publish_timeout(limit, awaited.give_up())))
+    }
+
+    /// Queues a message for sending, waiting only for space in the publish window. Await the
+    /// receipt for the broker's confirmation. The message is sent even if the receipt is dropped.
+    ///
+    /// # Errors
+    /// Fails with [`Error::Closed`], `invalid-argument` for a wrong lane, priority or delay key, or
+    /// `message-too-large` if the message exceeds the frame limit.
+    pub async fn submit(&self, mut message: Message) -> Result<Receipt, Error> {
+        self.client.shared().yield_without_runtime().await;
+        let window = self.client.window();
+        let cost = window.cost(message.payload.len());
+        let end = self.client.hooks().publish(self.queue(), &mut message);
+        let room = match self.check(&message) {
+            Ok(()) => window.take(1, cost).await,
+            Err(error) => Err(error),
+        };
+        match room {
+            Ok(()) => Ok(self.enter(message, cost, end)),
+            Err(error) => Err(tell([end], error)),
+        }
+    }
+
+    /// Like [`Publisher::submit`], but gives the message back instead of waiting when the window is
+    /// full.
+    ///
+    /// # Errors
+    /// See [`Publisher::submit`].
+    pub fn try_submit(&self, mut message: Message) -> Result<Result<Receipt, Message>, Error> {
+        self.check(&message)?;
+        let cost = self.client.window().cost(message.payload.len());
+        if !self.client.window().try_take(1, cost)? {
+            return Ok(Err(message));
+        }
+        let end = self.client.hooks().publish(self.queue(), &mut message);
+        Ok(Ok(self.enter(message, cost, end)))
+    }
+
+    /// Queues several messages for sending, waiting for space in the publish window as needed.
+    /// Returns one receipt for all of them. This is the most efficient way to publish in bulk.
+    pub async fn submit_many(
+        &self,
+        messages: impl IntoIterator<Item = Message, IntoIter = impl Iterator<Item = Message>>,
+    ) -> BatchReceipt {
+        let mut receipt = BatchReceipt::default();
+        self.enter_many(messages, &mut receipt).await;
+        receipt
+    }
+
+    /// Enqueues messages as the window allows.
+    ///
+    /// The compiler cannot prove a future `Send` if it stores an associated type of an iterator
+    /// whose closure takes a reference. So this method and its callers make `IntoIter` a type
+    /// parameter, and it avoids `Peekable`, which stores an `Item`.
+    async fn enter_many(
+        &self,
+        messages: impl IntoIterator<Item = Message, IntoIter = impl Iterator<Item = Message>>,
+        receipt: &mut BatchReceipt,
+    ) {
+        self.client.shared().yield_without_runtime().await;
+        let window = self.client.window();
+        let chunk_messages = window.messages_max().min(CHUNK_MESSAGES_MAX) as usize;
+        let chunk_bytes = window.bytes_max().min(CHUNK_BYTES_MAX);
+        let mut messages = messages.into_iter();
+        let mut pending = messages.next();
+        while let Some(next) = &pending {
+            if let Err(error) = self.check(next) {
+                pending = messages.next();
+                receipt.fail(error);
+                continue;
+            }
+
+            let mut chunk: Vec<(Message, u32)> =
+                Vec::with_capacity(messages.size_hint().0.saturating_add(1).min(chunk_messages));
+            let mut ends = VecDeque::new();
+            let mut cost_total = 0;
+            while let Some(mut message) = pending.take_if(|next| {
+                let room =
+                    cost_total + window.cost(next.payload.len()) <= chunk_bytes || chunk.is_empty();
+                // The first one has just been checked.
+                room && chunk.len() < chunk_messages
+                    && (chunk.is_empty() || self.check(next).is_ok())
+            }) {
+                let cost = window.cost(message.payload.len());
+                cost_total += cost;
+                ends.push_back(self.client.hooks().publish(self.queue(), &mut message));
+                chunk.push((message, cost));
+                pending = messages.next();
+            }
+
+            let count = u32::try_from(chunk.len()).expect("at most the chunk's limit");
+            match window.take(count, cost_total).await {
+                Ok(()) => {
+                    let room = self.client.frame_room();
+                    let keys = self.client.retry_keys();
+                    let listed =
+                        self.publish_queue.push(chunk.into_iter(), room, keys, |outcome, index| {
+                            if let Some(end) = ends.pop_front().flatten() {
+                                outcome.listen(index, end);
+                            }
+                            receipt.add(outcome, index);
+                        });
+                    self.client.list(listed, &self.publish_queue);
+                }
+                Err(error) => {
+                    let error = tell(ends, error);
+                    (0..count).for_each(|_| receipt.fail(error.clone()));
+                }
+            }
+        }
+    }
+
+    /// Publishes a batch, waits for all results and fails if any message is refused. The other
+    /// messages are still published, and the error holds every result.
+    ///
+    /// # Errors
+    /// [`BatchError`] with one result for each message.
+    pub async fn publish_all(
+        &self,
+        messages: impl IntoIterator<Item = Message, IntoIter = impl Iterator<Item = Message>>,
+    ) -> Result<Vec<Published>, BatchError> {
+        publish_all::all(self.publish_batch(messages).await)
+    }
+
+    /// Like [`Publisher::publish_all`], with default options that each message can override. A
+    /// shared idempotency key `KEY` is used as is for the first message, then as `KEY#1`, `KEY#2`
+    /// and so on.
+    ///
+    /// # Errors
+    /// See [`Publisher::publish_all`].
+    pub async fn publish_all_with(
+        &self,
+        messages: impl IntoIterator<Item = Message>,
+        options: PublishOptions,
+    ) -> Result<Vec<Published>, BatchError> {
+        publish_all::all(self.publish_batch_with(messages, options).await)
+    }
+
+    /// Publishes a batch and returns one result per message, in order. A refused message does not
+    /// affect the others. Use [`Self::publish_all`] if you do not inspect each result.
+    pub async fn publish_batch(
+        &self,
+        messages: impl IntoIterator<Item = Message, IntoIter = impl Iterator<Item = Message>>,
+    ) -> Vec<Result<Published, Error>> {
+        let mut awaited = Awaited::new(self, BatchReceipt::default());
+        self.enter_many(messages, &mut awaited.receipt).await;
+        awaited.result().await
+    }
+
+    /// Like [`Self::publish_batch`], with default options for all messages; see
+    /// [`Publisher::publish_all_with`].
+    pub async fn publish_batch_with(
+        &self,
+        messages: impl IntoIterator<Item = Message>,
+        options: PublishOptions,
+    ) -> Vec<Result<Published, Error>> {
+        match publish_all::with_options(messages, &options) {
+            Ok(messages) => self.publish_batch(messages).await,
+            Err(refused) => refused,
+        }
+    }
+
+    /// Publishes a batch in one frame and waits until it is durable. Either all messages are stored
+    /// or none are.
+    ///
+    /// # Errors
+    /// Returns the error of the first refused message, or `message-too-large` if the batch exceeds
+    /// the frame limit. See also [`Publisher::publish`].
+    pub async fn publish_atomic(
+        &self,
+        messages: impl IntoIterator<Item = Message>,
+    ) -> Result<Vec<Published>, Error> {
+        let receipt = self.submit_atomic(messages).await?;
+        let results = Awaited::new(self, receipt).result().await;
+        let first_cause = results
+            .iter()
+            .filter_map(|result| result.as_ref().err())
+            .find(|error| error.code() != Some(ErrorCode::AtomicRefused))
+            .cloned();
+        match first_cause {
+            Some(error) => Err(error),
+            None => results.into_iter().collect(),
+        }
+    }
+
+    /// Queues an all-or-nothing batch for sending, waiting only for space in the publish window. If
+    /// one message is refused, the others fail with `atomic-refused`.
+    ///
+    /// # Errors
+    /// Fails with `message-too-large` when one frame cannot carry them all; [`Error::Closed`].
+    pub async fn submit_atomic(
+        &self,
+        messages: impl IntoIterator<Item = Message>,
+    ) -> Result<BatchReceipt, Error> {
+        self.client.shared().yield_without_runtime().await;
+        let mut ends = Vec::new();
+        let mut wrong = None;
+        let messages = messages.into_iter().map(|mut message| {
+            wrong = wrong
+                .take()
+                .or_else(|| message.options.flow()?.check().err())
+                .or_else(|| self.check_rules(&message).err());
+            ends.push(self.client.hooks().publish(self.queue(), &mut message));
+            message
+        });
+        let mut batch = Batch::atomic(messages, self.client.retry_keys());
+        let mut receipt = BatchReceipt::default();
+        if batch.entries.is_empty() {
+            return Ok(receipt);
+        }
+
+        let window = self.client.window();
+        let cost = window.cost(batch.items.len());
+        let count =
+            u32::try_from(batch.entries.len()).expect("a frame holds far fewer than 4 G messages");
+        let places = count.min(window.messages_max());
+        batch.charge(places, cost);
+        let room = match wrong.map_or_else(|| self.client.check_frame(batch.items.len()), Err) {
+            Ok(()) => window.take(places, cost).await,
+            Err(error) => Err(error),
+        };
+        if let Err(error) = room {
+            return Err(tell(ends, error));
+        }
+
+        for (index, end) in (0..count).zip(ends) {
+            if let Some(end) = end {
+                batch.outcome.listen(index, end);
+            }
+        }
+
+        receipt.parts.push_back(Part::Stored(Arc::clone(&batch.outcome), 0..count));
+        self.client.list(self.publish_queue.push_atomic(batch), &self.publish_queue);
+        Ok(receipt)
+    }
+
+    fn enter(&self, message: Message, cost: u32, mut end: Option<PublishEnd>) -> Receipt {
+        let mut place = None;
+        let room = self.client.frame_room();
+        let keys = self.client.retry_keys();
+        let listed = self.publish_queue.push(
+            std::iter::once((message, cost)),
+            room,
+            keys,
+            |outcome, index| {
+                if let Some(end) = end.take() {
+                    outcome.listen(index, end);
+                }
+                place = Some(Place { outcome: Arc::clone(outcome), index });
+            },
+        );
+        self.client.list(listed, &self.publish_queue);
+        Receipt { place: place.expect("the publish_queue places every message") }
+    }
+}
+
+/// Reports `error` to the hooks of messages that were never enqueued.
+fn tell(ends: impl IntoIterator<Item = Option<PublishEnd>>, error: Error) -> Error {
+    let result = Err(error);
+    ends.into_iter().flatten().for_each(|end| end(&result));
+    let Err(error) = result else { unreachable!("it was made a line ago") };
+    error
+}
+
+/// A guard around an awaited receipt. Dropping it early withdraws unsent messages.
+struct Awaited<'p, R: Places> {
+    publisher: &'p Publisher,
+    receipt: R,
+    over: bool,
+}
+
+/// A receipt that exposes its result slots.
+trait Places: Future + Unpin {
+    /// Returns the slots that are still pending, by outcome.
+    fn places(&self) -> impl Iterator<Item = (&Arc<Outcome<Published>>, Range<u32>)>;
+}
+
+impl<'p, R: Places> Awaited<'p, R> {
+    fn new(publisher: &'p Publisher, receipt: R) -> Awaited<'p, R> {
+        Awaited { publisher, receipt, over: false }
+    }
+
+    async fn result(&mut self) -> R::Output {
+        let result = (&mut self.receipt).await;
+        self.over = true;
+        result
+    }
+
+    /// Returns whether something may have been sent.
+    fn give_up(&mut self) -> bool {
+        self.over = true;
+        let mut maybe_sent = false;
+        for (outcome, places) in self.receipt.places() {
+            outcome.give_up(places);
+            maybe_sent |= self.publisher.client.take_back(&self.publisher.publish_queue, outcome);
+        }
+        maybe_sent
+    }
+}
+
+impl<R: Places> Drop for Awaited<'_, R> {
+    fn drop(&mut self) {
+        if !self.over {
+            self.give_up();
+        }
+    }
+}
+
+impl Places for Receipt {
+    fn places(&self) -> impl Iterator<Item = (&Arc<Outcome<Published>>, Range<u32>)> {
+        std::iter::once((&self.place.outcome, self.place.index..self.place.index + 1))
+    }
+}
+
+impl Places for BatchReceipt {
+    fn places(&self) -> impl Iterator<Item = (&Arc<Outcome<Published>>, Range<u32>)> {
+        self.parts.iter().filter_map(|part| match part {
+            Part::Stored(outcome, range) => Some((outcome, range.clone())),
+            Part::Failed(_) => None,
+        })
+    }
+}
+
+/// A future that resolves to the result of a submitted message. Dropping it does not cancel the
+/// publish.
+#[derive(Debug)]
+#[must_use = "the message is durable only when its receipt says so"]
+pub struct Receipt {
+    place: Place,
+}
+
+impl Future for Receipt {
+    type Output = Result<Published, Error>;
+
+    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        self.place.outcome.poll(self.place.index, cx)
+    }
+}
+
+/// A future that resolves to the results of a submitted batch, in input order.
+#[derive(Debug, Default)]
+#[must_use = "the messages are durable only when their receipt says so"]
+pub struct BatchReceipt {
+    parts: VecDeque<Part>,
+    results: Vec<Result<Published, Error>>,
+}
+
+#[derive(Debug)]
+enum Part {
+    /// Enqueued messages and their result slots.
+    Stored(Arc<Outcome<Published>>, Range<u32>),
+    /// A message that failed before it was enqueued.
+    Failed(Error),
+}
+
+impl BatchReceipt {
+    fn add(&mut self, outcome: &Arc<Outcome<Published>>, index: u32) {
+        match self.parts.back_mut() {
+            Some(Part::Stored(last, range)) if Arc::ptr_eq(last, outcome) && range.end == index => {
+                range.end += 1
+            }
+            _ => self.parts.push_back(Part::Stored(Arc::clone(outcome), index..index + 1)),
+        }
+    }
+
+    fn fail(&mut self, error: Error) {
+        self.parts.push_back(Part::Failed(error));
+    }
+}
+
+impl Future for BatchReceipt {
+    type Output = Vec<Result<Published, Error>>;
+
+    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        let this = self.get_mut();
+        while let Some(part) = this.parts.front_mut() {
+            match part {
+                Part::Stored(outcome, range) => {
+                    ready!(outcome.poll_range(range, &mut this.results, cx))
+                }
+                Part::Failed(error) => this.results.push(Err(error.clone())),
+            }
+            this.parts.pop_front();
+        }
+        Poll::Ready(std::mem::take(&mut this.results))
+    }
+}

@@ -1,0 +1,224 @@
+//! Acks that carry a handler's result, and the typed handle for queues with a result type.
+//!
+//! `tracking` retrieves the results.
+
+use std::fmt;
+use std::ops::Deref;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use qwerq_proto::{ErrorCode, RESULT_BYTES_MAX};
+
+use crate::client::Client;
+use crate::connection::feature;
+use crate::consume::delivery::Delivery;
+use crate::consume::settlement::LeaseAction;
+use crate::contract::any::AnyResultContract;
+use crate::contract::subset::{self, OmittedField};
+use crate::error::{DecodeError, Error};
+use crate::id::MessageId;
+use crate::lease::{Confirmation, Lease};
+use crate::payload::{Encode, Payload};
+use crate::queue::tracking::MessageStatus;
+use crate::queue::{Queue, Typed};
+
+/// The feature's name in `unsupported` errors.
+pub(crate) const RESULTS: &str = "results";
+
+/// A result on its way to the broker.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct AckResult {
+    pub(crate) payload: Bytes,
+    /// The fingerprint of the handler's contract.
+    pub(crate) contract: Option<[u8; 32]>,
+    /// Why the result is left out. The broker then makes a dead letter, whereas a REJECT would
+    /// follow the queue's `on_failure`.
+    pub(crate) reason: Option<String>,
+}
+
+impl AckResult {
+    pub(crate) fn new(payload: Bytes) -> AckResult {
+        let reason = too_large(&payload);
+        AckResult {
+            payload: if reason.is_none() { payload } else { Bytes::new() },
+            contract: None,
+            reason,
+        }
+    }
+
+    /// Encodes a typed result, or records why it cannot be sent.
+    pub(crate) fn encode<R: Encode>(result: &R, omitted: OmittedField<R>) -> AckResult {
+        AckResult::try_encode(result, omitted).unwrap_or_else(AckResult::unsent)
+    }
+
+    /// Encodes a typed result, or returns why it cannot be sent.
+    fn try_encode<R: Encode>(result: &R, omitted: OmittedField<R>) -> Result<AckResult, String> {
+        if let Some(path) = omitted(result) {
+            return Err(subset::reason(&path));
+        }
+
+        let payload = result.encode_payload().map_err(|error| error.unsent())?;
+        Ok(AckResult::new(payload.into()))
+    }
+
+    fn unsent(reason: String) -> AckResult {
+        AckResult { payload: Bytes::new(), contract: None, reason: Some(reason) }
+    }
+}
+
+/// Why a result is too large, if it is. Its message becomes a dead letter at once, because a retry
+/// would do the work again.
+fn too_large(result: &[u8]) -> Option<String> {
+    let bytes = result.len();
+    (bytes > RESULT_BYTES_MAX).then(|| {
+        format!(
+            "the result has {bytes} bytes, and the limit is {RESULT_BYTES_MAX}; store it \
+             elsewhere, and return a reference to it"
+        )
+    })
+}
+
+/// Acknowledges with a result. `None` if there is no lease, or it has ended.
+fn ack(lease: Option<Lease>, result: AckResult) -> Result<Option<Confirmation>, Error> {
+    let Some(lease) = lease else { return Ok(None) };
+    if !lease.has_0_1_1() {
+        return Err(feature::unsupported(RESULTS, false));
+    }
+    let refused = result.reason.clone();
+    let confirmation = lease.end_confirmed(LeaseAction::Result(Box::new(result))).ok();
+    refused.map_or(Ok(confirmation), |reason| Err(Error::local(ErrorCode::MessageTooLarge, reason)))
+}
+
+impl Delivery {
+    /// Acknowledges the message and stores `result` for [`Client::wait`]. Does not wait for the
+    /// broker. A result that breaks the contract makes the message a dead letter, and the client
+    /// logs that.
+    ///
+    /// # Errors
+    /// Fails with `message-too-large` if the result exceeds 64 KiB, which dead-letters the message.
+    /// Fails with `unsupported` if the broker is too old, which leaves the lease to expire.
+    pub fn ack_with(mut self, result: impl Into<Bytes>) -> Result<(), Error> {
+        ack(self.take_lease(), AckResult::new(result.into())).map(drop)
+    }
+
+    /// Like [`Delivery::ack_with`], but waits until the ack is durable.
+    ///
+    /// # Errors
+    /// Fails with `schema-violation`, or any error of [`Delivery::ack_with`] or
+    /// [`Delivery::ack_confirmed`].
+    pub async fn ack_with_confirmed(mut self, result: impl Into<Bytes>) -> Result<(), Error> {
+        let Some(lease) = self.take_lease() else { return Ok(()) };
+        ack(Some(lease), AckResult::new(result.into()))?
+            .ok_or_else(Error::stale_lease)?
+            .wait()
+            .await
+    }
+}
+
+/// A [`Queue`] of messages of type `M` whose handlers return results of type `R`. It has all
+/// methods of that queue. Cheap to clone.
+pub struct ResultQueue<M, R> {
+    queue: Queue<M>,
+    result_type: &'static str,
+    omitted: OmittedField<R>,
+}
+
+impl Client {
+    /// Returns a typed handle to the queue of contract `C`, with its results.
+    #[must_use]
+    pub fn result_queue<C: AnyResultContract>(&self) -> ResultQueue<C::Body, C::ResultBody> {
+        ResultQueue {
+            queue: self.queue::<C>(),
+            result_type: C::RESULT_NAME,
+            omitted: C::OMITTED_FROM_RESULT_BODY,
+        }
+    }
+}
+
+impl<M: Payload, R: Payload> ResultQueue<M, R> {
+    /// Acknowledges a message with its result, for use in a manual consumer loop. A function
+    /// annotated with `#[qwerq::consumer]` returns the result instead.
+    ///
+    /// # Errors
+    /// See [`Delivery::ack_with`]. A `subset` or a field that does not convert fails with
+    /// `invalid-argument`, and dead-letters the message.
+    pub fn ack(&self, mut message: Typed<M>, result: &R) -> Result<(), Error> {
+        let contract = self.contract().known_fingerprint();
+        let encoded = AckResult::try_encode(result, self.omitted);
+        let sent = encoded.clone().unwrap_or_else(AckResult::unsent);
+        let acked = ack(message.delivery.take_lease(), AckResult { contract, ..sent }).map(drop);
+        encoded.map_err(|reason| Error::local(ErrorCode::InvalidArgument, reason)).and(acked)
+    }
+
+    /// Returns the status of the message with this id, including its decoded result.
+    ///
+    /// # Errors
+    /// See [`Client::message_status`]; [`Error::Decode`].
+    pub async fn status(
+        &self,
+        id: MessageId,
+        group: Option<&str>,
+    ) -> Result<MessageStatus<R>, Error> {
+        self.queue.status(id, group).await?.decoded(|result| self.decode_result(result))
+    }
+
+    /// Waits until the message with that id is acknowledged, and returns its result. `None` if the
+    /// ack had none.
+    ///
+    /// # Errors
+    /// See [`Client::wait`]; [`Error::Decode`].
+    pub async fn wait(
+        &self,
+        id: MessageId,
+        timeout: Duration,
+        group: Option<&str>,
+    ) -> Result<Option<R>, Error> {
+        self.queue
+            .wait(id, timeout, group)
+            .await?
+            .map(|result| self.decode_result(result))
+            .transpose()
+    }
+
+    fn decode_result(&self, result: Bytes) -> Result<R, Error> {
+        let queue = self.contract().queue.to_owned();
+        let message_type = self.result_type.to_owned();
+        R::decode_payload(result).map_err(|source| {
+            Error::Decode(Arc::new(DecodeError { queue, seq: 0, message_type, source }))
+        })
+    }
+}
+
+impl<M, R> Deref for ResultQueue<M, R> {
+    type Target = Queue<M>;
+
+    fn deref(&self) -> &Queue<M> {
+        &self.queue
+    }
+}
+
+impl<M, R> From<ResultQueue<M, R>> for Queue<M> {
+    fn from(queue: ResultQueue<M, R>) -> Queue<M> {
+        queue.queue
+    }
+}
+
+impl<M, R> Clone for ResultQueue<M, R> {
+    fn clone(&self) -> ResultQueue<M, R> {
+        ResultQueue {
+            queue: self.queue.clone(),
+            result_type: self.result_type,
+            omitted: self.omitted,
+        }
+    }
+}
+
+impl<M, R> fmt::Debug for ResultQueue<M, R> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ResultQueue")
+            .field("queue", &self.queue)
+            .field("result_type", &self.result_type)
+            .finish()
+    }
+}

@@ -1,0 +1,225 @@
+//! The schedules of a typed queue. `schedules` has the untyped requests.
+
+use std::time::{Duration, SystemTime};
+
+use qwerq_proto::{ErrorCode, wire};
+
+use crate::codec::wire_time::{from_epoch_millis, millis};
+use crate::error::Error;
+use crate::payload::Payload;
+use crate::queue::Queue;
+
+/// The timing and message options of a schedule; see [`Queue::upsert_schedule`].
+#[derive(Debug, Clone, PartialEq)]
+pub struct ScheduleOptions {
+    request: wire::ScheduleSet,
+}
+
+/// How a schedule catches up on runs that it missed, for example while the broker was down.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum MissedRuns {
+    /// Publishes only the latest run. This is the default.
+    Last,
+    /// Publishes each run, up to 1,000.
+    All,
+}
+
+impl ScheduleOptions {
+    /// Runs at the times of a five-field cron expression, or of a name such as `@daily`.
+    #[must_use]
+    pub fn cron(expression: impl Into<String>) -> ScheduleOptions {
+        ScheduleOptions {
+            request: wire::ScheduleSet { cron: Some(expression.into()), ..Default::default() },
+        }
+    }
+
+    /// Runs at a fixed interval of at least one second.
+    #[must_use]
+    pub fn every(interval: Duration) -> ScheduleOptions {
+        ScheduleOptions {
+            request: wire::ScheduleSet { every_ms: Some(millis(interval)), ..Default::default() },
+        }
+    }
+
+    /// Sets the time zone, such as `Europe/Berlin`. Defaults to UTC.
+    #[must_use]
+    pub fn tz(mut self, zone: impl Into<String>) -> ScheduleOptions {
+        self.request.tz = Some(zone.into());
+        self
+    }
+
+    /// Sets the policy for missed runs.
+    #[must_use]
+    pub fn missed(mut self, policy: MissedRuns) -> ScheduleOptions {
+        let name = match policy {
+            MissedRuns::Last => "last",
+            MissedRuns::All => "all",
+        };
+        self.request.missed = Some(name.to_owned());
+        self
+    }
+
+    /// Delays every run by a fixed offset of up to `jitter`, to spread out similar schedules.
+    #[must_use]
+    pub fn jitter(mut self, jitter: Duration) -> ScheduleOptions {
+        self.request.jitter_ms = Some(millis(jitter));
+        self
+    }
+
+    /// Adds a header to each message.
+    #[must_use]
+    pub fn header(mut self, name: impl Into<String>, value: impl Into<String>) -> ScheduleOptions {
+        self.request.headers.push(wire::Header { name: name.into(), value: value.into() });
+        self
+    }
+
+    /// Sets the messages' ordering key. Defaults to the schedule's name; empty means no key.
+    #[must_use]
+    pub fn ordering_key(mut self, key: impl Into<String>) -> ScheduleOptions {
+        self.request.ordering_key = Some(key.into());
+        self
+    }
+
+    /// Sets the messages' lane.
+    #[must_use]
+    pub fn lane(mut self, lane: impl Into<String>) -> ScheduleOptions {
+        self.request.lane = Some(lane.into());
+        self
+    }
+
+    /// Sets the messages' priority, from 0 to 9. Defaults to 4.
+    #[must_use]
+    pub fn priority(mut self, priority: u8) -> ScheduleOptions {
+        self.request.priority = Some(priority.into());
+        self
+    }
+
+    /// Expires each message this long after its run time. Defaults to the queue's `message_ttl`.
+    #[must_use]
+    pub fn ttl(mut self, ttl: Duration) -> ScheduleOptions {
+        self.request.ttl_ms = Some(millis(ttl));
+        self
+    }
+}
+
+/// A schedule that publishes a message of type `M`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Schedule<M> {
+    /// The name, which is unique within the queue.
+    pub name: String,
+    /// The message that each run publishes.
+    pub body: M,
+    /// The cron expression, unless the schedule has an interval.
+    pub cron: Option<String>,
+    /// The interval, unless the schedule has a cron expression.
+    pub every: Option<Duration>,
+    /// The time zone.
+    pub tz: String,
+    /// Whether the schedule is paused.
+    pub paused: bool,
+    /// The next run time, or `None` while the schedule is paused.
+    pub next_run: Option<SystemTime>,
+    /// The scheduled time of the most recent run, if any.
+    pub last_run: Option<SystemTime>,
+    /// Whether a client upserted the schedule, in which case `apply --prune` keeps it.
+    pub from_code: bool,
+}
+
+impl<M> Schedule<M> {
+    fn new(info: wire::ScheduleInfo, body: M) -> Schedule<M> {
+        Schedule {
+            name: info.name,
+            body,
+            cron: Some(info.cron).filter(|cron| !cron.is_empty()),
+            every: (info.every_ms > 0).then(|| Duration::from_millis(info.every_ms)),
+            tz: info.tz,
+            paused: info.paused,
+            next_run: info.next.first().map(|time| from_epoch_millis(time.at_ms)),
+            last_run: info
+                .last_run
+                .and_then(|run| run.scheduled_for)
+                .map(|time| from_epoch_millis(time.at_ms)),
+            from_code: info.from_code,
+        }
+    }
+}
+
+impl<M: Payload> Queue<M> {
+    /// Creates or replaces the schedule `name`, which publishes `body` to this queue.
+    ///
+    /// Omitted options return to their defaults. A pause remains, and so does the next run unless
+    /// the timing changes, so it is safe to call this at every startup. A broker older than 0.1.2
+    /// keeps omitted options, and does not protect the schedule from `apply --prune`.
+    ///
+    /// # Errors
+    /// Fails with `invalid-argument` or `schema-violation`; see [`Error`].
+    pub async fn upsert_schedule(
+        &self,
+        name: &str,
+        body: &M,
+        options: ScheduleOptions,
+    ) -> Result<Schedule<M>, Error> {
+        let message = self.encode(body)?;
+        self.publisher().check(&message)?;
+        let request = wire::ScheduleSet {
+            queue: self.contract().queue.to_owned(),
+            name: name.to_owned(),
+            payload: Some(message.payload.clone()),
+            replaces_headers: true,
+            from_code: true,
+            ..options.request
+        };
+
+        let client = self.publisher().client();
+        let info = match client.create_schedule(&request).await {
+            // Brokers before 0.1.2 ignore `from_code`.
+            Err(error) if error.code() == Some(ErrorCode::ScheduleExists) => {
+                client.update_schedule(&request).await?
+            }
+            created => created?,
+        };
+        self.decode_schedule(info, &message.payload)
+    }
+
+    /// Lists the queue's schedules with their messages, using one request per schedule.
+    ///
+    /// # Errors
+    /// Fails with `queue-not-found`, or with [`Error::Decode`] if a message is not an `M`.
+    pub async fn schedules(&self) -> Result<Vec<Schedule<M>>, Error> {
+        let client = self.publisher().client();
+        let queue = self.contract().queue;
+
+        let mut schedules = Vec::new();
+        for listed in client.list_schedules(Some(queue)).await? {
+            let mut info = match client.schedule_info(queue, &listed.name).await {
+                Err(error) if error.code() == Some(ErrorCode::ScheduleNotFound) => continue,
+                info => info?,
+            };
+            let payload = info.message.take().unwrap_or_default().payload;
+            schedules.push(self.decode_schedule(info, &payload)?);
+        }
+        Ok(schedules)
+    }
+
+    /// Deletes a schedule, and returns whether it existed. Its published messages remain.
+    ///
+    /// # Errors
+    /// Fails if the broker refuses the request or the connection is lost; see [`Error`].
+    pub async fn delete_schedule(&self, name: &str) -> Result<bool, Error> {
+        match self.publisher().client().delete_schedule(self.contract().queue, name).await {
+            Err(error) if error.code() == Some(ErrorCode::ScheduleNotFound) => Ok(false),
+            deleted => deleted.map(|()| true),
+        }
+    }
+
+    fn decode_schedule(
+        &self,
+        info: wire::ScheduleInfo,
+        payload: &bytes::Bytes,
+    ) -> Result<Schedule<M>, Error> {
+        let body = self.decode(0, payload).map_err(|error| Error::Decode(error.into()))?;
+        Ok(Schedule::new(info, body))
+    }
+}
