@@ -49,11 +49,11 @@ impl OnWire<u64> for u64 {
     }
 }
 
-/// Takes the fields that have the same meaning on the wire and in the core; the others are read and
-/// written by hand below.
+/// Generates the conversions for fields that mean the same on the wire and in the core. The others
+/// are converted by hand below.
 macro_rules! fields {
     ($($field:ident,)*) => {
-        /// Changes what is given.
+        /// Overwrites the options that `given` sets.
         fn read(options: &mut QueueOptions, given: &wire::QueueOptions) -> Result<(), UnknownWord> {
             $(if let Some(value) = &given.$field {
                 options.$field = OnWire::read(value)?;
@@ -99,11 +99,12 @@ fields! {
     lane_burst,
 }
 
-/// `base` with what is given on top. A new stream has no message limit and drops its oldest, unless
-/// it says otherwise. It does not take the lane options and `keep_finished` of `base`.
+/// Returns `base`, overridden by the options in `given`. By default, a new stream has no message
+/// limit and drops its oldest messages when full. It does not inherit the lane options and
+/// `keep_finished` from `base`.
 ///
 /// # Errors
-/// `invalid-argument`, naming the option and what it takes.
+/// `invalid-argument`, naming the option and its valid values.
 pub fn merged(
     base: &QueueOptions,
     given: &wire::QueueOptions,
@@ -184,7 +185,8 @@ pub(crate) fn has_lane_options(options: &QueueOptions) -> bool {
         || options.lane_burst != 0
 }
 
-/// The path of a field, as far as it can be checked without the contract. Empty: none.
+/// Validates a field path as far as possible without the contract. Returns an empty path if the
+/// option is unset.
 fn read_path(option: &str, path: &str) -> Result<String, wire::Error> {
     let path = path.trim();
     if path.is_empty() || path == NONE {
@@ -204,7 +206,7 @@ fn read_path(option: &str, path: &str) -> Result<String, wire::Error> {
     Ok(path.to_owned())
 }
 
-/// The name of a dead letter queue, as far as it can be checked without the queues.
+/// Validates the name of a dead letter queue, without checking that it exists.
 fn read_dead_letter_queue(target: &str) -> Result<String, wire::Error> {
     let why = match target {
         _ if !name::is_valid(target) => {
@@ -220,7 +222,7 @@ fn read_dead_letter_queue(target: &str) -> Result<String, wire::Error> {
     Err(ErrorCode::InvalidArgument.with(text).detail("field", "dead_letter_queue"))
 }
 
-/// Every option, as in force.
+/// Converts the effective options to their wire form, with every option set.
 pub fn options_on_wire(options: &QueueOptions, schema_mode: SchemaMode) -> wire::QueueOptions {
     wire::QueueOptions {
         schema_mode: Some(options.schema_mode.unwrap_or(schema_mode).to_string()),
@@ -237,7 +239,7 @@ pub fn options_on_wire(options: &QueueOptions, schema_mode: SchemaMode) -> wire:
     }
 }
 
-/// A rate as users write it. `None`: there is no limit.
+/// Parses a rate limit as users write it. Returns `None` for no limit.
 pub(crate) fn read_rate(text: &str) -> Result<Option<Rate>, wire::Error> {
     if text == NONE {
         return Ok(None);

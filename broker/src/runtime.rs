@@ -48,7 +48,8 @@ pub(crate) fn sleep(duration: Duration) {
     std::thread::sleep(duration);
 }
 
-/// Receives from a channel, with an optional timeout. `None`: it has timed out, or is closed.
+/// Receives from a channel, with an optional timeout. Returns `None` on timeout, or if the channel
+/// is closed.
 #[inline]
 pub(crate) fn receive<T>(inbox: &Receiver<T>, time_limit: Option<Duration>) -> Option<T> {
     match time_limit {
@@ -77,7 +78,8 @@ impl Signal {
     }
 }
 
-/// Runs work that may wait for the disk without holding up other tasks. `None`: it panicked.
+/// Runs work that may wait for the disk without blocking other tasks. Returns `None` if it
+/// panicked.
 pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Option<T> {

@@ -46,7 +46,7 @@ pub(crate) struct Client {
     pub(crate) caller: Arc<Caller>,
     /// Limits its unconfirmed publishes.
     pub(crate) window: Arc<Window>,
-    /// The name that it gives itself.
+    /// The name that the client reported.
     name: Excerpt,
     time_slice: TimeSlice,
     /// For the one reply that cannot wait for the shard; see `answer_status`.
@@ -54,6 +54,7 @@ pub(crate) struct Client {
 }
 
 impl Client {
+    /// Creates the request state of a session whose client is called `name`.
     pub(crate) fn new(
         session: SessionId,
         caller: Arc<Caller>,
@@ -70,7 +71,7 @@ impl Client {
         }
     }
 
-    /// Counts a publish of so many bytes in its window.
+    /// Admits a publish of `bytes` bytes to the connection's window, or fails with `overloaded`.
     #[inline]
     pub(crate) fn enter_window(&self, bytes: u64) -> Result<PublishPermit, wire::Error> {
         self.window.enter(bytes, PUBLISH_WINDOW_REQUESTS, u64::from(PUBLISH_WINDOW_BYTES)).ok_or_else(|| {
@@ -82,17 +83,17 @@ impl Client {
         })
     }
 
-    /// The client as the list of refusals names it.
+    /// Identifies the client for the list of refusals.
     pub(crate) fn sender(&self) -> Sender<'_> {
         Sender { client: &self.name, from: &self.caller.peer }
     }
 }
 
-/// Why a request is not carried out.
+/// The reason why a request is refused.
 enum Refused {
-    /// The connection ends with this error.
+    /// The connection is closed with this error.
     Connection(wire::Error),
-    /// This is its answer.
+    /// The request fails with this error, and the connection stays open.
     Request(wire::Error),
 }
 
@@ -112,8 +113,8 @@ struct Incoming<'a> {
 }
 
 impl Incoming<'_> {
-    /// Decodes a request, and checks that its caller may make it and that it has a request id if it
-    /// needs one.
+    /// Decodes a request, checks the caller's permission, and checks that the request has an id if
+    /// it needs one.
     #[inline]
     fn read<M>(self, request: Encoded<M>) -> Result<(Requester, M), Refused> {
         let (requester, message) = self.permit((request.decode)(request.payload), request.claim)?;
@@ -123,7 +124,7 @@ impl Incoming<'_> {
         Ok((requester, message))
     }
 
-    /// Checks that a request was decoded, and that its caller may make it.
+    /// Checks that a request was decoded successfully, and that the caller has permission for it.
     #[inline]
     fn permit<M>(
         self,
@@ -138,8 +139,8 @@ impl Incoming<'_> {
         }
     }
 
-    /// Notes in the audit trail that the token does not allow the request. A token that has ended
-    /// also ends the connection.
+    /// Records a denied request in the audit trail. An expired or revoked token also closes the
+    /// connection.
     #[cold]
     fn denied(self, action: Option<&str>, error: wire::Error) -> Refused {
         self.shared.denied(&self.client.caller, action.unwrap_or(&action_of(self.opcode)), &error);
@@ -150,6 +151,7 @@ impl Incoming<'_> {
         }
     }
 
+    /// Builds the error for a request that lacks a required request id.
     #[cold]
     fn without_id(self) -> wire::Error {
         let name = self.opcode.name();
@@ -158,6 +160,7 @@ impl Incoming<'_> {
         ))
     }
 
+    /// Builds the error for a payload that cannot be decoded.
     fn malformed(self, error: &DecodeError) -> wire::Error {
         let name = self.opcode.name();
         ErrorCode::MalformedMessage
@@ -166,11 +169,12 @@ impl Incoming<'_> {
     }
 }
 
-/// Handles one frame. `room` is the memory that is reserved for a large frame. It waits while there
-/// is no memory for a publish or for a large reply.
+/// Handles one frame. `room` is the memory reserved for a large frame. Waits while there is no
+/// memory for a publish or for a large reply.
 ///
 /// # Errors
-/// The protocol error after which the connection closes. Everything else is answered as a reply.
+/// Returns a protocol error, after which the connection must close. All other errors are sent as
+/// replies.
 pub(crate) async fn handle(
     shared: &Arc<Shared>,
     client: &Client,
@@ -189,6 +193,7 @@ pub(crate) async fn handle(
     }
 }
 
+/// Decodes and authorises a request, then handles it on this task or sends it to the shard.
 async fn carry_out(
     shared: &Arc<Shared>,
     client: &Client,
@@ -207,8 +212,8 @@ async fn carry_out(
     let payload = frame.payload;
     let incoming = Incoming { shared, client, opcode, request_id: frame.request_id };
     lists::check(opcode, &payload).map_err(Refused::Request)?;
-    // Requests and replies pass from one connection to another at once, and wait there until they
-    // are read.
+    // Calls and their replies go straight to another connection's outbox, where they use memory
+    // until they are read.
     if matches!(opcode, Opcode::Call | Opcode::CallResponse)
         && payload.len() as u64 > ALLOWANCE_BYTES
     {
@@ -277,7 +282,8 @@ async fn carry_out(
         }
         Request::Cancel(request) => {
             let (_, cancel) = incoming.read(request)?;
-            // If it names no call, it names a fetch, or a request whose reply is on its way.
+            // If the id does not belong to a call, it belongs to a fetch, or to a request whose
+            // reply is already being sent.
             if shared.calls.cancel(session, cancel) {
                 return Ok(());
             }
@@ -337,8 +343,8 @@ async fn carry_out(
     Ok(())
 }
 
-/// Sends a request whose reply may be large, and waits until the reply is made. Later requests of
-/// this connection wait too.
+/// Sends a request whose reply may be large to the shard, and waits until the reply is built. Later
+/// requests of this connection wait too.
 async fn wait_for_large_reply(
     shared: &Shared,
     requester: Requester,
@@ -346,13 +352,12 @@ async fn wait_for_large_reply(
 ) -> Result<(), Refused> {
     let (taken, made) = oneshot::channel();
     shared.send(Command::LargeReply(requester, operation, taken));
-    // The shard drops the sender when the answer is made, and when it ends.
+    // The shard drops the sender when the reply is built, and when it stops.
     let _ = made.await;
     Ok(())
 }
 
-/// Answers STATUS. What follows on this connection waits for it, so a client has one in progress at
-/// most.
+/// Answers STATUS. Later requests of this connection wait, so a client has at most one in progress.
 async fn answer_status(
     shared: &Arc<Shared>,
     requester: Requester,
@@ -394,6 +399,8 @@ fn answer(
     shared.send(Command::Reply { session, frames });
 }
 
+/// Admits a PUBLISH to the window, reserves its memory, decodes it, and passes it on for
+/// validation.
 async fn publish(
     shared: &Shared,
     incoming: Incoming<'_>,
@@ -403,11 +410,12 @@ async fn publish(
 ) -> Result<(), Refused> {
     let bytes = request.payload.len() as u64;
     let (items, headers) = lists::of_publish(&request.payload).map_err(Refused::Request)?;
-    // A small frame cannot have so many headers that they matter.
+    // A small frame cannot hold enough headers to affect memory.
     let headers = if bytes > ALLOWANCE_BYTES { headers } else { 0 };
     let mut place = incoming.client.enter_window(bytes).map_err(Refused::Request)?;
 
-    // Before it is decoded: many small items take more memory than their bytes.
+    // Reserve the memory before decoding, because many small items take more memory than their
+    // encoded size.
     let memory = bytes + items as u64 * ITEM_MEMORY_BYTES + headers as u64 * ENTRY_MEMORY_BYTES;
     // The results and the reply take about as much again as the decoded items.
     shared.budget.check_headroom(2 * (memory - bytes)).map_err(Refused::Request)?;
@@ -427,7 +435,7 @@ async fn publish(
     Ok(())
 }
 
-/// Checks the payloads of a publish, and gives it to the shard.
+/// Validates the payloads of a publish, and sends it to the shard.
 #[inline]
 pub(crate) async fn hand_over(shared: &Shared, client: &Client, mut command: Box<PublishCommand>) {
     if shared.tracer.is_some() {
@@ -442,21 +450,22 @@ pub(crate) async fn hand_over(shared: &Shared, client: &Client, mut command: Box
             for_each_item(&error).take(command.publish.items.len()).enumerate().collect();
     }
 
-    // What a front end has found in JSON says more than what the check finds in the same bytes.
+    // A front end's errors about the JSON are more specific than the validator's errors about the
+    // same bytes.
     override_violations(&mut command, known);
     if let (Some(began), true) = (checking, command.schema_version != 0) {
         let checked = Some((began, Instant::now()));
         command.traced.iter_mut().for_each(|item| item.checked = checked);
     }
 
-    // After the checks, so that slow rules do not hold a permit that others wait for.
+    // Take the permit after validation, so that slow rules do not hold it while others wait.
     if let Some(place) = &mut command.place {
         place.take_turn(&shared.budget.at_shard).await;
     }
     shared.send(Command::Publish(command));
 }
 
-/// The items whose publisher records a trace.
+/// Returns the items that carry a sampled trace context.
 fn traced(items: &[wire::PublishItem]) -> Vec<Traced> {
     let parent = |item: &wire::PublishItem| {
         let header = item.headers.iter().find(|header| header.name == TRACEPARENT)?;
@@ -466,7 +475,7 @@ fn traced(items: &[wire::PublishItem]) -> Vec<Traced> {
     items.iter().enumerate().filter_map(traced).collect()
 }
 
-/// Validates payloads against the version that the publisher declares, or the active one. Then it
+/// Validates payloads against the version that the publisher declares, or the active one, and then
 /// reads their lanes.
 async fn check(
     shared: &Shared,
@@ -502,8 +511,8 @@ async fn check(
     Ok(())
 }
 
-/// Resolves the contracts that single items name. Returns the errors of the items whose version is
-/// retired, or unknown in strict mode.
+/// Resolves the contracts that individual items declare. Returns the errors of the items whose
+/// version is retired, or unknown in strict mode.
 fn choose_item_versions(
     contract: &QueueContract,
     unknown: qwerq_contracts::Unknown,
@@ -537,6 +546,8 @@ fn override_violations(command: &mut PublishCommand, errors: Vec<(usize, wire::E
     }
 }
 
+/// Handles SCHEMA_REGISTER: compiles the contract on a blocking thread, and has the shard register
+/// it.
 async fn register_schema(
     shared: &Arc<Shared>,
     requester: Requester,
@@ -610,6 +621,8 @@ async fn register_schema(
     .await
 }
 
+/// Handles SCHEMA_ACTIVATE: checks the groups' filters against the version, and has the shard
+/// activate it.
 async fn activate_schema(
     shared: &Arc<Shared>,
     requester: Requester,
@@ -652,7 +665,7 @@ async fn compare_versions(
             wanted: Some(wanted),
             filters: Arc::clone(&filters),
         }));
-        // The shard has replied, or has ended.
+        // The shard has replied to the client, or has stopped.
         let Ok(comparison) = answer.await else { return Ok(()) };
         let own = Arc::clone(&own);
         let compared = blocking(move || compare(&comparison, own.as_ref().as_ref())).await;
@@ -664,7 +677,7 @@ async fn compare_versions(
     }
 }
 
-/// Compiles or compares contracts on a blocking thread. `None`: it has panicked.
+/// Compiles or compares contracts on a blocking thread. Returns `None` if the work panicked.
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, SchemaError> + Send + 'static,
 ) -> Option<Result<T, wire::Error>> {

@@ -1,8 +1,8 @@
-//! Evaluates the value rules for a publish on its connection's task, in slices, so that other
-//! connections get their turn.
+//! Evaluates the value rules for a publish on its connection's task, yielding regularly to other
+//! connections.
 //!
-//! The engine bounds the work for one message, but a frame has up to 65,536 of them.
-//! `shard/publish/rules.rs` takes the result.
+//! The engine bounds the work for one message, but a frame holds up to 65,536 of them.
+//! `shard/publish/rules.rs` uses the result.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
@@ -20,8 +20,7 @@ use crate::shard::PublishCommand;
 /// How long a connection checks payloads before it yields.
 const SLICE: Duration = Duration::from_millis(1);
 
-/// When the errors of a publish have so many bytes, the further ones name only their first broken
-/// rule.
+/// Once the errors of a publish reach this size, further errors name only their first broken rule.
 const ALL_RULES_BYTES: usize = 1 << 20;
 
 /// The nanoseconds that a connection has checked payloads since it last yielded. Many small frames
@@ -45,7 +44,7 @@ impl TimeSlice {
     }
 }
 
-/// Checks the form and the values of each payload of a publish.
+/// Validates the structure and the value rules of each payload of a publish.
 pub(super) async fn check(
     (budget, time_slice): (&Budget, &TimeSlice),
     (contract, version): (&QueueContract, &ContractVersion),

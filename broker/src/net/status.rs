@@ -17,31 +17,32 @@ use crate::session::{Caller, action_of};
 use crate::shard::queue_not_found;
 use crate::token::Right;
 
-/// How many troubles a reply describes unless the request says otherwise.
+/// The default number of problems that a reply describes.
 const LIMIT_DEFAULT: usize = 20;
 
-/// How many it describes at most.
+/// The maximum number of problems that a reply describes.
 const LIMIT_MAX: usize = 1_000;
 
-/// How many troubles the shard describes in one turn.
+/// How many problems the shard describes in one turn.
 const CAUSES_AT_ONCE: usize = 5;
 
-/// How many troubles the shard examines for a common cause in one turn.
+/// How many problems the shard examines for a common cause in one turn.
 const COMMON_CAUSES_AT_ONCE: usize = 200;
 
 impl Shared {
-    /// The troubles of these queues, in their order. A queue's dead letters count only if its dead
-    /// letter queue is among them.
+    /// Detects the problems of `queues`, in the same order. A queue's dead letters count only if
+    /// its dead letter queue is among them.
     pub(crate) fn check(&self, queues: &[QueueStats]) -> Vec<Checked> {
         problems::check(queues, &self.surroundings())
     }
 
+    /// Collects the responders and refusals that problem detection needs.
     fn surroundings(&self) -> Surroundings {
         Surroundings::of(&self.registry, &self.metrics, &self.calls)
     }
 
-    /// The figures of one queue, and of its dead letter queue if it has one. Empty: the queue does
-    /// not exist, or `caller` may not see it.
+    /// Returns the statistics of one queue, and of its dead letter queue if it has one. The list is
+    /// empty if the queue does not exist, or `caller` may not see it.
     pub(crate) async fn stats_with_dead_letters(
         &self,
         caller: &Caller,
@@ -69,8 +70,8 @@ impl Shared {
         (!jobs.is_empty()).then_some(stats)
     }
 
-    /// The answer to STATUS while the shard is blocked on a stalled disk. A follower that knows a
-    /// leader has none, because that leader reports the disk.
+    /// Builds the reply to STATUS if the shard is blocked on a stalled disk. A follower that knows
+    /// its leader returns `None`, because the leader reports the disk.
     pub(super) fn status_while_stalled(&self) -> Option<wire::StatusResponse> {
         let disk = Some(self.metrics.disk.report()).filter(|disk| disk.is_stalled)?;
         let cluster = self.cluster.as_ref().map(Cluster::status);
@@ -114,8 +115,8 @@ impl Shared {
 
         if queue.is_empty() {
             let mut stats = self.stats(caller, GroupsOf::None).await;
-            // Only the leader knows the consumers. Without one, the cluster's trouble is all that
-            // there is to say.
+            // Only the leader knows the consumers. Without a leader, only the cluster's problem can
+            // be reported.
             stats.queues.retain(|_| follows.is_none());
             return self.status_from(caller, &stats, &self.check(&stats.queues), request).await;
         }
@@ -130,8 +131,8 @@ impl Shared {
             .principal
             .demand(Right::Look, &excerpt(queue))
             .inspect_err(|error| self.denied(caller, &action_of(Opcode::Status), error))?;
-        // Dead letters are a trouble of their source queue, so both names give the same answer
-        // while that queue exists.
+        // Dead letters are a problem of their source queue, so both names get the same reply while
+        // that queue exists.
         let mut queues = match queue.strip_suffix(name::DLQ_SUFFIX) {
             Some(source) => self.stats_with_dead_letters(caller, &excerpt(source)).await,
             None => Vec::new(),
@@ -143,17 +144,16 @@ impl Shared {
         if queues.is_empty() {
             return Err(queue_not_found(queue));
         }
-        // No name comes after this one, so the shard gives only its own figures.
+        // No queue name sorts after `~`, so the shard returns only its own totals.
         let stats = Stats { queues, ..self.stats_after(GroupsOf::None, Arc::from("~")).await };
         let skipped = self.skipped_at_start(|name| name == queue);
         self.describe(&stats, &self.check(&stats.queues), skipped, request).await
     }
 
-    /// The same as STATUS for all queues, for a caller that has all their figures and checks
-    /// already.
+    /// Answers STATUS for all queues, from statistics and checks that the caller already has.
     ///
     /// # Errors
-    /// `draining`: the shard has ended.
+    /// `draining` if the shard has stopped.
     pub(crate) async fn status_from(
         &self,
         caller: &Caller,
@@ -175,6 +175,7 @@ impl Shared {
         self.describe(stats, checked, of_broker, request).await
     }
 
+    /// Returns a problem for each declaration that `--apply` skipped in a visible queue.
     fn skipped_at_start(&self, is_shown: impl Fn(&str) -> bool) -> Vec<wire::Trouble> {
         let skipped = self.skipped.get().into_iter().flatten();
         skipped.filter(|it| is_shown(&it.queue)).map(Skipped::problem).collect()
@@ -192,7 +193,7 @@ impl Shared {
         for (queue, checked) in queues.iter().zip(checked) {
             findings.extend(checked.problems.iter().map(|&problem| Finding { queue, problem }));
         }
-        // The sort is stable, so equal troubles stay in the order of their queues' names.
+        // The sort is stable, so problems of equal weight stay sorted by queue name.
         findings.sort_by_key(|finding| Reverse(finding.problem.weight()));
 
         let mut causes = Vec::new();
@@ -211,6 +212,7 @@ impl Shared {
         Ok(Alert::group(findings.into_iter().zip(causes)))
     }
 
+    /// Builds the STATUS reply from the broker's own problems and the worst problems of the queues.
     async fn describe(
         &self,
         stats: &Stats,
@@ -218,8 +220,7 @@ impl Shared {
         of_broker: Vec<wire::Trouble>,
         request: &wire::Status,
     ) -> Result<wire::StatusResponse, wire::Error> {
-        // The figures of a shard that has ended are empty, which must not look like a healthy
-        // broker.
+        // A stopped shard returns empty statistics, which must not look like a healthy broker.
         if stats.at_ms == 0 {
             return Err(draining());
         }

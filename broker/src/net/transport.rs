@@ -16,9 +16,9 @@ use tokio::net::tcp::OwnedWriteHalf;
 
 use crate::session::{DirectWrite, Outbox};
 
-/// Why reading has ended, unless the broker shuts down.
+/// The reason why a connection stopped reading, other than a broker shutdown.
 pub(super) enum Disconnect {
-    /// The peer does not speak the protocol.
+    /// The peer violated the protocol.
     Protocol(Box<wire::Error>),
     /// The peer has closed the connection, has crashed, or is unreachable.
     Gone,
@@ -33,31 +33,31 @@ impl Disconnect {
 /// Why the broker closes a connection. Only WebSocket sends it, as a close code.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum CloseReason {
-    /// The peer left.
+    /// The peer disconnected.
     Left,
-    /// The broker stops.
+    /// The broker is shutting down.
     Draining,
     /// A protocol error, by its name.
     Refused(String),
 }
 
-/// Where a connection's bytes come from.
+/// The reading side of a transport.
 pub(super) trait Source: Send {
-    /// Appends what arrives next to `buffer`: at least one byte, or it is an [`Disconnect`].
-    /// Dropping the future loses nothing.
+    /// Appends at least one received byte to `buffer`, or fails with a [`Disconnect`]. This method
+    /// is cancel safe.
     fn read(
         &mut self,
         buffer: &mut BytesMut,
     ) -> impl Future<Output = Result<(), Disconnect>> + Send;
 
-    /// Reads and drops at most `bytes`, until the peer has closed.
+    /// Reads and discards up to `bytes` bytes, or until the peer closes the connection.
     fn discard(&mut self, bytes: u64) -> impl Future<Output = ()> + Send;
 }
 
-/// Where a connection's frames go.
+/// The writing side of a transport.
 pub(super) trait Sink: Send + 'static {
-    /// Writes whole frames, and calls `wrote` for each part that the kernel has taken. Without
-    /// frames it still writes the transport's control frames.
+    /// Writes whole frames, and calls `wrote` for each part that the kernel has accepted. Even
+    /// without frames, it writes the transport's pending control frames.
     fn write(
         &mut self,
         frames: &[u8],
@@ -112,6 +112,7 @@ impl<W: AsyncWrite + Unpin + Send + 'static> Sink for StreamSink<W> {
 pub(super) struct SocketSink(Arc<OwnedWriteHalf>);
 
 impl SocketSink {
+    /// Wraps the socket, and lets `outbox` write to it directly.
     pub(super) fn new(socket: OwnedWriteHalf, outbox: &Outbox) -> SocketSink {
         let socket = Arc::new(socket);
         outbox.write_directly_to(Arc::<OwnedWriteHalf>::downgrade(&socket));
@@ -152,7 +153,7 @@ impl Sink for SocketSink {
     }
 }
 
-/// Reads and drops at most `bytes`, until the peer has closed.
+/// Reads and discards up to `bytes` bytes, or until the peer closes the connection.
 pub(super) async fn discard(read: &mut (impl AsyncRead + Unpin), bytes: u64) {
     // The connection ends in any case.
     let _ = tokio::io::copy(&mut read.take(bytes), &mut tokio::io::sink()).await;

@@ -31,7 +31,8 @@ pub struct Policies {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Policy {
     mode: SchemaMode,
-    /// The path of the field that gives a message its lane. `None`: the publisher names the lane.
+    /// The path of the field that determines a message's lane. With `None`, the publisher names the
+    /// lane.
     pub lane_by: Option<Arc<str>>,
 }
 
@@ -47,7 +48,7 @@ impl Policy {
 }
 
 impl Policies {
-    /// All queues have this mode.
+    /// Creates the policies, with `mode` as the default for all queues.
     #[must_use]
     pub fn new(mode: SchemaMode) -> Policies {
         Policies {
@@ -75,13 +76,13 @@ impl Policies {
         self.exceptions.load().get(queue).unwrap_or(&self.default).unknown()
     }
 
-    /// All queues have the broker's policy again.
+    /// Resets all queues to the default policy.
     pub fn clear(&self) {
         self.exceptions.store(Arc::default());
         self.views.clear();
     }
 
-    /// Follows the options of a queue. `None`: the queue is deleted.
+    /// Updates a queue's policy from its options. Pass `None` for a deleted queue.
     pub fn set(&self, queue: &str, options: Option<&QueueOptions>) {
         self.views.forget(queue);
         let policy = Policy {

@@ -10,16 +10,16 @@ use std::sync::{Arc, PoisonError, RwLock};
 use qwerq_core::options::Labels;
 use qwerq_proto::wire;
 
-/// What a front end knows of a queue.
+/// A queue's name, options and labels, as front ends see them.
 #[derive(Debug, Clone, PartialEq)]
 pub struct QueueView {
     /// Its name.
     pub name: Arc<str>,
     /// When it was created.
     pub created_at_ms: u64,
-    /// All options as they are in force.
+    /// All effective options.
     pub options: wire::QueueOptions,
-    /// What front ends keep with it.
+    /// The labels that front ends store with the queue.
     pub labels: Labels,
 }
 

@@ -11,7 +11,7 @@ use super::{Problem, Report, remedy};
 use crate::metrics::QueueStats;
 use crate::quantity::{count, counted};
 
-/// The most queues that a merged alert lists.
+/// The maximum number of queues that a merged alert lists.
 const LISTED_MAX: usize = 100;
 
 /// One problem of one queue.

@@ -13,11 +13,11 @@ use crate::quantity::{age, bytes, counted};
 
 const DAY_MS: u64 = 24 * 3_600_000;
 
-/// A certificate is about to expire in its last two weeks. One with a short life is renewed later,
-/// so it is in the last quarter of its life.
+/// A certificate is reported in its last two weeks. Short-lived certificates are renewed later, so
+/// they are reported in the last quarter of their lifetime.
 const CERTIFICATE_NOTICE_MS: u64 = 14 * DAY_MS;
 
-/// The troubles of the broker, worst first.
+/// Returns the problems of the broker itself, worst first.
 pub(crate) fn of_broker(
     stats: &Stats,
     cluster: Option<&ClusterStatus>,
@@ -38,7 +38,7 @@ pub(crate) fn of_broker(
     problems
 }
 
-/// The cluster in a few words.
+/// Summarises the cluster's health in a few words.
 pub(crate) fn cluster_text(cluster: &ClusterStatus) -> String {
     if cluster.role != Role::Leader {
         return "no node leads".to_owned();

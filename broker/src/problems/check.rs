@@ -10,27 +10,27 @@ use qwerq_proto::name;
 use super::{Problem, Surroundings};
 use crate::metrics::QueueStats;
 
-/// Dead letters grow if one came within this time.
+/// Dead letters count as growing if one arrived within this time.
 pub(crate) const LATELY_MS: u64 = 10_000;
 
 /// A queue is nearly full from this percentage of a limit on.
 const NEAR_FULL_PERCENT: u64 = 80;
 
-/// A queue as it is checked.
+/// The result of checking one queue.
 #[derive(Debug, Clone, Default)]
 pub struct Checked {
     /// It holds the dead letters of another queue, and is checked as a part of that one.
     pub is_part: bool,
     /// The messages in its dead letter queue.
     pub dead_letters: u64,
-    /// Worst first.
+    /// Its problems, worst first.
     pub problems: Vec<Problem>,
-    /// How many clients answer calls. `None`: nobody can call it.
+    /// The number of responders, or `None` if the queue does not take calls.
     pub responders: Option<u64>,
 }
 
 impl Checked {
-    /// The worst trouble of each kind, worst first. Several groups may have the same kind.
+    /// Returns the worst problem of each kind, worst first. Several groups may have the same kind.
     pub fn kinds(&self) -> impl Iterator<Item = Problem> {
         let mut seen = HashSet::new();
         self.problems.iter().copied().filter(move |problem| seen.insert(problem.kind()))

@@ -8,48 +8,49 @@ use qwerq_core::dispatch::{Symptom, SymptomKind};
 
 use crate::quantity::{age, count, counted};
 
-/// From this wait on, the backlog of a group is `bad` instead of a warning.
+/// The age at which a group's backlog becomes `bad` instead of a warning.
 const LONG_WAIT_MS: u64 = 10 * 60_000;
 
-/// Troubles of this level and above are `bad`.
+/// Problems of this level and above are `bad`.
 const BAD_LEVEL: u8 = 10;
 
-/// One thing that is wrong with a queue.
+/// A problem of a queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Problem {
     /// It has dead letters.
     DeadLetters {
-        /// Those that came in the last ten seconds.
+        /// The number that arrived in the last ten seconds.
         recent: u64,
-        /// All.
+        /// The total number.
         stored: u64,
     },
-    /// It has refused so many messages in the last ten minutes.
+    /// It has refused this many messages in the last ten minutes.
     Refused(u64),
-    /// It has accepted so many messages of a client whose contract it does not have.
+    /// It has accepted this many messages from a client whose contract it does not have.
     UnregisteredContract(u64),
-    /// It has accepted so many messages that break a value rule, or made dead letters of so many
-    /// that break its contract.
+    /// This many messages were accepted despite breaking a value rule, or dead-lettered for
+    /// breaking the contract.
     InvalidMessages(u64),
-    /// It has dropped so many messages that match no group.
+    /// It has dropped this many messages that match no group.
     Unmatched(u64),
-    /// Its groups got so many messages that their filters could not evaluate.
+    /// Its groups received this many messages that their filters could not evaluate.
     Unevaluated(u64),
     /// Something is wrong with one of its groups.
     Group(GroupId, Symptom),
     /// It is used for calls, and has no responder.
     NoResponder,
-    /// An operator has paused so many groups. `None`: the whole queue.
+    /// An operator has paused this many groups, or the whole queue if `None`.
     Paused(Option<u64>),
-    /// It has so many percent of a limit at which it refuses.
+    /// It has reached this percentage of a limit at which it refuses publishes.
     NearFull(u64),
-    /// So many messages wait, and it has no group.
+    /// It has no group, and this many messages are waiting.
     NeverConsumed(u64),
     /// This many messages wait for a set of parts that cannot complete.
     StuckSets(u64),
-    /// A schedule is overdue by so many milliseconds.
+    /// A schedule is overdue by this many milliseconds.
     ScheduleWaits(u64),
-    /// Schedules rest, because the wall clock is so many milliseconds behind their last time.
+    /// Schedules are suspended, because the wall clock is this many milliseconds behind their last
+    /// run.
     ClockSetBack(u64),
 }
 
@@ -88,7 +89,7 @@ impl Problem {
         if self.weight().0 >= BAD_LEVEL { "bad" } else { "warn" }
     }
 
-    /// A few words for a row of a table.
+    /// Returns a short label for a table row.
     #[must_use]
     pub fn text(self) -> String {
         match self {
@@ -132,7 +133,7 @@ impl Problem {
         }
     }
 
-    /// The level, then the amount. The larger weight is the worse trouble.
+    /// Returns the sort key: the level, then the magnitude. A larger weight is a worse problem.
     pub(crate) fn weight(self) -> (u8, u64) {
         match self {
             Problem::DeadLetters { recent, .. } if recent > 0 => (17, recent),
@@ -163,7 +164,7 @@ impl Problem {
     }
 }
 
-/// Orders two queues by their troubles, each list with its worst first.
+/// Orders two queues by their problems. Each list must be sorted worst first.
 #[must_use]
 pub fn worse_first(one: &[Problem], other: &[Problem]) -> Ordering {
     other.iter().map(|problem| problem.weight()).cmp(one.iter().map(|problem| problem.weight()))

@@ -9,18 +9,18 @@ use super::{LATELY_MS, Problem, Report, remedy};
 use crate::metrics::{Outcome, QueueStats};
 use crate::quantity::{age, counted};
 
-/// A refusal counts for so long at most.
+/// The longest time for which a refusal counts as a problem.
 pub(super) const COUNTS_MS: u64 = 10 * 60_000;
 
-/// A publisher that was refused at a steady pace has stopped if it misses so many of its turns, and
-/// a minute has passed.
+/// A publisher that was refused at a steady rate counts as stopped after this many of its usual
+/// intervals without a refusal, and at least a minute.
 const TURNS_MISSED: u64 = 10;
 
 /// Refusals and contracts get their times from two clocks, which round differently.
 const ROUNDING_MS: u64 = 2;
 
-/// The troubles that the last refusals of a queue show. `refused` is the number of refused messages
-/// in the last ten minutes.
+/// Returns the problems that a queue's recent refusals indicate. `refused` is the number of refused
+/// messages in the last ten minutes.
 pub(super) fn of_publishers(
     queue: &QueueStats,
     refusals: &[wire::Refusal],
@@ -40,7 +40,7 @@ pub(super) fn of_publishers(
     found.into_iter().flatten().collect()
 }
 
-/// The refusals that belong to a kind of trouble, and still count.
+/// Returns the refusals that belong to a kind of problem, and still count.
 fn rows<'a>(
     kind: Problem,
     queue: &'a QueueStats,
@@ -76,14 +76,14 @@ fn still_counts(row: &wire::Refusal, queue: &QueueStats, now: u64) -> bool {
         code if code == ErrorCode::StorageFull.name() || code == ErrorCode::Overloaded.name() => {
             quiet_ms < LATELY_MS
         }
-        // The queue, or its contract, is newer than the refusal. If that has not helped, the next
-        // refusal shows it.
+        // A refusal stops counting once the queue or its contract is newer. If the change has not
+        // helped, the next refusal shows it.
         _ => row.last_ms + ROUNDING_MS >= queue.contract_since_ms,
     }
 }
 
-/// Describes one of the troubles that [`of_publishers`] finds, by its most frequent refusal.
-/// `raise` raises the limit of a full queue.
+/// Describes a problem that [`of_publishers`] found, using its most frequent refusal. `raise` is
+/// the remedy for a full queue.
 pub(crate) fn describe_publishers(
     report: &mut Report,
     problem: Problem,

@@ -10,7 +10,7 @@ use qwerq_core::dispatch::{Obstacle, Scope};
 use qwerq_proto::{printable, rate, wire};
 use qwerq_text::shell_word;
 
-/// A command line that is being written.
+/// A builder for a suggested command line.
 struct Line(wire::Remedy);
 
 impl Line {
@@ -112,7 +112,8 @@ pub(crate) fn release(queue: &str, delay_key: &str) -> wire::Remedy {
     }
 }
 
-/// A terminal shows a control character in another form, and a word with a dash in front is a flag.
+/// Returns whether a word can be copied from a terminal into a command. Control characters are
+/// displayed escaped, and a leading dash would be read as a flag.
 fn can_be_typed(word: &str) -> bool {
     !word.starts_with('-') && !word.contains(printable::is_control)
 }
@@ -158,13 +159,13 @@ pub(crate) fn schedule(queue: &str, name: &str) -> wire::Remedy {
         .0
 }
 
-/// Lets all schedules begin anew that wait for a clock that was set back.
+/// Restarts all schedules that wait for a clock that was set back.
 pub(crate) fn update_schedules() -> wire::Remedy {
     Line::new("schedule-update", "Begin anew").flag("--all").0
 }
 
-/// What helps against the obstacle of the message `seq`, which is in `lane`. `None`: nothing needs
-/// to be done.
+/// Returns the remedy for the obstacle of the message `seq`, which is in `lane`, or `None` if no
+/// action is needed.
 pub(crate) fn of_obstacle(
     obstacle: &Obstacle,
     queue: &str,

@@ -3,18 +3,18 @@
 
 use qwerq_proto::{excerpt, wire};
 
-/// The sentences of a trouble as plain text.
+/// Returns the description of a problem as plain text.
 #[must_use]
 pub fn sentence(problem: &wire::Trouble) -> String {
     problem.phrases.iter().map(|phrase| phrase.text.as_str()).collect()
 }
 
-/// A trouble that is being written. Text from clients goes through [`Report::name`],
+/// A builder for the description of a problem. Text from clients must go through [`Report::name`],
 /// [`Report::quote`] or [`Report::detail`], which shorten it.
 pub(crate) struct Report(wire::Trouble);
 
 impl Report {
-    /// Begins a trouble of the broker.
+    /// Starts a report about the broker.
     pub(crate) fn new(kind: &str, severity: &str) -> Report {
         Report(wire::Trouble {
             kind: kind.to_owned(),
@@ -23,7 +23,7 @@ impl Report {
         })
     }
 
-    /// Begins a trouble of a queue. The first sentence begins with its name.
+    /// Starts a report about a queue. The first sentence begins with its name.
     pub(crate) fn of_queue(kind: &str, severity: &str, queue: &str) -> Report {
         let mut report = Report::new(kind, severity);
         queue.clone_into(&mut report.0.queue);
@@ -31,8 +31,8 @@ impl Report {
         report
     }
 
-    /// Begins a trouble of a name that no queue has. Its phrase is a plain name, because there is
-    /// no page to link to.
+    /// Starts a report about a queue that does not exist. Its name is not styled as a queue,
+    /// because there is no page to link to.
     pub(crate) fn of_missing_queue(kind: &str, severity: &str, queue: &str) -> Report {
         let mut report = Report::new(kind, severity);
         queue.clone_into(&mut report.0.queue);
@@ -40,13 +40,13 @@ impl Report {
         report
     }
 
-    /// Names the group that has the trouble. The sentence names it only if `is_named`.
+    /// Sets the affected group. The sentence names it only if `is_named`.
     pub(crate) fn in_group(&mut self, group: &str, is_named: bool) -> &mut Report {
         group.clone_into(&mut self.0.group);
         if is_named { self.text(" (group ").name(group).text(")") } else { self }
     }
 
-    /// Since when, by the wall clock.
+    /// Sets the wall-clock time at which the problem began.
     pub(crate) fn since(&mut self, wall_ms: u64) -> &mut Report {
         self.0.since_ms = Some(wall_ms);
         self
@@ -85,7 +85,7 @@ impl Report {
         }
     }
 
-    /// Says where the client is that was just named, in the sentence and in the details.
+    /// Adds the address of the client that was just named, to the sentence and to the details.
     pub(crate) fn at(&mut self, address: &str) -> &mut Report {
         if address.is_empty() {
             self

@@ -12,7 +12,7 @@ use super::{Problem, Report, describe_publishers};
 use crate::calls::Calls;
 use crate::metrics::{Metrics, QueueStats, now_ms};
 
-/// These facts of all queues, at one moment.
+/// The responders and recent refusals of all queues, at one moment.
 #[derive(Default)]
 pub struct Surroundings {
     registry: Arc<Registry>,
@@ -34,7 +34,7 @@ impl Surroundings {
         Surroundings { registry: Arc::clone(registry), refused, refusals, now, responders }
     }
 
-    /// Only what the publishers of one queue do wrong.
+    /// Collects only the refusals of one queue.
     pub(crate) fn of_refusals(metrics: &Metrics, queue: &str) -> Surroundings {
         let refusals = metrics.refusals_of(queue);
         let refused =
@@ -52,7 +52,8 @@ impl Surroundings {
         Surroundings { responders, ..Surroundings::default() }
     }
 
-    /// The number of responders. `None`: the contract has no reply type, and there is no responder.
+    /// Returns the number of responders, or `None` if there is none and the contract has no reply
+    /// type.
     pub(super) fn responders(&self, queue: &QueueStats) -> Option<u64> {
         let can_be_called = || {
             let contract = self.registry.get(&queue.name);
@@ -76,8 +77,8 @@ impl Surroundings {
         )
     }
 
-    /// The troubles of names that publishers use and that no queue has, the worst first. `queues`
-    /// are all that `is_seen`, by name.
+    /// Returns the problems of publishers that use a queue which does not exist, worst first.
+    /// `queues` must hold all queues that pass `is_seen`, sorted by name.
     pub(crate) fn of_missing(
         &self,
         queues: &[QueueStats],

@@ -9,8 +9,8 @@ use super::deleted_queues;
 use super::locations::Locations;
 use crate::store::Location;
 
-/// Applies one entry to the state and to what is known of payloads; for live batches and for
-/// replay.
+/// Applies one entry to the state, and updates the journal locations of the payloads that it adds
+/// or removes. `locate` maps a range of the entry to its location.
 pub(crate) fn apply_entry(
     state: &mut State,
     locations: &mut Locations,
@@ -121,7 +121,7 @@ fn forget_removed(
     seqs: &[qwerq_core::Seq],
 ) {
     let Some(messages) = state.queue(queue).map(qwerq_core::Queue::messages) else { return };
-    // Positions are mostly settled in order, and leave in runs.
+    // Messages are mostly settled in order, so remove them in runs.
     for run in seqs.chunk_by(|seq, next| seq + 1 == *next) {
         let mut seq = run[0];
         let end = run[0] + run.len() as u64;

@@ -7,8 +7,8 @@ use crate::files::{DiskFiles, Files};
 use crate::journal::{self, Applied};
 use crate::store::{self, Checkpoint, RemovedRange};
 
-/// What has changed since the last checkpoint, up to the record `applied`. It copies all messages
-/// into the store.
+/// Collects the changes since the last checkpoint, up to the record `applied`. The checkpoint
+/// copies all messages into the store, and pins no segment.
 pub(crate) fn checkpoint_of(
     state: &mut State,
     locations: &mut Locations,
@@ -30,7 +30,7 @@ pub(crate) fn checkpoint_of(
     }
 }
 
-/// The journal as the store reads payloads from it.
+/// Lets the store read payloads from the journal.
 pub(crate) struct JournalPayloads(pub(crate) journal::Reader<<DiskFiles as Files>::File>);
 
 impl store::Payloads for JournalPayloads {

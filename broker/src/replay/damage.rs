@@ -14,11 +14,11 @@ use crate::dead_letter::Cause;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Damage {
     pub(crate) what: String,
-    /// The bytes that are left of it; not to be trusted.
+    /// The remaining bytes of the message, which may be corrupt.
     pub(crate) rest: Vec<u8>,
 }
 
-/// Where a damaged message stands in its queue.
+/// The position of a damaged message in its queue.
 #[derive(Clone, Copy)]
 pub(crate) enum Lost {
     Live(Seq),
@@ -29,7 +29,7 @@ pub(crate) enum Lost {
 pub(crate) enum DamageEntry {
     /// The message moves, and this dead letter replaces it.
     Move(Origin, MovedMessage),
-    /// A message is removed. For a record, or one of a `.dlq`, nothing arrives.
+    /// The message is removed. A record, or a message of a `.dlq`, gets no replacement.
     Remove(QueueId, Seq),
 }
 
@@ -48,7 +48,8 @@ pub(crate) fn replacing_entries(
         Lost::Live(seq) if queue.messages().get(seq).is_some() => seq,
         Lost::Live(_) => return steps,
         Lost::Delayed(key) => {
-            // It has no position yet, so it gets one, and leaves it in the same batch.
+            // A delayed message has no position yet. It gets one, and is removed from it in the
+            // same batch.
             steps.push(DamageEntry::Move(
                 Origin::Due { queue: id, keys: vec![key] },
                 substitute(&queue.name, None, None, damage, wall),
@@ -94,8 +95,8 @@ fn recipients(queue: &Queue, seq: Seq) -> Vec<(Option<GroupId>, Option<&str>)> {
     }
 }
 
-/// What arrives in place of a damaged message: its id and the time of its publish, as far as these
-/// can be read, and what is wrong.
+/// Builds the dead letter for a damaged message, with its id and publish time if they are readable,
+/// and a description of the damage.
 fn substitute(
     queue: &str,
     seq: Option<u64>,

@@ -5,7 +5,7 @@ use std::thread;
 
 use qwerq_core::Queue;
 
-/// The shard's own thread frees a queue that has had fewer messages than this.
+/// Queues that have had fewer messages than this are freed on the shard's thread.
 const MESSAGES_MIN: u64 = 10_000;
 
 /// Frees the memory of `queues`.

@@ -8,10 +8,10 @@ use rustc_hash::FxHashMap;
 
 use crate::store::{Location, MessageKey, MessageRange};
 
-/// Where messages are that are not in the store yet.
+/// The journal locations of the messages that are not in the store yet.
 #[derive(Default)]
 pub(crate) struct Locations {
-    /// Messages of the running generation.
+    /// The messages of the current generation, which began at the last checkpoint.
     fresh: FxHashMap<(QueueId, Space), Positions>,
     /// Messages of the generation that a checkpoint is writing.
     frozen: FxHashMap<(QueueId, Space), Positions>,
@@ -26,10 +26,12 @@ pub(crate) struct Added {
 }
 
 impl Locations {
+    /// Returns the totals added to the current generation.
     pub(crate) fn added(&self) -> Added {
         self.added
     }
 
+    /// Returns a message's journal location, or `None` if it is not tracked here.
     pub(crate) fn get(&self, at: (QueueId, Space), number: u64) -> Option<Location> {
         let find = |generation: &FxHashMap<(QueueId, Space), Positions>| {
             generation.get(&at).and_then(|positions| positions.get(number))
@@ -75,14 +77,14 @@ impl Locations {
         }));
     }
 
-    /// Forgets messages; those in the store leave with the next checkpoint.
+    /// Forgets messages of the current generation. The next checkpoint deletes those in the store.
     pub(crate) fn remove(&mut self, at: (QueueId, Space), range: Range<u64>) {
         if let Some(positions) = self.fresh.get_mut(&at) {
             positions.remove(range);
         }
     }
 
-    /// Forgets a queue's messages that are not to be kept.
+    /// Forgets the messages of a queue for which `keep` returns false.
     pub(crate) fn retain(&mut self, at: (QueueId, Space), keep: impl Fn(u64) -> bool) {
         if let Some(positions) = self.fresh.get_mut(&at) {
             let gone: Vec<_> = (positions.first..)
@@ -101,7 +103,7 @@ impl Locations {
         }
     }
 
-    /// Ends the generation: what a checkpoint must write.
+    /// Ends the current generation, and returns the messages that its checkpoint must write.
     pub(crate) fn freeze(&mut self) -> Vec<MessageRange> {
         debug_assert!(self.frozen.is_empty(), "one checkpoint at a time");
         self.fresh.retain(|_, positions| !positions.locations.is_empty());
@@ -120,7 +122,7 @@ impl Locations {
         self.frozen.iter().map(run).collect()
     }
 
-    /// The checkpoint is durable: the frozen generation is in the store.
+    /// Forgets the frozen generation, once its checkpoint is durable.
     pub(crate) fn thaw(&mut self) {
         self.frozen.clear();
     }

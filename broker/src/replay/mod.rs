@@ -20,11 +20,11 @@ use crate::store::{self, Location, Store, StoreError};
 use apply::apply_entry;
 use locations::Locations;
 
-/// Kinds of records from here on are a cluster's.
+/// Record kinds from this value on belong to the cluster.
 pub(crate) const CLUSTER_KINDS: u8 = 64;
 
-/// A broker makes its store before its journal. A store that is gone must not be replaced by an
-/// empty one.
+/// Fails if there is a journal but no store. A broker creates its store first, so the store was
+/// lost, and must not be replaced by an empty one.
 pub(crate) fn check_store_exists(data_dir: &Path) -> Result<(), StoreError> {
     let path = data_dir.join("store").join(store::FILE);
     if journal::has_segments(&data_dir.join("journal")) && store::has_nothing(&path) {
@@ -39,7 +39,7 @@ pub(crate) fn empty_state() -> State {
     State::with_secret(rand::random())
 }
 
-/// The state as of the last checkpoint.
+/// Loads the state as of the last checkpoint.
 pub(crate) fn load(store: &Store) -> Result<State, StoreError> {
     let mut state = empty_state();
     store.load(
@@ -49,7 +49,7 @@ pub(crate) fn load(store: &Store) -> Result<State, StoreError> {
     Ok(state)
 }
 
-/// Applies a record of a lone broker's journal.
+/// Applies a record of a single broker's journal.
 pub(crate) fn replay(
     state: &mut State,
     locations: &mut Locations,
@@ -62,7 +62,7 @@ pub(crate) fn replay(
     Ok(())
 }
 
-/// A message that moves, in the form in which it arrives.
+/// A moved message, in the form in which its destination stores it.
 pub(crate) struct MovedMessage {
     pub(crate) head: ItemHead,
     pub(crate) stored: Vec<u8>,

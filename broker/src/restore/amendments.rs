@@ -12,19 +12,20 @@ use crate::calendar::times_of;
 use crate::clock::logical_now;
 use crate::timestamp::format_ms;
 
-/// What becomes of the times of schedules since the backup. The old broker may have published them.
+/// How to treat the runs of schedules that became due after the backup. The old broker may already
+/// have published them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Schedules {
     /// They count as missed, so the broker publishes them.
     CatchUp,
-    /// All schedules are paused. A resume drops these times.
+    /// All schedules are paused. Resuming them skips these runs.
     Pause,
-    /// They are dropped, and the schedules go on with their next time.
+    /// They are skipped, and the schedules continue with their next run.
     FromNow,
 }
 
 impl Schedules {
-    /// The word that users choose it by.
+    /// Returns the name that users select it by.
     #[must_use]
     pub fn word(self) -> &'static str {
         match self {
@@ -55,7 +56,7 @@ fn running(state: &State) -> impl Iterator<Item = (&Key, &Schedule)> {
         .filter(|(_, schedule)| !schedule.is_paused)
 }
 
-/// The schedules that are not paused, and have times between their last one and `wall`.
+/// Lists the unpaused schedules that became due between their last run and `wall`.
 pub(super) fn due(state: &State, wall: Millis) -> Vec<DueSchedule> {
     let due = |((queue, name), schedule): (&Key, &Schedule)| {
         let times = Some(
@@ -75,7 +76,7 @@ pub(super) fn due(state: &State, wall: Millis) -> Vec<DueSchedule> {
     running(state).filter_map(due).collect()
 }
 
-/// The rows that change. `state` has all rows of the backup.
+/// Applies the amendments, and returns the changed rows. `state` must hold all rows of the backup.
 pub(super) fn rows(
     mut state: State,
     manifest: &Manifest,

@@ -25,36 +25,34 @@ use crate::store::{
 
 pub use amendments::{DueSchedule, Schedules};
 
-/// What a data directory takes besides its rows and messages: the first segment of the journal, and
-/// the store's own pages.
+/// The fixed size of a data directory: the first journal segment, and the store's own pages.
 const BASE_BYTES: u64 = SEGMENT_BYTES as u64 + (2 << 20);
 
-/// What the store has for each message besides its payload and headers, at least: its id, its time
-/// and its place in a block.
+/// The minimum overhead of a stored message: its id, its timestamp and its entry in a block.
 const MESSAGE_BYTES_MIN: u64 = 35;
 
 /// Why a backup cannot be checked or restored.
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
-    /// The file is not a whole backup.
+    /// The file is not a complete backup.
     #[error(transparent)]
     File(#[from] ReadError),
-    /// The file is whole, and has data that this version does not know.
+    /// The file is intact, but holds data that this version cannot read.
     #[error(
         "this version cannot read the data in the backup ({0}); use the version of the broker \
          that wrote it"
     )]
     Unreadable(#[from] DecodeError),
-    /// The directory is not free.
+    /// The directory already holds a broker's data.
     #[error("{} has the data of a broker; restore into an empty directory, or stop that broker \
         and move its data away", .0.display())]
     Occupied(PathBuf),
     /// The disk is too small.
     #[error("the restored data takes {}, and the disk has {} free", bytes(*needed), bytes(*free))]
     NoRoom {
-        /// What the data directory takes, in bytes.
+        /// The size of the restored data directory, in bytes.
         needed: u64,
-        /// What the disk had before the restore.
+        /// The free disk space before the restore, in bytes.
         free: u64,
     },
     /// The directory cannot be written.
@@ -62,20 +60,20 @@ pub enum RestoreError {
     Store(#[from] StoreError),
 }
 
-/// What a whole backup holds.
+/// A summary of a verified backup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Contents {
     /// Its metadata.
     pub manifest: Manifest,
     /// The length of the file.
     pub file_bytes: u64,
-    /// What the data directory takes on the disk.
+    /// The disk usage of the restored data directory.
     pub disk_bytes: u64,
     /// The schedules that have been due since the backup.
     pub due_schedules: Vec<DueSchedule>,
     /// Stored tokens.
     pub tokens: usize,
-    /// Messages that a broker would let expire if it started now: by their time to live, or by the
+    /// Messages that would expire if a broker started now, by their time to live or by the
     /// `max_age` of their stream.
     pub expiring: u64,
     /// Messages that were damaged in the broker's store. After a restore they become dead letters.
@@ -95,8 +93,8 @@ pub struct DamagedMessages {
     pub last: u64,
 }
 
-/// Reads a whole backup, and changes nothing. `progress` is told now and then how many messages
-/// were read.
+/// Verifies a whole backup without writing anything. `progress` periodically receives the number of
+/// messages read.
 ///
 /// # Errors
 /// [`RestoreError`]
@@ -104,7 +102,8 @@ pub fn check(backup: Backup<impl Read>, progress: &dyn Fn(u64)) -> Result<Conten
     read(backup, progress, |_| Ok(())).map(|(contents, _)| contents)
 }
 
-/// What the data directory of a backup takes at least. Only [`check`] knows the rest.
+/// Returns a lower bound for the size of the restored data directory. [`check`] computes the full
+/// size.
 #[must_use]
 pub fn least_disk_bytes(manifest: &Manifest) -> u64 {
     manifest
@@ -114,11 +113,11 @@ pub fn least_disk_bytes(manifest: &Manifest) -> u64 {
         .saturating_add(BASE_BYTES)
 }
 
-/// A restore that has begun. No broker starts on its directory until a restore has ended, whatever
-/// fails from now on.
+/// A restore in progress. From now on, no broker starts on the directory until a restore has
+/// completed.
 pub struct Restore {
     replacement: Replacement,
-    /// What the disk had free at the beginning, in bytes.
+    /// The free disk space at the start, in bytes.
     free: u64,
     _lock: Box<dyn Send>,
 }
@@ -130,10 +129,10 @@ impl std::fmt::Debug for Restore {
 }
 
 impl Restore {
-    /// Marks `data_dir`. Call it before the backup is opened.
+    /// Marks `data_dir` as being restored. Call it before opening the backup.
     ///
     /// # Errors
-    /// When the directory has a broker's data, or cannot be written.
+    /// Fails if the directory holds a broker's data, or is not writable.
     pub fn begin(data_dir: &Path) -> Result<Restore, RestoreError> {
         match Replacement::settle(data_dir) {
             Ok(()) | Err(StoreError::UnfinishedRestore { .. }) => {}
@@ -151,7 +150,7 @@ impl Restore {
         Ok(Restore { replacement, free, _lock: Box::new(lock) })
     }
 
-    /// Checks that the disk has room for so many bytes.
+    /// Checks that the disk has `needed` bytes free.
     ///
     /// # Errors
     /// [`RestoreError::NoRoom`]
@@ -163,8 +162,8 @@ impl Restore {
         }
     }
 
-    /// Makes the directory that of a broker that runs alone and has this data. If the data does not
-    /// fit, the rest of the backup is only read, so that the error names the whole size.
+    /// Restores the backup as the data of a single broker. If the data does not fit, the rest of
+    /// the backup is still read, so that the error can report the total size.
     ///
     /// # Errors
     /// [`RestoreError`]
@@ -245,7 +244,7 @@ fn read(
     Ok((contents, state))
 }
 
-/// The keys of the sound messages, which come in order.
+/// The keys of the intact messages, which are added in order.
 #[derive(Default)]
 struct Sound(Vec<Range<MessageKey>>);
 
@@ -283,7 +282,7 @@ fn expiring(queue: &Queue, now: u64) -> u64 {
     (stored.count() + due.count()) as u64
 }
 
-/// The messages that a queue counts, and that the backup does not have whole.
+/// Lists the messages of a queue that are missing or damaged in the backup.
 fn damaged(queue: &Queue, sound: &Sound) -> Vec<DamagedMessages> {
     let live = positions(queue).map(|seq| (MessageKey::LIVE, seq));
     let delayed = queue.delayed().iter().map(|(key, _)| (MessageKey::DELAYED, key.number));

@@ -30,7 +30,7 @@ use crate::traces::Tracer;
 use no_access::NoAccess;
 use qwerq_contracts::registry::Registry;
 
-/// Why the broker does not run, or stopped running.
+/// The reason why the broker failed to start, or stopped.
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
     /// A port cannot be bound.
@@ -48,7 +48,7 @@ pub enum ServeError {
     /// A certificate or key cannot be used.
     #[error("cannot set up TLS")]
     Tls(#[from] qwerq_tls::FileError),
-    /// What is in the data directory cannot be used.
+    /// The data directory's content cannot be used.
     #[error("cannot start on the data directory {}: {source}", directory.display())]
     Start {
         /// The directory.
@@ -56,7 +56,7 @@ pub enum ServeError {
         /// The reason.
         source: Box<StartError>,
     },
-    /// This user may not use what is in the data directory.
+    /// This user lacks the permissions for the data directory.
     #[error("cannot start on the data directory {}: {refused}", directory.display())]
     NoAccess {
         /// The directory.
@@ -82,7 +82,7 @@ pub struct Addresses {
     pub broker: SocketAddr,
     /// Each front end with its name, in the order in which `serve` got them.
     pub front_ends: Vec<(&'static str, SocketAddr)>,
-    /// Other nodes; `None`: the broker runs alone.
+    /// The port for other nodes, or `None` for a single broker.
     pub cluster: Option<SocketAddr>,
 }
 
@@ -94,8 +94,8 @@ impl Addresses {
     }
 }
 
-/// What must be done before clients are served, by [`Broker::connect_for_setup`]. It says whether
-/// it has succeeded.
+/// A task that configures the broker through [`Broker::connect_for_setup`] before clients are
+/// served. It returns whether it succeeded.
 pub type Setup<'a> = Box<dyn FnOnce(Broker) -> Boxed<'a, bool> + 'a>;
 
 type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + 'a>>;
@@ -113,11 +113,11 @@ pub async fn serve(
     serve_after(None, config, front_ends, on_ready, stop).await
 }
 
-/// Like [`serve`], but the broker is ready only after `setup`. If that fails, the broker stops in
-/// order.
+/// Like [`serve`], but the broker is ready only after `setup`. If that fails, the broker shuts down
+/// gracefully.
 ///
-/// A node of a cluster calls `on_ready` before the set-up, which needs a leader: the other nodes
-/// may start only after that call.
+/// A cluster node calls `on_ready` before the setup, because the setup needs a leader, and the
+/// other nodes may start only after that call.
 ///
 /// # Errors
 /// As [`serve`].
@@ -174,6 +174,7 @@ fn boxed<'a>(
     Box::pin(serve_until_stopped(options, config, front_ends, on_ready, stop))
 }
 
+/// Starts the broker's components, serves until `stop` completes, and shuts down gracefully.
 async fn serve_until_stopped(
     ServeOptions { setup, node_name }: ServeOptions<'_>,
     config: Config,
@@ -203,8 +204,8 @@ async fn serve_until_stopped(
     let tls_of_nodes =
         protect(config.cluster.as_ref().and_then(|cluster| cluster.tls.clone()), Peers::Nodes)?;
 
-    // The ports are taken before recovery, so that a second broker fails at once; they answer when
-    // it is done.
+    // Bind the ports before recovery, so that a second broker fails immediately. Clients are served
+    // once recovery is done.
     let broker_listener = listen(SocketAddr::new(config.bind, config.port), "--port").await?;
     let mut addresses =
         Addresses { broker: address_of(&broker_listener)?, front_ends: Vec::new(), cluster: None };
@@ -287,8 +288,8 @@ async fn serve_until_stopped(
     let started = tokio::select! {
         started = starting => started,
         () = &mut stop => {
-            // Recovery may take longer than an engine waits, and ends with the process as it would
-            // with a kill.
+            // Recovery may take longer than a container engine waits. It is abandoned with the
+            // process, as after a kill.
             reserve.stop_waiting();
             tracing::info!("shutting down before the stored data finished loading; the next \
                 startup will load it from the beginning");
@@ -394,8 +395,8 @@ async fn serve_until_stopped(
     }
 }
 
-/// Runs the set-up, and calls `open` when the port of the binary protocol is to accept. Says
-/// whether the broker is ready.
+/// Runs the setup, and calls `open` when the binary protocol's port should accept connections.
+/// Returns whether the broker is ready.
 async fn become_ready(
     setup: Option<Setup<'_>>,
     shared: &Arc<net::Shared>,
@@ -417,7 +418,7 @@ async fn become_ready(
     true
 }
 
-/// Saves the history on a thread of its own. A slow disk must not make the stop longer.
+/// Saves the metrics history on its own thread, so that a slow disk cannot delay the shutdown.
 async fn save(history: Option<Unsaved>) {
     let Some(history) = history else { return };
     let (saving, saved) = oneshot::channel::<()>();
@@ -445,7 +446,7 @@ fn run_shard(started: Started) -> Result<Option<Unsaved>, Fault> {
     }
 }
 
-/// The node of a cluster that this broker is to be.
+/// Creates this broker's cluster node.
 fn become_node(
     config: &Config,
     (cluster, name): (&ClusterConfig, Option<String>),

@@ -15,13 +15,13 @@ use crate::store::StoreError;
 pub struct NoAccess {
     uid: u32,
     path: PathBuf,
-    /// What the system said.
+    /// The text of the I/O error.
     why: String,
     remedy: String,
 }
 
 impl NoAccess {
-    /// `None`: the error has another cause, or there is no such directory yet.
+    /// Returns `None` if the error has another cause, or if the directory does not exist yet.
     pub(super) fn of(directory: &Path, error: &StartError) -> Option<NoAccess> {
         let (path, source) = match error {
             StartError::Store(
@@ -58,7 +58,7 @@ impl NoAccess {
 /// Whether something in the folder, or the folder itself, belongs to somebody else.
 fn has_other_owner(path: &Path, uid: u32) -> bool {
     let is_other = path.symlink_metadata().is_ok_and(|metadata| metadata.uid() != uid);
-    // What cannot be listed tells by its own owner.
+    // A directory that cannot be listed is judged by its own owner.
     is_other
         || path
             .read_dir()

@@ -19,21 +19,21 @@ use crate::limits::AT_SHARD_BYTES;
 /// How often `until_not_full` polls.
 const LOOK_AGAIN: Duration = Duration::from_millis(10);
 
-/// The pools of a broker.
+/// The memory pools of a broker.
 #[derive(Debug)]
 pub struct Budget {
-    /// Requests that are being read or were not answered yet.
+    /// Requests that are being read or have not been answered yet.
     pub(crate) requests: Arc<Pool>,
-    /// The requests in the shard's inbox. The others wait outside, so that a small request has few
-    /// before it.
+    /// The requests in the shard's inbox. The others wait outside, so that few are ahead of a small
+    /// request.
     pub(crate) at_shard: Arc<Pool>,
-    /// Answers and deliveries that were not read yet.
+    /// Replies and deliveries that clients have not read yet.
     pub(crate) answers: Arc<Pool>,
 }
 
 impl Budget {
-    /// Pools that hold about `bytes` together. An answer is made whole once it is begun, so a part
-    /// is left for those.
+    /// Creates pools that hold about `bytes` together. A reply is always built in full once it is
+    /// begun, so part of the budget is left for that overshoot.
     #[must_use]
     pub fn new(bytes: u64) -> Budget {
         let pool = |bytes| Arc::new(Pool::new(bytes));
@@ -60,12 +60,12 @@ impl Budget {
         self.requests.headroom.check(bytes)
     }
 
-    /// Takes memory for a request. It waits in line until there is enough.
+    /// Reserves memory for a request, waiting in FIFO order until there is enough.
     pub async fn take_for_request(&self, bytes: u64) -> MemoryPermit {
         self.requests.take(bytes).await
     }
 
-    /// Counts the memory of an answer that exists already, even beyond the limit.
+    /// Accounts for the memory of an existing reply, even beyond the limit.
     #[must_use]
     pub fn count_answer(&self, bytes: u64) -> MemoryPermit {
         let mut room = MemoryPermit::none(&self.answers);
@@ -79,7 +79,7 @@ impl Budget {
         self.requests.is_wanted()
     }
 
-    /// Whether unread answers take more memory than their limit.
+    /// Returns whether unread replies use more memory than their limit.
     #[must_use]
     pub fn has_too_many_answers(&self) -> bool {
         self.answers.is_full()
@@ -125,6 +125,7 @@ impl Pool {
         MemoryPermit { pool: Arc::clone(self), bytes }
     }
 
+    /// Reserves `bytes` if they fit, or if the pool is empty. Returns whether it did.
     fn try_take(&self, bytes: u64) -> bool {
         let limit = self.limit.min(signed(self.headroom.share()));
         let taken = |used: i64| {
@@ -246,7 +247,7 @@ mod tests {
         let first = now(pin!(pool.take(60))).expect("there is room");
         let mut large = pin!(pool.take(80));
         assert!(now(large.as_mut()).is_none() && pool.is_wanted());
-        // There is room for a small one, but the large one would never come up.
+        // The small request would fit, but letting it pass would starve the large one.
         let mut small = pin!(pool.take(10));
         assert!(now(small.as_mut()).is_none());
         drop(first);

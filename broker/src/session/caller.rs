@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use crate::token::Principal;
 
-/// Who is behind a session.
+/// The client behind a session.
 #[derive(Debug, Clone)]
 pub struct Caller {
-    /// Whose token was presented.
+    /// The identity that its token proves.
     pub principal: Principal,
-    /// Address and port of the other side.
+    /// The peer's address and port.
     pub peer: Arc<str>,
     /// The interface that it uses.
     pub interface: Interface,
@@ -19,7 +19,7 @@ pub struct Caller {
 /// The interface that a session uses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Interface {
-    /// The port of the protocol.
+    /// The port of the binary protocol.
     Protocol,
     /// The protocol over a WebSocket.
     WebSocket,
@@ -27,7 +27,7 @@ pub enum Interface {
     Http,
     /// The SQS port.
     Sqs,
-    /// The set-up at the start of the broker, from inside its process.
+    /// The in-process connection that configures the broker at startup.
     Setup,
 }
 
@@ -51,7 +51,7 @@ impl fmt::Display for Caller {
 
 #[cfg(test)]
 impl Caller {
-    /// A caller with all rights.
+    /// A caller with all permissions.
     pub(crate) fn in_tests() -> Arc<Caller> {
         Arc::new(Caller {
             principal: Principal::Anonymous(Arc::default()),

@@ -7,7 +7,7 @@ use crate::limits::{HEADER_BYTES_MAX, HEADERS_MAX};
 /// Prefix of the headers that only the broker writes.
 pub(crate) const RESERVED_HEADER: &str = "qwerq-";
 
-/// What is wrong with the headers of a message, a request or a reply.
+/// Validates the headers of a message, a request or a reply.
 pub(crate) fn check_headers(headers: &[wire::Header]) -> Result<(), wire::Error> {
     if headers.is_empty() {
         return Ok(());
@@ -32,7 +32,7 @@ pub(crate) fn check_headers(headers: &[wire::Header]) -> Result<(), wire::Error>
                 .detail("header", &header.name));
         }
 
-        // There are few enough to compare each with each.
+        // There are few enough headers to compare them pairwise.
         if headers[..at].iter().any(|other| other.name == header.name) {
             return Err(ErrorCode::InvalidHeader
                 .with(format!(

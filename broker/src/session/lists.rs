@@ -17,9 +17,9 @@ const ENTRY_BYTES_MIN: usize = 2;
 struct List {
     /// What its entries are called.
     name: &'static str,
-    /// The numbers of the fields that lead to it.
+    /// The path of field numbers that leads to it.
     path: &'static [u32],
-    /// Most entries in one request.
+    /// The maximum number of entries in one request.
     max: usize,
 }
 
@@ -30,7 +30,8 @@ impl List {
     /// The headers of all messages of a PUBLISH.
     const HEADERS: List = List { name: "headers", path: &[2, 2], max: PUBLISH_HEADERS_MAX };
 
-    /// As many as a frame can hold of real ones, because clients renew all their leases at once.
+    /// The limit is the number of real lease ids that fit into a frame, because clients renew all
+    /// their leases at once.
     const LEASES: List = List {
         name: "lease ids",
         path: &[1],
@@ -41,7 +42,7 @@ impl List {
         List { name, path, max: LIST_ENTRIES_MAX }
     }
 
-    /// Refuses a number of entries that is too high.
+    /// Returns `entries`, or an error if it exceeds the limit.
     fn limit(self, opcode: Opcode, entries: usize) -> Result<usize, wire::Error> {
         let List { name, max, .. } = self;
         match entries {
@@ -57,10 +58,10 @@ impl List {
     }
 }
 
-/// Checks the lists of a request. Those of PUBLISH are counted where it takes its memory.
+/// Checks the lengths of a request's lists. [`of_publish`] checks those of PUBLISH.
 ///
 /// # Errors
-/// `invalid-argument` if one has too many entries.
+/// `invalid-argument` if a list has too many entries.
 #[inline]
 pub(crate) fn check(opcode: Opcode, request: &[u8]) -> Result<(), wire::Error> {
     let lists: &[List] = match opcode {
@@ -100,7 +101,7 @@ pub(crate) fn check(opcode: Opcode, request: &[u8]) -> Result<(), wire::Error> {
     may_be_too_long.try_for_each(|list| list.limit(opcode, entries(request, list.path)).map(drop))
 }
 
-/// The items of a PUBLISH, and the headers of all of them. One pass counts both.
+/// Counts the items of a PUBLISH and all their headers, in one pass.
 ///
 /// # Errors
 /// `invalid-argument` if there are too many.
@@ -114,7 +115,7 @@ pub(crate) fn of_publish(request: &[u8]) -> Result<(usize, usize), wire::Error> 
     Ok((List::ITEMS.limit(Opcode::Publish, items)?, List::HEADERS.limit(Opcode::Publish, headers)?))
 }
 
-/// How many entries a message has at the end of `path`.
+/// Counts the entries of the list at `path` in an encoded message.
 fn entries(message: &[u8], path: &[u32]) -> usize {
     let Some((wanted, further)) = path.split_first() else { return 1 };
     let mut found = 0;
@@ -126,7 +127,7 @@ fn entries(message: &[u8], path: &[u32]) -> usize {
 #[inline]
 fn each_entry(mut message: &[u8], wanted: u32, mut visit: impl FnMut(&[u8])) {
     while let Some((&first, after)) = message.split_first() {
-        // The usual tag has one byte, and prost takes longer for it.
+        // Fast path for one-byte tags, which prost decodes more slowly.
         let field = if (8..0x80).contains(&first) && first & 7 == WireType::LengthDelimited as u8 {
             message = after;
             u32::from(first >> 3)
@@ -149,7 +150,8 @@ fn each_entry(mut message: &[u8], wanted: u32, mut visit: impl FnMut(&[u8])) {
     }
 }
 
-/// Splits what follows a tag into the field's value and the rest. `None`: it is cut short.
+/// Splits a length-delimited field after its tag into the value and the rest. Returns `None` if it
+/// is truncated.
 #[inline]
 pub(super) fn delimited(mut bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     match *bytes {

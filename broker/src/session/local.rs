@@ -23,8 +23,7 @@ pub struct QueueChange {
     pub labels: Vec<(String, Option<String>)>,
 }
 
-/// A fetch whose messages come with receipts and attachments. It takes a suspect as it takes other
-/// messages.
+/// A fetch whose messages come with receipts and attachments. It does not isolate suspects.
 #[derive(Debug, Clone, Default)]
 pub struct Receive {
     /// The queue or stream. It must exist.
@@ -35,10 +34,11 @@ pub struct Receive {
     pub max: u32,
     /// How long to wait for the first one.
     pub wait_ms: u64,
-    /// `None`: as the options say. 0: the delivery counts, and the message is ready again at once.
+    /// The lease duration, or `None` for the configured one. With 0, the delivery counts as an
+    /// attempt, and the message is immediately ready again.
     pub visibility_timeout_ms: Option<u64>,
-    /// Take several messages of one ordering key, in order. The key waits until all of them are
-    /// settled or have come back.
+    /// Allows several messages of one ordering key, in order. The key is blocked until all of them
+    /// are settled or returned.
     pub runs: bool,
 }
 
@@ -47,23 +47,24 @@ pub struct Receive {
 pub struct Redeem {
     /// The queue that they came from.
     pub queue: String,
-    /// The group that got them. Empty: the default group.
+    /// The group that received them, or empty for the default group.
     pub group: String,
-    /// Change nothing for a message that can be delivered again.
+    /// Leave a message unchanged if it has already become deliverable again.
     pub refuse_late: bool,
-    /// At most 1,000.
+    /// The receipts, at most 1,000, each with its action.
     pub receipts: Vec<(Bytes, Redemption)>,
 }
 
-/// One step of moving the messages of a queue to other queues. Each message moves in one durable
-/// step, and its attempts begin at 1. A message that a consumer holds or has hidden stays.
+/// One step of moving a queue's messages to other queues. Each message moves atomically, and its
+/// attempts restart at 1. Messages that a consumer holds or has hidden are skipped.
 #[derive(Debug, Clone, Default)]
 pub struct MoveStep {
-    /// The queue that has them.
+    /// The source queue.
     pub from: String,
-    /// Empty: each dead letter goes back to its queue and group, and other messages stay.
+    /// The destination. If it is empty, each dead letter returns to its source queue and group, and
+    /// other messages are skipped.
     pub to: String,
-    /// How many messages at most. 0: as many as one step takes.
+    /// The maximum number of messages, or 0 for as many as one step allows.
     pub max: u32,
     /// 0, or the `next_seq` of the last step.
     pub from_seq: u64,
@@ -80,11 +81,11 @@ pub struct QueueNames {
     pub after: String,
     /// Only queues that name this one for their dead letters.
     pub dead_letter_queue: Option<String>,
-    /// How many at most. 0: all.
+    /// The maximum number of names, or 0 for all.
     pub limit: usize,
 }
 
-/// A request that the shard gets as it is.
+/// A request that is passed to the shard unchanged.
 #[derive(Debug)]
 pub enum LocalRequest {
     /// Creates a queue that does not exist.
@@ -98,13 +99,15 @@ pub enum LocalRequest {
 }
 
 impl LocalRequest {
+    /// Returns the permissions that the request requires.
     pub(crate) fn claim(&self) -> Claim<'_> {
         match self {
             LocalRequest::Create(change) | LocalRequest::Update(change) => {
                 with_options(Some(&change.options), claim(Right::Manage, &change.name))
             }
             LocalRequest::Redeem(redeem) => consuming(&redeem.queue, &redeem.group),
-            // Only the shard knows the sources of dead letters, so it checks the right for those.
+            // Only the shard knows the sources of dead letters, so it checks the permission for
+            // those.
             LocalRequest::Move(step) => Claim {
                 besides: (!step.to.is_empty()).then_some((Right::Publish, &step.to)),
                 ..claim(Right::Manage, &step.from)
@@ -113,7 +116,7 @@ impl LocalRequest {
     }
 }
 
-/// The claim of a right for a whole queue.
+/// Builds the claim for a permission on a whole queue.
 pub(crate) fn claim(right: Right, queue: &str) -> Claim<'_> {
     Claim {
         need: Need::Right(right),
@@ -127,13 +130,13 @@ pub(crate) fn claim(right: Right, queue: &str) -> Claim<'_> {
     }
 }
 
-/// The claim of a consumer.
+/// Builds the claim of a consumer of `group`.
 pub(crate) fn consuming<'a>(queue: &'a str, group: &'a str) -> Claim<'a> {
     Claim { group: Some(named_or_default(group)), ..claim(Right::Consume, queue) }
 }
 
-/// What a message in the FETCHED of a [`Receive`] has besides the fields of `Delivered`. Its
-/// `lease_id` is the receipt.
+/// The fields that a message in the FETCHED of a [`Receive`] has in addition to those of
+/// `Delivered`. Its `lease_id` is the receipt.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct ReceivedFields {
     #[prost(bytes = "bytes", tag = "14")]

@@ -5,18 +5,18 @@ use std::time::{Duration, Instant};
 
 use tokio::runtime::{Handle, RuntimeFlavor};
 
-/// The engine allows a payload steps in proportion to its size. Below this size they take about 10
-/// ms at most.
+/// The engine's step limit grows with the payload's size. Below this size, an evaluation takes
+/// about 10 ms at most.
 const LARGE_BYTES: usize = 8 << 10;
 
-/// Below this size they take about half a millisecond at most, and the clock would cost more than
-/// most rules.
+/// Below this size, an evaluation takes about half a millisecond at most, and timing it would cost
+/// more than most rules.
 const SMALL_BYTES: usize = 256;
 
 /// The time from which an evaluation is costly.
 const COSTLY: Duration = Duration::from_micros(500);
 
-/// Cheap evaluations after which the rules of a contract count as cheap again.
+/// The number of cheap evaluations in a row after which a contract's rules count as cheap again.
 const CHEAP_IN_A_ROW: u16 = 64;
 
 /// How many more evaluations are offloaded, by the first byte of the contract's fingerprint. All
@@ -24,8 +24,8 @@ const CHEAP_IN_A_ROW: u16 = 64;
 /// only offloaded more often.
 static LEFT: [AtomicU16; 256] = [const { AtomicU16::new(0) }; 256];
 
-/// Evaluates the rules of a contract for a payload. If they were costly a short time ago, or the
-/// payload is large, another thread takes over the other tasks of this one meanwhile.
+/// Evaluates a contract's rules for a payload. If they were recently costly, or the payload is
+/// large, this thread's other tasks move to another thread meanwhile.
 pub(crate) fn offload<T>(
     fingerprint: &[u8; 32],
     payload: &[u8],

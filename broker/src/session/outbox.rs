@@ -1,9 +1,10 @@
-//! A connection's outgoing buffer. The shard appends whole frames and wakes the writer once a turn.
-//! If the writer is idle, a short answer goes to the socket without it, which saves a step between
-//! threads.
+//! A connection's outgoing buffer. The shard appends whole frames, and wakes the writer once per
+//! turn. If the writer is idle, a short reply goes directly to the socket, which saves a thread
+//! switch.
 //!
-//! It tracks how much the client has read. A client that does not read gets no further deliveries,
-//! and the broker stops reading from it. Its connection is closed when others need the memory.
+//! The outbox tracks how much the client has read. A client that does not read gets no further
+//! deliveries, and the broker stops reading from it. Its connection is closed when others need the
+//! memory.
 
 use std::future::poll_fn;
 use std::os::fd::RawFd;
@@ -25,8 +26,8 @@ use super::budget::Pool;
 
 /// A socket that any thread can write to.
 pub(crate) trait DirectWrite: Send + Sync {
-    /// Writes what the system takes without waiting, and says how much that was. An error is left
-    /// for the writer to find.
+    /// Writes as much as possible without blocking, and returns the number of bytes written. Errors
+    /// are left for the writer to detect.
     fn write_now(&self, bytes: &[u8]) -> usize;
 }
 
@@ -41,7 +42,7 @@ pub(crate) trait Fence: std::fmt::Debug + Send + Sync {
 pub struct Outbox {
     inner: Mutex<Inner>,
     filled: Notify,
-    /// Something was written.
+    /// Notified whenever bytes have been written to the socket.
     read: Notify,
     pool: Arc<Pool>,
     fence: OnceLock<Box<dyn Fence>>,
@@ -54,16 +55,16 @@ struct Inner {
     held: Vec<u8>,
     /// Bytes that the writer has taken, and keeps in memory until all of them are written.
     taken: usize,
-    /// Bytes ever appended, and ever written.
+    /// The total bytes appended. `written` is the total sent.
     appended: u64,
     written: u64,
-    /// Where the last frame that was held ends, counted like `written`.
+    /// The end of the last released frame, on the same scale as `written`.
     released: u64,
-    /// The writer writes something of its own, such as a heartbeat.
+    /// The writer is sending a frame of its own, such as a heartbeat.
     writes_own: bool,
     /// When the writer last made progress, and how much it had written then.
     moved: (Instant, u64),
-    /// The shard wants to know when so much is written.
+    /// The value of `written` at which the shard wants to be notified.
     awaited: Option<u64>,
     closed: bool,
     nudged: bool,
@@ -78,10 +79,12 @@ struct Inner {
 }
 
 impl Inner {
+    /// Returns the bytes that were appended but not written yet.
     fn unread(&self) -> u64 {
         self.appended - self.written
     }
 
+    /// Returns the bytes in all buffers, including the one that the writer has taken.
     fn memory(&self) -> u64 {
         (self.buffer.len() + self.held.len() + self.taken) as u64
     }
@@ -95,7 +98,7 @@ impl Inner {
 }
 
 impl Outbox {
-    /// An empty outbox. Its bytes beyond the allowance count in `pool`.
+    /// Creates an empty outbox. Its bytes beyond the allowance count against `pool`.
     pub(crate) fn new(pool: &Arc<Pool>) -> Outbox {
         let inner = Inner {
             buffer: Vec::new(),
@@ -142,13 +145,13 @@ impl Outbox {
         self.add(|inner| &mut inner.buffer, write)
     }
 
-    /// The same for frames that do not leave before [`Outbox::release`], even if the writer is at
-    /// work.
+    /// Like [`Outbox::append`], but the frames are not sent before [`Outbox::release`], even if the
+    /// writer is active.
     pub(crate) fn hold(&self, write: impl FnOnce(&mut Vec<u8>)) -> u64 {
         self.add(|inner| &mut inner.held, write)
     }
 
-    /// Sends what was held.
+    /// Sends the held frames.
     pub(crate) fn release(&self) {
         let mut inner = self.lock();
         if !inner.held.is_empty() {
@@ -164,15 +167,15 @@ impl Outbox {
         self.wake();
     }
 
-    /// Lets released frames leave only while `fence` is open. A connection ends with its
-    /// leadership, so it has one fence.
+    /// Allows released frames to be sent only while `fence` is open. A connection ends with the
+    /// leadership, so it only ever has one fence.
     pub(crate) fn set_fence(&self, fence: impl Fence + 'static) {
         self.fence.get_or_init(|| Box::new(fence));
     }
 
-    /// Runs `write`, which sends frames that were taken, and checks the fence each time it goes on.
-    /// Much time can pass between a release and a write: the process is paused, or the client reads
-    /// slowly. `None`: the frames must never leave.
+    /// Runs `write`, which sends frames that were taken, and checks the fence before each poll. A
+    /// long time can pass between a release and a write, if the process is paused or the client
+    /// reads slowly. Returns `None` if the frames must never be sent.
     pub(crate) async fn fenced<W: Future>(&self, mut write: Pin<&mut W>) -> Option<W::Output> {
         const LOOK_AGAIN: Duration = Duration::from_millis(20);
         loop {
@@ -187,11 +190,12 @@ impl Outbox {
             if done.is_some() || self.lock().closed {
                 return done;
             }
-            // The lease may come back. If it does not, the shard closes the outbox.
+            // The leader lease may be renewed. If it is not, the shard closes the outbox.
             tokio::time::sleep(LOOK_AGAIN).await;
         }
     }
 
+    /// Returns whether the fence allows writing. It only applies while released frames are unsent.
     fn may_write(&self) -> bool {
         self.fence.get().is_none_or(|fence| fence.is_open()) || !self.has_unsent_replies()
     }
@@ -212,6 +216,8 @@ impl Outbox {
         self.count(before, &inner);
     }
 
+    /// Appends frames to the buffer that `place` selects, and returns the unread bytes. Gives up on
+    /// the connection if the outbox exceeds its limit.
     fn add(
         &self,
         place: impl Fn(&mut Inner) -> &mut Vec<u8>,
@@ -236,12 +242,12 @@ impl Outbox {
         inner.unread()
     }
 
-    /// Bytes that were ever appended.
+    /// Returns the total bytes appended.
     pub(crate) fn appended(&self) -> u64 {
         self.lock().appended
     }
 
-    /// Names the socket that [`Outbox::received`] asks.
+    /// Sets the socket that [`Outbox::received`] queries.
     pub(crate) fn set_socket(&self, socket: Option<RawFd>) {
         self.lock().socket = socket;
     }
@@ -257,13 +263,13 @@ impl Outbox {
         written.saturating_sub(socket.map_or(0, unacknowledged_bytes))
     }
 
-    /// Bytes that the client has not read.
+    /// Returns the number of bytes that the client has not read.
     pub(crate) fn waiting_bytes(&self) -> u64 {
         self.lock().unread()
     }
 
-    /// Whether the client is so far behind that it should get no deliveries for now. If so,
-    /// [`Outbox::wrote`] says when it has caught up.
+    /// Returns whether the client is so far behind that deliveries should pause. If so,
+    /// [`Outbox::wrote`] reports when it has caught up.
     pub(crate) fn falls_behind(&self) -> bool {
         let mut inner = self.lock();
         let bound = if self.pool.is_full() { ALLOWANCE_BYTES } else { DELIVERED_BYTES_MAX };
@@ -274,8 +280,8 @@ impl Outbox {
         falls_behind
     }
 
-    /// Whether the client has read what it had got when this was first asked, or when it fell
-    /// behind. If not, [`Outbox::wrote`] says when.
+    /// Returns whether the client has read everything that was appended when this was first called,
+    /// or has caught up after falling behind. If not, [`Outbox::wrote`] reports when it has.
     pub(crate) fn has_read(&self) -> bool {
         let mut inner = self.lock();
         let mark = inner.awaited.unwrap_or(inner.appended);
@@ -283,20 +289,20 @@ impl Outbox {
         inner.awaited.is_none()
     }
 
-    /// Whether an answer of so many bytes may be made now: its client has read the last ones, and
-    /// there is memory for more.
+    /// Returns whether a reply of `bytes` bytes may be built now: the client has read the previous
+    /// ones, and there is memory for more.
     pub(crate) fn takes_answer(&self, bytes: u64) -> bool {
         let inner = self.lock();
         let unread = inner.unread();
-        // HTTP puts several answers together. It keeps the memory of the last one until it has the
-        // next, so it cannot wait for that.
+        // HTTP combines several replies. It holds the memory of one until it has the next, so it
+        // cannot wait for that memory.
         let goes_on = inner.taken > 0 && unread == 0;
         drop(inner);
         let has_read = unread == 0 || unread + bytes <= ANSWER_BYTES_MAX;
         goes_on || unread + bytes <= ALLOWANCE_BYTES || (has_read && !self.pool.is_full())
     }
 
-    /// Whether all clients together have left so much unread that answers should be small.
+    /// Returns whether all clients together have left so much unread that replies should be small.
     pub(crate) fn is_memory_short(&self) -> bool {
         self.pool.is_full()
     }
@@ -307,7 +313,7 @@ impl Outbox {
         self.waiting_bytes() > bound
     }
 
-    /// Waits until the client has read enough of it.
+    /// Waits until the outbox is no longer backed up.
     pub(crate) async fn until_read(&self) {
         while self.is_backed_up() {
             self.read.notified().await;
@@ -319,8 +325,8 @@ impl Outbox {
         self.lock().is_stalled(patience)
     }
 
-    /// Whether the connection should end, since its client does not read and others need the
-    /// memory.
+    /// Returns whether the connection should be closed, because its client does not read and others
+    /// need the memory.
     pub(crate) fn is_in_the_way(&self) -> bool {
         let inner = self.lock();
         inner.given_up
@@ -332,8 +338,8 @@ impl Outbox {
     /// Reserves the socket for a heartbeat, if nothing was written after `since`.
     ///
     /// # Errors
-    /// The time of a later direct write. That may have ended in the middle of a frame, and no
-    /// heartbeat is due yet.
+    /// Returns the time of a later direct write. That write may have ended in the middle of a
+    /// frame, and no heartbeat is due yet.
     pub(crate) fn begin_own(&self, since: Instant) -> Result<(), Instant> {
         let mut inner = self.lock();
         if let Some(later) =
@@ -407,14 +413,15 @@ impl Outbox {
         self.filled.notify_one();
     }
 
-    /// Takes no more frames; the writer ends once it has sent what there is.
+    /// Stops accepting frames. The writer exits once it has sent the remaining ones.
     pub fn close(&self) {
         self.lock().closed = true;
         self.filled.notify_one();
     }
 
-    /// Waits for frames and takes them all, leaving `spare`'s memory in their place; none after a
-    /// nudge. What was taken before is written. `None`: closed, and everything was taken.
+    /// Waits for frames and takes them all, reusing `spare` as the new buffer. The previously taken
+    /// frames must have been written. Returns an empty buffer after a nudge, and `None` once the
+    /// outbox is closed and drained.
     pub async fn take(&self, mut spare: Vec<u8>) -> Option<Vec<u8>> {
         spare.clear();
         loop {
@@ -462,6 +469,7 @@ impl Outbox {
 }
 
 impl Inner {
+    /// Closes the outbox, and discards the frames that the writer has not taken.
     fn give_up(&mut self) {
         (self.buffer, self.held) = (Vec::new(), Vec::new());
         self.written = self.appended - self.taken as u64;
@@ -476,8 +484,8 @@ impl Drop for Outbox {
     }
 }
 
-/// The bytes that count in the pool: none within the allowance, and then in steps, so that most
-/// frames do not touch the pool.
+/// Returns the bytes to charge to the pool: none within the allowance, and otherwise rounded up in
+/// steps, so that most frames do not touch the pool.
 fn charged(memory: u64) -> i64 {
     if memory <= ALLOWANCE_BYTES {
         0
@@ -506,7 +514,7 @@ mod tests {
         move |out| out.extend_from_slice(text.as_bytes())
     }
 
-    /// Takes four bytes at a time.
+    /// A socket that accepts four bytes per write.
     #[derive(Default)]
     struct Narrow(Mutex<Vec<u8>>);
 
@@ -558,7 +566,7 @@ mod tests {
         }
     }
 
-    /// A writer has taken a released frame, and the fence is shut.
+    /// Returns an outbox whose writer has taken a released frame, with its fence closed.
     async fn at_the_fence() -> (Outbox, Arc<AtomicBool>) {
         let outbox = Outbox::default();
         let is_open = Arc::<AtomicBool>::default();

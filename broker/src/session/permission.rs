@@ -1,8 +1,9 @@
 //! The permission check for every request, whether it arrives over the binary protocol or HTTP.
 //!
-//! The shard takes a request only with a [`Requester`], and only this check makes one. It does not
-//! know the requests: `request.rs` makes the [`Claim`] of each. docs/operations/security.md has a
-//! table of the permissions, which a test compares with the broker.
+//! The shard accepts a request only with a [`Requester`], and only this check creates one. The
+//! check is independent of request types: `request.rs` builds the [`Claim`] of each.
+//! docs/operations/security.md has a table of the permissions, which a test compares with the
+//! broker.
 
 use qwerq_core::SessionId;
 use qwerq_proto::wire;
@@ -11,7 +12,7 @@ use crate::token::Right;
 
 use super::Caller;
 
-/// A request that its caller may make: who asked, and how to answer.
+/// Identifies a request that has passed the permission check, and where to send its reply.
 #[derive(Debug, Clone, Copy)]
 pub struct Requester {
     /// The connection.
@@ -28,51 +29,51 @@ struct Permitted;
 /// What a request needs besides a valid token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Need {
-    /// Nothing: it is about the connection itself, or about leases and calls that it was given.
+    /// No permission. The request concerns the connection itself, or its own leases and calls.
     Nothing,
-    /// Nothing, but the answer tells only of queues for which the token has this right.
+    /// No permission, but the reply covers only queues for which the token has this one.
     Seen(Right),
-    /// Nothing, but the answer tells only of queues for which the token has any right.
+    /// No permission, but the reply covers only queues for which the token has any permission.
     Known,
-    /// Any right for the queue.
+    /// Any permission for the queue.
     Any,
-    /// `publish`, `call` or `look` for the queue: the rights of those who may ask what has become
-    /// of a message.
+    /// `publish`, `call` or `look` for the queue. These allow asking for a message's outcome.
     Outcome,
     /// `manage` for the queue, or for any of its groups.
     AnyManager,
-    /// This right for the queue; `admin` is for no queue.
+    /// This permission for the queue. `admin` is not tied to a queue.
     Right(Right),
 }
 
-/// What one request asks of a token.
+/// The permissions that one request requires.
 #[derive(Debug, Clone, Copy)]
 pub struct Claim<'a> {
-    /// What it needs for `queue`.
+    /// The requirement for `queue`.
     pub(super) need: Need,
-    /// The queue that it is about; empty: none.
+    /// The queue that the request concerns, or empty.
     pub(super) queue: &'a str,
-    /// The group that it consumes for or changes. Then a right that is limited to this group is
-    /// enough.
+    /// The group that it consumes for or changes. A permission that is limited to this group is
+    /// then enough.
     pub(super) group: Option<&'a str>,
     /// The groups that it changes together with `group`.
     pub(super) other_groups: &'a [wire::GroupUpdate],
-    /// Another queue that it touches, and the right that this needs.
+    /// Another queue that it affects, and the permission required for that queue.
     pub(super) besides: Option<(Right, &'a str)>,
     /// The items that it publishes. A part among them needs `publish` for the queue of its waiting
     /// message too.
     pub(crate) items: &'a [wire::PublishItem],
-    /// The subscription that it names, which its refusal names too.
+    /// The subscription that it names, which is repeated in a refusal.
     pub(super) subscription: Option<u32>,
     /// Its name in the audit trail, if that is not the one of its opcode.
     pub(crate) action: Option<&'static str>,
 }
 
 impl Caller {
-    /// Permits a request, or not.
+    /// Checks the caller's permissions for a request, and returns the proof.
     ///
     /// # Errors
-    /// `forbidden` without the right, `unauthorized` when the token has ended.
+    /// `forbidden` without the permission, or `unauthorized` if the token has expired or was
+    /// revoked.
     pub fn permit(
         &self,
         (session, request_id): (SessionId, Option<u32>),
@@ -84,6 +85,7 @@ impl Caller {
         Ok(Requester { session, request_id, _permitted: Permitted })
     }
 
+    /// Checks that the caller has every permission in the claim.
     fn demand(
         &self,
         Claim { need, queue, group, other_groups, besides, items, .. }: Claim<'_>,
@@ -122,7 +124,7 @@ impl Caller {
 
 #[cfg(test)]
 impl Requester {
-    /// One that a test needs no permission for.
+    /// Creates a requester without a permission check.
     pub(crate) const fn in_tests(session: SessionId, request_id: Option<u32>) -> Requester {
         Requester { session, request_id, _permitted: Permitted }
     }

@@ -17,12 +17,12 @@ const ITEM: u8 = 2 << 3 | 2;
 /// The tag of `PublishItem.payload`.
 const PAYLOAD: u8 = 1 << 3 | 2;
 
-/// Decodes a request that has so many items.
+/// Decodes a PUBLISH that has `items` items.
 pub(crate) fn decode(request: Bytes, items: usize) -> Result<Publish, DecodeError> {
     decode_usual(&request, items).map_or_else(|| Publish::decode(request), Ok)
 }
 
-/// `None`: it is malformed, or encoded as no library does it.
+/// The fast path. Returns `None` if the request is malformed or unusually encoded.
 fn decode_usual(request: &Bytes, count: usize) -> Option<Publish> {
     let mut publish = Publish::default();
     let mut items = Vec::with_capacity(count);

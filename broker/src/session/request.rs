@@ -14,20 +14,21 @@ use crate::token::Right;
 
 use super::{Claim, Need};
 
-/// The payload of a request, which is not decoded yet. A PUBLISH must take its memory first.
+/// The undecoded payload of a request. Decoding is deferred, because a PUBLISH must reserve its
+/// memory first.
 #[derive(Debug)]
 pub struct Encoded<M> {
     /// The bytes.
     pub payload: Bytes,
-    /// Reads them.
+    /// Decodes the bytes.
     pub decode: fn(Bytes) -> Result<M, DecodeError>,
-    /// What the message asks of a token.
+    /// Returns the permissions that the message requires.
     pub claim: fn(&M) -> Claim<'_>,
     /// Whether the message must come with a request id.
     pub needs_id: fn(&M) -> bool,
 }
 
-/// The claim of a message, by the facts of its row.
+/// Builds the claim of a message from its row in the opcode table.
 macro_rules! claim {
     ($message:ident, $need:ident $(($right:ident))? $(, queue: $queue:ident)? $(, also: $also:ident)?) => {{
         let _ = $message;
@@ -65,7 +66,7 @@ macro_rules! requests {
         )*}
         replies { $($reply:ident = $_reply_value:literal, $_reply_text:literal, broker, $_reply_message:ident;)* }
     ) => {
-        /// What a client has sent.
+        /// A request from a client.
         #[derive(Debug)]
         pub enum Request {
             $(#[doc = $text] $request(Encoded<wire::$message>),)*
@@ -74,7 +75,7 @@ macro_rules! requests {
         }
 
         impl Request {
-            /// The request in a frame; `None`: only the broker sends this opcode.
+            /// Wraps the payload of a frame. Returns `None` if only the broker sends this opcode.
             #[must_use]
             #[inline]
             pub fn of(opcode: Opcode, payload: Bytes) -> Option<Request> {
@@ -96,13 +97,14 @@ macro_rules! requests {
             }
         }
 
-        /// A request that the shard gets as it is.
+        /// A request that is passed to the shard unchanged.
         #[derive(Debug)]
         pub enum Operation {
             $(#[doc = $op_text] $operation(wire::$op_message),)*
         }
 
         impl Operation {
+            /// Returns the permissions that the operation requires.
             fn claim(&self) -> Claim<'_> {
                 match self {
                     $(Operation::$operation(message) => {
@@ -111,6 +113,7 @@ macro_rules! requests {
                 }
             }
 
+            /// Returns whether the operation must have a request id.
             fn needs_id(&self) -> bool {
                 match self {
                     $(Operation::$operation(message) => op::$operation::needs_id(message),)*
@@ -134,8 +137,8 @@ macro_rules! requests {
             }
         }
 
-        /// What the audit trail calls a request that was refused: its audit name, or else the name
-        /// of its opcode, such as `queue.info`.
+        /// Returns the name of a refused request in the audit trail: its audit name, or else the
+        /// name of its opcode, such as `queue.info`.
         pub(crate) fn action_of(opcode: Opcode) -> String {
             match opcode {
                 $($(Opcode::$request => $action.to_owned(),)?)*
@@ -167,7 +170,7 @@ macro_rules! requests {
 qwerq_proto::opcode_table!(requests);
 
 impl Operation {
-    /// The queue that it is about; empty: none.
+    /// Returns the queue that the operation concerns, or an empty name.
     pub(crate) fn queue(&self) -> &str {
         self.claim().queue
     }
@@ -206,8 +209,8 @@ fn if_named(group: &str) -> Option<&str> {
     (!group.is_empty()).then_some(group)
 }
 
-/// On a stream no name means no group. Only the shard knows the mode, so it checks that case
-/// (`shard/delivery/group_rights.rs`).
+/// Returns `group`, or the default group if it is empty. On a stream, an empty name means no group.
+/// Only the shard knows the mode, so it checks that case (`shard/delivery/group_rights.rs`).
 pub(super) fn named_or_default(group: &str) -> &str {
     if group.is_empty() { DEFAULT_GROUP } else { group }
 }
@@ -252,11 +255,13 @@ fn creating<'a>(create: &'a wire::QueueCreate, claim: Claim<'a>) -> Claim<'a> {
     }
 }
 
+/// An update needs `publish` for any dead letter queue that it names.
 fn updating<'a>(update: &'a wire::QueueUpdate, claim: Claim<'a>) -> Claim<'a> {
     with_options(update.options.as_ref(), claim)
 }
 
-/// A request about one queue is refused without the right. One about all queues leaves some out.
+/// A request about one queue is refused without the permission. A request about all queues omits
+/// the forbidden ones.
 fn of_one_queue<'a, M>(_: &'a M, claim: Claim<'a>) -> Claim<'a> {
     Claim {
         need: if claim.queue.is_empty() { claim.need } else { Need::Right(Right::Look) },
@@ -274,7 +279,7 @@ fn kind_of_change<'a>(change: &'a wire::ClusterChange, claim: Claim<'a>) -> Clai
     Claim { action: Some(action_of_change(change)), ..claim }
 }
 
-/// What the audit trail calls a change of the cluster.
+/// Returns the audit name of a cluster change.
 pub(crate) fn action_of_change(change: &wire::ClusterChange) -> &'static str {
     match change.change {
         Some(wire::cluster_change::Change::Add(_)) => "cluster.add",
@@ -294,7 +299,7 @@ fn kind_of_control<'a>(control: &'a wire::Control, claim: Claim<'a>) -> Claim<'a
     }
 }
 
-/// What the audit trail calls a CONTROL.
+/// Returns the audit name of a CONTROL.
 pub(crate) fn action_of_control(control: &wire::Control) -> &'static str {
     let [pause, resume, update] = match (&control.lane, control.group.is_empty()) {
         (Some(_), _) => ["lane.pause", "lane.resume", "lane.update"],

@@ -18,7 +18,7 @@ pub struct Window {
 }
 
 impl Window {
-    /// Admits a publish. `None`: the window is full. A single publish always fits.
+    /// Admits a publish, or returns `None` if the window is full. A single publish always fits.
     pub fn enter(
         self: &Arc<Window>,
         bytes: u64,

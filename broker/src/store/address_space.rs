@@ -9,12 +9,12 @@ use rustix::process::{Resource, getrlimit};
 /// The smallest map that is tried, in bytes.
 const LEAST: usize = 64 << 20;
 
-/// Opens something that maps `wanted` bytes, or else the most that works.
+/// Calls `open` with a map size of `wanted` bytes, and halves the size until it fits.
 pub(super) fn largest<T>(
     wanted: usize,
     mut open: impl FnMut(usize) -> heed::Result<T>,
 ) -> heed::Result<T> {
-    // The rest of the process needs room, too.
+    // Leave half of the address space for the rest of the process.
     let allowed = getrlimit(Resource::As).current.and_then(|bytes| usize::try_from(bytes / 2).ok());
     let mut bytes = allowed.map_or(wanted, |allowed| wanted.min(rounded(allowed)));
     loop {
@@ -39,7 +39,7 @@ pub(super) fn largest<T>(
 
 const NO_MEMORY: i32 = rustix::io::Errno::NOMEM.raw_os_error();
 
-/// Whole MiB, which are whole pages everywhere.
+/// Rounds down to whole MiB, which are whole pages on every platform.
 fn rounded(bytes: usize) -> usize {
     (bytes >> 20 << 20).max(1 << 20)
 }

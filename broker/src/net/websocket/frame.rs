@@ -11,7 +11,7 @@ pub(super) const CLOSE: u8 = 0x8;
 pub(super) const PING: u8 = 0x9;
 pub(super) const PONG: u8 = 0xa;
 
-/// Most bytes that a control frame carries.
+/// The maximum payload size of a control frame.
 pub(super) const CONTROL_BYTES_MAX: usize = 125;
 
 const FIN: u8 = 0x80;
@@ -21,7 +21,7 @@ const MASKED: u8 = 0x80;
 /// A client's frame header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Header {
-    /// It ends its message.
+    /// Whether this is the last frame of its message.
     pub(super) fin: bool,
     pub(super) opcode: u8,
     pub(super) mask: [u8; 4],
@@ -34,10 +34,10 @@ impl Header {
     }
 }
 
-/// Takes a frame header off `raw`; `None` while it is not all there.
+/// Removes a frame header from the front of `raw`. Returns `None` if it is incomplete.
 ///
 /// # Errors
-/// The client's violation of the RFC, as text.
+/// Returns a description of the client's violation of the RFC.
 pub(super) fn take_header(raw: &mut BytesMut) -> Result<Option<Header>, &'static str> {
     let &[first, second, ..] = raw.as_ref() else { return Ok(None) };
     if first & RESERVED != 0 {
@@ -82,7 +82,7 @@ pub(super) fn take_header(raw: &mut BytesMut) -> Result<Option<Header>, &'static
     Ok(Some(header))
 }
 
-/// Takes the mask off `bytes`, the first of which is byte `at` of its frame's payload.
+/// Unmasks `bytes`, which start at offset `at` of their frame's payload.
 pub(super) fn unmask(mask: [u8; 4], at: u64, bytes: &mut [u8]) {
     let shift = usize::try_from(at % 4).expect("below 4");
     let key: [u8; 8] = std::array::from_fn(|i| mask[(shift + i) % 4]);
@@ -97,7 +97,7 @@ pub(super) fn unmask(mask: [u8; 4], at: u64, bytes: &mut [u8]) {
     }
 }
 
-/// The header of a whole, unmasked message of `length` bytes.
+/// Builds the header of an unfragmented, unmasked message of `length` bytes.
 pub(super) fn header_of(opcode: u8, length: usize) -> Vec<u8> {
     let mut header = vec![FIN | opcode];
     match (u8::try_from(length), u16::try_from(length)) {

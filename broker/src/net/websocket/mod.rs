@@ -22,11 +22,10 @@ use frame::{
     take_header, unmask,
 };
 
-/// How much is read at once. It grows for clients that send much.
+/// The initial read size, and the larger one for clients that fill the buffer.
 const READ_BYTES: [usize; 2] = [8 << 10, 64 << 10];
 
-/// Bytes after which a message is sent and the next one begun; a larger frame has a message of its
-/// own.
+/// The maximum size of an outgoing message. A larger frame gets a message of its own.
 const MESSAGE_BYTES: usize = 1 << 20;
 
 /// Close codes of RFC 6455.
@@ -37,8 +36,8 @@ const UNSUPPORTED_DATA: u16 = 1003;
 const POLICY_VIOLATION: u16 = 1008;
 const TOO_BIG: u16 = 1009;
 
-/// Both ends of a WebSocket whose handshake is done. `outbox` is the connection's: pongs go out by
-/// its writer.
+/// Splits an upgraded WebSocket stream into its source and sink. Pongs are sent by the writer of
+/// `outbox`.
 pub(super) fn transport<S>(
     stream: S,
     outbox: &Arc<Outbox>,
@@ -69,18 +68,20 @@ where
 struct ControlFrames {
     /// The payload of the last ping that was not answered yet.
     pong: Mutex<Option<Vec<u8>>>,
-    /// A close code that only the reading side knows of; 0: none.
+    /// A close code that the reading side has chosen, or 0.
     close_code: AtomicU16,
     outbox: Arc<Outbox>,
 }
 
 impl ControlFrames {
+    /// Queues a pong with the ping's payload, and wakes the writer.
     fn answer_ping(&self, payload: &[u8]) {
         // A panic cannot leave half a payload behind.
         *self.pong.lock().unwrap_or_else(PoisonError::into_inner) = Some(payload.to_vec());
         self.outbox.nudge();
     }
 
+    /// Takes the payload of the pending pong, if there is one.
     fn take_pong(&self) -> Option<Vec<u8>> {
         self.pong.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
@@ -96,14 +97,14 @@ struct Payload {
 /// The reading half.
 pub(super) struct WebSocketSource<R> {
     read: R,
-    /// What was read and not yet looked at.
+    /// The received bytes that have not been parsed yet.
     raw: BytesMut,
     sends_much: bool,
     payload: Option<Payload>,
     /// A binary message has begun and not ended.
     in_message: bool,
     boundary: Boundary,
-    /// An error that follows the bytes that were passed on.
+    /// An error to return after the bytes that preceded it.
     failed: Option<Disconnect>,
     control_frames: Arc<ControlFrames>,
 }
@@ -138,7 +139,7 @@ impl<R: AsyncRead + Unpin + Send> Source for WebSocketSource<R> {
 }
 
 impl<R> WebSocketSource<R> {
-    /// Passes on what is in `raw`, as far as it goes.
+    /// Parses as much of `raw` as possible, and appends the unmasked payloads to `buffer`.
     fn pass(&mut self, buffer: &mut BytesMut) -> Result<(), Disconnect> {
         loop {
             let Some(payload) = &mut self.payload else {
@@ -192,6 +193,7 @@ impl<R> WebSocketSource<R> {
         }
     }
 
+    /// Starts a frame, after checking that its opcode is valid at this point of a message.
     fn begin(&mut self, header: Header) -> Result<(), Disconnect> {
         match header.opcode {
             TEXT => {
@@ -217,12 +219,13 @@ impl<R> WebSocketSource<R> {
     }
 }
 
+/// Builds the protocol error for a WebSocket violation.
 fn malformed(text: &str) -> Disconnect {
     Disconnect::protocol(ErrorCode::MalformedFrame.with(text))
 }
 
-/// Follows the protocol's frames through a message, so that it is known whether a whole one ends
-/// there.
+/// Tracks protocol frames within a WebSocket message, to check that the message ends at a frame
+/// boundary.
 #[derive(Default)]
 struct Boundary {
     /// The frame's header, as far as it was read.
@@ -233,6 +236,7 @@ struct Boundary {
 }
 
 impl Boundary {
+    /// Advances the tracker past `bytes`.
     fn pass(&mut self, mut bytes: &[u8]) {
         while !bytes.is_empty() {
             if self.missing > 0 {
@@ -252,12 +256,13 @@ impl Boundary {
         }
     }
 
+    /// Returns whether the bytes so far end with a whole frame.
     fn is_reached(&self) -> bool {
         self.read == 0 && self.missing == 0
     }
 }
 
-/// The length that a frame's header claims.
+/// Returns the payload length from a protocol frame's header.
 fn length_in(header: &[u8; FRAME_HEADER_BYTES]) -> usize {
     let &[_, _, a, b, c, d] = header;
     u32::from_be_bytes([a, b, c, d]) as usize
@@ -305,6 +310,7 @@ impl<W: AsyncWrite + Unpin + Send + 'static> Sink for WebSocketSink<W> {
 }
 
 impl<W: AsyncWrite + Unpin> WebSocketSink<W> {
+    /// Writes one WebSocket message, and reports the payload's progress to `wrote`.
     async fn message(
         &mut self,
         opcode: u8,
@@ -324,7 +330,7 @@ impl<W: AsyncWrite + Unpin> WebSocketSink<W> {
     }
 }
 
-/// The close code of an error's stable name.
+/// Maps an error name to a WebSocket close code.
 fn close_code(name: &str) -> u16 {
     const POLICY: [ErrorCode; 3] =
         [ErrorCode::Unauthorized, ErrorCode::HelloTimeout, ErrorCode::HeartbeatLost];
@@ -337,8 +343,8 @@ fn close_code(name: &str) -> u16 {
     }
 }
 
-/// How many bytes of `frames` the whole frames take that fit `max` bytes; the first one always
-/// does.
+/// Returns the total length of the leading frames that fit into `max` bytes. The first frame is
+/// always included.
 fn whole_frames(frames: &[u8], max: usize) -> usize {
     let mut end = 0;
     while let Some(header) = frames[end..].first_chunk() {
@@ -368,7 +374,8 @@ mod tests {
         frame
     }
 
-    /// What a source makes of bytes that arrive in pieces of `step`, and the word of what ends it.
+    /// Feeds `bytes` to a source in pieces of `step`. Returns the bytes read, the error message if
+    /// any, and the pending control frames.
     async fn read_all(bytes: &[u8], step: usize) -> (Vec<u8>, Option<String>, Arc<ControlFrames>) {
         let (mut client, server) = tokio::io::duplex(1 << 20);
         let outbox = Arc::new(Outbox::default());
@@ -392,7 +399,7 @@ mod tests {
         (buffer.to_vec(), ending, sink.control_frames)
     }
 
-    /// A frame of the protocol with so many bytes of payload.
+    /// Builds a protocol frame with `length` bytes of payload.
     fn frame_of(length: u32) -> Vec<u8> {
         let mut frame = vec![0x0a, 0];
         frame.extend_from_slice(&length.to_be_bytes());

@@ -1,8 +1,8 @@
-//! EXPLAIN: why a message, a key or a group does not move. The core knows the obstacle. To find a
-//! message by its id, or its dead letters, the shard must read stored messages. That search is a
-//! job.
+//! EXPLAIN: why a message, a key or a group is not making progress. The core determines the
+//! obstacle. To find a message by its id, or its dead letters, the shard must read stored messages,
+//! so that search runs as a job.
 //!
-//! The sentences are in `explanation.rs`. `causes/next_step.rs` adds the troubles and the next
+//! The sentences are in `explanation.rs`. `causes/next_step.rs` adds the problems and the next
 //! step.
 
 use std::collections::BTreeMap;
@@ -23,7 +23,7 @@ use crate::shard::inspect::{Reader, Step, View, records};
 use crate::shard::jobs::budget::Meter;
 use crate::shard::lookup::{group_of, queue_of};
 
-/// The most records that one reply tells of.
+/// The maximum number of records in one reply.
 const RECORDS_MAX: usize = 100;
 
 /// An EXPLAIN whose message is being looked for.
@@ -41,10 +41,10 @@ pub(in crate::shard) struct ExplainJob {
     bytes: usize,
 }
 
-/// Where the search goes on.
+/// The position at which the search resumes.
 #[derive(Debug, Clone, Copy)]
 enum Cursor {
-    /// Behind this delayed message.
+    /// After this delayed message.
     Delayed(Option<DelayedKey>),
     /// At this message of the queue.
     Live(Seq),
@@ -52,12 +52,12 @@ enum Cursor {
     DeadLetters(Seq),
     /// Below this record.
     Records(Seq),
-    /// Nowhere: all is found.
+    /// The search is complete.
     Done,
 }
 
 impl ExplainJob {
-    /// Looks at a stored message: whether it has the id that is asked for.
+    /// Counts the bytes of a stored message, and returns whether it has the requested id.
     fn is_match(&mut self, stored: &[u8]) -> bool {
         self.bytes += stored.len();
         has_id(stored, &self.request.id)
@@ -135,7 +135,7 @@ impl View<'_> {
         if is_gone && seq < queue.next_seq() { Cursor::DeadLetters(0) } else { Cursor::Done }
     }
 
-    /// What is in the way in each group that is asked about, by the group's name.
+    /// Returns the obstacle of each requested group, by group name.
     fn heads(&self, id: QueueId, search: &ExplainJob) -> BTreeMap<String, Head> {
         let now = self.clock.now();
         let state = self.state;
@@ -437,8 +437,8 @@ impl Reader<'_> {
         Ok(Cursor::Records(number))
     }
 
-    /// The names of the lanes of the messages that the explanations speak of. Only their stored
-    /// forms have them.
+    /// Reads the lane names of the messages that the explanations mention. Only their stored forms
+    /// have them.
     fn lanes_of(
         &mut self,
         id: QueueId,

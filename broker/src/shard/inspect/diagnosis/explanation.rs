@@ -19,13 +19,13 @@ pub(in crate::shard) struct DeadLetter {
     pub(in crate::shard) queue: String,
     /// Its position there.
     pub(in crate::shard) seq: Seq,
-    /// Where the message was.
+    /// The message's position in its source queue.
     pub(in crate::shard) source_seq: Option<Seq>,
-    /// Whose.
+    /// The group that dead-lettered it.
     pub(in crate::shard) group: Option<String>,
-    /// Why.
+    /// The reason, such as `rejected`.
     pub(in crate::shard) reason: String,
-    /// The consumer's words, or the broker's.
+    /// The error text from the consumer or the broker.
     pub(in crate::shard) error: String,
 }
 
@@ -34,9 +34,9 @@ pub(in crate::shard) struct Explainer<'a> {
     pub(in crate::shard) queue: &'a Queue,
     pub(in crate::shard) now: Millis,
     pub(in crate::shard) clock: &'a Clock,
-    /// What the client of a connection calls itself.
+    /// Looks up the client name of a connection.
     pub(in crate::shard) client: &'a dyn Fn(SessionId) -> &'a str,
-    /// The lanes of the messages that it tells of, where they have one.
+    /// The lanes of the explained messages, for those that have one.
     pub(in crate::shard) lanes: &'a BTreeMap<Seq, String>,
 }
 
@@ -121,7 +121,7 @@ impl<'a> Explainer<'a> {
         told
     }
 
-    /// The filter of a group, or its beginning and its end.
+    /// Returns a group's filter expression, shortened if it is long.
     fn filter(&self, group: &str) -> Option<String> {
         Some(qwerq_proto::excerpt(&self.queue.group(group)?.filter()?.expression).into())
     }
@@ -246,8 +246,8 @@ impl<'a> Explainer<'a> {
         }
     }
 
-    /// Names an attempt. It names the limit too, unless the `open` attempt, which runs or comes
-    /// next, is beyond it.
+    /// Formats an attempt number. It includes the limit, unless `open`, the current or next
+    /// attempt, exceeds it.
     fn attempt(&self, group: &str, attempt: u32, open: u32) -> String {
         let most = self.max_deliveries(group);
         if open <= most {
@@ -409,7 +409,7 @@ impl<'a> Explainer<'a> {
     }
 }
 
-/// How a message has ended, by its record.
+/// Explains a finished message from its record.
 pub(in crate::shard) fn finished(record: &wire::Tracked) -> wire::Explanation {
     let wire::Tracked { group, outcome, attempt, error, .. } = record;
     let seq = record.message.as_ref().map_or(0, |message| message.seq);

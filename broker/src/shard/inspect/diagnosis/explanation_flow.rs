@@ -7,7 +7,7 @@ use qwerq_core::dispatch::{AHEAD_COUNTED_MAX, Obstacle, Scope};
 use super::explanation::{Details, Explainer, duration};
 
 impl Explainer<'_> {
-    /// The sentence and the details. `None`: the obstacle is of another kind.
+    /// Returns the sentence and the details, or `None` if the obstacle is not about flow control.
     pub(in crate::shard) fn flow(
         &self,
         group: &str,
@@ -18,7 +18,8 @@ impl Explainer<'_> {
         let lane = self.lanes.get(&seq).map_or("", String::as_str);
         let the_lane =
             if lane.is_empty() { "the unnamed lane".to_owned() } else { format!("lane `{lane}`") };
-        // Who it is, the name for programs, and the command that does something to it.
+        // Returns the scope's description, its name for programs, and the command that applies
+        // `verb` to it.
         let subject = |scope, verb: &str| match scope {
             Scope::Queue => {
                 (format!("queue `{queue}`"), "queue", format!("qwer-q queue {verb} {queue}"))
@@ -118,8 +119,8 @@ impl Explainer<'_> {
     }
 }
 
-/// A lane's name as one word of a command. Publishers choose the name, so one that a shell would
-/// act on is left to the reader.
+/// Returns a lane's name as one word of a command. Publishers choose the name, so one with shell
+/// metacharacters is replaced by a placeholder.
 fn word(lane: &str) -> &str {
     match lane {
         "" => "''",

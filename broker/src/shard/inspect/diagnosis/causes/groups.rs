@@ -93,7 +93,7 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// The ordering key and the lane of a message. Only its stored form has their names.
+    /// Reads the ordering key and the lane of a message. Only its stored form has their names.
     fn key_and_lane(&mut self, id: QueueId, seq: Option<Seq>) -> Result<(String, String), Fault> {
         let has_names = |seq: &Seq| {
             self.view

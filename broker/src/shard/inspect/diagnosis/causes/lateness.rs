@@ -17,7 +17,7 @@ impl View<'_> {
         let arrived =
             queue.messages().first_since(settled.since).map_or(0, |first| queue.next_seq() - first);
 
-        // The broker does not know how many of the new messages are for a group with a filter.
+        // The broker does not know how many of the new messages match a group's filter.
         let has_trend = settled.count > 0 && group.filter().is_none();
         report.text(" has a backlog of ").figure(age(age_ms)).detail("waiting", queue.lag(group));
         if has_trend && arrived != settled.count {

@@ -1,5 +1,5 @@
-//! The troubles of a whole queue: refusals, dead letters, a pause, a limit of its size, no group,
-//! no responder, and a schedule that waits.
+//! Describes the problems of a whole queue: refusals, dead letters, a pause, a size limit, no
+//! group, no responder, and an overdue schedule.
 
 use std::sync::Arc;
 
@@ -89,7 +89,7 @@ impl View<'_> {
             report.text(format!(" for another {}", age(pause.0.saturating_sub(now))));
         }
 
-        // The time of the pause is not stored. What matters is since when messages wait.
+        // The time of the pause is not stored, so report how long messages have been waiting.
         if let Some(oldest) = oldest.filter(|_| waiting > 0) {
             report.end_title(": ").text(format!(
                 "{}, the oldest for {}",
@@ -286,8 +286,8 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// The queue that the oldest message of a named dead letter queue comes from. If it is no dead
-    /// letter: the first one that names it.
+    /// Returns the source queue of the oldest message in a named dead letter queue. If that message
+    /// is not a dead letter, returns the first queue that uses this one.
     fn source_of_oldest(&mut self, id: QueueId) -> Result<Arc<str>, Fault> {
         let queue = self.view.affected_queue(id);
         let first =
@@ -306,7 +306,7 @@ impl Reader<'_> {
     ) -> Result<Vec<wire::DeadLetterKind>, Fault> {
         let dlq = self.view.affected_queue(id);
         let messages = dlq.messages();
-        // If the newest ones were redriven or purged, the oldest ones stand for all.
+        // If the newest dead letters were redriven or purged, sample the oldest ones.
         let first = messages
             .next_at(dlq.next_seq().saturating_sub(SAMPLE_MAX))
             .filter(|_| messages.count() > SAMPLE_MAX);
@@ -340,7 +340,7 @@ impl Reader<'_> {
     }
 }
 
-/// The option that limits a queue first, and its value.
+/// Returns the size limit that the queue is closest to, and its value.
 fn nearest_limit(queue: &Queue) -> (&'static str, u64) {
     let share = |value: u64, limit: u64| {
         (u128::from(value) * 10_000).checked_div(limit.into()).unwrap_or(0)
