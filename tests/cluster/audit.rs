@@ -6,7 +6,7 @@ use crate::support::http::ask;
 use crate::support::nodes::Nodes;
 
 #[test]
-fn the_next_leader_knows_who_has_changed_what() {
+fn the_audit_trail_survives_a_failover() {
     let mut nodes = Nodes::new(4, 3);
     nodes.start(2);
     nodes.start(3);
@@ -52,7 +52,7 @@ fn a_member_that_is_added_or_removed_over_rest_is_recorded() {
 }
 
 #[test]
-fn a_follower_passes_wrong_tokens_to_the_leader_also_when_it_stops() {
+fn a_follower_reports_wrong_tokens_to_the_leader_even_during_shutdown() {
     let mut nodes = Nodes::protected(3, 3);
     nodes.form();
     let leader = nodes.leader();

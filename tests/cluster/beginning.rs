@@ -26,7 +26,7 @@ fn readiness(nodes: &Nodes, id: u64) -> String {
 }
 
 #[test]
-fn a_cluster_begins_when_all_of_its_nodes_have_answered() {
+fn bootstrap_waits_until_all_nodes_have_answered() {
     let mut nodes = Nodes::new(3, 3);
     nodes.start_with(1, &["--cluster-bootstrap"]);
     nodes.start(2);
@@ -49,7 +49,7 @@ fn a_cluster_begins_when_all_of_its_nodes_have_answered() {
 }
 
 #[test]
-fn of_several_nodes_that_are_to_begin_a_cluster_the_first_one_does() {
+fn only_the_first_of_several_bootstrap_nodes_creates_the_cluster() {
     let mut nodes = Nodes::new(3, 3);
     for id in [3, 2, 1] {
         nodes.start_with(id, &["--cluster-bootstrap"]);
@@ -66,7 +66,7 @@ fn of_several_nodes_that_are_to_begin_a_cluster_the_first_one_does() {
 }
 
 #[test]
-fn whoever_leads_takes_up_the_nodes_that_a_cluster_was_to_begin_with() {
+fn a_later_leader_adds_the_remaining_initial_peers() {
     let mut nodes = Nodes::new(3, 3);
     nodes.start(2);
     nodes.start(3);
@@ -84,7 +84,7 @@ fn whoever_leads_takes_up_the_nodes_that_a_cluster_was_to_begin_with() {
 }
 
 #[test]
-fn a_first_node_that_has_moved_since_takes_up_others() {
+fn the_first_node_can_add_members_after_its_address_changes() {
     let mut nodes = Nodes::new(3, 1);
     nodes.bootstrap_alone(1);
     publish(&nodes, nodes.leader(), 5);
@@ -102,7 +102,7 @@ fn a_first_node_that_has_moved_since_takes_up_others() {
 }
 
 #[test]
-fn a_first_node_that_has_lost_its_disk_is_filled_and_begins_nothing() {
+fn a_bootstrap_node_with_an_empty_disk_rejoins_the_existing_cluster() {
     let mut nodes = Nodes::formed(3);
     publish(&nodes, nodes.leader(), 5);
     nodes.kill(1);
@@ -120,7 +120,7 @@ fn a_first_node_that_has_lost_its_disk_is_filled_and_begins_nothing() {
 }
 
 #[test]
-fn a_first_node_that_has_lost_only_its_votes_does_not_start() {
+fn a_bootstrap_node_without_its_hard_state_refuses_to_start() {
     let mut nodes = Nodes::formed(3);
     nodes.kill(1);
     std::fs::remove_file(nodes.data(1).join("cluster.json")).expect("it was a member");
@@ -129,7 +129,7 @@ fn a_first_node_that_has_lost_only_its_votes_does_not_start() {
 }
 
 #[test]
-fn a_node_that_has_begun_a_cluster_alone_stops_when_it_is_a_member_of_another() {
+fn a_member_that_bootstraps_a_second_cluster_exits() {
     let mut nodes = Nodes::formed(3);
     publish(&nodes, nodes.leader(), 5);
     nodes.kill(1);

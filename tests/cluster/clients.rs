@@ -165,7 +165,7 @@ async fn stored(client: &Client) -> BTreeMap<String, usize> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn three_languages_go_on_when_the_leader_is_killed_and_what_they_published_is_there_once() {
+async fn clients_in_three_languages_publish_exactly_once_through_a_failover() {
     awaited("the next answer comes", async {
         let mut nodes = Nodes::formed(3);
         let seeds = nodes.seeds();
@@ -207,7 +207,7 @@ fn ended(output: &Output, exit: i32) -> String {
 }
 
 #[test]
-fn a_cluster_is_shown_and_changed_from_every_side() {
+fn cli_rest_dashboard_and_metrics_follow_changes_to_the_cluster() {
     let mut nodes = Nodes::new(4, 3);
     nodes.form();
     let leader = nodes.leader();
@@ -350,7 +350,7 @@ fn a_cluster_is_shown_and_changed_from_every_side() {
 }
 
 #[test]
-fn a_broker_that_runs_alone_says_so() {
+fn cluster_commands_on_a_standalone_broker_fail_with_a_hint() {
     let broker = Broker::start(&[]);
     contains_all(
         &fails(&broker, 1, &["cluster", "status"]),

@@ -29,7 +29,7 @@ fn check_under_fast_leader(nodes: &Nodes) {
 }
 
 #[test]
-fn a_leader_with_a_fast_clock_ends_nothing_early_and_is_reported() {
+fn a_leader_with_a_fast_clock_expires_nothing_early_and_is_reported() {
     let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
     let library = folder.path().join("fast_clock.so");
     let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/fast_clock.c");

@@ -22,7 +22,7 @@ fn files(nodes: &Nodes, id: u64) -> BTreeMap<PathBuf, Vec<u8>> {
 }
 
 #[test]
-fn a_node_keeps_its_identity_its_vote_and_its_log_at_whatever_step_a_compaction_is_killed() {
+fn killing_a_compaction_at_any_step_preserves_the_raft_state() {
     if has_compacted(qwerq_broker::compaction::compact) {
         return;
     }

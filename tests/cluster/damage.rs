@@ -122,7 +122,7 @@ fn damage_journal(nodes: &Nodes, id: u64, bits: u8) {
 }
 
 #[test]
-fn a_node_whose_journal_is_damaged_says_so_and_heals() {
+fn a_node_with_a_damaged_journal_logs_it_and_recovers_from_its_peers() {
     let mut nodes = Nodes::formed(3);
     let load = Load::begin(nodes.clients());
     load.wait_for_acks(300);
@@ -155,7 +155,7 @@ fn a_node_whose_journal_is_damaged_says_so_and_heals() {
 }
 
 #[test]
-fn a_node_whose_votes_are_damaged_does_not_start() {
+fn a_node_with_a_damaged_hard_state_refuses_to_start() {
     let mut nodes = Nodes::formed(3);
     let follower = nodes.followers(nodes.leader())[0];
     nodes.kill(follower);
@@ -186,7 +186,7 @@ fn a_node_whose_votes_are_damaged_does_not_start() {
 }
 
 #[test]
-fn the_only_node_of_a_cluster_keeps_its_damaged_files_and_the_doctor_repairs_them() {
+fn the_doctor_repairs_the_damaged_files_of_a_single_node_cluster() {
     const MESSAGES: usize = 200;
     let mut nodes = Nodes::new(1, 1);
     nodes.start_with(1, &["--cluster-bootstrap"]);

@@ -4,7 +4,7 @@ use crate::support::cli::contains_all;
 use crate::support::nodes::Nodes;
 
 #[test]
-fn a_leader_that_was_filled_by_a_snapshot_has_the_keys_and_not_the_cancelled_messages() {
+fn delay_keys_and_cancellations_survive_a_snapshot() {
     let mut nodes = Nodes::formed(3);
     let run = |nodes: &Nodes, line: &str| {
         nodes.succeed(nodes.leader(), &line.split(' ').collect::<Vec<_>>())

@@ -9,7 +9,7 @@ use crate::support::patience::until;
 use crate::support::raw::Raw;
 
 #[test]
-fn a_leader_hands_over_and_copies_the_data_after_a_restart() {
+fn a_leader_with_a_deleted_store_steps_down_and_recovers_after_a_restart() {
     let mut nodes = Nodes::formed(3);
     let leader = nodes.leader();
     nodes.succeed(leader, &["publish", "q", "before"]);
@@ -48,7 +48,7 @@ fn a_single_broker_refuses_publishes_and_can_still_be_backed_up() {
 }
 
 #[test]
-fn large_messages_in_a_deleted_journal_do_not_take_the_others_with_them() {
+fn deleting_the_journal_of_large_messages_does_not_lose_other_messages() {
     const LARGE_MESSAGES: usize = 25;
 
     let broker = Broker::start(&[]);

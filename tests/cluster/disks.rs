@@ -31,7 +31,7 @@ fn publish(nodes: &Nodes, id: u64) -> Result<wire::PublishResult, Ended> {
 }
 
 #[test]
-fn a_leader_whose_disk_is_low_lets_another_node_lead() {
+fn a_leader_with_low_disk_space_transfers_leadership() {
     let Some(nodes) = formed(&[1]) else { return };
     publish(&nodes, 1).expect("it leads and has room");
     nodes.disk(1).fill_leaving(LEFT);
@@ -48,7 +48,7 @@ fn a_leader_whose_disk_is_low_lets_another_node_lead() {
 }
 
 #[test]
-fn publishes_are_refused_while_a_majority_has_no_room_for_them() {
+fn publishes_are_refused_while_a_majority_is_out_of_disk_space() {
     let Some(nodes) = formed(&[2, 3]) else { return };
     publish(&nodes, 1).expect("it leads, and all have room");
     for id in [2, 3] {
@@ -76,7 +76,7 @@ fn publishes_are_refused_while_a_majority_has_no_room_for_them() {
 }
 
 #[test]
-fn a_follower_names_the_room_that_a_snapshot_needs_and_deletes_its_old_data_if_that_is_enough() {
+fn a_follower_without_space_for_a_snapshot_is_reported_and_catches_up_after_a_purge() {
     let Some(mut nodes) = formed(&[3]) else { return };
     let mut session = Session::open(nodes.client(1), &[]).expect("it leads");
     let mut publish_mib = |queue: &str, mib: usize| {

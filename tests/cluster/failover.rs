@@ -31,7 +31,7 @@ fn a_follower_sends_clients_to_the_leader() {
 }
 
 #[test]
-fn what_a_killed_leader_has_acknowledged_is_delivered_by_the_next() {
+fn acknowledged_messages_survive_a_killed_leader() {
     let mut nodes = Nodes::formed(3);
     let load = Load::begin(nodes.clients());
     for _ in 0..3 {
@@ -49,7 +49,7 @@ fn what_a_killed_leader_has_acknowledged_is_delivered_by_the_next() {
 }
 
 #[test]
-fn all_nodes_may_be_killed_at_once() {
+fn killing_all_nodes_at_once_loses_nothing() {
     let mut nodes = Nodes::formed(3);
     let load = Load::begin(nodes.clients());
     for _ in 0..2 {
@@ -63,7 +63,7 @@ fn all_nodes_may_be_killed_at_once() {
 }
 
 #[test]
-fn five_nodes_go_on_without_two() {
+fn five_nodes_tolerate_two_failures() {
     let mut nodes = Nodes::formed(5);
     let load = Load::begin(nodes.clients());
     load.wait_for_acks(100);
@@ -77,7 +77,7 @@ fn five_nodes_go_on_without_two() {
 }
 
 #[test]
-fn a_leader_that_was_paused_serves_nobody_when_it_wakes() {
+fn a_deposed_leader_acknowledges_no_publish_after_it_resumes() {
     let nodes = Nodes::formed(3);
     let leader = nodes.leader();
     let mut stale = Session::open(nodes.client(leader), &[]).expect("it leads");
@@ -103,7 +103,7 @@ fn a_leader_that_was_paused_serves_nobody_when_it_wakes() {
 }
 
 #[test]
-fn a_leader_that_wakes_does_not_send_the_deliveries_that_it_had_prepared() {
+fn a_deposed_leader_discards_its_prepared_deliveries_after_it_resumes() {
     const COUNT: usize = 60;
     let nodes = Nodes::formed(3);
     let leader = nodes.leader();
@@ -143,7 +143,7 @@ fn a_leader_that_wakes_does_not_send_the_deliveries_that_it_had_prepared() {
 }
 
 #[test]
-fn a_leader_that_wakes_answers_nothing_from_its_old_state() {
+fn a_deposed_leader_serves_no_stale_reads_after_it_resumes() {
     let nodes = Nodes::formed(3);
     let leader = nodes.leader();
     let mut stale = Session::open(nodes.client(leader), &[]).expect("it leads");

@@ -60,7 +60,7 @@ fn a_majority_remembers_the_format_of_a_member_that_is_down() {
 }
 
 #[test]
-fn only_the_first_use_needs_to_hear_from_every_member() {
+fn only_the_first_use_of_a_format_waits_for_every_member() {
     let mut nodes = Nodes::formed(3);
     restart_without_the_third(&mut nodes);
     contains_all(
@@ -74,7 +74,7 @@ fn only_the_first_use_needs_to_hear_from_every_member() {
 }
 
 #[test]
-fn an_older_node_is_not_added_after_the_first_use() {
+fn an_older_node_cannot_join_after_a_new_format_is_used() {
     let mut nodes = Nodes::new(1, 1);
     nodes.start_with(1, &["--cluster-bootstrap"]);
     assert_eq!(refusal_of_a_lane(&nodes), None);
@@ -120,7 +120,7 @@ fn lanes_and_priorities_survive_a_snapshot() {
 }
 
 #[test]
-fn declared_groups_and_a_token_for_one_group_need_to_hear_from_every_member() {
+fn declared_groups_and_group_tokens_require_the_format_of_every_member() {
     let mut nodes = Nodes::protected(3, 3);
     nodes.form();
     restart_without_the_third(&mut nodes);
@@ -135,7 +135,7 @@ fn declared_groups_and_a_token_for_one_group_need_to_hear_from_every_member() {
 }
 
 #[test]
-fn a_named_dead_letter_queue_needs_to_hear_from_every_member() {
+fn a_named_dead_letter_queue_requires_the_format_of_every_member() {
     let mut nodes = Nodes::protected(3, 3);
     nodes.form();
     until("the leader creates it", || {

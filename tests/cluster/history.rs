@@ -6,7 +6,7 @@ use serde_json::Value;
 use crate::support::nodes::Nodes;
 
 #[test]
-fn a_node_that_leads_again_has_its_own_past_without_deleted_queues() {
+fn a_reelected_leader_keeps_its_history_except_for_deleted_queues() {
     let nodes = Nodes::formed(3);
     let first = nodes.make_first_node_leader();
     let lead = |id: u64| {

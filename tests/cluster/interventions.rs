@@ -5,7 +5,7 @@ use crate::support::nodes::Nodes;
 use crate::support::raw::Raw;
 
 #[test]
-fn the_next_leader_has_each_change_with_its_record() {
+fn operator_changes_to_messages_and_their_audit_records_survive_a_failover() {
     let mut nodes = Nodes::formed(3);
     let run = |nodes: &Nodes, line: &str| {
         nodes.succeed(nodes.leader(), &line.split(' ').collect::<Vec<_>>())

@@ -50,7 +50,7 @@ fn store_megabytes(nodes: &Nodes, id: u64) -> u64 {
 }
 
 #[test]
-fn they_are_written_once_and_survive_a_kill_a_recovery_and_a_compaction() {
+fn large_messages_are_written_once_and_survive_a_kill_a_recovery_and_a_compaction() {
     let mut nodes = Nodes::formed(3);
     // Together they are more than a generation, so a checkpoint begins.
     publish(&nodes, "first");
@@ -85,7 +85,7 @@ fn they_are_written_once_and_survive_a_kill_a_recovery_and_a_compaction() {
 }
 
 #[test]
-fn a_node_that_has_missed_much_is_ready_only_when_it_has_the_data() {
+fn a_lagging_node_is_not_ready_until_it_has_caught_up() {
     let mut nodes = Nodes::formed(3);
     let leader = nodes.leader();
     let follower = nodes.followers(leader)[0];

@@ -9,7 +9,7 @@ use crate::support::patience::TimeoutReader;
 use crate::support::session::Session;
 
 #[test]
-fn a_broker_that_ran_alone_grows_to_three_nodes_with_all_that_it_has() {
+fn a_standalone_broker_keeps_its_data_when_it_grows_to_three_nodes() {
     let mut nodes = Nodes::new(3, 3);
     let data = nodes.data(1);
     {
@@ -118,7 +118,7 @@ fn a_dead_node_is_replaced_under_load() {
 }
 
 #[test]
-fn a_living_node_is_not_removed_while_a_dead_one_is_a_member() {
+fn removing_a_live_node_is_refused_while_a_dead_one_is_a_member() {
     let mut nodes = Nodes::formed(3);
     let leader = nodes.leader();
     let dead = nodes.followers(leader)[0];
@@ -139,7 +139,7 @@ fn a_living_node_is_not_removed_while_a_dead_one_is_a_member() {
 }
 
 #[test]
-fn a_node_that_was_removed_and_runs_on_is_not_ready() {
+fn a_removed_node_is_not_ready() {
     let nodes = Nodes::formed(3);
     let leader = nodes.leader();
     let removed = nodes.followers(leader)[0];
@@ -183,7 +183,7 @@ fn leadership_is_handed_over_without_a_loss() {
 }
 
 #[test]
-fn a_leader_that_is_told_to_stop_hands_over_first() {
+fn a_leader_transfers_leadership_before_a_graceful_shutdown() {
     let mut nodes = Nodes::formed(3);
     let load = Load::begin(nodes.clients());
     load.wait_for_acks(100);
@@ -205,7 +205,7 @@ fn a_leader_that_is_told_to_stop_hands_over_first() {
 }
 
 #[test]
-fn a_leader_that_is_told_to_stop_hands_over_past_a_dead_node() {
+fn a_stopping_leader_skips_a_dead_node_as_its_successor() {
     let mut nodes = Nodes::formed(3);
     let leader = nodes.leader();
     // Of two that are level the lower number comes first.
@@ -221,7 +221,7 @@ fn a_leader_that_is_told_to_stop_hands_over_past_a_dead_node() {
 }
 
 #[test]
-fn a_node_that_died_before_its_leader_is_shown_as_silent() {
+fn a_new_leader_shows_a_dead_node_as_not_answering() {
     let mut nodes = Nodes::formed(3);
     let before = nodes.leader();
     nodes.kill(before);
@@ -234,7 +234,7 @@ fn a_node_that_died_before_its_leader_is_shown_as_silent() {
 }
 
 #[test]
-fn one_node_alone_is_a_cluster_too() {
+fn a_single_node_cluster_survives_a_kill() {
     let mut nodes = Nodes::new(1, 1);
     nodes.start_with(1, &["--cluster-bootstrap"]);
     let load = Load::begin(nodes.clients());
@@ -247,7 +247,7 @@ fn one_node_alone_is_a_cluster_too() {
 }
 
 #[test]
-fn directories_are_not_mixed_up() {
+fn a_data_directory_refuses_another_node_id_or_standalone_mode() {
     let mut nodes = Nodes::new(1, 1);
     nodes.start_with(1, &["--cluster-bootstrap"]);
     nodes.leader();

@@ -53,7 +53,7 @@ fn nothing_is_lost_while_leaders_are_cut_off() {
 }
 
 #[test]
-fn a_leader_that_hears_nobody_makes_way() {
+fn a_leader_that_cannot_send_to_its_followers_is_replaced() {
     let nodes = Nodes::formed(3);
     let load = Load::begin(nodes.clients());
     load.wait_for_acks(100);
@@ -69,7 +69,7 @@ fn a_leader_that_hears_nobody_makes_way() {
 }
 
 #[test]
-fn a_leader_keeps_its_lead_while_a_large_publish_is_on_its_way_to_the_others() {
+fn slow_replication_of_a_large_publish_causes_no_election() {
     const COUNT: usize = 15;
     let nodes = Nodes::formed(3);
     let leader = nodes.leader();
@@ -107,7 +107,7 @@ fn a_leader_keeps_its_lead_while_a_large_publish_is_on_its_way_to_the_others() {
 }
 
 #[test]
-fn a_follower_that_hears_nobody_does_not_disturb_the_others() {
+fn a_follower_cut_off_from_the_leader_causes_no_election() {
     let nodes = Nodes::formed(3);
     let leader = nodes.leader();
     let deaf = nodes.followers(leader)[0];

@@ -4,7 +4,7 @@ use crate::support::cli::contains_all;
 use crate::support::nodes::Nodes;
 
 #[test]
-fn the_next_leader_ends_a_set_and_lets_one_more_copy_of_a_unique_key_in() {
+fn a_failover_keeps_fan_in_sets_and_admits_one_more_copy_of_a_unique_key() {
     let mut nodes = Nodes::formed(3);
     let run = |nodes: &Nodes, line: &str| {
         nodes.succeed(nodes.leader(), &line.split(' ').collect::<Vec<_>>())

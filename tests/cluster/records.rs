@@ -7,7 +7,7 @@ use crate::support::raw::Raw;
 use crate::support::records::{finish, record_options, records};
 
 #[test]
-fn the_next_leader_has_the_records_and_so_has_one_that_was_filled_by_a_snapshot() {
+fn records_survive_a_failover_and_a_snapshot() {
     let mut nodes = Nodes::formed(3);
     let at_leader = |nodes: &Nodes| Raw::hello(nodes.client(nodes.leader()));
     let old = nodes.leader();

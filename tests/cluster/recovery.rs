@@ -48,7 +48,7 @@ fn refused(nodes: &Nodes, id: u64, cluster: Option<&str>, said: &str) {
 }
 
 #[test]
-fn a_survivor_that_was_restarted_becomes_the_first_node_of_a_new_cluster() {
+fn recover_makes_a_survivor_the_first_node_of_a_new_cluster() {
     let mut nodes = Nodes::formed(3);
     publish(&nodes);
     nodes.until_members_are(&[1, 2, 3]);
@@ -91,7 +91,7 @@ fn a_survivor_that_was_restarted_becomes_the_first_node_of_a_new_cluster() {
 }
 
 #[test]
-fn a_survivor_that_has_lost_its_votes_is_recovered_too() {
+fn recover_works_without_the_hard_state() {
     let mut nodes = Nodes::formed(3);
     publish(&nodes);
     nodes.until_members_are(&[1, 2, 3]);
@@ -118,7 +118,7 @@ fn a_survivor_that_has_lost_its_votes_is_recovered_too() {
 }
 
 #[test]
-fn old_nodes_that_have_a_majority_again_stop_when_they_find_the_recovered_one() {
+fn old_nodes_exit_when_they_reach_the_recovered_node() {
     let mut nodes = Nodes::formed(3);
     publish(&nodes);
     nodes.until_members_are(&[1, 2, 3]);
@@ -145,7 +145,7 @@ fn old_nodes_that_have_a_majority_again_stop_when_they_find_the_recovered_one() 
 }
 
 #[test]
-fn a_cluster_that_has_its_majority_goes_on_when_a_node_is_recovered_by_mistake() {
+fn a_node_recovered_by_mistake_exits_and_the_cluster_continues() {
     let mut nodes = Nodes::formed(3);
     publish(&nodes);
     let leader = nodes.leader();

@@ -32,7 +32,7 @@ fn more_than(nodes: &Nodes, count: usize) -> Vec<(u64, u64)> {
 }
 
 #[test]
-fn no_time_is_published_twice_and_each_missed_one_is_counted_when_leaders_are_killed() {
+fn failovers_publish_no_scheduled_time_twice_and_count_missed_runs() {
     let mut nodes = Nodes::formed(3);
     let succeeds = |nodes: &Nodes, args: &[&str]| {
         nodes.until("a leader does it", |nodes| nodes.run(nodes.leader(), args).status.success())

@@ -92,7 +92,7 @@ fn round(rng: &mut Rng, nodes: &mut Nodes, load: &Load) -> String {
 }
 
 #[test]
-fn nothing_is_lost_whatever_happens() {
+fn random_failures_under_load_lose_nothing() {
     let seed = variable("QWERQ_SOAK_SEED").unwrap_or_else(|| u64::from(std::process::id()));
     let count = variable("QWERQ_SOAK_NODES").unwrap_or(3);
     let seconds = variable("QWERQ_SOAK_SECONDS").map(Duration::from_secs);

@@ -6,7 +6,7 @@ use crate::support::nodes::Nodes;
 use crate::support::patience::until;
 
 #[test]
-fn status_comes_from_the_leader_or_says_that_there_is_no_majority() {
+fn status_comes_from_the_leader_or_reports_a_lost_majority() {
     let mut nodes = Nodes::formed(3);
     let leader = nodes.leader();
     let follower = leader % 3 + 1;

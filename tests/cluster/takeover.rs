@@ -35,7 +35,7 @@ const CAUSES: [(Cause, Duration); 5] = [
 ];
 
 #[test]
-fn clients_go_on_whatever_becomes_of_their_leader() {
+fn publishing_resumes_after_every_kind_of_leader_change() {
     let tries = variable("QWERQ_TAKEOVER_TRIES")
         .map(|tries| usize::try_from(tries).expect("a small number"));
     let runtime = tokio::runtime::Builder::new_multi_thread()

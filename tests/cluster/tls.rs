@@ -21,7 +21,7 @@ fn cluster(count: u64, members: u64, flags: &[String]) -> Nodes {
 }
 
 #[test]
-fn a_cluster_that_speaks_tls_forms_loses_its_leader_and_grows() {
+fn a_tls_cluster_survives_a_failover_and_adds_a_node() {
     let certificates = Certificates::new();
     let mut nodes = cluster(4, 3, &certificates.cluster_only_flags());
     let load = Load::begin(nodes.clients());
@@ -71,7 +71,7 @@ fn a_running_cluster_changes_to_tls_by_two_rolling_restarts() {
 }
 
 #[test]
-fn a_node_with_a_foreign_certificate_stays_out_and_both_logs_say_why() {
+fn an_untrusted_node_certificate_is_refused_and_logged_on_both_sides() {
     let certificates = Certificates::new();
     let others = Certificates::new();
     let mut nodes = cluster(3, 1, &certificates.cluster_only_flags());
@@ -109,7 +109,7 @@ fn a_node_with_a_foreign_certificate_stays_out_and_both_logs_say_why() {
 }
 
 #[test]
-fn whoever_does_not_speak_tls_to_a_node_hears_that_it_must() {
+fn plaintext_connections_to_the_cluster_port_are_refused_with_a_reason() {
     let certificates = Certificates::new();
     let mut nodes = cluster(2, 1, &certificates.cluster_only_flags());
     nodes.set(&[]);

@@ -406,7 +406,7 @@ fn fill_disks(nodes: &mut Nodes, shop: &mut Shop) {
 }
 
 #[test]
-fn no_message_record_or_last_step_is_lost_or_doubled_by_kills_a_full_disk_or_a_restore() {
+fn all_features_together_survive_kills_a_full_disk_and_a_restore() {
     let Some(mut nodes) = formed() else { return };
     let mut shop = Shop::default();
     let drain_and_judge = |nodes: &Nodes, shop: &mut Shop| {

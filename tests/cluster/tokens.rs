@@ -31,7 +31,7 @@ fn trail(nodes: &Nodes) -> Vec<Value> {
 }
 
 #[test]
-fn a_token_lets_its_owner_in_on_all_nodes_until_it_is_revoked() {
+fn a_token_is_valid_on_all_nodes_until_it_is_revoked() {
     let mut nodes = Nodes::protected(3, 3);
     nodes.form();
     let billing = token(&nodes, "billing", &["--consume", "orders"]);
@@ -72,7 +72,7 @@ fn a_token_lets_its_owner_in_on_all_nodes_until_it_is_revoked() {
 }
 
 #[test]
-fn a_node_that_may_lack_a_token_does_not_call_it_wrong() {
+fn a_lagging_node_does_not_reject_an_unknown_token_as_invalid() {
     let mut nodes = Nodes::protected(3, 3);
     nodes.form();
     let leader = nodes.leader();
@@ -116,7 +116,7 @@ fn a_node_that_may_lack_a_token_does_not_call_it_wrong() {
 }
 
 #[test]
-fn the_next_leader_has_the_same_tokens_and_the_same_trail() {
+fn tokens_and_the_audit_trail_survive_a_leadership_transfer() {
     let mut nodes = Nodes::protected(3, 3);
     nodes.form();
     let ops = token(&nodes, "ops", &["--admin"]);
@@ -142,7 +142,7 @@ fn the_next_leader_has_the_same_tokens_and_the_same_trail() {
 }
 
 #[test]
-fn an_admin_s_token_is_enough_to_change_a_cluster_and_to_go_on_after_its_loss() {
+fn an_admin_token_can_change_membership_and_survives_a_recovery() {
     let mut nodes = Nodes::protected(4, 3);
     nodes.form();
     let ops = token(&nodes, "ops", &["--admin"]);

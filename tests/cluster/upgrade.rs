@@ -57,7 +57,7 @@ impl Rollout {
 }
 
 #[test]
-fn a_rolling_upgrade_and_the_way_back_lose_nothing() {
+fn a_rolling_upgrade_and_a_rollback_lose_nothing() {
     let Ok(older) = std::env::var("QWERQ_OLDER_BINARY") else {
         skipped("QWERQ_OLDER_BINARY is not set; run `cargo xtask test cluster --only compat`");
         return;

@@ -148,7 +148,7 @@ fn files(directory: &Path) -> HashMap<String, u64> {
 }
 
 #[test]
-fn ten_thousand_calls_that_time_out_leave_depth_memory_and_disk_where_they_were() {
+fn ten_thousand_calls_that_time_out_use_no_memory_or_disk_space() {
     let broker = Broker::start(&[]);
     let mut caller = Raw::hello(broker.address);
     let mut responder = Raw::hello(broker.address);
@@ -291,7 +291,7 @@ fn rand_micros(seed: u64) -> u64 {
 }
 
 #[test]
-fn without_a_responder_a_call_fails_at_once_and_makes_no_queue() {
+fn a_call_without_responders_fails_at_once_and_creates_no_queue() {
     let broker = Broker::start(&[]);
     let mut caller = Raw::hello(broker.address);
     ask(&mut caller, 1, "nobody.home", b"x", 60_000);
@@ -305,7 +305,7 @@ fn without_a_responder_a_call_fails_at_once_and_makes_no_queue() {
 }
 
 #[test]
-fn a_responder_that_disconnects_loses_its_calls_at_once_and_no_other_gets_them() {
+fn calls_of_a_disconnected_responder_fail_at_once_without_a_retry() {
     let broker = Broker::start(&[]);
     let mut caller = Raw::hello(broker.address);
     let mut first = Raw::hello(broker.address);
@@ -359,7 +359,7 @@ fn a_thousand_calls_wait_for_busy_responders_and_the_next_is_refused() {
 }
 
 #[test]
-fn the_responder_sees_the_time_that_is_left() {
+fn the_responder_receives_the_remaining_timeout() {
     let broker = Broker::start(&[]);
     let mut caller = Raw::hello(broker.address);
     let mut responder = Raw::hello(broker.address);
@@ -385,7 +385,7 @@ fn the_responder_sees_the_time_that_is_left() {
 }
 
 #[test]
-fn a_cancelled_call_is_answered_once_and_never_reaches_a_handler_any_more() {
+fn a_cancelled_call_gets_one_reply_and_never_reaches_a_handler() {
     let broker = Broker::start(&[]);
     let mut caller = Raw::hello(broker.address);
     let mut responder = Raw::hello(broker.address);
@@ -408,7 +408,7 @@ fn a_cancelled_call_is_answered_once_and_never_reaches_a_handler_any_more() {
 }
 
 #[test]
-fn requests_and_replies_are_held_to_the_contract() {
+fn requests_and_replies_are_validated_against_the_contract() {
     let broker = Broker::start(&[]);
     register(&broker, "pricing.get_quote", &["--reply", "shop.v1.Quote"]);
     let mut caller = Raw::hello(broker.address);
@@ -475,7 +475,7 @@ fn a_contract_without_a_reply_type_cannot_be_called() {
 }
 
 #[test]
-fn strict_mode_wants_a_contract_from_callers_and_responders_and_works_with_one() {
+fn strict_mode_requires_a_contract_for_calls() {
     let broker = Broker::start(&["--schema-mode", "strict"]);
     let mut caller = Raw::hello(broker.address);
     let mut responder = Raw::hello(broker.address);
@@ -593,7 +593,7 @@ fn credit_pauses_a_responder_and_unsubscribing_ends_it() {
 }
 
 #[test]
-fn a_call_must_be_correlated() {
+fn a_call_without_a_request_id_closes_the_connection() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     raw.send(Opcode::Call, None, &wire::Call { queue: "q".to_owned(), ..wire::Call::default() });

@@ -59,7 +59,7 @@ fn message(seq: u64) -> wire::MessageName {
 }
 
 #[test]
-fn a_pause_recalls_what_has_not_begun_and_the_worker_goes_on_afterwards() {
+fn a_pause_recalls_unstarted_messages_and_a_resume_redelivers_them() {
     let (broker, _operator) = five_orders();
     let mut worker = worker(&broker, 5, true);
     let held = worker.take(5);
@@ -80,7 +80,7 @@ fn a_pause_recalls_what_has_not_begun_and_the_worker_goes_on_afterwards() {
 }
 
 #[test]
-fn a_worker_hears_that_an_operator_has_taken_a_message_before_it_gets_it_again() {
+fn an_operator_retry_recalls_the_lease_before_the_redelivery() {
     let (broker, mut operator) = five_orders();
     let mut worker = worker(&broker, 1, true);
     let first = worker.take(1);
@@ -105,7 +105,7 @@ fn a_worker_hears_that_an_operator_has_taken_a_message_before_it_gets_it_again()
 }
 
 #[test]
-fn an_older_client_hears_nothing() {
+fn an_older_client_receives_no_recalls() {
     let (broker, mut operator) = five_orders();
     let mut worker = worker(&broker, 5, false);
     let held = worker.take(5);
@@ -115,7 +115,7 @@ fn an_older_client_hears_nothing() {
 }
 
 #[test]
-fn an_urgent_message_gets_the_room_of_those_that_wait() {
+fn an_urgent_message_displaces_prefetched_messages() {
     let (broker, mut operator) = five_orders();
     let mut worker = worker(&broker, 3, true);
     let held = worker.take(3);
@@ -137,7 +137,7 @@ fn an_urgent_message_gets_the_room_of_those_that_wait() {
 }
 
 #[test]
-fn under_a_rate_the_next_message_comes_when_the_last_one_has_begun() {
+fn a_rate_limit_holds_the_next_delivery_until_the_previous_one_has_started() {
     let (broker, _operator) = five_orders();
     run_ok(&broker, &["queue", "update", "orders", "--rate", "100000/s"]);
     let mut worker = worker(&broker, 32, true);
@@ -153,7 +153,7 @@ fn under_a_rate_the_next_message_comes_when_the_last_one_has_begun() {
 }
 
 #[test]
-fn only_the_oldest_messages_of_a_worker_count_as_begun() {
+fn prefetched_messages_are_listed_as_waiting_in_the_client() {
     let (broker, mut operator) = five_orders();
     let mut worker = worker(&broker, 5, true);
     let held = worker.take(5);

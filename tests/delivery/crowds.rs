@@ -47,7 +47,7 @@ fn look(client: &mut Raw, request: u32) {
 }
 
 #[test]
-fn clients_that_do_not_read_take_no_more_memory_than_there_is_for_them() {
+fn clients_that_do_not_read_stay_within_the_memory_budget() {
     let broker = broker_with(20, 400_000);
     let before = own_bytes(&broker);
     let mut other = Raw::hello(broker.address);
@@ -73,7 +73,7 @@ fn clients_that_do_not_read_take_no_more_memory_than_there_is_for_them() {
 }
 
 #[test]
-fn a_client_that_reads_gets_all_answers_however_many_it_asks_for_at_once() {
+fn pipelined_large_requests_are_all_answered_in_order() {
     let broker = broker_with(20, 400_000);
     let mut client = Raw::hello(broker.address);
     (0..30).for_each(|request| look(&mut client, request));
@@ -84,7 +84,7 @@ fn a_client_that_reads_gets_all_answers_however_many_it_asks_for_at_once() {
 }
 
 #[test]
-fn http_clients_that_do_not_read_give_way_to_those_that_do() {
+fn http_clients_that_do_not_read_block_no_other_client() {
     let broker = broker_with(20, 400_000);
     let before = own_bytes(&broker);
     let path = "/api/v1/queues/orders/messages?limit=20";
@@ -226,7 +226,7 @@ fn a_broker_with_512_mib_serves_others_while_a_thousand_clients_flood_it_and_do_
 }
 
 #[test]
-fn pages_lead_to_all_queues_however_long_their_list_is() {
+fn a_queue_list_larger_than_a_frame_is_paginated() {
     const QUEUES: usize = 150;
     const GROUPS: usize = 250;
     let broker = broker_with(0, 0);
@@ -275,7 +275,7 @@ fn pages_lead_to_all_queues_however_long_their_list_is() {
 }
 
 #[test]
-fn a_broker_without_file_descriptors_for_more_connections_takes_them_later() {
+fn connections_are_accepted_again_once_file_descriptors_are_free() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let runner = ["sh", "-c", "ulimit -n 80 && exec \"$@\"", "sh"].map(str::to_owned).to_vec();
     let broker = Broker::start_via(runner, directory.path().join("data"));
@@ -296,7 +296,7 @@ fn a_broker_without_file_descriptors_for_more_connections_takes_them_later() {
 }
 
 #[test]
-fn probes_are_answered_while_clients_have_all_file_descriptors_and_more_wait() {
+fn probes_are_answered_while_file_descriptors_are_exhausted() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let runner = ["sh", "-c", "ulimit -n 80 && exec \"$@\"", "sh"].map(str::to_owned).to_vec();
     let broker = Broker::start_via(runner, directory.path().join("data"));

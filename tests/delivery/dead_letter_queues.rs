@@ -50,7 +50,7 @@ fn payloads(messages: Vec<wire::Delivered>) -> Vec<String> {
 }
 
 #[test]
-fn a_shared_queue_takes_dead_letters_and_publishes_and_each_source_sees_only_its_own() {
+fn each_source_of_a_shared_dead_letter_queue_sees_only_its_own_dead_letters() {
     let (mut broker, mut raw) = sharing("");
     make_dead_letters(&mut raw, "orders", &[b"o1", b"o2"]);
     make_dead_letters(&mut raw, "mails", &[b"m1"]);
@@ -96,7 +96,7 @@ fn a_shared_queue_takes_dead_letters_and_publishes_and_each_source_sees_only_its
 }
 
 #[test]
-fn a_chain_keeps_the_message_adds_up_its_attempts_and_names_the_last_source_once() {
+fn a_dead_letter_chain_keeps_the_message_and_adds_up_its_attempts() {
     let (broker, mut raw) = sharing("");
     run(&broker, "queue create last");
     run(&broker, "queue update failed --dead-letter-queue last");
@@ -141,7 +141,7 @@ fn a_chain_keeps_the_message_adds_up_its_attempts_and_names_the_last_source_once
 }
 
 #[test]
-fn a_full_queue_still_takes_dead_letters_and_its_time_to_live_ends_with_a_redrive() {
+fn a_full_queue_accepts_dead_letters_and_a_redrive_clears_its_ttl() {
     let (broker, mut raw) = sharing("--max-messages 1 --message-ttl 1h");
     make_dead_letters(&mut raw, "orders", &[b"a", b"b"]);
     assert_eq!(
@@ -177,7 +177,7 @@ fn in_both_places(named: &[&[u8]]) -> (Broker, Raw) {
 }
 
 #[test]
-fn lists_show_the_dead_letters_of_both_places() {
+fn lists_combine_the_default_and_the_named_dead_letter_queue() {
     let (broker, mut raw) = in_both_places(&[]);
     assert_eq!(payloads(raw.dead_letters("orders")), ["a", "b", "c"]);
     make_dead_letters(&mut raw, "orders", &[b"x"]);
@@ -216,7 +216,7 @@ fn lists_show_the_dead_letters_of_both_places() {
 }
 
 #[test]
-fn a_purge_reports_what_it_leaves_in_the_queues_own_dlq_and_removes_it_only_by_name() {
+fn a_purge_keeps_the_default_dead_letter_queue_unless_it_is_named() {
     let (broker, mut raw) = in_both_places(&[]);
     contains_all(
         &run(&broker, "dlq purge orders"),
@@ -249,7 +249,7 @@ fn a_purge_reports_what_it_leaves_in_the_queues_own_dlq_and_removes_it_only_by_n
 }
 
 #[test]
-fn a_redrive_takes_the_dead_letters_of_both_places_and_a_purge_those_of_the_named_queue() {
+fn a_redrive_covers_both_dead_letter_queues_and_a_purge_only_the_named_one() {
     for (command, back, own) in [
         ("redrive orders", &["x", "y", "a", "b", "c"][..], 0),
         ("redrive orders --rate 20/s", &["x", "y", "a", "b", "c"], 0),
@@ -283,8 +283,7 @@ fn a_redrive_takes_the_dead_letters_of_both_places_and_a_purge_those_of_the_name
 }
 
 #[test]
-fn while_the_named_queue_is_missing_the_own_one_takes_the_dead_letters_and_its_name_finds_them_later()
- {
+fn dead_letters_use_the_default_queue_while_the_named_one_is_missing() {
     let (broker, mut raw) = sharing("");
     run(&broker, "queue delete failed --yes");
     make_dead_letters(&mut raw, "orders", &[b"meanwhile"]);
@@ -316,7 +315,7 @@ fn while_the_named_queue_is_missing_the_own_one_takes_the_dead_letters_and_its_n
 }
 
 #[test]
-fn a_missing_queue_a_stream_a_dlq_and_a_circle_are_refused() {
+fn a_missing_stream_dlq_or_cyclic_target_is_refused() {
     let (broker, mut raw) = sharing("");
     run(&broker, "queue create events --mode stream");
     run(&broker, "queue create first --dead-letter-queue orders");
@@ -342,7 +341,7 @@ fn a_missing_queue_a_stream_a_dlq_and_a_circle_are_refused() {
 }
 
 #[test]
-fn naming_a_queue_needs_the_right_to_publish_to_it() {
+fn naming_a_dead_letter_queue_requires_permission_to_publish_to_it() {
     let (broker, _) = sharing("");
     groups::create_tokens(broker.address);
     let create = |name: &str, rights: &[&str]| {
@@ -377,7 +376,7 @@ fn naming_a_queue_needs_the_right_to_publish_to_it() {
 }
 
 #[test]
-fn the_named_queue_has_no_contract_or_that_of_its_sources_whichever_changes() {
+fn the_contract_of_a_named_dead_letter_queue_must_match_its_sources() {
     let (broker, _) = sharing("");
     let register_refused = |queue: &str, text: &str| {
         let mut raw = Raw::hello(broker.address);
@@ -412,7 +411,7 @@ fn the_named_queue_has_no_contract_or_that_of_its_sources_whichever_changes() {
 }
 
 #[test]
-fn a_named_queue_with_a_contract_gets_its_own_number_of_a_version_and_no_invalid_message() {
+fn a_typed_dead_letter_queue_uses_its_own_version_numbers_and_gets_no_invalid_messages() {
     let (broker, mut raw) = sharing("");
     run(&broker, "queue update orders --on-invalid dlq");
     register(&broker, "orders", "", &[]);

@@ -46,7 +46,7 @@ fn of(queue: &str) -> wire::DeadLetters {
 }
 
 #[test]
-fn a_message_that_uses_up_its_deliveries_becomes_a_dead_letter_that_says_why() {
+fn max_deliveries_makes_a_dead_letter_with_the_failure_in_its_headers() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     raw.create("orders", retries_at_once());
@@ -90,7 +90,7 @@ fn a_message_that_uses_up_its_deliveries_becomes_a_dead_letter_that_says_why() {
 }
 
 #[test]
-fn a_rejected_message_goes_at_once_and_the_other_group_keeps_it() {
+fn a_rejected_message_is_dead_lettered_at_once_for_its_group_only() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     raw.publish_payloads("orders", &[b"m1"]);
@@ -109,7 +109,7 @@ fn a_rejected_message_goes_at_once_and_the_other_group_keeps_it() {
 }
 
 #[test]
-fn on_failure_drop_and_retry_forever_make_no_letters() {
+fn on_failure_drop_and_retry_forever_create_no_dead_letters() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     raw.create(
@@ -161,7 +161,7 @@ fn on_failure_drop_and_retry_forever_make_no_letters() {
 }
 
 #[test]
-fn letters_survive_a_kill_and_are_read_like_any_queue() {
+fn dead_letters_survive_a_kill_and_can_be_consumed() {
     let mut broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     raw.publish_payloads("orders", &[b"a", b"b"]);
@@ -189,7 +189,7 @@ fn letters_survive_a_kill_and_are_read_like_any_queue() {
 }
 
 #[test]
-fn a_redriven_letter_goes_to_its_group_alone_with_attempts_anew() {
+fn a_redrive_reaches_only_the_failed_group_and_resets_the_attempts() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     raw.publish_payloads("orders", &[b"m"]);
@@ -226,7 +226,7 @@ fn a_redriven_letter_goes_to_its_group_alone_with_attempts_anew() {
 }
 
 #[test]
-fn a_letter_can_be_redriven_to_all_groups_or_another_queue_but_never_to_dead_letters() {
+fn a_redrive_can_target_all_groups_or_another_queue_but_not_a_dlq() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     raw.publish_payloads("orders", &[b"a", b"b"]);
@@ -270,7 +270,7 @@ fn a_letter_can_be_redriven_to_all_groups_or_another_queue_but_never_to_dead_let
 }
 
 #[test]
-fn one_letter_can_be_redriven_with_another_payload() {
+fn a_single_dead_letter_can_be_redriven_with_a_new_payload() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     raw.publish_payloads("orders", &[b"a", b"b"]);
@@ -303,7 +303,7 @@ fn one_letter_can_be_redriven_with_another_payload() {
 }
 
 #[test]
-fn letters_are_chosen_by_group_reason_time_and_number() {
+fn dead_letters_are_filtered_by_group_reason_time_and_count() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     raw.create("orders", wire::QueueOptions::default());
@@ -358,7 +358,7 @@ fn letters_are_chosen_by_group_reason_time_and_number() {
 }
 
 #[test]
-fn the_next_of_a_key_goes_after_its_head_became_a_dead_letter() {
+fn dead_lettering_a_message_unblocks_its_ordering_key() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     let item = |payload: &'static str| wire::PublishItem {
@@ -550,7 +550,7 @@ fn two_queues_redriven_into_each_other_never_loop_and_lose_nothing() {
 }
 
 #[test]
-fn a_dead_letter_queue_beyond_its_limits_refuses_nothing_and_a_metric_says_so() {
+fn a_dead_letter_queue_over_its_limit_still_accepts_and_sets_a_metric() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     raw.publish_payloads("orders", &[b"a", b"b", b"c"]);
@@ -576,7 +576,7 @@ fn a_dead_letter_queue_beyond_its_limits_refuses_nothing_and_a_metric_says_so() 
 }
 
 #[test]
-fn a_full_queue_refuses_a_redrive_and_the_letter_stays() {
+fn a_redrive_into_a_full_queue_keeps_the_dead_letter() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     raw.create(
@@ -611,7 +611,7 @@ fn a_full_queue_refuses_a_redrive_and_the_letter_stays() {
 }
 
 #[test]
-fn whoever_follows_next_seq_sees_every_dead_letter() {
+fn paging_by_next_seq_returns_every_dead_letter() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     let payloads: Vec<Vec<u8>> = (0..25).map(|number| vec![number]).collect();
@@ -633,7 +633,7 @@ fn whoever_follows_next_seq_sees_every_dead_letter() {
 }
 
 #[test]
-fn what_is_purged_can_be_published_again_under_its_key_as_a_dead_letter_too() {
+fn a_purge_frees_the_idempotency_keys_of_messages_and_dead_letters() {
     let mut broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     let publish = |raw: &mut Raw, delay_ms| {
@@ -700,7 +700,7 @@ fn what_is_purged_can_be_published_again_under_its_key_as_a_dead_letter_too() {
 }
 
 #[test]
-fn every_message_has_an_id_of_its_own_dead_letters_too() {
+fn message_ids_are_unique_including_invalid_dead_letters() {
     let broker = Broker::start(&["--durability", "none"]);
     let mut raw = Raw::hello(broker.address);
     create_with_contract(&broker, &mut raw);
@@ -714,7 +714,7 @@ fn every_message_has_an_id_of_its_own_dead_letters_too() {
 }
 
 #[test]
-fn a_redrive_and_a_purge_take_only_the_dead_letters_that_were_there_when_they_began() {
+fn a_redrive_and_a_purge_skip_dead_letters_that_arrive_later() {
     const LETTERS: u64 = 2_500;
     let broker = Broker::start(&[]);
     let mut admin = Raw::hello(broker.address);

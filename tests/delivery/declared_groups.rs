@@ -21,7 +21,7 @@ fn groups(raw: &mut Raw, queue: &str) -> Vec<String> {
 }
 
 #[test]
-fn no_consumer_creates_a_group_and_the_error_says_what_to_do() {
+fn an_undeclared_group_is_refused_with_a_hint_on_every_route() {
     let broker = Broker::start(&[]);
     run_ok(&broker, &["queue", "create", "orders", "--groups", "declared"]);
     let mut raw = Raw::hello(broker.address);
@@ -68,7 +68,7 @@ fn no_consumer_creates_a_group_and_the_error_says_what_to_do() {
 }
 
 #[test]
-fn a_consumer_that_waits_behind_the_change_of_the_option_creates_nothing() {
+fn a_consume_pipelined_behind_the_option_change_creates_no_group() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     let options = Some(wire::QueueOptions {

@@ -29,7 +29,7 @@ fn publish(raw: &mut Raw, queue: &str, items: Vec<wire::PublishItem>) -> Vec<wir
 }
 
 #[test]
-fn delayed_messages_come_in_due_order_never_early_and_without_traffic() {
+fn delayed_messages_arrive_in_due_order_and_never_early() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     raw.consume("jobs", "g", 10);
@@ -89,7 +89,7 @@ fn delayed_messages_survive_a_restart_and_count_toward_the_limits() {
 }
 
 #[test]
-fn a_purge_clears_what_is_delayed() {
+fn a_purge_removes_delayed_messages() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     publish(&mut raw, "jobs", vec![delayed("gone", 300), item("gone too")]);
@@ -119,7 +119,7 @@ fn a_delay_holds_up_no_other_message_of_its_key() {
 }
 
 #[test]
-fn a_duplicate_of_a_delayed_message_names_its_id() {
+fn a_duplicate_of_a_delayed_message_returns_the_original_id() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     let keyed = || wire::PublishItem { idempotency_key: "once".to_owned(), ..delayed("m", 60_000) };
@@ -131,7 +131,7 @@ fn a_duplicate_of_a_delayed_message_names_its_id() {
 }
 
 #[test]
-fn a_message_has_a_delay_or_a_time_not_both() {
+fn a_delay_together_with_deliver_at_is_refused() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     let both = wire::PublishItem { deliver_at_ms: Some(1), ..delayed("m", 1) };
@@ -143,7 +143,7 @@ fn a_message_has_a_delay_or_a_time_not_both() {
 }
 
 #[test]
-fn an_expired_message_is_dropped_without_being_asked_for_and_counted() {
+fn an_expired_message_is_dropped_and_counted_without_a_consumer() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     // One queue without a group, one with a group that nobody consumes.
@@ -173,7 +173,7 @@ fn an_expired_message_is_dropped_without_being_asked_for_and_counted() {
 }
 
 #[test]
-fn with_on_expiry_dlq_an_expired_message_becomes_a_letter() {
+fn on_expiry_dlq_turns_an_expired_message_into_a_dead_letter() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     let options = wire::QueueOptions {
@@ -203,7 +203,7 @@ fn with_on_expiry_dlq_an_expired_message_becomes_a_letter() {
 }
 
 #[test]
-fn a_leased_message_does_not_expire_until_it_comes_back() {
+fn a_leased_message_does_not_expire_until_its_lease_ends() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     raw.consume("jobs", "g", 2);

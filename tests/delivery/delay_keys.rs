@@ -68,7 +68,7 @@ fn waiting(raw: &mut Raw) -> Vec<String> {
 }
 
 #[test]
-fn a_publish_replaces_payload_and_time_also_within_one_request_and_in_a_stream() {
+fn a_publish_with_a_delay_key_replaces_the_payload_and_the_due_time() {
     for mode in ["queue", "stream"] {
         let broker = Broker::start(&[]);
         let mut raw = Raw::hello(broker.address);
@@ -124,7 +124,7 @@ fn a_publish_replaces_payload_and_time_also_within_one_request_and_in_a_stream()
 }
 
 #[test]
-fn a_replacement_needs_no_new_place_and_a_refused_one_removes_nothing() {
+fn a_replacement_fits_a_full_queue_and_a_refused_one_removes_nothing() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     let options = wire::QueueOptions {
@@ -197,7 +197,7 @@ fn a_late_retry_neither_replaces_a_newer_message_nor_undoes_a_cancel() {
 }
 
 #[test]
-fn requests_that_do_not_wait_for_each_other_keep_their_order_and_survive_a_kill() {
+fn pipelined_publishes_and_cancels_keep_their_order_and_survive_a_kill() {
     for commits in ["overlapped", "inline"] {
         let mut broker = Broker::start_with(&[], &[("QWERQ_TEST_COMMITS", commits)]);
         let mut raw = Raw::hello(broker.address);
@@ -230,7 +230,7 @@ fn requests_that_do_not_wait_for_each_other_keep_their_order_and_survive_a_kill(
 }
 
 #[test]
-fn a_cancel_by_id_searches_many_messages_and_follows_its_publish() {
+fn a_cancel_by_id_finds_a_pipelined_publish_in_a_large_backlog() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     raw.publish(&request(vec![keyed("other", "", DAY_MS); 2_500]));
@@ -255,7 +255,7 @@ fn a_cancel_by_id_searches_many_messages_and_follows_its_publish() {
 }
 
 #[test]
-fn a_message_that_falls_due_during_a_dump_comes_once_and_in_its_place() {
+fn a_message_that_falls_due_during_a_dump_is_listed_once_and_in_order() {
     const COUNT: usize = 2_500;
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);

@@ -92,7 +92,7 @@ fn settle(
 }
 
 #[test]
-fn a_message_is_followed_from_publish_to_settlement() {
+fn explain_reports_each_state_from_publish_to_settlement() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     let id = id_of(&publish(&mut raw, item(b"a", "")));
@@ -155,7 +155,7 @@ fn a_message_is_followed_from_publish_to_settlement() {
 }
 
 #[test]
-fn a_key_is_blocked_by_the_message_before_it() {
+fn explain_names_the_message_that_blocks_an_ordering_key() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     for (payload, key) in [(&b"a"[..], "k"), (b"b", "k"), (b"c", "other")] {
@@ -184,7 +184,7 @@ fn a_key_is_blocked_by_the_message_before_it() {
 }
 
 #[test]
-fn what_waits_behind_a_failed_message_of_its_key_is_not_ready() {
+fn messages_behind_a_failed_message_of_their_key_are_not_ready() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     publish(&mut raw, item(b"a", "k"));
@@ -202,7 +202,7 @@ fn what_waits_behind_a_failed_message_of_its_key_is_not_ready() {
 }
 
 #[test]
-fn consumers_without_credit_are_told_from_none() {
+fn explain_reports_consumers_without_credit() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     raw.publish_payloads(QUEUE, &[b"a", b"b"]);
@@ -221,7 +221,7 @@ fn consumers_without_credit_are_told_from_none() {
 }
 
 #[test]
-fn a_dead_letter_a_delayed_and_a_suspect_message_are_told() {
+fn explain_reports_dead_lettered_delayed_and_suspect_messages() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     create(
@@ -301,7 +301,7 @@ fn a_message_is_found_by_its_id_among_many() {
 }
 
 #[test]
-fn what_cannot_be_asked_is_refused() {
+fn invalid_explain_requests_are_refused() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     raw.publish_payloads(QUEUE, &[b"a"]);
@@ -331,7 +331,7 @@ fn what_cannot_be_asked_is_refused() {
 }
 
 #[test]
-fn others_publish_while_a_message_is_looked_for() {
+fn a_search_by_id_does_not_block_publishes() {
     const MESSAGES: usize = 200_000;
     let broker = Broker::start(&["--durability", "none"]);
     let mut asking = Raw::hello(broker.address);
@@ -358,7 +358,7 @@ fn others_publish_while_a_message_is_looked_for() {
 }
 
 #[test]
-fn the_searches_of_a_client_that_has_left_stop() {
+fn searches_stop_when_their_client_disconnects() {
     const STEPS: &str = "qwerq_job_steps_total";
     let broker = Broker::start(&["--durability", "none"]);
     let mut leaving = Raw::hello(broker.address);
@@ -389,7 +389,7 @@ fn the_searches_of_a_client_that_has_left_stop() {
 }
 
 #[test]
-fn an_idle_group_is_told_of_what_is_still_delayed() {
+fn explain_reports_delayed_messages_for_an_idle_group() {
     let broker = Broker::start(&[]);
     publish(
         &mut Raw::hello(broker.address),

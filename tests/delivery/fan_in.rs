@@ -43,7 +43,7 @@ fn status(broker: &Broker) -> String {
 }
 
 #[test]
-fn a_repeat_stores_only_failed_and_missing_parts_after_a_restart_and_in_a_full_queue() {
+fn a_retry_stores_only_failed_and_missing_parts() {
     let mut broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     run(&broker, "queue create pages --max-messages 3");
@@ -140,7 +140,7 @@ fn a_retry_with_changed_parts_completes_the_set() {
 }
 
 #[test]
-fn a_retry_whose_waiting_message_has_changed_too_is_refused() {
+fn a_retry_that_changes_both_parts_and_the_waiting_message_is_refused() {
     let mut broker = Broker::start(&[]);
     let waiting = |text: &'static str| PublishItem { payload: text.into(), ..opening(3, "") };
     let mut raw = Raw::hello(broker.address);
@@ -162,7 +162,7 @@ fn a_retry_whose_waiting_message_has_changed_too_is_refused() {
 }
 
 #[test]
-fn reordered_rows_are_refused_when_they_reach_an_index_that_was_free() {
+fn a_stored_part_that_moves_to_an_unused_index_is_refused() {
     for has_keys in [false, true] {
         let keyed = |items| if has_keys { with_keys(items) } else { items };
         let broker = Broker::start(&[]);
@@ -186,7 +186,7 @@ fn reordered_rows_are_refused_when_they_reach_an_index_that_was_free() {
 }
 
 #[test]
-fn a_repeat_with_a_row_under_another_index_stores_nothing_however_it_is_split() {
+fn a_retry_with_a_moved_part_stores_nothing_across_requests() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     let id = open(&mut raw, opening(4, ""));
@@ -231,7 +231,7 @@ fn a_repeat_with_a_row_under_another_index_stores_nothing_however_it_is_split() 
 }
 
 #[test]
-fn the_order_of_map_entries_is_no_different_content_but_that_of_a_list_is() {
+fn duplicate_detection_ignores_map_order_but_not_list_order() {
     let broker = Broker::start(&[]);
     let home = tempfile::tempdir().expect("a temporary directory");
     let proto = home.path().join("page.proto");
@@ -275,7 +275,7 @@ fn a_part_is_refused_if_its_idempotency_key_belongs_to_another_message() {
 }
 
 #[test]
-fn a_dump_that_is_loaded_into_the_same_broker_moves_and_redrives_parts() {
+fn parts_loaded_from_a_dump_still_complete_their_set() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     publish_set(&mut raw, 2, "");
@@ -296,7 +296,7 @@ fn a_dump_that_is_loaded_into_the_same_broker_moves_and_redrives_parts() {
 }
 
 #[test]
-fn status_and_explain_show_a_lost_part_until_a_repeat_or_a_release() {
+fn status_and_explain_show_a_lost_part_until_a_retry_or_a_release() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     let id = publish_set(&mut raw, 2, "");

@@ -43,7 +43,7 @@ fn info(raw: &mut Raw) -> wire::QueueInfo {
 }
 
 #[test]
-fn a_fetch_gets_what_is_ready_up_to_max_in_one_reply() {
+fn a_fetch_returns_up_to_max_ready_messages_in_one_reply() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     assert_eq!(fetched(&mut raw, &fetch(5)), [], "nothing is there, and it does not wait");
@@ -65,7 +65,7 @@ fn a_fetch_gets_what_is_ready_up_to_max_in_one_reply() {
 }
 
 #[test]
-fn a_fetch_without_correlation_keeps_its_place_and_must_not_wait() {
+fn a_fetch_without_a_request_id_is_answered_in_order_and_cannot_wait() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     let item =
@@ -92,7 +92,7 @@ fn a_fetch_without_correlation_keeps_its_place_and_must_not_wait() {
 }
 
 #[test]
-fn a_fetch_that_waits_is_answered_by_the_first_message_or_when_its_time_is_up() {
+fn a_waiting_fetch_returns_on_the_first_message_or_on_timeout() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     let mut publisher = Raw::hello(broker.address);
@@ -140,7 +140,7 @@ fn a_fetch_that_is_cancelled_takes_nothing() {
 }
 
 #[test]
-fn a_detached_lease_outlives_the_connection_and_anybody_settles_it() {
+fn a_detached_lease_outlives_its_connection_and_any_client_can_settle_it() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     raw.publish_payloads(QUEUE, &[b"a", b"b"]);
@@ -178,7 +178,7 @@ fn a_fetch_takes_no_more_than_one_frame_holds() {
 }
 
 #[test]
-fn a_fetch_finds_its_group_as_a_consumer_does() {
+fn a_fetch_resolves_its_group_by_the_same_rules_as_a_consumer() {
     let broker = Broker::start(&["--auto-create", "false"]);
     let mut raw = Raw::hello(broker.address);
     raw.send(Opcode::Fetch, None, &fetch(1));

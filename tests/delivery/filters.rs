@@ -51,7 +51,7 @@ fn control(group: &str, filter: &str) -> wire::Control {
 }
 
 #[test]
-fn each_group_gets_what_matches_and_the_rest_is_settled_and_counted_without_a_consumer() {
+fn unmatched_messages_are_settled_and_counted_without_a_consumer() {
     let broker = Broker::start(&[]);
     let mut raw = register(broker.address, "orders");
     contains_all(&create(&broker, "eu", EU), &["the queue removes a message that matches none"]);
@@ -91,7 +91,7 @@ fn each_group_gets_what_matches_and_the_rest_is_settled_and_counted_without_a_co
 }
 
 #[test]
-fn what_cannot_be_evaluated_is_delivered() {
+fn a_message_that_the_filter_cannot_evaluate_is_delivered() {
     let broker = Broker::start(&[]);
     Raw::hello(broker.address).publish_payloads("orders", &[br#"{"from": "before the contract"}"#]);
     let mut raw = register(broker.address, "orders");
@@ -106,7 +106,7 @@ fn what_cannot_be_evaluated_is_delivered() {
 }
 
 #[test]
-fn a_filter_changes_while_messages_wait_and_are_leased_and_is_removed() {
+fn a_filter_change_applies_to_waiting_and_retried_messages() {
     let (broker, mut raw) = routed();
     publish(&mut raw, "orders", 0..4);
     let held = fetch(&mut raw, "orders", "eu");
@@ -161,7 +161,7 @@ fn delayed_and_scheduled_messages_are_filtered_and_the_schedule_goes_on() {
 }
 
 #[test]
-fn a_seek_in_a_stream_applies_the_filter_of_today() {
+fn a_seek_in_a_stream_applies_the_current_filter() {
     let broker = Broker::start(&[]);
     run_ok(&broker, &["queue", "create", "orders", "--mode", "stream"]);
     let mut raw = register(broker.address, "orders");
@@ -195,7 +195,7 @@ fn the_first_fetch_finds_the_one_match_behind_a_long_backlog_also_after_a_restar
 }
 
 #[test]
-fn every_second_message_passes_a_low_max_unsettled() {
+fn filtered_messages_do_not_count_toward_max_unsettled() {
     let (broker, mut raw) = routed();
     run_ok(&broker, &["queue", "update", "orders", "--max-unsettled", "2"]);
     publish(&mut raw, "orders", 0..1_000);
@@ -329,7 +329,7 @@ fn a_version_that_breaks_a_filter_is_refused_and_names_the_group() {
 }
 
 #[test]
-fn a_group_of_dead_letters_filters_by_the_contract_of_their_queue_and_gets_all_without_it() {
+fn a_dlq_filter_uses_the_source_contract_and_passes_everything_without_it() {
     let broker = Broker::start(&[]);
     let mut raw = register(broker.address, "orders");
     publish(&mut raw, "orders", 0..4);
@@ -414,7 +414,7 @@ fn a_purge_leaves_a_dead_letter_that_the_contract_has_refused() {
 }
 
 #[test]
-fn a_costly_filter_runs_on_a_thread_of_its_own_and_its_group_gets_what_matches_in_order() {
+fn a_costly_filter_runs_on_its_own_thread_and_keeps_the_order() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     let text = CONTRACT

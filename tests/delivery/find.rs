@@ -137,7 +137,7 @@ fn a_message_is_found_in_every_state_also_after_a_kill() {
 }
 
 #[test]
-fn each_group_has_its_entry() {
+fn find_returns_one_entry_per_group() {
     for (options, acknowledged) in
         [(keeping_by_id(), "a finished acknowledged"), (by("order_id"), "a finished")]
     {
@@ -154,7 +154,7 @@ fn each_group_has_its_entry() {
 }
 
 #[test]
-fn a_queue_without_the_options_finds_by_id_and_ordering_key_and_keeps_its_format() {
+fn find_by_id_and_ordering_key_needs_no_option_or_new_format() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     let keyed =
@@ -182,7 +182,7 @@ fn a_queue_without_the_options_finds_by_id_and_ordering_key_and_keeps_its_format
 }
 
 #[test]
-fn messages_and_records_from_before_an_option_are_found_by_it() {
+fn find_by_covers_messages_and_records_stored_before_it_was_set() {
     let (_broker, mut raw) = start(wire::QueueOptions::default());
     let of = |order_id, customer: &str| {
         item(&Order { order_id, customer: customer.to_owned(), ..Order::default() })
@@ -208,7 +208,7 @@ fn messages_and_records_from_before_an_option_are_found_by_it() {
 }
 
 #[test]
-fn a_record_without_its_payload_is_found_by_the_field_and_a_message_without_the_field_by_its_key() {
+fn find_matches_the_field_of_omitted_payloads_and_falls_back_to_the_ordering_key() {
     let (_broker, mut raw) =
         start(wire::QueueOptions { find_by: Some("customer".to_owned()), ..keeping() });
     let long = "c".repeat(1_000);
@@ -228,7 +228,7 @@ fn a_record_without_its_payload_is_found_by_the_field_and_a_message_without_the_
 }
 
 #[test]
-fn only_the_own_dead_letters_of_a_named_queue_are_found_and_a_new_payload_is_found_by_its_value() {
+fn find_skips_foreign_messages_in_a_named_dlq_and_follows_a_replaced_payload() {
     let (_broker, mut raw) = start(by("order_id"));
     raw.create("failed", wire::QueueOptions::default());
     publish(&mut raw, "failed", order(7));
@@ -261,7 +261,7 @@ fn only_the_own_dead_letters_of_a_named_queue_are_found_and_a_new_payload_is_fou
 }
 
 #[test]
-fn of_many_matches_the_newest_come_and_the_reply_says_that_there_are_more() {
+fn find_returns_the_newest_matches_and_flags_that_there_are_more() {
     let (_broker, mut raw) = start(by("order_id"));
     publish_items(&mut raw, "q", vec![order(7); 3_000]);
     let found = find(&mut raw, "q", "7");
@@ -277,7 +277,7 @@ fn of_many_matches_the_newest_come_and_the_reply_says_that_there_are_more() {
 }
 
 #[test]
-fn find_by_and_the_contract_agree_whichever_changes() {
+fn find_by_must_name_a_field_of_the_contract_whichever_changes() {
     let (_broker, mut raw) = start(by("order_id"));
     for (field, said) in [
         ("orderId", "did you mean `order_id`?"),
@@ -328,7 +328,7 @@ fn find_by_and_the_contract_agree_whichever_changes() {
 }
 
 #[test]
-fn explain_tells_how_a_finished_message_has_ended() {
+fn explain_reports_the_outcome_of_a_finished_message() {
     let (_broker, mut raw) = start(record_options());
     ["a", "b"].into_iter().for_each(|group| drop(fetch(&mut raw, "q", group)));
     let id = publish(&mut raw, "q", order(7));

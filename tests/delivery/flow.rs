@@ -125,7 +125,7 @@ fn urgent_messages_come_first_and_lanes_take_turns() {
 }
 
 #[test]
-fn a_backlog_is_sorted_before_anybody_hears_that_there_is_nothing() {
+fn the_first_delivery_waits_until_the_backlog_is_sorted() {
     let (mut broker, mut raw) = broker("");
     publish(&mut raw, &vec![("acme", 4); BACKLOG]);
     publish(&mut raw, &[("bolt", 4), ("cora", 9)]);
@@ -149,7 +149,7 @@ fn a_backlog_is_sorted_before_anybody_hears_that_there_is_nothing() {
 }
 
 #[test]
-fn a_limit_holds_over_all_consumers_and_a_waiting_fetch_wakes_when_it_allows() {
+fn max_in_flight_spans_consumers_and_an_ack_wakes_a_waiting_fetch() {
     let (broker, mut raw) = broker("--lane-max-in-flight 1 --max-in-flight 2");
     publish(&mut raw, &[("acme", 9), ("acme", 9), ("bolt", 0), ("cora", 0)]);
     let held = fetched(&mut raw, None, &wire::Fetch { detached: true, ..fetch(9, 0) });
@@ -173,7 +173,7 @@ fn a_limit_holds_over_all_consumers_and_a_waiting_fetch_wakes_when_it_allows() {
 }
 
 #[test]
-fn a_rate_spreads_deliveries_and_waits_after_a_restart() {
+fn a_rate_limit_spaces_deliveries_even_across_a_restart() {
     let (mut broker, mut raw) = broker("--rate 10/s");
     publish(&mut raw, &[("", 4); 4]);
     let began = Instant::now();
@@ -233,7 +233,7 @@ fn a_pause_survives_a_restart_and_ends_by_resume_or_by_itself() {
 }
 
 #[test]
-fn an_adaptive_consumer_leaves_messages_in_their_lanes() {
+fn an_adaptive_consumer_does_not_prefetch_ahead_of_other_lanes() {
     let (_broker, mut raw) = broker("");
     publish(&mut raw, &[("acme", 4); 9]);
     raw.consume_as(&wire::Consume { adaptive: true, concurrency: 2, ..consume(32) });

@@ -54,7 +54,7 @@ fn a_length_beyond_the_limit_is_refused_before_allocation() {
 }
 
 #[test]
-fn a_frame_of_exactly_the_limit_is_taken() {
+fn a_frame_of_exactly_the_limit_is_accepted() {
     let broker = Broker::start(&["--max-message-bytes", "16711680"]);
     // HELLO of exactly 4 KiB.
     let fill = |n: usize| wire::Hello {
@@ -99,7 +99,7 @@ fn a_frame_of_exactly_the_limit_is_taken() {
 }
 
 #[test]
-fn garbage_gets_a_typed_error_and_others_do_not_notice() {
+fn malformed_frames_get_a_typed_error_and_disturb_no_other_client() {
     let broker = Broker::start(&[]);
     let mut bystander = Raw::hello(broker.address);
     let mut cases: Vec<(&str, Vec<u8>, &str)> = vec![
@@ -145,7 +145,7 @@ fn an_unknown_opcode_is_answered_and_the_connection_stays() {
 }
 
 #[test]
-fn a_truncated_frame_is_no_publish() {
+fn a_truncated_frame_publishes_nothing() {
     let broker = Broker::start(&[]);
     let mut bystander = Raw::hello(broker.address);
     let mut raw = Raw::hello(broker.address);
@@ -167,7 +167,7 @@ fn a_truncated_frame_is_no_publish() {
 }
 
 #[test]
-fn replies_come_in_order_unless_correlated_ones_carry_their_id() {
+fn pipelined_replies_keep_their_order_and_carry_their_request_ids() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     for n in 0..50_u32 {
@@ -196,7 +196,7 @@ fn replies_come_in_order_unless_correlated_ones_carry_their_id() {
 }
 
 #[test]
-fn names_that_break_the_rule_are_refused_wherever_they_arrive() {
+fn invalid_names_are_refused_in_every_request() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     for name in ["", ".hidden", "-flag", "a b", "<script>", "../x", &"n".repeat(252)] {
@@ -229,7 +229,7 @@ fn names_that_break_the_rule_are_refused_wherever_they_arrive() {
 }
 
 #[test]
-fn a_token_closes_the_broker() {
+fn hello_requires_the_token_and_a_supported_protocol_version() {
     let broker = Broker::start(&["--auth-token", "s3cret"]);
     for token in ["", "wrong", "s3cre"] {
         let mut raw = Raw::connect(broker.address);

@@ -137,8 +137,7 @@ async fn give_back(session: &mut LocalSession, queue: &str, received: &Received)
 }
 
 #[test]
-fn an_attachment_survives_a_delay_a_restart_a_chain_a_move_and_a_redrive_and_no_other_client_sees_it()
- {
+fn an_attachment_follows_its_message_and_is_hidden_from_other_clients() {
     let data = tempfile::tempdir().expect("a temporary directory");
     let attachment = b"attachment".repeat(200_000);
     let payload = "p".repeat(1 << 20);
@@ -213,7 +212,7 @@ fn an_attachment_survives_a_delay_a_restart_a_chain_a_move_and_a_redrive_and_no_
 }
 
 #[test]
-fn a_receipt_settles_after_a_restart_but_not_in_another_group_or_a_later_queue_of_its_name() {
+fn a_receipt_survives_a_restart_and_is_bound_to_its_group_and_queue() {
     let data = tempfile::tempdir().expect("a temporary directory");
     let receipt = with_broker(data.path(), async |mut session| {
         let publish =
@@ -246,7 +245,7 @@ fn a_receipt_settles_after_a_restart_but_not_in_another_group_or_a_later_queue_o
 }
 
 #[test]
-fn a_wait_that_is_dropped_takes_no_message_and_one_of_several_waits_gets_a_whole_run() {
+fn a_dropped_receive_takes_nothing_and_one_receive_gets_all_messages_of_a_key() {
     with_new_broker(async |mut first| {
         create(&mut first, "orders", "none").await;
         let [mut second, mut third, mut gone] = [(); 3].map(|()| session(first.broker(), ""));
@@ -296,7 +295,7 @@ fn a_wait_that_is_dropped_takes_no_message_and_one_of_several_waits_gets_a_whole
 }
 
 #[test]
-fn no_request_creates_a_queue_by_the_way_and_a_view_follows_each_change() {
+fn front_ends_create_no_queue_implicitly_and_their_view_follows_changes() {
     with_new_broker(async |mut session| {
         let broker = session.broker().clone();
         let caller = Arc::clone(session.caller());
@@ -403,7 +402,7 @@ async fn token(admin: &mut LocalSession, name: &str, rights: &[(&str, &str)]) ->
 }
 
 #[test]
-fn a_move_takes_each_dead_letter_to_its_source_in_steps_as_far_as_the_token_may() {
+fn a_move_returns_dead_letters_to_their_sources_if_the_token_permits() {
     with_new_broker(async |mut anybody| {
         let mut admin = token(&mut anybody, "ops", &[("admin", "")]).await;
         create(&mut admin, "failed", "none").await;

@@ -99,7 +99,7 @@ fn redrive(raw: &mut Raw, from: &str, to: &str) -> wire::Redriven {
 }
 
 #[test]
-fn the_field_gives_the_lane_from_the_next_publish_on_and_after_a_start() {
+fn lane_by_applies_from_the_next_publish_and_after_a_restart() {
     let mut broker = Broker::start(&[]);
     schema(&broker, "register mails", FIRST).expect("a first version");
     let mut raw = Raw::hello(broker.address);
@@ -147,7 +147,7 @@ fn the_field_gives_the_lane_from_the_next_publish_on_and_after_a_start() {
 }
 
 #[test]
-fn a_wrong_path_is_refused_and_changes_nothing() {
+fn an_invalid_lane_by_path_is_refused_and_changes_nothing() {
     let broker = Broker::start(&[]);
     run_ok(&broker, &words("queue create mails"));
     contains_all(
@@ -180,7 +180,7 @@ fn a_wrong_path_is_refused_and_changes_nothing() {
 }
 
 #[test]
-fn a_queue_that_is_created_with_the_option_waits_for_a_contract_with_the_field() {
+fn a_queue_created_with_lane_by_requires_a_contract_with_that_field() {
     let broker = Broker::start(&[]);
     contains_all(
         &run_ok(&broker, &words("queue create mails --lane-by custmer.id")),
@@ -205,7 +205,7 @@ fn a_queue_that_is_created_with_the_option_waits_for_a_contract_with_the_field()
 }
 
 #[test]
-fn the_contract_keeps_the_field_and_publishers_of_older_versions_get_their_lanes() {
+fn the_lane_field_cannot_be_removed_and_is_read_from_older_versions() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     // In turn the field has another name, another number, and what the option asks for.
@@ -265,7 +265,7 @@ fn the_contract_keeps_the_field_and_publishers_of_older_versions_get_their_lanes
 }
 
 #[test]
-fn a_full_lane_refuses_while_others_take_messages() {
+fn a_full_lane_refuses_publishes_while_other_lanes_accept_them() {
     let mut broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     let delayed = |lane| wire::PublishItem { delay_ms: Some(3_600_000), ..in_lane(lane) };
@@ -367,7 +367,7 @@ fn lane_and_priority_survive_a_delay_a_dead_letter_and_its_redrive() {
 }
 
 #[test]
-fn an_invalid_message_is_a_dead_letter_with_its_lane_and_takes_no_place_in_it() {
+fn an_invalid_dead_letter_keeps_its_lane_without_counting_toward_its_limit() {
     let broker = Broker::start(&[]);
     schema(&broker, "register mails", FIRST).expect("a first version");
     run_ok(
@@ -390,7 +390,7 @@ fn an_invalid_message_is_a_dead_letter_with_its_lane_and_takes_no_place_in_it() 
 }
 
 #[test]
-fn a_stream_refuses_lanes_and_priorities_and_takes_no_default_about_them() {
+fn a_stream_refuses_lanes_and_priorities_and_ignores_their_defaults() {
     let broker = Broker::start(&words("--lane-max-messages 7 --lane-rate 5/s --rate 100/s"));
     run_ok(&broker, &words("queue create events --mode stream --max-in-flight 5"));
     let mut raw = Raw::hello(broker.address);

@@ -79,7 +79,7 @@ fn the_status_follows_a_message_to_its_result() {
 }
 
 #[test]
-fn progress_is_bounded_needs_no_reply_and_comes_only_from_the_holder() {
+fn progress_is_truncated_and_accepted_only_from_the_lease_holder() {
     let (broker, mut raw) = start(wire::QueueOptions::default());
     let id = publish(&mut raw, "q", plain());
     let delivered = fetch(&mut raw, "q", "g").remove(0);
@@ -107,7 +107,7 @@ fn progress_is_bounded_needs_no_reply_and_comes_only_from_the_holder() {
 }
 
 #[test]
-fn the_reports_of_running_handlers_outlast_those_of_many_others() {
+fn progress_of_a_running_handler_is_not_evicted_by_finished_ones() {
     let (_broker, mut raw) = start(wire::QueueOptions::default());
     let id = publish(&mut raw, "q", plain());
     let slow = fetch(&mut raw, "q", "g").remove(0);
@@ -134,7 +134,7 @@ fn the_reports_of_running_handlers_outlast_those_of_many_others() {
 }
 
 #[test]
-fn a_client_that_waits_hears_at_once_when_that_is_of_no_use() {
+fn a_wait_for_a_result_that_cannot_come_fails_at_once() {
     let (_broker, mut raw) = start(record_options());
     let rejected = publish(&mut raw, "q", plain());
     let delivered = fetch(&mut raw, "q", "g").remove(0);
@@ -211,7 +211,7 @@ fn each_group_has_its_own_status() {
 }
 
 #[test]
-fn without_a_group_the_status_is_that_of_default_or_else_of_the_oldest_group() {
+fn status_without_a_group_uses_default_or_else_the_oldest_group() {
     let (_broker, mut raw) = start(record_options());
     let id = publish(&mut raw, "q", plain());
     for (new_group, expected) in
@@ -226,7 +226,7 @@ fn without_a_group_the_status_is_that_of_default_or_else_of_the_oldest_group() {
 }
 
 #[test]
-fn a_dead_letter_does_not_hide_what_its_group_does_after_a_seek() {
+fn status_after_a_seek_ignores_the_earlier_dead_letter() {
     let (_broker, mut raw) = start(record_options());
     let id = publish(&mut raw, "q", plain());
     // The other group keeps the message in the queue.
@@ -250,7 +250,7 @@ fn a_dead_letter_does_not_hide_what_its_group_does_after_a_seek() {
 }
 
 #[test]
-fn a_message_that_the_filter_of_another_group_rejects_after_a_restart_keeps_its_result() {
+fn a_result_survives_being_filtered_out_by_another_group_after_a_restart() {
     let (mut broker, _) = start(record_options());
     let mut raw = register(broker.address, "q");
     let id = publish(&mut raw, "q", order(1));
@@ -268,7 +268,7 @@ fn a_message_that_the_filter_of_another_group_rejects_after_a_restart_keeps_its_
 }
 
 #[test]
-fn of_several_messages_with_one_id_the_newest_counts_whichever_ends_last() {
+fn status_reports_the_newest_of_several_messages_with_one_id() {
     let (_broker, mut raw) = start(record_options());
     let twin = || wire::PublishItem { id: vec![7; 16].into(), ..plain() };
     let id = publish(&mut raw, "q", twin());

@@ -50,7 +50,7 @@ fn a_thousand_new_queues_do_not_take_a_commit_each() {
 }
 
 #[test]
-fn what_follows_the_first_publish_finds_the_queue() {
+fn requests_pipelined_behind_the_first_publish_see_the_new_queue() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     let name = || wire::QueueName { name: "orders".to_owned() };
@@ -82,7 +82,7 @@ fn what_follows_the_first_publish_finds_the_queue() {
 }
 
 #[test]
-fn a_client_that_leaves_at_once_has_published_to_its_new_queue() {
+fn the_first_publish_to_a_new_queue_survives_a_disconnect_and_a_kill() {
     let mut broker = Broker::start(&[]);
     for number in 0..50 {
         let mut raw = Raw::hello(broker.address);
@@ -148,7 +148,7 @@ fn a_thousand_new_groups_do_not_take_a_commit_each() {
 }
 
 #[test]
-fn requests_for_new_groups_get_the_answers_that_they_would_get_one_by_one() {
+fn pipelined_requests_for_new_groups_get_the_same_replies_as_sequential_ones() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     let start_at = Some(wire::StartAt { at: Some(wire::start_at::At::End(true)) });

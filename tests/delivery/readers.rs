@@ -87,7 +87,7 @@ fn a_tail_follows_the_end_and_creates_nothing() {
 }
 
 #[test]
-fn a_stream_is_read_without_a_group_from_wherever_the_reader_says() {
+fn a_reader_without_a_group_starts_at_the_requested_position() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     let mut publisher = Raw::hello(broker.address);
@@ -119,7 +119,7 @@ fn a_stream_is_read_without_a_group_from_wherever_the_reader_says() {
 }
 
 #[test]
-fn a_reader_gets_as_many_as_its_last_credit_says_and_hears_what_it_missed() {
+fn a_reader_is_limited_by_its_credit_and_gets_the_skipped_count() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     let mut publisher = Raw::hello(broker.address);
@@ -153,7 +153,7 @@ fn a_reader_gets_as_many_as_its_last_credit_says_and_hears_what_it_missed() {
 }
 
 #[test]
-fn a_reader_works_through_a_backlog_beside_consumers_and_holds_nothing_back() {
+fn a_reader_and_a_consumer_both_receive_a_whole_backlog() {
     const MESSAGES: usize = 5_000;
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
@@ -187,7 +187,7 @@ fn a_reader_works_through_a_backlog_beside_consumers_and_holds_nothing_back() {
 }
 
 #[test]
-fn a_reader_ends_with_its_queue() {
+fn deleting_a_queue_ends_its_readers() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     create(&mut raw, "log", "stream");

@@ -57,7 +57,7 @@ fn give_back(raw: &mut Raw, waiting: &[wire::Delivered], expected: &[wire::Deliv
 }
 
 #[test]
-fn an_idle_consumer_gets_what_waits_behind_a_long_message_and_no_attempt_counts() {
+fn prefetched_messages_move_to_an_idle_consumer_without_costing_an_attempt() {
     let (broker, mut busy, held) = busy_consumer();
     // It takes one at a time, so the others would go straight back to the busy one.
     let mut idle = consumer(&broker, 1);
@@ -75,7 +75,7 @@ fn an_idle_consumer_gets_what_waits_behind_a_long_message_and_no_attempt_counts(
 }
 
 #[test]
-fn nothing_is_recalled_from_a_lone_consumer_or_from_one_that_does_not_offer_it() {
+fn a_recall_requires_an_idle_consumer_and_messages_marked_as_waiting() {
     let (broker, mut busy, held) = busy_consumer();
     expect_no_recall(&mut busy, &held[1..], true);
     let _idle = consumer(&broker, 32);

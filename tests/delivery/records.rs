@@ -244,7 +244,7 @@ fn a_payload_above_16_kib_is_left_out_and_matches_no_filter() {
 }
 
 #[test]
-fn one_ack_of_more_records_than_a_batch_takes_is_confirmed_with_all_of_them() {
+fn an_ack_larger_than_a_batch_writes_all_its_records() {
     const MESSAGES: usize = 1_500;
     let (_broker, mut raw) = start(record_options());
     let payload = vec![b'x'; 16 << 10];
@@ -266,7 +266,7 @@ fn one_ack_of_more_records_than_a_batch_takes_is_confirmed_with_all_of_them() {
 }
 
 #[test]
-fn records_go_by_bytes_by_a_purge_by_age_with_the_option_and_with_their_queue() {
+fn records_are_removed_by_size_purge_age_option_change_and_queue_deletion() {
     let (broker, mut raw) =
         start(wire::QueueOptions { keep_finished_bytes: Some(3_500), ..keeping() });
     (0..5).for_each(|_| finish(&mut raw, "q", &[b'x'; 1_000], Opcode::Ack));
@@ -312,7 +312,7 @@ fn records_go_by_bytes_by_a_purge_by_age_with_the_option_and_with_their_queue() 
 }
 
 #[test]
-fn records_are_no_queue_count_for_no_limit_and_make_no_publish_a_duplicate() {
+fn records_do_not_affect_queue_lists_limits_or_deduplication() {
     let (broker, mut raw) =
         start(wire::QueueOptions { max_messages: Some(1), dedup_window_ms: Some(1), ..keeping() });
     let item = wire::PublishItem {
@@ -342,7 +342,7 @@ fn records_are_no_queue_count_for_no_limit_and_make_no_publish_a_duplicate() {
 }
 
 #[test]
-fn streams_and_dead_letter_queues_refuse_the_option() {
+fn streams_and_dead_letter_queues_refuse_keep_finished() {
     let (_broker, mut raw) = start(record_options());
     let stream = wire::QueueOptions { mode: Some("stream".to_owned()), ..keeping() };
     raw.send(

@@ -109,7 +109,7 @@ pub(crate) fn run(broker: &Broker, line: &str) -> String {
 }
 
 #[test]
-fn replacements_inherit_the_latest_time_of_the_first_publish() {
+fn replacements_inherit_the_max_delay_of_the_first_publish() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     let limited = |delay_ms, max_delay_ms| PublishItem {
@@ -140,7 +140,7 @@ fn replacements_inherit_the_latest_time_of_the_first_publish() {
 }
 
 #[test]
-fn a_unique_key_makes_duplicates_only_while_its_message_waits_untouched() {
+fn a_unique_key_deduplicates_only_until_its_message_is_delivered() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     raw.create(
@@ -247,7 +247,7 @@ fn a_duplicate_by_unique_key_passes_on_its_later_expiry_and_higher_priority() {
 }
 
 #[test]
-fn a_message_comes_when_the_named_group_has_ended_each_part_once() {
+fn the_waiting_message_is_delivered_once_the_named_group_has_finished_every_part() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     run(&broker, "queue create pages --retry-backoff 0s");
@@ -281,7 +281,7 @@ fn a_message_comes_when_the_named_group_has_ended_each_part_once() {
 }
 
 #[test]
-fn a_group_that_is_added_later_ends_no_part_of_a_set_that_names_none() {
+fn a_set_without_a_named_group_ignores_groups_that_were_added_later() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     run(&broker, "queue create pages");
@@ -296,7 +296,7 @@ fn a_group_that_is_added_later_ends_no_part_of_a_set_that_names_none() {
 }
 
 #[test]
-fn a_redriven_part_turns_from_failed_into_acknowledged_and_a_repeat_counts_once() {
+fn a_redriven_part_changes_from_failed_to_acknowledged_and_counts_once() {
     for options in ["--keep-finished 1h", "--dead-letter-queue failed", "--max-deliveries 1"] {
         let broker = Broker::start(&[]);
         let mut raw = Raw::hello(broker.address);
@@ -317,7 +317,7 @@ fn a_redriven_part_turns_from_failed_into_acknowledged_and_a_repeat_counts_once(
 }
 
 #[test]
-fn the_parts_of_a_replaced_message_count_for_no_later_one_with_its_key() {
+fn parts_of_a_replaced_message_do_not_count_for_its_successor() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     let old = publish_set(&mut raw, 2, "");
@@ -367,7 +367,7 @@ fn dropped_and_expired_parts_fail_and_purged_and_filtered_ones_are_missing() {
 }
 
 #[test]
-fn a_message_comes_at_its_deadline_and_at_once_if_it_has_no_parts() {
+fn a_waiting_message_is_due_at_its_deadline_or_at_once_without_parts() {
     for (item, expected) in [
         (PublishItem { delay_ms: Some(1), ..opening(5, "") }, "5 0 0 5"),
         (PublishItem { delay_ms: None, deliver_at_ms: Some(1), ..opening(5, "") }, "5 0 0 5"),
@@ -391,7 +391,7 @@ fn a_message_comes_at_its_deadline_and_at_once_if_it_has_no_parts() {
 }
 
 #[test]
-fn one_atomic_publish_has_a_whole_set_and_many_parts_end_in_one_batch() {
+fn a_large_set_can_be_published_in_one_atomic_request() {
     const COUNT: u32 = 2_500;
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
@@ -411,7 +411,7 @@ fn one_atomic_publish_has_a_whole_set_and_many_parts_end_in_one_batch() {
 }
 
 #[test]
-fn what_cannot_work_is_refused_with_its_reason() {
+fn invalid_combinations_of_options_are_refused_with_a_reason() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     run(&broker, "queue create events --mode stream");
@@ -485,8 +485,7 @@ fn what_cannot_work_is_refused_with_its_reason() {
 }
 
 #[test]
-fn a_failed_part_stays_failed_when_a_named_dead_letter_queue_handles_it_after_a_redrive_of_its_own()
-{
+fn an_ack_in_a_named_dead_letter_queue_leaves_the_part_failed() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     run(&broker, "queue create failed");
@@ -500,7 +499,7 @@ fn a_failed_part_stays_failed_when_a_named_dead_letter_queue_handles_it_after_a_
 }
 
 #[test]
-fn the_dead_letter_of_another_group_ends_no_part_wherever_it_is_redriven() {
+fn redriving_the_dead_letter_of_another_group_finishes_no_part() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     for line in [

@@ -33,7 +33,7 @@ fn settle(worker: &mut Raw, opcode: Opcode, message: &wire::Delivered) {
 }
 
 #[test]
-fn a_retry_goes_to_another_worker_which_knows_the_last_attempt() {
+fn a_retry_goes_to_another_worker_and_flags_the_last_attempt() {
     for (on_failure, is_last) in [("dlq", true), ("retry-forever", false)] {
         let broker = Broker::start(&[]);
         run_ok(

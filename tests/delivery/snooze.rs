@@ -36,7 +36,7 @@ fn first_of_two(broker: &Broker) -> (Raw, wire::Delivered) {
 }
 
 #[test]
-fn a_snooze_of_the_only_attempt_holds_the_key_through_a_restart_until_an_operator_wakes_it() {
+fn a_snooze_survives_a_restart_and_holds_its_key_until_an_operator_retries_it() {
     let mut broker = Broker::start(&[]);
     let (mut raw, first) = first_of_two(&broker);
     assert_eq!(raw.settle(Opcode::Nack, &first, snooze(3_600_000)).0.settled, 1);
@@ -68,7 +68,7 @@ fn a_snooze_of_the_only_attempt_holds_the_key_through_a_restart_until_an_operato
 }
 
 #[test]
-fn a_failure_after_a_snooze_is_the_first_attempt_and_its_dead_letter_has_the_stack() {
+fn a_snooze_costs_no_attempt_and_a_later_dead_letter_has_the_stack() {
     let broker = Broker::start(&[]);
     let (mut raw, first) = first_of_two(&broker);
     let (settled, _) = raw.settle(Opcode::Nack, &first, snooze(u64::MAX));

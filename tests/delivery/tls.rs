@@ -35,7 +35,7 @@ fn get(address: SocketAddr, certificates: &Certificates, path: &str) -> (Vec<u8>
 }
 
 #[test]
-fn both_ports_speak_tls_and_tell_plain_clients_so() {
+fn both_ports_serve_tls_and_refuse_plaintext_with_tls_required() {
     let certificates = Certificates::new();
     let broker = certificates.broker(&[]);
     let published = certificates.run(&broker, &["publish", "orders", "hello"]);
@@ -76,7 +76,7 @@ fn the_health_check_takes_any_certificate() {
 }
 
 #[test]
-fn plain_clients_are_served_beside_others_while_tls_is_optional() {
+fn optional_tls_serves_both_plaintext_and_tls_clients() {
     let certificates = Certificates::new();
     let broker = certificates.broker(&["--tls", "optional"]);
     let mut raw = Raw::hello(broker.address);
@@ -87,7 +87,7 @@ fn plain_clients_are_served_beside_others_while_tls_is_optional() {
 }
 
 #[test]
-fn a_certificate_that_is_not_trusted_is_told_by_subject_reason_and_remedy() {
+fn an_untrusted_certificate_error_has_the_subject_reason_and_fix() {
     let certificates = Certificates::new();
     let others = Certificates::new();
     let broker = certificates.broker(&[]);
@@ -130,7 +130,7 @@ fn a_certificate_that_is_not_trusted_is_told_by_subject_reason_and_remedy() {
 }
 
 #[test]
-fn a_plain_broker_is_told_apart_from_one_that_is_not_trusted() {
+fn a_tls_client_reports_a_plaintext_broker_as_such() {
     let broker = Broker::start(&[]);
     let certificates = Certificates::new();
     let refused = certificates.run(&broker, &["queue", "list"]);
@@ -200,7 +200,7 @@ fn new_connections_get_a_renewed_certificate_and_a_bad_one_changes_nothing() {
 }
 
 #[test]
-fn files_that_do_not_fit_are_refused_at_the_start() {
+fn invalid_certificate_or_key_files_are_refused_at_startup() {
     let certificates = Certificates::new();
     let others = Certificates::new();
     let certificate = certificates.text("broker.test.pem");
@@ -253,7 +253,7 @@ fn files_that_do_not_fit_are_refused_at_the_start() {
 }
 
 #[test]
-fn whoever_has_not_shown_a_token_yet_may_take_little_room_and_time() {
+fn unauthenticated_connections_are_limited_in_bytes_time_and_number() {
     /// How a record of TLS begins that is a part of a handshake.
     const HANDSHAKE: [u8; 3] = [0x16, 3, 1];
     let certificates = Certificates::new();
@@ -312,7 +312,7 @@ fn whoever_has_not_shown_a_token_yet_may_take_little_room_and_time() {
 }
 
 #[test]
-fn a_certificate_that_is_not_valid_yet_is_shown_and_named_at_the_start() {
+fn a_certificate_that_is_not_valid_yet_logs_a_warning_at_startup() {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let key = rcgen::KeyPair::generate().expect("a key");
     let mut params = rcgen::CertificateParams::new(["localhost".to_owned()]).expect("a name");
@@ -343,7 +343,7 @@ fn a_certificate_that_is_not_valid_yet_is_shown_and_named_at_the_start() {
 }
 
 #[test]
-fn cert_keeps_its_authority_and_signs_only_names_that_clients_accept() {
+fn cert_reuses_its_ca_and_signs_only_valid_host_names() {
     let certificates = Certificates::new();
     let authority =
         || ["ca.pem", "ca.key"].map(|name| fs::read(certificates.path(name)).expect("a file"));

@@ -55,7 +55,7 @@ fn await_unmatched(broker: &Broker, count: u64) {
 }
 
 #[test]
-fn a_typing_error_in_a_filter_is_counted_and_its_messages_come_back_with_a_redrive() {
+fn messages_lost_to_a_mistyped_filter_are_counted_and_can_be_redriven() {
     let (broker, mut raw) = routed(&[("all", "number >= 0u")]);
     publish(&mut raw, "orders", 0..40);
     let wrong = r#"customer.region == "eu""#;
@@ -105,7 +105,7 @@ fn a_preview_counts_a_backlog_that_takes_many_steps() {
 }
 
 #[test]
-fn a_kill_after_a_change_loses_none_of_the_backlog() {
+fn a_kill_after_a_filter_change_loses_none_of_the_backlog() {
     let (mut broker, mut raw) = routed(&[("all", "number >= 0u")]);
     publish(&mut raw, "orders", 0..20_000);
     update(&broker, "all", EU, &[]);
@@ -117,7 +117,7 @@ fn a_kill_after_a_change_loses_none_of_the_backlog() {
 }
 
 #[test]
-fn orders_that_were_billed_before_a_restart_are_not_unmatched() {
+fn messages_acknowledged_before_a_restart_never_become_unmatched() {
     let (mut broker, mut raw) = routed(&[("billing", EU), ("statistics", "number >= 0u")]);
     publish(&mut raw, "orders", 0..4);
     assert_eq!(drain(&mut raw, "orders", "billing"), [0, 2]);
@@ -158,7 +158,7 @@ fn a_redriven_message_that_becomes_unmatched_still_belongs_to_its_group() {
 }
 
 #[test]
-fn the_wider_filter_takes_the_messages_that_another_group_loses_also_through_a_restart() {
+fn a_widened_filter_takes_over_the_messages_of_a_narrowed_one_across_a_restart() {
     let (mut broker, mut raw) = routed(&[("eu", EU), ("rest", US)]);
     publish(&mut raw, "orders", 0..6);
     assert_eq!(drain(&mut raw, "orders", "eu"), [0, 2, 4]);
@@ -211,7 +211,7 @@ fn apply_counts_and_changes_all_filters_of_a_queue_in_one_step() {
 }
 
 #[test]
-fn a_version_that_a_filter_reads_differently_needs_force_and_keeps_what_no_longer_matches() {
+fn a_version_that_changes_filter_results_needs_force_and_dead_letters_the_unmatched() {
     let broker = Broker::start(&[]);
     let version = |field: &str| {
         registration(
@@ -244,7 +244,7 @@ fn a_version_that_a_filter_reads_differently_needs_force_and_keeps_what_no_longe
 }
 
 #[test]
-fn a_dead_letter_that_its_group_no_longer_matches_stays() {
+fn a_redrive_is_refused_if_the_group_no_longer_matches_the_dead_letter() {
     let (broker, mut raw) = routed(&[("eu", EU), ("rest", US)]);
     publish(&mut raw, "orders", 0..1);
     reject_all(&mut raw, "orders", "eu");
@@ -269,7 +269,7 @@ fn a_dead_letter_that_its_group_no_longer_matches_stays() {
 }
 
 #[test]
-fn a_dead_letter_that_no_group_of_its_dead_letter_queue_matches_stays_there() {
+fn unmatched_messages_stay_in_a_dead_letter_queue() {
     let (broker, mut raw) = routed(&[("all", "number >= 0u")]);
     publish(&mut raw, "orders", 0..4);
     reject_all(&mut raw, "orders", "all");
@@ -283,7 +283,7 @@ fn a_dead_letter_that_no_group_of_its_dead_letter_queue_matches_stays_there() {
 }
 
 #[test]
-fn a_new_message_without_a_group_is_counted_and_shown_and_an_option_keeps_it() {
+fn new_unmatched_messages_are_counted_and_on_unmatched_dlq_keeps_them() {
     let (broker, mut raw) = routed(&[("eu", EU)]);
     publish(&mut raw, "orders", 0..6);
     until_count("the others are dropped", 3, || raw.info("orders").unmatched_dropped);
@@ -307,7 +307,7 @@ fn a_new_message_without_a_group_is_counted_and_shown_and_an_option_keeps_it() {
 }
 
 #[test]
-fn a_filter_that_reads_a_key_without_a_guard_is_warned_of_and_status_shows_what_it_lets_pass() {
+fn an_unguarded_map_key_in_a_filter_gets_a_warning_and_shows_in_status() {
     let broker = Broker::start(&[]);
     let contract = registration(
         "orders",
@@ -334,7 +334,7 @@ fn a_filter_that_reads_a_key_without_a_guard_is_warned_of_and_status_shows_what_
 }
 
 #[test]
-fn a_lower_limit_of_a_stream_counts_what_it_takes_from_each_group() {
+fn lowering_a_stream_limit_reports_the_loss_for_each_group() {
     let broker = Broker::start(&[]);
     run_ok(&broker, &["queue", "create", "orders", "--mode", "stream"]);
     let mut raw = register(broker.address, "orders");

@@ -50,7 +50,7 @@ fn work_until_death(
 }
 
 #[test]
-fn a_consumer_that_dies_on_one_message_sends_only_that_one_to_the_dead_letters() {
+fn only_the_message_that_crashes_its_consumer_is_dead_lettered() {
     const OTHERS: usize = 39;
     for prefetch in [1, 10] {
         let broker = Broker::start(&[]);
@@ -81,7 +81,7 @@ fn a_consumer_that_dies_on_one_message_sends_only_that_one_to_the_dead_letters()
 }
 
 #[test]
-fn rolling_restarts_with_full_prefetch_blame_nobody() {
+fn rolling_restarts_with_full_prefetch_cost_no_attempts() {
     let broker = Broker::start(&[]);
     let mut admin = Raw::hello(broker.address);
     publish_numbers(&mut admin, "orders", 32);
@@ -185,7 +185,7 @@ fn keyed(key: String, payload: String) -> wire::PublishItem {
 }
 
 #[test]
-fn a_held_key_stops_no_other_while_consumers_come_and_go() {
+fn a_blocked_key_delays_no_other_key_while_consumers_reconnect() {
     const KEYS: usize = 100;
     const EACH: usize = 5;
     let broker = Broker::start(&[]);
@@ -316,7 +316,7 @@ fn acks_flow_on_a_connection_that_publishes_into_a_full_queue() {
 }
 
 #[test]
-fn a_full_queue_says_whose_messages_fill_it_and_how_long_nobody_came_for_them() {
+fn queue_full_names_the_blocking_group_and_its_idle_time() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     raw.create(
@@ -342,7 +342,7 @@ fn a_full_queue_says_whose_messages_fill_it_and_how_long_nobody_came_for_them() 
 }
 
 #[test]
-fn a_full_queue_says_when_consumers_would_make_no_room() {
+fn queue_full_explains_when_consuming_would_not_free_space() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     let stream = wire::QueueOptions {
@@ -368,7 +368,7 @@ fn a_full_queue_says_when_consumers_would_make_no_room() {
 }
 
 #[test]
-fn an_idempotency_key_is_recorded_with_the_write_and_only_then() {
+fn an_idempotency_key_is_stored_only_with_an_accepted_publish() {
     let mut broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     raw.create(

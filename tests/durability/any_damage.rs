@@ -410,7 +410,7 @@ fn repair(original: &Original, data: &Path, damage: Damage) -> bool {
 }
 
 #[test]
-fn whatever_the_disk_damages_is_found_and_said_and_repaired() {
+fn random_disk_damage_is_detected_reported_and_repaired() {
     let mut run = Run::begin("QWERQ_CRASH_DAMAGES", 16);
     let mut originals = [Origin::Stopped, Origin::Large, Origin::Compacted]
         .map(|past| Original::make(&mut run, 1 + past as u64, past));

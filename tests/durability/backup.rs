@@ -177,7 +177,7 @@ fn a_backup_by_rest_needs_an_admin_and_holds_everything() {
 }
 
 #[test]
-fn the_backup_of_the_first_format_restores_whole() {
+fn a_format_1_backup_restores_completely() {
     let sample = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/data/stored/format-1.qwerq");
     if !sample.exists() && std::env::var_os("QWERQ_BLESS").is_some() {
         fs::write(&sample, rest(&populated_broker().0, ADMIN, "GET", "/backup", &Value::Null).body)
@@ -187,7 +187,7 @@ fn the_backup_of_the_first_format_restores_whole() {
 }
 
 #[test]
-fn a_file_appears_whole_and_private_and_the_time_of_it_outlives_a_restart() {
+fn a_backup_file_is_atomic_and_private_and_its_timestamp_survives_a_restart() {
     let mut broker = Broker::start(&[]);
     let home = tempfile::tempdir().expect("a temporary directory");
     let file = home.path().join("shop.qwerq");
@@ -241,7 +241,7 @@ fn a_file_appears_whole_and_private_and_the_time_of_it_outlives_a_restart() {
 }
 
 #[test]
-fn a_bad_file_is_refused_with_the_place_and_no_broker_starts_on_an_unfinished_restore() {
+fn a_damaged_backup_is_refused_and_an_unfinished_restore_blocks_startup() {
     let broker = Broker::start(&[]);
     Raw::hello(broker.address).publish_payloads("orders", &[&[7_u8; 700_000][..]; 4]);
     let file = piped(&broker);
@@ -302,7 +302,7 @@ fn restore_and_compact_leave_other_files_where_they_are() {
 }
 
 #[test]
-fn a_backup_follows_a_link_to_a_file_that_is_not_there_yet() {
+fn a_backup_follows_a_dangling_symlink() {
     let broker = Broker::start(&[]);
     let home = tempfile::tempdir().expect("a temporary directory");
     let link = home.path().join("latest.qwerq");
@@ -316,7 +316,7 @@ fn a_backup_follows_a_link_to_a_file_that_is_not_there_yet() {
 }
 
 #[test]
-fn a_damaged_message_is_listed_and_becomes_a_dead_letter_and_one_flipped_bit_is_corrected() {
+fn a_backup_corrects_one_flipped_bit_and_lists_worse_damage_as_a_dead_letter() {
     let mut broker = Broker::start(&[]);
     let payloads: [&[u8]; 3] =
         [b"a sound message", b"one with a flipped bit", b"one that is beyond repair"];
@@ -373,7 +373,7 @@ fn the_check_counts_the_messages_that_have_expired_since_the_backup() {
 }
 
 #[test]
-fn a_restore_names_the_schedules_that_would_run_again_and_can_prevent_it() {
+fn a_restore_lists_overdue_schedules_and_can_pause_or_skip_them() {
     let broker = Broker::start(&[]);
     run_ok(
         &broker,
@@ -403,7 +403,7 @@ fn a_restore_names_the_schedules_that_would_run_again_and_can_prevent_it() {
 }
 
 #[test]
-fn restored_data_takes_what_the_check_has_said_and_little_more_than_the_backup() {
+fn restored_data_fits_the_size_that_check_reports() {
     use std::os::unix::fs::MetadataExt;
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);

@@ -166,13 +166,13 @@ fn qwer_q(args: &[&str], paths: &[&Path]) -> Output {
 const BACKUPS: &str = "QWERQ_CRASH_BACKUPS";
 
 #[test]
-fn each_backup_of_a_broker_has_what_was_acknowledged_and_nothing_settled() {
+fn each_backup_of_a_broker_has_exactly_the_unsettled_messages() {
     let broker = Broker::start(&[]);
     judge(Run::begin(BACKUPS, 2), &broker.broker(), "");
 }
 
 #[test]
-fn each_backup_of_a_cluster_has_the_same_and_a_cluster_begins_with_it() {
+fn each_backup_of_a_cluster_has_the_unsettled_messages_and_can_bootstrap_a_cluster() {
     let nodes = Nodes::formed(3);
     judge(
         Run::begin(BACKUPS, 5),

@@ -110,7 +110,7 @@ fn a_compaction_writes_the_oldest_format_that_holds_the_data() {
 }
 
 #[test]
-fn a_compaction_leaves_a_directory_alone_that_a_broker_uses_or_has_never_used() {
+fn compact_refuses_a_directory_that_is_in_use_or_has_no_data() {
     let broker = Broker::start(&[]);
     let missing = broker.data().join("nothing");
     for (data, said) in
@@ -160,7 +160,7 @@ fn bloat(data: &Path) {
 }
 
 #[test]
-fn a_start_compacts_a_store_that_is_mostly_empty_if_there_is_room_for_a_copy() {
+fn startup_compacts_a_mostly_empty_store_if_there_is_space_for_a_copy() {
     let Some(disk) = SmallDisk::mount() else { return };
     let mut broker = disk.broker();
     Raw::hello(broker.address).publish_payloads("orders", &[b"stays"]);
@@ -205,7 +205,7 @@ fn fill(raw: &mut Raw, bytes: usize) -> u64 {
 }
 
 #[test]
-fn the_room_of_a_purged_backlog_comes_back_while_the_broker_runs() {
+fn a_purge_frees_disk_space_while_the_broker_runs() {
     let Some(disk) = SmallDisk::mount() else { return };
     let broker = disk.broker();
     let mut raw = Raw::hello(broker.address);

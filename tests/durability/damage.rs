@@ -148,8 +148,7 @@ fn a_damaged_message_becomes_a_dead_letter_and_all_others_are_delivered() {
 }
 
 #[test]
-fn one_bit_that_flips_in_the_journal_while_the_broker_runs_is_corrected_and_two_are_never_delivered()
- {
+fn one_flipped_journal_bit_is_corrected_and_two_make_a_dead_letter() {
     const LARGE: usize = 60_000;
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
@@ -189,7 +188,7 @@ fn fails_with_output(broker: &Broker, args: &[&str]) -> String {
 }
 
 #[test]
-fn the_warning_of_a_damaged_last_write_counts_the_messages_behind_a_lost_record_header() {
+fn the_damaged_tail_warning_counts_messages_behind_a_lost_record_header() {
     const BATCH_HEADER: usize = 64;
     let mut broker = Broker::start(&[]);
     publish(&broker, "orders");
@@ -216,7 +215,7 @@ fn the_warning_of_a_damaged_last_write_counts_the_messages_behind_a_lost_record_
 }
 
 #[test]
-fn a_journal_that_was_cut_short_is_refused_and_repaired_without_what_is_gone() {
+fn a_journal_that_was_cut_short_is_refused_until_a_repair() {
     let mut broker = Broker::start(&[]);
     publish(&broker, "orders");
     broker.kill();
@@ -258,7 +257,7 @@ fn a_journal_that_was_cut_short_is_refused_and_repaired_without_what_is_gone() {
 }
 
 #[test]
-fn a_journal_that_has_lost_all_its_segments_is_made_anew_behind_what_the_store_has() {
+fn a_journal_without_segments_is_recreated_from_the_store() {
     // After a kill nothing but the store knows how far the journal had come.
     let mut broker = with_a_store(&["orders"]);
     until("the checkpoint has ended", || broker.metric("qwerq_checkpoint_seconds_count") > 0.5);
@@ -277,7 +276,7 @@ fn a_journal_that_has_lost_all_its_segments_is_made_anew_behind_what_the_store_h
 }
 
 #[test]
-fn a_journal_that_is_gone_as_a_whole_is_missed() {
+fn a_missing_journal_is_refused_until_a_repair() {
     for empty in [false, true] {
         let mut broker = Broker::start(&[]);
         Raw::hello(broker.address).publish_payloads("orders", &[b"acknowledged"]);
@@ -304,7 +303,7 @@ fn a_journal_that_is_gone_as_a_whole_is_missed() {
 }
 
 #[test]
-fn whatever_a_start_refuses_the_doctor_finds_and_repairs() {
+fn the_doctor_repairs_every_segment_that_startup_refuses() {
     let damages: [fn(&Path); 4] = [
         |segment| fs::write(segment, "hello").expect("writable"),
         |segment| fs::write(segment, vec![0; 1 << 20]).expect("writable"),
@@ -327,7 +326,7 @@ fn whatever_a_start_refuses_the_doctor_finds_and_repairs() {
 }
 
 #[test]
-fn a_store_that_is_gone_or_empty_is_missed_and_made_anew_of_the_journal() {
+fn a_missing_or_empty_store_is_refused_and_rebuilt_from_the_journal() {
     let gone: [fn(&Path); 2] = [
         |file| fs::remove_file(file).expect("it was there"),
         |file| drop(fs::File::create(file).expect("it is cut to nothing")),
@@ -358,7 +357,7 @@ fn a_store_that_is_gone_or_empty_is_missed_and_made_anew_of_the_journal() {
 }
 
 #[test]
-fn a_store_that_was_cut_short_is_refused_by_name_and_made_anew_of_the_journal() {
+fn a_truncated_store_is_refused_and_rebuilt_from_the_journal() {
     let mut broker = stopped_with_a_store(&["orders"]);
     let file = broker.data().join("store/data.mdb");
     let length = fs::metadata(&file).expect("a file").len();
@@ -380,7 +379,7 @@ fn a_store_that_was_cut_short_is_refused_by_name_and_made_anew_of_the_journal() 
 }
 
 #[test]
-fn the_doctor_leaves_a_directory_alone_that_a_broker_uses() {
+fn the_doctor_refuses_a_directory_that_is_in_use_or_has_no_data() {
     let broker = Broker::start(&[]);
     let output = Command::new(binary())
         .args(["doctor", "--repair", "--data-dir"])
@@ -396,7 +395,7 @@ fn the_doctor_leaves_a_directory_alone_that_a_broker_uses() {
 }
 
 #[test]
-fn any_flipped_bit_is_found_and_put_right() {
+fn any_single_flipped_bit_is_detected_and_corrected() {
     let mut broker = stopped_with_a_store(&["orders"]);
     broker.restart();
     publish(&broker, "later");

@@ -18,8 +18,7 @@ fn check(broker: &Broker) {
 }
 
 #[test]
-fn the_option_survives_a_kill_a_backup_a_compaction_and_a_repair_and_needs_format_8_while_it_is_set()
- {
+fn a_named_dead_letter_queue_is_durable_and_needs_format_8_only_while_set() {
     let mut broker = Broker::start(&[]);
     let home = tempfile::tempdir().expect("a temporary directory");
     run_ok(&broker, &["queue", "create", "failed"]);

@@ -66,7 +66,7 @@ fn a_filter_survives_a_checkpoint_a_backup_and_a_compaction() {
 }
 
 #[test]
-fn data_whose_filters_are_removed_has_the_first_format_again() {
+fn removing_all_filters_allows_format_1_again() {
     let mut broker = populated_broker();
     run_ok(&broker, &["group", "update", "eu", "-q", "orders", "--where", "none"]);
     broker.kill();
@@ -101,7 +101,7 @@ fn a_repair_never_leaves_a_group_without_its_filter() {
 }
 
 #[test]
-fn a_filter_whose_contract_is_lost_delivers_everything_and_warns_until_the_contract_is_back() {
+fn a_filter_without_its_contract_delivers_everything_and_warns() {
     let mut broker = populated_broker();
     contains_all(
         &repaired_after_damage(&mut broker, b"total_cents"),

@@ -95,7 +95,7 @@ fn the_stored_backup_of_format_4_restores_whole() {
 }
 
 #[test]
-fn a_repair_finds_lanes_and_priorities_in_the_messages_and_makes_the_row_of_the_format_again() {
+fn a_repair_rebuilds_lanes_priorities_and_the_format_row() {
     let mut broker = populated_broker();
     broker.kill();
     compact(broker.data());
@@ -156,7 +156,7 @@ fn a_repair_drops_the_pause_of_a_lost_group_and_keeps_the_others() {
 }
 
 #[test]
-fn a_broker_that_uses_none_of_it_keeps_the_first_format() {
+fn a_broker_without_flow_control_keeps_format_1() {
     let mut broker = Broker::start(&[]);
     let home = tempfile::tempdir().expect("a temporary directory");
     use_everything(&broker);
@@ -169,7 +169,7 @@ fn a_broker_that_uses_none_of_it_keeps_the_first_format() {
 }
 
 #[test]
-fn a_compaction_leaves_format_4_when_the_last_use_of_it_is_gone() {
+fn a_compaction_downgrades_from_format_4_once_nothing_uses_it() {
     let mut broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     lanes::publish(&mut raw, "mails", vec![item("acme", 9), item("", 4)]);

@@ -81,7 +81,7 @@ fn settle(raw: &mut Raw, opcode: Opcode, message: &wire::Delivered) -> Option<St
 }
 
 #[test]
-fn messages_that_expire_for_three_groups_wait_for_room_and_status_says_so() {
+fn dead_letters_of_expired_messages_wait_for_disk_space_and_show_in_status() {
     const MESSAGES: u64 = 200;
     let Some(disk) = SmallDisk::mount() else { return };
     let mut broker = disk.broker();
@@ -118,7 +118,7 @@ fn messages_that_expire_for_three_groups_wait_for_room_and_status_says_so() {
 }
 
 #[test]
-fn a_reject_without_room_is_not_confirmed_and_its_consumer_goes_on() {
+fn a_reject_on_a_full_disk_is_unconfirmed_and_does_not_block_its_consumer() {
     let Some(disk) = SmallDisk::mount() else { return };
     let broker = disk.broker();
     let mut raw = Raw::hello(broker.address);
@@ -137,7 +137,7 @@ fn a_reject_without_room_is_not_confirmed_and_its_consumer_goes_on() {
 }
 
 #[test]
-fn an_ack_without_room_is_confirmed_and_its_missing_record_is_counted() {
+fn an_ack_on_a_full_disk_is_confirmed_and_its_missing_record_is_counted() {
     let Some(disk) = SmallDisk::mount() else { return };
     let broker = disk.broker();
     let mut raw = Raw::hello(broker.address);
@@ -164,7 +164,7 @@ fn an_ack_without_room_is_confirmed_and_its_missing_record_is_counted() {
 }
 
 #[test]
-fn the_oldest_records_of_all_queues_make_way_for_new_messages() {
+fn low_disk_space_evicts_the_oldest_records_of_all_queues() {
     const MESSAGES: u64 = 5_000;
     const QUEUES: [&str; 2] = ["orders", "mails"];
     let Some(disk) = SmallDisk::mount() else { return };
@@ -200,7 +200,7 @@ fn the_oldest_records_of_all_queues_make_way_for_new_messages() {
 }
 
 #[test]
-fn with_no_byte_free_a_broker_starts_and_a_purge_gives_the_room_back() {
+fn a_broker_starts_on_a_full_disk_and_a_purge_frees_space() {
     let Some(disk) = SmallDisk::mount() else { return };
     let mut broker = disk.broker();
     let mut raw = Raw::hello(broker.address);
@@ -226,7 +226,7 @@ fn with_no_byte_free_a_broker_starts_and_a_purge_gives_the_room_back() {
 
 /// `QWERQ_CRASH_SEED` and `QWERQ_FULL_DISK_ROUNDS` choose another and a longer run.
 #[test]
-fn on_a_disk_that_fills_at_random_the_broker_never_ends_and_loses_nothing() {
+fn a_disk_that_fills_at_random_causes_no_exit_and_no_loss() {
     let Some(disk) = SmallDisk::mount() else { return };
     let mut run = Run::begin("QWERQ_FULL_DISK_ROUNDS", 12);
     let mut broker = disk.broker();

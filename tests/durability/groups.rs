@@ -14,7 +14,7 @@ use crate::support::groups::{OPS, check, connected, create_tokens, declared, use
 use crate::support::raw::Raw;
 
 #[test]
-fn both_survive_a_kill_a_backup_a_compaction_and_a_repair() {
+fn declared_groups_and_group_tokens_survive_a_kill_a_backup_a_compaction_and_a_repair() {
     let mut broker = Broker::start(&[]);
     let home = tempfile::tempdir().expect("a temporary directory");
     Raw::hello(broker.address).publish_payloads("other", &[b"a payload that gets damaged"]);
@@ -48,7 +48,7 @@ fn both_survive_a_kill_a_backup_a_compaction_and_a_repair() {
 }
 
 #[test]
-fn each_needs_format_6_only_while_it_is_used() {
+fn declared_groups_and_group_tokens_need_format_6_only_while_in_use() {
     let mut broker = Broker::start(&[]);
     let format = |broker: &mut Broker| {
         broker.kill();

@@ -11,7 +11,7 @@ use crate::support::broker::Broker;
 const KILLED_STARTS: usize = 20;
 
 #[test]
-fn nothing_acknowledged_is_lost_and_nothing_settled_returns_at_any_moment() {
+fn random_kills_lose_no_acknowledged_message_and_redeliver_no_settled_one() {
     let mut run = Run::begin("QWERQ_CRASH_KILLS", 15);
     let data = run.folder().join("data");
     let mut broker = Broker::start_via(runner(""), data.clone());

@@ -27,7 +27,7 @@ fn stored(broker: &Broker) -> Vec<u64> {
 }
 
 #[test]
-fn large_messages_outlive_a_kill_in_the_journal_and_one_that_is_damaged_there_costs_itself_alone() {
+fn large_messages_survive_a_kill_in_the_journal_and_damage_loses_only_one() {
     let mut broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     for number in 0..MESSAGES {

@@ -97,7 +97,7 @@ fn count_rows(data: &Path) -> u64 {
 }
 
 #[test]
-fn keys_and_delays_of_an_older_version_survive_the_migration_and_the_way_back() {
+fn keys_and_delays_of_an_older_version_survive_migration_and_rollback() {
     let home = tempfile::tempdir().expect("a temporary directory");
     let data = home.path().join("data");
     // Up to this number of keys, this version writes the same rows.

@@ -8,7 +8,7 @@ use crate::run::{Run, runner};
 use crate::support::disk::CutDisk;
 
 #[test]
-fn nothing_acknowledged_is_lost_when_the_power_goes() {
+fn power_cuts_lose_no_acknowledged_message() {
     let mut run = Run::begin("QWERQ_CRASH_POWER_CUTS", 8);
     let Some(mut disk) = CutDisk::make(run.folder()) else { return };
     let mut broker = disk.broker(runner(""));

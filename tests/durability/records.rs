@@ -50,7 +50,7 @@ fn damage(folder: &Path, text: &str) {
 }
 
 #[test]
-fn records_survive_a_kill_a_backup_and_a_compaction_and_need_format_9_while_they_are_kept() {
+fn records_are_durable_and_need_format_9_only_while_kept() {
     let (mut broker, mut raw) = with_records();
     let home = tempfile::tempdir().expect("a temporary directory");
     let before = records(&mut raw, "q");
@@ -114,7 +114,7 @@ fn a_compaction_removes_the_bytes_of_erased_records_from_the_data_directory() {
 }
 
 #[test]
-fn a_damaged_record_is_left_out_by_a_repair_and_by_a_running_broker_and_makes_no_dead_letter() {
+fn a_damaged_record_is_dropped_without_a_dead_letter() {
     let (mut broker, _) = with_records();
     broker.kill();
     compact(broker.data());
@@ -139,7 +139,7 @@ fn a_damaged_record_is_left_out_by_a_repair_and_by_a_running_broker_and_makes_no
 }
 
 #[test]
-fn a_repair_keeps_the_records_behind_a_gap_in_the_journal_and_those_of_a_lost_store() {
+fn a_repair_keeps_records_despite_a_journal_gap_and_a_lost_store() {
     let (mut broker, mut raw) = with_records();
     run_ok(&broker, &["queue", "create", "a-name-that-is-damaged"]);
     finish(&mut raw, "q", b"the fourth order", Opcode::Ack);
@@ -173,7 +173,7 @@ fn a_message_that_is_damaged_after_its_delivery_is_acknowledged_without_a_record
 }
 
 #[test]
-fn a_message_that_is_damaged_later_stays_acknowledged_for_the_group_that_has_finished_it() {
+fn later_damage_leaves_an_acknowledged_status_unchanged() {
     let broker = &mut Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     raw.create("q", record_options());

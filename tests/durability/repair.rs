@@ -145,7 +145,7 @@ fn lost_rows_and_a_lost_list_of_tables_cost_no_message() {
 }
 
 #[test]
-fn a_damaged_head_of_the_store_costs_nothing() {
+fn a_damaged_meta_page_loses_no_message() {
     let broker = stopped();
     // The last commit is the one that matters: the one before it has none of the messages.
     let file = broker.data().join("store/data.mdb");
@@ -196,7 +196,7 @@ fn many_lost_messages_are_one_line_of_the_report() {
 }
 
 #[test]
-fn a_repair_that_loses_the_tokens_leaves_the_broker_closed_and_says_how_to_get_in() {
+fn a_repair_that_loses_the_tokens_keeps_authentication_on_and_explains_recovery() {
     const SECRET: &str = "a secret for getting in";
     type Damage = fn(&Path);
     let damages: [(bool, Damage); 3] = [

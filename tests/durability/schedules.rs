@@ -61,7 +61,7 @@ fn check_next_run(broker: &Broker) {
 }
 
 #[test]
-fn schedules_go_on_after_kills_and_from_a_backup_and_publish_each_time_once() {
+fn schedules_publish_each_run_once_across_kills_and_a_restore() {
     let mut broker = ticking();
     let rare = info(&broker, "rare");
     for is_compacted in [false, true] {

@@ -29,7 +29,7 @@ const INTERRUPTED_STARTS: usize = 10;
 const LEFT_FREE: u64 = 40 << 20;
 
 #[test]
-fn a_broker_that_is_told_to_stop_twice_does_not_wait_for_its_clients() {
+fn a_second_stop_signal_exits_without_waiting_for_clients() {
     let mut broker = Broker::start(&[]);
     let mut client = Raw::hello(broker.address);
     broker.send_sigterm();
@@ -47,7 +47,7 @@ fn a_broker_that_is_told_to_stop_twice_does_not_wait_for_its_clients() {
 }
 
 #[test]
-fn two_sigterm_within_a_moment_drain_a_broker_as_one_does() {
+fn two_sigterms_in_quick_succession_still_drain() {
     let mut broker = Broker::start(&[]);
     let mut client = Raw::hello(broker.address);
     broker.send_sigterm();
@@ -60,7 +60,7 @@ fn two_sigterm_within_a_moment_drain_a_broker_as_one_does() {
 }
 
 #[test]
-fn a_broker_runs_on_after_signals_that_do_not_ask_it_to_stop_and_drains_after_those_that_do() {
+fn sighup_and_sigusr_keep_the_broker_running_and_sigquit_drains_it() {
     let mut broker = Broker::start(&[]);
     for signal in [Signal::HUP, Signal::USR1, Signal::USR2] {
         broker.signal(signal);
@@ -79,7 +79,7 @@ fn a_broker_runs_on_after_signals_that_do_not_ask_it_to_stop_and_drains_after_th
 }
 
 #[test]
-fn a_broker_that_is_told_to_stop_while_it_recovers_ends_with_0_and_recovers_next_time() {
+fn sigterm_during_recovery_exits_with_0_and_loses_nothing() {
     let mut broker = Broker::start(&["--durability", "none"]);
     let mut raw = Raw::hello(broker.address);
     let item =
@@ -139,7 +139,7 @@ fn stopped_before_ready(broker: &mut Broker, folder: &str) -> bool {
 }
 
 #[test]
-fn a_broker_that_is_told_to_stop_while_its_disk_is_full_ends_with_0_and_keeps_what_it_had() {
+fn sigterm_on_a_full_disk_exits_with_0_and_loses_nothing() {
     let Some(disk) = SmallDisk::mount() else { return };
     let mut broker = disk.broker();
     let mut raw = Raw::hello(broker.address);

@@ -120,7 +120,7 @@ fn digest_if_long(name: &str) -> String {
 }
 
 #[test]
-fn what_released_versions_have_stored_opens_whole() {
+fn data_directories_of_all_releases_open_without_loss() {
     if !tool::are_installed(&["tar", "xz"]) {
         return;
     }
@@ -231,7 +231,7 @@ pub(crate) fn use_everything(broker: &Broker) {
 }
 
 #[test]
-fn an_older_version_opens_what_this_one_has_stored_with_its_features() {
+fn an_older_version_opens_data_that_uses_only_its_features() {
     let Ok(older) = std::env::var(OLDER) else {
         crate::support::report::skipped(
             "QWERQ_OLDER_BINARY is not set; run `cargo xtask test durability --only compat`",

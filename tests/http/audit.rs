@@ -41,7 +41,7 @@ fn told(broker: &Broker, is_wanted: impl Fn(&Value) -> bool) -> Vec<String> {
 }
 
 #[test]
-fn a_refused_route_is_one_record_with_the_token_the_action_and_the_queue() {
+fn a_forbidden_route_is_recorded_once_with_its_token_action_and_queue() {
     let broker = start();
     let mut expected = Vec::new();
     for (number, (method, path, action)) in [
@@ -125,7 +125,7 @@ fn a_refused_request_of_the_protocol_is_recorded_under_its_action() {
 }
 
 #[test]
-fn rights_new_groups_and_replaced_payloads_are_recorded_with_their_token() {
+fn permissions_new_groups_and_replaced_payloads_are_recorded_with_their_token() {
     let broker = start();
     let secret = token(
         &broker,

@@ -46,14 +46,14 @@ fn every_page_and_action_works_in_a_browser() {
 }
 
 #[test]
-fn the_troubles_of_the_demo_are_shown_and_remedied_in_a_browser() {
+fn the_problems_of_the_demo_are_shown_and_fixed_in_a_browser() {
     if browser::is_ready() {
         browser::run(&Broker::demo(&[]), "demo.test.js", "", &[]);
     }
 }
 
 #[test]
-fn a_healthy_broker_says_so_in_one_line() {
+fn a_healthy_broker_shows_no_alerts() {
     let broker = Broker::start(&[]);
     run_ok(&broker, &["queue", "create", "orders"]);
     let (_, page) = broker.get("/");
@@ -61,7 +61,7 @@ fn a_healthy_broker_says_so_in_one_line() {
 }
 
 #[test]
-fn the_trouble_of_a_missing_queue_links_only_to_pages_that_exist() {
+fn the_alert_for_a_missing_queue_links_only_to_existing_pages() {
     let broker = Broker::start(&["--auto-create", "false"]);
     assert!(!broker.run(&["publish", "ordres", "{}"]).status.success());
     assert!(
@@ -78,7 +78,7 @@ fn the_trouble_of_a_missing_queue_links_only_to_pages_that_exist() {
 }
 
 #[test]
-fn a_broker_without_queues_says_how_to_begin() {
+fn a_broker_without_queues_shows_the_first_commands() {
     let broker = Broker::start(&[]);
     let (status, page) = broker.get("/");
     assert_eq!(status, 200);

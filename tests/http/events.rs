@@ -90,7 +90,7 @@ fn queue<'a>(event: &'a Value, name: &str) -> Option<&'a Value> {
 }
 
 #[test]
-fn a_watcher_sees_a_snapshot_and_then_what_happens() {
+fn a_watcher_receives_a_snapshot_and_then_updates() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     raw.publish_payloads("orders", &[b"1", b"2", b"3"]);
@@ -138,7 +138,7 @@ fn a_watcher_sees_a_snapshot_and_then_what_happens() {
 }
 
 #[test]
-fn what_a_stream_keeps_is_no_backlog_of_a_group_that_has_read_it() {
+fn the_backlog_of_a_stream_excludes_messages_that_its_groups_have_read() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     raw.create(
@@ -172,7 +172,7 @@ fn what_a_stream_keeps_is_no_backlog_of_a_group_that_has_read_it() {
 }
 
 #[test]
-fn a_watcher_chooses_what_it_sees() {
+fn a_watch_request_selects_the_queues_and_groups() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     for name in ["a", "b", "c"] {
@@ -210,7 +210,7 @@ fn a_watcher_chooses_what_it_sees() {
 }
 
 #[test]
-fn a_contract_that_changes_is_told_to_watchers_and_to_clients_that_asked() {
+fn a_contract_change_is_sent_to_watchers_and_subscribed_clients() {
     let broker = Broker::start(&[]);
     let folder = tempfile::tempdir().expect("a temporary directory");
     let register = |fields: &str, further: &[&str]| {
@@ -259,7 +259,7 @@ fn a_contract_that_changes_is_told_to_watchers_and_to_clients_that_asked() {
 }
 
 #[test]
-fn watching_needs_the_token_and_an_origin_that_may() {
+fn watching_requires_a_token_and_an_allowed_origin() {
     let broker = Broker::start_with(&[], &[("QWERQ_AUTH_TOKEN", "s3cret")]);
     assert_eq!(Watcher::connect(&broker, &[]).err(), Some(401));
     assert_eq!(Watcher::connect(&broker, &[("authorization", "Bearer wrong")]).err(), Some(401));
@@ -274,7 +274,7 @@ fn watching_needs_the_token_and_an_origin_that_may() {
 }
 
 #[test]
-fn what_a_login_or_a_token_has_opened_ends_with_it() {
+fn a_logout_or_revocation_closes_its_websockets_and_fetches() {
     let broker = Broker::start(&["--auth-token", "s3cret"]);
     let post = |path: &str, who: (&str, &str), body: Value| {
         ask(
@@ -351,7 +351,7 @@ fn the_totals_count_the_groups_that_a_token_may_see() {
 }
 
 #[test]
-fn a_broker_that_stops_closes_and_does_not_wait_for_watchers() {
+fn shutdown_closes_watchers_without_waiting_for_them() {
     let mut broker = Broker::start(&[]);
     let mut watcher = Watcher::open(&broker);
     watcher.next().expect("a snapshot");

@@ -44,7 +44,7 @@ fn refusal(raw: &mut Raw, consume: &wire::Consume) -> String {
 }
 
 #[test]
-fn it_may_do_for_another_group_only_what_a_token_without_consume_may() {
+fn a_group_token_has_no_consume_permission_for_other_groups() {
     let (broker, _) = with_orders("stream");
     // The requests are about the group `billing`.
     let forbidden = |name: &str, right: (&str, &str)| -> Vec<Opcode> {
@@ -75,7 +75,7 @@ fn it_may_do_for_another_group_only_what_a_token_without_consume_may() {
 }
 
 #[test]
-fn it_consumes_for_its_groups_and_neither_creates_nor_sees_another() {
+fn a_group_token_cannot_create_or_see_other_groups() {
     let (broker, mut admin) = with_orders("queue");
     let mut raw = connected(&broker, &token(&broker, "mailer", &[("consume", "ord*:mail*")]));
     contains_all(
@@ -101,7 +101,7 @@ fn it_consumes_for_its_groups_and_neither_creates_nor_sees_another() {
 }
 
 #[test]
-fn it_reads_nothing_without_a_group_even_with_all_groups() {
+fn a_group_token_cannot_read_without_a_group_even_with_a_wildcard() {
     let (broker, _) = with_orders("stream");
     let mut raw = connected(&broker, &token(&broker, "groups", &[("consume", "orders:*")]));
     assert!(refusal(&mut raw, &consume("orders", "")).ends_with("--consume orders"));
@@ -124,7 +124,7 @@ fn it_reads_nothing_without_a_group_even_with_all_groups() {
 }
 
 #[test]
-fn it_settles_no_lease_of_another_group_even_with_its_id() {
+fn a_group_token_cannot_settle_leases_of_another_group() {
     let (broker, mut admin) = with_orders("queue");
     let secret = token(&broker, "mailer", &[("consume", "orders:mailer")]);
     let post = |verb: &str, body: Value| {

@@ -104,7 +104,7 @@ fn used_broker() -> Broker {
 }
 
 #[test]
-fn what_happened_is_counted() {
+fn metrics_count_publishes_settlements_and_refusals() {
     let broker = used_broker();
     // The connection that did it is gone; its leases are too, once its end is known. What is
     // counted does not depend on that.
@@ -195,7 +195,7 @@ fn promtool_accepts_the_alert_rules() {
 }
 
 #[test]
-fn alerts_fire_for_trouble_and_for_nothing_else() {
+fn alerts_fire_only_for_real_problems() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/alerts.test.yml");
     let Some((passed, said)) = promtool(&["test", "rules", path.to_str().expect("UTF-8")], "")
     else {
@@ -205,7 +205,7 @@ fn alerts_fire_for_trouble_and_for_nothing_else() {
 }
 
 #[test]
-fn every_alert_is_tried() {
+fn every_alert_has_a_test_that_fires_it() {
     let tests = fs::read_to_string(
         Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/alerts.test.yml"),
     )
@@ -220,7 +220,7 @@ fn every_alert_is_tried() {
 }
 
 #[test]
-fn panels_show_the_queues_of_a_cluster_as_its_leader_has_them() {
+fn panels_show_only_the_queue_metrics_of_the_leader() {
     // What every node reports about all queues, though only the leader knows all of it.
     let is_of_queues = |name: &String| {
         ["qwerq_queue", "qwerq_group", "qwerq_dead", "qwerq_in_flight"]
@@ -302,7 +302,7 @@ fn family_of(name: &str, families: &BTreeMap<String, String>) -> Option<String> 
 }
 
 #[test]
-fn dashboard_rules_and_docs_speak_of_metrics_that_there_are() {
+fn the_dashboard_alerts_and_docs_name_only_existing_metrics() {
     // A node has all that a lone broker has.
     let families = families(&scrape(&node()));
     assert!(
@@ -355,7 +355,7 @@ fn dashboard_rules_and_docs_speak_of_metrics_that_there_are() {
 }
 
 #[test]
-fn many_queues_are_a_small_page() {
+fn the_metrics_page_stays_small_with_many_queues() {
     // Not what a release build takes: it says that nothing is quadratic.
     const QUEUES: usize = 20_000;
     let broker = Broker::start(&["--durability", "none"]);

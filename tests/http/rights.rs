@@ -445,7 +445,7 @@ fn table(
 }
 
 #[test]
-fn every_request_and_every_route_needs_the_right_that_the_docs_say() {
+fn every_request_and_route_requires_the_documented_permission() {
     let broker = start();
     let secrets: Vec<(&str, String)> =
         TOKENS.iter().map(|(name, rights)| (*name, token(&broker, name, rights))).collect();
@@ -469,7 +469,7 @@ fn every_request_and_every_route_needs_the_right_that_the_docs_say() {
 }
 
 #[test]
-fn a_queue_that_a_token_may_not_see_is_nowhere() {
+fn a_queue_without_permission_is_hidden_everywhere() {
     let broker = start();
     for queue in ["orders", "secret.plans"] {
         request(&broker, ADMIN, "PUT", &format!("/api/v1/queues/{queue}"), &json!({})).ok();
@@ -601,7 +601,7 @@ fn a_revoked_token_ends_its_connections_and_its_login() {
 }
 
 #[test]
-fn a_token_with_an_end_ends_by_itself_and_a_rotated_one_has_its_former_secret_for_a_while() {
+fn tokens_expire_and_a_rotation_can_keep_the_old_secret() {
     let broker = start();
     let rights = json!([{"right": "publish", "queues": "orders"}]);
     // A slow machine needs longer to connect.
@@ -635,7 +635,7 @@ fn a_token_with_an_end_ends_by_itself_and_a_rotated_one_has_its_former_secret_fo
 }
 
 #[test]
-fn wrong_tokens_are_answered_ever_more_slowly_and_the_right_one_at_once() {
+fn wrong_tokens_are_throttled_and_a_valid_one_still_works() {
     let broker = start();
     let status =
         |secret: &str| request(&broker, secret, "GET", "/api/v1/queues", &Value::Null).status;
@@ -650,7 +650,7 @@ fn wrong_tokens_are_answered_ever_more_slowly_and_the_right_one_at_once() {
 }
 
 #[test]
-fn a_page_offers_what_its_visitor_may_do() {
+fn pages_offer_only_the_actions_that_the_token_permits() {
     let broker = start();
     request(&broker, ADMIN, "PUT", "/api/v1/queues/orders", &json!({})).ok();
     let offers = |secret: &str, path: &str, what: &str| {
@@ -690,7 +690,7 @@ fn a_page_offers_what_its_visitor_may_do() {
 }
 
 #[test]
-fn the_right_to_publish_shows_state_and_progress_but_neither_results_nor_errors() {
+fn the_publish_permission_shows_state_and_progress_but_no_results_or_errors() {
     use crate::support::find::{
         billed, order, register, status, status_with, wait_request, with_result,
     };

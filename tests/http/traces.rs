@@ -118,7 +118,7 @@ fn a_traced_message_is_followed_from_publish_to_ack() {
 }
 
 #[test]
-fn a_collector_that_is_not_there_holds_up_nobody() {
+fn an_unreachable_collector_blocks_neither_publishes_nor_shutdown() {
     let nobody = TcpListener::bind("127.0.0.1:0")
         .and_then(|listener| listener.local_addr())
         .expect("a free port");
@@ -172,7 +172,7 @@ fn answered_with(answers: &'static [(&str, &[u8])]) -> (Vec<Instant>, f64) {
 }
 
 #[test]
-fn spans_are_sent_again_when_the_collector_asks_for_that() {
+fn spans_are_resent_after_retryable_collector_errors() {
     let (came, dropped) = answered_with(&[
         ("", b""),
         ("429 Busy\r\nRetry-After: 1", b""),

@@ -209,7 +209,7 @@ fn pages_of_other_sites_are_refused_unless_they_are_allowed() {
 }
 
 #[test]
-fn what_is_no_handshake_is_told_what_to_do() {
+fn a_plain_get_of_ws_returns_426_with_a_hint() {
     let broker = Broker::start(&[]);
     let (status, body) = broker.get("/ws");
     assert_eq!(status, 426);
@@ -217,7 +217,7 @@ fn what_is_no_handshake_is_told_what_to_do() {
 }
 
 #[test]
-fn messages_hold_whole_frames_and_no_text() {
+fn text_messages_and_split_frames_are_refused() {
     let broker = Broker::start(&[]);
     let mut client = Client::hello(&broker);
     client.socket.send(WebSocketMessage::Text("hello".into())).expect("the broker reads");
@@ -235,7 +235,7 @@ fn messages_hold_whole_frames_and_no_text() {
 }
 
 #[test]
-fn limits_hold_before_hello_and_after_it() {
+fn frame_limits_apply_before_and_after_hello() {
     let broker = Broker::start(&[]);
     let mut client = Client::open(&broker);
     // The header alone is enough; the rest never comes.
@@ -247,7 +247,7 @@ fn limits_hold_before_hello_and_after_it() {
 }
 
 #[test]
-fn pings_are_answered_and_are_no_frames() {
+fn a_ping_is_answered_with_a_pong() {
     let broker = Broker::start(&[]);
     let mut client = Client::hello(&broker);
     client
@@ -264,7 +264,7 @@ fn pings_are_answered_and_are_no_frames() {
 }
 
 #[test]
-fn a_broker_that_stops_says_goaway_and_closes() {
+fn shutdown_sends_goaway_and_closes_the_websocket() {
     let mut broker = Broker::start(&[]);
     let mut client = Client::hello(&broker);
     let stopping = std::thread::spawn(move || broker.terminate());

@@ -27,7 +27,7 @@ fn the_help_lists_the_commands_by_when_they_are_needed() {
 }
 
 #[test]
-fn contract_and_schema_are_the_same_command_and_advice_says_contract() {
+fn schema_is_an_alias_of_contract_and_hints_use_contract() {
     let broker = Broker::start(&[]);
     run_ok(&broker, &words("queue create orders"));
     contains_all(&fails(&broker, 1, &words("schema get orders")), &["qwer-q contract register"]);

@@ -51,14 +51,14 @@ fn register(broker: &Broker) {
 }
 
 #[test]
-fn the_fixture_is_what_gen_makes_of_its_files() {
+fn the_fixture_is_up_to_date_with_its_proto_files() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join(CONTRACTS);
     let checked = Command::new(binary()).args(["gen", "--check"]).current_dir(folder).finish();
     assert!(checked.status.success(), "{}", stderr(&checked));
 }
 
 #[tokio::test]
-async fn messages_travel_under_the_contract_of_the_lock() {
+async fn a_typed_client_publishes_and_consumes_with_the_locked_contract() {
     awaited("the next answer comes", async {
         let broker = Broker::start(&[]);
         register(&broker);
@@ -92,7 +92,7 @@ async fn messages_travel_under_the_contract_of_the_lock() {
 }
 
 #[tokio::test]
-async fn a_service_does_not_start_on_contracts_that_the_broker_does_not_have() {
+async fn the_contract_check_fails_for_missing_different_and_retired_contracts() {
     awaited("the next answer comes", async {
         let broker = Broker::start(&["--compatibility", "none"]);
         let client = connect(&broker).await;

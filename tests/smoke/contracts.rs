@@ -276,7 +276,7 @@ fn sixty_four_parallel_registrations_make_one_version() {
 }
 
 #[test]
-fn descriptor_sets_that_are_none_are_refused_and_the_broker_goes_on() {
+fn invalid_descriptor_sets_are_refused_and_the_connection_stays_usable() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     let editions: &[u8] = b"\x0a\x1e\x0a\x07e.proto\x22\x03\x0a\x01M\x62\x08editions\x70\xe8\x07";

@@ -30,7 +30,7 @@ fn seek(raw: &mut Raw, group: &str, at: At) {
 }
 
 #[test]
-fn settled_messages_stay_and_every_group_reads_from_where_it_wants() {
+fn a_stream_keeps_settled_messages_for_other_groups() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     raw.create("events", stream());
@@ -53,7 +53,7 @@ fn settled_messages_stay_and_every_group_reads_from_where_it_wants() {
 }
 
 #[test]
-fn a_stream_drops_its_oldest_and_the_next_delivery_says_how_many_were_missed() {
+fn a_full_stream_drops_its_oldest_messages_and_reports_the_skipped_count() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     raw.create("events", wire::QueueOptions { max_messages: Some(10), ..stream() });
@@ -80,8 +80,7 @@ fn a_stream_drops_its_oldest_and_the_next_delivery_says_how_many_were_missed() {
 }
 
 #[test]
-fn a_stream_whose_messages_are_all_leased_keeps_what_is_published_and_lets_the_oldest_go_at_twice_its_limit()
- {
+fn a_stream_keeps_leased_messages_up_to_twice_its_limit() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     raw.create("events", wire::QueueOptions { max_messages: Some(2), ..stream() });
@@ -118,7 +117,7 @@ fn a_stream_keeps_no_more_bytes_than_max_bytes() {
 }
 
 #[test]
-fn a_stream_lets_go_of_what_is_older_than_max_age_without_traffic() {
+fn an_idle_stream_drops_messages_older_than_max_age() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     raw.create("events", wire::QueueOptions { max_age_ms: Some(300), ..stream() });
@@ -222,7 +221,7 @@ fn a_committed_offset_settles_everything_up_to_it() {
 }
 
 #[test]
-fn a_group_that_nobody_uses_goes_after_group_expiry() {
+fn an_unused_group_is_deleted_after_group_expiry() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     raw.create("events", wire::QueueOptions { group_expiry_ms: Some(300), ..stream() });

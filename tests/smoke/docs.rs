@@ -173,7 +173,7 @@ fn anchor_of(heading: &str) -> String {
 }
 
 #[test]
-fn what_is_handed_out_is_optimised_in_every_crate() {
+fn the_dist_profile_optimises_every_crate() {
     let manifest = fs::read_to_string(root().join("Cargo.toml")).expect("it is there");
     let manifest: toml::Table = manifest.parse().expect("it is TOML");
     let packages = |profile: &str| {

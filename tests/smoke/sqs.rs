@@ -65,7 +65,7 @@ fn bodies_and_typed_attributes_survive_a_crash_byte_for_byte() {
 }
 
 #[test]
-fn a_size_is_counted_as_sqs_counts_it() {
+fn message_size_is_counted_as_in_amazon_sqs() {
     let (_broker, sqs) = start(&[]);
     let queue = sqs.create_fifo("a.fifo", json!({}));
     let id = "g".repeat(128);
@@ -82,7 +82,7 @@ fn a_size_is_counted_as_sqs_counts_it() {
 }
 
 #[test]
-fn a_wrong_message_is_refused() {
+fn an_invalid_message_is_refused() {
     let (_broker, sqs) = start(&[]);
     let queue = sqs.create("orders", json!({}));
     for (body, code) in [
@@ -173,7 +173,7 @@ fn a_delete_leaves_one_record_however_often_it_is_sent() {
 }
 
 #[test]
-fn a_wrong_batch_fails_as_a_whole() {
+fn an_invalid_batch_fails_as_a_whole() {
     let (_broker, sqs) = start(&[]);
     let queue = sqs.create("orders", json!({}));
     let batch = |ids: &str, body: &str| json!({"Entries": ids.chars().map(|id| json!({"Id": id, "MessageBody": body})).collect::<Vec<_>>()});
@@ -196,7 +196,7 @@ fn a_wrong_batch_fails_as_a_whole() {
 }
 
 #[test]
-fn a_group_on_a_standard_queue_is_a_lane_and_holds_nothing_back() {
+fn a_message_group_on_a_standard_queue_is_a_lane_without_ordering() {
     let (_broker, sqs) = start(&[]);
     let queue = sqs.create("orders", json!({}));
     for (body, group) in [("a1", "a"), ("a2", "a"), ("a3", "a"), ("b1", "b")] {
@@ -206,7 +206,7 @@ fn a_group_on_a_standard_queue_is_a_lane_and_holds_nothing_back() {
 }
 
 #[test]
-fn the_delay_of_a_message_counts_before_that_of_its_queue() {
+fn a_message_delay_overrides_the_queue_delay() {
     let (_broker, sqs) = start(&[]);
     let queue = sqs.create("orders", json!({"DelaySeconds": "900"}));
     queue.send("later");

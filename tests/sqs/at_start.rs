@@ -55,7 +55,7 @@ fn a_broker_with_tokens_and_tls_has_the_queues_and_contracts_when_it_is_ready() 
 }
 
 #[test]
-fn each_start_applies_the_file_unless_it_is_wrong_or_would_remove_messages() {
+fn startup_applies_the_file_unless_it_is_invalid_or_would_remove_messages() {
     let folder = folder();
     let file = write(&folder, ORDERS);
     let (mut broker, sqs) = start(&["--apply", &file]);

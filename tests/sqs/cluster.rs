@@ -20,7 +20,7 @@ fn three_with_the_port() -> Nodes {
 }
 
 #[test]
-fn a_follower_answers_as_the_leader_and_a_lease_and_its_handle_outlive_the_leader() {
+fn a_follower_forwards_requests_and_receipt_handles_survive_a_failover() {
     let mut nodes = three_with_the_port();
     let leader = nodes.leader();
     let [first, second] = [1, 2].map(|step| (leader + step - 1) % 3 + 1);
@@ -112,7 +112,7 @@ fn a_follower_reaches_a_leader_that_speaks_only_tls_and_has_tokens() {
 
 /// A leader of an older version tells no port either.
 #[test]
-fn a_follower_says_that_the_leader_lacks_the_port() {
+fn a_follower_reports_a_leader_without_an_sqs_port() {
     let mut nodes = Nodes::formed(3);
     let follower = nodes.leader() % 3 + 1;
     nodes.kill(follower);
@@ -124,7 +124,7 @@ fn a_follower_says_that_the_leader_lacks_the_port() {
 }
 
 #[test]
-fn a_long_poll_ends_without_an_error_when_another_node_takes_over_or_its_follower_stops() {
+fn a_long_poll_returns_empty_on_a_leader_change_or_a_follower_shutdown() {
     let mut nodes = three_with_the_port();
     let leader = nodes.leader();
     let next = leader % 3 + 1;

@@ -61,7 +61,7 @@ fn a_dead_letter_keeps_its_id_attributes_group_and_count_along_a_chain() {
 }
 
 #[test]
-fn messages_get_their_last_receive_together() {
+fn messages_on_their_last_attempt_are_received_in_one_batch() {
     let (_broker, sqs) = start(&[]);
     let queue = sqs.create("orders", sqs.create("dead", json!({})).as_target(2));
     queue.send("a");
@@ -140,7 +140,7 @@ fn a_task_moves_dead_letters_to_their_sources_or_to_another_queue() {
 }
 
 #[test]
-fn a_schedule_goes_on_when_a_task_has_moved_the_message_that_it_waits_for() {
+fn a_schedule_resumes_when_a_task_moves_its_previous_message() {
     let (broker, sqs) = start(&[]);
     let [dead, other] = ["dead", "other"].map(|name| sqs.create(name, json!({})));
     sqs.create("orders", dead.as_target(1));
@@ -158,7 +158,7 @@ fn a_schedule_goes_on_when_a_task_has_moved_the_message_that_it_waits_for() {
 }
 
 #[test]
-fn a_task_with_a_rate_runs_alone_until_it_is_cancelled() {
+fn a_rate_limited_task_blocks_other_tasks_until_it_is_cancelled() {
     let (_broker, sqs) = start(&[]);
     let dead = sqs.create("dead", json!({}));
     let queue = sqs.create("orders", dead.as_target(1));
@@ -195,7 +195,7 @@ fn a_task_moves_dead_letters_to_a_source_that_was_created_again() {
 }
 
 #[test]
-fn a_late_delete_of_the_last_receive_removes_the_dead_letter_unless_somebody_holds_it() {
+fn a_late_delete_removes_the_dead_letter_unless_it_is_in_flight() {
     let (mut broker, sqs) = start(&[]);
     let dead = sqs.create("dead", json!({"VisibilityTimeout": "3600"}));
     let queue = sqs.create("orders", dead.as_target(1));

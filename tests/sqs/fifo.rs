@@ -11,7 +11,7 @@ fn send(queue: &Queue<'_>, bodies: &[&str]) -> Vec<Value> {
 }
 
 #[test]
-fn a_receive_gives_a_run_of_a_group_and_the_group_waits_until_it_ends() {
+fn a_receive_returns_consecutive_messages_of_a_group_and_blocks_the_group() {
     let (_broker, sqs) = start(&[]);
     let queue = sqs.create_fifo("a.fifo", json!({}));
     let sent = send(&queue, &["a1", "a2", "a3", "b1"]);
@@ -33,7 +33,7 @@ fn a_receive_gives_a_run_of_a_group_and_the_group_waits_until_it_ends() {
 }
 
 #[test]
-fn the_first_of_a_group_comes_again_at_once_and_a_restart_keeps_the_group_waiting() {
+fn a_group_stays_blocked_by_its_in_flight_messages_across_a_restart() {
     let (mut broker, sqs) = start(&[]);
     let queue = sqs.create_fifo("a.fifo", json!({"VisibilityTimeout": "3600"}));
     send(&queue, &["a1", "a2"]);
@@ -93,7 +93,7 @@ fn a_duplicate_is_accepted_and_dropped_within_its_scope() {
 }
 
 #[test]
-fn a_message_needs_its_ids_and_has_no_delay() {
+fn a_fifo_message_needs_its_ids_and_cannot_be_delayed() {
     let (_broker, sqs) = start(&[]);
     let queue = sqs.create("a.fifo", json!({"FifoQueue": "true"}));
     assert_eq!(

@@ -85,7 +85,7 @@ fn a_typed_publisher_and_an_sqs_consumer_share_a_queue_and_its_dead_letters() {
 }
 
 #[test]
-fn a_dead_letter_is_read_by_the_contract_of_its_queue_whatever_number_its_version_has() {
+fn a_dead_letter_is_decoded_despite_a_different_version_number() {
     let (broker, sqs) = start(&[]);
     let [dead, queue] = ["dead", "orders"].map(|name| sqs.create(name, json!({})));
     rest(
@@ -102,7 +102,7 @@ fn a_dead_letter_is_read_by_the_contract_of_its_queue_whatever_number_its_versio
 }
 
 #[test]
-fn a_payload_that_is_no_text_of_sqs_comes_in_base64() {
+fn a_payload_with_invalid_sqs_characters_is_base64_encoded() {
     let (broker, sqs) = start(&[]);
     let headers = json!({"source": "web", "empty": "", "bell": "\u{7}"});
     for payload in ["dGV4dA==", "/wA=", "GyA="] {
@@ -181,7 +181,7 @@ fn each_group_has_its_own_url_and_gets_every_message() {
 }
 
 #[test]
-fn a_typed_message_comes_as_json_along_a_chain_and_after_a_move_and_a_held_one_does_not_move() {
+fn a_typed_message_stays_json_through_a_chain_and_a_move_that_skips_leased_ones() {
     let (broker, sqs) = start(&[]);
     let last = sqs.create("last", json!({}));
     let other = sqs.create("other", json!({}));
@@ -228,7 +228,7 @@ fn a_message_without_a_key_in_a_fifo_queue_is_a_group_of_its_own() {
 }
 
 #[test]
-fn json_that_breaks_the_contract_becomes_a_dead_letter_if_the_queue_says_so() {
+fn on_invalid_dlq_keeps_json_that_breaks_the_contract() {
     let (broker, sqs) = start(&["--on-invalid", "dlq"]);
     let queue = sqs.create("orders", json!({}));
     register(&broker, "orders");
@@ -288,7 +288,7 @@ fn a_longer_retention_period_reaches_waiting_and_delayed_messages_and_dead_lette
 }
 
 #[test]
-fn a_delete_by_sqs_ends_a_part() {
+fn an_sqs_delete_acknowledges_a_fan_in_part() {
     let (broker, sqs) = start(&[]);
     let queue = sqs.create("pages", json!({}));
     run_ok(

@@ -46,7 +46,7 @@ fn the_port_is_off_unless_a_flag_or_a_variable_opens_it() {
 }
 
 #[test]
-fn the_access_key_id_is_the_token_and_each_action_needs_its_right() {
+fn the_access_key_id_is_the_token_and_each_action_checks_its_permission() {
     let (broker, stranger) = start(&["--auth-token", ADMIN]);
     assert_eq!(stranger.refused("ListQueues", json!({})), "InvalidClientTokenId");
     assert_eq!(
@@ -101,7 +101,7 @@ fn the_access_key_id_is_the_token_and_each_action_needs_its_right() {
 }
 
 #[test]
-fn an_address_with_many_wrong_tokens_must_wait() {
+fn an_address_with_many_wrong_tokens_is_throttled() {
     let (_broker, stranger) = start(&["--auth-token", ADMIN]);
     (0..101).for_each(|_| {
         assert_eq!(stranger.refused("ListQueues", json!({})), "InvalidClientTokenId")
@@ -180,7 +180,7 @@ fn with_a_certificate_the_port_speaks_only_tls() {
 }
 
 #[test]
-fn an_idle_connection_makes_room_for_a_new_one() {
+fn an_idle_connection_is_closed_to_admit_a_new_one() {
     let (_broker, sqs) = start(&["--http-connections", "1"]);
     let mut idle = TimeoutReader::new("the idle connection is closed", connect(sqs.address));
     sqs.ok("ListQueues", json!({}));

@@ -25,7 +25,7 @@ fn within<'a>(answer: &'a Answer, name: &str) -> &'a str {
 }
 
 #[test]
-fn the_query_protocol_has_forms_with_numbered_fields_and_answers_in_xml() {
+fn the_query_protocol_accepts_numbered_form_fields_and_returns_xml() {
     let (_broker, sqs) = start(&[]);
     let made = query(
         &sqs,
@@ -80,7 +80,7 @@ fn the_query_protocol_has_forms_with_numbered_fields_and_answers_in_xml() {
 }
 
 #[test]
-fn an_error_has_its_new_name_in_json_and_its_old_one_in_a_header_and_in_xml() {
+fn errors_use_the_new_name_in_json_and_the_legacy_code_in_the_header_and_xml() {
     let (_broker, sqs) = start(&[]);
     let json = sqs.call("GetQueueUrl", json!({"QueueName": "a"}));
     assert_eq!(
@@ -101,7 +101,7 @@ fn an_error_has_its_new_name_in_json_and_its_old_one_in_a_header_and_in_xml() {
 }
 
 #[test]
-fn a_request_that_cannot_be_read_gets_a_short_error() {
+fn a_malformed_request_gets_a_short_error() {
     let (_broker, sqs) = start(&[]);
     sqs.create("a", json!({}));
     let many = json!({"QueueUrl": "a", "Entries": vec![json!({}); 100_000]}).to_string();
@@ -171,7 +171,7 @@ fn empty_lists_and_numbers_are_read_as_older_sdks_and_php_write_them() {
 }
 
 #[test]
-fn urls_have_the_host_of_the_request_and_only_their_name_is_read() {
+fn queue_urls_use_the_request_host_and_are_resolved_by_name_only() {
     let (_broker, sqs) = start(&[]);
     let behind_a_proxy = [("Host", "queue.test:443"), ("X-Forwarded-Proto", "https")];
     let made = result(&sqs.call_with("CreateQueue", &behind_a_proxy, br#"{"QueueName": "a"}"#));

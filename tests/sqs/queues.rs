@@ -32,7 +32,7 @@ fn a_new_queue_has_the_defaults_of_sqs_and_no_group() {
 }
 
 #[test]
-fn a_new_name_keeps_both_rules_and_only_create_queue_creates() {
+fn invalid_names_are_refused_and_only_create_queue_creates_a_queue() {
     let (_broker, sqs) = start(&[]);
     for name in ["a.b", "_a", "a b", "a~b", "a.fifo", "a.dlq", &"n".repeat(81)] {
         assert_eq!(

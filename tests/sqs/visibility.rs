@@ -17,7 +17,7 @@ fn waiting(broker: &Broker) -> Value {
 }
 
 #[test]
-fn every_receive_counts_and_there_is_no_limit_and_no_backoff() {
+fn every_receive_is_counted_with_no_delivery_limit_or_backoff() {
     let (_broker, sqs) = start(&[]);
     let queue = sqs.create("orders", json!({"VisibilityTimeout": "0"}));
     queue.send("again");
@@ -48,7 +48,7 @@ fn a_timeout_of_0_hides_nothing_from_the_next_receive_when_commits_overlap() {
 }
 
 #[test]
-fn an_earlier_handle_may_change_the_visibility_and_the_later_receive_keeps_its_message() {
+fn changing_visibility_with_an_old_handle_does_not_affect_the_later_receive() {
     let (_broker, sqs) = start(&[]);
     let queue = sqs.create("orders", json!({"VisibilityTimeout": "600"}));
     queue.send("a");
@@ -133,7 +133,7 @@ fn a_message_stays_hidden_through_a_kill_and_a_stop_and_its_handle_works() {
 }
 
 #[test]
-fn a_retry_by_an_operator_after_a_restart_keeps_the_handle_and_the_time_of_the_first_receive() {
+fn an_operator_retry_after_a_restart_keeps_the_handle_and_first_receive_time() {
     let (mut broker, sqs) = start(&[]);
     let queue = sqs.create("orders", json!({"VisibilityTimeout": "3600"}));
     queue.send("done");
@@ -180,7 +180,7 @@ fn a_change_of_the_visibility_works_after_a_restart_and_outlives_the_next_one() 
 }
 
 #[test]
-fn a_long_poll_ends_with_the_first_message_with_its_client_or_with_the_broker() {
+fn a_long_poll_ends_on_a_message_a_disconnect_or_a_shutdown() {
     let (mut broker, sqs) = start(&[]);
     let queue = sqs.create("orders", json!({"ReceiveMessageWaitTimeSeconds": "20"}));
     let body = json!({"QueueUrl": "orders"}).to_string();

@@ -45,31 +45,31 @@ pub(crate) fn run(args: &Args) -> Result<()> {
             "kills",
             args.kills,
             "QWERQ_CRASH_KILLS",
-            "kill::nothing_acknowledged_is_lost_and_nothing_settled_returns_at_any_moment",
+            "kill::random_kills_lose_no_acknowledged_message_and_redeliver_no_settled_one",
         ),
         (
             "power cuts",
             args.power_cuts,
             "QWERQ_CRASH_POWER_CUTS",
-            "power::nothing_acknowledged_is_lost_when_the_power_goes",
+            "power::power_cuts_lose_no_acknowledged_message",
         ),
         (
             "damages",
             args.damages,
             "QWERQ_CRASH_DAMAGES",
-            "any_damage::whatever_the_disk_damages_is_found_and_said_and_repaired",
+            "any_damage::random_disk_damage_is_detected_reported_and_repaired",
         ),
         (
             "backups",
             args.backups,
             "QWERQ_CRASH_BACKUPS",
-            "backup_load::each_backup_of_a_broker_has_what_was_acknowledged_and_nothing_settled",
+            "backup_load::each_backup_of_a_broker_has_exactly_the_unsettled_messages",
         ),
         (
             "backups of a cluster",
             args.backups,
             "QWERQ_CRASH_BACKUPS",
-            "backup_load::each_backup_of_a_cluster_has_the_same_and_a_cluster_begins_with_it",
+            "backup_load::each_backup_of_a_cluster_has_the_unsettled_messages_and_can_bootstrap_a_cluster",
         ),
     ];
     let mut failed = Vec::new();

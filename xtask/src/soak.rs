@@ -27,9 +27,10 @@ pub(crate) struct Args {
 /// # Errors
 /// When the cluster broke its word; the output says how, with the nodes' logs.
 pub(crate) fn run(args: &Args) -> Result<()> {
-    let mut step = under_load("soak", "cluster", "soak::nothing_is_lost_whatever_happens", None)?
-        .env("QWERQ_SOAK_SECONDS", (args.minutes * 60).to_string())
-        .env("QWERQ_SOAK_NODES", args.nodes.to_string());
+    let mut step =
+        under_load("soak", "cluster", "soak::random_failures_under_load_lose_nothing", None)?
+            .env("QWERQ_SOAK_SECONDS", (args.minutes * 60).to_string())
+            .env("QWERQ_SOAK_NODES", args.nodes.to_string());
     if let Some(seed) = args.seed {
         step = step.env("QWERQ_SOAK_SEED", seed.to_string());
     }

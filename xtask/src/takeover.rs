@@ -23,7 +23,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     let step = under_load(
         "takeover",
         "cluster",
-        "takeover::clients_go_on_whatever_becomes_of_their_leader",
+        "takeover::publishing_resumes_after_every_kind_of_leader_change",
         None,
     )?
     .env("QWERQ_TAKEOVER_TRIES", args.tries.to_string());

@@ -75,7 +75,7 @@ fn until_cause(broker: &Broker, cause: &str) {
 }
 
 #[test]
-fn a_fixed_time_runs_once_on_both_nights_of_daylight_saving() {
+fn a_fixed_time_runs_once_at_both_daylight_saving_changes() {
     let (broker, clock) = nightly("2027-03-27", &[], &["--missed", "all"]);
     let next = ["2027-03-28T03:00:00+02:00", "2027-03-29T02:30:00+02:00"];
     assert_eq!(info(&broker)["next"].as_array().expect("times")[..2], next);
@@ -96,7 +96,7 @@ fn an_idle_broker_follows_the_wall_clock_without_any_client() {
 }
 
 #[test]
-fn after_an_outage_the_newest_time_runs_and_counts_the_others() {
+fn after_an_outage_only_the_newest_run_is_published_and_the_rest_are_counted() {
     let (mut broker, clock) = nightly("2027-01-01", &[], &[]);
     broker.kill();
     clock.set("2028-01-01");
@@ -131,7 +131,7 @@ fn missed_all_publishes_the_newest_thousand() {
 }
 
 #[test]
-fn times_wait_until_one_group_has_settled_the_previous_message_but_not_in_a_stream() {
+fn runs_wait_until_a_group_settles_the_previous_one_except_in_a_stream() {
     let (broker, clock) = nightly("2027-01-01", &[], &[]);
     run_ok(&broker, &["group", "create", "asleep", "-q", "jobs"]);
     clock.set("2027-01-02");
@@ -155,7 +155,7 @@ fn times_wait_until_one_group_has_settled_the_previous_message_but_not_in_a_stre
 }
 
 #[test]
-fn times_wait_while_the_queue_refuses() {
+fn runs_wait_while_the_queue_is_full() {
     let (broker, clock) = nightly("2027-01-01", &["--max-messages", "1"], &[]);
     Raw::hello(broker.address).publish_payloads("jobs", &[b"in the way"]);
     clock.set("2027-01-04");
@@ -168,7 +168,7 @@ fn times_wait_while_the_queue_refuses() {
 }
 
 #[test]
-fn the_times_of_a_pause_are_dropped() {
+fn runs_that_fall_in_a_pause_are_dropped() {
     let (mut broker, clock) = nightly("2027-01-01", &[], &["--missed", "all"]);
     run_ok(&broker, &tick("pause", &[]));
     broker.kill();
@@ -202,7 +202,7 @@ fn a_schedule_waits_for_a_clock_that_was_set_back_until_an_update() {
 }
 
 #[test]
-fn status_and_the_metrics_show_a_clock_that_was_set_back_and_one_command_mends_all_schedules() {
+fn a_clock_set_back_is_reported_and_update_all_fixes_every_schedule() {
     let (broker, clock) = nightly("2027-01-01", &["--mode", "stream"], &[]);
     let waiting =
         |queue| broker.metric(&format!("qwerq_schedules_waiting{{queue=\"{queue}\"}}")).to_string();
@@ -248,7 +248,7 @@ fn status_and_the_metrics_show_a_clock_that_was_set_back_and_one_command_mends_a
 }
 
 #[test]
-fn the_verdict_of_a_filter_is_no_finished_run() {
+fn a_run_that_is_filtered_out_does_not_count_as_settled() {
     let (mut broker, clock) = nightly("2027-01-01", &[], &[]);
     let proto = clock.0.path().join("job.proto");
     fs::write(&proto, "syntax = \"proto3\"; message Job { string region = 1; }").expect("writable");

@@ -34,7 +34,7 @@ fn scheduled_for(message: &wire::Delivered) -> u64 {
 }
 
 #[test]
-fn an_interval_publishes_each_of_its_times_with_the_options_of_a_publish() {
+fn an_interval_schedule_publishes_each_run_with_its_message_options() {
     let broker = Broker::start(&[]);
     let options = ["--body", "ping", "-H", "source=timer", "--lane", "acme", "--priority", "7"];
     run_ok(
@@ -176,7 +176,7 @@ fn a_wrong_schedule_is_refused_with_the_reason_and_creates_no_queue() {
 }
 
 #[test]
-fn an_expression_that_other_schedulers_read_differently_gets_a_warning_with_the_other_form() {
+fn an_ambiguous_cron_expression_gets_a_warning_with_the_alternative() {
     let broker = Broker::start(&[]);
     let created = broker.run(&tick("create", &["--cron", "0 9 */1 * MON", "--body", "{}"]));
     assert!(created.status.success());
@@ -208,7 +208,7 @@ fn an_expression_that_other_schedulers_read_differently_gets_a_warning_with_the_
 }
 
 #[test]
-fn the_contract_checks_the_message_and_a_new_version_must_accept_it() {
+fn every_contract_version_must_accept_the_scheduled_message() {
     let broker = Broker::start(&[]);
     let folder = tempfile::tempdir().expect("a folder");
     let [loose, strict] = [("loose", "optional"), ("strict", "required")].map(|(name, label)| {
@@ -285,7 +285,7 @@ fn a_dead_letter_and_its_redrive_keep_the_scheduled_time() {
 }
 
 #[test]
-fn a_list_has_all_pages_and_a_schedule_goes_with_its_queue() {
+fn schedules_are_listed_across_pages_and_deleted_with_their_queue() {
     let broker = Broker::start(&["--durability", "none"]);
     let mut raw = Raw::hello(broker.address);
     let all: Vec<_> = ["a", "b"]
@@ -322,7 +322,7 @@ fn a_list_has_all_pages_and_a_schedule_goes_with_its_queue() {
 }
 
 #[test]
-fn a_jitter_delays_each_time_by_what_the_name_gives_and_the_header_keeps_the_time() {
+fn jitter_is_a_stable_delay_per_name_that_leaves_the_scheduled_time_unchanged() {
     let mut broker = Broker::start(&[]);
     let next = |broker: &Broker, name: &str| {
         run_ok(
@@ -389,7 +389,7 @@ fn a_jitter_delays_each_time_by_what_the_name_gives_and_the_header_keeps_the_tim
 }
 
 #[test]
-fn a_schedule_from_code_is_replaced_and_keeps_its_mark() {
+fn a_schedule_from_code_is_upserted_and_stays_marked_as_from_code() {
     let mut broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     let mut upsert = |ttl_ms| -> wire::ScheduleInfo {

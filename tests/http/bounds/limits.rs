@@ -24,7 +24,7 @@ fn publish(queue: &str, item: wire::PublishItem, items: usize) -> wire::Publish 
 }
 
 #[test]
-fn a_list_above_its_limit_is_refused_with_the_limit_and_a_payload_may_have_longer_ones() {
+fn a_list_above_its_limit_is_refused_unless_it_is_in_a_payload() {
     let broker = Broker::start(&[]);
     let list = |entry: &str, entries: usize| format!("[{}]", vec![entry; entries].join(","));
     for (path, body, limit) in [

@@ -220,7 +220,7 @@ fn every_field_is_bounded(huge_bytes: usize, step: usize) {
 }
 
 #[test]
-fn a_sample_of_odd_fields_harms_neither_the_broker_nor_a_terminal() {
+fn a_sample_of_extreme_field_values_harms_neither_the_broker_nor_a_terminal() {
     every_field_is_bounded(100_000, 4);
 }
 

@@ -41,7 +41,7 @@ fn is_open(path: &str) -> bool {
 }
 
 #[test]
-fn every_route_wants_the_token_before_it_looks_at_anything_else() {
+fn every_route_checks_the_token_first() {
     let broker = Broker::start_with(&[], &[("QWERQ_AUTH_TOKEN", TOKEN)]);
     let wrong = [("authorization", "Bearer wrong")];
     for (method, path) in routes(&broker, &[BEARER]) {
@@ -74,7 +74,7 @@ fn every_route_wants_the_token_before_it_looks_at_anything_else() {
 }
 
 #[test]
-fn no_changing_route_takes_a_foreign_origin() {
+fn mutating_routes_refuse_a_foreign_origin() {
     for token in [None, Some(TOKEN)] {
         let environment: Vec<_> =
             token.map(|token| ("QWERQ_AUTH_TOKEN", token)).into_iter().collect();
@@ -118,7 +118,7 @@ fn no_changing_route_takes_a_foreign_origin() {
 }
 
 #[test]
-fn pages_of_allowed_origins_may_ask() {
+fn allowed_origins_get_cors_headers() {
     let broker = Broker::start_with(
         &["--allowed-origins", "https://app.example"],
         &[("QWERQ_AUTH_TOKEN", TOKEN)],
@@ -202,7 +202,7 @@ fn pages_of_allowed_origins_may_use_every_header_of_the_api() {
 }
 
 #[test]
-fn every_changing_route_wants_its_body_named() {
+fn mutating_routes_require_a_supported_content_type() {
     let broker = Broker::start(&[]);
     for (method, path) in routes(&broker, &[]) {
         if matches!(method.as_str(), "GET" | "DELETE") {
@@ -228,7 +228,7 @@ fn cookie(answer: &Answer) -> String {
 }
 
 #[test]
-fn a_login_sets_a_cookie_that_does_what_the_token_does_until_the_logout() {
+fn a_login_cookie_replaces_the_token_until_logout() {
     let broker = Broker::start_with(&[], &[("QWERQ_AUTH_TOKEN", TOKEN)]);
     let login = |token: &str| {
         ask(
@@ -263,7 +263,7 @@ fn a_login_sets_a_cookie_that_does_what_the_token_does_until_the_logout() {
 }
 
 #[test]
-fn without_a_token_there_is_nothing_to_log_in_to_and_names_must_be_ours() {
+fn an_open_broker_sets_no_cookie_and_checks_the_host_header() {
     let broker = Broker::start(&["--allowed-hosts", "queue.example"]);
     let answer = ask(broker.http, "POST", "/api/v1/login", &[JSON], br#"{"token": "any"}"#);
     assert_eq!((answer.status, answer.header("set-cookie")), (204, None));
@@ -286,7 +286,7 @@ fn without_a_token_there_is_nothing_to_log_in_to_and_names_must_be_ours() {
 }
 
 #[test]
-fn every_answer_tells_browsers_to_be_careful() {
+fn every_response_has_the_security_headers() {
     let broker = Broker::start(&[]);
     for path in ["/healthz", "/metrics", "/", "/api/v1/queues", "/api/v1/nothing"] {
         let answer = get(&broker, path);
@@ -306,7 +306,7 @@ fn every_answer_tells_browsers_to_be_careful() {
 }
 
 #[test]
-fn the_document_lists_every_route_with_what_it_answers() {
+fn openapi_documents_the_responses_and_security_of_every_route() {
     let broker = Broker::start(&[]);
     let document = get(&broker, "/api/v1/openapi.json").ok();
     let paths = document["paths"].as_object().expect("paths");

@@ -78,7 +78,7 @@ fn a_call_has_request_and_reply_in_json() {
 }
 
 #[test]
-fn a_call_that_gets_no_reply_says_why() {
+fn a_failed_call_returns_the_reason() {
     let broker = Broker::start(&[]);
     send(&broker, "PUT", "/api/v1/queues/q", &json!({})).ok();
     post(&broker, "/api/v1/queues/q/call", &json!({})).problem(424, "no-responders");

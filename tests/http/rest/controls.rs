@@ -102,7 +102,7 @@ fn a_lane_of_any_name_is_limited_paused_and_listed() {
 }
 
 #[test]
-fn a_pause_and_a_limit_show_in_the_metrics_and_blame_no_consumer() {
+fn pauses_and_limits_show_in_metrics_without_a_missing_consumer_alert() {
     let broker = Broker::start(&["--visibility-timeout", "1h"]);
     let of =
         |name: &str| broker.metric(&format!("qwerq_group_{name}{{queue=\"q\",group=\"crm\"}}"));

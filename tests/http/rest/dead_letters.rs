@@ -34,7 +34,7 @@ fn rejected(broker: &Broker, queue: &str, count: usize) -> Vec<Value> {
 }
 
 #[test]
-fn letters_are_listed_with_reason_and_payload() {
+fn dead_letters_are_listed_with_reason_and_payload() {
     let broker = Broker::start(&[]);
     let letters = rejected(&broker, "q", 3);
     assert_eq!(letters.len(), 3);
@@ -59,7 +59,7 @@ fn letters_are_listed_with_reason_and_payload() {
 }
 
 #[test]
-fn one_some_or_all_letters_go_back() {
+fn one_some_or_all_dead_letters_can_be_redriven() {
     let broker = Broker::start(&[]);
     let letters = rejected(&broker, "q", 5);
     let one = json!({"ids": [letters[3]["id"]]});
@@ -91,7 +91,7 @@ fn one_some_or_all_letters_go_back() {
 }
 
 #[test]
-fn a_letter_goes_back_with_another_payload_that_keeps_the_contract() {
+fn a_replacement_payload_in_a_redrive_is_validated() {
     let broker = Broker::start(&[]);
     super::register_order(&broker, "orders");
     post(&broker, "/api/v1/queues/orders/messages", &json!({"body": {"id": "o-1"}})).ok();
@@ -123,7 +123,7 @@ fn a_letter_goes_back_with_another_payload_that_keeps_the_contract() {
 }
 
 #[test]
-fn one_some_or_all_letters_are_removed() {
+fn one_some_or_all_dead_letters_can_be_purged() {
     let broker = Broker::start(&[]);
     let letters = rejected(&broker, "q", 4);
     assert_eq!(
@@ -144,7 +144,7 @@ fn one_some_or_all_letters_are_removed() {
 }
 
 #[test]
-fn letters_are_counted_and_selected_by_error() {
+fn dead_letters_are_counted_and_selected_by_error() {
     let broker = Broker::start(&[]);
     let letters = rejected(&broker, "q", 3);
     let error = "no such customer";
@@ -171,7 +171,7 @@ fn letters_are_counted_and_selected_by_error() {
 }
 
 #[test]
-fn a_slow_redrive_says_where_and_when_to_go_on() {
+fn a_rate_limited_redrive_returns_a_cursor_and_a_wait_time() {
     let broker = Broker::start(&[]);
     rejected(&broker, "q", 4);
     let redrive = |request| post(&broker, "/api/v1/queues/q/dlq/redrive", &request);

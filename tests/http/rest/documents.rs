@@ -86,7 +86,7 @@ fn asyncapi_has_a_channel_for_every_queue_and_a_schema_for_every_contract() {
 }
 
 #[test]
-fn asyncapi_names_the_host_that_was_asked() {
+fn asyncapi_uses_the_host_of_the_request() {
     let broker = Broker::start(&["--allowed-hosts", "queue.example"]);
     for (asked, named) in
         [("queue.example:443", "queue.example"), ("[::1]:9877", "[::1]"), ("10.1.2.3", "10.1.2.3")]
@@ -106,7 +106,7 @@ fn asyncapi_names_the_host_that_was_asked() {
 }
 
 #[test]
-fn asyncapis_own_parser_has_nothing_against_the_document() {
+fn asyncapis_own_parser_accepts_the_document() {
     let folder = root().join("tests/http/asyncapi");
     let Some(_) =
         tool(folder.join("node_modules/@asyncapi/parser"), "run `npm ci` in tests/http/asyncapi")

@@ -98,7 +98,7 @@ fn dead_letters_are_searched_counted_redriven_and_purged() {
 }
 
 #[test]
-fn a_group_is_created_with_a_filter_and_loses_it() {
+fn a_group_filter_can_be_set_and_removed() {
     let broker = Broker::start(&[]);
     let mut raw = register(broker.address, "orders");
     let change =

@@ -40,7 +40,7 @@ fn a_group_is_made_moved_committed_and_deleted() {
 }
 
 #[test]
-fn a_seek_a_deletion_and_an_update_say_what_they_do_to_messages() {
+fn a_seek_a_deletion_and_an_update_report_their_effect_on_messages() {
     let broker = Broker::start(&[]);
     post(&broker, "/api/v1/queues/q/messages", &json!(vec![json!({"payload_text": "x"}); 5])).ok();
     send(&broker, "PUT", "/api/v1/queues/q/groups/billing", &json!({})).ok();

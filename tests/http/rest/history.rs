@@ -28,7 +28,7 @@ fn marks(history: &Value) -> Value {
 }
 
 #[test]
-fn figures_and_marks_outlive_a_restart_and_end_with_their_queue() {
+fn history_survives_a_restart_and_is_deleted_with_its_queue() {
     let mut broker = Broker::start(&["--retry-backoff", "1h..1h"]);
     register_order(&broker, "orders");
     let mut billing = named(&broker, "billing-0\n");
@@ -106,7 +106,7 @@ fn figures_and_marks_outlive_a_restart_and_end_with_their_queue() {
 }
 
 #[test]
-fn a_token_gets_the_sums_and_marks_of_its_own_queues() {
+fn history_is_limited_to_the_queues_of_a_token() {
     let broker = rights::start();
     for (queue, messages) in [("orders", 1), ("orders.eu", 2), ("salaries", 4)] {
         request(
@@ -145,7 +145,7 @@ fn a_token_gets_the_sums_and_marks_of_its_own_queues() {
 }
 
 #[test]
-fn a_file_that_is_cut_damaged_or_newer_is_ignored() {
+fn a_truncated_damaged_or_newer_history_file_is_ignored() {
     let mut broker = Broker::start(&[]);
     let file = broker.data().join("history");
     let spoil: [fn(&mut Vec<u8>); 3] =

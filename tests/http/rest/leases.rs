@@ -22,7 +22,7 @@ fn lease(message: &Value) -> Value {
 }
 
 #[test]
-fn a_lease_is_acknowledged_once_by_whoever_has_its_id() {
+fn a_lease_can_be_acknowledged_only_once() {
     let broker = Broker::start(&[]);
     register_order(&broker, "q");
     post(
@@ -56,7 +56,7 @@ fn a_lease_is_acknowledged_once_by_whoever_has_its_id() {
 }
 
 #[test]
-fn a_lease_is_settled_by_the_path_of_its_own_queue() {
+fn a_lease_cannot_be_settled_through_another_queue() {
     let broker = Broker::start(&[]);
     for queue in ["q", "other"] {
         post(&broker, &format!("/api/v1/queues/{queue}/messages"), &json!({"payload_text": "a"}))
@@ -72,7 +72,7 @@ fn a_lease_is_settled_by_the_path_of_its_own_queue() {
 }
 
 #[test]
-fn nack_release_extend_and_reject_do_what_their_names_say() {
+fn a_lease_can_be_nacked_released_extended_and_rejected() {
     let broker = Broker::start(&[]);
     post(&broker, "/api/v1/queues/q/messages", &json!({"payload_text": "a"})).ok();
     let first = fetch(&broker, &json!({})).remove(0);
@@ -109,7 +109,7 @@ fn nack_release_extend_and_reject_do_what_their_names_say() {
 }
 
 #[test]
-fn a_client_that_leaves_while_it_waits_takes_nothing() {
+fn a_disconnect_during_a_fetch_leases_nothing() {
     let broker = Broker::start(&[]);
     post(&broker, "/api/v1/queues/q/messages", &json!({"payload_text": "first"})).ok();
     let first = fetch(&broker, &json!({})).remove(0);
@@ -142,7 +142,7 @@ fn answer_after_publish(broker: &Broker, mut client: impl Read) -> String {
 }
 
 #[test]
-fn a_client_that_has_closed_its_sending_side_gets_what_its_fetch_waits_for() {
+fn a_half_closed_connection_still_gets_its_fetch_response() {
     let certificates = Certificates::new();
     let flags = certificates.flags();
     let broker = Broker::start(
@@ -193,7 +193,7 @@ fn a_request_behind_a_waiting_fetch_is_answered() {
 }
 
 #[test]
-fn a_fetch_waits_for_what_comes_and_gives_raw_payloads() {
+fn a_waiting_fetch_can_return_a_raw_payload() {
     let broker = Broker::start(&[]);
     send(&broker, "PUT", "/api/v1/queues/q", &json!({})).ok();
     let http = broker.http;
@@ -212,7 +212,7 @@ fn a_fetch_waits_for_what_comes_and_gives_raw_payloads() {
 }
 
 #[test]
-fn what_cannot_be_fetched_or_settled_is_said() {
+fn invalid_fetch_and_settle_requests_are_refused() {
     let broker = Broker::start(&[]);
     send(&broker, "PUT", "/api/v1/queues/q", &json!({})).ok();
     post(&broker, "/api/v1/queues/q/fetch", &json!({"max": 0})).problem(400, "invalid-argument");
@@ -230,7 +230,7 @@ fn what_cannot_be_fetched_or_settled_is_said() {
 }
 
 #[test]
-fn whoever_waits_over_http_leaves_room_for_large_publishes() {
+fn waiting_fetches_do_not_block_large_publishes() {
     let broker = Broker::start(&["--memory-budget", "32MiB"]);
     post(&broker, "/api/v1/queues/q/messages", &json!({"payload_text": "first"})).ok();
     let body = r#"{"wait_ms":60000}"#;

@@ -74,7 +74,7 @@ fn every_way_to_publish_takes_lane_and_priority_and_every_view_shows_them() {
 }
 
 #[test]
-fn a_replaced_message_is_told_and_frees_its_place_in_the_lane() {
+fn a_replacement_is_reported_and_frees_its_slot_in_the_lane() {
     let broker = Broker::start(&[]);
     send(&broker, "PUT", "/api/v1/queues/q", &json!({"lane_max_messages": 1})).ok();
     let message = |lane: &str, key: &str, delay_ms: u64| json!({"payload_text": "", "lane": lane, "delay_key": key, "delay_ms": delay_ms});

@@ -96,7 +96,7 @@ fn one_bad_message_of_an_array_does_not_hold_up_the_others_unless_it_is_atomic()
 }
 
 #[test]
-fn without_a_contract_json_text_and_bytes_are_the_payload() {
+fn an_untyped_queue_accepts_json_text_and_base64_payloads() {
     let broker = Broker::start(&[]);
     let messages = json!([{"body": {"n": 1}}, {"payload_text": "hello"}, {"payload_base64": "/w=="}, {"payload_text": ""}]);
     post(&broker, "/api/v1/queues/plain/messages", &messages).ok();
@@ -114,7 +114,7 @@ fn without_a_contract_json_text_and_bytes_are_the_payload() {
 }
 
 #[test]
-fn a_forgotten_body_is_refused_and_an_empty_payload_that_is_meant_is_taken() {
+fn a_missing_body_is_refused_and_an_explicit_empty_payload_is_accepted() {
     let broker = Broker::start(&[]);
     register_order(&broker, "orders");
     for queue in ["orders", "plain"] {
@@ -145,7 +145,7 @@ fn a_forgotten_body_is_refused_and_an_empty_payload_that_is_meant_is_taken() {
 }
 
 #[test]
-fn an_array_of_which_nothing_is_stored_is_answered_with_the_status_of_its_messages() {
+fn a_fully_refused_batch_returns_the_error_status_of_its_messages() {
     let broker = Broker::start(&[]);
     register_order(&broker, "orders");
     send(&broker, "PUT", "/api/v1/queues/small", &json!({"max_message_bytes": 3})).ok();
@@ -176,7 +176,7 @@ fn an_array_of_which_nothing_is_stored_is_answered_with_the_status_of_its_messag
 }
 
 #[test]
-fn json_is_taken_as_editors_and_shells_save_it_or_its_encoding_is_named() {
+fn json_may_have_a_bom_and_other_encodings_are_refused_by_name() {
     let broker = Broker::start(&[]);
     register_order(&broker, "orders");
     let publish = |body: &[u8]| {
@@ -249,7 +249,7 @@ fn raw_payloads_go_in_and_out_byte_for_byte() {
 }
 
 #[test]
-fn messages_are_looked_through_in_pages_and_by_filter() {
+fn messages_are_listed_in_pages_and_by_filter() {
     let broker = Broker::start(&[]);
     let messages: Vec<_> = (0..50)
         .map(|n| json!({"payload_text": n.to_string(), "ordering_key": format!("k-{}", n % 7), "headers": {"parity": (n % 2).to_string()}}))
@@ -318,7 +318,7 @@ fn a_known_idempotency_key_stores_nothing_and_delays_have_no_position() {
 }
 
 #[test]
-fn a_message_that_is_too_large_and_a_body_that_is_say_their_limits() {
+fn oversized_messages_and_bodies_are_refused_with_413() {
     let broker = Broker::start(&[]);
     send(&broker, "PUT", "/api/v1/queues/small", &json!({"max_message_bytes": 10})).ok();
     let large = json!({"payload_text": "x".repeat(11)});
@@ -331,7 +331,7 @@ fn a_message_that_is_too_large_and_a_body_that_is_say_their_limits() {
 }
 
 #[test]
-fn a_stream_is_read_from_a_place() {
+fn a_stream_is_read_from_the_requested_position() {
     let broker = Broker::start(&[]);
     send(&broker, "PUT", "/api/v1/queues/log", &json!({"mode": "stream"})).ok();
     let batch: Vec<_> = (0..5).map(|n| json!({"payload_text": n.to_string()})).collect();
@@ -358,7 +358,7 @@ fn a_stream_is_read_from_a_place() {
 }
 
 #[test]
-fn a_body_that_is_packed_is_refused_and_not_stored_like_that() {
+fn a_compressed_body_is_refused() {
     let broker = Broker::start(&[]);
     let publish = |encoding| {
         ask(

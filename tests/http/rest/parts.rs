@@ -8,7 +8,7 @@ use crate::support::cli::{contains_all, run_ok};
 use crate::support::http::ask;
 
 #[test]
-fn a_set_is_published_and_says_how_many_parts_have_ended() {
+fn a_delayed_set_shows_how_many_parts_have_finished() {
     let broker = Broker::start(&[]);
     let publish =
         |queue: &str, message| post(&broker, &format!("/api/v1/queues/{queue}/messages"), &message);
@@ -52,7 +52,7 @@ fn a_set_is_published_and_says_how_many_parts_have_ended() {
 }
 
 #[test]
-fn a_part_needs_both_rights_also_beside_a_message_that_breaks_the_contract() {
+fn a_part_needs_permission_on_both_queues_even_beside_an_invalid_message() {
     let broker = Broker::start(&[]);
     register_order(&broker, "pages");
     run_ok(&broker, &["queue", "update", "pages", "--on-invalid", "dlq"]);

@@ -10,7 +10,7 @@ use crate::support::patience::until;
 use crate::support::raw::Raw;
 
 #[test]
-fn a_queue_is_made_looked_at_changed_emptied_and_deleted() {
+fn a_queue_is_created_read_updated_purged_and_deleted() {
     let broker = Broker::start(&[]);
     let made = send(&broker, "PUT", "/api/v1/queues/jobs", &json!({"max_deliveries": 10})).ok();
     assert_eq!(
@@ -72,7 +72,7 @@ fn a_purge_of_some_messages_never_removes_all_by_mistake() {
 }
 
 #[test]
-fn the_dead_letters_of_a_deleted_queue_stay_unless_they_are_meant_too() {
+fn deleting_a_queue_keeps_its_dead_letters_by_default() {
     let broker = Broker::start(&[]);
     let delete = |path: &str| ask(broker.http, "DELETE", path, &[], b"").status;
     for (query, letters) in [("", 200), ("?with_dead_letters=true", 404)] {
@@ -91,7 +91,7 @@ fn the_dead_letters_of_a_deleted_queue_stay_unless_they_are_meant_too() {
 }
 
 #[test]
-fn a_queue_looks_as_the_command_line_shows_it() {
+fn rest_and_the_cli_return_the_same_queue_json() {
     let broker = Broker::start(&[]);
     post(&broker, "/api/v1/queues/orders/messages", &json!({"payload_text": "a"})).ok();
     let mut shown = json_lines(&broker, &["queue", "info", "orders", "--json"]).remove(0);
@@ -138,7 +138,7 @@ fn queues_are_listed_in_pages() {
 }
 
 #[test]
-fn what_is_wrong_with_a_request_is_said_by_name() {
+fn invalid_queue_requests_get_specific_errors() {
     let broker = Broker::start(&[]);
     send(&broker, "PUT", "/api/v1/queues/.hidden", &json!({})).problem(400, "invalid-name");
     send(&broker, "PUT", "/api/v1/queues/a.dlq", &json!({})).problem(403, "reserved-queue");
@@ -176,7 +176,7 @@ fn what_is_wrong_with_a_request_is_said_by_name() {
 }
 
 #[test]
-fn however_many_wait_behind_a_failed_message_of_their_key_none_of_them_is_ready() {
+fn a_long_backlog_behind_a_failed_key_counts_as_not_ready() {
     let broker = Broker::start(&[]);
     let messages = vec![json!({"payload_text": "x", "ordering_key": "customer-7"}); 3_000];
     post(&broker, "/api/v1/queues/keyed/messages", &json!(messages)).ok();

@@ -63,7 +63,7 @@ fn the_status_follows_a_message_from_its_progress_to_its_result() {
 }
 
 #[test]
-fn a_wrong_result_makes_a_dead_letter_at_once_and_a_wrong_request_does_nothing() {
+fn an_invalid_result_dead_letters_the_message_and_a_malformed_ack_does_nothing() {
     let broker = shop();
     send(&broker, "PATCH", QUEUE, &json!({"on_failure": "retry-forever"})).ok();
     let large = json!({"body": {"orderId": "x".repeat(70_000)}});
@@ -164,7 +164,7 @@ fn finished_messages_are_listed_in_pages_searched_found_and_purged() {
 }
 
 #[test]
-fn find_keeps_to_the_queues_of_a_token_and_a_publisher_sees_no_result() {
+fn find_is_limited_to_the_queues_of_a_token_and_hides_results_from_publishers() {
     let broker = rights::start();
     let mut status = String::new();
     for queue in ["secret", "orders"] {

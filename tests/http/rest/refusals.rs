@@ -42,7 +42,7 @@ fn rows(broker: &Broker, queue: &str) -> Value {
 }
 
 #[test]
-fn refusals_are_folded_by_client_code_and_field() {
+fn refusals_are_grouped_by_client_code_and_field() {
     let broker = Broker::start(&[]);
     register_order(&broker, "orders");
     contains_all(&run_ok(&broker, &["queue", "refusals", "orders"]), &["orders has no refusals"]);
@@ -206,7 +206,7 @@ fn dead_letters_unknown_contracts_and_calls_are_listed() {
 }
 
 #[test]
-fn a_client_without_the_right_leaves_no_refusal_and_sees_none() {
+fn a_client_without_permission_neither_adds_nor_sees_refusals() {
     let broker = rights::start();
     request(&broker, ADMIN, "PUT", "/api/v1/queues/orders", &json!({})).ok();
     let looker = token(&broker, "looker", &[("look", "orders")]);

@@ -8,7 +8,7 @@ use crate::support::cli::{json_lines, run_ok};
 use crate::support::http::ask;
 
 #[test]
-fn text_becomes_a_contract_and_comes_back_in_three_forms() {
+fn a_registered_contract_is_returned_as_text_descriptors_and_json() {
     let broker = Broker::start(&[]);
     let body = json!({"files": {"order.proto": ORDER}, "message_type": "shop.v1.Order"});
     let registered = post(&broker, "/api/v1/schemas/orders", &body).ok();
@@ -131,7 +131,7 @@ fn a_new_version_is_checked_compared_activated_and_retired() {
 }
 
 #[test]
-fn text_that_does_not_compile_says_where_and_what_to_do() {
+fn invalid_proto_text_is_refused_with_its_location_and_a_hint() {
     let broker = Broker::start(&[]);
     let refused = |body: Value, status, code| {
         post(&broker, "/api/v1/schemas/orders", &body).problem(status, code)["detail"].to_string()
@@ -198,7 +198,7 @@ service Pricing { rpc GetQuote (Question) returns (Quote); rpc Explain (Quote) r
 ";
 
 #[test]
-fn a_service_becomes_the_contracts_that_the_command_line_makes_of_it() {
+fn rest_and_the_cli_register_the_same_contracts_for_a_service() {
     let broker = Broker::start(&[]);
     let body = json!({"files": {"pricing.proto": PRICING}, "service": "shop.v1.Pricing"});
     let registered = post(&broker, "/api/v1/schemas", &body).ok();

@@ -75,7 +75,7 @@ const SLOW: &[(Slow, &[&str])] = &[
         &[
             "cli::bench::",
             "cli::outbox::load::",
-            "cluster::disks::a_follower_names_the_room",
+            "cluster::disks::a_follower_without_space",
             "cluster::soak::",
             "delivery::calls::ten_thousand_calls",
             "delivery::crowds::",
@@ -84,7 +84,7 @@ const SLOW: &[(Slow, &[&str])] = &[
             "gen::dev::a_save_reaches_",
             "http::bounds::no_field_of_8_mb",
             "durability::backup_load::each_backup_of_a_cluster",
-            "durability::compaction::the_room_of_a_purged",
+            "durability::compaction::a_purge_frees_disk_space",
         ],
     ),
     (
