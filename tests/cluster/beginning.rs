@@ -1,11 +1,11 @@
-//! How a cluster begins, and that there is never a second one.
+//! Bootstrapping a cluster, and never creating a second one.
 
 use qwerq_proto::wire;
 
 use crate::support::nodes::Nodes;
 use crate::support::session::Session;
 
-/// Publishes so many messages to the queue `q` of a node.
+/// Publishes `count` messages to the queue `q` on a node.
 fn publish(nodes: &Nodes, id: u64, count: u64) {
     let mut session = Session::open(nodes.client(id), &[]).expect("it leads");
     for number in 0..count {
@@ -17,7 +17,7 @@ fn publish(nodes: &Nodes, id: u64, count: u64) {
     }
 }
 
-/// What /readyz says.
+/// Returns the body of /readyz.
 fn readiness(nodes: &Nodes, id: u64) -> String {
     String::from_utf8_lossy(
         &crate::support::http::ask(nodes.http(id), "GET", "/readyz", &[], b"").body,
@@ -36,7 +36,7 @@ fn bootstrap_waits_until_all_nodes_have_answered() {
     });
     assert_eq!(nodes.status(1).expect("it speaks of the cluster").cluster_id, "");
 
-    // Whichever of them answers first.
+    // The reason must be reported whichever node answers first.
     let both = format!("{},{}", nodes.client(2), nodes.client(1));
     let status = nodes.run(1, &["cluster", "status", "-b", &both]);
     assert!(
@@ -89,7 +89,7 @@ fn the_first_node_can_add_members_after_its_address_changes() {
     nodes.bootstrap_alone(1);
     publish(&nodes, nodes.leader(), 5);
     nodes.kill(1);
-    // Where it was, nobody has ever reached it.
+    // Its old advertised address was unreachable.
     nodes.advertise(1, nodes.link(2, 1).address);
     nodes.bootstrap_alone(1);
     nodes.leader();
@@ -138,7 +138,7 @@ fn a_member_that_bootstraps_a_second_cluster_exits() {
     nodes.bootstrap_alone(1);
     nodes.until_failed(1);
     assert_eq!(nodes.leader(), leader, "whoever has a majority goes on");
-    // For good, whatever starts it again.
+    // The refusal persists across restarts.
     nodes.expect_bootstrap_failure(1);
     assert!(nodes.log(1).contains("move it away"), "{}", nodes.log(1));
     nodes.lose_disk(1);

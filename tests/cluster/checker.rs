@@ -1,9 +1,10 @@
-//! [`Load`]: publishers and consumers that go on whatever happens, and the books that say whether the cluster kept its word.
+//! [`Load`]: publishers and consumers that keep running through failures, and a ledger that checks
+//! the cluster's guarantees.
 //!
-//! Each publisher has an ordering key of its own and publishes numbers, the next one when the last
-//! is acknowledged; one whose outcome it does not know it publishes again, with the same
-//! idempotency key. What must hold: nothing acknowledged is lost, numbers of a key are delivered in
-//! order, none is stored twice, and none comes back after its ack was confirmed.
+//! Each publisher has its own ordering key, and publishes consecutive numbers one at a time. If the
+//! outcome of a publish is unknown, it retries with the same idempotency key. The ledger checks
+//! that no acknowledged message is lost, each key is delivered in order, nothing is stored twice,
+//! and nothing is redelivered after a confirmed ack.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -22,14 +23,14 @@ const QUEUE: &str = "orders";
 const CONSUMERS: u64 = 2;
 const PUBLISHERS: u64 = 4;
 
-/// A publisher and its number.
+/// A publisher's id and the number of one of its messages.
 type Message = (u64, u64);
 
 #[derive(Default)]
 struct Ledger {
     acknowledged: BTreeSet<Message>,
     delivered: BTreeSet<Message>,
-    /// Acked, and the ack confirmed.
+    /// The messages whose ack was confirmed.
     settled: BTreeSet<Message>,
     /// The broker's id of each message.
     ids: BTreeMap<Message, Vec<u8>>,
@@ -44,7 +45,7 @@ pub(crate) struct Load {
     shared: Arc<Shared>,
     publishers: Vec<JoinHandle<()>>,
     consumers: Vec<JoinHandle<()>>,
-    /// Ends them with the load, when the test has failed too.
+    /// Stops the threads on drop, even if the test has failed.
     _end: End,
 }
 
@@ -70,7 +71,7 @@ impl Shared {
         self.ledger.lock().expect("no panic")
     }
 
-    /// A session with whoever leads. `None`: nobody is asked any more.
+    /// Connects to the current leader. Returns `None` if there is none and `stop` is set.
     fn session(&self, stop: &AtomicBool) -> Option<Session> {
         const PAUSE: Duration = Duration::from_millis(20);
         loop {
@@ -146,7 +147,7 @@ impl Shared {
                                 confirm: true,
                                 ..wire::Settle::default()
                             };
-                            // If that is not taken, neither is the next.
+                            // If the send fails, the next read fails too.
                             let _ = session.send(Opcode::Ack, &settle);
                         }
                     }
@@ -194,7 +195,7 @@ impl Shared {
 }
 
 impl Load {
-    /// Begins, on these nodes.
+    /// Starts the load on these nodes.
     pub(crate) fn begin(nodes: Vec<SocketAddr>) -> Load {
         let shared = Arc::new(Shared {
             nodes: Mutex::new(nodes),
@@ -214,24 +215,24 @@ impl Load {
         Load { shared, publishers, consumers, _end }
     }
 
-    /// Where nodes are reached now.
+    /// Updates the addresses of the nodes.
     pub(crate) fn nodes(&self, nodes: Vec<SocketAddr>) {
         *self.shared.nodes.lock().expect("no panic") = nodes;
     }
 
-    /// How many publishes were acknowledged.
+    /// Returns the number of acknowledged publishes.
     pub(crate) fn acknowledged(&self) -> u64 {
         self.shared.acknowledged.load(Ordering::Acquire)
     }
 
-    /// Waits until so many more publishes were acknowledged.
+    /// Waits until `more` further publishes are acknowledged.
     pub(crate) fn wait_for_acks(&self, more: u64) {
         let until = self.acknowledged() + more;
         until_count("so many publishes are acknowledged", until, || self.acknowledged());
     }
 
-    /// Ends the publishers, has the consumers take the rest, and says whether the cluster kept its
-    /// word. Returns the longest gap between two acknowledgements.
+    /// Stops the publishers, lets the consumers drain the queue, and asserts the guarantees.
+    /// Returns the longest gap between two acknowledgements.
     pub(crate) fn check(self) -> Duration {
         self.shared.enough.store(true, Ordering::Release);
         for publisher in self.publishers {

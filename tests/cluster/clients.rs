@@ -1,6 +1,6 @@
-//! What is around a cluster, with three real nodes: clients in three languages that follow the
-//! leader, the command line, REST, the dashboard, metrics and probes. What the nodes themselves
-//! promise is tested elsewhere.
+//! The interfaces of a three-node cluster: clients in three languages that follow the leader, the
+//! command line, REST, the dashboard, metrics and probes. Other modules test the cluster's own
+//! guarantees.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -21,14 +21,14 @@ const JSON: (&str, &str) = ("content-type", "application/json");
 /// Messages that each program publishes.
 const COUNT: usize = 300;
 
-/// Of those, how many are acknowledged before the leader is killed.
+/// The messages that each program has published when the leader is killed.
 const BEFORE: usize = 100;
 
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
-/// A program that publishes and consumes, and says what was acknowledged.
+/// A program that publishes and consumes, and prints each acknowledged publish.
 struct ClientProgram {
     program: Program,
     acked: BTreeSet<String>,
@@ -42,7 +42,7 @@ impl ClientProgram {
         }
     }
 
-    /// Reads until so many are acknowledged, or to the end.
+    /// Reads until the program has reported `acked` acknowledged publishes.
     fn read(&mut self, acked: usize) {
         while self.acked.len() < acked {
             let line = self.program.line();
@@ -108,7 +108,7 @@ fn go(seeds: &str) -> Option<(ClientProgram, tempfile::TempDir)> {
     Some((ClientProgram::start(Command::new(folder.path().join("failover")), seeds), folder))
 }
 
-/// The same as the programs do, by the crate: publishes, and consumes in a group of its own.
+/// The Rust version of those programs: it publishes, and consumes in its own group.
 async fn rust(client: Client, reached: tokio::sync::oneshot::Sender<()>) -> BTreeSet<String> {
     let mut subscription = client
         .consume("log", ConsumeOptions::new().group("rust"))
@@ -120,7 +120,7 @@ async fn rust(client: Client, reached: tokio::sync::oneshot::Sender<()>) -> BTre
             let delivery =
                 subscription.next().await.expect("it goes on").expect("no error ends it");
             missing.remove(std::str::from_utf8(&delivery.payload).expect("text"));
-            // A lease that ended with its leader is stale; the message comes again.
+            // A lease of the old leader is stale, and its message is redelivered.
             let _ = delivery.ack();
         }
     });
@@ -147,7 +147,7 @@ async fn rust(client: Client, reached: tokio::sync::oneshot::Sender<()>) -> BTre
     acked
 }
 
-/// How often each message is in the stream.
+/// Counts the copies of each message in the stream.
 async fn stored(client: &Client) -> BTreeMap<String, usize> {
     let end = client.queue_info("log").await.expect("the stream is there").next_seq;
     let options = ConsumeOptions::new().start_at(StartAt::Beginning);
@@ -215,7 +215,7 @@ fn cli_rest_dashboard_and_metrics_follow_changes_to_the_cluster() {
     let third = (1..=3).find(|id| ![leader, follower].contains(id)).expect("there are three");
     let leader_http = nodes.http(leader).to_string();
 
-    // The command line: any node answers, and asks the leader unless told not to.
+    // The command line: any node answers, and asks the leader unless `--local` is set.
     for id in 1..=3 {
         let text = ended(&nodes.run(id, &["cluster", "status"]), 0);
         contains_all(
@@ -251,7 +251,7 @@ fn cli_rest_dashboard_and_metrics_follow_changes_to_the_cluster() {
         );
     }
 
-    // REST: every node shows the cluster, the leader alone changes it and serves.
+    // REST: every node shows the cluster, but only the leader changes it and serves queues.
     let shown = nodes.get(follower, "/api/v1/cluster").ok();
     assert_eq!((&shown["role"], &shown["leader"]), (&"follower".into(), &leader.into()));
     let body = serde_json::json!({ "id": follower }).to_string();
@@ -265,7 +265,7 @@ fn cli_rest_dashboard_and_metrics_follow_changes_to_the_cluster() {
         assert_eq!(problem["details"]["leader_http"], leader_http.as_str(), "{path}");
     }
 
-    // The dashboard: a follower has the cluster's page and a way to the leader.
+    // The dashboard: a follower shows the cluster page and links to the leader.
     let html =
         |id: u64, path: &str| ask(nodes.http(id), "GET", path, &[("accept", "text/html")], b"");
     let page = html(follower, "/cluster");
@@ -291,7 +291,7 @@ fn cli_rest_dashboard_and_metrics_follow_changes_to_the_cluster() {
         page.text()
     );
 
-    // Metrics: one leader, which knows how far the others are.
+    // Metrics: there is one leader, and only it reports the replication lag.
     let metrics: Vec<String> =
         (1..=3).map(|id| nodes.get(id, "/metrics").text().to_owned()).collect();
     let leads =
@@ -307,12 +307,12 @@ fn cli_rest_dashboard_and_metrics_follow_changes_to_the_cluster() {
         assert_eq!(knows, page.contains("\nqwerq_cluster_is_leader 1\n"));
     }
 
-    // Leadership moves, by a command that was given to a node that does not lead.
+    // A transfer works when it is sent to a follower.
     let said = ended(&nodes.run(third, &["cluster", "transfer", &follower.to_string()]), 0);
     assert_eq!(said, format!("node {follower} leads\n"));
     assert_eq!(nodes.leader(), follower);
 
-    // A node goes, and another one comes.
+    // Replace a node.
     let unasked = nodes.run_anywhere(&["cluster", "remove", &third.to_string()]);
     ended(&unasked, 2);
     contains_all(&stderr(&unasked), &["remove node", "--yes"]);
@@ -326,7 +326,7 @@ fn cli_rest_dashboard_and_metrics_follow_changes_to_the_cluster() {
     );
     nodes.until_members_are(&[leader.min(follower), leader.max(follower), 4]);
 
-    // Nonsense is told with a next step.
+    // An invalid request fails with a hint.
     let refused = nodes.run_anywhere(&["cluster", "transfer", "77"]);
     ended(&refused, 1);
     contains_all(
@@ -334,7 +334,7 @@ fn cli_rest_dashboard_and_metrics_follow_changes_to_the_cluster() {
         &["error: invalid-argument", "77", "next: `qwer-q cluster status`"],
     );
 
-    // Without a majority nobody leads, which is not the same as nobody being there.
+    // A lost majority is reported as a missing leader, not as an unreachable cluster.
     nodes.kill(follower);
     nodes.kill(4);
     let mut said = String::new();

@@ -14,7 +14,8 @@ const FAST_NODE: u64 = 2;
 const PAYMENT: [&str; 7] =
     ["publish", "payments", "pay", "--ttl", "1h", "--idempotency-key", "invoice-17"];
 
-/// Lets the fast node lead, and checks that no key, time to live or delay has ended.
+/// Makes the fast node the leader, and checks that no idempotency key, time to live or delay has
+/// expired.
 fn check_under_fast_leader(nodes: &Nodes) {
     until("the fast node leads", || {
         nodes.run_anywhere(&["cluster", "transfer", &FAST_NODE.to_string()]);
@@ -51,7 +52,7 @@ fn a_leader_with_a_fast_clock_expires_nothing_early_and_is_reported() {
     until("`status` blames the fast node", || status().contains("The clock of node 2"));
     contains_all(&status(), &["ahead"]);
 
-    // After a restart of all nodes, only their saved offsets tell the time.
+    // After a restart of all nodes, the cluster's time depends only on their saved offsets.
     until("every node has saved its offset", || {
         let hard_state = |id| fs::read_to_string(nodes.data(id).join("cluster.json"));
         (1..=3).all(|id| hard_state(id).is_ok_and(|text| text.contains("wall_offset")))

@@ -10,7 +10,7 @@ use crate::support::compaction::{has_compacted, killed_at};
 use crate::support::nodes::Nodes;
 use crate::support::session::Session;
 
-/// The node's identity, its vote and its log.
+/// Reads the files that hold the node's identity, vote and log.
 fn files(nodes: &Nodes, id: u64) -> BTreeMap<PathBuf, Vec<u8>> {
     let journal = fs::read_dir(nodes.data(id).join("journal"))
         .expect("a journal")
@@ -37,7 +37,7 @@ fn killing_a_compaction_at_any_step_preserves_the_raft_state() {
         let is_killed = killed_at(&nodes.data(1), step);
         assert!(files(&nodes, 1) == before, "killed at step {step}");
 
-        // No other node could give it what it has lost.
+        // There is no other node to recover lost data from.
         nodes.start(1);
         step += 1;
         let info: wire::QueueInfo = open(&nodes)

@@ -12,8 +12,8 @@ use crate::support::nodes::Nodes;
 use crate::support::patience::until;
 use crate::support::session::Session;
 
-/// Publishes so much that logs are purged: a checkpoint is due at 64 MiB, and 160 MiB of the log
-/// are kept.
+/// Publishes enough to purge the Raft log: a checkpoint is due at 64 MiB, and 160 MiB of the log
+/// are kept. Returns the number of messages.
 fn publish_much(nodes: &Nodes, leader: u64) -> u64 {
     const PAYLOAD_BYTES: usize = 512 << 10;
     const COUNT: u64 = 560;
@@ -26,7 +26,7 @@ fn publish_much(nodes: &Nodes, leader: u64) -> u64 {
             idempotency_key: number.to_string(),
             ..wire::PublishItem::default()
         };
-        // A session waits for a few seconds, and a slow disk takes longer now and then.
+        // A session times out after a few seconds, which a slow disk sometimes exceeds.
         until("the leader takes the next message", || {
             let mut open = session.take().or_else(|| Session::open(nodes.client(leader), &[]).ok());
             let taken =
@@ -44,7 +44,7 @@ fn a_node_that_is_far_behind_gets_a_snapshot() {
     let leader = nodes.leader();
     let behind = nodes.followers(leader)[0];
     let create = ["schedule", "create", "tick", "-q", "ticks", "--every", "7d", "--body", "{}"];
-    // The first use of a new format needs a word from every node.
+    // The first use of a new format waits until every node has reported its format.
     nodes.until("the leader takes a schedule", |nodes| nodes.run(leader, &create).status.success());
     nodes.kill(behind);
     nodes.succeed(leader, &["schedule", "run", "tick", "-q", "ticks"]);
@@ -66,7 +66,7 @@ fn a_node_that_is_far_behind_gets_a_snapshot() {
     });
     assert!(!nodes.log(behind).contains("DAMAGED"), "{}", nodes.log(behind));
 
-    // Only it and one more are left; whoever leads, the messages are there.
+    // Kill the old leader, and read from the node that got the snapshot.
     nodes.kill(leader);
     let next = nodes.leader();
     nodes.succeed(next, &["cluster", "status"]);
@@ -104,7 +104,8 @@ fn flip(path: &Path, offset: usize, bits: u8) {
     fs::write(path, bytes).expect("a file");
 }
 
-/// Flips bits of an early batch, which later ones prove to have been there.
+/// Flips bits in an early batch. Later batches follow it, so this cannot be mistaken for a torn
+/// write.
 fn damage_journal(nodes: &Nodes, id: u64, bits: u8) {
     let journal = nodes.data(id).join("journal");
     let mut segments: Vec<_> = fs::read_dir(&journal)
@@ -112,7 +113,7 @@ fn damage_journal(nodes: &Nodes, id: u64, bits: u8) {
         .map(|entry| entry.expect("an entry").path())
         .collect();
     segments.sort();
-    // Beyond the headers of the segment.
+    // Damage a record, not the segment's headers.
     let segment = segments.iter().find(|path| {
         fs::read(path).is_ok_and(|bytes| {
             bytes.len() > 8_192 && bytes[4_200..8_192].iter().any(|byte| *byte != 0)
@@ -129,7 +130,7 @@ fn a_node_with_a_damaged_journal_logs_it_and_recovers_from_its_peers() {
     let leader = nodes.leader();
     let damaged = nodes.followers(leader)[0];
 
-    // The first time was when it joined.
+    // The node already logged this once when it joined.
     let caught_up = |nodes: &Nodes| {
         nodes
             .log(damaged)
@@ -147,7 +148,7 @@ fn a_node_with_a_damaged_journal_logs_it_and_recovers_from_its_peers() {
     assert!(log.contains("THIS NODE'S FILES ARE DAMAGED"), "{log}");
     assert!(log.contains("is corrupt at byte"), "{log}");
 
-    // Without the leader, the two that are left need each other.
+    // Without the old leader, a quorum needs the repaired node.
     nodes.kill(leader);
     load.nodes(nodes.clients());
     load.wait_for_acks(50);
@@ -200,7 +201,7 @@ fn the_doctor_repairs_the_damaged_files_of_a_single_node_cluster() {
     }
 
     nodes.kill(1);
-    // The doctor puts a single flipped bit right.
+    // The doctor can correct a single flipped bit.
     damage_journal(&nodes, 1, 1);
     nodes.refuses_to_start(1, "no other node has a copy");
     assert!(nodes.log(1).contains("`qwer-q doctor --data-dir"), "{}", nodes.log(1));
@@ -231,7 +232,7 @@ fn the_doctor_repairs_the_damaged_files_of_a_single_node_cluster() {
             .contains(&format!("\"depth\":{MESSAGES}"))
     );
 
-    // Others can be added to it.
+    // The repaired node accepts publishes.
     let mut session = Session::open(nodes.client(1), &[]).expect("it leads");
     session.publish("q", wire::PublishItem::default()).expect("it leads");
 }

@@ -1,4 +1,4 @@
-//! Delay keys and cancels when another node leads.
+//! Delay keys and cancellations after a leader change.
 
 use crate::support::cli::contains_all;
 use crate::support::nodes::Nodes;

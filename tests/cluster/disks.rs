@@ -1,4 +1,4 @@
-//! Nodes whose disks are low.
+//! Nodes with little free disk space.
 
 use qwerq_proto::{ErrorCode, Opcode, wire};
 
@@ -6,12 +6,12 @@ use crate::support::disk::SmallDisk;
 use crate::support::nodes::Nodes;
 use crate::support::session::{Ended, Session};
 
-/// Less than the reserve of a small disk, which publishes may not touch, also after the node has
-/// deleted its spare segment.
+/// Free space below a small disk's reserve, so that publishes are refused even after the node
+/// deletes its spare segment.
 const LEFT: u64 = 24 << 20;
 
-/// Three nodes, of which node 1 leads; some have a small disk of their own. `None`: this user can
-/// mount none.
+/// Forms a three-node cluster led by node 1, with the nodes in `small` on small disks. Returns
+/// `None` if this user may not mount them.
 fn formed(small: &[u64]) -> Option<Nodes> {
     let mut nodes = Nodes::new(3, 3);
     for id in small {
@@ -39,7 +39,7 @@ fn a_leader_with_low_disk_space_transfers_leadership() {
         nodes.status_anywhere().is_some_and(|status| status.leader != Some(1))
     });
     let leader = nodes.leader();
-    // A new leader refuses publishes until a node with room has answered it.
+    // A new leader refuses publishes until a node with free space has answered it.
     nodes.until("the new leader takes a publish", |nodes| publish(nodes, leader).is_ok());
     nodes.until("the lead is not given back", |nodes| {
         let refused = nodes.run(leader, &["cluster", "transfer", "1"]);
@@ -59,7 +59,7 @@ fn publishes_are_refused_while_a_majority_is_out_of_disk_space() {
         "the leader refuses what the others have no room for",
         |nodes| matches!(publish(nodes, 1), Err(Ended::Error(error)) if error.known_code() == Some(ErrorCode::StorageFull)),
     );
-    // What makes room goes on.
+    // Fetches and acks still work, because they free space.
     let mut session = Session::open(nodes.client(1), &[]).expect("it leads");
     let fetch = wire::Fetch { queue: "q".to_owned(), max: 1, ..wire::Fetch::default() };
     let fetched: wire::Fetched =

@@ -1,4 +1,4 @@
-//! What a cluster does when its leader goes.
+//! Failover after the leader is killed or paused.
 
 use qwerq_proto::{ErrorCode, Opcode, wire};
 
@@ -88,7 +88,7 @@ fn a_deposed_leader_acknowledges_no_publish_after_it_resumes() {
     session.publish("orders", payload("meanwhile")).expect("it leads");
     nodes.resume(leader);
 
-    // Whether it hears of the other leader first or not: this publish is not acknowledged.
+    // This publish must fail whether or not the node has learned of the new leader yet.
     match stale.publish("orders", payload("stale")) {
         Err(Ended::Error(error)) => {
             assert_eq!(error.known_code(), Some(ErrorCode::NotLeader), "{error:?}")
@@ -119,8 +119,8 @@ fn a_deposed_leader_discards_its_prepared_deliveries_after_it_resumes() {
     slow.send(Opcode::Consume, &consume).expect("it leads");
     while slow.next().expect("it leads").opcode != Opcode::Message as u8 {}
 
-    // The consumer reads no more. The sockets take a few of these, and the rest waits in the
-    // leader.
+    // The consumer stops reading. The socket buffers hold a few of these messages, and the rest
+    // waits in the leader.
     let mut publisher = open();
     for _ in 0..COUNT {
         publisher
@@ -150,7 +150,7 @@ fn a_deposed_leader_serves_no_stale_reads_after_it_resumes() {
     stale.publish("orders", payload("before")).expect("it leads");
     nodes.pause(leader);
 
-    // It finds the question when it wakes, maybe before it hears of the other leader.
+    // The node may read this request on resuming, before it learns of the new leader.
     stale
         .send(Opcode::QueueInfo, &wire::QueueName { name: "orders".to_owned() })
         .expect("the system takes it");

@@ -1,5 +1,5 @@
-//! The filter of a group in a cluster: a node gets it by a snapshot or by the log, and applies it
-//! when it leads.
+//! Group filters in a cluster: a node receives them by snapshot or log, and applies them when it
+//! leads.
 
 use crate::support::broker::Broker;
 use crate::support::cli::run_ok;
@@ -10,8 +10,7 @@ use crate::support::regions::{EU, drain, publish, register};
 #[test]
 fn the_next_leader_has_the_filters() {
     let mut nodes = Nodes::new(2, 2);
-    // The log of a cluster begins after the data of its first node, so the second one needs a
-    // snapshot.
+    // The first node's existing data predates the Raft log, so the second node needs a snapshot.
     let mut alone = Broker::start_via(Vec::new(), nodes.data(1));
     register(alone.address, "orders");
     run_ok(&alone, &["group", "create", "all", "-q", "orders"]);

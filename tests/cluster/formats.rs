@@ -1,5 +1,5 @@
-//! A new format in a cluster: its first use needs the format of every member, and afterwards only
-//! nodes that read it are added.
+//! New storage formats in a cluster. The first use requires every member to support the format, and
+//! afterwards older nodes cannot join.
 
 use std::io::{Read, Write};
 use std::net::TcpListener;
@@ -12,7 +12,8 @@ use crate::support::nodes::Nodes;
 use crate::support::patience::until;
 use crate::support::session::{Ended, Session};
 
-/// What a leader answers to a publish with a lane: nothing, or why it is not supported.
+/// Publishes a message with a lane. Returns the error message if the leader refuses it as
+/// unsupported.
 fn refusal_of_a_lane(nodes: &Nodes) -> Option<String> {
     let mut refusal = None;
     until("a leader answers", || {
@@ -33,8 +34,8 @@ fn saved_members(nodes: &Nodes, id: u64) -> Option<serde_json::Value> {
     serde_json::from_slice(&std::fs::read(nodes.data(id).join("members.json")).ok()?).ok()
 }
 
-/// Restarts two of three nodes as after an upgrade from 0.1.1, which saved no formats. They have
-/// then heard nothing of the third.
+/// Restarts two of three nodes as after an upgrade from 0.1.1, which saved no formats. They then do
+/// not know the third node's format.
 fn restart_without_the_third(nodes: &mut Nodes) {
     (1..=3).for_each(|id| nodes.kill(id));
     for id in 1..=2 {
@@ -78,7 +79,7 @@ fn an_older_node_cannot_join_after_a_new_format_is_used() {
     let mut nodes = Nodes::new(1, 1);
     nodes.start_with(1, &["--cluster-bootstrap"]);
     assert_eq!(refusal_of_a_lane(&nodes), None);
-    // It answers HELLO as commit ab5d279 does.
+    // A fake node that answers HELLO as commit ab5d279 does.
     let older = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = older.local_addr().expect("it is bound");
     std::thread::spawn(move || {
@@ -87,8 +88,7 @@ fn an_older_node_cannot_join_after_a_new_format_is_used() {
             [&u32::try_from(welcome.len()).expect("it is short").to_le_bytes()[..], &[2], welcome]
                 .concat();
         for mut leader in older.incoming().flatten() {
-            // The leader closes the connection when it has read the answer, or has lost its
-            // patience.
+            // The leader closes the connection after it has read the reply or timed out.
             let _ = leader.write_all(&frame).and_then(|()| leader.read_to_end(&mut Vec::new()));
         }
     });
@@ -103,8 +103,7 @@ fn an_older_node_cannot_join_after_a_new_format_is_used() {
 #[test]
 fn lanes_and_priorities_survive_a_snapshot() {
     let mut nodes = Nodes::new(2, 2);
-    // The log of a cluster begins after the data of its first node, so the second one needs a
-    // snapshot.
+    // The first node's existing data predates the Raft log, so the second node needs a snapshot.
     let mut alone = Broker::start_via(Vec::new(), nodes.data(1));
     lanes::create_backlog(alone.address);
     alone.kill();

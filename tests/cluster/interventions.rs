@@ -1,4 +1,4 @@
-//! What an operator has done to single messages, when another node leads.
+//! Operator changes to single messages, after a leader change.
 
 use crate::support::cli::contains_all;
 use crate::support::nodes::Nodes;

@@ -13,7 +13,7 @@ use crate::support::nodes::Nodes;
 use crate::support::patience::until;
 use crate::support::session::Session;
 
-/// So many fill two segments of the journal.
+/// Enough messages to fill two journal segments.
 const COUNT: u8 = 72;
 
 fn payload(number: u8) -> Vec<u8> {
@@ -34,7 +34,7 @@ fn publish(nodes: &Nodes, queue: &str) {
     }
 }
 
-/// Fetches all messages of a queue, and compares them.
+/// Fetches all messages of a queue, and checks their payloads.
 fn check(nodes: &Nodes, queue: &str) {
     let mut session = Session::open(nodes.client(nodes.leader()), &[]).expect("it leads");
     for number in 0..COUNT {

@@ -1,14 +1,13 @@
-//! Clusters of real processes on this machine. Nodes reach each other through links that the test
-//! owns, so that any of them can be cut; the books of what was acknowledged are kept here, outside
-//! of the brokers.
+//! Clusters of real processes on this machine. Nodes reach each other through proxies that the test
+//! can cut. The record of acknowledged messages is kept in the test, outside the brokers.
 
 // `apply` and `export`.
 mod apply;
-// Who has changed what.
+// The audit trail.
 mod audit;
-// How a cluster begins.
+// Bootstrapping a cluster.
 mod beginning;
-// What is around a cluster: clients in three languages, the command line, REST, the dashboard.
+// Clients in three languages, the command line, REST and the dashboard.
 mod clients;
 // A node whose wall clock is wrong.
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
@@ -17,13 +16,13 @@ mod clocks;
 mod compaction;
 // Nodes that lose files, and nodes that are far behind.
 mod damage;
-// Delay keys and cancels under a new leader.
+// Delay keys and cancellations after a leader change.
 mod delay_keys;
 // Data files that are deleted under a running process.
 mod deleted_files;
-// Nodes whose disks are low.
+// Nodes with little free disk space.
 mod disks;
-// What happens when the leader goes.
+// Failover after the leader is killed or paused.
 mod failover;
 // The next leader has the filters of groups.
 mod filters;
@@ -35,17 +34,17 @@ mod history;
 mod interventions;
 // Large messages stay in the journal of each node.
 mod large_messages;
-// Nodes come and go.
+// Adding, removing and stopping nodes.
 mod members;
 // Nodes with names instead of numbers.
 mod names;
-// Nodes that do not reach each other.
+// Network partitions.
 mod partitions;
 // Sets of parts and unique keys when another node leads.
 mod parts;
 // Records of finished messages through a failover and a snapshot.
 mod records;
-// A majority that is lost for good.
+// Recovery after the permanent loss of a majority.
 mod recovery;
 // Long jobs keep their leases through restarts and failovers.
 mod running_jobs;
@@ -54,25 +53,25 @@ mod schedules;
 // Slow and stalled disks.
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 mod slow_disks;
-// All of it in random order, under load.
+// Random failures under load.
 mod soak;
 // `qwer-q status` with and without a majority.
 mod status;
-// A leader whose machine sleeps.
+// A leader whose machine is suspended.
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 mod suspend;
-// How long clients wait when their leader goes.
+// How long clients wait during a leader change.
 mod takeover;
-// What nodes say to each other, and whom they take for a node.
+// TLS between nodes.
 mod tls;
 // All features in one queue, through kills, a full disk and a restore.
 mod together;
 // Tokens, which all nodes know.
 mod tokens;
-// A rolling upgrade from an older binary, and the way back.
+// A rolling upgrade from an older binary, and a rollback.
 mod upgrade;
 
-// Load, and the books about it.
+// The load generator and its checks.
 mod checker;
 
 use qwerq_test_support as support;

@@ -1,4 +1,4 @@
-//! Nodes come and go.
+//! Adding, removing and stopping nodes.
 
 use qwerq_proto::{Opcode, wire};
 
@@ -81,14 +81,14 @@ fn a_dead_node_is_replaced_under_load() {
     load.wait_for_acks(50);
     let leader = nodes.leader();
 
-    // It is a member still, so it need not be added: what is wrong with it is said.
+    // The dead node is still a member, so `add` reports that it does not answer.
     let address = nodes.link(leader, dead).address;
     nodes.until("adding the dead node is refused", |nodes| {
         let added = nodes.run(leader, &["cluster", "add", &format!("{dead}={address}")]);
         String::from_utf8_lossy(&added.stderr).contains("is a member already and does not answer")
     });
 
-    // Nor can it lead, and the one that does goes on.
+    // A transfer to it is refused, and the leader stays.
     let handed = nodes.run(leader, &["cluster", "transfer", &dead.to_string()]);
     assert!(
         String::from_utf8_lossy(&handed.stderr).contains("does not answer, so it cannot lead"),
@@ -110,7 +110,7 @@ fn a_dead_node_is_replaced_under_load() {
     load.nodes(nodes.clients());
     load.wait_for_acks(50);
 
-    // The new node has all of it: with the old leader gone, a quorum needs it.
+    // Without the old leader, a quorum needs the new node, so it must have all the data.
     nodes.kill(leader);
     load.nodes(nodes.clients());
     load.wait_for_acks(50);
@@ -158,7 +158,7 @@ fn a_node_that_has_moved_is_found_although_it_does_not_reach_the_leader() {
     let mut nodes = Nodes::formed(3);
     nodes.make_first_node_leader();
     nodes.kill(3);
-    // Others reach it at the new place only, and it reaches node 2 only.
+    // Node 3 is reachable only at its new address, and reaches only node 2.
     nodes.advertise(3, nodes.link(2, 3).address);
     nodes.link(1, 3).cut();
     nodes.link(3, 1).cut();
@@ -208,7 +208,7 @@ fn a_leader_transfers_leadership_before_a_graceful_shutdown() {
 fn a_stopping_leader_skips_a_dead_node_as_its_successor() {
     let mut nodes = Nodes::formed(3);
     let leader = nodes.leader();
-    // Of two that are level the lower number comes first.
+    // Among equally up-to-date followers, the one with the lower ID is tried first.
     let dead = nodes.followers(leader)[0];
     let next = nodes.followers(leader)[1];
     nodes.kill(dead);

@@ -1,4 +1,4 @@
-//! What a cluster does when its nodes do not reach each other.
+//! Network partitions between nodes.
 
 use qwerq_proto::{ErrorCode, Opcode, wire};
 
@@ -58,8 +58,7 @@ fn a_leader_that_cannot_send_to_its_followers_is_replaced() {
     let load = Load::begin(nodes.clients());
     load.wait_for_acks(100);
     let leader = nodes.leader();
-    // It is heard: the others' ways to it are open. But what it sends, and so their answers, are
-    // lost.
+    // Cut only the leader's outgoing connections. The followers can still connect to it.
     nodes.followers(leader).into_iter().for_each(|follower| nodes.link(leader, follower).cut());
     nodes.leader_except(&[leader]);
     load.wait_for_acks(50);
@@ -78,7 +77,7 @@ fn slow_replication_of_a_large_publish_causes_no_election() {
         |nodes: &Nodes| nodes.log(leader).matches("this node does not lead any more").count();
     let before = deposed(&nodes);
 
-    // It takes five seconds, longer than any node waits for a leader that is silent.
+    // Replication takes five seconds, which is longer than any election timeout.
     nodes
         .followers(leader)
         .into_iter()

@@ -1,4 +1,4 @@
-//! A majority that is lost for good, and the one command that goes on with what is left.
+//! `qwer-q cluster recover` after the permanent loss of a majority.
 
 use std::process::Output;
 
@@ -9,8 +9,7 @@ use crate::support::child::Finish;
 use crate::support::nodes::Nodes;
 use crate::support::session::Session;
 
-/// Publishes five messages to the queue `q` of the node that leads, and waits until node 2 has
-/// them.
+/// Publishes five messages to the queue `q`, and waits until node 2 has them.
 fn publish(nodes: &Nodes) {
     let mut session = Session::open(nodes.client(nodes.leader()), &[]).expect("it leads");
     for number in 0..5 {
@@ -23,7 +22,7 @@ fn publish(nodes: &Nodes) {
     until_it_has_all(nodes, 2);
 }
 
-/// Waits until a node has applied all that is committed. The two other nodes can commit without it.
+/// Waits until a node has applied the whole log. The other two nodes can commit without it.
 fn until_it_has_all(nodes: &Nodes, id: u64) {
     let last = nodes.status(nodes.leader()).expect("it runs").last_log_index;
     nodes.until("the survivor has all entries", |nodes| {
@@ -31,14 +30,14 @@ fn until_it_has_all(nodes: &Nodes, id: u64) {
     });
 }
 
-/// `qwer-q cluster recover` on a node's directory, given the cluster's name or nothing.
+/// Runs `qwer-q cluster recover` on a node's directory, optionally with the cluster's name.
 pub(crate) fn recover(nodes: &Nodes, id: u64, cluster: Option<&str>) -> Output {
     let mut command = std::process::Command::new(binary());
     command.args(["cluster", "recover", "--data-dir"]).arg(nodes.data(id));
     command.args(cluster.into_iter().flat_map(|name| ["--cluster", name])).finish()
 }
 
-/// The same, which must be refused and say so.
+/// Asserts that `cluster recover` fails, and prints `said`.
 fn refused(nodes: &Nodes, id: u64, cluster: Option<&str>, said: &str) {
     let output = recover(nodes, id, cluster);
     assert!(
@@ -57,7 +56,7 @@ fn recover_makes_a_survivor_the_first_node_of_a_new_cluster() {
         nodes.kill(id);
     }
 
-    // Node 1 is lost with its disk. Node 3 turns up again later.
+    // Node 1 is lost with its disk. Node 3 returns later.
     nodes.lose_disk(1);
     nodes.start(2);
     nodes.until("the survivor asks for votes", |nodes| {
@@ -78,7 +77,7 @@ fn recover_makes_a_survivor_the_first_node_of_a_new_cluster() {
     assert!(nodes.succeed(2, &["queue", "info", "q", "--json"]).contains("\"depth\":5"));
     assert_ne!(nodes.status(2).expect("it runs").cluster_id, name);
 
-    // A node of the old cluster does not go on by itself.
+    // A node of the old cluster exits.
     nodes.start(3);
     nodes.until_failed(3);
     nodes.lose_disk(3);
@@ -95,7 +94,7 @@ fn recover_works_without_the_hard_state() {
     let mut nodes = Nodes::formed(3);
     publish(&nodes);
     nodes.until_members_are(&[1, 2, 3]);
-    // Each node does so by itself a moment later.
+    // Each node saves the membership asynchronously.
     nodes.until("node 2 has written down who votes", |nodes| {
         nodes.data(2).join("members.json").exists()
     });
@@ -133,7 +132,7 @@ fn old_nodes_exit_when_they_reach_the_recovered_node() {
         nodes.status(2).is_some_and(|status| status.leader == Some(2))
     });
 
-    // They come back where the recovered node cannot be reached, and one of them leads.
+    // The old nodes return while the recovered one is unreachable, and elect a leader.
     nodes.isolate(2);
     nodes.start(1);
     nodes.start(3);
@@ -156,7 +155,7 @@ fn a_node_recovered_by_mistake_exits_and_the_cluster_continues() {
     nodes.start(mistaken);
     nodes.until_failed(mistaken);
     assert_eq!(nodes.leader(), leader);
-    // It comes back as any node that has lost its disk.
+    // It rejoins like any node that has lost its disk.
     nodes.lose_disk(mistaken);
     nodes.start(mistaken);
     nodes.until_members_are(&[1, 2, 3]);

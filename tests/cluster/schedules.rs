@@ -1,4 +1,4 @@
-//! Schedules in a cluster: only the leader runs them, and the next leader goes on where it has
+//! Schedules in a cluster: only the leader runs them, and the next leader continues where it
 //! stopped.
 
 use std::cell::RefCell;
@@ -9,8 +9,8 @@ use serde_json::Value;
 use crate::support::cli::stdout;
 use crate::support::nodes::Nodes;
 
-/// Waits until a leader has more than `count` messages. Gives the time of each, and how many times
-/// it has missed.
+/// Waits until the leader has more than `count` messages. Returns the scheduled time and the missed
+/// count of each.
 fn more_than(nodes: &Nodes, count: usize) -> Vec<(u64, u64)> {
     let run = |line: &str| {
         let message: Value = serde_json::from_str(line).expect("JSON");

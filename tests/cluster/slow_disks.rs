@@ -15,7 +15,7 @@ use crate::support::session::Session;
 
 const STALLED_MS: u64 = 600_000;
 
-/// The disk of the processes that preload its library.
+/// A simulated slow disk, for the processes that preload its library.
 struct Disk(tempfile::TempDir);
 
 impl Disk {
@@ -40,7 +40,7 @@ impl Disk {
         file.set_len(ms).expect("it is sparse");
     }
 
-    /// Three nodes that node 1 leads, of which `ids` use this disk.
+    /// Forms a three-node cluster led by node 1, in which the nodes `ids` use this disk.
     fn under(&self, ids: &[u64]) -> Nodes {
         let mut nodes = Nodes::new(3, 3);
         ids.iter().for_each(|id| nodes.preload(*id, self.library()));

@@ -1,5 +1,5 @@
-//! Whatever may happen to a cluster, one thing after another, under load: a few rounds in every
-//! test run, and for as long as `cargo xtask soak` says.
+//! Random failures under load. A normal test run has a few rounds, and `cargo xtask soak` runs for
+//! a chosen time.
 
 use std::time::{Duration, Instant};
 
@@ -7,17 +7,17 @@ use crate::checker::Load;
 use crate::support::nodes::Nodes;
 use crate::support::rng::Rng;
 
-/// Rounds where nobody says for how long.
+/// The number of rounds if no duration is set.
 const ROUNDS: u64 = 5;
 
-/// A number from the environment.
+/// Parses a number from an environment variable.
 pub(crate) fn variable(name: &str) -> Option<u64> {
     std::env::var(name)
         .ok()
         .map(|text| text.parse().unwrap_or_else(|_| panic!("{name} is a number, not `{text}`")))
 }
 
-/// Something happens to the cluster, publishes go on where they can, and all is well again.
+/// Injects one random failure, and waits for progress during it. Returns its description.
 fn round(rng: &mut Rng, nodes: &mut Nodes, load: &Load) -> String {
     let all: Vec<u64> = (1..=nodes.count()).collect();
     let leader = nodes.leader();
@@ -84,7 +84,7 @@ fn round(rng: &mut Rng, nodes: &mut Nodes, load: &Load) -> String {
             format!("{follower} does not reach {other}")
         }
         _ => {
-            // Refused while the other is behind, which is as well.
+            // The transfer may be refused while the follower lags, which is fine.
             nodes.run(leader, &["cluster", "transfer", &follower.to_string()]);
             format!("{leader} is to hand over to {follower}")
         }

@@ -1,5 +1,5 @@
-//! `qwer-q status` in a cluster: any node leads to the leader's answer, and a node without a
-//! majority says so itself.
+//! `qwer-q status` in a cluster: any node returns the leader's status, or reports that there is no
+//! majority.
 
 use crate::support::cli::{contains_all, stdout};
 use crate::support::nodes::Nodes;

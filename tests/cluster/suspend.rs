@@ -1,5 +1,5 @@
-//! A leader whose machine sleeps. A small library hides the time of a pause from the monotonic
-//! clock, as a suspend does.
+//! A leader whose machine is suspended. A preloaded library hides the pause from the monotonic
+//! clock, as a real suspend does.
 
 use std::process::Command;
 

@@ -12,7 +12,7 @@ use tokio::runtime::Runtime;
 use crate::soak::variable;
 use crate::support::nodes::Nodes;
 
-/// What happens to the leader.
+/// The cause of a leader change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Cause {
     Stopped,
@@ -22,10 +22,10 @@ enum Cause {
     CutOff,
 }
 
-/// The longest gap in 99 of 100 tries.
+/// The documented limit of the gap at the 99th percentile.
 const PROMISED: Duration = Duration::from_secs(4);
 
-/// Each fate with the limit of its median gap.
+/// Each cause with the limit of its median gap.
 const CAUSES: [(Cause, Duration); 5] = [
     (Cause::Stopped, Duration::from_millis(100)),
     (Cause::Transferred, Duration::from_millis(100)),

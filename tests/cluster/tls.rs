@@ -1,4 +1,4 @@
-//! TLS between nodes: who comes in, what others are told, and how a running cluster changes to it.
+//! TLS between nodes: authentication, error messages, and enabling it on a running cluster.
 
 use std::io::{Read, Write};
 use std::net::SocketAddr;
@@ -12,7 +12,7 @@ use crate::support::http::ask;
 use crate::support::nodes::Nodes;
 use crate::support::patience::{TimeoutReader, connect};
 
-/// So many nodes that know of one another and have these flags. The first is to begin the cluster.
+/// Prepares `count` nodes with these flags, and forms a cluster of the first `members`.
 fn cluster(count: u64, members: u64, flags: &[String]) -> Nodes {
     let mut nodes = Nodes::new(count, members);
     nodes.set(flags);
@@ -82,7 +82,7 @@ fn an_untrusted_node_certificate_is_refused_and_logged_on_both_sides() {
         assert_eq!(nodes.voters(1), [1]);
     };
 
-    // This one trusts other nodes than it meets.
+    // Node 2 uses and trusts only another CA.
     nodes.set(&others.cluster_only_flags());
     nodes.start(2);
     let added = nodes.run(1, &["cluster", "add", &format!("2={}", nodes.link(1, 2).address)]);
@@ -95,7 +95,7 @@ fn an_untrusted_node_certificate_is_refused_and_logged_on_both_sides() {
         "is signed by QWER-Q private authority, which is not trusted here",
     );
 
-    // This one trusts everybody, but nobody trusts it.
+    // Node 3 trusts both CAs, but node 1 does not trust its certificate.
     let authorities = [certificates.path("ca.pem"), others.path("ca.pem")]
         .map(|path| std::fs::read(path).expect("an authority"));
     std::fs::write(others.path("all.pem"), authorities.concat()).expect("a written file");
@@ -212,21 +212,21 @@ fn no_port_speaks_a_protocol_below_tls_1_2_or_uses_a_weak_cipher() {
     }
 }
 
-/// What a record of TLS is: an alert, or a part of a handshake, which begins with the server's
-/// hello.
+/// TLS record types. The server's hello is a handshake record.
 const ALERT: u8 = 0x15;
 const HANDSHAKE: u8 = 0x16;
 
-/// The kind of a frame between nodes that refuses.
+/// The type of the frame with which a node refuses a peer.
 const REFUSED: u8 = 3;
 
-/// How a node greets another one without TLS.
+/// Builds the plaintext HELLO frame of a node.
 fn plain_hello() -> Vec<u8> {
     let hello = br#"{"version":1,"from":9,"to":1,"cluster":null,"token":"","probe":true}"#;
     [&u32::try_from(hello.len()).expect("short").to_le_bytes()[..], &[1], hello].concat()
 }
 
-/// The first bytes that a port answers; zeros where it closes without any.
+/// Sends `said` to a port, and returns the first five bytes of the response, padded with zeros if
+/// it closes earlier.
 fn first_answer(port: SocketAddr, said: &[u8]) -> [u8; 5] {
     let mut stream = connect(port);
     stream.write_all(said).expect("the port listens");
@@ -236,14 +236,14 @@ fn first_answer(port: SocketAddr, said: &[u8]) -> [u8; 5] {
     while read < first.len() {
         match stream.read(&mut first[read..]) {
             Ok(more @ 1..) => read += more,
-            // A port that refuses may close with something unread.
+            // A port that closes with unread input resets the connection.
             Ok(0) | Err(_) => break,
         }
     }
     first
 }
 
-/// The first message of a TLS client whose newest version is this one.
+/// Builds a TLS ClientHello with this maximum version and these ciphers.
 fn client_hello(version: u16, ciphers: &[u16]) -> Vec<u8> {
     let within = |bytes: &[u8]| {
         [&u16::try_from(bytes.len()).expect("short").to_be_bytes()[..], bytes].concat()
@@ -256,7 +256,7 @@ fn client_hello(version: u16, ciphers: &[u16]) -> Vec<u8> {
         extension(10, &within(&[0, 23, 0, 24])),
         extension(11, &[1, 0]),
         extension(13, &within(&[4, 3, 4, 1, 8, 4])),
-        // The extended master secret, which TLS 1.2 without is open to an old attack.
+        // The extended master secret extension. Without it, TLS 1.2 is open to a known attack.
         extension(23, &[]),
     ];
     let random = [7; 32];

@@ -1,8 +1,8 @@
-//! All features that read or end a message, in one queue, through kills, failovers, a full disk, a
-//! backup and a restore.
+//! All features that read or settle messages, in one queue, through kills, failovers, a full disk,
+//! a backup and a restore.
 //!
-//! The orders come in rounds of ten, and the last digit of an order says what becomes of it. So the
-//! books need only the rounds. The core's simulation has the same features in every order of
+//! Orders are published in rounds of ten, and an order's last digit decides its outcome, so the
+//! test only has to count rounds. The core's simulation tests the same features in every order of
 //! events.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,18 +29,18 @@ use crate::support::regions::{numbers, order, register};
 use crate::support::session::{Ended, Session};
 use crate::support::sqs::Sqs;
 
-/// The orders below this digit are the parts of their round's report.
+/// The orders with a lower last digit are the fan-in parts of their round's report.
 const PARTS: u32 = 6;
-/// What the group `bill` does with an order. It acknowledges all others with a result, and `audit`
-/// acknowledges all.
+/// The last digits that the group `bill` treats specially. It acknowledges the others with a
+/// result, and `audit` acknowledges everything.
 const SNOOZED: u32 = 1;
 const REJECTED: u32 = 2;
 const RETRIED: u32 = 3;
 const SNOOZED_UNTIL_IT_EXPIRES: u32 = 4;
-/// It has a unique key, and so has its twin.
+/// This order and its twin share a unique key.
 const UNIQUE: u32 = 6;
 const TWIN: u32 = 7;
-/// Only its latest time makes it due.
+/// This order becomes due only through its maximum delay.
 const DEBOUNCED: u32 = 8;
 const UNMATCHED: u32 = 9;
 
@@ -61,10 +61,10 @@ const SETUP: [&str; 6] = [
     "schedule create tick -q ticks --every 1s --jitter 500ms --missed all --body {}",
 ];
 
-/// What the publisher and the workers know.
+/// The state of the publisher and the workers.
 #[derive(Debug, Clone, Default)]
 struct Shop {
-    /// The rounds from 1 up to this one are stored.
+    /// The number of stored rounds, which are numbered from 1.
     rounds: u32,
     /// The twins that were stored, because a new leader had forgotten their keys.
     twins: BTreeSet<u32>,
@@ -102,7 +102,7 @@ fn item(round: u32, digit: u32) -> PublishItem {
     }
 }
 
-/// Repeats a step on a new connection until a node has answered all of it.
+/// Retries `step` on new connections until it succeeds on one node.
 fn at_leader(
     addresses: impl Fn() -> Vec<SocketAddr>,
     mut step: impl FnMut(&mut Session) -> Result<(), Ended>,
@@ -115,7 +115,7 @@ fn at_leader(
 }
 
 impl Shop {
-    /// Publishes the next report and its orders. It may be repeated.
+    /// Publishes the next report and its orders. Safe to retry.
     fn publish(&mut self, session: &mut Session) -> Result<(), Ended> {
         let round = self.rounds + 1;
         let parts = Some(Box::new(wire::Parts {
@@ -149,7 +149,7 @@ impl Shop {
         Ok(())
     }
 
-    /// Lets each group handle what it gets now.
+    /// Lets each group fetch and handle its ready messages.
     fn work(&mut self, session: &mut Session) -> Result<(), Ended> {
         for group in GROUPS {
             let fetch = wire::Fetch {
@@ -188,7 +188,7 @@ impl Shop {
         Ok(())
     }
 
-    /// Works until all orders have ended and all reports have come.
+    /// Works until all orders are settled and all reports are due.
     fn drain(&mut self, addresses: &[SocketAddr]) {
         let mut is_done = false;
         until("all orders have ended, and all reports have come", || {
@@ -208,7 +208,7 @@ impl Shop {
             .filter(|number| number % 10 != TWIN || self.twins.contains(number))
     }
 
-    /// Compares the books with a broker that was drained.
+    /// Checks a drained broker against the expected outcomes.
     fn judge(&self, address: SocketAddr) {
         let mut raw = Raw::hello(address);
         let mut reports: Vec<_> =
@@ -309,14 +309,14 @@ fn info(session: &mut Session, queue: &str) -> Result<wire::QueueInfo, Ended> {
     )
 }
 
-/// The parts that were acknowledged, have failed, and are missing.
+/// Returns the numbers of acknowledged, failed and missing parts.
 fn tally(report: &wire::Delivered) -> String {
     [ACKNOWLEDGED_HEADER, FAILED_HEADER, MISSING_HEADER]
         .map(|name| header(report, name).expect("it has waited for parts"))
         .join(" ")
 }
 
-/// Publishes a round, and hides one of its orders from `audit` by SQS.
+/// Publishes a round, and receives one order for `audit` over SQS, which hides it for an hour.
 fn publish_and_receive(nodes: &Nodes, shop: &mut Shop) -> Value {
     at_leader(|| nodes.clients(), |session| shop.publish(session));
     Sqs::at(nodes.sqs(nodes.leader()))
@@ -328,7 +328,8 @@ fn delete(sqs: Option<SocketAddr>, received: &Value) {
     Sqs::at(sqs).queue("orders~audit").delete(received);
 }
 
-/// Node 1 has a large disk, and the others a small one. `None`: this user can mount none.
+/// Forms a cluster in which nodes 2 and 3 have small disks. Returns `None` if this user may not
+/// mount them.
 fn formed() -> Option<Nodes> {
     let mut nodes = Nodes::new(3, 3);
     for id in [2, 3] {
@@ -357,7 +358,7 @@ fn kill_under_load(nodes: &mut Nodes, shop: &mut Shop) {
                 });
                 let victims = if kills_all { vec![1, 2, 3] } else { vec![nodes.leader()] };
 
-                // The system may give the port of a killed node to another program.
+                // The system may reassign the port of a killed node to another program.
                 let dead: Vec<_> = victims.iter().map(|id| nodes.client(*id)).collect();
                 addresses
                     .lock()
@@ -381,7 +382,7 @@ fn kill_under_load(nodes: &mut Nodes, shop: &mut Shop) {
     });
 }
 
-/// Handles a round while a majority has no room, and kills a node meanwhile.
+/// Handles a round while a majority is out of disk space, and kills the leader meanwhile.
 fn fill_disks(nodes: &mut Nodes, shop: &mut Shop) {
     let leader = nodes.make_first_node_leader();
     at_leader(|| nodes.clients(), |session| shop.publish(session));

@@ -1,5 +1,5 @@
-//! Tokens and the audit trail of a cluster whose ports all speak TLS: every node knows them, and
-//! they outlive its leaders.
+//! Tokens and the audit trail in a TLS cluster: every node knows the tokens, and both survive
+//! leader changes.
 
 use serde_json::Value;
 
@@ -10,12 +10,12 @@ use crate::support::nodes::Nodes;
 use crate::support::patience::until;
 use crate::support::session::{Ended, Session};
 
-/// Makes a token by a command that any node is given.
+/// Creates a token through node 1, and returns its secret.
 fn token(nodes: &Nodes, name: &str, rights: &[&str]) -> String {
     nodes.succeed(1, &[&["token", "create", name], rights].concat()).trim().to_owned()
 }
 
-/// The answer of a node's HTTP to somebody's token.
+/// Returns the HTTP status of a request to a node with this token.
 fn status(nodes: &Nodes, id: u64, token: &str) -> u16 {
     nodes
         .protection()
@@ -23,7 +23,8 @@ fn status(nodes: &Nodes, id: u64, token: &str) -> u16 {
         .0
 }
 
-/// What was changed, as the leader has noted it, the newest first. Refusals are summed up later.
+/// Returns the successful changes in the audit trail, newest first. Refusals are left out, because
+/// they are recorded with a delay.
 fn trail(nodes: &Nodes) -> Vec<Value> {
     let noted = nodes.succeed(1, &["audit", "--json"]);
     let records = noted.lines().map(|line| serde_json::from_str::<Value>(line).expect("JSON"));
@@ -41,7 +42,7 @@ fn a_token_is_valid_on_all_nodes_until_it_is_revoked() {
         until("the node is sure that the token is wrong", || status(&nodes, id, "guessed") == 401);
     }
 
-    // The leader serves its owner; the others speak with him of the cluster.
+    // The leader serves the token, and every node answers its cluster requests.
     let open = |id, features: &[&str]| {
         Session::open_by_tls(nodes.client(id), features, &nodes.protection().certificates, &billing)
     };
@@ -56,7 +57,7 @@ fn a_token_is_valid_on_all_nodes_until_it_is_revoked() {
             Err(Ended::Error(error)) => {
                 error.name == "unauthorized" && error.message.contains("`billing` was revoked")
             }
-            // Nothing was said for a while.
+            // The read timed out, so try again.
             Err(Ended::Gone) => false,
             Ok(frame) => panic!("{frame:?} is not expected"),
         });
@@ -131,7 +132,7 @@ fn tokens_and_the_audit_trail_survive_a_leadership_transfer() {
         ["token.revoke", "queue.update", "queue.create", "token.create", "token.create"]
     );
 
-    // It succeeds when the other node leads.
+    // The command returns once the other node leads.
     let next = nodes.followers(nodes.leader())[0];
     nodes.succeed(1, &["cluster", "transfer", &next.to_string()]);
     assert_eq!(trail(&nodes), before);

@@ -1,4 +1,4 @@
-//! A rolling upgrade under load, and the way back.
+//! A rolling upgrade and a rollback under load.
 //!
 //! `QWERQ_OLDER_BINARY` names the older `qwer-q`. `cargo xtask test --only compat` sets it to the
 //! last release.
@@ -20,7 +20,8 @@ struct Rollout {
 }
 
 impl Rollout {
-    /// Starts a node that was stopped with another binary. It follows first, and then it leads.
+    /// Starts a stopped node with another binary, and checks it first as a follower and then as the
+    /// leader.
     fn start_with(&mut self, id: u64, binary: &str) {
         self.load.nodes(self.nodes.clients());
         self.publish_and_check();
@@ -68,7 +69,7 @@ fn a_rolling_upgrade_and_a_rollback_lose_nothing() {
     let mut rollout = Rollout { load: Load::begin(nodes.clients()), nodes, backlog: Vec::new() };
     rollout.publish_and_check();
 
-    // The followers first, as docs/operations/clustering.md says.
+    // Upgrade the followers first, as docs/operations/clustering.md recommends.
     let leader = rollout.nodes.leader();
     for id in rollout.nodes.followers(leader).into_iter().chain([leader]) {
         rollout.nodes.stop(id);

@@ -1,5 +1,5 @@
-//! CALL through a running broker: who answers, how every call ends, and what is left behind, which
-//! is nothing.
+//! CALL through a running broker: routing, every outcome of a call, and that calls leave no state
+//! behind.
 
 use std::collections::HashMap;
 use std::io::Write;
@@ -72,7 +72,7 @@ fn answer(raw: &mut Raw, call: &wire::Call, payload: &[u8]) {
     raw.send(Opcode::CallResponse, None, &response);
 }
 
-/// The next frame answers that request: with a payload, or with the name of an error.
+/// Reads the outcome of `request_id` from the next frame: the reply's payload, or the error.
 fn outcome(raw: &mut Raw, request_id: u32) -> Result<Bytes, wire::Error> {
     let (id, outcome) = next_outcome(raw);
     assert_eq!(id, request_id, "{outcome:?}");
@@ -112,7 +112,7 @@ fn the_late_reply_to_a_call_that_timed_out_does_not_reach_the_next_one() {
     let error = refused(&mut caller, 7, "timeout");
     assert_eq!(error.details["handed"], "true");
 
-    // The same request id once more, as clients may.
+    // Clients may reuse a request id.
     ask(&mut caller, 7, "q", b"B", 60_000);
     let b: wire::Call = responder.expect(Opcode::Call);
     assert_ne!(a.call_id, b.call_id);
@@ -132,7 +132,7 @@ fn memory(broker: &Broker) -> u64 {
     line.trim().trim_end_matches(" kB").parse::<u64>().expect("a number") << 10
 }
 
-/// Lengths of all files, by path.
+/// Returns the size of every file in a directory, by path.
 fn files(directory: &Path) -> HashMap<String, u64> {
     let mut found = HashMap::new();
     for entry in std::fs::read_dir(directory).expect("a directory") {
@@ -166,8 +166,8 @@ fn ten_thousand_calls_that_time_out_use_no_memory_or_disk_space() {
         }
     };
 
-    // Buffers have their size after some; the responder's connection is not read, so what it is
-    // sent waits in kernel and outbox.
+    // Warm up the buffers. The responder never reads, so its calls pile up in the socket and the
+    // broker's send buffer.
     time_out(2);
     let before = memory(&broker);
     let files_before = files(broker.data());
@@ -196,7 +196,7 @@ fn ten_thousand_calls_that_time_out_use_no_memory_or_disk_space() {
     assert_eq!(outcome(&mut caller, 1).expect("a reply"), "fine");
 }
 
-/// 100,000 calls where optimised code makes that quick.
+/// Only an optimised build handles 100,000 calls quickly.
 const MANY_CALLS: u64 = if cfg!(debug_assertions) { 8_000 } else { 100_000 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -217,8 +217,8 @@ async fn of_many_calls_with_random_delays_no_reply_reaches_the_wrong_caller() {
                     let call = call.expect("a call");
                     served += 1;
                     tokio::spawn(async move {
-                        // The delay is what is tested: replies overtake each other, and some come
-                        // too late.
+                        // The delay is part of the test: replies overtake each other, and some
+                        // arrive too late.
                         tokio::time::sleep(Duration::from_micros(rand_micros(served))).await;
                         let payload = call.payload.clone();
                         call.reply(Message::new(payload)).expect("the client is open");
@@ -284,7 +284,7 @@ async fn of_many_calls_with_random_delays_no_reply_reaches_the_wrong_caller() {
     .await;
 }
 
-/// Up to 3 ms, another one for each number.
+/// Returns a pseudo-random delay below 3 ms, in microseconds.
 fn rand_micros(seed: u64) -> u64 {
     let mixed = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15);
     (mixed ^ (mixed >> 31)) % 3_000
@@ -320,7 +320,7 @@ fn calls_of_a_disconnected_responder_fail_at_once_without_a_retry() {
     let call: wire::Call = second.expect(Opcode::Call);
     assert_eq!(call.payload, "next");
 
-    // The other end: whoever asked is gone, and the responder gets work again.
+    // When a caller disconnects, its responder is free for new calls.
     drop(caller);
     let mut caller = Raw::hello(broker.address);
     ask(&mut caller, 1, "q", b"after", 60_000);
@@ -352,8 +352,7 @@ fn a_thousand_calls_wait_for_busy_responders_and_the_next_is_refused() {
         );
         answer(&mut responder, &call, &call.payload);
         assert_eq!(&outcome(&mut caller, id).expect("a reply")[..], id.to_be_bytes());
-        // The caller has nothing else to say, and on a slow machine the broker would take it for
-        // dead.
+        // On a slow machine, the broker would otherwise disconnect the idle caller.
         caller.send(Opcode::Heartbeat, None, &wire::Heartbeat {});
     }
 }
@@ -370,8 +369,7 @@ fn the_responder_receives_the_remaining_timeout() {
 
     ask(&mut caller, 2, "q", b"second", 60_000);
     ask(&mut caller, 3, "q", b"third", 5);
-    // The third one's time passes while all three are in the broker, so at least that much of the
-    // second one's has too.
+    // The third call times out in the broker, so the second has lost at least as much time.
     let error = refused(&mut caller, 3, "timeout");
     assert_eq!(error.details["handed"], "false", "it never reached a handler");
 
@@ -399,7 +397,7 @@ fn a_cancelled_call_gets_one_reply_and_never_reaches_a_handler() {
     answer(&mut responder, &first, b"1");
     assert_eq!(outcome(&mut caller, 1).expect("a reply"), "1");
 
-    // Too late: there is nothing to cancel any more, and so nothing to say.
+    // Cancelling a finished call produces no reply.
     caller.send(Opcode::Cancel, None, &wire::Cancel { request_id: 1 });
     let third: wire::Call = responder.expect(Opcode::Call);
     assert_eq!(third.payload, "third");
@@ -443,7 +441,7 @@ fn requests_and_replies_are_validated_against_the_contract() {
     answer(&mut responder, &call, QUOTE);
     assert_eq!(&outcome(&mut caller, 3).expect("a reply")[..], QUOTE);
 
-    // A responder's own refusal is passed on as it is.
+    // A responder's own error is forwarded unchanged.
     ask(&mut caller, 4, "pricing.get_quote", REQUEST, 60_000);
     let call: wire::Call = responder.expect(Opcode::Call);
     let error = ErrorCode::InvalidArgument.with("no such article").detail("article", "A-1");
@@ -519,7 +517,7 @@ fn a_call_goes_to_a_responder_and_never_to_a_consumer() {
     ask(&mut caller, 1, "q", b"x", 60_000);
     refused(&mut caller, 1, "no-responders");
 
-    // A connection's subscriptions share their numbers, whatever their roles.
+    // Subscription numbers are unique within a connection, regardless of role.
     both.send(Opcode::Consume, None, &consume_serve(1, "q", 1));
     both.expect_error("subscription-exists");
     serve(&mut both, 2, "q", 1);
@@ -549,7 +547,7 @@ fn credit_pauses_a_responder_and_unsubscribing_ends_it() {
     let credit = |prefetch| wire::Credit { subscription: 1, prefetch, ..wire::Credit::default() };
     responder.send(Opcode::Credit, None, &credit(0));
 
-    // The answer to this says that the credit is known.
+    // The reply to this request proves that the credit has been applied.
     responder.send(Opcode::QueueList, None, &wire::QueueList::default());
     let _: wire::QueueListResponse = responder.expect(Opcode::QueueListResponse);
     ask(&mut caller, 1, "q", b"1", 60_000);
@@ -558,7 +556,7 @@ fn credit_pauses_a_responder_and_unsubscribing_ends_it() {
     let first: wire::Call = responder.expect(Opcode::Call);
     let second: wire::Call = responder.expect(Opcode::Call);
 
-    // Kept calls can still be replied to; nothing new comes.
+    // With `keep_leases`, running calls can still be answered, but no new ones arrive.
     responder.send(
         Opcode::Unsubscribe,
         None,
@@ -570,7 +568,7 @@ fn credit_pauses_a_responder_and_unsubscribing_ends_it() {
     answer(&mut responder, &first, b"one");
     assert_eq!(outcome(&mut caller, 1).expect("a reply"), "one");
 
-    // The number is free again; what is given up with the subscription is lost.
+    // The number can be reused. Without `keep_leases`, running calls fail.
     serve(&mut responder, 1, "q", 1);
     ask(&mut caller, 4, "q", b"4", 60_000);
     let _: wire::Call = responder.expect(Opcode::Call);
@@ -693,7 +691,7 @@ fn the_command_line_calls_and_prints_the_reply() {
     serve(&mut responder, 1, "pricing.get_quote", 4);
     serve(&mut responder, 2, "echo", 4);
     let serving = std::thread::spawn(move || {
-        // Until the test's last call, which nobody answers.
+        // Serve until the test's last call, which gets no reply.
         loop {
             let call: wire::Call = responder.expect(Opcode::Call);
             match (call.subscription, &call.payload[..]) {

@@ -1,5 +1,5 @@
-//! A subscription that follows controls hears what the broker wants back and what it has ended.
-//! Under a rate it holds few messages.
+//! Subscriptions with `follows_controls`: recalls, ended leases, and the smaller prefetch under a
+//! rate limit.
 
 use bytes::Bytes;
 use qwerq_proto::{Opcode, wire};
@@ -44,7 +44,7 @@ fn leases(messages: &[wire::Delivered]) -> Vec<Bytes> {
     messages.iter().map(|message| message.lease_id.clone()).collect()
 }
 
-/// Reports that a message has begun. Gives what was delivered before the reply; a RECALL fails the
+/// Reports that a message has started. Returns the deliveries before the reply. A RECALL fails the
 /// test.
 fn begin(worker: &mut Raw, message: &wire::Delivered) -> Vec<wire::Delivered> {
     worker.settle(Opcode::ExtendVisibility, message, wire::Settle::default()).1

@@ -1,5 +1,5 @@
-//! Many clients that flood the broker, or do not read what they asked for: it keeps to its memory,
-//! and nobody else notices.
+//! Many clients that flood the broker or never read their replies. The broker must stay within its
+//! memory budget and keep serving other clients.
 
 use std::io::Write;
 use std::net::{SocketAddr, TcpStream};
@@ -16,12 +16,12 @@ use crate::support::patience::{connect, next, until};
 use crate::support::raw::Raw;
 use crate::support::report::say;
 
-/// Memory that the broker may take beyond what it had: the least budget, and what it needs for the
-/// batch that it writes, the last batches, and an answer while it is made. All that the clients of
-/// a test ask for is several times as much.
+/// The memory growth that the tests allow: the smallest budget, plus the batch being written,
+/// recent batches, and one reply being built. The clients of a test request several times as much.
 const MORE_BYTES_MAX: u64 = 250 << 20;
 
-/// A broker with the least memory, and so many messages of so many bytes in `orders`.
+/// Starts a broker with the smallest memory budget, and `messages` messages of `bytes` bytes in
+/// `orders`.
 fn broker_with(messages: usize, bytes: usize) -> Broker {
     let broker = Broker::start(&["--memory-budget", "32MiB", "--durability", "none"]);
     let mut client = Raw::hello(broker.address);
@@ -37,7 +37,7 @@ fn broker_with(messages: usize, bytes: usize) -> Broker {
     broker
 }
 
-/// Asks for 8 MB.
+/// Requests a reply of about 8 MB.
 fn look(client: &mut Raw, request: u32) {
     client.send(
         Opcode::Peek,
@@ -56,8 +56,8 @@ fn clients_that_do_not_read_stay_within_the_memory_budget() {
         (0..10).for_each(|request| look(client, request));
     }
 
-    // Others go on meanwhile, with what is small at once, and with what is large when those who do
-    // not read have been given up.
+    // Another client's small requests succeed at once. Its large ones succeed after the stalled
+    // clients are gone.
     for _ in 0..200 {
         assert!(
             other.publish_payloads("others", &[b"x"]).iter().all(|result| result.error.is_none())
@@ -135,7 +135,7 @@ fn publishers_that_fill_their_windows_at_once_are_all_answered() {
     }
 }
 
-/// Publishes without waiting; says of each what was refused.
+/// Pipelines publishes, and then passes the error of each, if any, to `say`.
 fn fill_window(address: SocketAddr, messages: usize, say: &dyn Fn(Option<wire::Error>)) {
     let mut client = Raw::hello(address);
     let item = wire::PublishItem {
@@ -247,7 +247,7 @@ fn a_queue_list_larger_than_a_frame_is_paginated() {
         }
     }
 
-    // Whoever does not ask for pages gets a whole frame: older clients know no next one.
+    // A request without a limit gets a full frame, because older clients do not paginate.
     let whole: wire::QueueListResponse =
         client.ask(Opcode::QueueList, &wire::QueueList::default(), Opcode::QueueListResponse);
     assert_eq!((whole.queues.len(), whole.next.as_str()), (QUEUES, ""));
@@ -282,7 +282,7 @@ fn connections_are_accepted_again_once_file_descriptors_are_free() {
     let mut client = Raw::hello(broker.address);
     let waiting: Vec<Raw> = (0..100).map(|_| Raw::connect(broker.address)).collect();
 
-    // There are enough for the broker's own files: it writes several segments of its journal.
+    // The broker still has descriptors for its own files: this writes several journal segments.
     for _ in 0..60 {
         assert!(
             client

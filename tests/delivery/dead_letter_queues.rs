@@ -1,5 +1,5 @@
-//! `--dead-letter-queue`: which queue may be named, what arrives there, and how `qwer-q dlq` finds
-//! it.
+//! `--dead-letter-queue`: valid targets, the messages that arrive there, and how `qwer-q dlq` finds
+//! them.
 
 use qwerq_proto::{Opcode, wire};
 use serde_json::{Value, json};
@@ -10,19 +10,20 @@ use crate::support::project::register;
 use crate::support::raw::{Raw, header};
 use crate::support::{groups, http, regions};
 
-/// Runs a command without quotes that must succeed.
+/// Runs a command line that must succeed. Quotes are not supported.
 fn run(broker: &Broker, command: &str) -> String {
     run_ok(broker, &command.split(' ').collect::<Vec<_>>())
 }
 
-/// The same for one that the broker must refuse.
+/// Runs a command line that must fail, and returns its stderr.
 fn refused(broker: &Broker, command: &str) -> String {
     let output = broker.run(&command.split(' ').collect::<Vec<_>>());
     assert!(!output.status.success(), "{command}");
     stderr(&output)
 }
 
-/// A broker whose queues `orders` and `mails` name `failed`, which has these flags.
+/// Starts a broker whose queues `orders` and `mails` send their dead letters to `failed`, which is
+/// created with `flags`.
 fn sharing(flags: &str) -> (Broker, Raw) {
     let broker = Broker::start(&[]);
     run(&broker, format!("queue create failed {flags}").trim_end());
@@ -33,7 +34,7 @@ fn sharing(flags: &str) -> (Broker, Raw) {
     (broker, raw)
 }
 
-/// Rejects the messages that a queue has.
+/// Rejects the ready messages of a queue.
 fn reject_all(raw: &mut Raw, queue: &str) {
     for message in regions::fetch(raw, queue, "workers") {
         assert_eq!(raw.settle(Opcode::Reject, &message, wire::Settle::default()).0.settled, 1);
@@ -333,7 +334,7 @@ fn a_missing_stream_dlq_or_cyclic_target_is_refused() {
     }
 
     fails(&broker, 2, &["queue", "update", "failed", "--dead-letter-queue", "a b"]);
-    // The name stays with its sources, so a new queue could close a circle too.
+    // The sources still name the deleted queue, so recreating it could also close a cycle.
     run(&broker, "queue delete failed --yes");
     contains_all(&refused(&broker, "queue create failed --dead-letter-queue first"), &["circle"]);
     run(&broker, "queue update orders --dead-letter-queue none");

@@ -1,4 +1,4 @@
-//! Dead letters: what goes there and when, what a letter says, and how it comes back.
+//! Dead letters: their causes, their headers, and redrives.
 
 use crate::support::broker::Broker;
 use crate::support::patience::until;
@@ -22,7 +22,7 @@ fn reject(reason: &str) -> wire::Settle {
     wire::Settle { reason: reason.to_owned(), ..wire::Settle::default() }
 }
 
-/// Nacks a message until the broker has had enough; gives the attempts that were delivered.
+/// Nacks a message until its five deliveries are used up. Returns the attempt numbers.
 fn nack_to_the_end(raw: &mut Raw, mut delivered: wire::Delivered) -> Vec<u32> {
     let mut attempts = vec![delivered.attempt];
     loop {
@@ -180,7 +180,7 @@ fn dead_letters_survive_a_kill_and_can_be_consumed() {
     let letters = raw.take(2);
     assert_eq!((letters[0].payload.as_ref(), letters[0].attempt), (b"a".as_slice(), 1));
     raw.ack(&letters[0]);
-    // Nothing in there becomes a letter again.
+    // A rejected dead letter does not become a dead letter again.
     let (settled, _) = raw.settle(Opcode::Reject, &letters[1], reject("still no"));
     assert_eq!(settled.settled, 1);
     assert_eq!(raw.info("orders.dlq").depth, 1);
@@ -215,7 +215,7 @@ fn a_redrive_reaches_only_the_failed_group_and_resets_the_attempts() {
     assert!(again.headers.is_empty(), "{again:?}");
     assert!(raw.dead_letters("orders").is_empty());
 
-    // The next that audit gets is the next that is published: it never sees the letter again.
+    // The group `audit` does not get the redriven message, so its next delivery is a new one.
     raw.publish_payloads("orders", &[b"next"]);
     assert_eq!(audit.take_one().payload, "next");
     let outcome = redrive(
@@ -413,11 +413,11 @@ fn ten_bad_messages_hold_up_no_good_ones() {
     }
 
     assert_eq!(raw.dead_letters("orders").len(), 10);
-    // The acks were not confirmed, and on a slow disk a read does not wait for them.
+    // The acks were sent without confirmation, so on a slow disk a read may not see them yet.
     until("the queue is empty", || raw.info("orders").depth == 0);
 }
 
-/// A queue `orders` whose contract is a string and a number; what breaks it becomes a dead letter.
+/// Creates the queue `orders` with a contract of a string and a number, and `on_invalid = dlq`.
 fn create_with_contract(broker: &Broker, raw: &mut Raw) {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let proto = directory.path().join("order.proto");
@@ -469,7 +469,7 @@ fn with_on_invalid_dlq_a_message_that_breaks_the_contract_is_kept_with_the_viola
         assert!(text.contains(part), "{part} in {text}");
     }
 
-    // It still breaks the contract, so it stays; elsewhere there is none.
+    // The message still breaks the contract, so it can only be redriven to an untyped queue.
     let outcome = redrive(
         &mut raw,
         &wire::Redrive { letters: Some(of("orders")), ..wire::Redrive::default() },
@@ -605,7 +605,7 @@ fn a_redrive_into_a_full_queue_keeps_the_dead_letter() {
 
     let other = raw.take_one();
     raw.ack(&other);
-    // Inside the dedup window: the key is remembered, and does not matter here.
+    // The idempotency key is still in the dedup window, but a redrive ignores it.
     assert_eq!(redrive(&mut admin, &all()).redriven, 1);
     assert_eq!(raw.take_one().payload, "m");
 }

@@ -1,4 +1,4 @@
-//! The queue option `--groups declared`: no consumer creates a group, by any way in.
+//! The queue option `--groups declared`: consumers cannot create groups through any interface.
 
 use qwerq_proto::{Opcode, wire};
 

@@ -1,4 +1,4 @@
-//! Messages that come later, and messages that do not last: delay, deliver_at, ttl.
+//! Delayed and expiring messages: delay, deliver_at and ttl.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -190,7 +190,7 @@ fn on_expiry_dlq_turns_an_expired_message_into_a_dead_letter() {
         (Some("expired"), None)
     );
 
-    // It does not expire again.
+    // A redriven message does not expire again.
     let wanted = wire::DeadLetters { queue: "jobs".to_owned(), ..wire::DeadLetters::default() };
     let outcome: wire::Redriven = raw.ask(
         Opcode::Redrive,
@@ -217,7 +217,7 @@ fn a_leased_message_does_not_expire_until_its_lease_ends() {
     );
     let leased = raw.take(2);
 
-    // Expiries are looked at in order, so once this one is gone theirs has passed.
+    // Messages expire in order, so once the witness is gone, the leased ones are overdue.
     publish(&mut raw, "witness", vec![wire::PublishItem { ttl_ms: Some(500), ..item("w") }]);
     until("the witness has expired", || raw.info("witness").depth == 0);
     assert_eq!(raw.info("jobs").depth, 2);

@@ -28,7 +28,7 @@ fn request(items: Vec<wire::PublishItem>) -> wire::Publish {
     wire::Publish { queue: QUEUE.to_owned(), items, ..wire::Publish::default() }
 }
 
-/// What became of each item, in a word.
+/// Returns a one-word outcome for each item.
 fn outcomes(results: &[wire::PublishResult]) -> Vec<&str> {
     let outcomes = results.iter().map(|result| match &result.error {
         Some(error) => error.name.as_str(),
@@ -84,7 +84,7 @@ fn a_publish_with_a_delay_key_replaces_the_payload_and_the_due_time() {
         assert_eq!(outcomes(&first), ["new", "new", "replaced"]);
         assert_eq!(waiting(&mut raw), ["b1", "a2"]);
 
-        // Without a delay it goes at once, and holds no key.
+        // Without a delay, the message is due at once and holds no key.
         let second = raw.publish(&request(vec![
             keyed("a3", "a", 0),
             keyed("a4", "a", DAY_MS),

@@ -1,5 +1,5 @@
-//! Why does it not move: `qwer-q explain` names the cause in one sentence, for messages, keys and
-//! groups.
+//! `qwer-q explain`, which names in one sentence why a message, key or group is not making
+//! progress.
 
 use crate::support::broker::Broker;
 use crate::support::patience::until;
@@ -9,7 +9,7 @@ use qwerq_proto::{Opcode, wire};
 
 const QUEUE: &str = "orders";
 
-/// The first line for people, and the one JSON object for programs.
+/// Runs `explain`. Returns the first line of its text output, and its JSON output.
 fn explain(broker: &Broker, what: &[&str]) -> (String, serde_json::Value) {
     let args = [&["explain", "-q", QUEUE], what].concat();
     let text = broker.run(&args);
@@ -71,7 +71,7 @@ fn fetch(raw: &mut Raw, group: &str, max: u32) -> Vec<wire::Delivered> {
     raw.expect::<wire::Fetched>(Opcode::Fetched).messages
 }
 
-/// Settles a lease in some way, confirmed.
+/// Settles a lease with `opcode`, and waits for the confirmation.
 fn settle(
     raw: &mut Raw,
     opcode: Opcode,
@@ -268,7 +268,7 @@ fn explain_reports_dead_lettered_delayed_and_suspect_messages() {
     let other: wire::Deliver = raw.expect(Opcode::Message);
     drop(killed);
 
-    // Until the broker has noticed, and has made the attempt durable.
+    // Wait until the broker has noticed the disconnect and stored the attempt.
     until("the message is a suspect", || {
         explain(&broker, &["--id", &suspect]).1["cause"] == "isolated-suspect"
     });
@@ -340,7 +340,7 @@ fn a_search_by_id_does_not_block_publishes() {
         asking.publish_payloads("orders", &[b"x".as_slice(); 20_000]);
     }
 
-    // No message has this id, so that all of them are looked at.
+    // No message has this id, so the search reads all of them.
     let explain = wire::Explain {
         queue: "orders".to_owned(),
         id: vec![7; 16].into(),
@@ -377,7 +377,7 @@ fn searches_stop_when_their_client_disconnects() {
     until("the searches begin", || broker.metric(STEPS) > 0.0);
     drop(leaving);
 
-    // Each turn of the shard takes a step while there is a job, and a request needs a turn.
+    // While a job is pending, each turn of the shard runs one step, and each request causes a turn.
     until("the steps stop", || {
         let before = broker.metric(STEPS);
         (0..3).for_each(|_| drop(other.info(QUEUE)));

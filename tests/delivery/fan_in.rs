@@ -30,7 +30,7 @@ fn rows(letters: &str, id: &Bytes) -> Vec<PublishItem> {
         .collect()
 }
 
-/// Gives each part the idempotency key that `publish_parts` derives from its index.
+/// Sets on each part the idempotency key that `publish_parts` derives from its index.
 fn with_keys(mut parts: Vec<PublishItem>) -> Vec<PublishItem> {
     for item in &mut parts {
         item.idempotency_key = format!("k/{}", item.part.as_ref().expect("it is a part").index);

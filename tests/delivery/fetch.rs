@@ -1,4 +1,4 @@
-//! Pulling: what a fetch gets, how long it waits, and whose its leases are.
+//! FETCH: its results, its waiting, and the ownership of its leases.
 
 use crate::support::broker::Broker;
 use crate::support::raw::Raw;
@@ -11,7 +11,7 @@ fn fetch(max: u32) -> wire::Fetch {
     wire::Fetch { queue: QUEUE.to_owned(), max, ..wire::Fetch::default() }
 }
 
-/// Fetches what is there at once.
+/// Fetches the ready messages without waiting.
 fn fetched(raw: &mut Raw, fetch: &wire::Fetch) -> Vec<wire::Delivered> {
     raw.send(Opcode::Fetch, None, fetch);
     raw.expect::<wire::Fetched>(Opcode::Fetched).messages
@@ -21,7 +21,7 @@ fn payloads(messages: &[wire::Delivered]) -> Vec<&[u8]> {
     messages.iter().map(|message| &message.payload[..]).collect()
 }
 
-/// How many leases are settled, confirmed.
+/// Acknowledges messages, and returns the number that the broker confirms.
 fn acked(raw: &mut Raw, messages: &[wire::Delivered]) -> u32 {
     let lease_ids = messages.iter().map(|message| message.lease_id.clone()).collect();
     raw.send(
@@ -32,9 +32,9 @@ fn acked(raw: &mut Raw, messages: &[wire::Delivered]) -> u32 {
     raw.expect::<wire::Settled>(Opcode::Settled).settled
 }
 
-/// What the broker says of the queue once it has dealt with all that this connection sent before.
-/// It takes a batch of requests at a time and begins fetches at its end, so the first answer may be
-/// from before.
+/// Returns the queue's info after the broker has handled all earlier requests of this connection.
+/// The broker starts fetches at the end of a batch of requests, so the first reply may be stale,
+/// and this asks twice.
 fn info(raw: &mut Raw) -> wire::QueueInfo {
     raw.send(Opcode::QueueInfo, None, &wire::QueueName { name: QUEUE.to_owned() });
     let _: wire::QueueInfo = raw.expect(Opcode::QueueInfoResponse);
@@ -128,7 +128,7 @@ fn a_fetch_that_is_cancelled_takes_nothing() {
     raw.send(Opcode::Cancel, None, &wire::Cancel { request_id: 7 });
     raw.expect_error("cancelled");
 
-    // In one breath: whichever comes first, there is one reply, and a cancelled fetch has leased
+    // If a cancel races with a fetch, there is exactly one reply, and a cancelled fetch leases
     // nothing.
     raw.publish_payloads(QUEUE, &[b"a"]);
     raw.send(Opcode::Fetch, Some(9), &fetch(1));

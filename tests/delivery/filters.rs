@@ -1,5 +1,5 @@
-//! The filter of a group: what the group gets, what leaves the queue, and what the contract may
-//! become.
+//! Group filters: which messages are delivered, which are removed, and how filters restrict
+//! contract changes.
 
 use qwerq_proto::wire::control::Change;
 use qwerq_proto::{Opcode, wire};
@@ -14,7 +14,7 @@ use crate::support::regions::{
     registration,
 };
 
-/// Creates a group of `orders`; what the command says aside.
+/// Creates a group of `orders` with a filter. Returns the command's stderr.
 fn create(broker: &Broker, name: &str, filter: &str) -> String {
     let output = broker.run(&["group", "create", name, "-q", "orders", "--where", filter]);
     assert!(output.status.success(), "{output:?}");
@@ -280,7 +280,7 @@ fn a_version_that_breaks_a_filter_is_refused_and_names_the_group() {
     }
 
     create(&broker, "eu", EU);
-    // The filter compiles under this one, but no stored message has a region any more.
+    // The filter compiles with this version, but stored messages would lose their region.
     let renumbered = CONTRACT.replace("string region = 1;", "reserved 1; string region = 2;");
     for text in [&removed, &retyped, &renumbered] {
         raw.send(Opcode::SchemaRegister, None, &forced(text));
@@ -317,7 +317,7 @@ fn a_version_that_breaks_a_filter_is_refused_and_names_the_group() {
         &["the filter of group `eu`", "--where none"],
     );
 
-    // Older messages are read by the new version, in which they have the default of a new field.
+    // Older messages are decoded with the new version, so the new field has its default value.
     publish(&mut raw, "orders", 0..4);
     let added = CONTRACT.replace("int64 total_cents = 3;", "int64 total_cents = 3; bool gift = 4;");
     let _: wire::SchemaResponse =
@@ -370,7 +370,7 @@ fn another_client_does_not_wait_behind_many_purges_with_a_costly_filter() {
     crate::support::regions::reject_all(&mut raw, "orders", "billing");
     let mut other = Raw::hello(broker.address);
 
-    // The pattern uses up all steps of the message.
+    // This pattern exhausts the evaluation budget of a message.
     let filter = r#"customer.region.matches(r"(a?){900}b\b")"#.to_owned();
     let purge =
         wire::DeadLetters { queue: "orders".to_owned(), filter, ..wire::DeadLetters::default() };

@@ -1,5 +1,4 @@
-//! FIND gives all that a queue knows of a message, by its id, its `find_by` field or its ordering
-//! key.
+//! FIND, which looks up a message in any state by its id, its `find_by` field or its ordering key.
 
 use qwerq_proto::{Opcode, wire};
 
@@ -319,8 +318,7 @@ fn find_by_must_name_a_field_of_the_contract_whichever_changes() {
         "contract-required"
     );
 
-    // A queue that waits for its contract takes messages, and finds them by the field once it has
-    // one.
+    // A queue without a contract yet accepts messages, and finds them by the field once it has one.
     raw.create("early", by("order_id"));
     publish(&mut raw, "early", order(7));
     register(&mut raw, "early");

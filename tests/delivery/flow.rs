@@ -1,6 +1,6 @@
-//! Which message comes when: lanes, priorities, limits and pauses, and what `qwer-q explain` says
-//! of them. The single rules are in broker/core/tests/rules/flow.rs; here they pass through the
-//! shard, its timers and a restart.
+//! Delivery order: lanes, priorities, limits and pauses, and their `qwer-q explain` output.
+//! broker/core/tests/rules/flow.rs tests the individual rules. These tests add the shard, its
+//! timers and restarts.
 
 use std::time::{Duration, Instant};
 
@@ -17,7 +17,7 @@ const BACKLOG: usize = 40_000;
 /// Longer than any test.
 const HOUR_MS: u64 = 3_600_000;
 
-/// A broker whose queue has these options, and the group `crm`.
+/// Starts a broker with a queue that has these options and the group `crm`.
 fn broker(options: &str) -> (Broker, Raw) {
     let broker = Broker::start(&[]);
     run(&broker, &format!("queue create {QUEUE} {options}"));
@@ -83,7 +83,7 @@ fn seqs(messages: &[wire::Delivered]) -> Vec<u64> {
     messages.iter().map(|message| message.seq).collect()
 }
 
-/// Checks the cause of a message and words of its sentence, and gives its details.
+/// Checks that `explain` reports `cause` and contains `words` for a message. Returns the details.
 #[track_caller]
 fn explained(broker: &Broker, seq: u64, cause: &str, words: &str) -> serde_json::Value {
     let told: serde_json::Value =
@@ -141,7 +141,7 @@ fn the_first_delivery_waits_until_the_backlog_is_sorted() {
         raw = Raw::hello(broker.address);
     }
 
-    // What is ready leaves with CONSUME_ACK, so the reply to a later request comes behind it.
+    // Ready messages are sent together with CONSUME_ACK, ahead of the reply to a later request.
     raw.send(Opcode::Consume, Some(1), &consume(3));
     let _: wire::ConsumeAck = raw.expect(Opcode::ConsumeAck);
     raw.send(Opcode::QueueInfo, None, &wire::QueueName { name: QUEUE.to_owned() });

@@ -1,5 +1,5 @@
-//! The protocol under abuse: oversized, truncated, garbled and unknown frames get a typed error,
-//! cost no memory, and disturb nobody else.
+//! Invalid frames: oversized, truncated, garbled and unknown ones get a typed error, allocate no
+//! memory, and do not affect other clients.
 
 use crate::support::broker::Broker;
 use crate::support::raw::Raw;
@@ -19,7 +19,7 @@ fn header(opcode: Opcode, flags: u8, length: u32) -> Vec<u8> {
     bytes
 }
 
-/// A bystander's connection still works.
+/// Asserts that a connection still works.
 fn still_serves(bystander: &mut Raw) {
     let results = bystander.publish_payloads("bystander", &[b"x"]);
     assert!(results[0].error.is_none(), "{results:?}");
@@ -73,7 +73,7 @@ fn a_frame_of_exactly_the_limit_is_accepted() {
     raw.send(Opcode::Hello, None, &hello);
     let _: wire::HelloAck = raw.expect(Opcode::HelloAck);
 
-    // PUBLISH of exactly 16 MiB, in messages of at most 1 MiB and one that fills up.
+    // A PUBLISH of exactly 16 MiB: fifteen messages of 1 MiB, and one that fills the rest.
     let item = |bytes: usize| wire::PublishItem {
         payload: Bytes::from(vec![0; bytes]),
         ..wire::PublishItem::default()

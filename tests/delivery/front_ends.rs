@@ -1,5 +1,5 @@
-//! What only a front end can ask for. The broker runs in this process, and the test is its front
-//! end.
+//! The requests that only front ends can make. The broker runs in this process, with the test as
+//! its front end.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use qwerq_broker::{Config, serve};
 use qwerq_proto::{Opcode, op, wire};
 use tokio::sync::oneshot;
 
-/// Runs a broker on a directory for as long as `test` takes.
+/// Runs a broker on a directory until `test` returns.
 fn with_broker<T>(data: &Path, test: impl AsyncFnOnce(LocalSession) -> T) -> T {
     let (give, given) = oneshot::channel();
     let (ready, is_ready) = oneshot::channel();
@@ -410,7 +410,7 @@ fn a_move_returns_dead_letters_to_their_sources_if_the_token_permits() {
         for source in ["orders", "mails", "refunds"] {
             create(&mut admin, source, "failed").await;
             publish(&mut admin, source, item(source), b"").await;
-            // With a timeout of 0 its only delivery has failed at once.
+            // With a visibility timeout of 0, its only delivery fails at once.
             one(&mut admin, Receive { visibility_timeout_ms: Some(0), ..waiting(source) }).await;
         }
 

@@ -1,5 +1,5 @@
-//! How a message gets its lane and priority: `--lane-by`, `--lane-max-messages`, streams, dead
-//! letters. The tests look at what is stored; which message goes next is not their subject.
+//! How a message gets its lane and priority: `--lane-by`, `--lane-max-messages`, streams and dead
+//! letters. These tests check the stored messages, and `flow.rs` checks the delivery order.
 
 use qwerq_proto::{Opcode, wire};
 use serde_json::json;
@@ -54,7 +54,7 @@ fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()
 }
 
-/// Runs `qwer-q contract COMMAND` with a `Mail` of these fields. `Err`: what it says.
+/// Runs `qwer-q schema COMMAND` on a message `Mail` with these fields. Returns stderr as the error.
 fn schema(broker: &Broker, command: &str, fields: &str) -> Result<(), String> {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let file = folder.path().join("mail.proto");
@@ -69,7 +69,7 @@ fn schema(broker: &Broker, command: &str, fields: &str) -> Result<(), String> {
     if output.status.success() { Ok(()) } else { Err(stderr(&output)) }
 }
 
-/// Fetches so many messages for the group `g`, and settles them.
+/// Fetches `max` messages for the group `g`, and settles them with `opcode`.
 fn settle(raw: &mut Raw, queue: &str, opcode: Opcode, max: u32) {
     let fetch = wire::Fetch {
         queue: queue.to_owned(),
@@ -103,8 +103,8 @@ fn lane_by_applies_from_the_next_publish_and_after_a_restart() {
     let mut broker = Broker::start(&[]);
     schema(&broker, "register mails", FIRST).expect("a first version");
     let mut raw = Raw::hello(broker.address);
-    // Nothing waits for an answer, so the connection may read a publish before the shard has the
-    // update.
+    // The requests are pipelined, so the connection may read a publish before the shard has applied
+    // the update.
     for path in ["customer.id", "region", "none", "customer.id"] {
         let options = Some(wire::QueueOptions {
             lane_by: Some(path.to_owned()),
@@ -208,7 +208,7 @@ fn a_queue_created_with_lane_by_requires_a_contract_with_that_field() {
 fn the_lane_field_cannot_be_removed_and_is_read_from_older_versions() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
-    // In turn the field has another name, another number, and what the option asks for.
+    // Three versions: the field has another name, then another number, and then matches the option.
     let mut fingerprints = Vec::new();
     for fields in [
         "Customer customer = 1; string area = 2;",
@@ -291,14 +291,14 @@ fn a_full_lane_refuses_publishes_while_other_lanes_accept_them() {
         ["atomic-refused", "atomic-refused", "queue-full"]
     );
 
-    // A duplicate takes no place.
+    // A duplicate does not count toward the limit.
     let once = wire::PublishItem { idempotency_key: "once".to_owned(), ..in_lane("c") };
     assert_eq!(
         outcomes(&raw.publish(&atomic(vec![once.clone(), once.clone(), once, in_lane("c")]))),
         ["ok"; 4]
     );
 
-    // Publishes that are not durable yet count.
+    // Publishes count toward the limit before they are durable.
     (0..20).for_each(|_| raw.send(Opcode::Publish, None, &request("q", [in_lane("d")])));
     let results: Vec<_> =
         (0..20).flat_map(|_| raw.expect::<wire::PublishAck>(Opcode::PublishAck).results).collect();
@@ -351,7 +351,7 @@ fn lane_and_priority_survive_a_delay_a_dead_letter_and_its_redrive() {
         (0, "wrong-mode")
     );
 
-    // The lane has room for one of them, behind the message that came meanwhile.
+    // After this publish, the lane has space for only one of the dead letters.
     raw.publish(&request("q", [in_lane("a")]));
     let some = redrive(&mut raw, "q", "");
     assert_eq!((some.redriven, some.refusal.expect("a reason").name.as_str()), (1, "queue-full"));
@@ -422,7 +422,8 @@ fn a_stream_refuses_lanes_and_priorities_and_ignores_their_defaults() {
         .publish(&request("q", [in_lane(&"a".repeat(129)), with(10), in_lane(&"a".repeat(128))]));
     assert_eq!(outcomes(&results), ["invalid-argument", "invalid-argument", "ok"]);
 
-    // The directory is in use, so a broker that took these flags would end with another error.
+    // The directory is in use, so a broker that accepted these flags would fail with a different
+    // error.
     let data = broker.data().display().to_string();
     for (flags, said) in [
         ("--lane-by id", "qwer-q queue update QUEUE --lane-by"),

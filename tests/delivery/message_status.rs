@@ -1,5 +1,5 @@
-//! MESSAGE_STATUS says where the newest message with an id stands, and PROGRESS adds how far its
-//! handler is.
+//! MESSAGE_STATUS, which returns the state of the newest message with an id, and PROGRESS, which
+//! adds its handler's progress.
 
 use bytes::Bytes;
 use qwerq_proto::{Opcode, wire};
@@ -29,7 +29,7 @@ fn because(reason: &str) -> wire::Settle {
     wire::Settle { reason: reason.to_owned(), ..wire::Settle::default() }
 }
 
-/// Reports progress, and returns whether the lease was in force.
+/// Reports progress, and returns whether the lease was still valid.
 fn report(raw: &mut Raw, delivered: &wire::Delivered, percent: u32, text: &str) -> bool {
     let progress = wire::Progress {
         lease_id: delivered.lease_id.clone(),
@@ -195,7 +195,7 @@ fn each_group_has_its_own_status() {
         .map(|group| in_group(&mut raw, &id, group).unwrap_or_else(|error| error));
     assert_eq!(seen, ["finished", "dead-letter", "group-not-found", "finished"]);
 
-    // The copy of a redrive is only for the group that has failed.
+    // A redriven copy goes only to the group in which the message failed.
     let letters = Some(wire::DeadLetters { queue: "q".to_owned(), ..wire::DeadLetters::default() });
     let _: wire::Redriven = raw.ask(
         Opcode::Redrive,

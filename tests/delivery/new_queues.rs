@@ -1,5 +1,5 @@
-//! Queues and groups that are made by whoever uses them or asks for them: many of them cost no more
-//! than one, and nothing changes its place.
+//! Queues and groups that are created on first use or on request. Their creations share commits,
+//! and keep the order of requests.
 
 use crate::support::broker::Broker;
 use crate::support::raw::Raw;
@@ -11,7 +11,7 @@ fn publish_to(queue: &str) -> wire::Publish {
     wire::Publish { queue: queue.to_owned(), items: vec![item], ..wire::Publish::default() }
 }
 
-/// The answers to that many requests, by their numbers.
+/// Reads `count` replies, and sorts them by request id.
 fn answers(raw: &mut Raw, count: usize) -> Vec<Frame> {
     let mut frames: Vec<Frame> = (0..count).map(|_| raw.next().expect("an answer")).collect();
     frames.sort_by_key(|frame| frame.request_id);
@@ -41,7 +41,7 @@ fn a_thousand_new_queues_do_not_take_a_commit_each() {
     assert!(
         answers(&mut raw, QUEUES as usize).iter().all(|frame| is(frame, Opcode::QueueInfoResponse))
     );
-    // How many arrive together is up to the machine; a commit or two for each would be thousands.
+    // The batch size depends on the machine. Without batching there would be thousands of commits.
     let commits = broker.metric("qwerq_journal_batch_entries_count") - commits;
     assert!(commits < f64::from(QUEUES), "{commits} commits for {} new queues", 2 * QUEUES);
     for name in ["published.0", "published.999"] {
@@ -155,7 +155,7 @@ fn pipelined_requests_for_new_groups_get_the_same_replies_as_sequential_ones() {
     let mut frames = Vec::new();
     let mut ids = 0..;
 
-    // No subscription: a publish.
+    // Subscription 0 stands for a publish.
     let requests = [(1, "a"), (2, "a"), (3, "b"), (3, "number.in.use"), (4, ""), (0, ""), (5, "c")];
     for (subscription, group) in requests {
         let queue = "orders".to_owned();

@@ -31,7 +31,7 @@ fn info(raw: &mut Raw, queue: &str) -> wire::QueueInfo {
     raw.expect(Opcode::QueueInfoResponse)
 }
 
-/// The payloads of the next `count` messages, which have no leases.
+/// Returns the payloads of the next `count` messages, and asserts that they have no leases.
 fn read(raw: &mut Raw, count: usize) -> Vec<Vec<u8>> {
     let mut read = Vec::new();
     while read.len() < count {

@@ -44,7 +44,8 @@ fn expect_no_recall(raw: &mut Raw, messages: &[wire::Delivered], waiting: bool) 
     assert_eq!(renewed.refused, []);
 }
 
-/// Says that messages wait, and releases those that the broker must ask for.
+/// Reports the messages `waiting` as not started, asserts that the broker recalls `expected`, and
+/// releases those.
 #[track_caller]
 fn give_back(raw: &mut Raw, waiting: &[wire::Delivered], expected: &[wire::Delivered]) {
     let recall: wire::Recall = raw.ask(
@@ -59,7 +60,8 @@ fn give_back(raw: &mut Raw, waiting: &[wire::Delivered], expected: &[wire::Deliv
 #[test]
 fn prefetched_messages_move_to_an_idle_consumer_without_costing_an_attempt() {
     let (broker, mut busy, held) = busy_consumer();
-    // It takes one at a time, so the others would go straight back to the busy one.
+    // With a prefetch of 1, the idle consumer cannot take all recalled messages. The rest must not
+    // return to the busy one.
     let mut idle = consumer(&broker, 1);
     for (waiting, recalled) in [(&held[1..], &held[3..]), (&held[1..3], &held[1..3])] {
         give_back(&mut busy, waiting, recalled);

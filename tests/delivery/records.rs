@@ -1,4 +1,4 @@
-//! A queue with `keep_finished` keeps a record of each message that a group ends.
+//! `keep_finished`, which keeps a record of each message that a group finishes.
 
 use qwerq_proto::{Opcode, wire};
 
@@ -289,7 +289,7 @@ fn records_are_removed_by_size_purge_age_option_change_and_queue_deletion() {
     assert_eq!(raw.info("q").records, Some(wire::RecordsInfo::default()));
     contains_all(&run(&broker, "audit"), &["records.purge"]);
 
-    // No further ack is needed for a record to go.
+    // Records are removed even without a further ack.
     for (keep_finished_ms, left) in [(1, Some(wire::RecordsInfo::default())), (0, None)] {
         finish(&mut raw, "q", b"x", Opcode::Ack);
         update(

@@ -1,4 +1,4 @@
-//! A lease does not expire while its message is on the way. Each transfer here takes longer than a
+//! A lease does not expire while its message is in transit. Each transfer here takes longer than a
 //! lease.
 
 use std::collections::VecDeque;

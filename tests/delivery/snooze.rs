@@ -1,4 +1,4 @@
-//! A snoozed message comes again later, keeps its ordering key, and loses no attempt.
+//! A snoozed message is redelivered later, keeps blocking its ordering key, and uses no attempt.
 
 use qwerq_proto::{Opcode, wire};
 
@@ -11,7 +11,8 @@ fn snooze(delay_ms: u64) -> wire::Settle {
     wire::Settle { snooze: true, delay_ms: Some(delay_ms), ..wire::Settle::default() }
 }
 
-/// A consumer that holds the first of two messages of one key. Each has one attempt.
+/// Returns a consumer that holds the first of two messages with one ordering key. The queue allows
+/// one delivery.
 fn first_of_two(broker: &Broker) -> (Raw, wire::Delivered) {
     let mut raw = Raw::hello(broker.address);
     let options = wire::QueueOptions {

@@ -1,5 +1,4 @@
-//! TLS on both ports: who is served, what others are told, and certificates that change while the
-//! broker runs.
+//! TLS on both ports: handshakes, error messages, and reloading certificates.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -19,7 +18,7 @@ use crate::support::http::ask;
 use crate::support::patience::{TimeoutReader, connect, until};
 use crate::support::raw::Raw;
 
-/// GETs a page by TLS. The certificate that was shown, and the answer.
+/// Sends a GET request over TLS. Returns the server's certificate and the response.
 fn get(address: SocketAddr, certificates: &Certificates, path: &str) -> (Vec<u8>, String) {
     let mut stream = certificates.wrap_tls(connect(address));
     stream
@@ -169,7 +168,7 @@ fn new_connections_get_a_renewed_certificate_and_a_bad_one_changes_nothing() {
     broker.signal(Signal::HUP);
     until("SIGHUP has it read again", || metric("qwerq_tls_reload_failures_total") == 2);
 
-    // An old backup comes back.
+    // Install an expired certificate, as if an old backup had been restored.
     let (key, good_key) = (
         rcgen::KeyPair::generate().expect("a key"),
         fs::read(certificates.path("broker.test.key")).expect("a key"),
@@ -207,7 +206,7 @@ fn invalid_certificate_or_key_files_are_refused_at_startup() {
     let key = certificates.text("broker.test.key");
     let other_key = others.text("broker.test.key");
 
-    // The same certificate, which says that it is of version 1.
+    // The same certificate, patched to claim X.509 version 1.
     let pem = fs::read_to_string(&certificate).expect("a certificate");
     let mut der = BASE64_STANDARD
         .decode(pem.lines().filter(|line| !line.starts_with('-')).collect::<String>())
@@ -254,7 +253,7 @@ fn invalid_certificate_or_key_files_are_refused_at_startup() {
 
 #[test]
 fn unauthenticated_connections_are_limited_in_bytes_time_and_number() {
-    /// How a record of TLS begins that is a part of a handshake.
+    /// The first bytes of a TLS handshake record.
     const HANDSHAKE: [u8; 3] = [0x16, 3, 1];
     let certificates = Certificates::new();
     let broker = certificates.broker(&["--http-connections", "2"]);
@@ -262,14 +261,14 @@ fn unauthenticated_connections_are_limited_in_bytes_time_and_number() {
         || TimeoutReader::new("the broker ends the connection", connect(broker.address));
     let rest = |mut stream: Box<dyn Read>| {
         let mut said = Vec::new();
-        // A broken end is an end.
+        // A reset also counts as the end of the stream.
         let _ = stream.read_to_end(&mut said);
         said
     };
     let says =
         |said: &[u8], name: &str| said.windows(name.len()).any(|part| part == name.as_bytes());
 
-    // Bytes: of a handshake that announces 16 MiB and sends them, and of the first frame.
+    // Size limits: a handshake that announces and sends 16 MiB, and an oversized first frame.
     let record = [&HANDSHAKE[..], &[0x40, 0, 1, 0xff, 0xff, 0xff], &[0; 0x4000 - 4]].concat();
     assert!(
         connected().write_all(&record.repeat(1_024)).is_err(),
@@ -288,7 +287,7 @@ fn unauthenticated_connections_are_limited_in_bytes_time_and_number() {
     stream.write_all(&hello).expect("the broker reads");
     assert!(says(&rest(Box::new(stream)), "frame-too-large"));
 
-    // Time: of those who say nothing, begin a handshake, or finish it and say nothing more.
+    // Timeouts: clients that send nothing, stall in the handshake, or stall after it.
     let silent = connected();
     let mut hesitant = connected();
     hesitant.write_all(&HANDSHAKE).expect("the broker reads");
@@ -298,7 +297,7 @@ fn unauthenticated_connections_are_limited_in_bytes_time_and_number() {
     assert_eq!(rest(Box::new(hesitant)), b"");
     assert!(says(&rest(Box::new(shaken)), "hello-timeout"));
 
-    // Places: those who rest leave when others come.
+    // The connection limit: idle connections are closed to admit new ones.
     let resting: Vec<_> = [(); 2]
         .into_iter()
         .map(|()| {

@@ -1,5 +1,5 @@
-//! No change of a filter or a limit takes a message unsaid, and a new message that matches no group
-//! is counted.
+//! Changes to filters and limits report the messages that they remove, and new messages that match
+//! no group are counted.
 
 use qwerq_proto::{Opcode, wire};
 use serde_json::{Value, json};
@@ -32,7 +32,7 @@ fn update(broker: &Broker, group: &str, filter: &str, flags: &[&str]) -> String 
     )
 }
 
-/// Runs `apply` with a file, and gives what it prints.
+/// Runs `apply` with this file content, and returns its stdout.
 fn apply(broker: &Broker, file: &str, flags: &[&str]) -> String {
     let project = Project::new(file);
     let output = broker.run(

@@ -1,4 +1,5 @@
-//! Consumers that crash, hang, restart and are slow: what they cost, and whom.
+//! Consumers that crash, hang, restart or are slow, and their effect on attempts and on other
+//! consumers.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::process::Stdio;
@@ -24,8 +25,8 @@ fn unsubscribe(raw: &mut Raw) {
     while raw.next().expect("the connection is open").opcode != Opcode::SubscriptionEnded as u8 {}
 }
 
-/// Works through its deliveries in order until it dies on the poisoned one, as a process that is
-/// killed there, or all others are done.
+/// Acknowledges deliveries in order, and disconnects like a crashed process on the message
+/// `poison`. Also returns once all other messages are done and `poison` has used up its attempts.
 fn work_until_death(
     broker: &Broker,
     prefetch: u32,
@@ -119,7 +120,7 @@ fn a_slow_handler_with_full_prefetch_loses_no_lease() {
                 .expect("open")
                 .expect("a delivery");
             assert_eq!(delivery.attempt, 1);
-            // This is the work.
+            // Simulate a slow handler.
             tokio::time::sleep(visibility_timeout * 2 / 32).await;
             delivery.ack().expect("the lease is in force");
         }
@@ -226,7 +227,7 @@ fn a_blocked_key_delays_no_other_key_while_consumers_reconnect() {
             let delivered =
                 waiting.pop_front().unwrap_or_else(|| raw.take_one_of_many(&mut waiting));
             assert_ne!(delivered.ordering_key, "held", "it is still held");
-            // Now and then one is left to the disconnect, which must not cost it its place.
+            // Sometimes disconnect without an ack. The message must keep its position in its key.
             if (taken + round).is_multiple_of(9) {
                 break;
             }
@@ -256,7 +257,7 @@ fn resident_kib(pid: u32) -> u64 {
 
 #[test]
 fn a_consumer_that_stops_reading_costs_its_prefetch_and_slows_nobody() {
-    // As many as 5,000 a second for a minute.
+    // One minute of traffic at 5,000 messages per second.
     const MESSAGES: usize = 300_000;
     let broker = Broker::start(&[]);
     let mut stuck = Raw::hello(broker.address);
@@ -283,8 +284,8 @@ fn a_consumer_that_stops_reading_costs_its_prefetch_and_slows_nobody() {
     }
 
     let grown = resident_kib(broker.pid()).saturating_sub(before);
-    // What the stuck group has not settled is on the disk; memory holds its leases, what its socket
-    // has not taken, and caches.
+    // The stuck group's backlog is on disk. Memory holds only its leases, its unsent frames, and
+    // caches.
     assert!(grown < 96 << 10, "memory grew by {grown} KiB");
 }
 
@@ -310,7 +311,7 @@ fn acks_flow_on_a_connection_that_publishes_into_a_full_queue() {
         raw.ack(&delivered);
         let refill = raw.publish_payloads("orders", &[b"refill"]);
         assert!(refill[0].error.is_none(), "an ack made room: {refill:?}");
-        // The refill is delivered to this connection too; it is left alone.
+        // The refill is delivered to this connection too, and stays unsettled.
         raw.take_one();
     }
 }

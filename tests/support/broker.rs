@@ -1,4 +1,4 @@
-//! A broker process of this build on free ports and a directory of its own.
+//! A broker process of this build, with free ports and its own data directory.
 
 use std::ffi::OsStr;
 use std::io::{BufRead, BufReader};
@@ -16,8 +16,8 @@ use super::patience::{TimeoutReader, Wait, is_readable, timed_out};
 use super::protection::{ADMIN, Protection};
 use super::signal;
 
-/// The binary under test: that of this build, or the one that `QWERQ_TEST_BINARY` names. Tests of
-/// load and memory get a release build so.
+/// Returns the binary under test: this build's, or the path in `QWERQ_TEST_BINARY`. Load and memory
+/// tests use that variable to run a release build.
 pub fn binary() -> &'static str {
     static BINARY: LazyLock<String> = LazyLock::new(|| {
         let named =
@@ -27,7 +27,7 @@ pub fn binary() -> &'static str {
     &BINARY
 }
 
-/// A command that runs another binary in place of this build's, with further flags.
+/// Returns a runner that starts `binary` with extra `flags` instead of this build's binary.
 pub fn other_binary(binary: &str, flags: &str) -> Vec<String> {
     ["sh", "-c", &format!("shift; exec '{binary}' \"$@\" {flags}"), "sh"].map(str::to_owned).into()
 }
@@ -35,34 +35,33 @@ pub fn other_binary(binary: &str, flags: &str) -> Vec<String> {
 /// A running broker; killed when dropped.
 pub struct Broker {
     child: Child,
-    /// The command that runs the binary, for which nothing stands where it runs by itself.
+    /// The wrapper command that runs the binary. Empty if the binary runs directly.
     runner: Vec<String>,
     args: Vec<String>,
     environment: Vec<(String, String)>,
-    /// `None`: whoever reaches it may do everything.
+    /// TLS and tokens, or `None` for an open broker.
     protection: Option<Protection>,
     data: PathBuf,
-    /// Removed in the end; `None` if it is the test's.
+    /// Deleted on drop. `None` if the test owns the directory.
     _directory: Option<tempfile::TempDir>,
-    /// Where the protocol is spoken.
+    /// The address of the protocol port.
     pub address: SocketAddr,
-    /// Where HTTP is spoken.
+    /// The address of the HTTP port.
     pub http: SocketAddr,
-    /// Where SQS is spoken, if that port is on.
+    /// The address of the SQS port, if it is enabled.
     pub sqs: Option<SocketAddr>,
 }
 
-/// A process that is ready, and its addresses as [`Broker`] has them.
+/// A ready process with its protocol, HTTP and SQS addresses.
 type Ready = (Child, SocketAddr, SocketAddr, Option<SocketAddr>);
 
 impl Broker {
-    /// Starts a broker on an empty directory with further flags of `serve`, and waits until it is
-    /// ready.
+    /// Starts a broker on an empty directory with extra `serve` flags, and waits until it is ready.
     pub fn start(args: &[&str]) -> Broker {
         Broker::start_with(args, &[])
     }
 
-    /// The same with environment variables.
+    /// Like [`Broker::start`], with environment variables.
     pub fn start_with(args: &[&str], environment: &[(&str, &str)]) -> Broker {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let data = directory.path().join("data");
@@ -86,8 +85,7 @@ impl Broker {
         }
     }
 
-    /// Starts a broker that speaks TLS only, and lets nobody in without a token. Commands that are
-    /// addressed to it have the admin's.
+    /// Starts a broker that requires TLS and a token. Client commands use the admin token.
     pub fn protected(args: &[&str]) -> Broker {
         let protection = Protection::new();
         let flags = protection.flags();
@@ -98,8 +96,8 @@ impl Broker {
         broker
     }
 
-    /// Starts a broker on a data directory of the test's, run by a command that becomes it, such as
-    /// `nsenter`.
+    /// Starts a broker on the test's own data directory. `runner` is a wrapper that execs the
+    /// binary, such as `nsenter`, and may be empty.
     pub fn start_via(runner: Vec<String>, data: PathBuf) -> Broker {
         let (child, address, http, sqs) = spawn(&runner, &data, &[], &[]);
         Broker {
@@ -116,7 +114,7 @@ impl Broker {
         }
     }
 
-    /// The same for a broker that may refuse to start: how it ended.
+    /// Like [`Broker::start_via`], but returns the exit status if the broker refuses to start.
     pub fn try_start_via(runner: Vec<String>, data: PathBuf) -> Result<Broker, ExitStatus> {
         let (child, address, http, sqs) = try_spawn(&runner, &data, &[], &[])?;
         Ok(Broker {
@@ -133,8 +131,8 @@ impl Broker {
         })
     }
 
-    /// Starts `qwer-q demo` on free ports, and waits until its shop has reached the present. Its
-    /// temporary folder is in [`Broker::data`].
+    /// Starts `qwer-q demo` on free ports, and waits until it has seeded its history. Its temporary
+    /// folder is in [`Broker::data`].
     pub fn demo(environment: &[(&str, &str)]) -> Broker {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let data = directory.path().to_owned();
@@ -197,7 +195,7 @@ impl Broker {
         }
     }
 
-    /// The address that clients are given.
+    /// Returns the address in the form that `--broker` accepts.
     pub fn broker(&self) -> String {
         let scheme = if self.protection.is_some() { "qwerqs://" } else { "" };
         format!("{scheme}{}", self.address)
@@ -212,45 +210,45 @@ impl Broker {
         self.child.id()
     }
 
-    /// What the process has used of the processor since it began, in ticks of the kernel.
+    /// Returns the CPU time that the process has used, in clock ticks.
     pub fn cpu(&self) -> u64 {
         let stat =
             std::fs::read_to_string(format!("/proc/{}/stat", self.pid())).expect("the broker runs");
         let fields = stat.rsplit_once(") ").expect("a name in brackets").1.split(' ');
-        // In user mode and in the kernel.
+        // User time plus system time.
         fields.skip(11).take(2).map(|ticks| ticks.parse::<u64>().expect("a number")).sum()
     }
 
-    /// SIGKILL, at once.
+    /// Sends SIGKILL and waits for the exit.
     pub fn kill(&mut self) {
         self.child.kill().expect("the broker runs");
         self.child.wait().expect("the broker was ours");
     }
 
-    /// SIGTERM, and the exit status.
+    /// Sends SIGTERM and returns the exit status.
     #[track_caller]
     pub fn terminate(&mut self) -> ExitStatus {
         self.send_sigterm();
         self.wait_for_exit()
     }
 
-    /// SIGTERM.
+    /// Sends SIGTERM without waiting for the exit.
     pub fn send_sigterm(&self) {
         self.signal(Signal::TERM);
     }
 
-    /// Any signal.
+    /// Sends a signal to the broker.
     pub fn signal(&self, signal: Signal) {
         signal::signal(&self.child, signal);
     }
 
-    /// The exit status, when it has ended.
+    /// Waits for the broker to exit, and returns its status.
     #[track_caller]
     pub fn wait_for_exit(&mut self) -> ExitStatus {
         self.child.finish().status
     }
 
-    /// Starts again on the same directory, on new ports.
+    /// Restarts the broker on the same directory, with new ports.
     pub fn restart(&mut self) {
         let (child, address, http, sqs) =
             spawn(&self.runner, &self.data, &self.args, &self.environment);
@@ -260,7 +258,8 @@ impl Broker {
         self.sqs = sqs;
     }
 
-    /// Starts again on the same directory without waiting for anything; what it says on stdout.
+    /// Restarts the broker on the same directory without waiting until it is ready. Returns its
+    /// stdout.
     pub fn launch(&mut self) -> TimeoutReader<ChildStdout> {
         let (child, stdout) = launch(&self.runner, &self.data, &self.args, &self.environment);
         self.child = child;
@@ -271,20 +270,20 @@ impl Broker {
         self.child.try_wait().expect("the broker was ours").is_none()
     }
 
-    /// Runs a client command of the binary against this broker.
+    /// Runs a `qwer-q` command against this broker.
     #[track_caller]
     pub fn run(&self, args: &[&str]) -> Output {
         self.command(args).finish()
     }
 
-    /// A client command of the binary, addressed to this broker.
+    /// Builds a `qwer-q` command for this broker.
     pub fn command(&self, args: &[&str]) -> Command {
         let mut command = Command::new(binary());
         self.configure_client(command.args(args));
         command
     }
 
-    /// Tells a client, by its environment, how it gets in.
+    /// Sets the environment variables that a client needs to connect: address, token and CA.
     pub fn configure_client(&self, client: &mut Command) {
         client.env("QWERQ_BROKER", self.broker()).env_remove("QWERQ_AUTH_TOKEN");
         if let Some(protection) = &self.protection {
@@ -292,8 +291,8 @@ impl Broker {
         }
     }
 
-    /// A service whose token allows just this, such as `--publish orders`. Where the broker is open
-    /// to everybody, it has none.
+    /// Builds the command of a service whose token has only these permissions, such as `--publish
+    /// orders`. On an open broker, the service gets no token.
     #[track_caller]
     pub fn service(&self, program: impl AsRef<OsStr>, rights: &[&str]) -> Command {
         let mut service = Command::new(program);
@@ -304,7 +303,8 @@ impl Broker {
         service
     }
 
-    /// Has commands from now on do with a token that allows just this, if the broker has tokens.
+    /// Makes later commands use a token with only these permissions. Does nothing on an open
+    /// broker.
     #[track_caller]
     pub fn limit(&self, rights: &[&str]) {
         if let Some(protection) = &self.protection {
@@ -321,7 +321,7 @@ impl Broker {
         String::from_utf8(made.stdout).expect("a secret is text").trim().to_owned()
     }
 
-    /// GET on the HTTP port: status and body.
+    /// Sends a GET request to the HTTP port. Returns the status and the body.
     pub fn get(&self, path: &str) -> (u16, String) {
         if let Some(protection) = &self.protection {
             return protection.get(self.http, path);
@@ -330,7 +330,7 @@ impl Broker {
         (answer.status, answer.text().to_owned())
     }
 
-    /// A sample of /metrics, by its name and labels.
+    /// Returns the value of a sample in /metrics. `name` includes the labels.
     pub fn metric(&self, name: &str) -> f64 {
         let (_, body) = self.get("/metrics");
         let line = body.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
@@ -340,7 +340,7 @@ impl Broker {
 
 impl Drop for Broker {
     fn drop(&mut self) {
-        // It may have ended already.
+        // The process may have exited already.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
@@ -379,7 +379,7 @@ fn spawn(
     })
 }
 
-/// Waits until the broker is ready, or has ended.
+/// Starts the broker, and waits until it is ready or has exited.
 fn try_spawn(
     runner: &[String],
     data: &Path,
@@ -390,7 +390,7 @@ fn try_spawn(
     until_ready(child, stdout)
 }
 
-/// What a process has written since it began; 0 where the system does not say.
+/// Returns the bytes that a process has written to disk, or 0 if the system does not report them.
 fn written_bytes(child: &Child) -> u64 {
     let counts = std::fs::read_to_string(format!("/proc/{}/io", child.id())).unwrap_or_default();
     counts.lines().find_map(|line| line.strip_prefix("write_bytes: ")?.parse().ok()).unwrap_or(0)
@@ -411,7 +411,7 @@ fn until_ready(mut child: Child, stdout: ChildStdout) -> Result<Ready, ExitStatu
     Ok((child, address("broker"), address("http"), address_in(&line, "sqs")))
 }
 
-/// The address of a port in the line that says that a broker is ready.
+/// Extracts the address of a port from the broker's "ready" line.
 pub fn address_in(line: &str, name: &str) -> Option<SocketAddr> {
     line.split_once(&format!("{name} "))?.1.split([',', '\n']).next()?.trim().parse().ok()
 }

@@ -1,7 +1,8 @@
-//! Runs the tests of `tests/http/browser/` against a broker: each is a file for `node --test` that
+//! Runs the tests in `tests/http/browser/` against a broker. Each is a `node --test` file that
 //! drives the system's Chromium.
 //!
-//! Without Node, Chromium or the pinned packages they are skipped by name; in CI that is a failure.
+//! The tests are skipped if Node, Chromium or the pinned packages are missing. In CI they fail
+//! instead.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -9,7 +10,7 @@ use std::process::Command;
 use super::broker::Broker;
 use super::report::skipped;
 
-/// Where the tests and their packages are.
+/// The folder of the browser tests and their packages.
 pub fn folder() -> PathBuf {
     crate::root().join("tests/http/browser")
 }
@@ -20,7 +21,8 @@ fn chromium() -> PathBuf {
         .map_or_else(|| PathBuf::from("/usr/bin/chromium"), PathBuf::from)
 }
 
-/// Whether there is all that a browser test needs; says so if not.
+/// Returns whether everything that a browser test needs is installed. If not, reports the test as
+/// skipped.
 pub fn is_ready() -> bool {
     let packages = folder().join("node_modules/playwright-core");
     let protobuf = crate::root().join("sdk-templates/typescript/runtime");
@@ -39,8 +41,8 @@ pub fn is_ready() -> bool {
     skipped(&missing)
 }
 
-/// Runs a file of tests against the broker, with `token` if it has one, and further environment
-/// variables.
+/// Runs a test file against the broker with extra environment variables. `token` is empty for an
+/// open broker.
 pub fn run(broker: &Broker, test: &str, token: &str, environment: &[(&str, &str)]) {
     let done = Command::new("node")
         .args(["--test", test])
@@ -49,7 +51,7 @@ pub fn run(broker: &Broker, test: &str, token: &str, environment: &[(&str, &str)
         .env("QWERQ_HTTP", broker.http.to_string())
         .env("QWERQ_TOKEN", token)
         .env("QWERQ_CHROMIUM", chromium())
-        // What this test is run by must not reach the inner runner.
+        // An inherited test context would change the behaviour of the inner runner.
         .env_remove("NODE_TEST_CONTEXT")
         .envs(environment.iter().copied())
         .output()

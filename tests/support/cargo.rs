@@ -1,4 +1,4 @@
-//! Cargo, for a program that Cargo has started: a test or `xtask`.
+//! Runs Cargo from a program that Cargo itself has started: a test or `xtask`.
 
 use std::process::Command;
 
@@ -7,9 +7,9 @@ pub fn command() -> Command {
     without_package(Command::new(env!("CARGO")))
 }
 
-/// A command that runs Cargo, without the variables that describe the running program's package.
-/// The build script of `ring` watches them, so each caller would compile it again, and everything
-/// that depends on it.
+/// Removes the variables that describe the running program's package from a Cargo command. The
+/// build script of `ring` watches them, so each caller would otherwise recompile `ring` and
+/// everything that depends on it.
 pub fn without_package(mut command: Command) -> Command {
     for (name, _) in std::env::vars_os() {
         if name.to_str().is_some_and(|name| {

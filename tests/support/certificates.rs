@@ -1,4 +1,5 @@
-//! [`Certificates`]: an authority of a test's own, and a certificate that it has signed, made by `qwer-q cert`.
+//! [`Certificates`]: a private CA for one test and a certificate signed by it, both created by
+//! `qwer-q cert`.
 
 use std::io::{Read, Write};
 use std::path::PathBuf;
@@ -11,7 +12,7 @@ use tempfile::TempDir;
 use super::broker::{Broker, binary};
 use super::child::Finish;
 
-/// A folder with an authority, and a certificate for `broker.test` and this machine.
+/// A folder with a CA, and a certificate for `broker.test` and this machine.
 pub struct Certificates(TempDir);
 
 impl Certificates {
@@ -21,7 +22,7 @@ impl Certificates {
         certificates
     }
 
-    /// Signs another certificate, which takes the place of the one before.
+    /// Signs a new certificate, which replaces the previous one.
     pub fn renew(&self) {
         let output = Command::new(binary())
             .args(["cert", "--host", "broker.test", "--out"])
@@ -38,8 +39,8 @@ impl Certificates {
         self.path(name).to_str().expect("an ASCII path").to_owned()
     }
 
-    /// Speaks TLS on a connection to this machine, and trusts the authority. The handshake is made
-    /// with the first bytes.
+    /// Wraps a connection to localhost in TLS, trusting this CA. The handshake happens on the first
+    /// read or write.
     pub fn wrap_tls<S: Read + Write>(&self, stream: S) -> StreamOwned<ClientConnection, S> {
         let trust = Trust::file(&self.path("ca.pem"))
             .and_then(|trust| trust.client(None))
@@ -51,7 +52,7 @@ impl Certificates {
         )
     }
 
-    /// The flags by which a broker shows the certificate on all its ports.
+    /// The flags that make a broker present the certificate on all its ports.
     pub fn flags(&self) -> Vec<String> {
         vec![
             "--tls-cert".to_owned(),
@@ -61,13 +62,12 @@ impl Certificates {
         ]
     }
 
-    /// The flags by which a node asks other nodes for a certificate of the same authority, besides.
+    /// Like [`Self::flags`], but the node also requires a certificate of this CA from its peers.
     pub fn flags_with_cluster_ca(&self) -> Vec<String> {
         [self.flags(), vec!["--tls-cluster-ca".to_owned(), self.text("ca.pem")]].concat()
     }
 
-    /// The flags by which a node shows it to other nodes alone, and asks them for one of the same
-    /// authority.
+    /// The flags for mutual TLS between nodes only. The client ports stay plaintext.
     pub fn cluster_only_flags(&self) -> Vec<String> {
         let files = [("cert", "broker.test.pem"), ("key", "broker.test.key"), ("ca", "ca.pem")];
         files
@@ -83,7 +83,7 @@ impl Certificates {
         )
     }
 
-    /// A client command by TLS, that trusts the authority of this folder.
+    /// Runs a client command over TLS, trusting this CA.
     pub fn run(&self, broker: &Broker, args: &[&str]) -> Output {
         let mut command = broker.command(args);
         command

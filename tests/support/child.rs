@@ -1,4 +1,4 @@
-//! The end of processes that a test has started. One that neither says anything nor ends is killed,
+//! Waits for child processes to exit. If a process prints nothing until the timeout, it is killed
 //! and the test fails.
 
 use std::io::Read;
@@ -8,9 +8,9 @@ use std::thread::JoinHandle;
 
 use super::patience::{Wait, timed_out};
 
-/// What ends in good time.
+/// A process that can be awaited with a timeout.
 pub trait Finish {
-    /// Waits for the end, and gives what was said and not read before.
+    /// Waits for the exit, and returns the status and the output that has not been read yet.
     fn finish(&mut self) -> Output;
 }
 
@@ -41,7 +41,7 @@ impl Finish for Child {
                 let command = std::fs::read_to_string(format!("/proc/{}/cmdline", self.id()))
                     .unwrap_or_default();
                 let command = command.trim_end_matches('\0').replace('\0', " ");
-                // It may have ended, and somebody that it has started may hold its pipes.
+                // The process may have exited while one of its children still holds its pipes.
                 let _ = self.kill();
                 let _ = self.wait();
                 let said = [stdout.take(), stderr.take()].concat();
@@ -55,7 +55,7 @@ impl Finish for Child {
     }
 }
 
-/// What a process says on one of its pipes, read by a thread.
+/// The output of one pipe, collected by a thread.
 #[derive(Default)]
 struct PipeOutput {
     bytes: Arc<Mutex<Vec<u8>>>,

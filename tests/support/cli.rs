@@ -1,5 +1,4 @@
-//! The command line as a user has it: run a command against a broker, look at what it prints and
-//! how it ends.
+//! Runs `qwer-q` commands against a broker, and checks their output and exit code.
 
 use std::io::Write;
 use std::process::{Output, Stdio};
@@ -10,24 +9,24 @@ use serde_json::Value;
 use super::broker::Broker;
 use super::child::Finish;
 
-/// What the command said.
+/// Returns the command's stdout as text.
 pub fn stdout(output: &Output) -> String {
     String::from_utf8(output.stdout.clone()).expect("stdout is text")
 }
 
-/// What the command said aside.
+/// Returns the command's stderr as text.
 pub fn stderr(output: &Output) -> String {
     String::from_utf8(output.stderr.clone()).expect("stderr is text")
 }
 
-/// Runs a command that must succeed and says nothing on stderr.
+/// Runs a command that must succeed with an empty stderr. Returns its stdout.
 pub fn run_ok(broker: &Broker, args: &[&str]) -> String {
     let output = broker.run(args);
     assert_eq!((output.status.code(), stderr(&output).as_str()), (Some(0), ""), "{args:?}");
     stdout(&output)
 }
 
-/// The same for a command whose output is JSON and nothing else.
+/// Like [`run_ok`], but parses each line of the output as JSON.
 pub fn json_lines(broker: &Broker, args: &[&str]) -> Vec<Value> {
     run_ok(broker, args)
         .lines()
@@ -37,7 +36,7 @@ pub fn json_lines(broker: &Broker, args: &[&str]) -> Vec<Value> {
         .collect()
 }
 
-/// Runs a command that must fail with that exit code; what it says.
+/// Runs a command that must fail with the code `exit` and an empty stdout. Returns its stderr.
 pub fn fails(broker: &Broker, exit: i32, args: &[&str]) -> String {
     let output = broker.run(args);
     assert_eq!(output.status.code(), Some(exit), "{args:?}: {}", stderr(&output));
@@ -45,14 +44,14 @@ pub fn fails(broker: &Broker, exit: i32, args: &[&str]) -> String {
     stderr(&output)
 }
 
-/// Every part is in the text.
+/// Asserts that `text` contains every part.
 pub fn contains_all(text: &str, parts: &[&str]) {
     for part in parts {
         assert!(text.contains(part), "{part:?} is not in {text}");
     }
 }
 
-/// Runs a command with that on its stdin.
+/// Runs a command with `input` on its stdin.
 pub fn with_stdin(broker: &Broker, args: &[&str], input: &str) -> Output {
     let mut command = broker.command(args);
     let mut child = command
@@ -70,19 +69,19 @@ pub fn with_stdin(broker: &Broker, args: &[&str], input: &str) -> Output {
     child.finish()
 }
 
-/// The path of a file of the validation data.
+/// Returns the path of a file in `tests/data/validation`.
 pub fn data(file: &str) -> String {
     crate::root().join("tests/data/validation").join(file).display().to_string()
 }
 
-/// The bytes of a message that no contract decodes.
+/// Decodes the `payload_base64` of a message without a contract.
 pub fn payload(message: &Value) -> Vec<u8> {
     let text =
         message["payload_base64"].as_str().unwrap_or_else(|| panic!("{message} has a payload"));
     base64::engine::general_purpose::STANDARD.decode(text).expect("base64")
 }
 
-/// The arguments of a command line without quotes.
+/// Splits a command line at spaces. Quotes are not supported.
 pub fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()
 }

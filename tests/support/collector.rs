@@ -1,4 +1,5 @@
-//! A collector of traces: takes OTLP over HTTP, and reads it with messages of its own.
+//! A trace collector that accepts OTLP over HTTP, and decodes it independently of the broker's
+//! code.
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
@@ -12,7 +13,7 @@ use super::http;
 /// A span as it arrived.
 #[derive(Debug, Clone)]
 pub struct Span {
-    /// The program that it is from.
+    /// The `service.name` of the sender.
     pub service: String,
     pub name: String,
     pub trace_id: String,
@@ -24,7 +25,7 @@ pub struct Span {
     pub failed: bool,
 }
 
-/// The parts of OTLP that are looked at, by the numbers of opentelemetry-proto.
+/// The subset of OTLP that the tests read, with the field numbers of opentelemetry-proto.
 mod otlp {
     #[derive(Clone, PartialEq, prost::Message)]
     pub(crate) struct Request {
@@ -109,7 +110,7 @@ mod otlp {
     }
 }
 
-/// Tells a collector of a span, as a program does that has no exporter.
+/// Sends one span to a collector, for programs that have no exporter.
 pub fn export(address: SocketAddr, span: &Span) {
     let text = |key: &str, text: &str| {
         let value = Some(otlp::AnyValue { value: Some(otlp::Value::Text(text.to_owned())) });
@@ -146,7 +147,7 @@ fn unhex(text: &str) -> Vec<u8> {
         .collect()
 }
 
-/// Takes OTLP over HTTP on a port of its own and hands out what arrives.
+/// Starts a collector on a free port. Returns its address and a channel of the received spans.
 pub fn collector() -> (SocketAddr, Receiver<Span>) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = listener.local_addr().expect("a bound address");
@@ -202,7 +203,7 @@ pub fn collector() -> (SocketAddr, Receiver<Span>) {
     (address, spans)
 }
 
-/// The head and the body of an HTTP request.
+/// Reads an HTTP request, and returns its head and body.
 pub fn request(stream: &mut impl Read) -> (String, Vec<u8>) {
     let mut bytes = Vec::new();
     let mut chunk = [0; 16 << 10];

@@ -1,5 +1,5 @@
-//! A compaction in a process of its own, which is killed at a chosen step. The process is the
-//! running test once more.
+//! Runs a compaction in a child process, and kills it at a chosen step. The child re-executes the
+//! running test.
 
 use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
@@ -12,8 +12,8 @@ use super::child::Finish;
 const DATA_DIR: &str = "QWERQ_TEST_COMPACT_DIR";
 const STEP: &str = "QWERQ_TEST_COMPACT_STEP";
 
-/// A test that calls [`killed_at`] calls this first, and returns if it says so: this process was
-/// only there to compact.
+/// Runs the compaction and returns true if this is the child process of [`killed_at`]. A test that
+/// uses `killed_at` must call this first, and return if the result is true.
 ///
 /// Pass the broker's `compaction::compact`. It is an argument so that this crate does not depend on
 /// the broker.
@@ -32,8 +32,8 @@ pub fn has_compacted<S, T, E: std::fmt::Debug>(
     true
 }
 
-/// Compacts a directory, with kill -9 at a step, counted from 0. `false`: there is no such step,
-/// and the compaction has ended.
+/// Compacts a directory, and sends SIGKILL at `step`, counted from 0. Returns false if the
+/// compaction finished before that step.
 pub fn killed_at(data_dir: &Path, step: u32) -> bool {
     let test = std::thread::current().name().expect("a test's thread has its name").to_owned();
     let mut command = Command::new(std::env::current_exe().expect("the test is a program"));

@@ -1,4 +1,4 @@
-//! What the conversation between all languages is held on: its files, and a broker with its
+//! The fixtures of the cross-language conversation test: its files, and a broker with its
 //! contracts.
 
 use std::path::PathBuf;
@@ -45,8 +45,8 @@ pub fn broker() -> Broker {
     }
 
     register("from.future", &[]);
-    // What every group has acknowledged is gone; so all groups are there before anything is
-    // published.
+    // A message is deleted once every group has acknowledged it, so create all groups before the
+    // first publish.
     for from in LANGUAGES.into_iter().chain(["future"]) {
         for group in LANGUAGES.into_iter().chain(["test"]) {
             run_ok(&broker, &["group", "create", group, "-q", &format!("from.{from}")]);

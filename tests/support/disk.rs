@@ -1,5 +1,5 @@
-//! Disks of a test's own, mounted where only a process of its own sees them: a small one that may
-//! be filled, and one whose power can be cut. They are gone with that process.
+//! Test disks that are mounted in a private mount namespace: a small one that can be filled, and
+//! one that simulates a power cut. They disappear with the process that holds the namespace.
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader};
@@ -13,24 +13,24 @@ use super::child::Finish;
 use super::report::{say, skipped};
 use super::tool;
 
-/// The tools for it.
+/// The tools that mounting requires.
 const MOUNTING: &[&str] = &["unshare", "nsenter", "mount", "umount"];
 
 /// Size of the small disk.
 const SIZE: u64 = 192 << 20;
 
-/// Size of the disk whose power can be cut. Only what is written takes room.
+/// Size of the disk for power cuts. Its image is a sparse file.
 const CUT_SIZE: u64 = 4 << 30;
 
-/// What `mount` does, in the eyes of one process and of those that join it.
+/// A mount that is visible only to the holder process and to those that enter its namespace.
 struct Mount {
-    /// It ends with its stdin.
+    /// Keeps the namespace alive until its stdin is closed.
     holder: Child,
     at: PathBuf,
 }
 
 impl Mount {
-    /// `None`: this user can mount nothing of the kind.
+    /// Runs `mount` with the arguments `what`. Returns `None` if this user may not mount it.
     fn new(what: &[&str], at: &Path) -> Option<Mount> {
         let mut command = Command::new("unshare");
         if !is_root() {
@@ -49,7 +49,7 @@ impl Mount {
         (said == "mounted\n").then_some(mount)
     }
 
-    /// What runs a command where the disk is seen.
+    /// Returns a wrapper that runs a command inside the namespace.
     fn runner(&self) -> Vec<String> {
         let holder = self.holder.id().to_string();
         let mut runner = vec!["nsenter", "--target", &holder, "--mount"];
@@ -59,8 +59,8 @@ impl Mount {
         runner.into_iter().map(str::to_owned).collect()
     }
 
-    /// Where others see the disk. The way leads through a link that may be followed, and not
-    /// resolved.
+    /// Returns the path of the disk from outside the namespace. It contains a /proc link that can
+    /// be followed but must not be canonicalised.
     fn path_outside(&self) -> PathBuf {
         let path = self.at.strip_prefix("/").expect("a temporary directory has a whole path");
         PathBuf::from(format!("/proc/{}/root", self.holder.id())).join(path)
@@ -69,7 +69,7 @@ impl Mount {
 
 impl Drop for Mount {
     fn drop(&mut self) {
-        // It may have ended already.
+        // The process may have exited already.
         let _ = self.holder.kill();
         let _ = self.holder.wait();
     }
@@ -86,7 +86,7 @@ pub struct SmallDisk {
 }
 
 impl SmallDisk {
-    /// `None`: skipped, since this user can mount nothing.
+    /// Mounts the disk. If this user may not, reports the test as skipped and returns `None`.
     pub fn mount() -> Option<SmallDisk> {
         if !tool::are_installed(MOUNTING) {
             return None;
@@ -107,7 +107,7 @@ impl SmallDisk {
         Broker::start_via(self.mount.runner(), self.data())
     }
 
-    /// A program that sees the disk.
+    /// Builds a command that runs inside the disk's namespace.
     pub fn command(&self, program: &str) -> Command {
         let runner = self.mount.runner();
         let mut command = Command::new(&runner[0]);
@@ -115,17 +115,17 @@ impl SmallDisk {
         command
     }
 
-    /// A data directory on it, for those who see it.
+    /// The data directory, as seen from inside the namespace.
     pub fn data(&self) -> PathBuf {
         self.mount.at.join("data")
     }
 
-    /// The same directory for the test itself.
+    /// The data directory, as seen by the test process.
     pub fn data_outside(&self) -> PathBuf {
         self.mount.path_outside().join("data")
     }
 
-    /// Leaves so many bytes free.
+    /// Fills the disk with a ballast file, leaving `left` bytes free.
     pub fn fill_leaving(&self, left: u64) {
         let disk = rustix::fs::statvfs(self.mount.path_outside()).expect("the disk is there");
         let taken = (disk.f_bavail * disk.f_frsize).checked_sub(left).expect("more is free");
@@ -141,15 +141,16 @@ impl SmallDisk {
     }
 }
 
-/// An ext4 file system in a file. Its power can be cut.
+/// An ext4 file system in an image file, which can simulate a power cut.
 pub struct CutDisk {
     image: PathBuf,
     mount: Mount,
 }
 
 impl CutDisk {
-    /// Makes one in a folder. `None`: skipped, since only root can mount it, and only where there
-    /// are loop devices. Containers seldom have them, those of CI included.
+    /// Creates the image in `folder`. Mounting it requires root and loop devices, which most
+    /// containers lack, including those of CI. Without them, reports the test as skipped and
+    /// returns `None`.
     pub fn make(folder: &Path) -> Option<CutDisk> {
         if !tool::are_installed(MOUNTING) || !tool::are_installed(&["mkfs.ext4"]) {
             return None;
@@ -174,7 +175,7 @@ impl CutDisk {
         Mount::new(&["-t", "ext4", "-o", "loop", &image.display().to_string()], at)
     }
 
-    /// A broker whose data directory is on the disk, run by a command.
+    /// Starts a broker on this disk, wrapped in `runner`.
     pub fn broker(&self, runner: Vec<String>) -> Broker {
         Broker::start_via(
             self.mount.runner().into_iter().chain(runner).collect(),
@@ -182,11 +183,11 @@ impl CutDisk {
         )
     }
 
-    /// The file system does nothing more, and forgets what was not synced.
+    /// Shuts the file system down, discarding everything that was not synced.
     #[expect(unsafe_code, reason = "rustix has no function for this call")]
     pub fn cut(&self) {
-        /// `EXT4_IOC_SHUTDOWN`, and its flag by which not even the file system's own journal is
-        /// flushed.
+        /// `EXT4_IOC_SHUTDOWN`, and the flag that also skips flushing the file system's own
+        /// journal.
         const SHUTDOWN: rustix::ioctl::Opcode = opcode::read::<u32>(b'X', 125);
         const WITHOUT_FLUSH: u32 = 2;
         let root = File::open(self.mount.path_outside()).expect("the disk is there");
@@ -195,7 +196,7 @@ impl CutDisk {
         done.expect("ext4 can be shut down");
     }
 
-    /// The power is back. Nobody may use the disk any more.
+    /// Remounts the disk after a cut. No process may still be using it.
     pub fn mount_again(&mut self) {
         let runner = self.mount.runner();
         let unmounted =

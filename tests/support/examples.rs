@@ -30,8 +30,8 @@ pub fn generate(sources: &Path, project: &Path) {
     );
 }
 
-/// Copies a folder, without the folders that a run of an example adds. Another test may write those
-/// at the same time.
+/// Copies a folder, except for the folders that running an example creates. Another test may be
+/// writing to those.
 pub fn copy_sources(from: &Path, to: &Path) {
     const LEFT_OUT: [&str; 5] = ["queues", "build", "node_modules", ".venv", "__pycache__"];
     fs::create_dir_all(to).expect("the copy's folder can be made");
@@ -47,11 +47,11 @@ pub fn copy_sources(from: &Path, to: &Path) {
     }
 }
 
-/// How a broker is started, given further flags.
+/// A function that starts a broker with extra flags.
 type Start = fn(&[&str]) -> Broker;
 
-/// The examples do the same with a broker on their own machine, and with one on a network: by TLS,
-/// each service with a token of its own.
+/// The examples must work both with an open local broker and with a protected one, where each
+/// service uses TLS and its own token.
 pub const START_MODES: [Start; 2] = [Broker::start, Broker::protected];
 
 /// An open broker that has the contract of `orders`.
@@ -66,13 +66,13 @@ pub fn with_contract(start: Start) -> Broker {
     broker
 }
 
-/// Registers the contract of `orders` that this folder has.
+/// Registers the `orders` contract from the folder `protos`.
 pub fn register(broker: &Broker, protos: &Path) {
     register_file(broker, protos, "shop/v1/order.proto", &["-q", "orders", "-m", "shop.v1.Order"]);
 }
 
-/// Adds the queue `reports` of the clients' pages, which keeps records and whose contract has a
-/// result.
+/// Creates the `reports` queue that the client pages use. It keeps records, and its contract has a
+/// result type.
 pub fn register_reports(broker: &Broker) {
     run_ok(broker, &["queue", "create", "reports", "--keep-finished", "1d"]);
     let contract = ["-q", "reports", "-m", "shop.v1.ReportRequest", "--result", "shop.v1.Report"];
@@ -116,8 +116,7 @@ pub fn with_stream(start: Start) -> Broker {
     broker
 }
 
-/// A broker that has the contracts in the lock of `rust-macros`, and takes nothing without a
-/// contract.
+/// Starts a strict broker with the contracts in the lock file of `rust-macros`.
 pub fn with_shop(start: Start) -> Broker {
     let broker = start(&["--schema-mode", "strict"]);
     let pushed = broker.command(&["gen", "push"]).current_dir(folder("rust-macros")).finish();

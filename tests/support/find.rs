@@ -1,4 +1,4 @@
-//! FIND, MESSAGE_STATUS and results, as a client asks for them, and a contract with a result type.
+//! Helpers for FIND, MESSAGE_STATUS and results, and a contract with a result type.
 
 use bytes::Bytes;
 use prost::Message;
@@ -27,14 +27,15 @@ pub fn order(order_id: i64) -> wire::PublishItem {
     item(&Order { order_id, ..Order::default() })
 }
 
-/// A `Billed`.
+/// Encodes a `Billed` message.
 pub fn billed(invoice: &str) -> Bytes {
     let mut bytes = Vec::new();
     prost::encoding::string::encode(1, &invoice.to_owned(), &mut bytes);
     bytes.into()
 }
 
-/// The registration of `Order` with the result type `Billed`, both from `text`.
+/// Builds a request that registers `Order` with the result type `Billed`, both compiled from
+/// `text`.
 pub fn registration(queue: &str, text: &str) -> wire::SchemaRegister {
     wire::SchemaRegister {
         message_type: "Order".to_owned(),
@@ -66,7 +67,7 @@ pub fn with_result(result: Bytes) -> wire::Settle {
     wire::Settle { result: Some(result), ..wire::Settle::default() }
 }
 
-/// A request with a request id: its reply or its error.
+/// Sends a request with a request id, and returns its reply or its error.
 #[track_caller]
 pub fn ask<M: Message + Default>(
     raw: &mut Raw,

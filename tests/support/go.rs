@@ -1,6 +1,6 @@
-//! Generated Go as a project has it: a module with the one dependency that the runtime pins.
+//! Go modules for generated code, with the one dependency that the runtime pins.
 //!
-//! Without Go tests are skipped by name; in CI they fail.
+//! The tests are skipped if Go is missing. In CI they fail instead.
 
 use std::fs;
 use std::process::Command;
@@ -34,7 +34,7 @@ pub fn is_missing() -> bool {
     true
 }
 
-/// A module of that import path.
+/// Creates a temporary module with this import path.
 pub fn module(import_path: &str) -> tempfile::TempDir {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let runtime = crate::root().join("sdk-templates/go/runtime");

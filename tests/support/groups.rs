@@ -7,7 +7,7 @@ use sha2::{Digest, Sha256};
 
 use super::raw::Raw;
 
-/// The secrets of the tokens `ops`, an admin's, and `mailer`.
+/// The secrets of the admin token `ops` and the group token `mailer`.
 pub const OPS: &str = "the secret of ops";
 pub const MAILER: &str = "the secret of the mailer";
 
@@ -52,7 +52,7 @@ pub fn create_tokens(address: SocketAddr) {
     );
 }
 
-/// Uses both features.
+/// Creates a queue with declared groups, and a token for one group.
 pub fn use_both_features(address: SocketAddr) {
     Raw::hello(address).create("orders", declared());
     create_tokens(address);

@@ -1,4 +1,4 @@
-//! HTTP as curl speaks it: one request on a connection of its own, and all of the answer.
+//! A minimal HTTP client that sends each request on a new connection and reads the whole response.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::certificates::Certificates;
 use super::patience::{TimeoutReader, connect};
 
-/// An answer.
+/// An HTTP response.
 #[derive(Debug)]
 pub struct Answer {
     pub status: u16,
@@ -16,8 +16,7 @@ pub struct Answer {
     pub body: Vec<u8>,
 }
 
-/// Sends a request with these header lines, Host and Content-Length aside, and reads the answer to
-/// its end.
+/// Sends a request and reads the whole response. Host and Content-Length are added automatically.
 pub fn ask(
     address: SocketAddr,
     method: &str,
@@ -28,7 +27,7 @@ pub fn ask(
     ask_on(connect_with_timeout(address), address, method, path, headers, body)
 }
 
-/// The same by TLS.
+/// Like [`ask`], over TLS.
 pub fn ask_by_tls(
     trusted: &Certificates,
     address: SocketAddr,
@@ -64,8 +63,8 @@ fn ask_on(
         head.push_str(&format!("Content-Length: {}\r\n", body.len()));
     }
     head.push_str("\r\n");
-    // A broker that refuses before it has read all may close while this is sent; the answer says
-    // why.
+    // The broker may refuse the request and close before it has read everything. The response has
+    // the reason.
     let _ = stream.write_all(head.as_bytes()).and_then(|()| stream.write_all(body));
     let mut bytes = Vec::new();
     let _ = stream.read_to_end(&mut bytes);
@@ -81,7 +80,7 @@ fn ask_on(
     Answer { status, head, body: if chunked { joined(&body) } else { body } }
 }
 
-/// The data of a chunked body, which must have its last chunk.
+/// Decodes a chunked body, which must be complete.
 fn joined(mut chunks: &[u8]) -> Vec<u8> {
     let mut data = Vec::new();
     loop {
@@ -117,14 +116,14 @@ impl Answer {
             .unwrap_or_else(|_| panic!("{} {:?} is no JSON", self.head, self.text()))
     }
 
-    /// What it says if it must have gone well.
+    /// Asserts a 200 response with JSON, and returns the body.
     pub fn ok(&self) -> Value {
         assert_eq!(self.status, 200, "{}", self.text());
         assert_eq!(self.header("content-type"), Some("application/json"));
         self.json()
     }
 
-    /// It must be a problem with this status and code.
+    /// Asserts a problem response with this status and code, and returns the body.
     pub fn problem(&self, status: u16, code: &str) -> Value {
         assert_eq!(self.status, status, "{}", self.text());
         assert_eq!(self.header("content-type"), Some("application/problem+json"));

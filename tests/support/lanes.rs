@@ -1,7 +1,7 @@
-//! A small backlog whose lanes and priorities show in what a fetch gets. Tests send it through
-//! crashes, backups and snapshots.
+//! A small backlog with lanes and priorities, which tests check after crashes, backups and
+//! snapshots.
 //!
-//! `tests/data/stored/format-4.qwerq` has this backlog, so it must not change.
+//! `tests/data/stored/format-4.qwerq` contains this backlog, so it must not change.
 
 use std::net::SocketAddr;
 
@@ -15,7 +15,7 @@ const QUEUE: &str = "mails";
 /// A lane whose only message is neither delayed nor retried.
 pub const STORED_ONLY: &str = "newsletter";
 
-/// A message of a lane.
+/// Builds a message in a lane.
 pub fn item(lane: &str, priority: u32) -> wire::PublishItem {
     wire::PublishItem {
         payload: "a mail".into(),
@@ -25,7 +25,7 @@ pub fn item(lane: &str, priority: u32) -> wire::PublishItem {
     }
 }
 
-/// Publishes messages that the broker must take.
+/// Publishes messages that the broker must accept.
 #[track_caller]
 pub fn publish(raw: &mut Raw, queue: &str, items: Vec<wire::PublishItem>) {
     let results =
@@ -38,7 +38,7 @@ fn fetch(raw: &mut Raw) -> Vec<wire::Delivered> {
     raw.ask::<wire::Fetched>(Opcode::Fetch, &fetch, Opcode::Fetched).messages
 }
 
-/// Makes the backlog. Of its messages two wait for a retry, three are stored, and two are delayed.
+/// Creates the backlog: two messages that wait for a retry, three new ones, and two delayed ones.
 pub fn create_backlog(broker: SocketAddr) {
     let mut raw = Raw::hello(broker);
     raw.create(

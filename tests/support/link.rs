@@ -1,6 +1,6 @@
-//! [`Link`]: the way to a broker, from a client or another node, which can be cut and mended.
+//! [`Link`]: a TCP proxy in front of a broker, which can be cut, healed and slowed down.
 //!
-//! A link that is cut swallows what comes, as a broken network does, rather than refusing it.
+//! A cut link silently discards traffic, as a broken network does, instead of refusing connections.
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -8,10 +8,10 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
 
-/// The way to a broker. Dropping it leaves its threads to the end of the test.
+/// A proxy in front of a broker. Its threads keep running after it is dropped.
 #[derive(Clone)]
 pub struct Link {
-    /// Where the sender connects to.
+    /// The address that the proxy listens on.
     pub address: SocketAddr,
     state: Arc<Mutex<State>>,
 }
@@ -20,7 +20,7 @@ pub struct Link {
 struct State {
     target: Option<SocketAddr>,
     cut: bool,
-    /// Bytes that pass in a second on each connection; `None`: as many as the machine takes.
+    /// The bytes per second on each connection, or `None` for no limit.
     speed: Option<u32>,
     streams: Vec<TcpStream>,
 }
@@ -41,27 +41,27 @@ impl Link {
         link
     }
 
-    /// Where it leads to.
+    /// Sets the target of new connections.
     pub fn forward_to(&self, target: SocketAddr) {
         self.state.lock().expect("no panic").target = Some(target);
     }
 
-    /// From now on nothing passes.
+    /// Starts discarding all traffic.
     pub fn cut(&self) {
         self.state.lock().expect("no panic").cut = true;
     }
 
-    /// From now on new connections pass; the old ones are gone.
+    /// Closes all existing connections, and forwards new ones again.
     pub fn heal(&self) {
         let mut state = self.state.lock().expect("no panic");
         state.cut = false;
         for stream in state.streams.drain(..) {
-            // It may be gone already.
+            // The connection may be closed already.
             let _ = stream.shutdown(Shutdown::Both);
         }
     }
 
-    /// From now on so many bytes pass in a second on each connection.
+    /// Limits each connection to `speed` bytes per second.
     pub fn slow_down(&self, speed: u32) {
         self.state.lock().expect("no panic").speed = Some(speed);
     }
@@ -78,10 +78,10 @@ impl Link {
         };
         let Some(far) = target.and_then(|target| TcpStream::connect(target).ok()) else {
             if self.is_cut() {
-                // Nobody answers, until the link is mended and this connection ends.
+                // Discard the input until `heal` closes this connection.
                 drop(std::io::copy(&mut &near, &mut std::io::sink()));
             }
-            // The handle above would keep it open. It may be gone already.
+            // The clone in `streams` would keep the connection open. It may be closed already.
             let _ = near.shutdown(Shutdown::Both);
             return;
         };
@@ -95,7 +95,7 @@ impl Link {
         let link = self.clone();
         let there = thread::spawn(move || link.pump(near_reads, far_writes));
         self.pump(far, near);
-        // A panic in there has been printed.
+        // A panic in that thread has already been printed.
         let _ = there.join();
     }
 
@@ -111,7 +111,7 @@ impl Link {
                 break;
             }
         }
-        // The other side may be gone already.
+        // The peer may have closed already.
         let _ = to.shutdown(Shutdown::Both);
     }
 }

@@ -1,4 +1,4 @@
-//! Memory: what a broker has of its own, and a control group in which there is little of it.
+//! Measures a broker's memory, and limits it with a cgroup.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -7,24 +7,24 @@ use super::broker::Broker;
 use super::patience::until;
 use super::report::skipped;
 
-/// Memory of a broker that is not a file's, in bytes.
+/// Returns the broker's resident anonymous memory in bytes, which excludes mapped files.
 pub fn own_bytes(broker: &Broker) -> u64 {
     anonymous_bytes(broker.pid()).expect("the broker runs")
 }
 
-/// The same of any process. `None` if it has exited.
+/// Returns the resident anonymous memory of a process in bytes, or `None` if it has exited.
 pub fn anonymous_bytes(pid: u32) -> Option<u64> {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
     let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:"))?;
     Some(line.trim().trim_end_matches(" kB").parse::<u64>().expect("a number") << 10)
 }
 
-/// A control group within that of this process, whose processes have so much memory together. It
-/// goes when this is dropped.
+/// A child cgroup with a memory limit. It is removed on drop.
 pub struct SmallMemory(PathBuf);
 
 impl SmallMemory {
-    /// `None`: skipped, since this user can make no such group.
+    /// Creates a cgroup limited to `bytes`. If this user may not, reports the test as skipped and
+    /// returns `None`.
     pub fn of(bytes: u64) -> Option<SmallMemory> {
         let membership = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
         let own = |line: &str| -> Option<(PathBuf, &'static str)> {
@@ -41,7 +41,7 @@ impl SmallMemory {
         let made = membership.lines().filter_map(own).find_map(|(own, limit)| {
             let group = SmallMemory(own.join(format!("qwer-q-test-{}", std::process::id())));
             fs::create_dir(&group.0).ok()?;
-            // Without the controller the file is not there; then the group is removed again.
+            // Without the memory controller the write fails, and dropping `group` removes it.
             fs::write(group.0.join(limit), bytes.to_string()).ok().map(|()| group)
         });
         if made.is_none() {
@@ -50,7 +50,7 @@ impl SmallMemory {
         made
     }
 
-    /// A broker in the group.
+    /// Starts a broker in the cgroup.
     pub fn broker(&self, data: PathBuf) -> Broker {
         let enter = format!("echo $$ > {}/cgroup.procs && exec \"$@\"", self.0.display());
         Broker::start_via(["sh", "-c", &enter, "sh"].map(str::to_owned).to_vec(), data)
@@ -59,7 +59,7 @@ impl SmallMemory {
 
 impl Drop for SmallMemory {
     fn drop(&mut self) {
-        // The broker is gone by now, and the system takes a moment to notice.
+        // The broker has exited, but the kernel takes a moment to empty the cgroup.
         if !std::thread::panicking() {
             until("the control group is empty", || fs::remove_dir(&self.0).is_ok());
         }

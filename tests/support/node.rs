@@ -1,7 +1,7 @@
-//! Generated TypeScript as a project has it: a folder in which tsc compiles it, and Node.
+//! Temporary projects that compile and run generated TypeScript.
 //!
-//! tsc and Node's types are those that sdk-templates/typescript/runtime pins. Without them tests
-//! are skipped by name; in CI they fail.
+//! They use the tsc and Node types that sdk-templates/typescript/runtime pins. The tests are
+//! skipped if those are missing. In CI they fail instead.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,10 +9,11 @@ use std::process::Command;
 
 use super::report::skipped;
 
-/// What npm has installed; `None`, and said so, where it has not.
+/// Returns the runtime's `node_modules`. If tsc is not installed, reports the test as skipped and
+/// returns `None`.
 ///
 /// # Panics
-/// In CI, where it has not.
+/// In CI, instead of skipping.
 pub fn node_modules() -> Option<PathBuf> {
     let runtime = crate::root().join("sdk-templates/typescript/runtime");
     let modules = runtime.join("node_modules");
@@ -23,7 +24,7 @@ pub fn node_modules() -> Option<PathBuf> {
     None
 }
 
-/// A folder in which TypeScript compiles and finds its packages.
+/// Creates a temporary project that uses the packages in `modules`.
 pub fn project(modules: &Path) -> tempfile::TempDir {
     let folder = tempfile::tempdir().expect("a temporary directory");
     std::os::unix::fs::symlink(modules, folder.path().join("node_modules")).expect("a link");
@@ -39,7 +40,7 @@ pub fn compile(modules: &Path, folder: &Path) {
     try_compile(modules, folder).unwrap_or_else(|said| panic!("{said}"));
 }
 
-/// The same, with what tsc says when it refuses.
+/// Like [`compile`], but returns the output of tsc on failure.
 pub fn try_compile(modules: &Path, folder: &Path) -> Result<(), String> {
     let config = r#"{ "compilerOptions": { "target": "es2022", "module": "nodenext", "lib": ["es2022", "esnext.disposable"], "types": ["node"],
         "rootDir": "src", "outDir": "build", "strict": true, "exactOptionalPropertyTypes": true, "noUncheckedIndexedAccess": true,

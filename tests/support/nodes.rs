@@ -1,4 +1,4 @@
-//! [`Nodes`]: a cluster's processes, each on a directory of its own, and the links between them.
+//! [`Nodes`]: the processes of a cluster, each with its own directory, and the links between them.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader};
@@ -19,10 +19,10 @@ use super::protection::{ADMIN, Protection};
 use super::session::Session;
 use super::signal;
 
-/// How many entries a node may be behind under load.
+/// The lag, in log entries, up to which a node counts as caught up under load.
 const CLOSE: u64 = 8;
 
-/// A running node's ports.
+/// A running node and its addresses.
 struct Running {
     child: Child,
     client: SocketAddr,
@@ -38,26 +38,26 @@ pub struct Nodes {
     links: BTreeMap<(u64, u64), Link>,
     ids: Vec<u64>,
     members: Vec<u64>,
-    /// Where nodes say that others reach them. Nobody is to find a way around the links, so it is
-    /// nowhere, unless a test says otherwise.
+    /// The addresses that nodes advertise. The default is unreachable, so that no traffic bypasses
+    /// the links.
     advertised: BTreeMap<u64, SocketAddr>,
-    /// Small disks on which some have their data.
+    /// The small disks of the nodes that have one.
     disks: BTreeMap<u64, SmallDisk>,
-    /// Libraries that some nodes load before all others.
+    /// The `LD_PRELOAD` library of the nodes that have one.
     preloaded: BTreeMap<u64, PathBuf>,
-    /// Binaries that some nodes run in place of this build.
+    /// The binaries of the nodes that do not run this build.
     binaries: BTreeMap<u64, String>,
-    /// Names that some nodes have in place of their number.
+    /// The names of the nodes that do not use their number as their ID.
     names: BTreeMap<u64, String>,
-    /// Flags of all nodes that are started from now on.
+    /// Extra flags for every node that starts from now on.
     flags: Vec<String>,
-    /// What the nodes demand of whoever connects to them. `None`: nothing.
+    /// TLS and tokens, or `None` for an open cluster.
     protection: Option<Protection>,
 }
 
 impl Nodes {
-    /// So many nodes, with links between all of them, none of which runs yet. The first `members`
-    /// are the cluster that node 1 is to begin.
+    /// Prepares `count` nodes with links between all pairs, but starts none. Node 1 will bootstrap
+    /// a cluster of the first `members` nodes.
     pub fn new(count: u64, members: u64) -> Nodes {
         let ids: Vec<u64> = (1..=count).collect();
         let pairs = ids
@@ -82,8 +82,8 @@ impl Nodes {
         }
     }
 
-    /// The same, of nodes that speak TLS only, on all ports, and let nobody in without a token.
-    /// Commands are the admin's.
+    /// Like [`Nodes::new`], but every port requires TLS, and clients need a token. Client commands
+    /// use the admin token.
     pub fn protected(count: u64, members: u64) -> Nodes {
         let mut nodes = Nodes::new(count, members);
         let protection = Protection::new();
@@ -92,22 +92,22 @@ impl Nodes {
         nodes
     }
 
-    /// What the nodes demand.
+    /// Returns the certificates and tokens of a protected cluster.
     pub fn protection(&self) -> &Protection {
         self.protection.as_ref().expect("they are protected")
     }
 
-    /// Starts nodes with these flags from now on.
+    /// Sets the extra flags for every node that starts from now on.
     pub fn set(&mut self, flags: &[String]) {
         self.flags = flags.to_vec();
     }
 
-    /// Has a node say from its next start on that others reach it there.
+    /// Sets the address that a node advertises from its next start.
     pub fn advertise(&mut self, id: u64, address: SocketAddr) {
         self.advertised.insert(id, address);
     }
 
-    /// So many nodes that have formed a cluster.
+    /// Starts `count` nodes, and waits until they have formed a cluster.
     pub fn formed(count: u64) -> Nodes {
         let mut nodes = Nodes::new(count, count);
         nodes.form();
@@ -127,17 +127,17 @@ impl Nodes {
         self.start_with(members[0], &["--cluster-bootstrap"]);
     }
 
-    /// Has a node run this binary from its next start on.
+    /// Sets the binary that a node runs from its next start.
     pub fn use_binary(&mut self, id: u64, binary: &str) {
         self.binaries.insert(id, binary.to_owned());
     }
 
-    /// Starts a node with this name as its ID.
+    /// Sets the name that a node uses as its ID.
     pub fn name(&mut self, id: u64, name: &str) {
         self.names.insert(id, name.to_owned());
     }
 
-    /// How many there are, running or not.
+    /// Returns the number of nodes, running or not.
     pub fn count(&self) -> u64 {
         self.ids.len() as u64
     }
@@ -148,18 +148,18 @@ impl Nodes {
             .map_or_else(|| self.directory.path().join(format!("node-{id}")), SmallDisk::data)
     }
 
-    /// Gives a node that has not started yet a disk of its own.
+    /// Puts a node's data on a small disk. Call this before the node starts.
     pub fn place(&mut self, id: u64, disk: SmallDisk) {
         self.disks.insert(id, disk);
     }
 
-    /// Has a node that has not started yet load a library before all others.
+    /// Sets a node's `LD_PRELOAD` library. Call this before the node starts.
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     pub fn preload(&mut self, id: u64, library: PathBuf) {
         self.preloaded.insert(id, library);
     }
 
-    /// The disk that a node was given.
+    /// Returns a node's small disk.
     pub fn disk(&self, id: u64) -> &SmallDisk {
         &self.disks[&id]
     }
@@ -168,7 +168,7 @@ impl Nodes {
         self.start_with(id, &[]);
     }
 
-    /// Starts a node with further flags, and waits until it is ready.
+    /// Starts a node with extra flags, and waits until it is ready.
     pub fn start_with(&mut self, id: u64, flags: &[&str]) {
         let others = if flags.contains(&"--cluster-bootstrap") { &self.members } else { &self.ids };
         let peers: Vec<String> = others
@@ -183,19 +183,19 @@ impl Nodes {
         self.wait_for(id, command);
     }
 
-    /// Starts a node that is to begin a cluster and knows of no other nodes.
+    /// Starts a node with `--cluster-bootstrap` and no peers.
     pub fn bootstrap_alone(&mut self, id: u64) {
         let command = self.command(id, &["--cluster-bootstrap"]);
         self.wait_for(id, command);
     }
 
-    /// Starts a node that knows of no others, and waits for a cluster to take it up.
+    /// Starts a node without peers, so that it waits to be added to a cluster.
     pub fn start_alone(&mut self, id: u64) {
         let command = self.command(id, &[]);
         self.wait_for(id, command);
     }
 
-    /// Starts a node that is to begin a cluster and refuses to start.
+    /// Asserts that a node refuses to start with `--cluster-bootstrap` and no peers.
     pub fn expect_bootstrap_failure(&self, id: u64) {
         let status = self
             .command(id, &["--cluster-bootstrap"])
@@ -207,7 +207,7 @@ impl Nodes {
         assert!(!status.success(), "{}", self.log(id));
     }
 
-    /// Starts a node that does not run, which must end at once and say this.
+    /// Asserts that a stopped node fails to start, and logs `said`.
     pub fn refuses_to_start(&self, id: u64, said: &str) {
         let status = self
             .command(id, &[])
@@ -278,7 +278,7 @@ impl Nodes {
             .insert(id, Running { child, client, http, raft, sqs: address_in(&line, "sqs") });
     }
 
-    /// What a node has logged.
+    /// Returns a node's log.
     pub fn log(&self, id: u64) -> String {
         std::fs::read_to_string(self.directory.path().join(format!("node-{id}.log")))
             .unwrap_or_default()
@@ -296,46 +296,46 @@ impl Nodes {
         ask(self.http(id), "GET", path, &[], b"")
     }
 
-    /// A node's SQS port, if that is on.
+    /// Returns a node's SQS address, if that port is enabled.
     pub fn sqs(&self, id: u64) -> Option<SocketAddr> {
         self.running[&id].sqs
     }
 
-    /// Where the links to a node lead.
+    /// Returns a node's real cluster address, which the links forward to.
     pub fn raft(&self, id: u64) -> SocketAddr {
         self.running[&id].raft
     }
 
-    /// Where the clients of running nodes connect.
+    /// Returns the client addresses of the running nodes.
     pub fn clients(&self) -> Vec<SocketAddr> {
         self.running.values().map(|running| running.client).collect()
     }
 
-    /// The same, as `--broker` takes it.
+    /// Returns the client addresses in the form that `--broker` accepts.
     pub fn seeds(&self) -> String {
         self.clients().iter().map(SocketAddr::to_string).collect::<Vec<_>>().join(",")
     }
 
-    /// SIGKILL.
+    /// Sends SIGKILL to a node, and waits for the exit.
     pub fn kill(&mut self, id: u64) {
         let mut running = self.running.remove(&id).expect("it runs");
         running.child.kill().expect("it runs");
         running.child.wait().expect("it was ours");
     }
 
-    /// Waits until a node ends by itself, which is a bad end.
+    /// Waits until a node exits by itself, and asserts a failure status.
     pub fn until_failed(&mut self, id: u64) {
         let status = self.running.remove(&id).expect("it runs").child.finish().status;
         assert!(!status.success(), "{}", self.log(id));
     }
 
-    /// Replaces the disk of a node that does not run by an empty one.
+    /// Deletes the data directory of a stopped node.
     pub fn lose_disk(&self, id: u64) {
         assert!(!self.running.contains_key(&id), "node {id} runs");
         std::fs::remove_dir_all(self.data(id)).expect("it had data");
     }
 
-    /// SIGTERM, and waits for the end, which must be a good one.
+    /// Sends SIGTERM to a node, and asserts that it exits successfully.
     pub fn stop(&mut self, id: u64) {
         self.signal(id, Signal::TERM);
         let mut running = self.running.remove(&id).expect("it runs");
@@ -355,7 +355,7 @@ impl Nodes {
         self.signal(id, Signal::CONT);
     }
 
-    /// The way from a node to another.
+    /// Returns the link for connections from one node to another.
     pub fn link(&self, from: u64, to: u64) -> &Link {
         &self.links[&(from, to)]
     }
@@ -372,7 +372,7 @@ impl Nodes {
         self.links.values().for_each(Link::heal);
     }
 
-    /// The cluster as a node sees it; `None` while it does not answer.
+    /// Returns the cluster status as a node sees it, or `None` if the node does not answer.
     pub fn status(&self, id: u64) -> Option<wire::ClusterStatusResponse> {
         let address = self.running.get(&id)?.client;
         let session = match &self.protection {
@@ -387,7 +387,7 @@ impl Nodes {
             .ok()
     }
 
-    /// The same as the leader sees it.
+    /// Returns the leader's cluster status, or `None` if no node leads.
     pub fn status_anywhere(&self) -> Option<wire::ClusterStatusResponse> {
         self.running
             .keys()
@@ -395,13 +395,13 @@ impl Nodes {
             .find(|status| status.leader == Some(status.node_id))
     }
 
-    /// Waits until something is so.
+    /// Waits until `condition` holds.
     #[track_caller]
     pub fn until(&self, what: &str, condition: impl Fn(&Nodes) -> bool) {
         patience::until(what, || condition(self));
     }
 
-    /// Waits until each of these nodes knows that they are the voters, and has all that there is.
+    /// Waits until each of these nodes sees them as the voters, and all members have caught up.
     pub fn until_members_are(&self, ids: &[u64]) {
         self.until("these are the voters", |nodes| {
             let Some(status) = nodes.status_anywhere() else { return false };
@@ -410,13 +410,13 @@ impl Nodes {
         });
     }
 
-    /// Who votes, as a node sees it.
+    /// Returns the voters as a node sees them.
     pub fn voters(&self, id: u64) -> Vec<u64> {
         let members = self.status(id).map(|status| status.members).unwrap_or_default();
         members.iter().filter(|member| member.voter).map(|member| member.id).collect()
     }
 
-    /// Waits for a leader among the nodes that run, but for these, and says which it is.
+    /// Waits until a running node that is not in `not` leads, and returns its ID.
     pub fn leader_except(&self, not: &[u64]) -> u64 {
         let leader = std::cell::Cell::new(None);
         self.until("a node leads", |nodes| {
@@ -435,7 +435,7 @@ impl Nodes {
         self.leader_except(&[])
     }
 
-    /// Has node 1 lead, and says so.
+    /// Transfers leadership to node 1 if necessary. Returns 1.
     pub fn make_first_node_leader(&self) -> u64 {
         let leader = self.leader();
         if leader != 1 {
@@ -449,12 +449,12 @@ impl Nodes {
         self.running.keys().copied().filter(|id| *id != leader).collect()
     }
 
-    /// A client command of the binary, addressed to a node.
+    /// Runs a `qwer-q` command against one node.
     pub fn run(&self, id: u64, args: &[&str]) -> Output {
         self.client_command(id, args).finish()
     }
 
-    /// The same, addressed to all running nodes, which are not protected.
+    /// Runs a `qwer-q` command with all running nodes as seeds. The cluster must not be protected.
     pub fn run_anywhere(&self, args: &[&str]) -> Output {
         Command::new(binary())
             .args(args)
@@ -463,7 +463,7 @@ impl Nodes {
             .finish()
     }
 
-    /// A client command that is addressed to a node, before it is run.
+    /// Builds a `qwer-q` command for one node.
     pub fn client_command(&self, id: u64, args: &[&str]) -> Command {
         let mut command = Command::new(binary());
         command
@@ -478,7 +478,7 @@ impl Nodes {
         command
     }
 
-    /// The same, which must succeed.
+    /// Runs a command that must succeed against one node, and returns its stdout.
     pub fn succeed(&self, id: u64, args: &[&str]) -> String {
         let output = self.run(id, args);
         let text = String::from_utf8_lossy(&output.stdout).into_owned();
@@ -495,7 +495,7 @@ impl Nodes {
 impl Drop for Nodes {
     fn drop(&mut self) {
         for running in self.running.values_mut() {
-            // A stopped process is killed as well; it may have ended already.
+            // SIGKILL also ends a paused process. It may have exited already.
             let _ = running.child.kill();
             let _ = running.child.wait();
         }

@@ -20,7 +20,7 @@ use super::child::Finish;
 use super::patience::TimeoutReader;
 use super::{root, tool};
 
-/// A fenced block of a Markdown file.
+/// A fenced code block in a Markdown file.
 pub struct Block {
     pub language: String,
     pub text: String,
@@ -36,13 +36,13 @@ enum RunMode {
     BackgroundOutput,
 }
 
-/// A page and where its commands run.
+/// A page of the documentation.
 pub struct Page {
     name: &'static str,
     markdown: String,
 }
 
-/// What runs until it is stopped.
+/// A command that runs in the background until it is stopped.
 struct Running {
     shell: Child,
     lines: Lines<BufReader<TimeoutReader<ChildStdout>>>,
@@ -50,7 +50,7 @@ struct Running {
 }
 
 impl Page {
-    /// The page of that path in the repository.
+    /// Reads a page by its path in the repository.
     pub fn read(name: &'static str) -> Page {
         let markdown =
             fs::read_to_string(root().join(name)).unwrap_or_else(|error| panic!("{name}: {error}"));
@@ -77,7 +77,7 @@ impl Page {
         blocks
     }
 
-    /// The blocks of a language, but those that are left out.
+    /// Returns the blocks in one language, except those that are marked as not run.
     pub fn code(&self, language: &str) -> Vec<Block> {
         self.blocks()
             .into_iter()
@@ -85,9 +85,9 @@ impl Page {
             .collect()
     }
 
-    /// Runs every `sh` block in `folder` and compares what it prints with the `text` block behind
-    /// it, if there is one. `before` is called with the line of each block before it is run. How
-    /// many blocks were compared.
+    /// Runs every `sh` block in `folder`, and compares its output with the `text` block that
+    /// follows it, if any. Calls `before` ahead of each block. Returns the number of compared
+    /// blocks.
     pub fn run(&self, broker: &Broker, folder: &Path, mut before: impl FnMut(&Block)) -> usize {
         let blocks = self.blocks();
         let mut compared = 0;
@@ -142,7 +142,7 @@ impl Page {
     fn run_block(&self, block: &Block, shown: Option<&str>, broker: &Broker, folder: &Path) {
         let ran = shell(&format!("exec 2>&1\n{}", block.text), broker, folder).finish();
         let printed = String::from_utf8(ran.stdout).expect("the output is text");
-        // An error of `qwer-q`, or of the compiler of TypeScript.
+        // The page shows an error of `qwer-q` or tsc.
         let refused = shown.is_some_and(|shown| {
             shown.lines().any(|line| line.starts_with("error: ") || line.contains(": error TS"))
         });
@@ -164,8 +164,9 @@ impl Page {
 
 impl Running {
     fn start(block: &Block, broker: &Broker, folder: &Path) -> Running {
-        // A group of its own, so that the shell and what it has started are interrupted together,
-        // as by a terminal. The shell stays to tell how that ended.
+        // Use a separate process group, so that the shell and its children are interrupted
+        // together, as in a terminal. The shell traps the signal to report the command's exit
+        // status.
         let mut shell = shell(&format!("trap : INT\n{}", block.text), broker, folder)
             .process_group(0)
             .stdout(Stdio::piped())
@@ -178,7 +179,7 @@ impl Running {
         Running { shell, lines: BufReader::new(stdout).lines(), line: block.line }
     }
 
-    /// Its next lines are these.
+    /// Asserts that the command prints these lines next.
     fn expect_lines(&mut self, page: &str, shown: &str) {
         for shown in shown.lines() {
             let line = self
@@ -194,7 +195,7 @@ impl Running {
         }
     }
 
-    /// Ctrl-C.
+    /// Interrupts the command as Ctrl-C does, and asserts that it exits successfully.
     fn stop(mut self, page: &str) {
         let group = rustix::process::Pid::from_child(&self.shell);
         rustix::process::kill_process_group(group, rustix::process::Signal::INT).expect("it runs");
@@ -205,7 +206,7 @@ impl Running {
 
 impl Drop for Running {
     fn drop(&mut self) {
-        // A page that failed leaves it running; after `stop` there is nothing left.
+        // The command is still running only if the test failed before `stop`.
         if let Ok(None) = self.shell.try_wait() {
             let _ = rustix::process::kill_process_group(
                 rustix::process::Pid::from_child(&self.shell),
@@ -216,8 +217,8 @@ impl Drop for Running {
     }
 }
 
-/// A shell that finds this build's `qwer-q` and the broker. Pages name the default addresses; the
-/// broker of a test has others.
+/// Builds a shell command that uses this build's `qwer-q` and this broker, instead of the default
+/// addresses that the pages show.
 fn shell(script: &str, broker: &Broker, folder: &Path) -> Command {
     let script = script.replace("localhost:9877", &broker.http.to_string());
     let mut command = super::cargo::without_package(Command::new("sh"));
@@ -227,7 +228,7 @@ fn shell(script: &str, broker: &Broker, folder: &Path) -> Command {
     command
 }
 
-/// Ids and times differ from run to run.
+/// Replaces ids and times, which differ between runs, with placeholders.
 pub fn without_ids_and_times(text: &str) -> String {
     let is_word = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | ':' | '.');
     let mut out = String::new();

@@ -1,8 +1,8 @@
-//! Waiting with an end: a test says what it waits for, and fails with that sentence after a minute
-//! without progress.
+//! Waiting with a timeout. A test describes what it waits for, and fails with that description
+//! after a minute without progress.
 //!
-//! Only pauses and silence count toward that minute, not the work between them, and nobody gives up
-//! while something is built for a test: no slow machine reaches it.
+//! Only idle time counts toward the minute, and the timeout is suspended while a build tool runs
+//! for a test. A slow machine therefore does not reach it.
 
 use std::collections::HashMap;
 use std::fs;
@@ -19,18 +19,19 @@ use std::time::Duration;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use tokio::time::Instant;
 
-/// Whether a wait of this process was in vain.
+/// Whether any wait in this process has timed out.
 static HAS_TIMED_OUT: AtomicBool = AtomicBool::new(false);
 
-/// How long nothing may happen. Once a wait was in vain the run has failed; the others wait less,
-/// so that it soon says what else is broken.
+/// Returns how long a wait may go without progress. After the first timeout the run has failed
+/// anyway, so later waits are shorter and report other failures sooner.
 fn timeout() -> Duration {
     Duration::from_secs(if HAS_TIMED_OUT.load(Ordering::Relaxed) { 10 } else { 60 })
 }
 
-/// Whether a build tool works for a test of this process. It is silent for as long as it takes.
+/// Returns whether a descendant of this process is a build tool, which can be silent for a long
+/// time.
 fn is_building() -> bool {
-    // Of each process its name and its parent: `7 (go) S 1 ...`.
+    // Parses the id, name and parent of a process from `7 (go) S 1 ...`.
     let facts = |text: String| -> Option<(u32, (String, u32))> {
         let (id, rest) = text.split_once(" (")?;
         let (name, rest) = rest.rsplit_once(") ")?;
@@ -58,14 +59,14 @@ fn is_build_tool(id: u32, name: &str) -> bool {
     names.any(|name| ["pip", "venv", "mypy", "tsc"].contains(&name))
 }
 
-/// Fails the test: it waited in vain until `what`.
+/// Fails the test because the wait for `what` has timed out.
 #[track_caller]
 pub fn timed_out(what: &str) -> ! {
     HAS_TIMED_OUT.store(true, Ordering::Relaxed);
     panic!("waited in vain until {what}");
 }
 
-/// Waits until something is so; `what` says it.
+/// Waits until `condition` holds. `what` describes it in the failure message.
 #[track_caller]
 pub fn until(what: &str, mut condition: impl FnMut() -> bool) {
     let mut wait = Wait::default();
@@ -76,7 +77,7 @@ pub fn until(what: &str, mut condition: impl FnMut() -> bool) {
     }
 }
 
-/// The same for something that is awaited to be looked at.
+/// Like [`until`], for an async condition.
 pub async fn until_awaited(what: &str, mut condition: impl AsyncFnMut() -> bool) {
     let mut wait = Wait::default();
     while !condition().await {
@@ -85,7 +86,7 @@ pub async fn until_awaited(what: &str, mut condition: impl AsyncFnMut() -> bool)
     }
 }
 
-/// Waits until a count has come so far. Each step is progress.
+/// Waits until `count` reaches `wanted`. Each change of the count resets the timeout.
 #[track_caller]
 pub fn until_count(what: &str, wanted: u64, mut count: impl FnMut() -> u64) {
     let mut wait = Wait::default();
@@ -100,12 +101,12 @@ pub fn until_count(what: &str, wanted: u64, mut count: impl FnMut() -> u64) {
     }
 }
 
-/// Waits for a future, such as all of a test. That something wakes it is progress.
+/// Awaits a future, such as a whole test. Each wakeup resets the timeout.
 pub async fn awaited<T>(what: &str, wanted: impl Future<Output = T>) -> T {
     let mut wanted = pin!(wanted);
     let mut silence = pin!(tokio::time::sleep(timeout()));
     poll_fn(|context| {
-        // A poll that takes long, because it compiles a program, is no silence.
+        // Check before polling: a slow poll, such as one that compiles a program, is not idle time.
         let was_silent = silence.is_elapsed();
         if let Poll::Ready(value) = wanted.as_mut().poll(context) {
             return Poll::Ready(value);
@@ -114,14 +115,14 @@ pub async fn awaited<T>(what: &str, wanted: impl Future<Output = T>) -> T {
             timed_out(what);
         }
         silence.as_mut().reset(Instant::now() + timeout());
-        // Its end is to wake this task.
+        // Register the waker for the new deadline.
         let _ = silence.as_mut().poll(context);
         Poll::Pending
     })
     .await
 }
 
-/// The next value that another thread sends; `None` when there is no such thread any more.
+/// Receives the next value from another thread, or returns `None` if all senders are gone.
 #[track_caller]
 pub fn next<T>(what: &str, values: &Receiver<T>) -> Option<T> {
     const POLL: Duration = Duration::from_secs(1);
@@ -136,14 +137,14 @@ pub fn next<T>(what: &str, values: &Receiver<T>) -> Option<T> {
     }
 }
 
-/// A connection to a broker. A write fails when the broker does not read for too long.
+/// Connects to a broker, with a write timeout in case the broker stops reading.
 pub fn connect(address: SocketAddr) -> TcpStream {
     let stream = TcpStream::connect(address).expect("the broker listens");
     stream.set_nodelay(true).and_then(|()| stream.set_write_timeout(Some(timeout()))).expect("TCP");
     stream
 }
 
-/// How long a wait has gone on without progress.
+/// Tracks how long a wait has gone without progress.
 #[derive(Default)]
 pub struct Wait {
     idle: Duration,
@@ -151,25 +152,25 @@ pub struct Wait {
 }
 
 impl Wait {
-    /// Pauses before the next look; whether there is to be one. `progress` is a number that changes
-    /// when there is some.
+    /// Sleeps before the next check, or returns false if the wait has timed out. A change of
+    /// `progress` resets the timeout.
     pub fn keep_waiting(&mut self, progress: u64) -> bool {
         self.pause(progress).map(std::thread::sleep).is_some()
     }
 
-    /// How long the next look is to be waited for; `None` when there was no progress for too long.
+    /// Returns the delay before the next check, or `None` if the wait has timed out.
     fn pause(&mut self, progress: u64) -> Option<Duration> {
         const SHORTEST: Duration = Duration::from_micros(50);
         const LONGEST: Duration = Duration::from_millis(250);
         if std::mem::replace(&mut self.progress, progress) != progress {
             self.idle = Duration::ZERO;
         }
-        // Most things are so at once; what takes long is not looked at so often.
+        // Most conditions hold almost at once, so start with short pauses and back off.
         let pause = (self.idle / 8).clamp(SHORTEST, LONGEST);
         self.idles(pause).then_some(pause)
     }
 
-    /// Counts a time without progress; whether there is patience left.
+    /// Adds idle time. Returns false if the wait has timed out.
     fn idles(&mut self, time: Duration) -> bool {
         // Check throughout the wait. A single check at its end would count a build that has just
         // finished as silence.
@@ -182,7 +183,7 @@ impl Wait {
         self.idle < timeout()
     }
 
-    /// Waits until there is something to read, be it the end; whether there is.
+    /// Waits until the stream has data or is closed. Returns false on timeout.
     pub fn until_readable(&mut self, stream: &impl AsFd) -> bool {
         const LOOK: Duration = Duration::from_millis(100);
         while !is_readable(stream, LOOK) {
@@ -194,16 +195,16 @@ impl Wait {
     }
 }
 
-/// Whether there is something to read within this time, be it the end. An interrupted look finds
-/// nothing.
+/// Returns whether the stream has data or is closed within `time`. An interrupted poll returns
+/// false.
 pub fn is_readable(stream: &impl AsFd, time: Duration) -> bool {
     let timeout = Timespec::try_from(time).expect("a short time");
     poll(&mut [PollFd::new(stream, PollFlags::IN)], Some(&timeout)).is_ok_and(|ready| ready > 0)
 }
 
-/// A stream on which silence ends the test.
+/// A stream that fails the test if a read times out.
 pub struct TimeoutReader<S> {
-    /// What the test waits for when it reads.
+    /// Describes the awaited data in the failure message.
     what: &'static str,
     stream: S,
 }

@@ -1,19 +1,19 @@
-//! Payloads that know where they are broken: for a message type and a seed one valid payload and
-//! three invalid ones, each with the violation's kind, path and offset.
+//! Generates payloads with known violations. For a message type and a seed, it makes one valid
+//! payload and three invalid ones, each with the violation's kind, path and offset.
 //!
-//! What is expected is known by construction: a payload is a tree of pieces, one piece is put in
-//! that breaks a rule, and the encoder notes where it comes to stand. No validator is asked.
+//! The expected results follow from the construction, without a validator: a payload is a tree of
+//! pieces, one invalid piece is inserted, and the encoder records its position.
 
 use prost_reflect::{Cardinality, ExtensionDescriptor, FieldDescriptor, Kind, MessageDescriptor};
 
 /// The payloads of one message type and seed.
 #[derive(Debug, Clone)]
 pub struct Payloads {
-    /// Keeps the contract, in strict mode too.
+    /// Satisfies the contract, even in strict mode.
     pub valid: Vec<u8>,
-    /// A known field with a wrong wire type; a length past its container, nested where the type has
-    /// nested fields; bad UTF-8 in a string. A type without the fields that this takes gets broken
-    /// tags instead.
+    /// A known field with a wrong wire type, a length that overruns its container (nested if
+    /// possible), and a string with invalid UTF-8. A type without suitable fields gets invalid tags
+    /// instead.
     pub invalid: [Invalid; 3],
 }
 
@@ -25,16 +25,16 @@ pub struct Invalid {
     pub kind: &'static str,
     pub path: String,
     pub offset: usize,
-    /// Whether the broken piece stands inside a nested message, group or map entry.
+    /// Whether the broken piece is inside a nested message, group or map entry.
     pub nested: bool,
 }
 
-/// Messages nest no deeper, but for required fields.
+/// The maximum nesting depth. Required fields may exceed it.
 const DEPTH_MAX: usize = 5;
-/// Pieces of one payload, but for required fields.
+/// The maximum number of pieces in a payload. Required fields may exceed it.
 const PIECES_MAX: usize = 150;
 
-/// Makes the payloads of a message type; the same seed makes the same ones.
+/// Generates the payloads of a message type. The same seed produces the same payloads.
 pub fn payloads(message: &MessageDescriptor, seed: u64) -> Payloads {
     let mut maker = Maker { random: Random(seed), pieces_left: PIECES_MAX };
     let root = maker.container(message, DEPTH_MAX);
@@ -44,12 +44,12 @@ pub fn payloads(message: &MessageDescriptor, seed: u64) -> Payloads {
     Payloads { valid, invalid }
 }
 
-/// A message, group or map entry, with what may be put into it.
+/// A message, group or map entry, with its declared fields.
 #[derive(Clone)]
 struct Container {
     known: Vec<Known>,
     pieces: Vec<Piece>,
-    /// The key as a path shows it, when this is a map entry.
+    /// For a map entry, its key as it appears in a path.
     key: Option<String>,
     group: bool,
 }
@@ -156,21 +156,22 @@ impl Known {
     }
 }
 
-/// Where the broken piece stands.
+/// The position of the broken piece.
 struct Place {
     path: String,
     offset: usize,
 }
 
 impl Container {
-    /// The payload, and the place of its broken piece if it has one.
+    /// Returns the payload, and the position of its broken piece if it has one.
     fn encode(&self) -> (Vec<u8>, Option<Place>) {
         let mut out = Vec::new();
         let place = self.write(&mut out, "");
         (out, place)
     }
 
-    /// Appends the pieces. `path` leads to this container; to the map itself when it is an entry.
+    /// Appends the encoded pieces. `path` is the path of this container, or of the map if this is
+    /// an entry.
     fn write(&self, out: &mut Vec<u8>, path: &str) -> Option<Place> {
         let mut place = None;
         for (index, piece) in self.pieces.iter().enumerate() {
@@ -188,8 +189,8 @@ impl Container {
                     put_varint(out, u64::from(piece.number << 3 | 4));
                 }
                 Body::Container(inner) => {
-                    // The length goes before the content, and its own length is not known before
-                    // the content's.
+                    // The length prefix has a variable size, so encode the content once to measure
+                    // it.
                     let len = inner.encode().0.len();
                     put_varint(out, u64::from(piece.number << 3 | 2));
                     put_varint(out, len as u64);
@@ -218,7 +219,7 @@ impl Container {
         format!("{path}{dot}{name}[{before}]")
     }
 
-    /// All containers of the tree, this one first, each by the indices that lead to it.
+    /// Returns the index path of every container in the tree, starting with this one.
     fn addresses(&self) -> Vec<Vec<usize>> {
         let mut addresses = vec![Vec::new()];
         for (index, piece) in self.pieces.iter().enumerate() {
@@ -252,7 +253,7 @@ impl Container {
         }
     }
 
-    /// This tree with a broken piece in it.
+    /// Returns a copy of this tree with a broken piece inserted, as an invalid payload.
     fn with(&self, address: &[usize], index: usize, piece: Piece, kind: &'static str) -> Invalid {
         let mut tree = self.clone();
         tree.at_mut(address).pieces.insert(index, piece);
@@ -330,7 +331,7 @@ impl Maker {
         Container { pieces, key: Some(key_text), group: false, known }
     }
 
-    /// A map key's bytes and how a path shows it.
+    /// Returns a random map key, both encoded and as it appears in a path.
     fn key(&mut self, kind: &Kind) -> (Vec<u8>, String) {
         let small = self.random.below(1000);
         let number = i32::try_from(small).expect("below 1000") - 500;
@@ -356,7 +357,7 @@ impl Maker {
         }
     }
 
-    /// A scalar's bytes.
+    /// Returns a random encoded scalar.
     fn value(&mut self, kind: &Kind) -> Vec<u8> {
         match kind {
             Kind::Double | Kind::Fixed64 | Kind::Sfixed64 => {
@@ -382,7 +383,7 @@ impl Maker {
                     &(0..len).map(|_| self.random.next().to_le_bytes()[0]).collect::<Vec<_>>(),
                 )
             }
-            // Of all lengths, not only the longest.
+            // The shift produces varints of every length, not only the longest.
             _ => {
                 let shift = self.random.below(64);
                 varint(self.random.next() >> shift)
@@ -413,8 +414,7 @@ impl Maker {
     }
 
     fn length_past_the_end(&mut self, root: &Container) -> Invalid {
-        // A group has no end of its own to go past; and what goes past an end stands right before
-        // it.
+        // A group has no length to overrun. The truncated field must be the last in its container.
         let fits = |container: &Container| {
             !container.group && container.known.iter().any(Known::delimited)
         };
@@ -448,7 +448,7 @@ impl Maker {
         root.with(&address, index, field.broken(2, &value), "utf8")
     }
 
-    /// A tag that is none, in any container; with `cut` one that ends before it is whole.
+    /// Inserts an invalid tag into a random container, or a truncated tag if `how` is `cut`.
     fn bad_tag(&mut self, root: &Container, how: &str) -> Invalid {
         let address = self.choose(root, |container| !container.group).unwrap_or_default();
         let container = root.at(&address);
@@ -468,7 +468,7 @@ impl Maker {
         root.with(&address, index, piece, "tag")
     }
 
-    /// A container that fits, nested if there is one.
+    /// Chooses a random container that satisfies `fits`, preferring nested ones.
     fn choose(
         &mut self,
         root: &Container,

@@ -1,7 +1,7 @@
-//! A real PostgreSQL with the tables of the outbox, and PgBouncer before it. Both are Debian's, and
-//! `.ci/run` installs them.
+//! A real PostgreSQL server with the outbox tables, and PgBouncer in front of it. `.ci/run`
+//! installs both from Debian.
 //!
-//! Neither runs as root, so a test of root starts them as `nobody`.
+//! Neither runs as root, so a test that runs as root starts them as `nobody`.
 
 use std::fs::{self, File, Permissions};
 use std::hash::{BuildHasher, RandomState};
@@ -24,7 +24,7 @@ use super::signal::signal;
 /// The user `nobody`, and its group.
 const NOBODY: u32 = 65534;
 
-/// The password of the user `shop`, who owns the database `shop` and may do everything.
+/// The password of the superuser `shop`, who owns the database `shop`.
 pub const PASSWORD: &str = "pw-Zq81x7";
 
 /// A server with a database of its own.
@@ -37,7 +37,7 @@ pub struct Postgres {
 }
 
 impl Postgres {
-    /// Starts one that has the tables of the outbox. Without PostgreSQL the test is skipped.
+    /// Starts a server with the outbox tables. Skips the test if PostgreSQL is missing.
     pub fn start() -> Option<Postgres> {
         let postgres = Postgres::empty()?;
         let tables = Command::new(binary()).args(["outbox", "sql"]).finish();
@@ -45,12 +45,12 @@ impl Postgres {
         Some(postgres)
     }
 
-    /// Whether its programs are there. If not, the test is skipped.
+    /// Returns whether PostgreSQL is installed. If not, reports the test as skipped.
     pub fn is_installed() -> bool {
         program("initdb").is_some()
     }
 
-    /// Starts one without tables.
+    /// Starts a server without tables.
     pub fn empty() -> Option<Postgres> {
         let programs = program("initdb")?.parent().expect("a program is in a folder").to_owned();
         let folder = Folder::new();
@@ -70,7 +70,7 @@ impl Postgres {
             .finish();
         assert!(made.status.success(), "initdb: {}", String::from_utf8_lossy(&made.stderr));
 
-        // No test cuts the power, so the disk need not be waited for.
+        // No test cuts the power, so fsync is not needed.
         let mut postgres = Postgres {
             programs,
             folder,
@@ -101,7 +101,8 @@ impl Postgres {
         self.folder.0.path()
     }
 
-    /// One of PostgreSQL's client programs, such as `pg_dump`, that connects to this database.
+    /// Builds a command for a PostgreSQL client program, such as `pg_dump`, that connects to this
+    /// database.
     pub fn client(&self, name: &str) -> Command {
         let mut client = Command::new(self.programs.join(name));
         client
@@ -126,7 +127,7 @@ impl Postgres {
         String::from_utf8_lossy(&output.stdout).trim_end().to_owned()
     }
 
-    /// The number of rows of a table, which a `where` may follow.
+    /// Counts the rows of a table. `table` may end with a `where` clause.
     #[track_caller]
     pub fn count(&self, table: &str) -> u64 {
         self.sql(&format!("select count(*) from {table}")).parse().expect("a number")
@@ -137,7 +138,7 @@ impl Postgres {
         self.folder.write(name, text)
     }
 
-    /// Ends the server as a crash does: what it has not written is lost.
+    /// Stops the server as a crash would, losing unwritten data.
     pub fn kill(&mut self) {
         if let Some(mut child) = self.child.take() {
             signal(&child, Signal::QUIT);
@@ -145,8 +146,8 @@ impl Postgres {
         }
     }
 
-    /// Kills the server if it runs, and starts it on the same port. The settings, such as `ssl=on`,
-    /// join those that it had.
+    /// Kills the server if it runs, and restarts it on the same port with extra settings, such as
+    /// `ssl=on`.
     pub fn restart(&mut self, settings: &[&str]) {
         self.kill();
         self.settings.extend(settings.iter().map(|setting| (*setting).to_owned()));
@@ -169,8 +170,8 @@ impl Drop for Postgres {
     }
 }
 
-/// PgBouncer in transaction mode. It has two connections to the server and uses them in turn, so a
-/// session keeps nothing.
+/// PgBouncer in transaction mode. It alternates between two server connections, so no session state
+/// survives.
 pub struct PgBouncer {
     _folder: Folder,
     port: u16,
@@ -178,7 +179,7 @@ pub struct PgBouncer {
 }
 
 impl PgBouncer {
-    /// Starts one. Without PgBouncer the test is skipped.
+    /// Starts PgBouncer in front of `postgres`. Skips the test if it is missing.
     pub fn before(postgres: &Postgres) -> Option<PgBouncer> {
         let program = program("pgbouncer")?;
         let folder = Folder::new();
@@ -207,13 +208,13 @@ impl PgBouncer {
 
 impl Drop for PgBouncer {
     fn drop(&mut self) {
-        // It may have ended.
+        // The process may have exited already.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 }
 
-/// The URL of the database at a port of this machine.
+/// Returns the URL of the database at a local port.
 pub fn url_at(port: u16) -> String {
     format!("postgres://shop:{PASSWORD}@127.0.0.1:{port}/shop")
 }
@@ -250,7 +251,7 @@ impl Folder {
         command
     }
 
-    /// Starts a server, and waits until its log has the words `ready`.
+    /// Starts a server, and waits until its log contains `ready`.
     fn serve(&self, mut server: Command, ready: &str) -> Child {
         let log = self.path("log");
         server
@@ -274,7 +275,7 @@ fn hand_over(path: &Path) {
     }
 }
 
-/// A program on the PATH, or where Debian puts it. If there is none, the test is skipped.
+/// Finds a program on the PATH or in Debian's locations. Skips the test if it is missing.
 fn program(name: &str) -> Option<PathBuf> {
     let versions = fs::read_dir("/usr/lib/postgresql")
         .into_iter()
@@ -291,7 +292,7 @@ fn program(name: &str) -> Option<PathBuf> {
     found
 }
 
-/// A port below those that the system hands out, so that it stays free while its server restarts.
+/// Returns a free port below the ephemeral range, so that it stays free while its server restarts.
 fn free_port() -> u16 {
     let mut ports = (0..).map(|attempt: u32| {
         12_000 + u16::try_from(RandomState::new().hash_one(attempt) % 8_000).expect("below 8,000")

@@ -1,4 +1,4 @@
-//! A program that talks to a broker and says line by line what it does.
+//! Runs a client program, and reads its output line by line.
 
 use std::io::{BufRead, BufReader, Lines};
 use std::process::{Child, ChildStdout, Command, Stdio};
@@ -10,19 +10,19 @@ use super::child::Finish;
 use super::patience::TimeoutReader;
 use super::signal::signal;
 
-/// A program that runs; killed when dropped.
+/// A running program, which is killed on drop.
 pub struct Program {
     child: Child,
     lines: Lines<BufReader<TimeoutReader<ChildStdout>>>,
 }
 
 impl Program {
-    /// Starts it with a broker's address.
+    /// Starts the program with the address of `broker`.
     pub fn start(command: &mut Command, broker: &Broker) -> Program {
         Program::start_with(command, &broker.broker())
     }
 
-    /// Starts it with the addresses of one or several brokers.
+    /// Starts the program with a comma-separated list of broker addresses.
     pub fn start_with(command: &mut Command, brokers: &str) -> Program {
         command.env("QWERQ_BROKER", brokers).stdin(Stdio::null()).stdout(Stdio::piped());
         let mut child = command.spawn().unwrap_or_else(|error| panic!("{command:?}: {error}"));
@@ -37,19 +37,19 @@ impl Program {
         self.lines.next().expect("the program says more").expect("stdout is text")
     }
 
-    /// What it says until it ends by itself, which it does well.
+    /// Returns the remaining lines, and asserts that the program exits successfully.
     pub fn rest(mut self) -> Vec<String> {
         let lines = self.lines.by_ref().map(|line| line.expect("stdout is text")).collect();
         assert!(self.child.finish().status.success());
         lines
     }
 
-    /// Ctrl-C.
+    /// Sends SIGINT, as Ctrl-C does.
     pub fn interrupt(&self) {
         signal(&self.child, Signal::INT);
     }
 
-    /// What an orchestrator does first.
+    /// Sends SIGTERM, as an orchestrator does.
     pub fn terminate(&self) {
         signal(&self.child, Signal::TERM);
     }
@@ -57,7 +57,7 @@ impl Program {
 
 impl Drop for Program {
     fn drop(&mut self) {
-        // It may have ended already.
+        // The process may have exited already.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

@@ -1,4 +1,4 @@
-//! A repository that generates: qwerq.toml, .proto files, and `qwer-q gen` run in it.
+//! A temporary project with qwerq.toml and .proto files, in which tests run `qwer-q gen`.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Lines};
@@ -10,7 +10,7 @@ use super::child::Finish;
 use super::cli::{run_ok, stderr, stdout};
 use super::patience::TimeoutReader;
 
-/// One message, to which `more` adds fields.
+/// Returns a .proto file with the message `Order` and the extra fields `more`.
 pub fn order(more: &str) -> String {
     format!(
         "syntax = \"proto3\";\npackage shop.v1;\n\n// An order, as the shop takes it.\nmessage \
@@ -24,10 +24,10 @@ pub const TWO_OUTPUTS: &str = "[[output]]\nlang = \"rust\"\nout = \"src/queues\"
 pub const RUST_FROM_PROTO: &str = "from = \"proto\"\n\n[[output]]\nlang = \"rust\"\nout = \
     \"src/queues\"\n\n[[queue]]\nname = \"orders\"\nmessage = \"shop.v1.Order\"\n";
 
-/// An address at which nobody listens: whoever asks a broker fails.
+/// An address without a listener, so that any attempt to reach a broker fails.
 pub const NOBODY: &str = "127.0.0.1:1";
 
-/// A repository.
+/// A project in a temporary folder.
 pub struct Project {
     pub folder: tempfile::TempDir,
 }
@@ -75,7 +75,7 @@ impl Project {
         self.write(name, &text.replacen(from, to, 1));
     }
 
-    /// `qwer-q gen` in the repository, with a broker's address.
+    /// Runs `qwer-q gen` in the project, with this broker address.
     pub fn command(&self, broker: &str, args: &[&str]) -> Output {
         let mut command = Command::new(binary());
         command
@@ -87,7 +87,7 @@ impl Project {
         command.finish()
     }
 
-    /// A command that succeeds; its stdout.
+    /// Runs `qwer-q gen`, which must succeed with an empty stderr. Returns its stdout.
     pub fn ok(&self, broker: &str, args: &[&str]) -> String {
         let output = self.command(broker, args);
         assert_eq!(
@@ -98,14 +98,14 @@ impl Project {
         stdout(&output)
     }
 
-    /// A command that ends with this code; all that it says.
+    /// Runs `qwer-q gen`, which must exit with the code `exit`. Returns its stdout and stderr.
     pub fn ends(&self, exit: i32, broker: &str, args: &[&str]) -> String {
         let output = self.command(broker, args);
         assert_eq!(output.status.code(), Some(exit), "{args:?}: {output:?}");
         stdout(&output) + &stderr(&output)
     }
 
-    /// Every file with its text, but the .proto files.
+    /// Returns the path and contents of every file in the project, sorted by path.
     pub fn files(&self) -> Vec<(String, Vec<u8>)> {
         let mut found = Vec::new();
         collect(self.folder.path(), &mut found);
@@ -144,8 +144,8 @@ pub fn broker_with_orders() -> Broker {
     broker
 }
 
-/// A broker that has the contracts of two examples: the order's on that queue, and those of the
-/// service `Pricing`.
+/// Starts a broker with the contracts of two examples: `Order` on the queue `orders`, and the rpcs
+/// of the service `Pricing`.
 pub fn broker_with_examples(orders: &str) -> Broker {
     let broker = Broker::start(&[]);
     for (proto, further) in [
@@ -161,7 +161,7 @@ pub fn broker_with_examples(orders: &str) -> Broker {
     broker
 }
 
-/// A `gen --watch` that runs; killed when dropped.
+/// A running `gen --watch`, which is killed on drop.
 pub struct Watch {
     child: Child,
     lines: Lines<BufReader<TimeoutReader<ChildStdout>>>,
@@ -187,7 +187,7 @@ impl Watch {
         Watch { child, lines: BufReader::new(stdout).lines() }
     }
 
-    /// What it says from here to the first line that holds this.
+    /// Reads and returns the output up to the first line that contains `part`.
     pub fn until(&mut self, part: &str) -> String {
         let mut said = String::new();
         while !said.contains(part) {
@@ -200,7 +200,7 @@ impl Watch {
 
 impl Drop for Watch {
     fn drop(&mut self) {
-        // It may have ended already.
+        // The process may have exited already.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

@@ -1,4 +1,5 @@
-//! [`Protection`]: what a broker has that others reach over a network, a certificate and tokens, and what the environment of its clients says.
+//! [`Protection`]: the certificate and tokens of a broker that is exposed to a network, and the
+//! matching client environment.
 
 use std::io::{Read, Write};
 use std::net::SocketAddr;
@@ -12,12 +13,12 @@ use super::patience::{TimeoutReader, connect};
 /// The secret of `--auth-token`.
 pub const ADMIN: &str = "the admin's";
 
-/// A certificate, and the token that commands show.
+/// A certificate, and the token that client commands use.
 pub struct Protection {
     pub certificates: Certificates,
-    /// The admin's, unless a test says otherwise.
+    /// The admin token, unless the test has replaced it.
     token: Mutex<String>,
-    /// How many others there are.
+    /// The number of service tokens created so far.
     made: AtomicU32,
 }
 
@@ -30,12 +31,12 @@ impl Protection {
         }
     }
 
-    /// The flags of a broker.
+    /// The `serve` flags of a standalone broker.
     pub fn flags(&self) -> Vec<String> {
         [self.certificates.flags(), vec!["--auth-token".to_owned(), ADMIN.to_owned()]].concat()
     }
 
-    /// Those of a node, which shows its certificate to the other nodes too.
+    /// The `serve` flags of a cluster node, which also presents its certificate to its peers.
     pub fn flags_with_cluster_ca(&self) -> Vec<String> {
         [
             self.certificates.flags_with_cluster_ca(),
@@ -44,17 +45,17 @@ impl Protection {
         .concat()
     }
 
-    /// The name of the next token.
+    /// Returns a new unique token name.
     pub fn next_name(&self) -> String {
         format!("service-{}", self.made.fetch_add(1, Ordering::Relaxed))
     }
 
-    /// Has commands show another token from now on.
+    /// Makes later commands use this token.
     pub fn use_token(&self, token: String) {
         *self.token.lock().expect("no panic") = token;
     }
 
-    /// Tells a client whom to trust, and the token.
+    /// Sets the token and the CA in a client's environment.
     pub fn configure_client(&self, command: &mut Command) {
         let token = self.token.lock().expect("no panic");
         command
@@ -62,12 +63,12 @@ impl Protection {
             .env("QWERQ_TLS_CA", self.certificates.path("ca.pem"));
     }
 
-    /// GET by TLS, as the admin: status and body.
+    /// Sends a GET request over TLS with the admin token. Returns the status and the body.
     pub fn get(&self, address: SocketAddr, path: &str) -> (u16, String) {
         self.get_by(address, path, &format!("Authorization: Bearer {ADMIN}"))
     }
 
-    /// The same with another line that says who asks.
+    /// Like [`Self::get`], with `who` as the header line that authenticates the request.
     pub fn get_by(&self, address: SocketAddr, path: &str, who: &str) -> (u16, String) {
         let mut stream = self
             .certificates

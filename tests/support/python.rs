@@ -1,7 +1,7 @@
-//! The Python that runs generated code: the one that `cargo xtask test clients` installs, with
+//! The Python environment that runs generated code. `cargo xtask test clients` installs it, with
 //! protobuf and mypy.
 //!
-//! Without it tests are skipped by name; in CI they fail.
+//! The tests are skipped if it is missing. In CI they fail instead.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -9,15 +9,15 @@ use std::process::Command;
 
 use super::report::{in_target, installed};
 
-/// The interpreter; `None`, and said so, where it is not installed.
+/// Returns the interpreter. If it is not installed, reports the test as skipped and returns `None`.
 ///
 /// # Panics
-/// In CI, where it is not.
+/// In CI, instead of skipping.
 pub fn interpreter() -> Option<PathBuf> {
     installed(in_target("python/bin/mypy")).map(|mypy| mypy.with_file_name("python"))
 }
 
-/// Has mypy look at a folder in strict mode.
+/// Type-checks a folder with `mypy --strict`.
 pub fn check_types(python: &Path, folder: &Path) {
     // Tests share one cache, so that the standard library and protobuf are analysed once. They take
     // turns, because their modules have the same names.

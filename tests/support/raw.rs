@@ -1,4 +1,4 @@
-//! A connection that speaks frames and nothing more, so that tests can say what no client would.
+//! A connection that sends and receives plain frames, so that tests can send what no client would.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -14,17 +14,17 @@ use super::patience::{Wait, connect, timed_out};
 pub struct Raw {
     stream: TcpStream,
     buffer: BytesMut,
-    /// Bytes that it reads in a second; `None`: as many as come.
+    /// The read limit in bytes per second, or `None` for no limit.
     speed: Option<u32>,
 }
 
 impl Raw {
-    /// Connects and says nothing.
+    /// Connects without sending HELLO.
     pub fn connect(address: SocketAddr) -> Raw {
         Raw { stream: connect(address), buffer: BytesMut::new(), speed: None }
     }
 
-    /// Connects and says HELLO.
+    /// Connects and completes the HELLO handshake.
     #[track_caller]
     pub fn hello(address: SocketAddr) -> Raw {
         let mut raw = Raw::connect(address);
@@ -39,14 +39,14 @@ impl Raw {
         raw
     }
 
-    /// From now on it reads so many bytes in a second, and the system takes little ahead of it, as
-    /// at the end of a slow link.
+    /// Limits reading to `speed` bytes per second, and shrinks the receive buffer, to simulate a
+    /// slow link.
     pub fn read_slowly(&mut self, speed: u32) {
         socket2::SockRef::from(&self.stream).set_recv_buffer_size(128 << 10).expect("a socket");
         self.speed = Some(speed);
     }
 
-    /// Writes bytes as they are; whether the peer still took them.
+    /// Writes raw bytes. Returns false if the write fails.
     pub fn write(&mut self, bytes: &[u8]) -> bool {
         self.stream.write_all(bytes).is_ok()
     }
@@ -56,7 +56,7 @@ impl Raw {
         assert!(self.try_send(opcode, request_id, message), "the broker reads");
     }
 
-    /// Sends a frame to a broker that may be gone; whether it was still taken.
+    /// Sends a frame to a broker that may be gone. Returns false if the write fails.
     pub fn try_send(
         &mut self,
         opcode: Opcode,
@@ -68,7 +68,8 @@ impl Raw {
         self.write(&bytes)
     }
 
-    /// The next frame that is no heartbeat; `None` when the broker closed the connection.
+    /// Returns the next frame other than a heartbeat, or `None` if the broker closed the
+    /// connection.
     #[track_caller]
     pub fn next(&mut self) -> Option<Frame> {
         self.next_until("the broker sends a frame")
@@ -84,8 +85,8 @@ impl Raw {
                 if frame.opcode != Opcode::Heartbeat as u8 {
                     return Some(frame);
                 }
-                // The broker leaves a client that stays silent, and that would not say what the
-                // test waits for.
+                // Reply to the heartbeat. Otherwise the broker disconnects, which hides what the
+                // test was waiting for.
                 let mut heartbeat = Vec::new();
                 encode_frame(&mut heartbeat, Opcode::Heartbeat, None, &wire::Heartbeat {});
                 self.write(&heartbeat);
@@ -102,7 +103,7 @@ impl Raw {
                     self.buffer.extend_from_slice(&chunk[..n]);
                     if let Some(speed) = self.speed {
                         std::thread::sleep(Duration::from_secs(n as u64) / speed);
-                        // One frame may take longer than the broker bears silence.
+                        // Reading one frame may take longer than the broker's idle timeout.
                         self.try_send(Opcode::Heartbeat, None, &wire::Heartbeat {});
                     }
                 }
@@ -126,7 +127,7 @@ impl Raw {
         M::decode(frame.payload).expect("the payload is what the opcode demands")
     }
 
-    /// The next frame is this error.
+    /// Asserts that the next frame is the error `name`, and returns it.
     #[track_caller]
     pub fn expect_error(&mut self, name: &str) -> wire::Error {
         let error: wire::Error = self.expect(Opcode::Error);
@@ -141,7 +142,7 @@ impl Raw {
         self.expect::<wire::PublishAck>(Opcode::PublishAck).results
     }
 
-    /// Publishes payloads without anything else.
+    /// Publishes plain payloads without options.
     #[track_caller]
     pub fn publish_payloads(
         &mut self,
@@ -160,10 +161,9 @@ impl Raw {
     }
 }
 
-/// Consuming, one message at a time.
+/// Helpers for consuming and for queue administration.
 impl Raw {
-    /// Subscribes as 1 to a group of a queue with room for `prefetch` messages, working on one at a
-    /// time.
+    /// Subscribes to a group of a queue, as subscription 1, with this prefetch limit.
     #[track_caller]
     pub fn consume(&mut self, queue: &str, group: &str, prefetch: u32) -> wire::ConsumeAck {
         self.consume_as(&wire::Consume {
@@ -181,7 +181,7 @@ impl Raw {
         self.expect(Opcode::ConsumeAck)
     }
 
-    /// The next deliveries, exactly so many.
+    /// Receives exactly `count` deliveries.
     #[track_caller]
     pub fn take(&mut self, count: usize) -> Vec<wire::Delivered> {
         let mut taken = Vec::new();
@@ -198,7 +198,7 @@ impl Raw {
         self.take(1).remove(0)
     }
 
-    /// The next delivery; those that come in the same frame go behind the others in `waiting`.
+    /// Receives a MESSAGE frame, appends its deliveries to `waiting`, and returns the oldest one.
     #[track_caller]
     pub fn take_one_of_many(
         &mut self,
@@ -208,8 +208,8 @@ impl Raw {
         waiting.pop_front().expect("a MESSAGE holds messages")
     }
 
-    /// ACK, NACK, REJECT, RELEASE or EXTEND_VISIBILITY of one lease, confirmed; what is delivered
-    /// meanwhile comes back too.
+    /// Sends ACK, NACK, REJECT, RELEASE or EXTEND_VISIBILITY for one lease. Returns the
+    /// confirmation, and the messages that were delivered before it.
     #[track_caller]
     pub fn settle(
         &mut self,
@@ -234,7 +234,8 @@ impl Raw {
         }
     }
 
-    /// Acknowledges, and waits until it is durable.
+    /// Acknowledges a message, and waits until that is durable. Returns the messages that were
+    /// delivered meanwhile.
     #[track_caller]
     pub fn ack(&mut self, delivered: &wire::Delivered) -> Vec<wire::Delivered> {
         let (settled, meanwhile) = self.settle(Opcode::Ack, delivered, wire::Settle::default());
@@ -242,7 +243,7 @@ impl Raw {
         meanwhile
     }
 
-    /// A request that is answered by one frame.
+    /// Sends a request, and returns its reply, which must have the opcode `answer`.
     #[track_caller]
     pub fn ask<M: Message + Default>(
         &mut self,
@@ -261,7 +262,7 @@ impl Raw {
         self.ask(Opcode::QueueCreate, &create, Opcode::QueueInfoResponse)
     }
 
-    /// What the broker says of a queue.
+    /// Returns the QUEUE_INFO of a queue.
     #[track_caller]
     pub fn info(&mut self, name: &str) -> wire::QueueInfo {
         self.ask(
@@ -271,7 +272,7 @@ impl Raw {
         )
     }
 
-    /// The messages that are stored in a queue, whoever works on them.
+    /// Peeks at all stored messages of a queue, including leased ones.
     #[track_caller]
     pub fn stored(&mut self, queue: &str) -> Vec<wire::Delivered> {
         let mut stored: Vec<wire::Delivered> = Vec::new();
@@ -299,7 +300,7 @@ impl Raw {
     }
 }
 
-/// The value of a header.
+/// Returns the value of a message header.
 pub fn header<'a>(delivered: &'a wire::Delivered, name: &str) -> Option<&'a str> {
     delivered.headers.iter().find(|header| header.name == name).map(|header| header.value.as_str())
 }

@@ -1,4 +1,4 @@
-//! The records of finished messages, as a client reads them.
+//! Helpers for reading the records of finished messages.
 
 use qwerq_proto::{Opcode, wire};
 
@@ -13,7 +13,7 @@ pub fn record_options() -> wire::QueueOptions {
     }
 }
 
-/// All pages of a list, the oldest record first.
+/// Returns the records of all pages of a list, oldest first.
 #[track_caller]
 pub fn listed(raw: &mut Raw, mut list: wire::RecordList) -> Vec<wire::Tracked> {
     let mut all = Vec::new();
@@ -48,7 +48,7 @@ pub fn endings(raw: &mut Raw, queue: &str) -> Vec<String> {
         .collect()
 }
 
-/// Publishes a message, and lets the group `g` end it by ACK or REJECT.
+/// Publishes a message, and settles it in the group `g` with `opcode`, ACK or REJECT.
 #[track_caller]
 pub fn finish(raw: &mut Raw, queue: &str, payload: &[u8], opcode: Opcode) {
     assert_eq!(raw.publish_payloads(queue, &[payload])[0].error, None);

@@ -1,4 +1,4 @@
-//! Orders with a region and a total, for the tests of filters.
+//! Orders with a region and a total, for the filter tests.
 
 use std::net::SocketAddr;
 use std::ops::Range;
@@ -18,7 +18,7 @@ message Order {
 }
 "#;
 
-/// Takes the orders with an even number.
+/// Matches the orders with an even number.
 pub const EU: &str = r#"customer.region == "EU""#;
 
 /// Cannot be evaluated for order 3, and matches the orders 4 and 5.
@@ -40,7 +40,7 @@ struct Customer {
     region: String,
 }
 
-/// The registration of a text whose message is `shop.Order`.
+/// Compiles `text`, and builds a request that registers its message `shop.Order`.
 pub fn registration(queue: &str, text: &str) -> wire::SchemaRegister {
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("order.proto");
@@ -55,7 +55,7 @@ pub fn registration(queue: &str, text: &str) -> wire::SchemaRegister {
     }
 }
 
-/// Gives a queue the contract, and returns the connection.
+/// Registers the contract on a queue, and returns the connection.
 pub fn register(address: SocketAddr, queue: &str) -> Raw {
     let mut raw = Raw::hello(address);
     let _: wire::SchemaResponse =
@@ -63,7 +63,7 @@ pub fn register(address: SocketAddr, queue: &str) -> Raw {
     raw
 }
 
-/// An order with a total of 100 times its number. It is from the EU if that is even, and otherwise
+/// Builds an order whose total is 100 times its number. Even numbers are from the EU, and odd ones
 /// from the US.
 pub fn order(number: u32) -> wire::PublishItem {
     let customer =
@@ -95,7 +95,7 @@ pub fn numbers(messages: &[wire::Delivered]) -> Vec<u32> {
         .collect()
 }
 
-/// What a group gets at once.
+/// Fetches up to 100 ready messages for a group, without waiting.
 #[track_caller]
 pub fn fetch(raw: &mut Raw, queue: &str, group: &str) -> Vec<wire::Delivered> {
     raw.send(
@@ -111,13 +111,13 @@ pub fn fetch(raw: &mut Raw, queue: &str, group: &str) -> Vec<wire::Delivered> {
     raw.expect::<wire::Fetched>(Opcode::Fetched).messages
 }
 
-/// Takes and acknowledges all that a group gets; the numbers of those orders.
+/// Fetches and acknowledges all ready messages of a group. Returns their order numbers.
 #[track_caller]
 pub fn drain(raw: &mut Raw, queue: &str, group: &str) -> Vec<u32> {
     end_all(raw, queue, group, Opcode::Ack)
 }
 
-/// The same, but they become dead letters.
+/// Like [`drain`], but rejects the messages.
 #[track_caller]
 pub fn reject_all(raw: &mut Raw, queue: &str, group: &str) -> Vec<u32> {
     end_all(raw, queue, group, Opcode::Reject)

@@ -14,7 +14,8 @@ use super::http::ask;
 use super::patience::{TimeoutReader, Wait, timed_out};
 use super::signal::signal;
 
-/// `qwer-q outbox` for a database, whatever the variables of the one who runs the tests say.
+/// Builds a `qwer-q outbox` command for a database, ignoring the PostgreSQL settings of the current
+/// user.
 pub fn outbox_command(url: &str, args: &[&str]) -> Command {
     let mut command = Command::new(binary());
     for (name, _) in
@@ -28,21 +29,21 @@ pub fn outbox_command(url: &str, args: &[&str]) -> Command {
     command
 }
 
-/// A relay that runs; killed when dropped.
+/// A running relay, which is killed on drop.
 pub struct Relay {
     child: Child,
     log: NamedTempFile,
-    /// Where /metrics and /readyz are.
+    /// The address of /metrics and /readyz.
     pub http: SocketAddr,
 }
 
 impl Relay {
-    /// Starts one with further flags. It may not have connected yet.
+    /// Starts a relay with extra flags. It may not have connected yet.
     pub fn start(url: &str, broker: &str, flags: &[&str]) -> Relay {
         Relay::start_via(outbox_command(url, &["relay", "--broker", broker]).args(flags))
     }
 
-    /// The same by a command of the test's.
+    /// Starts a relay from a command that the test has built.
     pub fn start_via(command: &mut Command) -> Relay {
         let log = NamedTempFile::new().expect("a temporary file");
         command
@@ -71,7 +72,7 @@ impl Relay {
         fs::read_to_string(self.log.path()).expect("the log is text")
     }
 
-    /// Waits until something is so. If it never is, the test fails with the log.
+    /// Waits until `condition` holds. On timeout, the failure includes the relay's log.
     #[track_caller]
     pub fn until(&self, what: &str, mut condition: impl FnMut() -> bool) {
         let mut wait = Wait::default();
@@ -82,19 +83,19 @@ impl Relay {
         }
     }
 
-    /// Waits until the log has these words.
+    /// Waits until the log contains `words`.
     #[track_caller]
     pub fn until_logged(&self, words: &str) {
         self.until(&format!("the relay says {words:?}"), || self.log().contains(words));
     }
 
-    /// GET: status and body.
+    /// Sends a GET request. Returns the status and the body.
     pub fn get(&self, path: &str) -> (u16, String) {
         let answer = ask(self.http, "GET", path, &[], b"");
         (answer.status, answer.text().to_owned())
     }
 
-    /// A sample of /metrics, by its name after `qwerq_relay_`.
+    /// Returns the value of a sample in /metrics. `name` omits the prefix `qwerq_relay_`.
     pub fn metric(&self, name: &str) -> f64 {
         let body = self.get("/metrics").1;
         let start = format!("qwerq_relay_{name} ");
@@ -107,7 +108,7 @@ impl Relay {
         signal(&self.child, kind);
     }
 
-    /// SIGTERM, and the exit status.
+    /// Sends SIGTERM and returns the exit status.
     #[track_caller]
     pub fn terminate(&mut self) -> ExitStatus {
         self.signal(Signal::TERM);
@@ -117,7 +118,7 @@ impl Relay {
 
 impl Drop for Relay {
     fn drop(&mut self) {
-        // It may have ended already.
+        // The process may have exited already.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

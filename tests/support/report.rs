@@ -1,11 +1,11 @@
-//! What a test says past the test harness: figures, and that it was skipped.
+//! Output that bypasses the test harness: measurements, and notices of skipped tests.
 //!
 //! `cargo xtask test` counts a test as skipped when it prints a line that begins with `Skipped: `.
 
 use std::io::Write;
 use std::path::PathBuf;
 
-/// Prints a line. The harness hides what a passing test prints with `println!`.
+/// Prints a line even if the test passes. The harness would capture `println!`.
 pub fn say(line: &str) {
     let mut stdout = std::io::stdout().lock();
     // Nothing depends on the line being read.
@@ -13,10 +13,10 @@ pub fn say(line: &str) {
     let _ = stdout.flush();
 }
 
-/// Says that the test is skipped because something is missing. The result is always false.
+/// Reports the test as skipped because something is missing. Always returns false.
 ///
 /// # Panics
-/// In CI, which must leave no test out.
+/// In CI, where no test may be skipped.
 pub fn skipped(missing: &str) -> bool {
     let in_ci = std::env::var_os("CI").is_some_and(|value| !value.is_empty() && value != "false");
     assert!(!in_ci, "{missing}");
@@ -24,7 +24,7 @@ pub fn skipped(missing: &str) -> bool {
     false
 }
 
-/// The path of something that `cargo xtask test` installs. If it is not there, the test is
+/// Returns `path`, which `cargo xtask test` installs, if it exists. Otherwise the test is
 /// [`skipped`].
 pub fn installed(path: PathBuf) -> Option<PathBuf> {
     let is_there = path.exists()
@@ -35,7 +35,7 @@ pub fn installed(path: PathBuf) -> Option<PathBuf> {
     is_there.then_some(path)
 }
 
-/// A path in the folder that cargo builds into.
+/// Returns a path in Cargo's target directory.
 pub fn in_target(path: &str) -> PathBuf {
     profile_dir().with_file_name(path)
 }
@@ -46,7 +46,7 @@ pub(crate) fn profile_dir() -> PathBuf {
     test.ancestors().nth(2).expect("cargo puts test binaries into `deps`").to_owned()
 }
 
-/// The Python that has protoc, as the package `grpcio-tools` brings it. If there is none, the test
+/// Returns the Python interpreter that has protoc from `grpcio-tools`. If it is missing, the test
 /// is [`skipped`].
 pub fn python_with_protoc() -> Option<PathBuf> {
     installed(in_target("python/bin/python-grpc-tools-protoc"))

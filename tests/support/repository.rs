@@ -1,4 +1,4 @@
-//! A git repository with a branch that goes on from `main`, as a pull request does.
+//! A git repository with a feature branch off `main`, as in a pull request.
 
 use std::fs;
 use std::path::Path;
@@ -7,8 +7,8 @@ use std::process::Command;
 use super::child::Finish;
 use super::cli::{stderr, stdout};
 
-/// A repository whose branch `main` has a commit; the branch `change`, which begins there, is
-/// checked out.
+/// A repository with one commit on `main`, and a branch `change` that starts there and is checked
+/// out.
 pub struct Repository(tempfile::TempDir);
 
 impl Repository {
@@ -48,7 +48,7 @@ impl Repository {
     }
 }
 
-/// Runs git, which must succeed, with nothing of whoever runs the tests; its stdout.
+/// Runs git without the current user's configuration, and returns its stdout. It must succeed.
 pub fn git(folder: &Path, args: &[&str]) -> String {
     let mut command = Command::new("git");
     command

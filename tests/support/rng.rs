@@ -1,4 +1,4 @@
-//! Seeded randomness for simulations (SplitMix64): the same seed, the same run, on every machine.
+//! Seeded randomness for simulations (SplitMix64). A seed produces the same run on every machine.
 
 pub struct Rng(u64);
 

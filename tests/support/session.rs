@@ -1,4 +1,5 @@
-//! [`Session`]: a connection to one node that expects to be let down: whatever goes wrong is an `Err`, and nothing is waited for for ever.
+//! [`Session`]: a connection to a node that may fail. Every failure is an `Err`, and every read has
+//! a timeout.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -10,7 +11,7 @@ use qwerq_proto::{Frame, FrameDecoder, MAX_FRAME_BYTES, Opcode, encode_frame, wi
 
 use super::certificates::Certificates;
 
-/// How long a node that is paused or cut off is waited for.
+/// How long to wait for a node that may be paused or cut off.
 const NODE_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Why a session has ended.
@@ -18,11 +19,11 @@ const NODE_TIMEOUT: Duration = Duration::from_secs(4);
 pub enum Ended {
     /// The node answered with an error.
     Error(Box<wire::Error>),
-    /// It is not there, does not answer, or has closed.
+    /// The node is unreachable, has timed out, or has closed the connection.
     Gone,
 }
 
-/// What frames travel on.
+/// A plaintext or TLS connection.
 trait Stream: Read + Write {}
 
 impl<S: Read + Write> Stream for S {}
@@ -33,12 +34,12 @@ pub struct Session {
 }
 
 impl Session {
-    /// Connects and says HELLO.
+    /// Connects and completes the HELLO handshake.
     pub fn open(address: SocketAddr, features: &[&str]) -> Result<Session, Ended> {
         Session::greet(Box::new(dial(address)?), features, "")
     }
 
-    /// The same by TLS, with a token.
+    /// Like [`Session::open`], over TLS and with a token.
     pub fn open_by_tls(
         address: SocketAddr,
         features: &[&str],
@@ -71,7 +72,7 @@ impl Session {
         self.stream.write_all(&bytes).map_err(|_| Ended::Gone)
     }
 
-    /// The next frame that is no heartbeat.
+    /// Returns the next frame other than a heartbeat. An ERROR frame becomes an `Err`.
     pub fn next(&mut self) -> Result<Frame, Ended> {
         let decoder = FrameDecoder::new(MAX_FRAME_BYTES);
         loop {
@@ -95,7 +96,7 @@ impl Session {
         }
     }
 
-    /// A request, and its answer.
+    /// Sends a request, and returns its reply.
     pub fn ask<M: Message + Default>(
         &mut self,
         opcode: Opcode,

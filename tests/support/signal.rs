@@ -4,8 +4,8 @@ use std::process::Child;
 
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 
-/// Sends a signal. After SIGSTOP it returns when every thread stands still, which may take a while
-/// on a busy machine.
+/// Sends a signal. After SIGSTOP, waits until every thread has stopped, which may take a while on a
+/// busy machine.
 #[track_caller]
 pub fn signal(child: &Child, signal: Signal) {
     let pid = Pid::from_child(child);

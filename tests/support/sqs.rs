@@ -1,4 +1,4 @@
-//! A client of the JSON protocol that checks nothing by itself, and its queues.
+//! A minimal client of the SQS JSON protocol, without client-side validation.
 
 use std::net::SocketAddr;
 
@@ -8,7 +8,7 @@ use super::broker::Broker;
 use super::certificates::Certificates;
 use super::http::{Answer, ask, ask_by_tls};
 
-/// Starts a broker with an SQS port and further flags.
+/// Starts a broker with an SQS port and extra flags.
 pub fn start(flags: &[&str]) -> (Broker, Sqs<'static>) {
     let broker = Broker::start(&[&["--sqs-port", "0"], flags].concat());
     let sqs = Sqs::of(&broker);
@@ -20,7 +20,7 @@ pub struct Sqs<'a> {
     pub address: SocketAddr,
     /// The access key id.
     pub key: String,
-    /// With them it speaks TLS.
+    /// If set, the client uses TLS and trusts this CA.
     pub certificates: Option<&'a Certificates>,
 }
 
@@ -41,7 +41,7 @@ impl<'a> Sqs<'a> {
         Sqs { key: key.trim().to_owned(), ..self.clone() }
     }
 
-    /// Posts a body with further headers.
+    /// Posts a body with extra headers.
     pub fn post(&self, path: &str, headers: &[(&str, &str)], body: &[u8]) -> Answer {
         let signed = format!(
             "AWS4-HMAC-SHA256 Credential={}/20260101/eu-west-1/sqs/aws4_request, \
@@ -74,13 +74,13 @@ impl<'a> Sqs<'a> {
         self.call_with(action, &[], parameters.to_string().as_bytes())
     }
 
-    /// The result of an action that must succeed.
+    /// Calls an action that must succeed, and returns its result.
     #[track_caller]
     pub fn ok(&self, action: &str, parameters: Value) -> Value {
         result(&self.call(action, parameters))
     }
 
-    /// The code of the error of an action that must fail.
+    /// Calls an action that must fail, and returns the error code.
     #[track_caller]
     pub fn refused(&self, action: &str, parameters: Value) -> String {
         code(&self.call(action, parameters))
@@ -92,7 +92,7 @@ impl<'a> Sqs<'a> {
         self.queue(name)
     }
 
-    /// A FIFO queue that finds duplicates by their bodies.
+    /// Creates a FIFO queue with content-based deduplication.
     #[track_caller]
     pub fn create_fifo(&self, name: &str, attributes: Value) -> Queue<'a> {
         self.create(
@@ -101,7 +101,7 @@ impl<'a> Sqs<'a> {
         )
     }
 
-    /// A queue, whether it exists or not.
+    /// Returns a handle to a queue, which need not exist.
     pub fn queue(&self, name: &str) -> Queue<'a> {
         let url = format!("http://localhost:{}/000000000000/{name}", self.address.port());
         Queue { sqs: self.clone(), url, arn: format!("arn:aws:sqs:eu-west-1:000000000000:{name}") }
@@ -119,7 +119,7 @@ pub fn result(answer: &Answer) -> Value {
     answer.json()
 }
 
-/// The code of an error that is the sender's fault, without the prefix that some codes have.
+/// Returns the code of a sender error, without the `AWS.SimpleQueueService.` prefix.
 #[track_caller]
 pub fn code(answer: &Answer) -> String {
     assert!((400..500).contains(&answer.status), "{} {}", answer.status, answer.text());
@@ -139,12 +139,12 @@ pub fn bodies(messages: &[Value]) -> Vec<&str> {
     messages.iter().map(|message| message["Body"].as_str().expect("a body")).collect()
 }
 
-/// An attribute of a message whose value is text.
+/// Builds a message attribute with a string value.
 pub fn text(data_type: &str, value: &str) -> Value {
     json!({"DataType": data_type, "StringValue": value})
 }
 
-/// The ids that have succeeded, and the ids that have failed with their codes.
+/// Summarises a batch result: the successful ids, then the failed ones as `id:code`.
 pub fn outcome(batch: &Value) -> String {
     let entries = ["Successful", "Failed"]
         .into_iter()
@@ -190,7 +190,7 @@ impl Queue<'_> {
         self.ok("SendMessage", merged(json!({"MessageBody": body}), more))
     }
 
-    /// Up to ten messages with all attributes, without a wait.
+    /// Receives up to ten messages with all attributes. The request sets no wait time.
     #[track_caller]
     pub fn receive(&self) -> Vec<Value> {
         self.receive_with(json!({}))
@@ -249,7 +249,7 @@ impl Queue<'_> {
         self.ok("SetQueueAttributes", json!({"Attributes": attributes}));
     }
 
-    /// The visible, the hidden and the delayed messages.
+    /// Returns the numbers of visible, hidden and delayed messages.
     #[track_caller]
     pub fn counts(&self) -> [u64; 3] {
         let attributes = self.attributes();
@@ -261,7 +261,8 @@ impl Queue<'_> {
         ["", "NotVisible", "Delayed"].map(|kind| count(kind).expect("a count"))
     }
 
-    /// The attributes of a queue that sends its dead letters here after so many receives.
+    /// Returns the attributes that make another queue send its dead letters here after `receives`
+    /// receives.
     pub fn as_target(&self, receives: u32) -> Value {
         json!({"RedrivePolicy": json!({"deadLetterTargetArn": self.arn, "maxReceiveCount": receives}).to_string()})
     }

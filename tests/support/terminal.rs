@@ -1,4 +1,4 @@
-//! A terminal of a certain width that a command writes to.
+//! Runs a command in a pseudo-terminal of a given width.
 
 use std::fs::File;
 use std::io::Read;
@@ -13,18 +13,18 @@ use rustix::termios::{Winsize, tcsetwinsize};
 use super::child::Finish;
 use super::patience::TimeoutReader;
 
-/// What a command shows on a terminal that is so many columns wide, line by line and with its
-/// colours, what it says on stderr too.
+/// Runs a command in a terminal of `columns` columns. Returns the lines of its stdout and stderr,
+/// with colour codes.
 pub fn shown(mut command: Command, columns: u16) -> Vec<String> {
     let ours =
         openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).expect("the system has terminals left");
-    // Some systems cannot do it in the same call.
+    // Some systems cannot set CLOEXEC in `openpt`.
     fcntl_setfd(&ours, FdFlags::CLOEXEC).expect("it is open");
     grantpt(&ours).expect("it is ours");
     unlockpt(&ours).expect("it is ours");
     let name = ptsname(&ours, Vec::new()).expect("it has a name");
 
-    // Only the command may hold it, and nobody that another thread starts meanwhile.
+    // CLOEXEC keeps processes that other threads start from inheriting the terminal.
     let flags = OFlags::RDWR | OFlags::NOCTTY | OFlags::CLOEXEC;
     let theirs = rustix::fs::open(name, flags, Mode::empty()).expect("it is unlocked");
     tcsetwinsize(&theirs, Winsize { ws_row: 24, ws_col: columns, ws_xpixel: 0, ws_ypixel: 0 })
@@ -37,8 +37,7 @@ pub fn shown(mut command: Command, columns: u16) -> Vec<String> {
         .spawn()
         .expect("the command starts");
 
-    // Our copy of the other end; when the last one closes, reading ends with an error or with
-    // nothing.
+    // Close our copy of the command's end, so that reading stops when the command exits.
     drop(command);
     let text = all_of(ours);
     assert!(child.finish().status.success(), "{text}");
@@ -55,7 +54,7 @@ fn all_of(terminal: OwnedFd) -> String {
     String::from_utf8(text).expect("it shows text")
 }
 
-/// A line without its colours.
+/// Removes the colour codes from a line.
 pub fn without_colours(line: &str) -> String {
     let mut parts = line.split('\x1b');
     let first = parts.next().unwrap_or_default().to_owned();

@@ -6,7 +6,7 @@ use std::path::Path;
 use super::broker::binary;
 use super::report::skipped;
 
-/// Whether all of them are on the PATH.
+/// Returns whether all tools are on the PATH. If not, reports the test as skipped.
 pub fn are_installed(tools: &[&str]) -> bool {
     let folders = std::env::var_os("PATH").unwrap_or_default();
     let is_missing =

@@ -1,5 +1,5 @@
-//! Schedules while days pass. A small library sets the wall clock of the broker's process, always
-//! to a time far from the next run.
+//! Schedules over many days. A preloaded library sets the broker's wall clock, always to a time far
+//! from the next run.
 
 use std::fs;
 use std::process::Command;
@@ -20,7 +20,7 @@ use crate::support::raw::{Raw, header};
 struct Clock(TempDir);
 
 impl Clock {
-    /// Sets it to noon of a day, in UTC.
+    /// Sets the clock to noon UTC on `day`.
     fn set(&self, day: &str) {
         let now =
             SystemTime::now().duration_since(UNIX_EPOCH).expect("a time").as_secs().cast_signed();
@@ -33,8 +33,8 @@ impl Clock {
     }
 }
 
-/// A broker at noon of a day, with a queue that has these options, and its schedule for 02:30 in
-/// Berlin.
+/// Starts a broker at noon on `day`, with a queue that has these options and a schedule for 02:30
+/// in Berlin.
 fn nightly(day: &str, options: &[&str], flags: &[&str]) -> (Broker, Clock) {
     let clock = Clock(tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory"));
     let [library, ahead] =
@@ -56,8 +56,8 @@ fn nightly(day: &str, options: &[&str], flags: &[&str]) -> (Broker, Clock) {
     (broker, clock)
 }
 
-/// Waits until the schedule has published so many messages. Gives the time of each stored one, and
-/// how many it has missed.
+/// Waits until the schedule has published `count` messages. Returns the scheduled time and the
+/// missed count of each stored one.
 fn runs(broker: &Broker, count: u64) -> Vec<String> {
     until("the schedule has run", || info(broker)["runs"].as_u64() >= Some(count));
     let told = |message| {
@@ -88,7 +88,7 @@ fn a_fixed_time_runs_once_at_both_daylight_saving_changes() {
 #[test]
 fn an_idle_broker_follows_the_wall_clock_without_any_client() {
     let (broker, clock) = nightly("2027-01-01", &[], &[]);
-    // Without heartbeats a consumer says nothing more.
+    // After subscribing, this consumer sends no request that could wake the broker.
     let mut worker = Raw::hello(broker.address);
     worker.consume("jobs", "", 1);
     clock.set("2027-01-02");
@@ -279,7 +279,7 @@ fn a_run_that_is_filtered_out_does_not_count_as_settled() {
     assert!(broker.run(&["consume", "jobs", "-g", "eu", "-n", "1"]).status.success());
     assert_eq!(runs(&broker, 2), ["2027-01-02T01:30 -", "2027-01-04T01:30 1"]);
 
-    // A new start also tells a consumer's ack from a filter's verdict.
+    // After a restart, the broker still distinguishes an ack from a filtered message.
     assert!(broker.run(&["consume", "jobs", "-g", "eu", "-n", "1"]).status.success());
     for day in ["2027-01-05", "2027-01-06"] {
         broker.kill();
