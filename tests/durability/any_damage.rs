@@ -1,7 +1,9 @@
-//! Any bit that flips, any page that is lost, any file that is cut short or gone: the broker starts
-//! and says what it lacks, or refuses and names the file. The doctor finds it and ends. After its
-//! repair the broker starts, takes new messages, and delivers every message that the doctor has not
-//! reported as lost, by its position or by a range of time. Nothing wrong is ever shown.
+//! Random damage: a flipped bit, a lost page, or a truncated or missing file.
+//!
+//! The broker must either start and report the loss, or refuse and name the file. The doctor must
+//! find the damage and terminate. After the repair, the broker must start, accept new messages, and
+//! deliver every message that the doctor has not reported as lost, by position or by time range. It
+//! must never deliver wrong data.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -27,39 +29,38 @@ use crate::support::raw::Raw;
 use crate::support::rng::Rng;
 
 const PAGE: u64 = 4_096;
-/// Answers that a client gets before a checkpoint, and after it. Many more later ones would purge
-/// all that the store has.
+/// The replies that the client waits for before and after a checkpoint. Many more afterwards would
+/// purge everything in the store.
 const ANSWERS: u64 = 600;
 const LATER_ANSWERS: u64 = 150;
 
-/// What the broker says when the last write is damaged, or was cut off: the two cannot be told
-/// apart.
+/// The warning about a damaged or torn last write. The broker cannot tell the two apart.
 const TAIL: &str = "the last write of the journal cannot be read";
 
 /// A directory whose contents are known.
 struct Original {
     folder: PathBuf,
-    /// Its files, and up to where something is in them.
+    /// Its files, each with the length that is in use.
     files: Vec<(PathBuf, u64)>,
-    /// Where the heads of the store and the pages of its trees begin.
+    /// The offsets of the store's meta, branch and leaf pages.
     tree_pages: Vec<u64>,
     client: History,
     /// Its messages, each with its queue.
     messages: Vec<(String, wire::Delivered)>,
 }
 
-/// How a directory came to be.
+/// How a directory was produced.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Origin {
-    /// It had a checkpoint, and was stopped in order.
+    /// A checkpoint, followed by a graceful shutdown.
     Stopped,
-    /// It had a checkpoint that left large messages in the journal, and was killed.
+    /// A checkpoint that left large messages in the journal, followed by a kill.
     Large,
-    /// Its journal has nothing of what the store has, and it was killed.
+    /// A compaction, so that the journal does not overlap the store, followed by a kill.
     Compacted,
 }
 
-/// The queue of large messages, and how many it has.
+/// The queue of large messages, and their number.
 const SCANS: (&str, u8) = ("scans", 100);
 const STORE: &str = "store/data.mdb";
 
@@ -88,7 +89,7 @@ impl Damage {
             Damage::Bit { at, mask } => {
                 let file = open();
                 let mut byte = [0];
-                // An empty file has none.
+                // An empty file has no byte to flip.
                 if file.read_at(&mut byte, at).expect("readable") == 1 {
                     file.write_all_at(&[byte[0] ^ mask], at).expect("writable");
                 }
@@ -105,8 +106,8 @@ impl Damage {
     }
 }
 
-/// The files below a folder, by their paths in it. Nothing reads the reserve file, so it is left
-/// out.
+/// Returns the relative paths of the files in a folder. The reserve file is left out, because
+/// nothing reads it.
 fn files(folder: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
     let mut folders = vec![folder.to_owned()];
@@ -124,7 +125,7 @@ fn files(folder: &Path) -> Vec<PathBuf> {
     found
 }
 
-/// Up to where something other than zeros is in a file.
+/// Returns the length of a file without its trailing zeros.
 fn used(path: &Path) -> u64 {
     let bytes = fs::read(path).expect("a file");
     bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last as u64 + 1)
@@ -142,8 +143,7 @@ pub(crate) fn copy(from: &Path, to: &Path) {
 }
 
 impl Original {
-    /// Has a broker store something, some of it in the store and some in the journal, and ends it
-    /// in order or by a kill.
+    /// Runs a broker until both its store and its journal have data, and then stops or kills it.
     fn make(run: &mut Run, client: u64, past: Origin) -> Original {
         let folder = run.folder().join(format!("original-{past:?}"));
         let mut broker = Broker::start_via(runner(""), folder.clone());
@@ -197,7 +197,7 @@ impl Original {
             .into_iter()
             .map(|file| (file.clone(), used(&folder.join(file))))
             .collect();
-        // A page begins with its number. The flags of a branch, a leaf and a head are 1, 2 and 8.
+        // A page begins with its number. The flags of branch, leaf and meta pages are 1, 2 and 8.
         let store = fs::read(folder.join(STORE)).expect("a store");
         let pages = (0_u64..).zip(store.chunks(usize::try_from(PAGE).expect("a page")));
         let tree_pages = pages.filter(|(number, page)| {
@@ -212,10 +212,10 @@ impl Original {
         }
     }
 
-    /// Some file, and some damage to it.
+    /// Chooses a random file and random damage.
     fn any_damage(&self, rng: &mut Rng) -> (&Path, Damage) {
-        // Few bytes of the store hold all the others together. Most of them are at the two ends of
-        // a page.
+        // Target the tree structure, which is a small part of the store. Most of it is at the two
+        // ends of a page.
         if rng.percent(35) {
             let page = self.tree_pages[rng.below(self.tree_pages.len())];
             let at = if page < 2 * PAGE {
@@ -230,7 +230,8 @@ impl Original {
             };
             return (Path::new(STORE), damage);
         }
-        // The large ones have most of it, and the small ones are as important.
+        // Usually weight the files by size, but sometimes choose uniformly, because the small ones
+        // matter as much.
         let (file, used) = if rng.percent(30) {
             &self.files[rng.below(self.files.len())]
         } else {
@@ -251,11 +252,11 @@ impl Original {
     }
 }
 
-/// How what a broker has differs from what it had.
+/// The difference between a broker's contents before and after the damage.
 struct Difference {
-    /// Messages that are not there any more.
+    /// The number of missing messages.
     missing: u64,
-    /// Anything else, such as messages that were purged.
+    /// Whether anything else differs, such as purged messages that have reappeared.
     is_other: bool,
 }
 
@@ -275,12 +276,14 @@ impl Difference {
     }
 }
 
-/// How many messages an unreadable last write may have had, if a broker's log warns of one.
+/// Returns the message count from the log's warning about an unreadable last write, if there is
+/// one.
 pub(crate) fn messages_of_last_write(log: &str) -> Option<u64> {
     log.split_once(TAIL)?.1.split_once("messages=")?.1.split_whitespace().next()?.parse().ok()
 }
 
-/// Starts a broker on the damaged directory as it is. Whether it does, or refuses and says why.
+/// Starts a broker on the damaged directory without a repair. Returns true if it starts, or false
+/// if it refuses and names the file.
 fn start_as_it_is(original: &Original, data: &Path, file: &Path) -> bool {
     let log = data.with_extension("log");
     let said = || fs::read_to_string(&log).expect("the broker has a log");
@@ -290,7 +293,7 @@ fn start_as_it_is(original: &Original, data: &Path, file: &Path) -> bool {
             Err(status) => {
                 let said = said();
                 assert_eq!(status.code(), Some(1), "{said}");
-                // A file that is gone is missed in its folder.
+                // For a missing file, the error names its folder.
                 let place =
                     if data.join(file).exists() { file } else { file.parent().expect("a folder") };
                 let place = place.display().to_string();
@@ -335,7 +338,7 @@ fn doctor(data: &Path, args: &[&str]) -> (Option<i32>, Value) {
     (output.status.code(), report)
 }
 
-/// Whether a finding says that this message is lost.
+/// Returns whether a finding reports this message as lost.
 fn reports(finding: &Value, queue: &str, message: &wire::Delivered) -> bool {
     let is_its_queue = finding["queue"]
         .as_str()
@@ -348,8 +351,8 @@ fn reports(finding: &Value, queue: &str, message: &wire::Delivered) -> bool {
     is_meant && !finding["lost"].is_null()
 }
 
-/// Has the doctor repair the damaged directory; whether it found anything. A command that takes a
-/// minute fails the test.
+/// Repairs the damaged directory, and returns whether the doctor found anything. A command that
+/// hangs for a minute fails the test.
 fn repair(original: &Original, data: &Path, damage: Damage) -> bool {
     let (code, report) = doctor(data, &[]);
     let findings = report["findings"].as_array().expect("a list").clone();
@@ -416,7 +419,7 @@ fn random_disk_damage_is_detected_reported_and_repaired() {
         .map(|past| Original::make(&mut run, 1 + past as u64, past));
     let data = run.folder().join("data");
     for original in &mut originals {
-        // What a kill has left unanswered is in the queues or is not.
+        // Requests that the kill left unanswered may or may not be stored, so find out which are.
         copy(&original.folder, &data);
         original.client.check(Broker::start_via(runner(""), data.clone()).address);
     }
@@ -433,7 +436,7 @@ fn random_disk_damage_is_detected_reported_and_repaired() {
             damage.apply(&data.join(file));
         };
 
-        // One damage that is not dealt with leaves the others to be tried.
+        // Catch a failure, so that the remaining rounds still run.
         let checked = catch_unwind(AssertUnwindSafe(|| {
             damaged();
             let starts = start_as_it_is(original, &data, file);

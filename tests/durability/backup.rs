@@ -1,5 +1,5 @@
-//! `qwer-q backup` and `qwer-q restore`: what a backup holds, where it goes, and what is refused.
-//! `backup_load.rs` has backups under load.
+//! `qwer-q backup` and `qwer-q restore`: contents, destinations and refusals. `backup_load.rs`
+//! tests backups under load.
 
 use std::fs;
 use std::io::Write;
@@ -36,7 +36,7 @@ fn restore(file: &[u8], args: &[&str]) -> Output {
         .stdout(Stdio::piped())
         .stderr(Stdio::piped());
     let mut child = command.spawn().expect("the binary starts");
-    // It may refuse before it has read everything.
+    // The command may fail before it has read everything.
     let _ = child.stdin.take().expect("stdin is piped").write_all(file);
     child.finish()
 }
@@ -52,7 +52,7 @@ fn refused(file: &[u8], args: &[&str]) -> String {
     stderr(&output)
 }
 
-/// What `restore --json` says.
+/// Returns the report of `restore --json`.
 fn contents(file: &[u8], args: &[&str]) -> Value {
     let output = restore(file, &[args, &["--json"]].concat());
     serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{}", stderr(&output)))
@@ -75,7 +75,7 @@ fn rest(broker: &Broker, token: &str, method: &str, path: &str, body: &Value) ->
     ask(broker.http, method, &format!("/api/v1{path}"), &headers, body.as_bytes())
 }
 
-/// A broker with something of every kind that is stored, and the secret of its token `shop`.
+/// Returns a broker with every kind of stored data, and the secret of its token `shop`.
 fn populated_broker() -> (Broker, String) {
     let broker = Broker::start_with(&[], &[("QWERQ_AUTH_TOKEN", ADMIN)]);
     let send = |method, path: &str, body: Value| rest(&broker, ADMIN, method, path, &body).ok();
@@ -118,7 +118,7 @@ fn populated_broker() -> (Broker, String) {
 /// Restores a backup of [`populated_broker`], and finds everything in it.
 fn restores_whole(file: &[u8]) {
     let home = tempfile::tempdir().expect("a temporary directory");
-    // The root of a new file system.
+    // Imitate the root of a new file system.
     fs::create_dir(home.path().join("lost+found")).expect("writable");
     let said = contents(file, &["--data-dir", text(home.path())]);
     let counts =
@@ -208,7 +208,8 @@ fn a_backup_file_is_atomic_and_private_and_its_timestamp_survives_a_restart() {
     let whole = fs::read(&file).expect("it is there");
     assert!(at > 1.7e9, "{at}");
 
-    // Somebody else's backup runs, so this one fails. It leaves nothing, and the last file stays.
+    // Another backup is running, so this one fails. It leaves no partial file, and keeps the
+    // previous one.
     let mut other = Raw::hello(broker.address);
     other.send(qwerq_proto::Opcode::Backup, Some(1), &qwerq_proto::wire::Backup::default());
     other.next().expect("the first part");
@@ -321,7 +322,7 @@ fn a_backup_corrects_one_flipped_bit_and_lists_worse_damage_as_a_dead_letter() {
     let payloads: [&[u8]; 3] =
         [b"a sound message", b"one with a flipped bit", b"one that is beyond repair"];
     Raw::hello(broker.address).publish_payloads("orders", &payloads);
-    // Its checkpoint moves the messages to the store.
+    // The backup's checkpoint moves the messages to the store.
     piped(&broker);
     assert_eq!(broker.terminate().code(), Some(0));
     for (payload, mask) in [(payloads[1], 0x01), (payloads[2], 0xff)] {
@@ -360,7 +361,7 @@ fn a_backup_corrects_one_flipped_bit_and_lists_worse_damage_as_a_dead_letter() {
 #[test]
 fn the_check_counts_the_messages_that_have_expired_since_the_backup() {
     let broker = Broker::start(&[]);
-    // A slow machine needs longer for the backup.
+    // Double the time to live until the backup is fast enough to contain both messages.
     let with_both = (0..).find_map(|doubled| {
         let messages = json!([{"payload_text": "brief", "ttl_ms": 500 << doubled}, {"payload_text": "lasting", "ttl_ms": LONG_MS}]);
         rest(&broker, "", "POST", "/queues/orders/messages", &messages).ok();

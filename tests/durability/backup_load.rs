@@ -1,6 +1,6 @@
-//! Backups at random moments under load. A log outside the broker judges each restore: it has every
-//! message that was acknowledged before the backup and not settled after it, and none that was
-//! settled before.
+//! Backups at random moments under load. Each restore is checked against a log outside the broker.
+//! It must have every message that was acknowledged before the backup and still unsettled after it,
+//! and none that was settled before.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -18,17 +18,17 @@ use crate::support::nodes::Nodes;
 use crate::support::patience::until;
 use crate::support::raw::Raw;
 
-/// The queues, each with the bytes of a message and the backlog that its consumer leaves. The large
-/// messages stay in a single broker's journal.
+/// Each queue's name, its message size in bytes, and the backlog that its consumer leaves. On a
+/// single broker, the large messages stay in the journal.
 const QUEUES: [(&str, usize, usize); 2] = [("small", 100, 3_000), ("large", 96 << 10, 200)];
 
-/// What the clients know of the messages of one queue, by their numbers.
+/// The clients' record of one queue's messages, by number.
 #[derive(Debug, Clone, Default)]
 struct Log {
     acknowledged: BTreeSet<u64>,
-    /// An ack was sent.
+    /// The messages whose ack was sent.
     settling: BTreeSet<u64>,
-    /// The broker has confirmed it.
+    /// The messages whose ack was confirmed.
     settled: BTreeSet<u64>,
 }
 
@@ -54,7 +54,7 @@ fn number_of(payload: &[u8]) -> u64 {
     u64::from_be_bytes(*payload.first_chunk().expect("a payload begins with its number"))
 }
 
-/// How long a client rests while the backlog is too long or too short for it.
+/// How long a client sleeps while the backlog is too long or too short.
 const REST: Duration = Duration::from_millis(2);
 
 async fn publish(client: Client, (queue, bytes, backlog): (&str, usize, usize), log: Shared) {
@@ -97,8 +97,8 @@ async fn consume(client: Client, (queue, _, backlog): (&str, usize, usize), log:
     }
 }
 
-/// Takes the backups of a run from the brokers at `address`. The last one is restored with
-/// `last_flags`.
+/// Takes and checks one backup per round from the brokers at `address`. The last restored broker
+/// starts with `last_flags`.
 fn judge(mut run: Run, address: &str, last_flags: &str) {
     let clients = tokio::runtime::Runtime::new().expect("threads");
     let logs = QUEUES.map(|queue| {
@@ -162,7 +162,7 @@ fn qwer_q(args: &[&str], paths: &[&Path]) -> Output {
     Command::new(binary()).args(args).args(paths).env_remove("QWERQ_AUTH_TOKEN").finish()
 }
 
-/// Says how many backups a run takes.
+/// The variable that sets the number of backups.
 const BACKUPS: &str = "QWERQ_CRASH_BACKUPS";
 
 #[test]

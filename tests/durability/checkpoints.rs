@@ -1,5 +1,5 @@
-//! Publishing faster than checkpoints are written: publishes wait for them, everything is
-//! acknowledged in order, and all of it is there.
+//! Publishing faster than checkpoints are written. Publishes must wait, be acknowledged in order,
+//! and all be stored.
 
 use crate::support::broker::Broker;
 use crate::support::raw::Raw;
@@ -7,7 +7,7 @@ use bytes::Bytes;
 use qwerq_proto::{Opcode, wire};
 
 const PUBLISHES: usize = 6_000;
-/// Messages of one publish. Few large ones would share a checkpoint.
+/// The messages in one publish. A few large ones would share a checkpoint.
 const ITEMS: usize = 64;
 const PAYLOAD_BYTES: usize = 1 << 10;
 const IN_FLIGHT: usize = 256;
@@ -33,7 +33,7 @@ fn publishes_that_wait_for_a_checkpoint_are_answered_in_order() {
     for acknowledged in 0..PUBLISHES {
         while sent < PUBLISHES && sent - acknowledged < IN_FLIGHT {
             raw.send(Opcode::Publish, None, &publish(sent));
-            // A request behind a publish that waits keeps its place.
+            // A request behind a waiting publish must be answered in order.
             if sent % 64 == 0 {
                 raw.send(
                     Opcode::QueueInfo,

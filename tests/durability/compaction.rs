@@ -1,5 +1,5 @@
-//! The disk comes back: while the broker runs, at its start, and by `qwer-q compact`, which also
-//! writes the oldest format.
+//! Reclaiming disk space: while the broker runs, at startup, and with `qwer-q compact`, which also
+//! writes the oldest possible format.
 
 use std::fs;
 use std::path::Path;
@@ -21,7 +21,7 @@ use crate::support::disk::SmallDisk;
 use crate::support::patience::until;
 use crate::support::raw::Raw;
 
-/// Runs `qwer-q compact`; what it says.
+/// Runs `qwer-q compact`, and returns its JSON report.
 pub(crate) fn compact(data: &Path) -> Value {
     let output =
         Command::new(binary()).args(["compact", "--json", "--data-dir"]).arg(data).finish();
@@ -37,13 +37,13 @@ fn a_kill_at_any_step_of_a_compaction_loses_nothing() {
     let mut broker = Broker::start(&[]);
     use_everything(&broker);
 
-    // More than is copied in one step.
+    // More data than a compaction copies in one step.
     let scan = vec![7; 1 << 20];
     Raw::hello(broker.address).publish_payloads("scans", &[&scan[..1_000_000]; 5]);
     let mut scans = 5;
     let mut step = 0;
     loop {
-        // Each compaction finds something in the journal.
+        // Make sure that the journal is not empty for this compaction.
         Raw::hello(broker.address).publish_payloads("scans", &[b"one more"]);
         scans += 1;
         let before = small_queues(&broker);
@@ -73,7 +73,7 @@ fn a_kill_at_any_step_of_a_compaction_loses_nothing() {
     assert_eq!(findings(&doctor(broker.data(), &[], 0)), &[] as &[Value]);
 }
 
-/// What the broker has, but for the queue whose messages take long as JSON.
+/// Returns a snapshot of all queues except `scans`, whose messages are slow to fetch as JSON.
 fn small_queues(broker: &Broker) -> String {
     snapshot(broker, |name| name != "scans")
 }
@@ -132,7 +132,7 @@ impl Payloads for Zeros {
     }
 }
 
-/// Leaves 70 MiB of free pages in a stopped broker's store, as a backlog does that is gone.
+/// Leaves 70 MiB of free pages in a stopped broker's store, as a drained backlog does.
 fn bloat(data: &Path) {
     const QUEUE: u32 = 1_000;
     let store =
@@ -167,7 +167,8 @@ fn startup_compacts_a_mostly_empty_store_if_there_is_space_for_a_copy() {
     broker.kill();
     let home = tempfile::tempdir().expect("a temporary directory");
 
-    // LMDB resolves links, and the way to the small disk has one that must not be resolved.
+    // LMDB resolves links, but the path to the small disk contains one that must not be resolved.
+    // So bloat a copy.
     let inside = disk.data_outside().join("store/data.mdb");
     let outside = home.path().join("store/data.mdb");
     fs::create_dir(home.path().join("store")).expect("a temporary directory");
@@ -190,7 +191,7 @@ fn startup_compacts_a_mostly_empty_store_if_there_is_space_for_a_copy() {
     assert_eq!(Raw::hello(broker.address).stored("orders")[0].payload, &b"stays"[..]);
 }
 
-/// Publishes until the broker refuses; how many messages it has taken.
+/// Publishes until the disk is full. Returns the number of accepted messages.
 fn fill(raw: &mut Raw, bytes: usize) -> u64 {
     let payload = vec![b'.'; bytes];
     let mut taken = 0;

@@ -1,5 +1,5 @@
-//! Files that the disk has damaged: one message costs itself alone, a damaged file is refused by
-//! name, and `qwer-q doctor` finds a way out.
+//! Damaged files. A damaged message affects no other, a damaged file is refused by name, and
+//! `qwer-q doctor` repairs the directory.
 
 use std::fs;
 use std::os::unix::fs::FileExt;
@@ -23,7 +23,7 @@ fn text(queue: &str, number: u64) -> String {
     format!("{queue} {number:04} ").repeat(30)
 }
 
-/// Publishes messages that tell which they are.
+/// Publishes messages whose payloads contain their queue and number.
 fn publish(broker: &Broker, queue: &str) {
     let texts: Vec<_> = (0..MESSAGES).map(|number| text(queue, number)).collect();
     let payloads: Vec<_> = texts.iter().map(String::as_bytes).collect();
@@ -33,7 +33,7 @@ fn publish(broker: &Broker, queue: &str) {
     }
 }
 
-/// The files of a folder in which these bytes are, and where.
+/// Returns each file in `folder` that contains `bytes`, with the offset of the first match.
 pub(crate) fn find_in_files(folder: &Path, bytes: &[u8]) -> Vec<(PathBuf, usize)> {
     let files =
         fs::read_dir(folder).expect("a folder").map(|entry| entry.expect("an entry").path());
@@ -45,7 +45,7 @@ pub(crate) fn find_in_files(folder: &Path, bytes: &[u8]) -> Vec<(PathBuf, usize)
     files.filter_map(place).collect()
 }
 
-/// Flips bits of one byte.
+/// Flips the bits of `mask` in the byte at offset `at`.
 pub(crate) fn flip_bits(path: &Path, at: u64, mask: u8) {
     let file = fs::OpenOptions::new().read(true).write(true).open(path).expect("a file");
     let mut byte = [0];
@@ -53,7 +53,7 @@ pub(crate) fn flip_bits(path: &Path, at: u64, mask: u8) {
     file.write_all_at(&[byte[0] ^ mask], at).expect("writable");
 }
 
-/// A broker whose messages are in the store, and which is stopped.
+/// Returns a stopped broker whose messages are in the store.
 fn stopped_with_a_store(queues: &[&str]) -> Broker {
     let mut broker = with_a_store(queues);
     assert_eq!(broker.terminate().code(), Some(0));
@@ -73,7 +73,7 @@ fn with_a_store(queues: &[&str]) -> Broker {
     broker
 }
 
-/// What `qwer-q doctor` says of a directory, by its exit code.
+/// Runs `qwer-q doctor`, asserts its exit code, and returns its JSON report.
 pub(crate) fn doctor(data: &Path, args: &[&str], code: i32) -> Value {
     let output = Command::new(binary())
         .args(["doctor", "--json", "--data-dir"])
@@ -88,7 +88,7 @@ pub(crate) fn findings(report: &Value) -> &[Value] {
     report["findings"].as_array().expect("a list")
 }
 
-/// A start that is refused; what the broker says.
+/// Asserts that a broker refuses to start on `data`, and returns its stderr.
 fn refusal(data: &Path) -> String {
     let mut command = Command::new(binary());
     command.args(["serve", "--port", "0", "--metrics-port", "0", "--data-dir"]).arg(data);
@@ -97,7 +97,7 @@ fn refusal(data: &Path) -> String {
     stderr(&output)
 }
 
-/// Takes all messages of a queue, each of which must be what was published.
+/// Consumes `count` messages, checks their payloads, and returns their positions.
 fn take_all(broker: &Broker, queue: &str, count: u64) -> Vec<u64> {
     let mut raw = Raw::hello(broker.address);
     raw.consume(queue, "readers", 1_000);
@@ -142,7 +142,7 @@ fn a_damaged_message_becomes_a_dead_letter_and_all_others_are_delivered() {
     assert!((broker.metric("qwerq_messages_damaged_total") - 1.0).abs() < 0.1);
 
     contains_all(&run_ok(&broker, &["explain", "-q", "sick", "--seq", "50"]), &["damaged"]);
-    // Nobody knows what it was, so it does not go back by itself.
+    // The payload is lost, so a plain redrive is refused.
     contains_all(&fails_with_output(&broker, &["dlq", "redrive", "-q", "sick"]), &["damaged"]);
     assert_eq!(raw.dead_letters("sick").len(), 1);
 }
@@ -180,7 +180,7 @@ fn one_flipped_journal_bit_is_corrected_and_two_make_a_dead_letter() {
     until("the damaged one is a dead letter", || !raw.dead_letters("orders").is_empty());
 }
 
-/// What a command says that does only a part of what it was asked for.
+/// Runs a command that partly fails with exit code 1, and returns its stderr.
 fn fails_with_output(broker: &Broker, args: &[&str]) -> String {
     let output = broker.run(args);
     assert_eq!(output.status.code(), Some(1), "{output:?}");
@@ -258,7 +258,7 @@ fn a_journal_that_was_cut_short_is_refused_until_a_repair() {
 
 #[test]
 fn a_journal_without_segments_is_recreated_from_the_store() {
-    // After a kill nothing but the store knows how far the journal had come.
+    // After a kill, only the store records the journal's position.
     let mut broker = with_a_store(&["orders"]);
     until("the checkpoint has ended", || broker.metric("qwerq_checkpoint_seconds_count") > 0.5);
     broker.kill();
@@ -374,7 +374,7 @@ fn a_truncated_store_is_refused_and_rebuilt_from_the_journal() {
     assert!(!findings(&doctor(broker.data(), &["--repair"], 0)).is_empty());
 
     broker.restart();
-    // The commit before the last one is whole, and the journal has what came after it.
+    // The previous commit is intact, and the journal has everything after it.
     assert_eq!(take_all(&broker, "orders", MESSAGES).len() as u64, MESSAGES);
 }
 
@@ -427,7 +427,7 @@ fn any_single_flipped_bit_is_detected_and_corrected() {
         let place = format!("bit {mask} of byte {at} of {}: {report}", path.display());
         assert_eq!(report["messages"], messages, "{place}");
         assert!(findings(&report).iter().all(|finding| finding["lost"].is_null()), "{place}");
-        // Free pages of the store are nobody's.
+        // A flipped bit in a free page of the store is harmless, and goes unreported.
         assert!(round % 2 == 1 || !findings(&report).is_empty(), "{place}");
         flip_bits(path, at, mask);
     }

@@ -23,7 +23,7 @@ enum Finder {
 }
 
 /// Damages a message that the first `acks` groups have acknowledged. Checks its status in each
-/// group, and whom a redrive reaches.
+/// group, and which groups a redrive reaches.
 fn check(queue_flags: &[&str], acks: usize, finder: &Finder) {
     let mut broker = Broker::start(&[]);
     run_ok(&broker, &["queue", "create", "failed"]);

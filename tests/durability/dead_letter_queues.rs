@@ -1,5 +1,5 @@
-//! The option `--dead-letter-queue` outlives everything that stored data goes through. The data has
-//! format 8 only while a queue has it.
+//! The option `--dead-letter-queue` survives a kill, a backup, a compaction and a repair. The data
+//! needs format 8 only while a queue uses it.
 
 use std::process::Command;
 

@@ -1,4 +1,4 @@
-//! Delay keys and cancels survive a kill, a checkpoint, a backup and a repair.
+//! Delay keys and cancellations survive a kill, a checkpoint, a backup and a repair.
 
 use crate::damage::{find_in_files, flip_bits};
 use crate::support::broker::{Broker, binary};
@@ -15,7 +15,7 @@ fn offline(args: &[&str]) {
     assert!(output.status.success(), "{args:?}: {}", stderr(&output));
 }
 
-/// The queue has only these messages, and `a` is still the key of the last one.
+/// Checks that exactly these messages are delayed, and that the last one still has the key `a`.
 fn check(broker: &Broker, expected: &[&str]) {
     let waiting = json_lines(broker, &["peek", "q", "--delayed"]);
     assert_eq!(
@@ -45,8 +45,8 @@ fn keys_and_cancels_survive_a_kill_a_checkpoint_a_backup_and_a_repair() {
     broker.restart();
     check(&broker, &["first1", "b2", "c3", "a5"]);
 
-    // A backup forces a checkpoint. The second one deletes rows: that of the first message by a
-    // range, and another one alone.
+    // A backup forces a checkpoint. The second checkpoint deletes the first message's row as a
+    // range, and another row individually.
     assert!(broker.run(&["backup", "--to", &path("before")]).status.success());
     run(&broker, "cancel q --delay-key c");
     run(&broker, "cancel q --delay-key first");

@@ -1,5 +1,5 @@
-//! The filter of a group outlives everything that stored data goes through, and only data with a
-//! filter has format 5.
+//! Group filters survive a kill, a backup, a compaction and a repair. Only data with a filter needs
+//! format 5.
 
 use std::path::Path;
 use std::process::Command;
@@ -13,7 +13,8 @@ use crate::support::patience::until;
 use crate::support::raw::Raw;
 use crate::support::regions::{EU, drain, publish, register};
 
-/// The group `all` has no filter. That of the group `eu` has settled two of four orders.
+/// Returns a broker with four orders and two groups: `all` without a filter, and `eu`, which has
+/// filtered out two orders.
 fn populated_broker() -> Broker {
     let broker = Broker::start(&[]);
     let mut raw = register(broker.address, "orders");
@@ -73,7 +74,7 @@ fn removing_all_filters_allows_format_1_again() {
     assert_eq!(compact(broker.data())["format"], 1);
 }
 
-/// Damages the first place in the store that has these bytes, and repairs the directory; the
+/// Damages the first occurrence of `bytes` in the store, repairs the directory, and returns the
 /// report.
 fn repaired_after_damage(broker: &mut Broker, bytes: &[u8]) -> String {
     broker.kill();

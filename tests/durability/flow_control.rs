@@ -1,5 +1,5 @@
-//! Format 4: lanes, priorities and limits outlive everything that stored data goes through, and
-//! only data that uses them has the format.
+//! Lanes, priorities and limits survive a kill, a backup, a compaction and a repair. Only data that
+//! uses them needs format 4.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -36,7 +36,7 @@ fn store(data: &Path) -> Store {
     Store::open(&data.join("store"), StoreOptions::default()).expect("no broker has it")
 }
 
-/// The format of a stopped broker's store, and the format that its row names.
+/// Returns the format of a stopped broker's store, and the value of its format row.
 fn formats(data: &Path) -> (u8, Option<u8>) {
     let store = store(data);
     let snapshot = store.snapshot().expect("it is sound");
@@ -130,7 +130,7 @@ fn a_repair_drops_the_pause_of_a_lost_group_and_keeps_the_others() {
     lanes::publish(&mut Raw::hello(broker.address), "orders", vec![item("", 4)]);
     broker.kill();
     compact(broker.data());
-    // The name has its length before it, and the floor and the intervals behind it.
+    // Match the group's row: the name's length precedes it, and the ack floor and intervals follow.
     let (file, at) =
         find_in_files(&broker.data().join("store"), b"\x01\x16the-group-that-is-lost\0\0")
             .remove(0);
@@ -160,7 +160,7 @@ fn a_broker_without_flow_control_keeps_format_1() {
     let mut broker = Broker::start(&[]);
     let home = tempfile::tempdir().expect("a temporary directory");
     use_everything(&broker);
-    // The default priority is none.
+    // The default priority counts as no priority.
     lanes::publish(&mut Raw::hello(broker.address), "orders", vec![item("", 4)]);
     back_up(&broker, &home.path().join("backup"));
     broker.kill();
@@ -190,7 +190,7 @@ fn a_compaction_downgrades_from_format_4_once_nothing_uses_it() {
         },
         |broker| drop(run_ok(broker, &["queue", "update", "limited", "--max-in-flight", "none"])),
         |broker| drop(run_ok(broker, &["queue", "purge", "later", "--yes"])),
-        // This pause ends by itself. Its row stays until something forgets it.
+        // This pause expires by itself, but its row stays until it is cleaned up.
         |broker| drop(run_ok(broker, &["group", "pause", "crm", "-q", "limited", "--for", "1ms"])),
     ];
     for end in ends {
@@ -209,7 +209,7 @@ fn a_compaction_downgrades_from_format_4_once_nothing_uses_it() {
     assert_eq!(snapshot(&Broker::start_via(older, broker.data().to_owned()), |_| true), stored);
 }
 
-/// The store's data and the journal.
+/// Reads the store's data file and the journal.
 fn files(data: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let journal = fs::read_dir(data.join("journal"))
         .expect("a journal")

@@ -1,5 +1,5 @@
-//! What the broker writes by itself waits for room, and a broker with 0 bytes free starts,
-//! acknowledges and purges.
+//! A full disk: the broker's own writes wait for space, and it still starts, acknowledges and
+//! purges with 0 bytes free.
 
 use std::collections::BTreeSet;
 use std::fs::OpenOptions;
@@ -16,7 +16,7 @@ use crate::support::records::{endings, message, record_options, records};
 
 const MIB: u64 = 1 << 20;
 
-/// Takes all but `left` bytes of the disk, as another program would.
+/// Fills the disk up to `left` free bytes, as another program would.
 fn fill(disk: &SmallDisk, left: u64) {
     let path = disk.data_outside().with_file_name("ballast");
     let mut ballast =
@@ -41,7 +41,7 @@ fn status(broker: &Broker) -> String {
         .join(" ")
 }
 
-/// Whether the broker has stored the message.
+/// Publishes a message. Returns false if it is refused with `storage-full`.
 fn publish(raw: &mut Raw, queue: &str, item: wire::PublishItem) -> bool {
     let result = raw
         .publish(&wire::Publish {
@@ -54,7 +54,7 @@ fn publish(raw: &mut Raw, queue: &str, item: wire::PublishItem) -> bool {
     result.error.is_none()
 }
 
-/// A message of so many bytes that begins with its number.
+/// Builds a message of `bytes` bytes that begins with its number.
 fn item(number: u64, bytes: usize) -> wire::PublishItem {
     let mut payload = number.to_be_bytes().to_vec();
     payload.resize(bytes, b'.');
@@ -224,7 +224,7 @@ fn a_broker_starts_on_a_full_disk_and_a_purge_frees_space() {
     assert_eq!(broker.terminate().code(), Some(0));
 }
 
-/// `QWERQ_CRASH_SEED` and `QWERQ_FULL_DISK_ROUNDS` choose another and a longer run.
+/// `QWERQ_CRASH_SEED` sets the seed, and `QWERQ_FULL_DISK_ROUNDS` the number of rounds.
 #[test]
 fn a_disk_that_fills_at_random_causes_no_exit_and_no_loss() {
     let Some(disk) = SmallDisk::mount() else { return };
@@ -239,7 +239,7 @@ fn a_disk_that_fills_at_random_causes_no_exit_and_no_loss() {
     let mut raw = Raw::hello(broker.address);
     let mut count = 0;
 
-    // What each group has neither acknowledged nor made a dead letter.
+    // The messages that each group has not acknowledged yet.
     let mut open: BTreeSet<(&str, u64)> = BTreeSet::new();
     fill(&disk, u64::MAX);
     for round in 0..run.rounds {

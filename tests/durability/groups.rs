@@ -1,5 +1,5 @@
-//! Declared groups and a token for one group outlive everything that stored data goes through. Only
-//! data with one of them has format 6.
+//! Declared groups and group tokens survive a kill, a backup, a compaction and a repair. Only data
+//! that uses them needs format 6.
 
 use std::process::Command;
 

@@ -1,5 +1,5 @@
-//! kill -9 at random moments under load, also while the broker starts: what was acknowledged is
-//! there, what was settled does not come back.
+//! kill -9 at random moments under load and during startup. Acknowledged messages must survive, and
+//! settled ones must not be redelivered.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use crate::load::Load;
 use crate::run::{Run, runner};
 use crate::support::broker::Broker;
 
-/// Starts that are killed, in percent.
+/// The percentage of rounds that also kill the broker during startup.
 const KILLED_STARTS: usize = 20;
 
 #[test]
@@ -20,7 +20,7 @@ fn random_kills_lose_no_acknowledged_message_and_redeliver_no_settled_one() {
         load.until_crash(&mut broker, &mut run.rng, Broker::kill);
         if run.rng.percent(KILLED_STARTS) {
             drop(broker.launch());
-            // Not to wait for anything: any moment is right.
+            // The sleep only picks a random moment for the kill.
             std::thread::sleep(Duration::from_micros(run.rng.below(100_000) as u64));
             broker.kill();
         }

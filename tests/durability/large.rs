@@ -12,12 +12,12 @@ use crate::support::raw::{Raw, header};
 
 const MESSAGES: u64 = 400;
 
-/// 64 KiB that tell which message it is.
+/// Returns 64 KiB that repeat the message's number.
 fn payload(number: u64) -> Vec<u8> {
     format!("{number:07} ").repeat(8 << 10).into_bytes()
 }
 
-/// Looks at every byte of every message.
+/// Checks the payload of every stored message, and returns their positions.
 fn stored(broker: &Broker) -> Vec<u64> {
     let stored = Raw::hello(broker.address).stored("files");
     stored.iter().for_each(|message| {

@@ -1,7 +1,7 @@
-//! What was acknowledged is there after a kill, a stop, or a full disk. The journal and the store
-//! have tests of their own in `broker/tests`.
+//! Acknowledged data survives a kill, a shutdown and a full disk. The journal and the store have
+//! their own tests in `broker/tests`.
 
-// Any bit that flips, any file that is cut short or gone.
+// Random flipped bits, and truncated or missing files.
 mod any_damage;
 // Backups and restores.
 mod backup;
@@ -9,17 +9,17 @@ mod backup;
 mod backup_load;
 // Publishing faster than checkpoints are written.
 mod checkpoints;
-// The disk comes back: by itself, and by `qwer-q compact`.
+// Reclaiming disk space, automatically and with `qwer-q compact`.
 mod compaction;
-// Damaged files, and what the doctor makes of them.
+// Damaged files, and their repair.
 mod damage;
 // Damage to a message that some groups have acknowledged.
 mod damage_after_ack;
-// Delay keys and cancels through kills, checkpoints, backups and repairs.
+// Delay keys and cancellations through kills, checkpoints, backups and repairs.
 mod delay_keys;
 // The filters of groups in stored data, and format 5.
 mod filters;
-// Dead letters, starts and purges on a disk that is full.
+// Dead letters, startup and purges on a full disk.
 mod full_disk;
 // Lanes, priorities and limits in stored data, and format 4.
 mod flow_control;
@@ -33,24 +33,24 @@ mod kill;
 mod large;
 // Many idempotency keys and delays, and their migration to format 10.
 mod packed_rows;
-// Sets of parts and latest times through kills, backups and repairs.
+// Fan-in sets and maximum delays through kills, backups and repairs.
 mod parts;
 // Power cuts under the same load, on a file system of its own.
 mod power;
 // Records of finished messages in stored data, and format 9.
 mod records;
-// What a repair keeps: sound messages, and the need for a token.
+// A repair keeps intact messages, and keeps authentication on.
 mod repair;
 // Repairs that lose due times or fan-in sets.
 mod repair_delays;
 // Schedules after kills, in a backup, and after a repair.
 mod schedules;
-// SIGTERM while the broker recovers, has a full disk, or has clients that stay.
+// SIGTERM during recovery, on a full disk, and with clients that stay connected.
 mod stops;
-// What released versions have stored, and what they can read of today's.
+// Compatibility of stored data with released versions, in both directions.
 mod stored;
 
-// Clients that know what must hold.
+// Clients that generate load and check the results.
 mod load;
 // Runs that `cargo xtask crashes` makes longer.
 mod run;

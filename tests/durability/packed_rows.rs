@@ -1,5 +1,5 @@
 //! Format 10 stores many idempotency keys or delays in one row. They survive the migration, a kill
-//! during it, a backup, a repair, and the way back.
+//! during it, a backup, a repair and a downgrade.
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -71,7 +71,7 @@ fn check_status(broker: &Broker, first: &[wire::PublishResult]) {
     }
 }
 
-/// A backup waits for a checkpoint.
+/// Writes a backup, which also forces a checkpoint.
 fn back_up(broker: &Broker, to: &Path) {
     run_ok(broker, &["backup", "--to", to.to_str().expect("a plain name")]);
 }

@@ -1,5 +1,5 @@
-//! Sets of parts and latest times survive a kill, a checkpoint, a backup and a repair. Unique keys
-//! do not, and then let one more copy in.
+//! Fan-in sets and maximum delays survive a kill, a checkpoint, a backup and a repair. Unique keys
+//! do not, so one more copy is accepted afterwards.
 
 use crate::damage::{find_in_files, flip_bits};
 use crate::support::broker::{Broker, binary};
@@ -16,7 +16,8 @@ fn offline(args: &[&str]) {
     assert!(output.status.success(), "{args:?}: {}", stderr(&output));
 }
 
-/// One part is acknowledged, one is a dead letter, and two wait. This ends them all.
+/// Checks that one part is acknowledged, one is a dead letter and two are waiting, and then
+/// finishes them all.
 fn finish(broker: &Broker) {
     contains_all(
         &run(broker, "message show reports --delay-key may"),

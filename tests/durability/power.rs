@@ -1,5 +1,5 @@
-//! Power cuts at random moments under load: a file system of its own stops in the middle of
-//! whatever it does, and forgets what was not synced.
+//! Power cuts at random moments under load. A dedicated file system is shut down abruptly, and
+//! loses everything that was not synced.
 
 use rustix::process::Signal;
 
@@ -16,8 +16,8 @@ fn power_cuts_lose_no_acknowledged_message() {
     for _ in 0..run.rounds {
         let ends_by_itself = run.rng.percent(50);
         load.until_crash(&mut broker, &mut run.rng, |broker| {
-            // A sync that runs during the cut must not return, as in a real one: ext4 may report
-            // success for what it has not stored.
+            // As in a real power cut, a sync that is running must not return: ext4 may report
+            // success for data that it has not stored.
             broker.signal(if ends_by_itself { Signal::STOP } else { Signal::KILL });
             disk.cut();
             if ends_by_itself {

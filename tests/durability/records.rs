@@ -1,5 +1,5 @@
-//! Records outlive everything that stored data goes through, and damage costs at most the record
-//! that it hits.
+//! Records survive a kill, a backup, a compaction and a repair. Damage loses at most the affected
+//! record.
 
 use std::fs;
 use std::path::Path;
@@ -33,7 +33,7 @@ fn with_records() -> (Broker, Raw) {
     (broker, raw)
 }
 
-/// A backup also forces a checkpoint.
+/// Writes a backup, which also forces a checkpoint.
 fn back_up(broker: &Broker, file: &Path) {
     run_ok(broker, &["backup", "--to", file.to_str().expect("a plain name")]);
 }
@@ -83,7 +83,7 @@ fn records_are_durable_and_need_format_9_only_while_kept() {
         (&before[..], &b"the fourth order"[..])
     );
 
-    // The dead letter came under the option, so it needs format 9 too.
+    // The dead letter was created while the option was set, so it needs format 9 too.
     run_ok(&broker, &["queue", "purge", "q.dlq", "--yes"]);
     let off = wire::QueueOptions { keep_finished_ms: Some(0), ..wire::QueueOptions::default() };
     let update = wire::QueueUpdate {
@@ -178,7 +178,7 @@ fn later_damage_leaves_an_acknowledged_status_unchanged() {
     let mut raw = Raw::hello(broker.address);
     raw.create("q", record_options());
     assert!(["early", "late"].iter().all(|group| fetch(&mut raw, "q", group).is_empty()));
-    // A record leaves out so large a payload, so the damage hits only the message.
+    // A record omits a payload of this size, so the damage hits only the message.
     raw.publish_payloads("q", &[&[b"a large order".as_slice(), &[0; 20_000]].concat()]);
     let [delivered] = &fetch(&mut raw, "q", "early")[..] else { panic!("one message waits") };
     raw.ack(delivered);

@@ -1,7 +1,7 @@
-//! A repair loses no more than the damage has taken, and leaves a closed broker closed.
+//! A repair loses only the damaged data, and never turns authentication off.
 //!
-//! Most directories here are compacted first. Their journal is empty then, so it cannot stand in
-//! for a damaged store.
+//! Most directories here are compacted first. That empties the journal, so it cannot replace a
+//! damaged store.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -53,8 +53,8 @@ fn stopped() -> Broker {
     broker
 }
 
-/// Publishes one more message to each queue, and gives what each group gets up to that one. A queue
-/// without groups gets one.
+/// Publishes one more message to each queue, and returns everything that each group receives before
+/// it. A queue without groups gets a new group.
 pub(crate) fn delivered_with_a_new_one(broker: &Broker) -> Vec<wire::Delivered> {
     const NEW: &[u8] = b"after the repair";
     let mut raw = Raw::hello(broker.address);
@@ -119,7 +119,7 @@ fn overwrite(file: &Path, at: usize, bytes: &[u8]) {
         .expect("writable");
 }
 
-/// Zeroes the pages in which these bytes are.
+/// Zeroes the pages that contain `bytes`.
 fn wipe_pages_with(file: &Path, bytes: &[u8]) {
     let contents = fs::read(file).expect("a store");
     let pages = contents
@@ -147,7 +147,7 @@ fn lost_rows_and_a_lost_list_of_tables_cost_no_message() {
 #[test]
 fn a_damaged_meta_page_loses_no_message() {
     let broker = stopped();
-    // The last commit is the one that matters: the one before it has none of the messages.
+    // Damage the newer meta page, because the older commit has none of the messages.
     let file = broker.data().join("store/data.mdb");
     let heads = fs::read(&file).expect("a store");
     let word = |at: usize| u64::from_le_bytes(heads[at..at + 8].try_into().expect("eight bytes"));

@@ -1,5 +1,5 @@
-//! A run of many rounds that a seed decides: short in every test run, and as long as
-//! `cargo xtask crashes` says. When it fails it names its seed and keeps its folder.
+//! A seeded run of many rounds. It is short by default, and `cargo xtask crashes` makes it longer.
+//! A failed run prints its seed and keeps its folder.
 
 use std::path::Path;
 
@@ -8,14 +8,14 @@ use tempfile::TempDir;
 use crate::support::broker::{binary, other_binary};
 use crate::support::rng::Rng;
 
-/// Decides what happens.
+/// The variable that sets the seed.
 const SEED: &str = "QWERQ_CRASH_SEED";
 
 /// A run.
 pub(crate) struct Run {
     seed: u64,
     directory: TempDir,
-    /// How many rounds it has.
+    /// The number of rounds.
     pub(crate) rounds: u64,
     pub(crate) rng: Rng,
 }
@@ -27,7 +27,8 @@ fn number(variable: &str) -> Option<u64> {
 }
 
 impl Run {
-    /// A run with as many rounds as the variable says, or a few.
+    /// Starts a run. The variable named by `rounds` sets the number of rounds, which defaults to
+    /// `few`.
     pub(crate) fn begin(rounds: &str, few: u64) -> Run {
         let seed = number(SEED).unwrap_or(1);
         let directory = tempfile::tempdir().expect("a temporary directory");
@@ -52,7 +53,7 @@ impl Drop for Run {
     }
 }
 
-/// What runs a broker with further flags.
+/// Returns a runner that starts this build's broker with extra flags.
 pub(crate) fn runner(flags: &str) -> Vec<String> {
     other_binary(binary(), flags)
 }

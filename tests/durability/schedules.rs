@@ -48,7 +48,7 @@ fn ticking() -> Broker {
     broker
 }
 
-/// Waits for the next run of `tick`. Each of its times so far must be stored once.
+/// Waits for the next run of `tick`, and checks that each run so far is stored exactly once.
 fn check_next_run(broker: &Broker) {
     let stored = || Raw::hello(broker.address).stored("jobs");
     let before = stored().len();

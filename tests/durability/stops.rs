@@ -1,5 +1,4 @@
-//! A broker that is told to stop ends well whatever it is at: while it recovers, while its disk is
-//! full, while clients stay.
+//! Graceful shutdown during recovery, on a full disk, and with clients that stay connected.
 
 use std::fs;
 use std::io::Read;
@@ -13,18 +12,18 @@ use bytes::Bytes;
 use qwerq_proto::{Opcode, wire};
 use rustix::process::Signal;
 
-/// How long a broker waits for clients that do not leave.
+/// How long a stopping broker waits for its clients to disconnect.
 const DRAIN: Duration = Duration::from_secs(5);
 
-/// Messages that recovery has to go through.
+/// The messages that recovery has to replay.
 const MESSAGES: usize = 64_000;
 const MESSAGES_PER_FRAME: usize = 1_000;
 
-/// Starts that are interrupted in each part of recovery. One of them at least has to be interrupted
-/// before the broker was ready.
+/// The number of interrupted startups for each phase of recovery. At least one must be interrupted
+/// before the broker is ready.
 const INTERRUPTED_STARTS: usize = 10;
 
-/// What is left free of a small disk: less than the broker's reserve of a quarter, and room for its
+/// The free space on a small disk: below the broker's reserve of one quarter, but enough for its
 /// journal.
 const LEFT_FREE: u64 = 40 << 20;
 
@@ -33,12 +32,12 @@ fn a_second_stop_signal_exits_without_waiting_for_clients() {
     let mut broker = Broker::start(&[]);
     let mut client = Raw::hello(broker.address);
     broker.send_sigterm();
-    // Now it waits for this client, which does not leave.
+    // The broker now waits for this client, which stays connected.
     let _: wire::GoAway = client.expect(Opcode::GoAway);
     let draining = Instant::now();
     broker.signal(Signal::INT);
     let code = broker.wait_for_exit().code();
-    // On a machine that stood still meanwhile it may have ended by itself before it was told again.
+    // On a stalled machine, the drain may time out before the second signal arrives.
     assert!(
         code == Some(1) || code == Some(0) && draining.elapsed() >= DRAIN,
         "{code:?} after {:?}",
@@ -95,7 +94,7 @@ fn sigterm_during_recovery_exits_with_0_and_loses_nothing() {
     drop(raw);
     broker.kill();
 
-    // While it loads the store, and while it replays the journal.
+    // Interrupt it while it loads the store, and while it replays the journal.
     for begun in ["store", "journal"] {
         let before_ready =
             (0..INTERRUPTED_STARTS).filter(|_| stopped_before_ready(&mut broker, begun)).count();
@@ -109,8 +108,8 @@ fn sigterm_during_recovery_exits_with_0_and_loses_nothing() {
     assert_eq!(Raw::hello(broker.address).info("orders").depth, MESSAGES as u64);
 }
 
-/// Starts the broker, and tells it to stop as soon as it has opened a file in that folder; whether
-/// it had not become ready.
+/// Starts the broker, and sends SIGTERM as soon as it has opened a file in `folder`. Returns true
+/// if it exited before it was ready.
 fn stopped_before_ready(broker: &mut Broker, folder: &str) -> bool {
     let mut stdout = broker.launch();
     let descriptors = format!("/proc/{}/fd", broker.pid());
@@ -122,7 +121,7 @@ fn stopped_before_ready(broker: &mut Broker, folder: &str) -> bool {
             .any(|path| path.parent() == Some(&folder))
     };
 
-    // It has caught signals since before that.
+    // The signal handlers are installed before any file is opened.
     until(&format!("the broker has opened a file of {}", folder.display()), || {
         assert!(
             broker.is_running(),
@@ -150,7 +149,7 @@ fn sigterm_on_a_full_disk_exits_with_0_and_loses_nothing() {
     disk.fill_leaving(LEFT_FREE);
     wait_until_full(&broker);
     refuses(&mut raw);
-    // What makes room goes on.
+    // Consuming still works, because it frees space.
     raw.consume("orders", "billing", 1);
     let first = raw.take_one();
     assert_eq!(first.payload, b"first".as_slice());
@@ -180,7 +179,7 @@ fn is_full(broker: &Broker) -> bool {
     broker.metric("qwerq_storage_full") > 0.0
 }
 
-/// It looks once a second.
+/// The broker checks the free space once per second.
 fn wait_until_full(broker: &Broker) {
     until("the broker sees that its disk is full", || is_full(broker));
 }

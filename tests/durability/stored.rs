@@ -1,7 +1,7 @@
-//! What released versions have stored: today's broker opens it whole, and an older broker opens
-//! what today's has stored with its features.
+//! Compatibility of stored data. This version opens the data of every release, and an older version
+//! opens data that uses only its features.
 //!
-//! `tests/data/stored` has the directories; its README says how they were made.
+//! The directories are in `tests/data/stored`, whose README explains how they were made.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -21,7 +21,7 @@ use crate::support::patience::until;
 use crate::support::raw::Raw;
 use crate::support::tool;
 
-/// Names the older binary, for `cargo xtask older`.
+/// The variable with the path of the older binary, which `cargo xtask older` sets.
 pub(crate) const OLDER: &str = "QWERQ_OLDER_BINARY";
 
 fn fixtures() -> PathBuf {
@@ -45,7 +45,7 @@ fn get(broker: &Broker, path: &str) -> Value {
     ask(broker.http, "GET", &format!("/api/v1{path}"), &[], b"").ok()
 }
 
-/// All entries of a list that comes in pages.
+/// Returns all entries of a paginated list.
 fn all(broker: &Broker, path: &str, key: &str, cursor: &str) -> Vec<Value> {
     let mut found = Vec::new();
     let mut next = String::new();
@@ -60,15 +60,14 @@ fn all(broker: &Broker, path: &str, key: &str, cursor: &str) -> Vec<Value> {
     }
 }
 
-/// FNV-1a: enough to see a difference, and the same for ever.
+/// FNV-1a, which is stable across releases and strong enough to detect a difference.
 fn digest(text: &str) -> u64 {
     text.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
         (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
     })
 }
 
-/// What a broker has, a line for each wanted queue. Later versions may say more of a queue, so that
-/// only what every version knows is in it.
+/// Summarises each selected queue in one line. It uses only the fields that every version reports.
 pub(crate) fn snapshot(broker: &Broker, wants: fn(&str) -> bool) -> String {
     let mut text = String::new();
     for queue in all(broker, "/queues?limit=1000", "queues", "after") {
@@ -160,7 +159,7 @@ fn data_directories_of_all_releases_open_without_loss() {
                 "{}",
                 archive.display()
             );
-            // What today's version writes is read again, too.
+            // The data must also survive a shutdown and restart of this version.
             assert_eq!(broker.terminate().code(), Some(0));
 
             broker.restart();
@@ -176,7 +175,7 @@ fn data_directories_of_all_releases_open_without_loss() {
     assert!(opened > 0, "there are directories of releases");
 }
 
-/// Uses what the first release knows, so that every part of the stored state has something in it.
+/// Uses every feature of the first release, so that no part of the stored state is empty.
 pub(crate) fn use_everything(broker: &Broker) {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let proto = folder.path().join("order.proto");
@@ -253,7 +252,7 @@ fn an_older_version_opens_data_that_uses_only_its_features() {
         let mut broker = Broker::start_via(other_binary(&older, ""), data.clone());
         assert_eq!(snapshot(&broker, |_| true), stored, "killed: {kill}");
         assert_eq!(broker.terminate().code(), Some(0));
-        // And back.
+        // Upgrade again.
         assert_eq!(
             snapshot(&Broker::start_via(Vec::new(), data), |_| true),
             stored,

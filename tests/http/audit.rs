@@ -1,5 +1,4 @@
-//! The audit trail tells the truth about tokens, by every way in: who was refused what, and who has
-//! made what.
+//! The audit trail records each token's changes and refusals, on every interface.
 
 use qwerq_proto::{Opcode, wire};
 use serde_json::{Value, json};
@@ -27,7 +26,7 @@ fn trail(broker: &Broker) -> Vec<Value> {
     }
 }
 
-/// Token, action, queue and outcome of each record that `is_wanted`, sorted.
+/// Returns the token, action, queue and outcome of each record that matches `is_wanted`, sorted.
 fn told(broker: &Broker, is_wanted: impl Fn(&Value) -> bool) -> Vec<String> {
     let words = |record: &Value| {
         ["who", "action", "queue", "outcome"]
@@ -177,7 +176,7 @@ fn permissions_new_groups_and_replaced_payloads_are_recorded_with_their_token() 
 fn a_flood_of_records_pushes_out_no_change_of_another_token() {
     let broker = start();
     let mut flooder = connected(&broker, &token(&broker, "flooder", &[("admin", "")]));
-    // The rights of one token fill many records.
+    // The permissions of one token fill many records.
     let rights =
         vec![wire::TokenRight { right: "look".to_owned(), queues: "q".repeat(251) }; 1_000];
     for number in 0..36_u8 {

@@ -1,4 +1,4 @@
-//! What runs in a browser, in one: the tests of `tests/http/browser/` against a real broker.
+//! Runs the tests in `tests/http/browser/` in a real browser against a real broker.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
@@ -23,7 +23,7 @@ fn register(broker: &Broker, arguments: &[&str]) {
     assert!(done.status.success(), "{done:?}");
 }
 
-/// Bundles a page of tests/data/typescript, which finds what the broker's contracts give in
+/// Bundles a page from tests/data/typescript, with code generated from the broker's contracts in
 /// `./queues`.
 fn bundle(broker: &Broker, page: &str) -> String {
     let project = tempfile::tempdir().expect("a temporary directory");
@@ -60,15 +60,14 @@ fn bundle(broker: &Broker, page: &str) -> String {
     String::from_utf8(bundled.stdout).expect("a script is text")
 }
 
-/// Serves one page with one script to whoever asks, until the process ends.
+/// Serves one page with one script until the process exits.
 fn serve_page(listener: TcpListener, script: String) {
     let script: Arc<str> = script.into();
     std::thread::spawn(move || {
         for stream in listener.incoming() {
             let stream = stream.expect("a connection");
             let script = Arc::clone(&script);
-            // A browser opens connections that it does not use, and leaves them open: each is
-            // waited for by itself.
+            // Browsers leave unused connections open, so each connection gets its own thread.
             std::thread::spawn(move || answer(stream, &script));
         }
     });
@@ -94,7 +93,7 @@ fn answer(stream: TcpStream, script: &str) {
          close\r\n\r\n",
         body.len()
     );
-    // A page that was left meanwhile does not read it.
+    // The browser may have left the page already.
     let _ = stream.get_mut().write_all([head.as_bytes(), body.as_bytes()].concat().as_slice());
 }
 
@@ -106,7 +105,7 @@ fn the_generated_client_works_in_a_page() {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let port = listener.local_addr().expect("a bound address").port();
 
-    // The same page by two names, which are two origins.
+    // Two host names give the same page two origins.
     let allowed = format!("http://127.0.0.1:{port}");
     let foreign = format!("http://localhost:{port}");
     let broker = Broker::start(&["--allowed-origins", &allowed]);

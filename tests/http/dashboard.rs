@@ -18,7 +18,7 @@ struct Consumer(Child);
 
 impl Drop for Consumer {
     fn drop(&mut self) {
-        // It may have ended with the broker.
+        // The process may have exited with the broker.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
@@ -156,7 +156,7 @@ fn each_message_is_counted_listed_and_found_in_its_state() {
         [shown("?q=partner"), shown("?q=closed"), shown("?q=nobody")],
         [vec!["ben"], vec!["ada"], vec![]]
     );
-    // The addresses of earlier releases.
+    // The URLs of earlier releases.
     assert_eq!(
         [shown("/messages"), shown("/delayed"), shown("/dead-letters")],
         [vec!["ben", "chen", "dara"], vec!["emil"], vec!["ada"]]

@@ -1,5 +1,4 @@
-//! `/api/v1/ws`: what the broker tells those who watch, and the examples of
-//! docs/reference/events.md.
+//! `/api/v1/ws`: the events that watchers receive, and the examples in docs/reference/events.md.
 
 use std::collections::BTreeSet;
 use std::net::TcpStream;
@@ -15,11 +14,11 @@ use crate::support::http::ask;
 use crate::support::patience::{TimeoutReader, connect, timed_out};
 use crate::support::raw::Raw;
 
-/// Somebody who watches.
+/// A client of the event stream.
 struct Watcher(WebSocket<TimeoutReader<TcpStream>>);
 
 impl Watcher {
-    /// Connects, or says with which status it was refused.
+    /// Connects, or returns the HTTP status of the refusal.
     fn connect(broker: &Broker, headers: &[(&'static str, &str)]) -> Result<Watcher, u16> {
         let mut request =
             format!("ws://{}/api/v1/ws", broker.http).into_client_request().expect("an address");
@@ -61,7 +60,7 @@ impl Watcher {
         }
     }
 
-    /// Reads until the broker closes for want of a token.
+    /// Asserts that the broker closes the connection as unauthorized.
     fn is_refused(&mut self) {
         let close =
             (0..1_000).find_map(|_| match self.0.read().expect("the broker closes in order") {
@@ -73,8 +72,8 @@ impl Watcher {
         assert_eq!(close, Some((1008, "unauthorized".to_owned())));
     }
 
-    /// The first event of which `wanted` holds. Ticks come all the time, so their number is what
-    /// ends this.
+    /// Returns the first event that matches `wanted`. Ticks arrive continuously, so the wait is
+    /// limited by their number.
     fn until(&mut self, what: &str, wanted: impl Fn(&Value) -> bool) -> Value {
         const EVENTS_MAX: usize = 60;
         let events = std::iter::from_fn(|| self.next()).take(EVENTS_MAX);
@@ -127,7 +126,7 @@ fn a_watcher_receives_a_snapshot_and_then_updates() {
 
     let trouble =
         json!([{"kind": "dead-letters", "severity": "bad", "text": "1 dead letter, 1 in 10 s"}]);
-    // Nobody has ever consumed the quiet one.
+    // The second problem is `quiet`, which has never had a consumer.
     assert_eq!((&orders["troubles"], &tick["totals"]["troubled"]), (&trouble, &json!(2)));
     assert_eq!(
         queue(&tick, "quiet").expect("it is shown")["troubles"][0]["kind"],
@@ -157,7 +156,7 @@ fn the_backlog_of_a_stream_excludes_messages_that_its_groups_have_read() {
         assert_eq!(event["totals"]["backlog"], json!(backlog));
     };
 
-    // A reader may have all of it, and nobody waits for it.
+    // Without a group, all messages are readable, but none is backlog.
     becomes(3, 0, 3);
     let end = wire::StartAt { at: Some(wire::start_at::At::End(true)) };
     let group = wire::GroupRequest {
@@ -247,7 +246,7 @@ fn a_contract_change_is_sent_to_watchers_and_subscribed_clients() {
     let event = watcher.until("that a contract has changed", |event| event["type"] == "schema");
     assert_eq!(event, json!({"type": "schema", "queue": "orders", "version": 2, "before": 1}));
 
-    // Known content becomes active again: a version that is not new.
+    // Registering known content reactivates its old version.
     register("string id = 1;", &["--force"]);
     assert_eq!(
         listener
@@ -360,7 +359,7 @@ fn shutdown_closes_watchers_without_waiting_for_them() {
     assert!(stopping.join().expect("the broker was stopped").success());
 }
 
-/// Every path of a JSON value, with `[]` for elements.
+/// Collects every path in a JSON value, with `[]` for array elements.
 fn paths(value: &Value, at: &str, found: &mut BTreeSet<String>) {
     match value {
         Value::Object(fields) => {
@@ -388,7 +387,7 @@ fn the_example_in_the_docs_has_the_fields_that_are_sent() {
     let mut raw = Raw::hello(broker.address);
     raw.consume("orders", "billing", 1);
 
-    // A group that nobody consumes for is trouble once there is a message.
+    // A group without consumers becomes a problem once there is a message.
     let unattended =
         wire::GroupRequest { queue: "orders".to_owned(), group: "late".to_owned(), start_at: None };
     let _: wire::Done = raw.ask(Opcode::GroupCreate, &unattended, Opcode::Done);

@@ -1,4 +1,4 @@
-//! A token that is limited to one group, such as `orders:mailer`, by every way in.
+//! Tokens that are limited to one group, such as `orders:mailer`, on every interface.
 
 use qwerq_proto::{Opcode, wire};
 use serde_json::{Value, json};

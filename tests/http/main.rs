@@ -1,7 +1,7 @@
 //! Everything on the HTTP port: REST, the dashboard, events, metrics, and the protocol over
 //! WebSocket; and what runs in a browser.
 
-// The audit trail of what tokens do and are refused.
+// The audit trail of each token's changes and refusals.
 mod audit;
 // Every text and list of every request, empty, too long and full of control characters.
 mod bounds;
@@ -9,19 +9,19 @@ mod bounds;
 mod browser;
 // The dashboard in a browser.
 mod dashboard;
-// `/api/v1/ws`, which tells watchers what happens.
+// `/api/v1/ws`: the event stream.
 mod events;
 // Tokens that are limited to one group.
 mod group_rights;
 // `/metrics`, and the rules and dashboards that read it.
 mod metrics;
-// REST: every noun, who may ask, and the documents that describe it.
+// REST: its resources, access control, and API documents.
 mod rest;
-// Tokens with rights, by every way in.
+// Token permissions on every interface.
 mod rights;
 // Routers and merged alerts, in the dashboard and in `status`.
 mod routers;
-// Spans of traced messages. They leave over HTTP.
+// Spans of traced messages, which are exported over HTTP.
 mod traces;
 // `/ws`: the protocol over WebSocket.
 mod websocket;

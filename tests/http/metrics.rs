@@ -1,5 +1,5 @@
-//! /metrics as Prometheus reads it: its own checker, the dashboard and the rules that speak of it,
-//! and how large it becomes.
+//! /metrics: its format according to promtool, the Grafana dashboard and alert rules that use it,
+//! and its size.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -28,13 +28,13 @@ fn scrape(broker: &Broker) -> String {
     body
 }
 
-/// The value of a sample that stands there.
+/// Returns the value of a sample, which must be on the page.
 fn sample(page: &str, name: &str) -> f64 {
     let line = page.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
     line.unwrap_or_else(|| panic!("{name} is in {page}")).parse().expect("a number")
 }
 
-/// A cluster of one.
+/// Starts a single-node cluster.
 fn node() -> Broker {
     Broker::start(&[
         "--cluster-node-id",
@@ -45,7 +45,7 @@ fn node() -> Broker {
     ])
 }
 
-/// A broker that has seen something of everything.
+/// Returns a broker that has handled every kind of event.
 fn used_broker() -> Broker {
     let broker = Broker::start(&[]);
     let folder = tempfile::tempdir().expect("a temporary directory");
@@ -88,7 +88,7 @@ fn used_broker() -> Broker {
         wire::Settle { reason: "hopeless".to_owned(), ..wire::Settle::default() },
     );
 
-    // A lease that nobody has.
+    // An unknown lease.
     let settle = wire::Settle {
         lease_ids: vec![Bytes::from_static(&[7; 24])],
         confirm: true,
@@ -106,8 +106,8 @@ fn used_broker() -> Broker {
 #[test]
 fn metrics_count_publishes_settlements_and_refusals() {
     let broker = used_broker();
-    // The connection that did it is gone; its leases are too, once its end is known. What is
-    // counted does not depend on that.
+    // The client has disconnected, so its leases may or may not have ended. These values do not
+    // depend on that.
     let page = scrape(&broker);
     for (name, value) in [
         ("qwerq_messages_published_total", 4.0),
@@ -139,8 +139,8 @@ fn metrics_count_publishes_settlements_and_refusals() {
     }
 }
 
-/// promtool with these arguments and that on its stdin; `None`, and said so, where it is not
-/// installed.
+/// Runs promtool with `input` on its stdin. Returns its success and output, or skips the test and
+/// returns `None` if it is not installed.
 fn promtool(arguments: &[&str], input: &str) -> Option<(bool, String)> {
     let started = Command::new("promtool")
         .args(arguments)
@@ -177,7 +177,7 @@ fn promtool_accepts_the_page() {
     ] {
         let Some((_, said)) = promtool(&["check", "metrics"], &page) else { return };
         let complaints: Vec<_> = said.lines().filter(|line| !line.trim().is_empty()).collect();
-        // The one name that was given before its rules were looked at.
+        // This one name was chosen before the naming rules were checked.
         let known = "qwerq_in_flight_count non-histogram and non-summary metrics should not have \
             \"_count\" suffix";
         assert_eq!(complaints, [known]);
@@ -221,7 +221,7 @@ fn every_alert_has_a_test_that_fires_it() {
 
 #[test]
 fn panels_show_only_the_queue_metrics_of_the_leader() {
-    // What every node reports about all queues, though only the leader knows all of it.
+    // Every node reports these metrics, but only the leader's are complete.
     let is_of_queues = |name: &String| {
         ["qwerq_queue", "qwerq_group", "qwerq_dead", "qwerq_in_flight"]
             .iter()
@@ -278,19 +278,19 @@ fn panels_show_only_the_queue_metrics_of_the_leader() {
     assert!(passed, "{said}");
 }
 
-/// Families by name, with their types.
+/// Returns the type of each metric family, by name.
 fn families(page: &str) -> BTreeMap<String, String> {
     let types = page.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' '));
     types.map(|(name, kind)| (name.to_owned(), kind.to_owned())).collect()
 }
 
-/// The names of the broker's metrics that a text speaks of.
+/// Returns the names of the broker's metrics that a text mentions.
 fn names_in(text: &str) -> BTreeSet<String> {
     let word = |c: char| c.is_ascii_alphanumeric() || c == '_';
     text.split(|c| !word(c)).filter(|name| name.starts_with("qwerq_")).map(str::to_owned).collect()
 }
 
-/// A name as the page has it: the series of a histogram or a summary go by the family.
+/// Returns the family of a metric. The series of a histogram or summary share one family.
 fn family_of(name: &str, families: &BTreeMap<String, String>) -> Option<String> {
     if families.contains_key(name) {
         return Some(name.to_owned());
@@ -303,7 +303,7 @@ fn family_of(name: &str, families: &BTreeMap<String, String>) -> Option<String> 
 
 #[test]
 fn the_dashboard_alerts_and_docs_name_only_existing_metrics() {
-    // A node has all that a lone broker has.
+    // A cluster node exports every metric of a standalone broker.
     let families = families(&scrape(&node()));
     assert!(
         self::families(&scrape(&used_broker())).keys().all(|family| families.contains_key(family))
@@ -356,7 +356,7 @@ fn the_dashboard_alerts_and_docs_name_only_existing_metrics() {
 
 #[test]
 fn the_metrics_page_stays_small_with_many_queues() {
-    // Not what a release build takes: it says that nothing is quadratic.
+    // Enough queues to expose quadratic behaviour. This is not a benchmark.
     const QUEUES: usize = 20_000;
     let broker = Broker::start(&["--durability", "none"]);
     let mut raw = Raw::hello(broker.address);

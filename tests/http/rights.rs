@@ -1,5 +1,5 @@
-//! Tokens with rights, by every way in. The table of docs/operations/security.md is what the broker
-//! does: each request of the protocol and each route is tried with a token of each right.
+//! Token permissions on every interface. Each protocol request and each route is tried with a token
+//! of each permission, and the results must match the table in docs/operations/security.md.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -38,7 +38,7 @@ pub(crate) fn request(
     ask(broker.http, method, path, &[JSON, ("authorization", &bearer)], body.as_bytes())
 }
 
-/// Makes a token with these rights; its secret.
+/// Creates a token with these permissions, and returns its secret.
 pub(crate) fn token(broker: &Broker, name: &str, rights: &[(&str, &str)]) -> String {
     let rights: Vec<Value> =
         rights.iter().map(|(right, queues)| json!({"right": right, "queues": queues})).collect();
@@ -48,7 +48,7 @@ pub(crate) fn token(broker: &Broker, name: &str, rights: &[(&str, &str)]) -> Str
     made["secret"].as_str().expect("a secret").to_owned()
 }
 
-/// A connection that has said HELLO with a token.
+/// Connects and authenticates with a token.
 pub(crate) fn connected(broker: &Broker, secret: &str) -> Raw {
     let mut raw = Raw::connect(broker.address);
     let hello = wire::Hello {
@@ -62,7 +62,7 @@ pub(crate) fn connected(broker: &Broker, secret: &str) -> Raw {
     raw
 }
 
-/// The answer to a request, whatever else comes.
+/// Waits for the reply to request `id`, skipping other frames.
 pub(crate) fn answer(raw: &mut Raw, id: u32) -> Result<(), wire::Error> {
     loop {
         let frame = raw.next().expect("the connection is open");
@@ -77,8 +77,7 @@ pub(crate) fn answer(raw: &mut Raw, id: u32) -> Result<(), wire::Error> {
     }
 }
 
-/// What is known to be tried: tokens with one right for `orders`, two with two, and one for another
-/// queue.
+/// The tokens to try: one for each permission, two with two permissions, and one for another queue.
 const TOKENS: [(&str, &[(&str, &str)]); 11] = [
     ("publish", &[("publish", "orders*")]),
     ("consume", &[("consume", "orders*")]),
@@ -93,7 +92,7 @@ const TOKENS: [(&str, &[(&str, &str)]); 11] = [
     ("other", &[("publish", "others")]),
 ];
 
-/// What is needed, when these tokens may.
+/// Returns the table's label for a request that exactly these tokens may send.
 fn needed(allowed: &[&str]) -> String {
     let has = |name| allowed.contains(&name);
     let single: Vec<&str> = allowed
@@ -114,8 +113,8 @@ fn needed(allowed: &[&str]) -> String {
     }
 }
 
-/// Sends each request that clients may send, about the queue `orders`, and gives its name; says
-/// which are only the broker's.
+/// Sends a sample request with this opcode for the queue `orders`. Returns false, and sends
+/// nothing, if the opcode is not a client request with a reply to check.
 pub(crate) fn send(raw: &mut Raw, opcode: Opcode, id: u32) -> bool {
     let queue = "orders".to_owned();
     let group = "billing".to_owned();
@@ -255,8 +254,7 @@ pub(crate) fn send(raw: &mut Raw, opcode: Opcode, id: u32) -> bool {
         Opcode::TokenList => raw.send(opcode, id, &wire::TokenList {}),
         Opcode::Backup => raw.send(opcode, id, &wire::Backup::default()),
         Opcode::Audit => raw.send(opcode, id, &wire::Audit::default()),
-        // They are about leases, calls and subscriptions that the connection was given, or about
-        // itself.
+        // These concern only the connection itself, or its own leases, calls and subscriptions.
         Opcode::Ack
         | Opcode::Nack
         | Opcode::Reject
@@ -278,7 +276,7 @@ pub(crate) fn send(raw: &mut Raw, opcode: Opcode, id: u32) -> bool {
     true
 }
 
-/// Which tokens may send each request.
+/// Returns the tokens that may send each request.
 fn requests(
     broker: &Broker,
     secrets: &[(&'static str, String)],
@@ -320,7 +318,7 @@ fn requests(
     named.chain([("CONSUME with ROLE_SERVE".to_owned(), serving)]).collect()
 }
 
-/// A body that each route understands, so that nothing but a right is missing.
+/// Returns a valid body for a route, so that only a missing permission can cause a refusal.
 pub(crate) fn body(method: &str, path: &str) -> Value {
     let leases = json!({"lease_ids": ["00"]});
     let contract = json!({"files": {"order.proto": CONTRACT}});
@@ -350,7 +348,7 @@ pub(crate) fn body(method: &str, path: &str) -> Value {
     }
 }
 
-/// Which tokens may use each route of REST.
+/// Returns the tokens that may use each REST route.
 fn routes(broker: &Broker, secrets: &[(&'static str, String)]) -> Vec<(String, Vec<&'static str>)> {
     let document = request(broker, ADMIN, "GET", "/api/v1/openapi.json", &Value::Null).ok();
     let mut routes = Vec::new();
@@ -399,7 +397,7 @@ fn routes(broker: &Broker, secrets: &[(&'static str, String)]) -> Vec<(String, V
     routes
 }
 
-/// The table of the page, made of what the broker does.
+/// Renders the documentation's table from the observed behaviour.
 fn table(
     requests: &[(String, Vec<&'static str>)],
     routes: &[(String, Vec<&'static str>)],
@@ -491,7 +489,7 @@ fn a_queue_without_permission_is_hidden_everywhere() {
         )
         .ok();
 
-        // It breaks the contract, which is counted by queue.
+        // This message breaks the contract, which creates a metric labelled with the queue.
         let broken = request(
             &broker,
             ADMIN,
@@ -539,7 +537,7 @@ fn a_queue_without_permission_is_hidden_everywhere() {
     }
 
     assert_eq!(request(&broker, &secret, "GET", "/api/v1/stats", &Value::Null).ok()["queues"], 1);
-    // Whether there is such a queue makes no difference.
+    // The refusal does not reveal whether the queue exists.
     for verb in ["", "/messages", "/explain", "/dlq", "/lanes"] {
         let told = |queue: &str| {
             let answer = request(
@@ -604,7 +602,7 @@ fn a_revoked_token_ends_its_connections_and_its_login() {
 fn tokens_expire_and_a_rotation_can_keep_the_old_secret() {
     let broker = start();
     let rights = json!([{"right": "publish", "queues": "orders"}]);
-    // A slow machine needs longer to connect.
+    // Double the token's lifetime until a slow machine connects in time.
     let mut raw = (0..).map(|doubled| 1 << doubled).find_map(|seconds| {
         let short = json!({"name": format!("short-{seconds}"), "rights": rights, "expires_in": format!("{seconds}s")});
         let made = request(&broker, ADMIN, "POST", "/api/v1/tokens", &short).ok();

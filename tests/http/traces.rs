@@ -1,4 +1,4 @@
-//! Traces: what a collector is told about a message whose publisher records a trace.
+//! The spans that a collector receives for a traced message.
 
 use std::io::Write;
 use std::net::TcpListener;
@@ -64,7 +64,7 @@ fn a_traced_message_is_followed_from_publish_to_ack() {
     }
 
     drop(raw);
-    // A stop sends what has not been sent.
+    // A shutdown flushes the pending spans.
     assert!(broker.terminate().success());
     let spans: Vec<Span> = spans.try_iter().collect();
     assert!(spans.iter().all(|span| span.service == "qwer-q"), "{spans:#?}");
@@ -109,7 +109,7 @@ fn a_traced_message_is_followed_from_publish_to_ack() {
     }
 
     assert_eq!(deliver.attributes["qwerq.attempt"], "1");
-    // What was refused has a trace that ends there.
+    // The trace of a refused message ends with its validation.
     let refused = named(&other, "publish orders");
     let checked = named(&other, "validate");
     assert!(refused.failed && checked.failed);
@@ -134,9 +134,9 @@ fn an_unreachable_collector_blocks_neither_publishes_nor_shutdown() {
     assert!(broker.terminate().success());
 }
 
-/// A broker traces one publish to a collector that gives these answers in turn, and then 200. An
-/// empty status hangs up. The result has when each repeat of the first request came, and how many
-/// spans were dropped.
+/// Traces one publish to a collector that sends these responses in turn, and then 200. An empty
+/// status closes the connection. Returns the arrival times of the first request and its retries,
+/// and the number of dropped spans.
 fn answered_with(answers: &'static [(&str, &[u8])]) -> (Vec<Instant>, f64) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let broker = Broker::start(&[

@@ -1,5 +1,5 @@
-//! `/ws`: the protocol over WebSocket, held against a WebSocket client that nobody here wrote, and
-//! against raw bytes that no client sends.
+//! `/ws`: the protocol over WebSocket, tested with a third-party WebSocket client and with invalid
+//! raw bytes.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -15,7 +15,7 @@ use crate::support::broker::Broker;
 use crate::support::patience::{TimeoutReader, connect};
 use crate::support::raw::Raw;
 
-/// A WebSocket of the broker, and the frames that its messages brought.
+/// A WebSocket connection to the broker, and its buffer of received frames.
 struct Client {
     socket: WebSocket<TimeoutReader<TcpStream>>,
     frames: BytesMut,
@@ -25,7 +25,7 @@ struct Client {
 type Closed = Option<(u16, String)>;
 
 impl Client {
-    /// Connects, or says with which status it was refused.
+    /// Connects, or returns the HTTP status of the refusal.
     fn connect(broker: &Broker, headers: &[(&'static str, &str)]) -> Result<Client, u16> {
         let mut request =
             format!("ws://{}/ws", broker.http).into_client_request().expect("an address");
@@ -47,7 +47,7 @@ impl Client {
         Client::connect(broker, &[]).unwrap_or_else(|status| panic!("refused with {status}"))
     }
 
-    /// Connects and says HELLO.
+    /// Connects and completes the HELLO handshake.
     fn hello(broker: &Broker) -> Client {
         let mut client = Client::open(broker);
         client.send(&[hello("")]);
@@ -63,7 +63,7 @@ impl Client {
             .expect("the broker reads");
     }
 
-    /// The next frame that is no heartbeat, or how the connection was closed.
+    /// Returns the next frame other than a heartbeat, or how the connection was closed.
     fn next(&mut self) -> Result<Frame, Closed> {
         loop {
             let decoded = FrameDecoder::new(MAX_FRAME_BYTES)
@@ -88,7 +88,7 @@ impl Client {
         }
     }
 
-    /// The next frames are this error and the end, with this close code.
+    /// Asserts that the broker sends the error `name`, and then closes with `code`.
     fn expect_refusal(&mut self, name: &str, code: CloseCode) {
         let frame = self.next().expect("an ERROR");
         assert_eq!(frame.opcode, Opcode::Error as u8);
@@ -170,7 +170,7 @@ fn the_same_frames_run_over_websocket() {
     assert_eq!(settled.settled, 3);
     assert_eq!(broker.metric("qwerq_connections{transport=\"websocket\"}"), 1.0);
 
-    // A client that leaves in order is left in order.
+    // The broker answers a normal close with a normal close.
     client.socket.close(None).expect("the broker is there");
     assert_eq!(client.next().map(|frame| frame.opcode), Err(Some((1000, String::new()))));
 }
@@ -203,7 +203,7 @@ fn pages_of_other_sites_are_refused_unless_they_are_allowed() {
     {
         assert_eq!(Client::connect(&broker, &[("origin", origin)]).err(), Some(403), "{origin}");
     }
-    // A name that the page's owner lets resolve to this address.
+    // DNS rebinding: the page's owner resolves its name to this address.
     let headers = [("origin", "http://evil.example"), ("host", "evil.example")];
     assert_eq!(Client::connect(&broker, &headers).err(), Some(403));
 }
@@ -228,7 +228,7 @@ fn text_messages_and_split_frames_are_refused() {
     let (head, tail) = whole.split_at(9);
     client.send(&[whole.clone(), head.to_vec()]);
     client.socket.send(WebSocketMessage::Binary(tail.to_vec().into())).ok();
-    // What came before it counts.
+    // The complete frame before the split one is still handled.
     assert_eq!(client.next().expect("PUBLISH_ACK").opcode, Opcode::PublishAck as u8);
     client.expect_refusal("malformed-frame", CloseCode::Protocol);
     assert_eq!(broker.metric("qwerq_queue_depth{queue=\"orders\"}"), 1.0);
@@ -270,7 +270,7 @@ fn shutdown_sends_goaway_and_closes_the_websocket() {
     let stopping = std::thread::spawn(move || broker.terminate());
     let goaway = client.next().expect("GOAWAY");
     assert_eq!(goaway.opcode, Opcode::GoAway as u8);
-    // It settles what it holds and leaves; then nothing keeps the broker.
+    // Once the client has closed, the broker can exit.
     client.socket.close(None).expect("the broker is there");
     while client.next().is_ok() {}
     assert!(stopping.join().expect("the broker was stopped").success());

@@ -1,5 +1,5 @@
-//! What a new user meets: the first page of the help, the word `contract`, and either order of
-//! queue and group.
+//! A new user's first steps: the top-level help, the word `contract`, and both orders of queue and
+//! group.
 
 use std::process::Command;
 

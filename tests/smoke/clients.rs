@@ -1,5 +1,5 @@
-//! A struct that is held to a contract at compile time, in use: against a broker that has the
-//! contract, has it no more, or never had it.
+//! A struct that is checked against a contract at compile time, used with a broker whose contract
+//! is current, retired or missing.
 
 use std::path::Path;
 use std::process::Command;
@@ -75,7 +75,7 @@ async fn a_typed_client_publishes_and_consumes_with_the_locked_contract() {
         let message = incoming.next().await.expect("it goes on").expect("it decodes");
         assert_eq!(message.body, payment);
 
-        // Both roles are known by the version that they were compiled against.
+        // The broker lists both roles with the version that they were compiled against.
         let clients = json_lines(&broker, &["schema", "clients", "-q", "orders.paid", "--json"]);
         let known: Vec<_> = clients
             .iter()
@@ -106,7 +106,7 @@ async fn the_contract_check_fails_for_missing_different_and_retired_contracts() 
         };
         assert_eq!(differences(contracts).await, [BrokerContract::Missing]);
 
-        // Another schema, then this one, then the other one again.
+        // Activate another schema, then this one, then the other one again.
         let folder = tempfile::tempdir().expect("a temporary directory");
         let file = folder.path().join("other.proto");
         std::fs::write(

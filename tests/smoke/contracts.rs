@@ -1,5 +1,5 @@
-//! Contracts through a running broker: a .proto goes in by the command line, and payloads are
-//! checked by the rules of docs/reference/protobuf.md.
+//! Contracts in a running broker: a .proto is registered on the command line, and payloads are
+//! validated by the rules of docs/reference/protobuf.md.
 
 use std::path::Path;
 
@@ -28,7 +28,8 @@ fn register(broker: &Broker, queue: &str, file: &str, message: &str) {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
-/// Whether the path is the case's; below a map a case leaves out the key and what follows.
+/// Returns whether `found` matches a case's path. For a map, the case omits the key and everything
+/// after it.
 fn is_path(found: &str, expected: &str) -> bool {
     found == expected
         || found
@@ -36,8 +37,8 @@ fn is_path(found: &str, expected: &str) -> bool {
             .is_some_and(|rest| rest.starts_with('[') && !expected.ends_with(']'))
 }
 
-/// Every case of tests/data/validation, in one mode: verdict, path, offset, and accepted bytes come
-/// back as they went in.
+/// Checks the verdict, path and offset of every case in tests/data/validation in one mode, and that
+/// accepted payloads are delivered unchanged.
 fn check_cases(mode: &str) {
     let broker = Broker::start(&["--schema-mode", mode]);
     register(&broker, "t.Order", "order.proto", "t.Order");
@@ -126,7 +127,7 @@ fn strict_mode_refuses_a_queue_without_a_contract_and_says_what_to_do() {
     assert_eq!(error.name, "contract-required");
     assert!(error.message.contains("qwer-q contract register -q untyped"), "{}", error.message);
 
-    // Nor does whoever would consume it make the queue.
+    // A consumer does not create the queue either.
     raw.send(
         Opcode::Consume,
         None,
@@ -262,7 +263,7 @@ fn sixty_four_parallel_registrations_make_one_version() {
                 };
                 raw.send(Opcode::SchemaRegister, None, &register);
                 let response: wire::SchemaResponse = raw.expect(Opcode::SchemaResponse);
-                // Registered is in force: the next publish is checked by it.
+                // A registration applies to the very next publish.
                 let error =
                     raw.publish_payloads("target", &[&[0x08, 1]]).remove(0).error.expect("judged");
                 assert_eq!(error.name, "schema-violation");

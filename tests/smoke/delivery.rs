@@ -1,4 +1,4 @@
-//! Streams: append-only, kept by age, bytes and count; groups that move.
+//! Streams: retention by age, bytes and count, and moving a group's position.
 
 use crate::support::broker::Broker;
 use crate::support::patience::until;
@@ -67,7 +67,7 @@ fn a_full_stream_drops_its_oldest_messages_and_reports_the_skipped_count() {
     raw.consume("events", "slow", 1);
     let first = raw.take_one();
     assert_eq!((first.seq, first.skipped), (15, 15));
-    // A leased one stays beside the newest ten.
+    // A leased message stays in addition to the newest ten.
     let mut publisher = Raw::hello(broker.address);
     publish_numbers(&mut publisher, "events", 25..40);
     until("the stream has dropped its oldest again", || publisher.info("events").depth <= 11);
@@ -182,7 +182,7 @@ fn a_committed_offset_settles_everything_up_to_it() {
         |offset| wire::CommitOffset { queue: "events".to_owned(), group: "g".to_owned(), offset };
     raw.send(Opcode::CommitOffset, None, &commit(3));
 
-    // The leases below it end, so the rest comes.
+    // The commit ends the leases up to its offset, so the remaining messages are delivered.
     let mut seen = Vec::new();
     let mut done = false;
     while !done || seen.len() < 2 {

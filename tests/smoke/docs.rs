@@ -1,5 +1,4 @@
-//! The documents agree with the code and with each other: a page for every error code and no other,
-//! and no link into nothing.
+//! The documentation is consistent: error pages match the error codes, and every link has a target.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -163,7 +162,7 @@ fn the_image_is_built_with_the_pinned_toolchain() {
     );
 }
 
-/// The anchor that forges give a heading.
+/// Returns the anchor that GitHub generates for a heading.
 fn anchor_of(heading: &str) -> String {
     let text = heading.trim_start_matches('#').trim().to_lowercase();
     text.chars()

@@ -10,7 +10,7 @@ const MIB: usize = 1 << 20;
 
 const TRACE: &str = "Root=1-5759e988-bd862e3fe1be46a994272793;Parent=53995c3f42cd8ad8;Sampled=1";
 
-/// The MD5s are those that AWS gives for these values.
+/// The expected MD5s are the ones that AWS returns for these values.
 #[test]
 fn a_message_has_its_uuid_and_the_md5s_that_sdks_check() {
     let (_broker, sqs) = start(&[]);
@@ -128,7 +128,7 @@ fn an_entry_of_a_batch_fails_alone() {
     let queue = sqs.create("orders", json!({"MaximumMessageSize": "1024"}));
     let entries = [("a", "first"), ("b", "HALF"), ("c", &"m".repeat(1_025)), ("d", "last")]
         .map(|(id, body)| json!({"Id": id, "MessageBody": body}));
-    // JavaScript sends this for a text that is cut within an emoji.
+    // JavaScript sends a lone surrogate for a string that is cut inside an emoji.
     let request =
         json!({"QueueUrl": queue.url, "Entries": entries}).to_string().replace("HALF", "\\ud83d");
     assert_eq!(

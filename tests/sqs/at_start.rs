@@ -62,7 +62,7 @@ fn startup_applies_the_file_unless_it_is_invalid_or_would_remove_messages() {
     sqs.queue("orders").send("a");
     sqs.queue("orders").send("b");
 
-    // The start needs no token, also if the broker has only stored ones.
+    // Applying at startup needs no token, even if the broker has only stored tokens.
     let secret = stdout(&broker.run(&["token", "create", "ops", "--admin"]));
     broker.kill();
     for (keys, says) in [

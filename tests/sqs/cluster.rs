@@ -88,7 +88,7 @@ fn a_follower_forwards_requests_and_receipt_handles_survive_a_failover() {
     assert_eq!(bodies(&queue.receive()), [""; 0]);
 }
 
-/// The nodes know neither the authority of the certificate for clients, nor a name in it.
+/// The nodes know neither the CA of the client-facing certificate, nor any name in it.
 #[test]
 fn a_follower_reaches_a_leader_that_speaks_only_tls_and_has_tokens() {
     let for_clients = Certificates::new();
@@ -110,7 +110,7 @@ fn a_follower_reaches_a_leader_that_speaks_only_tls_and_has_tokens() {
     }
 }
 
-/// A leader of an older version tells no port either.
+/// A leader of an older version reports no SQS port either.
 #[test]
 fn a_follower_reports_a_leader_without_an_sqs_port() {
     let mut nodes = Nodes::formed(3);

@@ -6,7 +6,7 @@ use crate::support::cli::run_ok;
 use crate::support::patience::until;
 use crate::support::sqs::{Queue, Sqs, bodies, start, text};
 
-/// Lets messages fail in a queue that allows one receive, until they are in `dead`.
+/// Sends messages to a queue that allows one receive, and fails them until they are in `dead`.
 fn make_dead_letters(source: &Queue<'_>, dead: &Queue<'_>, bodies: &[&str]) {
     let [before, ..] = dead.counts();
     for body in bodies {

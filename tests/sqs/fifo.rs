@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use crate::support::patience::until;
 use crate::support::sqs::{Queue, Sqs, bodies, code, start};
 
-/// Sends each body to the group that its first letter names.
+/// Sends each body with its first letter as the message group.
 fn send(queue: &Queue<'_>, bodies: &[&str]) -> Vec<Value> {
     bodies.iter().map(|body| queue.send_with(body, json!({"MessageGroupId": body[..1]}))).collect()
 }

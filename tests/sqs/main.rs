@@ -8,11 +8,11 @@ mod cluster;
 mod dead_letters;
 // Order, groups and deduplication in FIFO queues.
 mod fifo;
-// What `export`, `apply`, `queue dump` and `queue load` carry.
+// The SQS data that `export`, `apply`, `queue dump` and `queue load` preserve.
 mod moving;
 // Queues that SQS clients share with typed clients, with REST and with other groups.
 mod native;
-// Who may ask: tokens, Origin, TLS; and the limits of the port.
+// Access control (tokens, Origin and TLS), and the limits of the port.
 mod port;
 // The query protocol, and errors in both protocols.
 mod protocols;

@@ -1,4 +1,4 @@
-//! A queue and its messages move to another broker with all that SQS clients see.
+//! Moving a queue and its messages to another broker preserves everything that SQS clients see.
 
 use serde_json::{Value, json};
 
@@ -12,7 +12,8 @@ fn empty_project() -> Project {
     Project { folder: tempfile::tempdir().expect("a temporary directory") }
 }
 
-/// Runs a command in the project, which must end with this code. Returns all that it says.
+/// Runs a command in the project, which must exit with the code `exit`. Returns its stdout and
+/// stderr.
 #[track_caller]
 fn ends(exit: i32, broker: &Broker, project: &Project, args: &[&str]) -> String {
     let output = broker.command(args).current_dir(project.folder.path()).finish();

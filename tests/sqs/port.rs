@@ -1,4 +1,4 @@
-//! Who may ask: tokens, Origin, TLS; and the limits of the port.
+//! Access control (tokens, Origin and TLS), and the limits of the port.
 
 use std::io::Read;
 use std::time::{Duration, Instant};
@@ -12,14 +12,14 @@ use crate::support::http::ask;
 use crate::support::patience::{TimeoutReader, connect, until};
 use crate::support::sqs::{Sqs, code, start};
 
-/// It has the characters that end the parts of the header Authorization.
+/// Contains the separators of the Authorization header, to test its parsing.
 const ADMIN: &str = "a/b, c/aws4_request";
 
 fn token(broker: &Broker, name: &str, rights: &[&str]) -> String {
     stdout(&broker.run(&[&["token", "create", name, "--auth-token", ADMIN], rights].concat()))
 }
 
-/// Who, by which way, did what, with which outcome.
+/// Returns the token, interface, action and outcome of each audit record.
 fn trail(broker: &Broker) -> Vec<String> {
     let page = ask(
         broker.http,
@@ -149,7 +149,7 @@ fn get_works_for_actions_that_only_read() {
         get("/000000000000/orders?Action=GetQueueAttributes&AttributeName.1=All", &[]).status,
         200
     );
-    // `wget --spider` asks so.
+    // `wget --spider` uses HEAD.
     assert_eq!(ask(sqs.address, "HEAD", "/?Action=ListQueues", &[], b"").status, 200);
     for path in ["/", "/000000000000/orders?Action=ReceiveMessage"] {
         assert_eq!(get(path, &[]).status, 405);

@@ -1,6 +1,6 @@
 //! Amazon's own SDKs against the SQS port. Each program in `sdks/` sends, receives, fails a message
-//! into a dead letter queue, and moves it back. All print the same lines. Each test first lets the
-//! tools of the language check the program.
+//! into a dead letter queue, and moves it back. All print the same lines. Each test first checks
+//! its program with the language's linter or compiler.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,7 +12,7 @@ use crate::support::report::{in_target, installed};
 use crate::support::sqs::start;
 use crate::support::tool::are_installed;
 
-/// A message has its queue, its body, its count of receives, the source of a dead letter, and its
+/// The expected output. A message's line has its queue, body, receive count, dead letter source and
 /// attributes.
 const PRINTED: &str = "\
 orders does not exist
@@ -39,7 +39,7 @@ fn the_sdk_for_javascript_sends_receives_and_redrives() {
 fn the_sdk_for_go_sends_receives_and_redrives() {
     let Some(program) = installed(in_target("sqs-sdks/go")) else { return };
     assert_eq!(run(Command::new("gofmt").arg("-d").arg(folder("go"))), "");
-    // With an empty cache it is silent for longer than a test waits for a process.
+    // With an empty cache, `go vet` is silent for longer than the timeout of `finish`.
     assert!(
         Command::new("go")
             .arg("vet")
@@ -78,8 +78,8 @@ fn folder(language: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/sqs/sdks").join(language)
 }
 
-/// Runs a program against a new broker. It gets no account and no proxy of the user, and asks no
-/// metadata service.
+/// Runs a program against a new broker, without the user's AWS account or proxy, and with the
+/// metadata service disabled.
 fn try_with_broker(program: &mut Command) {
     let (_broker, sqs) = start(&[]);
     program
@@ -96,7 +96,7 @@ fn try_with_broker(program: &mut Command) {
     }
 }
 
-/// What a command prints. It must succeed.
+/// Runs a command that must succeed, and returns its stdout.
 #[track_caller]
 fn run(command: &mut Command) -> String {
     let output = command.finish();

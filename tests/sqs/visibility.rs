@@ -10,7 +10,7 @@ use crate::support::http::ask;
 use crate::support::patience::{connect, until};
 use crate::support::sqs::{Sqs, bodies, code, start};
 
-/// The receives that wait for a message of `orders`.
+/// Returns the number of long polls that wait on `orders`.
 fn waiting(broker: &Broker) -> Value {
     ask(broker.http, "GET", "/api/v1/queues/orders", &[], b"").ok()["groups"][0]["consumers"]
         .clone()
@@ -174,7 +174,7 @@ fn a_change_of_the_visibility_works_after_a_restart_and_outlives_the_next_one() 
     broker.restart();
     let queue = Sqs::of(&broker).queue("orders");
 
-    // It comes after the first deadline of the other one.
+    // This receive returns after the original deadline of `longer`.
     assert_eq!(queue.one()["Body"], "shorter");
     assert_eq!(queue.counts(), [0, 2, 0]);
 }

@@ -1,6 +1,7 @@
-//! A client that makes, fills, purges and deletes queues, and waits for no answer before the next
-//! request. The broker must do what it is told in order: after a crash the queues are as they were
-//! after one of the requests, and after none before the last one that was answered.
+//! A client that creates, fills, purges and deletes queues with pipelined requests.
+//!
+//! The broker must apply the requests in order. After a crash, the queues must match the state
+//! after some request, no earlier than the last answered one.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
@@ -14,13 +15,13 @@ use super::payload::{number, payload};
 use crate::support::raw::Raw;
 use crate::support::rng::Rng;
 
-/// Requests that wait for their answers.
+/// The maximum number of requests in flight.
 const UNANSWERED: usize = 32;
-/// Queues at a time.
+/// The maximum number of queues at a time.
 const QUEUES: usize = 12;
 const MESSAGES_PER_PUBLISH: usize = 8;
 
-/// What a queue holds. One that is not there holds nothing.
+/// The contents of a queue. A missing queue counts as empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Queue {
     /// Numbers of the messages, in order.
@@ -67,7 +68,7 @@ impl Step {
         }
     }
 
-    /// Sends it without a number, so that it keeps its place whatever it waits for.
+    /// Sends the request without a request id, so that its reply stays in order.
     fn send(&self, raw: &mut Raw, client: u64) -> bool {
         let named = |name: &str| wire::QueueName { name: name.to_owned() };
         match self {
@@ -111,9 +112,9 @@ pub(crate) struct History {
     rng: Rng,
     next_message: u64,
     next_queue: u64,
-    /// As of the last answer.
+    /// The expected contents after the last answered request.
     known: Contents,
-    /// As of the last request.
+    /// The expected contents after the last sent request.
     latest: Contents,
     /// Sent and not answered.
     unanswered: VecDeque<Step>,
@@ -132,7 +133,7 @@ impl History {
         }
     }
 
-    /// What is in the queues.
+    /// Returns the contents after the last answered request.
     pub(crate) fn contents(&self) -> &Contents {
         &self.known
     }
@@ -171,7 +172,7 @@ impl History {
         Step::Publish { queue, first, count }
     }
 
-    /// Works until the broker is gone, or `enough` says so.
+    /// Sends requests until the broker is gone, or `enough` returns true.
     pub(crate) fn work(&mut self, raw: &mut Raw, answered: &AtomicU64, enough: impl Fn() -> bool) {
         loop {
             let is_enough = enough();
@@ -220,8 +221,8 @@ impl History {
         }
     }
 
-    /// After a crash: the queues are as they were after one of the requests. The client goes on
-    /// from there.
+    /// Checks after a crash that the queues match the state after some request, and continues from
+    /// that state.
     pub(crate) fn check(&mut self, address: SocketAddr) {
         let names: BTreeSet<String> =
             self.known.keys().chain(self.unanswered.iter().map(Step::queue)).cloned().collect();
@@ -245,7 +246,7 @@ impl History {
         self.latest = expected;
     }
 
-    /// What a broker has of these queues.
+    /// Reads the contents of these queues from a broker.
     pub(crate) fn read(&self, address: SocketAddr, names: &BTreeSet<String>) -> Contents {
         let mut raw = Raw::hello(address);
         let mut contents = Contents::new();
@@ -274,7 +275,8 @@ impl History {
     }
 }
 
-/// A queue that holds nothing may be there or not: it is made in a step of its own.
+/// Compares contents, treating a missing queue as empty. The broker creates a queue in a separate
+/// step, so a crash can leave it empty.
 fn are_alike(one: &Contents, other: &Contents) -> bool {
     let empty = Queue::default();
     one.keys()

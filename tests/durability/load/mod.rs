@@ -1,7 +1,7 @@
-//! Load on a broker by clients that know what must hold, and a broker that dies under it.
+//! Clients that put a broker under load, and check its state after a crash.
 //!
-//! What a client knows stands in the test, outside the broker: every answer that it got, and every
-//! request whose outcome it does not know.
+//! Each client keeps its record in the test process: every reply that it received, and every
+//! request whose outcome is unknown.
 
 mod history;
 mod orders;
@@ -18,19 +18,19 @@ use crate::support::patience::{Wait, timed_out};
 use crate::support::raw::Raw;
 use crate::support::rng::Rng;
 
-/// Answers after which the broker dies at the latest.
+/// The maximum number of replies before a crash.
 const ANSWERS_MAX: usize = 1_500;
 
 /// The clients.
 pub(crate) struct Load {
     orders: Vec<Orders>,
     histories: Vec<History>,
-    /// Answers in all.
+    /// The total number of replies.
     pub(crate) answers: u64,
 }
 
 impl Load {
-    /// Clients with queues of their own.
+    /// Creates the clients, each with its own queues.
     pub(crate) fn on(address: SocketAddr, rng: &mut Rng) -> Load {
         Load {
             orders: (0..2).map(|client| Orders::new(client, rng.next(), address)).collect(),
@@ -39,7 +39,7 @@ impl Load {
         }
     }
 
-    /// Lets all clients work until, at a random moment, `crash` ends the broker.
+    /// Runs all clients, and calls `crash` at a random moment.
     pub(crate) fn until_crash(
         &mut self,
         broker: &mut Broker,
@@ -52,7 +52,7 @@ impl Load {
         let address = broker.address;
         let is_stuck = std::thread::scope(|scope| {
             let mut clients = Vec::new();
-            // They connect while the broker certainly runs.
+            // Connect now, before the broker can crash.
             for orders in &mut self.orders {
                 let mut raw = Raw::hello(address);
                 let answered = &answered;
@@ -67,7 +67,7 @@ impl Load {
 
             let mut wait = Wait::default();
             let mut is_waiting = true;
-            // One that has found a mistake has ended.
+            // A client finishes early only if one of its assertions fails.
             while is_waiting
                 && answered.load(Ordering::Relaxed) < moment
                 && !clients.iter().any(|client| client.is_finished())
@@ -83,13 +83,13 @@ impl Load {
         self.answers += answered.into_inner();
     }
 
-    /// After a crash: everything is as the clients know it.
+    /// Checks the broker against each client's record after a crash.
     pub(crate) fn check(&mut self, address: SocketAddr) {
         self.orders.iter_mut().for_each(|orders| orders.check(address));
         self.histories.iter_mut().for_each(|history| history.check(address));
     }
 
-    /// Takes everything that is still to come.
+    /// Consumes the remaining messages, and checks once more.
     pub(crate) fn finish(&mut self, address: SocketAddr) {
         self.orders.iter_mut().for_each(|orders| orders.finish(&mut Raw::hello(address)));
         self.check(address);

@@ -1,6 +1,6 @@
-//! A client that publishes to one queue and consumes from it in two groups: with and without
-//! ordering keys and idempotency keys, now and later, with acks, nacks and releases. It knows of
-//! each message what must become of it.
+//! A client that publishes to one queue and consumes it in two groups. It mixes ordering keys,
+//! idempotency keys, delays, acks, nacks and releases, and tracks the expected state of each
+//! message.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::SocketAddr;
@@ -15,27 +15,27 @@ use crate::support::raw::Raw;
 use crate::support::rng::Rng;
 
 const GROUPS: [&str; 2] = ["billing", "shipping"];
-/// Ordering keys; the first one is none.
+/// The number of ordering keys. Key 0 stands for no key.
 const KEYS: usize = 6;
-/// Publishes that wait for their answers.
+/// The maximum number of publishes in flight.
 const UNANSWERED: usize = 40;
 const MESSAGES_PER_PUBLISH: usize = 8;
 const PREFETCH: u32 = 64;
-/// Far longer than a test takes, so that no lease ends by itself.
+/// Far longer than any test, so that no lease expires.
 const LEASE_MS: u64 = 3_600_000;
-/// Delays at most.
+/// The maximum delay.
 const DELAY_MS: usize = 3_000;
-/// By how much two looks at the clock may differ.
+/// The tolerance for comparing two readings of the clock.
 const CLOCKS: Duration = Duration::from_millis(200);
 
-/// What a group has done about a message.
+/// The state of a message in one group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Fate {
     #[default]
     Open,
     /// Its ack is sent.
     Acked,
-    /// The broker died before it confirmed the ack, so either is right.
+    /// The broker died before it confirmed the ack, so the message may or may not be redelivered.
     Doubtful,
     /// The ack is confirmed.
     Settled,
@@ -76,9 +76,9 @@ pub(crate) struct Orders {
     queue: String,
     rng: Rng,
     orders: Vec<Order>,
-    /// By group, key and number: acknowledged by the broker, and the group has not acked it.
+    /// The group, key and number of each published message that the group has not acknowledged yet.
     owed: BTreeSet<(usize, usize, u64)>,
-    /// The last number of each key that a group has got.
+    /// The last delivered number, by group and key.
     reached: [[u64; KEYS]; 2],
     requests: BTreeMap<u32, Request>,
     next_request: u32,
@@ -87,7 +87,7 @@ pub(crate) struct Orders {
 }
 
 impl Orders {
-    /// A client with a queue of its own.
+    /// Creates the client and its queue.
     pub(crate) fn new(client: u64, seed: u64, address: SocketAddr) -> Orders {
         let queue = format!("orders-{client}");
         let mut raw = Raw::hello(address);
@@ -130,7 +130,8 @@ impl Orders {
         let delay_ms = self.rng.percent(10).then(|| 1 + self.rng.below(DELAY_MS) as u64);
         let due = delay_ms.map(|delay| SystemTime::now() + Duration::from_millis(delay));
         for _ in 0..count {
-            // What is delayed takes its place when it falls due, whatever its key is.
+            // A delayed message gets its position when it falls due, so it would break the order of
+            // a key.
             let key = if delay_ms.is_some() { 0 } else { self.rng.below(KEYS) };
             self.orders.push(Order {
                 key,
@@ -176,7 +177,7 @@ impl Orders {
         raw.try_send(opcode, Some(self.next_request - 1), message)
     }
 
-    /// Works until the broker is gone. It publishes no more than `backlog` ahead of its consumers.
+    /// Runs until the broker is gone. Publishing stays at most `backlog` ahead of the consumers.
     pub(crate) fn work(&mut self, raw: &mut Raw, answered: &AtomicU64, backlog: usize) {
         self.begin(raw);
         loop {
@@ -196,7 +197,7 @@ impl Orders {
         }
     }
 
-    /// Takes everything that is still to come.
+    /// Consumes the remaining messages.
     pub(crate) fn finish(&mut self, raw: &mut Raw) {
         self.begin(raw);
         while !self.owed.is_empty() || !self.requests.is_empty() {
@@ -217,12 +218,12 @@ impl Orders {
                 visibility_timeout_ms: LEASE_MS,
                 ..wire::Consume::default()
             };
-            // Whether it is taken is seen by the answers.
+            // A failed send shows up at the next read.
             raw.try_send(Opcode::Consume, None, &consume);
         }
     }
 
-    /// The broker is gone.
+    /// Records the unanswered requests after the broker has gone.
     fn end(&mut self) {
         for request in std::mem::take(&mut self.requests).into_values() {
             match request {
@@ -235,7 +236,7 @@ impl Orders {
         }
     }
 
-    /// Takes what the broker says next; `false`: it is gone.
+    /// Handles the next frame. Returns false if the broker is gone.
     fn step(&mut self, raw: &mut Raw) -> bool {
         let Some(frame) = raw.next() else { return false };
         let mut answers = || {
@@ -292,7 +293,7 @@ impl Orders {
         }
     }
 
-    /// A message has one position for ever, so that none is stored twice.
+    /// Asserts that a message keeps its position, which proves that it is not stored twice.
     fn is_at(&mut self, number: u64, seq: u64) {
         let known = *self.order(number).seq.get_or_insert(seq);
         assert_eq!(known, seq, "order {number} has two positions");
@@ -327,7 +328,7 @@ impl Orders {
         }
     }
 
-    /// A group gets a message.
+    /// Checks and records a delivery to a group.
     fn got(&mut self, group: usize, number: u64) {
         let Order { key, due, is_acknowledged, fates, .. } = self.order(number).clone();
         match fates[group] {
@@ -363,8 +364,8 @@ impl Orders {
         }
     }
 
-    /// After a crash: all that the broker has acknowledged and nobody has acked is there, once;
-    /// what everybody has acked is not.
+    /// Checks after a crash that every unsettled message is stored exactly once, and that fully
+    /// settled ones are gone.
     pub(crate) fn check(&mut self, address: SocketAddr) {
         let mut raw = Raw::hello(address);
         let delayed = raw.info(&self.queue).delayed;

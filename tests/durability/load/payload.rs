@@ -1,13 +1,13 @@
-//! Messages that say which they are: whatever comes back must be one of them, byte for byte.
+//! Payloads that identify their message, so that any delivery can be checked byte for byte.
 
 use bytes::Bytes;
 
 use crate::support::rng::Rng;
 
-/// Client and number, in bytes.
+/// The length of the header, which holds the client and the number.
 const HEAD: usize = 16;
 
-/// The payload of a client's message: some hundred bytes, and now and then up to 64 KB.
+/// Returns the payload of a client's message: usually up to 1.6 KB, and occasionally up to 64 KB.
 pub(crate) fn payload(client: u64, number: u64) -> Bytes {
     let mut rng = Rng::new(client << 48 | number);
     let words = if rng.percent(5) { rng.below(8_000) } else { rng.below(200) };
@@ -20,7 +20,7 @@ pub(crate) fn payload(client: u64, number: u64) -> Bytes {
     .into()
 }
 
-/// The number of a client's message.
+/// Checks a client's payload, and returns its number.
 #[track_caller]
 pub(crate) fn number(client: u64, found: &[u8]) -> u64 {
     assert!(found.len() >= HEAD, "a payload of {} bytes was never published", found.len());

@@ -136,8 +136,7 @@ fn a_long_text_is_not_copied_for_each_entry_of_a_list() {
 fn entries_that_do_not_fit_one_batch_are_written_in_several() {
     let mut broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
-    // The files fit a frame. With their hashes and the heads of their entries they do not fit a
-    // segment of the journal.
+    // The files fit in a frame. With their hashes and entry headers, they exceed a journal segment.
     let source = |number: usize| wire::SourceFile {
         path: number.to_string(),
         text: format!("{number:240}"),

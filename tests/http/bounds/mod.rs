@@ -1,10 +1,10 @@
-//! What comes from outside is bounded. Every request of the protocol and every route is sent with
-//! each text empty, at its limits, far too long and full of control characters, and with each list
-//! far too long; once with the right and once without it.
+//! All input is bounded. Every protocol request and every route is sent with each text field empty,
+//! at its limits, far too long and full of control characters, and with each list far too long.
+//! Each case runs with and without permission.
 //!
-//! The requests come from the table of opcodes and wire.proto (`protocol.rs`), and from the OpenAPI
-//! document (`rest.rs`). So a new request or field is covered by itself. `limits.rs` has the single
-//! cases at the limits. `QWERQ_SEED` chooses the order and the control characters.
+//! The requests are derived from the opcode table and wire.proto (`protocol.rs`), and from the
+//! OpenAPI document (`rest.rs`), so new requests and fields are covered automatically. `limits.rs`
+//! has individual cases at the limits. `QWERQ_SEED` chooses the order and the control characters.
 
 mod limits;
 mod protocol;
@@ -24,27 +24,27 @@ use crate::support::raw::Raw;
 /// The broker's `--memory-budget`.
 const BUDGET_BYTES: u64 = 128 << 20;
 
-/// No error is longer, whatever it quotes.
+/// The maximum size of an error, whatever input it quotes.
 const ERROR_BYTES_MAX: usize = 64 << 10;
 
-/// Begins a line in the text with control characters. No line of a command may begin with it.
+/// Follows a newline in the text with control characters. No output line may begin with it.
 const FORGED: &str = "forged";
 
-/// Sends a request with a token, and says how long its refusal is; 0: it has none.
+/// Sends a request with a token. Returns the size of the refusal in bytes, or 0 if there is none.
 type Sender<'a> = Box<dyn Fn(&Broker, &str) -> usize + 'a>;
 
-/// A request with one odd field.
+/// A request with an extreme value in one field.
 struct Case<'a> {
-    /// The request, the field, and what is in it.
+    /// Names the request, the field and the value.
     name: String,
     send: Sender<'a>,
 }
 
-/// What is put into the fields.
+/// The values to put into the fields.
 struct Texts {
-    /// Each with its description.
+    /// Each text with its description.
     all: Vec<(&'static str, String)>,
-    /// The bytes of a text or a list that is far too long.
+    /// The size in bytes of an oversized text or list.
     huge_bytes: usize,
 }
 
@@ -65,7 +65,7 @@ fn shuffle<T>(items: &mut [T], random: &mut impl Rng) {
     (1..items.len()).for_each(|at| items.swap(at, random.random_range(0..=at)));
 }
 
-/// The most memory that the broker has had so far.
+/// Returns the broker's peak resident memory.
 fn peak_bytes(broker: &Broker) -> u64 {
     let status =
         std::fs::read_to_string(format!("/proc/{}/status", broker.pid())).expect("the broker runs");
@@ -74,8 +74,8 @@ fn peak_bytes(broker: &Broker) -> u64 {
     line.trim().trim_end_matches(" kB").parse::<u64>().expect("a number") << 10
 }
 
-/// Leaves the text wherever the broker keeps one: as a client's name, a key, a header, and the
-/// reason of a dead letter. Returns the client, which holds a lease.
+/// Puts `text` everywhere that the broker retains client text: a client name, a key, a header, and
+/// the reason of a dead letter. Returns the client, which holds a lease.
 fn leave_marks(broker: &Broker, text: &str) -> Raw {
     let mut raw = Raw::connect(broker.address);
     let client_name = text.to_owned();
@@ -136,7 +136,7 @@ fn every_field_is_bounded(huge_bytes: usize, step: usize) {
     let control = format!("a\u{1b}[2J\n{FORGED}{}", String::from_iter(control));
 
     let budget = BUDGET_BYTES.to_string();
-    // glibc keeps freed buffers in an arena for each thread. With one arena the figure does not
+    // glibc keeps freed buffers in per-thread arenas. With one arena, the measurement does not
     // depend on the number of cores.
     let environment = [("QWERQ_AUTH_TOKEN", ADMIN), ("MALLOC_ARENA_MAX", "1")];
     let mut broker =

@@ -1,5 +1,5 @@
-//! The cases of the protocol: each opcode that a client sends, with each text and each list that
-//! its message has in wire.proto.
+//! The protocol cases: each client opcode, with each text and list field of its message in
+//! wire.proto.
 
 use std::path::Path;
 use std::sync::LazyLock;
@@ -14,11 +14,11 @@ use crate::rights::{ADMIN, answer, connected};
 use crate::support::broker::Broker;
 use crate::support::raw::Raw;
 
-/// What a case puts into its field.
+/// The value that a case puts into its field.
 #[derive(Clone, Copy)]
 enum Odd<'a> {
     Text(&'a str),
-    /// So many empty entries.
+    /// A list with this many empty entries.
     List(usize),
 }
 
@@ -53,8 +53,8 @@ pub(super) fn hello(secret: &str) -> wire::Hello {
     }
 }
 
-/// Makes what most requests need, and what the last one may have deleted: the queue `orders` with a
-/// contract, a group and a message.
+/// Creates the state that most requests need, and that the previous one may have deleted: the queue
+/// `orders` with a contract, a group and a message.
 pub(super) fn set_scene(broker: &Broker) {
     let mut raw = connected(broker, ADMIN);
     let queue = "orders".to_owned();
@@ -77,7 +77,7 @@ pub(super) fn set_scene(broker: &Broker) {
     answer(&mut raw, 3).expect("an admin may publish");
 }
 
-/// The paths to all texts and lists of a message, and for each whether it leads to a list.
+/// Returns the path of every text and list field in a message, and whether the field is a list.
 fn places(message: &MessageDescriptor) -> Vec<(Vec<FieldDescriptor>, bool)> {
     let mut found = Vec::new();
     for field in message.fields() {
@@ -103,8 +103,8 @@ fn put(out: &mut Vec<u8>, field: &FieldDescriptor, bytes: &[u8]) {
     out.extend_from_slice(bytes);
 }
 
-/// A message with something odd at the end of `path`. The other fields have values with which the
-/// request gets as far as it can.
+/// Encodes a message with `odd` in the field at `path`. The other fields are valid, so that the
+/// request gets as far as possible.
 fn encode(
     message: &MessageDescriptor,
     path: &[FieldDescriptor],
@@ -148,8 +148,8 @@ fn encode(
     out
 }
 
-/// Sends a request on a connection of its own, and waits until the broker has dealt with it.
-/// Returns the length of the longest refusal.
+/// Sends a request on a new connection, and waits until the broker has handled it. Returns the
+/// length of the longest refusal.
 fn send(broker: &Broker, secret: &str, opcode: Opcode, payload: &[u8]) -> usize {
     let mut raw = if opcode == Opcode::Hello {
         Raw::connect(broker.address)

@@ -1,5 +1,5 @@
-//! The cases of HTTP: each route of the OpenAPI document, with each parameter, and with each text
-//! and each list of its body.
+//! The HTTP cases: each route of the OpenAPI document, with each parameter, and with each text and
+//! list in its body.
 
 use std::rc::Rc;
 
@@ -10,13 +10,13 @@ use crate::rights::{ADMIN, CONTRACT, request};
 use crate::support::broker::Broker;
 use crate::support::http::ask;
 
-/// They stand for what a case puts into a body.
+/// Placeholders for the values that a case puts into a body.
 const TEXT: &str = "@text";
 const LIST: &str = "@list";
 const OBJECTS: &str = "@objects";
 const MAP: &str = "@map";
 
-/// The port refuses a longer head before any route sees it.
+/// The HTTP server refuses a longer request head before routing it.
 const HEAD_TEXT_BYTES_MAX: usize = 30_000;
 
 /// The alternatives of a schema, without references.
@@ -36,7 +36,7 @@ fn is(schema: &Value, kind: &str) -> bool {
     schema["type"] == kind || schema["type"][0] == kind
 }
 
-/// A value with which a request gets as far as it can.
+/// Returns a valid value for a field, so that the request gets as far as possible.
 fn usual(document: &Value, schema: &Value, name: &str) -> Value {
     let schema = forms(document, schema)[0];
     match name {
@@ -69,7 +69,7 @@ fn usual(document: &Value, schema: &Value, name: &str) -> Value {
     }
 }
 
-/// Values of a schema that have one placeholder each, in every place that takes a text or a list.
+/// Returns one value of the schema for each text or list field, with a placeholder in that field.
 fn templates(document: &Value, schema: &Value) -> Vec<Value> {
     let mut found = Vec::new();
     for form in forms(document, schema) {
@@ -113,7 +113,8 @@ fn percent_encoded(text: &str) -> String {
         .collect()
 }
 
-/// The target and the further headers of a request in which the parameter `odd` has another value.
+/// Builds the target and the extra headers of a request, with the value from `odd` in one
+/// parameter.
 fn head(
     document: &Value,
     path: &str,
@@ -143,7 +144,7 @@ fn head(
     (format!("{target}?{}", query.join("&")), headers)
 }
 
-/// Returns the length of the refusal. Of an array that is the first message's.
+/// Sends a request. Returns the length of the body if it is a problem response, and otherwise 0.
 fn send(
     broker: &Broker,
     secret: &str,

@@ -1,4 +1,4 @@
-//! Who may ask: the token before everything, the cookie of a login, Host, Origin and Content-Type.
+//! Access control: tokens, login cookies, Host, Origin and Content-Type.
 
 use serde_json::{Value, json};
 
@@ -9,7 +9,7 @@ use crate::support::http::{Answer, ask};
 const TOKEN: &str = "s3cret";
 const BEARER: (&str, &str) = ("authorization", "Bearer s3cret");
 
-/// What anybody may have.
+/// The paths that need no token.
 const OPEN: &[&str] = &["/healthz", "/readyz", "/api/v1/login", "/api/v1/logout", "/login"];
 
 /// Every route of the OpenAPI document with its methods, parameters filled in.
@@ -45,7 +45,7 @@ fn every_route_checks_the_token_first() {
     let broker = Broker::start_with(&[], &[("QWERQ_AUTH_TOKEN", TOKEN)]);
     let wrong = [("authorization", "Bearer wrong")];
     for (method, path) in routes(&broker, &[BEARER]) {
-        // The right token comes last and destroys nothing that matters here.
+        // The valid token is tried last, and its requests destroy nothing that the test needs.
         for (headers, refused) in [(&[][..], true), (&wrong, true), (&[BEARER][..], false)] {
             let answer = ask(broker.http, &method, &path, headers, b"");
             assert_eq!(
@@ -97,7 +97,8 @@ fn mutating_routes_refuse_a_foreign_origin() {
             assert_ne!(answer.status, 403, "{method} {path}: {}", answer.text());
         }
 
-        // Looking is no change; that a foreign page cannot read the answer is the browser's part.
+        // Reads are allowed. Without CORS headers, the browser hides the response from a foreign
+        // page.
         let looked = ask(
             broker.http,
             "GET",
@@ -188,7 +189,7 @@ fn pages_of_allowed_origins_may_use_every_header_of_the_api() {
         }
     }
 
-    // Browsers show this one to no page.
+    // Browsers never expose this header to a page.
     read.retain(|name| name != "set-cookie");
     for (names, list) in
         [(sent, "access-control-allow-headers"), (read, "access-control-expose-headers")]
@@ -218,7 +219,7 @@ fn mutating_routes_require_a_supported_content_type() {
     }
 }
 
-/// The cookie that an answer sets, as it is sent back.
+/// Checks the cookie that a response sets, and returns it in the form that a client sends.
 fn cookie(answer: &Answer) -> String {
     let cookie = answer.header("set-cookie").expect("a cookie");
     for part in ["HttpOnly", "SameSite=Strict", "Path=/"] {

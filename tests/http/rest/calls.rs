@@ -8,8 +8,8 @@ use crate::support::broker::Broker;
 use crate::support::http::{Answer, ask};
 use crate::support::raw::Raw;
 
-/// The answer to `call` while a responder answers one call with `reply`. A responder that finds
-/// something wrong gives up, and the call ends without a reply.
+/// Runs `call` while a responder answers one call with `reply`. If an assertion in `reply` fails,
+/// the call gets no reply.
 fn answered(
     broker: &Broker,
     queue: &str,
@@ -28,8 +28,8 @@ fn answered(
         let asked: wire::Call = responder.expect(Opcode::Call);
         let response = wire::CallResponse { call_id: asked.call_id.clone(), ..reply(&asked) };
         responder.send(Opcode::CallResponse, None, &response);
-        // The connection stays until the broker ends, so that the reply is not lost with it: one
-        // responder for each queue.
+        // Keep the connection open until the broker exits, so that the reply is not lost. A test
+        // can therefore use each queue only once.
         while responder.next().is_some() {}
     });
     call()

@@ -1,4 +1,4 @@
-//! Who is there, and the broker as a whole.
+//! The lists of consumers and connections, and the broker's statistics.
 
 use serde_json::json;
 

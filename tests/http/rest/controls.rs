@@ -1,5 +1,4 @@
-//! Pauses, the own options of groups, and lanes; and what the metrics and the first page say about
-//! them.
+//! Pauses, group options and lanes, and how they appear in the metrics and on the overview page.
 
 use serde_json::json;
 

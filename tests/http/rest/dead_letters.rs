@@ -1,11 +1,11 @@
-//! Dead letters: one, some or all.
+//! Listing, redriving and purging dead letters.
 
 use serde_json::{Value, json};
 
 use super::{get, post, send};
 use crate::support::broker::Broker;
 
-/// A queue with that many rejected messages.
+/// Publishes and rejects `count` messages, and returns the dead letters.
 fn rejected(broker: &Broker, queue: &str, count: usize) -> Vec<Value> {
     let batch: Vec<_> = (0..count).map(|n| json!({"payload_text": n.to_string()})).collect();
     post(broker, &format!("/api/v1/queues/{queue}/messages"), &json!(batch)).ok();
@@ -181,7 +181,7 @@ fn a_rate_limited_redrive_returns_a_cursor_and_a_wait_time() {
         "{first}"
     );
 
-    // The redriven message fails again, and is none of this redrive's.
+    // The redriven message fails again, and this redrive must skip its new dead letter.
     let fetched = post(&broker, "/api/v1/queues/q/fetch", &json!({"group": "billing"})).ok();
     post(
         &broker,

@@ -1,5 +1,5 @@
-//! The documents that describe the HTTP side, held against other people's tools: AsyncAPI's parser,
-//! schemathesis, and curl.
+//! Checks the HTTP API's documents with third-party tools: the AsyncAPI parser, schemathesis and
+//! curl.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -16,8 +16,8 @@ pub(super) fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
-/// A tool of a test, or the name of what is missing: on a laptop the test is left out then, in CI
-/// it fails.
+/// Returns `path` if the tool exists. Otherwise skips the test with the hint `missing`, or fails in
+/// CI.
 pub(super) fn tool(path: PathBuf, missing: &str) -> Option<PathBuf> {
     if path.exists() {
         return Some(path);
@@ -26,7 +26,7 @@ pub(super) fn tool(path: PathBuf, missing: &str) -> Option<PathBuf> {
     None
 }
 
-/// Where the tools from PyPI are.
+/// The folder of the tools from PyPI.
 pub(super) fn python() -> PathBuf {
     in_target("python/bin")
 }
@@ -115,7 +115,7 @@ fn asyncapis_own_parser_accepts_the_document() {
     };
 
     let broker = populated_broker(&[]);
-    // A type that holds itself, and one name for two types.
+    // A recursive type, which shares its name with another queue's type.
     let tree = json!({"files": {"t.proto": "syntax = \"proto3\"; package shop.v1; message Order { \
         map<string, Order> children = 1; }"}});
     post(&broker, "/api/v1/schemas/trees", &tree).ok();
@@ -137,7 +137,7 @@ fn asyncapis_own_parser_accepts_the_document() {
     let said: Value = serde_json::from_slice(&output.stdout).expect("the parser's findings");
     assert_eq!(said["channels"], json!(["log", "orders", "plain", "trees"]));
 
-    // That there is a later minor version of AsyncAPI is no fault of a document.
+    // Ignore the notice that a later minor version of AsyncAPI exists.
     let faults: Vec<_> = said["found"]
         .as_array()
         .expect("a list")

@@ -7,7 +7,7 @@ use crate::support::broker::Broker;
 use crate::support::http::ask;
 use crate::support::regions::{DIVIDING, EU, drain, publish, register, reject_all};
 
-/// The expression as the value of a query.
+/// Percent-encodes an expression for a query string.
 fn encoded(expression: &str) -> String {
     expression.bytes().map(|byte| format!("%{byte:02X}")).collect()
 }

@@ -1,4 +1,4 @@
-//! Clients that others' tools generate from `/api/v1/openapi.json`: each is type-checked and
+//! Clients that third-party tools generate from `/api/v1/openapi.json`. Each is type-checked and
 //! publishes a message.
 
 use std::fs;
@@ -16,7 +16,8 @@ fn tools() -> PathBuf {
     root().join("tests/http/openapi")
 }
 
-/// A folder with the broker's document and some of the files beside the tools.
+/// Creates a folder with the broker's OpenAPI document, and copies of `files` from
+/// `tests/http/openapi`.
 fn project(broker: &Broker, files: &[&str]) -> TempDir {
     let project = tempfile::tempdir().expect("a temporary directory");
     let document = get(broker, "/api/v1/openapi.json").ok();
@@ -27,9 +28,9 @@ fn project(broker: &Broker, files: &[&str]) -> TempDir {
     project
 }
 
-/// Runs a tool in the project; what it says when it fails is the test's.
+/// Runs a tool in the project. If it fails, the test fails with its output.
 fn run(project: &TempDir, program: &Path, arguments: &[&str]) {
-    // The generator of Python clients runs another tool that lies beside it.
+    // The Python client generator runs another tool from its own folder.
     let beside = program.parent().into_iter().map(Path::to_owned);
     let path = std::env::join_paths(
         beside.chain(std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default())),

@@ -1,5 +1,5 @@
-//! The history of figures, for REST and the command line. Hours and weeks are tested in
-//! `broker/src/shard/history/tests.rs`.
+//! The history of metrics, over REST and the command line. `broker/src/shard/history/tests.rs`
+//! tests spans of hours and weeks.
 
 use std::fs;
 

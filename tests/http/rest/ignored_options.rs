@@ -1,5 +1,5 @@
-//! A mutating route refuses an option that contradicts the request, or without which it would
-//! change too much. It accepts all other parameters.
+//! A mutating route refuses a parameter that contradicts the request, or that was meant to restrict
+//! it. It accepts all other parameters.
 
 use serde_json::{Value, json};
 

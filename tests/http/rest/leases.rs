@@ -132,7 +132,7 @@ fn waiting_fetch() -> String {
     format!("{head} {}\r\n\r\n{body}", body.len())
 }
 
-/// Publishes when the fetch waits, and reads until the broker closes the connection.
+/// Publishes a message once the fetch is waiting, and reads until the broker closes the connection.
 fn answer_after_publish(broker: &Broker, mut client: impl Read) -> String {
     until("the fetch waits", || broker.metric("qwerq_consumers") > 0.0);
     post(broker, "/api/v1/queues/q/messages", &json!({"payload_text": "work"})).ok();
@@ -236,7 +236,7 @@ fn waiting_fetches_do_not_block_large_publishes() {
     let body = r#"{"wait_ms":60000}"#;
     let waiting = [(); 5].map(|()| {
         let mut socket = connect(broker.http);
-        // Some clients send JSON in chunks, without saying how long it is.
+        // Some clients send JSON in chunks, without a Content-Length.
         let head = "POST /api/v1/queues/q/fetch HTTP/1.1\r\nHost: localhost\r\nContent-Type: \
              application/json\r\nTransfer-Encoding: chunked";
         write!(socket, "{head}\r\n\r\n{:x}\r\n{body}\r\n0\r\n\r\n", body.len())

@@ -1,5 +1,5 @@
-//! Lane, priority and delay key: every way to publish takes them, and every view of a message shows
-//! them.
+//! Lane, priority and delay key: every form of publish accepts them, and every view of a message
+//! shows them.
 
 use serde_json::{Value, json};
 
@@ -89,7 +89,7 @@ fn a_replacement_is_reported_and_frees_its_slot_in_the_lane() {
         post(&broker, MESSAGES, &later("a", "other")).problem(409, "queue-full")["details"]["lane"],
         "a"
     );
-    // The message changes its lane, but not into a full one.
+    // A replacement can move to another lane, unless that lane is full.
     assert_eq!(
         post(&broker, MESSAGES, &json!([later("b", "k"), later("a", "other"), later("a", "k")]))
             .ok()["refused"],

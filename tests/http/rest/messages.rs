@@ -1,4 +1,4 @@
-//! Publishing and looking, in JSON by the contract and raw.
+//! Publishing and browsing messages, as JSON and as raw bytes.
 
 use serde_json::{Value, json};
 
@@ -32,7 +32,7 @@ fn json_becomes_the_contracts_payload_and_comes_back_as_json() {
     );
     assert_eq!(stored["id"], published["id"]);
 
-    // The command line says the same, and the broker validated the same bytes.
+    // The command line shows the same message.
     let consumed = json_lines(&broker, &["peek", "-q", "orders", "--json"]).remove(0);
     for key in ["id", "seq", "queue", "headers", "published_at", "ordering_key", "body"] {
         assert_eq!(stored[key], consumed[key], "{key}");

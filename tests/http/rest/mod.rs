@@ -1,5 +1,5 @@
-//! HTTP from outside, as curl, browsers and tools have it: every noun of REST, who may ask, and the
-//! documents that describe it.
+//! The REST API as curl, browsers and tools use it: its resources, access control, and API
+//! documents.
 
 mod access;
 mod calls;
@@ -30,7 +30,7 @@ use serde_json::Value;
 
 const JSON: (&str, &str) = ("content-type", "application/json");
 
-/// A request with a body in JSON.
+/// Sends a request with a JSON body.
 fn send(broker: &Broker, method: &str, path: &str, body: &Value) -> Answer {
     ask(broker.http, method, path, &[JSON], body.to_string().as_bytes())
 }
@@ -43,7 +43,7 @@ fn get(broker: &Broker, path: &str) -> Answer {
     ask(broker.http, "GET", path, &[], b"")
 }
 
-/// An order of `shop.v1.Order` has an id, a quantity of 64 bits, a state and a time.
+/// `shop.v1.Order` covers a string, a 64-bit integer, an enum, a timestamp and bytes.
 const ORDER: &str = r#"syntax = "proto3";
 package shop.v1;
 import "google/protobuf/timestamp.proto";
@@ -58,7 +58,7 @@ message Order {
 message Receipt { string order_id = 1; }
 "#;
 
-/// Makes orders the contract of a queue.
+/// Registers `shop.v1.Order` as the contract of a queue.
 fn register_order(broker: &Broker, queue: &str) {
     let body = serde_json::json!({"files": {"order.proto": ORDER}, "message_type": "shop.v1.Order", "reply_type": "shop.v1.Receipt"});
     post(broker, &format!("/api/v1/schemas/{queue}"), &body).ok();

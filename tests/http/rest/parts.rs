@@ -1,4 +1,4 @@
-//! Latest times, unique keys and sets of parts, over REST and on the dashboard.
+//! Maximum delays, unique keys and fan-in sets, over REST and on the dashboard.
 
 use serde_json::json;
 

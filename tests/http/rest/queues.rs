@@ -1,4 +1,4 @@
-//! /api/v1/queues and one of them.
+//! `/api/v1/queues` and the routes of a single queue.
 
 use serde_json::json;
 
@@ -57,7 +57,7 @@ fn a_purge_of_some_messages_never_removes_all_by_mistake() {
     post(&broker, &format!("{path}?dry_run=true"), &json!({"lane": "acme"}))
         .problem(400, "invalid-argument");
 
-    // A program whose variable for the lane is not set sends one of these.
+    // A program with an unset lane variable sends one of these bodies.
     for body in [json!({}), json!({"lane": null}), json!({"dry_run": true})] {
         post(&broker, path, &body).problem(400, "invalid-argument");
     }

@@ -1,4 +1,4 @@
-//! The last refusals of a queue: by every way in, for REST and the command line.
+//! The recent refusals of a queue, as REST and the command line list them.
 
 use qwerq_proto::{Opcode, wire};
 use serde_json::{Value, json};

@@ -1,4 +1,4 @@
-//! Contracts over HTTP: text in, text and descriptors out, and what a new version breaks.
+//! Contracts over HTTP: registering text, reading text and descriptors, and compatibility checks.
 
 use serde_json::{Value, json};
 
@@ -32,7 +32,7 @@ fn a_registered_contract_is_returned_as_text_descriptors_and_json() {
         (&json!("shop.v1.Order"), &json!("order.proto"))
     );
 
-    // The descriptors register as what they are, under any name.
+    // Registering the descriptors on another queue produces the same fingerprint.
     let headers = [("content-type", "application/x-protobuf")];
     let copy = ask(
         broker.http,
@@ -227,7 +227,7 @@ fn rest_and_the_cli_register_the_same_contracts_for_a_service() {
         post(&broker, "/api/v1/queues/pricing.get_quote/call", &json!({"body": {"sku": "a"}}));
     answer.problem(424, "no-responders");
 
-    // Descriptors do as well, and the queues can be called otherwise.
+    // Descriptors work too, and the queue prefix can be changed.
     let set =
         get(&broker, "/api/v1/schemas/pricing.explain/versions/1").ok()["descriptor_set_base64"]
             .clone();
@@ -263,7 +263,7 @@ fn a_service_is_registered_as_a_whole_or_not_at_all() {
         );
     }
 
-    // Force does not remove the field that gives the lanes.
+    // Even `force` cannot remove the `lane_by` field.
     let lane_by =
         |path| run_ok(&broker, &["queue", "update", "pricing.get_quote", "--lane-by", path]);
     lane_by("sku");
