@@ -282,7 +282,7 @@ fn relation_key(id: QueueId, place: DelayedKey) -> Vec<u8> {
         .concat()
 }
 
-pub(crate) fn build_related_item(queue: &Queue, place: DelayedKey) -> RowChange {
+pub(crate) fn relation(queue: &Queue, place: DelayedKey) -> RowChange {
     let key = relation_key(queue.id, place);
     match queue.relations.row(place) {
         Some(row) => RowChange::Put { key, value: row.to_vec() },

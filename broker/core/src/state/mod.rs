@@ -418,7 +418,7 @@ impl State {
                     due: item.due,
                     number: seq.unwrap_or_else(|| queue.next_delayed - 1),
                 };
-                self.build_related_item(now, id, place, relation);
+                self.relation(now, id, place, relation);
                 queue = self.queues.get_mut(&id).expect("it was just used");
             }
 

@@ -25,7 +25,7 @@ impl State {
 
     /// Gives a new message its relation. A part is bound to the message that holds its delay key now.
     #[cold]
-    pub(super) fn build_related_item(
+    pub(super) fn relation(
         &mut self,
         now: Millis,
         id: QueueId,
