@@ -1,4 +1,4 @@
-//! The identifiers of the core. Ids are newtypes, so that a queue's number cannot pass for a
+//! The identifiers of the core. Ids are newtypes, so that a queue's number cannot be mistaken for a
 //! group's.
 
 use std::fmt;
@@ -7,31 +7,32 @@ use std::str::FromStr;
 /// Milliseconds since the Unix epoch on the core's logical clock, which never goes back.
 pub type Millis = u64;
 
-/// A message's position in its queue, or offset in its stream: from 0, without gaps, in order of
-/// acceptance.
+/// A message's position in its queue, or its offset in a stream. Positions start at 0, have no
+/// gaps, and follow the order of acceptance.
 pub type Seq = u64;
 
-/// A queue's number. Never reused, also not after a delete.
+/// A queue's number. It is never reused, even after the queue is deleted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct QueueId(pub u32);
 
 impl QueueId {
-    /// The numbers of queues stay below this bit.
+    /// The bit that marks a stream of records. The numbers of queues stay below it.
     const RECORDS: u32 = 1 << 31;
 
-    /// The number of the hidden stream that has this queue's [records](crate::record).
+    /// Returns the id of the hidden stream that holds this queue's [records](crate::record).
     #[must_use]
     pub const fn records(self) -> QueueId {
         QueueId(self.0 | QueueId::RECORDS)
     }
 
-    /// Whether it is the number of such a stream.
+    /// Whether this is the id of a stream of records.
     #[must_use]
     pub const fn is_records(self) -> bool {
         self.0 & QueueId::RECORDS != 0
     }
 
-    /// The queue whose records the stream with this number has. For a queue it is the queue itself.
+    /// Returns the queue that a stream of records belongs to. For a queue it returns the queue
+    /// itself.
     #[must_use]
     pub const fn owner(self) -> QueueId {
         QueueId(self.0 & !QueueId::RECORDS)
@@ -42,23 +43,23 @@ impl QueueId {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct GroupId(pub u32);
 
-/// A connection, for as long as it lasts.
+/// Identifies a connection for its lifetime.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SessionId(pub u64);
 
-/// A subscription: the connection and the number that the client gave it.
+/// Identifies a subscription by its connection and the number that the client chose.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SubscriptionKey {
     /// The connection.
     pub session: SessionId,
-    /// The client's number, a u32; above that range the broker numbers pulls.
+    /// The client's number, which fits a `u32`. The broker numbers pulls above that range.
     pub number: u64,
 }
 
 impl SubscriptionKey {
     const PULLS: u64 = 1 << 32;
 
-    /// The connection's `nth` pull, which no number of a client's can name.
+    /// Returns the key of the connection's `nth` pull, which cannot collide with a client's number.
     #[must_use]
     pub fn pull(session: SessionId, nth: u64) -> SubscriptionKey {
         SubscriptionKey { session, number: SubscriptionKey::PULLS + nth }
@@ -71,16 +72,16 @@ impl SubscriptionKey {
     }
 }
 
-/// A message id: a ULID when the broker makes it, the client's 16 bytes otherwise.
+/// A message id: a ULID if the broker generates it, or else the client's 16 bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MessageId(pub [u8; 16]);
 
-/// Gives the messages of a shard their ids: ULIDs of time, shard, queue and a counter, unique
-/// without randomness.
+/// Generates the message ids of a shard. They are ULIDs of time, shard, queue and a counter, and
+/// are unique without randomness.
 ///
-/// The counter rises with every id, whatever becomes of its message, so two ids of one millisecond
-/// differ. Two starts of the broker, or two leaders, give ids of different milliseconds: the clock
-/// of each begins behind the last time that was recorded.
+/// The counter increases with every id, even if its message is refused, so two ids of one
+/// millisecond differ. Two runs of the broker, or two leaders, use different milliseconds, because
+/// each clock starts after the last recorded time.
 #[derive(Debug, Clone)]
 pub struct MessageIds {
     shard: u16,
@@ -88,13 +89,13 @@ pub struct MessageIds {
 }
 
 impl MessageIds {
-    /// The ids of a shard, by its number.
+    /// Creates the generator for the shard with this number.
     #[must_use]
     pub fn of_shard(shard: u16) -> MessageIds {
         MessageIds { shard, counter: 0 }
     }
 
-    /// The id of the next message, which enters `queue` at `now`.
+    /// Returns the id for the next message, which enters `queue` at `now`.
     pub fn next(&mut self, now: Millis, queue: QueueId) -> MessageId {
         self.counter = self.counter.wrapping_add(1);
         MessageId::ulid(now, self.shard, queue, self.counter)
@@ -102,15 +103,15 @@ impl MessageIds {
 }
 
 impl MessageId {
-    /// An id that sorts by time, and is also a valid UUID. [`MessageIds`] counts the ids of one
-    /// millisecond.
+    /// Builds an id that sorts by time, and is also a valid UUID. [`MessageIds`] supplies the
+    /// counter.
     #[must_use]
     pub fn ulid(now: Millis, shard: u16, queue: QueueId, counter: u32) -> MessageId {
         let mut bytes = [0; 16];
         bytes[..6].copy_from_slice(&now.to_be_bytes()[2..]);
         bytes[6..8].copy_from_slice(&shard.to_be_bytes());
         bytes[8..12].copy_from_slice(&queue.0.to_be_bytes());
-        // The version and the variant of a UUID, for clients that write the id as one and validate
+        // Set the UUID version and variant, for clients that format the id as a UUID and validate
         // it.
         (bytes[6], bytes[8]) = (0x40 | bytes[6] & 0x0f, 0x80 | bytes[8] & 0x3f);
         bytes[12..].copy_from_slice(&counter.to_be_bytes());
@@ -122,7 +123,7 @@ impl MessageId {
 const ALPHABET: &[u8; 32] = b"0123456789ABCDEFGHJKMNPQRSTVWXYZ";
 
 impl fmt::Display for MessageId {
-    /// 26 characters of Crockford's base 32, as ULIDs are written.
+    /// Formats the id as a ULID: 26 characters of Crockford's base 32.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let value = u128::from_be_bytes(self.0);
         for shift in (0..26).rev() {
@@ -137,7 +138,7 @@ impl fmt::Display for MessageId {
 impl FromStr for MessageId {
     type Err = NoMessageId;
 
-    /// Reads what `Display` writes, in any case.
+    /// Parses the output of `Display`, ignoring case.
     fn from_str(text: &str) -> Result<MessageId, NoMessageId> {
         if text.len() != 26 {
             return Err(NoMessageId);
@@ -158,7 +159,7 @@ impl FromStr for MessageId {
     }
 }
 
-/// A text that is no message id.
+/// The error for text that is not a message id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("a message id must be 26 letters and digits in Crockford base32, starting with 0 to 7")]
 pub struct NoMessageId;

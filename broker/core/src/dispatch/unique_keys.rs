@@ -1,7 +1,8 @@
-//! [`UniqueKeys`]: for each unique key, the last message that was published with it. Only the leader's memory has them.
+//! [`UniqueKeys`]: for each unique key, the last message that was published with it. Only the
+//! leader's memory has them.
 //!
-//! A key is only a hint. Each publish asks whether its message still waits, so a stale key never
-//! suppresses a publish.
+//! A key is only a hint. Each publish checks whether that message is still waiting, so a stale key
+//! never suppresses a publish.
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
@@ -11,7 +12,7 @@ use crate::ids::{MessageId, Millis, QueueId, Seq};
 use crate::queue::Queue;
 use crate::state::State;
 
-/// Keys that one call of [`UniqueKeys::tidy`] examines.
+/// The number of keys that one call of [`UniqueKeys::tidy`] examines.
 const TIDIED_AT_ONCE: usize = 64;
 
 /// A hash of a unique key. The caller keys it with a secret, so that no publisher can make two keys
@@ -22,20 +23,20 @@ pub type UniqueKey = [u64; 2];
 #[derive(Debug, Default)]
 pub struct UniqueKeys {
     queues: BTreeMap<QueueId, Keys>,
-    /// The queue that was tidied last.
+    /// The queue that was cleaned up last.
     tidied: Option<QueueId>,
 }
 
 #[derive(Debug, Default)]
 struct Keys {
-    /// A tree grows without a stall, and shrinks.
+    /// A tree rather than a hash table, because it grows without stalling and can shrink.
     messages: BTreeMap<UniqueKey, (MessageId, Seq)>,
     /// The key that was examined last.
     swept: UniqueKey,
 }
 
 impl Keys {
-    /// Examines the next keys, and forgets those whose messages are gone.
+    /// Examines the next `count` keys, and deletes those whose messages are gone.
     fn sweep(&mut self, queue: &Queue, count: usize) {
         for _ in 0..count {
             let next = self
@@ -53,7 +54,7 @@ impl Keys {
 }
 
 impl UniqueKeys {
-    /// Notes that a message with a key is stored.
+    /// Records that a message with a unique key was stored.
     pub fn stored(&mut self, queue: &Queue, key: UniqueKey, id: MessageId, seq: Seq) {
         let keys = self.queues.entry(queue.id).or_default();
         keys.sweep(queue, 3);
@@ -67,14 +68,14 @@ impl UniqueKeys {
         self.queues.get(&queue).map_or(0, |keys| keys.messages.len() as u64 * KEY_BYTES)
     }
 
-    /// The last message with a key, which may be begun or gone.
+    /// Returns the last message with a key. It may have been delivered or deleted since.
     #[must_use]
     pub fn last(&self, queue: QueueId, key: UniqueKey) -> Option<(MessageId, Seq)> {
         self.queues.get(&queue)?.messages.get(&key).copied()
     }
 
-    /// The message that makes a publish with this key a duplicate: it is stored, has not expired,
-    /// and no group has begun it.
+    /// Returns the message that makes a publish with this key a duplicate: it is stored, has not
+    /// expired, and no group has started it.
     #[must_use]
     pub fn waiting(
         &self,
@@ -121,8 +122,8 @@ impl Dispatch {
         }
     }
 
-    /// Whether a group is done with a message, and that is not durable yet. A dead letter may wait
-    /// long for room, and has no lease then.
+    /// Whether a group is settling a message, and that is not durable yet. A dead letter may wait
+    /// long for disk space, and has no lease meanwhile.
     fn is_leaving(&self, queue: &Queue, seq: Seq) -> bool {
         let mut groups = queue
             .groups()
@@ -134,7 +135,7 @@ impl Dispatch {
         })
     }
 
-    /// Whether a group has got a message, or is done with it.
+    /// Whether any group has received or settled a message.
     fn has_begun(&self, queue: &Queue, seq: Seq) -> bool {
         queue.groups().values().any(|group| {
             let live = self.groups.get(&GroupKey { queue: queue.id, group: group.id });

@@ -1,18 +1,18 @@
 //! The byte encoding of entries and rows: LEB128 varints and length-prefixed bytes. Every format
 //! starts with a version byte of its own.
 
-/// Bytes of an entry or row that this version cannot read: corrupt, or written by a newer version.
+/// The error for an entry or row that is corrupt, or was written by a newer version.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
     /// The bytes end inside a value.
     #[error("unexpected end of data")]
     Truncated,
-    /// A value that its field cannot have.
+    /// A field has an invalid value.
     #[error("{field} has the invalid value {value}")]
     Invalid {
-        /// Which field.
+        /// The field's name.
         field: &'static str,
-        /// What it holds.
+        /// The invalid value.
         value: u64,
     },
     /// A format version or entry type of a newer release.
@@ -20,12 +20,12 @@ pub enum DecodeError {
         "{what} {number} is unknown to this version; a newer qwer-q wrote it, so start that one"
     )]
     Newer {
-        /// What carries the number.
+        /// The name of the version or type field.
         what: &'static str,
         /// The number.
         number: u64,
     },
-    /// Bytes are left over behind the last field.
+    /// Bytes remain after the last field.
     #[error("{0} unexpected trailing bytes")]
     Trailing(usize),
     /// Text that is not UTF-8.
@@ -53,7 +53,7 @@ pub(crate) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     out.extend_from_slice(bytes);
 }
 
-/// Reads what the `put_` functions wrote.
+/// Decodes the output of the `put_` functions.
 #[derive(Debug, Clone)]
 pub(crate) struct Decoder<'a> {
     whole: &'a [u8],
@@ -65,7 +65,7 @@ impl<'a> Decoder<'a> {
         Decoder { whole: bytes, at: 0 }
     }
 
-    /// Offset of the next byte from the start.
+    /// Returns the offset of the next byte.
     pub(crate) fn at(&self) -> usize {
         self.at
     }
@@ -112,8 +112,8 @@ impl<'a> Decoder<'a> {
         u32::try_from(value).map_err(|_| DecodeError::Invalid { field, value })
     }
 
-    /// A count of things of which each takes at least one byte; so it can never ask for more memory
-    /// than the input's length.
+    /// Reads the length of a list whose items take at least one byte each. It rejects a count above
+    /// the remaining input, so corrupt data cannot cause a huge allocation.
     pub(crate) fn count(&mut self, field: &'static str) -> Result<usize, DecodeError> {
         let value = self.varint()?;
         usize::try_from(value)
@@ -137,7 +137,7 @@ impl<'a> Decoder<'a> {
         Ok(self.take(N)?.try_into().expect("take gives N bytes"))
     }
 
-    /// All that is left.
+    /// Consumes and returns the remaining bytes.
     pub(crate) fn rest(&mut self) -> &'a [u8] {
         let bytes = &self.whole[self.at..];
         self.at = self.whole.len();

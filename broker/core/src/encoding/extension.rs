@@ -12,10 +12,11 @@
 
 use crate::encoding::codec::{DecodeError, Decoder};
 
-/// Ends a list. In the row of a chunk it also begins it.
+/// Terminates a list. In the row of a chunk it also starts the list.
 pub(crate) const MARK: u8 = 0;
 
-/// Reads a list. `read` reads the content of one extension, and says whether it knows the tag.
+/// Reads a list of extensions. `read` decodes the content of one extension, and returns whether it
+/// knows the tag.
 pub(crate) fn read_all<'a>(
     from: &mut Decoder<'a>,
     mut read: impl FnMut(u8, &mut Decoder<'a>) -> Result<bool, DecodeError>,

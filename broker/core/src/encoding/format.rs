@@ -28,7 +28,7 @@ pub(crate) const OPTIONAL_ROWS: RangeInclusive<u8> = b'a'..=b'z';
 /// with its queue.
 pub(crate) const OPTIONAL_QUEUE_ROWS: RangeInclusive<u8> = 128..=255;
 
-/// A format, by its number.
+/// A data format version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Format(pub u8);
 
@@ -36,8 +36,8 @@ impl Format {
     /// The format of commit a5a4c78.
     pub const FIRST: Format = Format(1);
 
-    /// Tokens with rights, since commit 41785c0. An older version would let everybody in, so it
-    /// must not open data with tokens.
+    /// Tokens with permissions, since commit 41785c0. An older version would accept every client,
+    /// so it must not open data with tokens.
     pub const TOKENS: Format = Format(2);
 
     /// A store that leaves large messages in the journal, since commit e17614b3.
@@ -48,8 +48,8 @@ impl Format {
 
     /// Lanes, priorities, limits, pauses, delay keys and schedules.
     ///
-    /// The state notes its first use in [`Format::ROW`]. The store repeats the number where older
-    /// versions look before they open it.
+    /// The state records its first use in [`Format::ROW`]. The store repeats the number in the
+    /// place that older versions check before they open it.
     pub const FLOW_CONTROL: Format = Format(4);
 
     /// Value rules that a queue enforces, and filters of groups.
@@ -65,23 +65,23 @@ impl Format {
     /// demands it of another one.
     pub const KEPT_BY_NODE: Format = Format(7);
 
-    /// Queues that name their dead letter queue, have labels, or have given out receipts.
+    /// Queues that name their dead letter queue, have labels, or have issued receipts.
     pub const RECEIPTS: Format = Format(8);
 
-    /// All that version 0.1.1 adds. docs/operations/upgrading.md lists it.
+    /// Everything that version 0.1.1 adds; see docs/operations/upgrading.md.
     pub const V0_1_1: Format = Format(9);
 
-    /// All that version 0.1.2 adds. docs/operations/upgrading.md lists it.
+    /// Everything that version 0.1.2 adds; see docs/operations/upgrading.md.
     pub const V0_1_2: Format = Format(10);
 
-    /// All that version 0.1.3 adds. docs/operations/upgrading.md lists it.
+    /// Everything that version 0.1.3 adds; see docs/operations/upgrading.md.
     pub const V0_1_3: Format = Format(11);
 
     /// The newest format of entries and rows that this version reads. A node announces it to the
     /// other nodes.
     pub const NEWEST: Format = Format::V0_1_3;
 
-    /// The oldest release that reads this format, as the changelog names it.
+    /// Returns the oldest release that reads this format, as the changelog names it.
     #[must_use]
     pub fn oldest_release(self) -> &'static str {
         match self.0 {
@@ -94,9 +94,9 @@ impl Format {
         }
     }
 
-    /// Splits what is stored of a token into its format and its content. From format 6 on a 0 and
-    /// the format come first. No protobuf message begins with a 0, so an older version could not
-    /// read such a token even if it opened the data.
+    /// Splits a stored token into its format and its content. From format 6 on, it starts with a 0
+    /// and the format. No protobuf message begins with a 0, so an older version could not read such
+    /// a token even if it opened the data.
     #[must_use]
     pub fn of_token(facts: &[u8]) -> (Format, &[u8]) {
         match facts {
@@ -105,7 +105,7 @@ impl Format {
         }
     }
 
-    /// What comes before the content of a token of this format. [`Format::of_token`] reads it.
+    /// Returns the prefix of a stored token of this format. [`Format::of_token`] parses it.
     #[must_use]
     pub fn token_prefix(self) -> Vec<u8> {
         if self > Format::TOKENS { vec![0, self.0] } else { Vec::new() }
@@ -130,13 +130,13 @@ macro_rules! stored_kinds {
         }
 
         impl $name {
-            /// The stored byte.
+            /// Returns the stored byte.
             #[must_use]
             $vis const fn byte(self) -> u8 {
                 self as u8
             }
 
-            /// The kind with this byte, if this version knows it.
+            /// Returns the kind with this byte, if this version knows it.
             #[must_use]
             $vis fn from_byte(byte: u8) -> Option<$name> {
                 match byte {
@@ -145,7 +145,7 @@ macro_rules! stored_kinds {
                 }
             }
 
-            /// The oldest format that has this kind.
+            /// Returns the oldest format that has this kind.
             #[must_use]
             $vis fn format(self) -> $crate::Format {
                 match self {
@@ -157,34 +157,34 @@ macro_rules! stored_kinds {
 }
 pub(crate) use stored_kinds;
 
-/// A number among others that are stored one after the other.
+/// A numeric field of a stored value, and the format that introduced it.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Field {
     value: u64,
-    /// The format that brought it.
+    /// The format that introduced it.
     since: Format,
-    /// What it is where it is not stored.
+    /// Its implied value in older formats.
     unset: u64,
 }
 
 impl Field {
-    /// One that every format has.
+    /// Creates a field that every format has.
     pub(crate) fn first(value: u64) -> Field {
         Field::since(Format::FIRST, value)
     }
 
-    /// One that a later format has brought. It is 0 where it is not stored.
+    /// Creates a field that a later format introduced. In older formats it is implicitly 0.
     pub(crate) fn since(since: Format, value: u64) -> Field {
         Field { value, since, unset: 0 }
     }
 
-    /// The same for one that has another value where it is not stored.
+    /// Changes the implied value in older formats.
     pub(crate) fn unless(self, unset: u64) -> Field {
         Field { unset, ..self }
     }
 }
 
-/// The oldest format that holds these numbers.
+/// Returns the oldest format that can store these fields.
 pub(crate) fn needed(fields: &[Field]) -> Format {
     fields
         .iter()
@@ -194,7 +194,7 @@ pub(crate) fn needed(fields: &[Field]) -> Format {
         .unwrap_or(Format::FIRST)
 }
 
-/// Appends the format and the numbers that it has.
+/// Appends the oldest possible format, followed by the fields that it has.
 pub(crate) fn put_fields(out: &mut Vec<u8>, fields: &[Field]) {
     let format = needed(fields);
     out.push(format.0);
@@ -204,7 +204,8 @@ pub(crate) fn put_fields(out: &mut Vec<u8>, fields: &[Field]) {
         .for_each(|field| put_varint(out, field.value));
 }
 
-/// Reads the format of what [`put_fields`] wrote.
+/// Reads a format byte, as [`put_fields`] writes it. Fails if the format is newer than this
+/// version.
 pub(crate) fn format(from: &mut Decoder<'_>, what: &'static str) -> Result<Format, DecodeError> {
     from.version(what, Format::NEWEST.0).map(Format)
 }
@@ -214,7 +215,7 @@ mod tests {
     use super::*;
     use crate::{Applied, Body, Entry, QueueOptions, State};
 
-    /// A state with the queue 0, and no changes to write.
+    /// Returns a state with queue 0 and no unsaved changes.
     fn with_a_queue() -> State {
         let mut state = State::default();
         state.apply(Entry { now: 5, body: state.create_queue("orders", QueueOptions::default()) });

@@ -67,7 +67,7 @@ impl BlockChange {
     }
 }
 
-/// The place of a segment row, and the tombstones of its block.
+/// The position of a segment row, and the tombstones of its block.
 #[derive(Debug)]
 pub(crate) struct Segment {
     pub(crate) block: u64,

@@ -101,27 +101,26 @@ const WALL_CLOCK: [u8; 32] = [0; 32];
 /// A change of one row of the store.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RowChange {
-    /// The row has this value now.
+    /// Inserts or replaces a row.
     Put {
         /// The key.
         key: Vec<u8>,
         /// The value.
         value: Vec<u8>,
     },
-    /// The row is gone.
+    /// Deletes a row.
     Delete {
         /// The key.
         key: Vec<u8>,
     },
-    /// All rows whose key starts so are gone. Comes before the puts of the same checkpoint.
+    /// Deletes all rows whose key has this prefix. It precedes the puts of the same checkpoint.
     DeletePrefix {
-        /// The start of their keys.
+        /// The common prefix of the keys.
         prefix: Vec<u8>,
     },
-    /// All rows in a range of keys are gone. Comes before the puts of the same checkpoint into that
-    /// range.
+    /// Deletes all rows in a key range. It precedes the same checkpoint's puts into that range.
     DeleteRange {
-        /// The lowest key and the highest.
+        /// The inclusive key range.
         keys: Box<RangeInclusive<Vec<u8>>>,
     },
 }
@@ -214,8 +213,8 @@ pub(crate) fn chunk(queue: &Queue, number: u64) -> RowChange {
     }
 }
 
-/// LMDB keys are at most 511 bytes, an idempotency key may be longer: the row's key is then its
-/// beginning and a hash.
+/// Returns the row key for an idempotency key. LMDB keys are limited to 511 bytes, so a long key is
+/// shortened to a prefix and a hash.
 fn dedup_key(id: QueueId, text: &str) -> Vec<u8> {
     const PLAIN_BYTES_MAX: usize = 400;
     if text.len() <= PLAIN_BYTES_MAX {
@@ -332,7 +331,7 @@ pub(crate) fn wall_clock(clock: &WallClock) -> RowChange {
     put([&[RowKind::File.byte()][..], &WALL_CLOCK].concat(), |out| clock.encode(out))
 }
 
-/// A row that is stored as a descriptor file, under a pseudo hash.
+/// Returns the change of a row that is stored as a descriptor file, under a pseudo hash.
 pub(crate) fn noted(pseudo_hash: &[u8; 32], value: Option<Vec<u8>>) -> RowChange {
     let key = [&[RowKind::File.byte()][..], pseudo_hash].concat();
     match value {
@@ -359,12 +358,12 @@ pub(crate) fn file(hash: [u8; 32], file: Option<&SchemaFile>) -> RowChange {
 }
 
 impl Format {
-    /// The key of the row that notes the first use of a format from [`Format::FLOW_CONTROL`] on.
+    /// The key of the row that records the first use of a format from [`Format::FLOW_CONTROL`] on.
     /// Its value is the format's number.
     pub const ROW: &'static [u8] = &[RowKind::Format.byte()];
 
-    /// The oldest format that holds a row of the state. An unknown kind of row counts as one of the
-    /// newest format. [`Format::ROW`] itself needs none.
+    /// Returns the oldest format that can store a row. An unknown kind of row counts as the newest
+    /// format. [`Format::ROW`] itself counts as the first.
     #[must_use]
     pub fn of_row(key: &[u8], value: &[u8]) -> Format {
         match (
@@ -386,7 +385,7 @@ impl Format {
     }
 }
 
-/// The oldest format that holds a row of a queue.
+/// Returns the oldest format that can store a row of a queue.
 fn format_of_part(part: QueueRow, from: &mut Decoder<'_>) -> Result<Format, DecodeError> {
     let first_if = |is_plain| if is_plain { Format::FIRST } else { Format::FLOW_CONTROL };
     Ok(match part {
@@ -411,7 +410,7 @@ fn format_of_part(part: QueueRow, from: &mut Decoder<'_>) -> Result<Format, Deco
             let _lane = from.array::<8>()?;
             let _priority = from.byte()?;
             let _delay_key = if from.is_empty() { "" } else { from.text()? };
-            // What follows are extensions.
+            // Any remaining bytes are extensions.
             if from.is_empty() { Format::FLOW_CONTROL } else { Format::V0_1_1 }
         }
         QueueRow::SchemaVersion => SchemaRecord::decode(from)?.format(),
@@ -424,12 +423,12 @@ fn format_of_part(part: QueueRow, from: &mut Decoder<'_>) -> Result<Format, Deco
 }
 
 impl State {
-    /// Loads one row, at start. Rows come in the order of their keys; [`State::loaded`] follows the
-    /// last.
+    /// Loads one row at startup. Rows must arrive in key order, and [`State::loaded`] must follow
+    /// the last.
     ///
     /// # Errors
-    /// [`DecodeError`] when the row is corrupt, or a newer version wrote it and its kind is not
-    /// optional.
+    /// Returns [`DecodeError`] if the row is corrupt, or if a newer version wrote it and its kind
+    /// is not optional.
     pub fn load(&mut self, key: &[u8], value: &[u8]) -> Result<(), DecodeError> {
         let mut at = Decoder::new(key);
         let mut from = Decoder::new(value);
@@ -520,10 +519,10 @@ impl State {
         Ok(())
     }
 
-    /// Ends the loading of rows.
+    /// Finishes loading, and rebuilds the derived indexes.
     ///
     /// # Panics
-    /// When the rows contradict each other: going on would lose messages.
+    /// Panics if the rows contradict each other, because continuing would lose messages.
     pub fn loaded(&mut self) {
         self.list_dead_letter_sources();
         self.reconcile_handled();

@@ -6,8 +6,8 @@ use crate::ids::{GroupId, QueueId};
 use crate::state::State;
 
 impl State {
-    /// Names what needs `format` in the row with this key, such as
-    /// `queue orders: the schedule nightly`.
+    /// Describes the feature that requires `format` in the row with this key, such as `queue
+    /// orders: the schedule nightly`.
     #[must_use]
     pub fn subject_of_row(&self, key: &[u8], format: Format) -> String {
         match key {

@@ -10,26 +10,26 @@
 use crate::ids::{MessageId, Millis};
 use crate::messages::properties::Priority;
 
-/// What a message consists of, borrowed from wherever it arrived.
+/// The borrowed fields of a message to encode.
 #[derive(Debug, Clone)]
 pub struct Content<'a, H> {
-    /// The broker's or the client's id.
+    /// The message id, which the broker or the client assigned.
     pub id: MessageId,
-    /// Admission time.
+    /// The time of admission.
     pub published_at: Millis,
-    /// Version of the contract that accepted the payload; 0: none.
+    /// The version of the contract that accepted the payload, or 0 if there is none.
     pub schema_version: u32,
-    /// Name and value pairs.
+    /// The headers, as pairs of name and value.
     pub headers: H,
-    /// Empty: none.
+    /// The ordering key, or an empty string.
     pub ordering_key: &'a str,
-    /// Empty: the unnamed lane.
+    /// The lane's name, or an empty string for the unnamed lane.
     pub lane: &'a str,
-    /// How urgent it is.
+    /// The priority.
     pub priority: Priority,
-    /// Empty: none.
+    /// The delay key, or an empty string.
     pub delay_key: &'a str,
-    /// Untouched.
+    /// The payload, exactly as it was published.
     pub payload: &'a [u8],
 }
 
@@ -76,7 +76,7 @@ pub fn attachment(out: &mut Vec<u8>, attachment: &[u8]) {
     }
 }
 
-/// The attachment of a stored form, which is mostly empty, and the rest.
+/// Splits a stored form into its attachment, which is usually empty, and the rest.
 #[must_use]
 #[inline]
 pub fn split_attachment(stored: &[u8]) -> (&[u8], &[u8]) {
@@ -89,7 +89,8 @@ pub fn split_attachment(stored: &[u8]) -> (&[u8], &[u8]) {
         .unwrap_or((&[], stored))
 }
 
-/// Appends a header. Behind a whole stored form it is one more header of that message.
+/// Appends a header. It may also be appended to a complete stored form, to add a header to that
+/// message.
 pub fn header(out: &mut Vec<u8>, name: &str, value: &str) {
     let length = header_field_len(name) + header_field_len(value);
     tagged_varint(out, 9, 2, length as u64);
@@ -107,11 +108,11 @@ pub fn priority(out: &mut Vec<u8>, priority: Priority) {
     field_varint(out, 12, u64::from(priority.number()));
 }
 
-/// The field that has the value of `find_by` in a record without its payload. `qwerq.v1.Delivered`
+/// The field that holds the `find_by` value in a record without a payload. `qwerq.v1.Delivered`
 /// does not use this number.
 const FIND_VALUE: u64 = 2_046;
 
-/// Appends the value by which a record is found, because it leaves out the payload that has it.
+/// Appends the `find_by` value to a record that omits its payload, so that it can still be found.
 pub fn find_value(out: &mut Vec<u8>, value: &str) {
     varint(out, FIND_VALUE << 3 | 2);
     crate::encoding::codec::put_bytes(out, value.as_bytes());
@@ -121,7 +122,7 @@ fn header_field_len(text: &str) -> usize {
     if text.is_empty() { 0 } else { 1 + varint_len(text.len() as u64) + text.len() }
 }
 
-/// Bytes that `value` takes as a varint.
+/// Returns the encoded length of `value` as a varint.
 #[must_use]
 #[inline]
 pub fn varint_len(value: u64) -> usize {
@@ -165,13 +166,13 @@ pub fn field_bytes(out: &mut Vec<u8>, number: u8, bytes: &[u8]) {
 pub struct Fields<'a>(&'a [u8]);
 
 impl<'a> Fields<'a> {
-    /// Reads a stored form.
+    /// Wraps a stored form.
     #[must_use]
     pub fn of(stored: &'a [u8]) -> Fields<'a> {
         Fields(stored)
     }
 
-    /// The message's id.
+    /// Returns the message id.
     #[must_use]
     #[inline]
     pub fn id(self) -> Option<[u8; 16]> {
@@ -182,19 +183,19 @@ impl<'a> Fields<'a> {
         self.all().find(|(number, _)| *number == 6)?.1.try_into().ok()
     }
 
-    /// Its ordering key; empty: none.
+    /// Returns the ordering key, or an empty string.
     #[must_use]
     pub fn ordering_key(self) -> &'a str {
         std::str::from_utf8(self.field(10)).unwrap_or_default()
     }
 
-    /// The name of its lane.
+    /// Returns the name of the lane.
     #[must_use]
     pub fn lane(self) -> &'a str {
         std::str::from_utf8(self.field(11)).unwrap_or_default()
     }
 
-    /// Its payload, and whether a version of a contract has accepted it.
+    /// Returns the payload, and whether a contract version has accepted it.
     #[must_use]
     pub fn payload(self) -> (&'a [u8], bool) {
         let mut is_accepted = false;
@@ -205,25 +206,25 @@ impl<'a> Fields<'a> {
         (payload.map_or(&[], |(_, bytes)| bytes), is_accepted)
     }
 
-    /// The version of the contract that has accepted its payload; 0: none.
+    /// Returns the contract version that accepted the payload, or 0 if there is none.
     #[must_use]
     pub fn schema_version(self) -> u32 {
         u32::try_from(self.varint(8)).unwrap_or(0)
     }
 
-    /// When the broker accepted it, by the wall clock.
+    /// Returns the wall-clock time at which the broker accepted the message.
     #[must_use]
     pub fn published_at(self) -> Millis {
         self.varint(7)
     }
 
-    /// What [`find_value`] has appended; empty: nothing.
+    /// Returns the value that [`find_value`] appended, or an empty string.
     #[must_use]
     pub fn find_value(self) -> &'a str {
         std::str::from_utf8(self.field(FIND_VALUE)).unwrap_or_default()
     }
 
-    /// A varint field with a tag of one byte; 0 without it.
+    /// Returns a varint field with a one-byte tag, or 0 if it is absent.
     fn varint(self, wanted: u64) -> u64 {
         self.whole()
             .find(|(number, ..)| *number == wanted)
@@ -231,7 +232,7 @@ impl<'a> Fields<'a> {
             .unwrap_or(0)
     }
 
-    /// The value of a header, by its exact name.
+    /// Returns the value of the first header with exactly this name.
     #[must_use]
     pub fn header(self, name: &str) -> Option<&'a str> {
         let headers =
@@ -240,24 +241,24 @@ impl<'a> Fields<'a> {
         std::str::from_utf8(named.next()?.field(2)).ok()
     }
 
-    /// A length-delimited field; empty without it.
+    /// Returns a length-delimited field, or an empty slice if it is absent.
     pub(crate) fn field(self, wanted: u64) -> &'a [u8] {
         self.all().find(|(number, _)| *number == wanted).map_or(&[], |(_, bytes)| bytes)
     }
 
-    /// Appends all fields but those with one number.
+    /// Appends all fields except those numbered `unwanted`.
     pub(crate) fn copy_without(self, unwanted: u64, out: &mut Vec<u8>) {
         self.whole()
             .filter(|(number, ..)| *number != unwanted)
             .for_each(|(_, _, whole)| out.extend_from_slice(whole));
     }
 
-    /// Number and bytes of each field; a varint has no bytes.
+    /// Returns the number and content of each field. The content of a varint field is empty.
     fn all(self) -> impl Iterator<Item = (u64, &'a [u8])> {
         self.whole().map(|(number, bytes, _)| (number, bytes))
     }
 
-    /// The same, and each field as it is stored, with its tag.
+    /// Like [`Fields::all`], and also returns each field's complete encoding, including its tag.
     fn whole(self) -> impl Iterator<Item = (u64, &'a [u8], &'a [u8])> {
         let mut rest = self.0;
         std::iter::from_fn(move || {

@@ -31,7 +31,7 @@ impl<'a> Unpacker<'a> {
     /// Reads the next row of the store, in key order.
     ///
     /// # Errors
-    /// [`DecodeError`] if a packed row is corrupt.
+    /// Returns [`DecodeError`] if a packed row is corrupt.
     pub fn add(&mut self, key: &[u8], value: &[u8]) -> Result<(), DecodeError> {
         let mut at = Decoder::new(key);
         if at.byte()? != RowKind::Queue.byte() {

@@ -6,9 +6,9 @@ use crate::encoding::codec::{DecodeError, Decoder, put_bytes, put_varint};
 /// A delayed message that is cancelled.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Cancelled {
-    /// The last one that got this delay key, which is not empty.
+    /// The last message that was published with this delay key, which must not be empty.
     ByDelayKey(String),
-    /// The one at this place. The shard has found it by its id.
+    /// The message with this key. The shard has looked it up by its id.
     At(DelayedKey),
 }
 

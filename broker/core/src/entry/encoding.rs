@@ -16,11 +16,11 @@ use crate::options::QueueOptions;
 use crate::queue::schema::SchemaRecord;
 use crate::schedule;
 
-/// Newest format of an entry's payload.
+/// The newest format of an entry's payload.
 const VERSION: u8 = 1;
 
-/// A flag beside the cause of an ended delivery. Only a queue of
-/// [`Format::RECEIPTS`](crate::Format::RECEIPTS) has such deliveries.
+/// A flag in the cause byte of an ended delivery: its start time follows. Only queues of
+/// [`Format::RECEIPTS`](crate::Format::RECEIPTS) have such deliveries.
 const ENDED_HAS_BEGINNING: u8 = 0x80;
 
 pub(super) fn put_head(out: &mut Vec<u8>, now: Millis) {
@@ -28,8 +28,7 @@ pub(super) fn put_head(out: &mut Vec<u8>, now: Millis) {
     put_varint(out, now);
 }
 
-/// Sequences as a first value and zigzag differences: acks mostly come in order, so each takes a
-/// byte.
+/// Appends positions as zigzag deltas. Acks mostly arrive in order, so each takes one byte.
 pub(super) fn put_seqs(out: &mut Vec<u8>, seqs: &[Seq]) {
     put_varint(out, seqs.len() as u64);
     let mut last = 0;
@@ -54,11 +53,11 @@ pub(super) fn seqs(from: &mut Decoder<'_>) -> Result<Vec<Seq>, DecodeError> {
 }
 
 impl Entry {
-    /// Appends the record payload. An entry with messages goes through
+    /// Appends the payload of the entry's journal record. Entries with messages use
     /// [`ItemWriter`](super::ItemWriter) instead.
     ///
     /// # Panics
-    /// On [`Body::Publish`], [`Body::Moved`], [`Body::Finished`] and [`Body::Skipped`].
+    /// Panics on [`Body::Publish`], [`Body::Moved`], [`Body::Finished`] and [`Body::Skipped`].
     pub fn encode(&self, out: &mut Vec<u8>) {
         put_head(out, self.now);
         match &self.body {
@@ -205,11 +204,11 @@ impl Entry {
         }
     }
 
-    /// Reads a record's payload.
+    /// Decodes the payload of a journal record.
     ///
     /// # Errors
-    /// [`DecodeError`]; an unknown version or required kind means that a newer qwer-q wrote the
-    /// journal, and must stop the start.
+    /// Returns [`DecodeError`] if it is corrupt, or has an unknown version or required kind. The
+    /// latter means that a newer qwer-q wrote the journal, and must abort the startup.
     pub fn decode(kind: u8, payload: &[u8]) -> Result<Entry, DecodeError> {
         let from = &mut Decoder::new(payload);
         from.version("entry version", VERSION)?;

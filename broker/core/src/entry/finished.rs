@@ -11,28 +11,28 @@ use crate::encoding::codec::{DecodeError, Decoder, put_varint};
 use crate::ids::{GroupId, QueueId, Seq};
 use crate::record::Outcome;
 
-/// Messages that one group ends in one way.
+/// Messages that one group finishes with the same outcome.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Endings {
-    /// Which queue.
+    /// The messages' queue.
     pub queue: QueueId,
-    /// Which group. `None`: the queue has none, and the messages have expired.
+    /// The group, or `None` if the messages expired in a queue without groups.
     pub group: Option<GroupId>,
-    /// How they end.
+    /// The outcome.
     pub outcome: Outcome,
-    /// Which messages.
+    /// The messages' positions.
     pub seqs: Vec<Seq>,
 }
 
-/// Messages end. One that has ended before gets neither a dead letter nor a record.
+/// Finishes messages. A message that was already finished gets neither a dead letter nor a record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Finished {
-    /// Which ones, and how.
+    /// The messages and their outcome.
     pub endings: Endings,
-    /// One for each message if they are dead-lettered, and otherwise none.
+    /// One item per message if they are dead-lettered, and otherwise empty.
     pub dead_letters: Vec<Item>,
-    /// One for each message, or none at all. An item without a stored form stands for a message
-    /// that gets no record.
+    /// One item per message, or empty. An item without a stored form stands for a message that gets
+    /// no record.
     pub records: Vec<Item>,
 }
 
@@ -46,8 +46,8 @@ impl Endings {
 }
 
 impl Finished {
-    /// The entry with these items: first the dead letters, then the records. `None`: their number
-    /// does not fit the messages.
+    /// Builds the entry from `items`: first the dead letters, then the records. Returns `None` if
+    /// their number does not match the messages.
     #[must_use]
     pub fn new(endings: Endings, mut items: Vec<Item>) -> Option<Finished> {
         let count = endings.seqs.len();
@@ -64,7 +64,7 @@ impl Finished {
         })
     }
 
-    /// The record of the message at an index of the entry, if it gets one.
+    /// Returns the record for the entry's message at index `at`, if it gets one.
     #[must_use]
     pub fn record(&self, at: usize) -> Option<&Item> {
         self.records.get(at).filter(|record| !record.stored.is_empty())

@@ -21,26 +21,26 @@ const ITEM_HAS_EXPIRY: u8 = 8;
 const ITEM_HAS_LANE: u8 = 16;
 const ITEM_HAS_PRIORITY: u8 = 32;
 const ITEM_HAS_DELAY_KEY: u8 = 64;
-/// The last flag. All that comes later is an [extension](crate::encoding::extension).
+/// The last available flag. Newer fields are [extensions](crate::encoding::extension).
 const ITEM_HAS_EXTENSIONS: u8 = 128;
 
-/// What the state keeps of a message; the rest is in its stored form, which the journal holds.
+/// The metadata that the state keeps for a message. The rest is in its stored form, in the journal.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Item {
-    /// Payload and headers, in bytes: what limits count.
+    /// The size of the payload and headers in bytes, which limits count.
     pub size: u32,
     /// Its key, expiry, lane and priority.
     pub properties: Properties,
-    /// When it falls due; 0: at once, and it gets its sequence with this entry.
+    /// When it is due, or 0 if it is not delayed and gets its position with this entry.
     pub due: Millis,
-    /// Where the stored form lies in the record's payload.
+    /// The byte range of the stored form within the journal record's payload.
     pub stored: Range<u32>,
-    /// The idempotency key, with the id that a duplicate is answered with.
+    /// The idempotency key, and the id to return for a duplicate.
     pub dedup: Option<ItemKey>,
-    /// It replaces the delayed message with this key, and holds the key itself while it is delayed.
-    /// Only a publish has one.
+    /// The message replaces the delayed message with this key, and holds the key while it is
+    /// delayed. Only a publish sets it.
     pub delay_key: Option<Box<str>>,
-    /// What binds it to other messages. Only a publish has one: the state takes it along when the
+    /// Its relation to other messages. Only a publish sets it; the state carries it along when the
     /// message moves.
     pub relation: Option<Box<NewRelation>>,
 }
@@ -48,10 +48,10 @@ pub struct Item {
 /// The idempotency key of an item, and the id of its message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ItemKey {
-    /// A user has chosen it.
+    /// A key that a user chose.
     Own(Box<(String, MessageId)>),
-    /// The client has made it. In a cluster nearly every message has one, so it takes no
-    /// allocation.
+    /// A key that the client generated. In a cluster nearly every message has one, so it is stored
+    /// inline.
     Retry(RetryKey, MessageId),
 }
 
@@ -63,7 +63,7 @@ impl ItemKey {
         )
     }
 
-    /// The key and the id, if a user has chosen the key.
+    /// Returns the key and the id, if a user chose the key.
     #[must_use]
     pub fn own(&self) -> Option<&(String, MessageId)> {
         match self {
@@ -73,17 +73,16 @@ impl ItemKey {
     }
 }
 
-/// What an item says of its message beside the stored form. It has no default, so that each writer
-/// names every field.
+/// The metadata of an item to write. It has no default, so that each writer must name every field.
 #[derive(Debug, Clone)]
 pub struct ItemHead {
-    /// Payload and headers, in bytes.
+    /// The size of the payload and headers, in bytes.
     pub size: u32,
     /// Its key, expiry, lane and priority.
     pub properties: Properties,
-    /// When it falls due; 0: at once.
+    /// When it is due, or 0 if it is not delayed.
     pub due: Millis,
-    /// The idempotency key, with the id that a duplicate is answered with.
+    /// The idempotency key, and the id to return for a duplicate.
     pub dedup: Option<(String, MessageId)>,
 }
 
@@ -93,7 +92,7 @@ pub struct ItemHead {
 pub struct ItemWriter {
     start: usize,
     items: Vec<Item>,
-    /// Items that are not delayed.
+    /// The number of items that are not delayed.
     positioned: u32,
 }
 
@@ -111,8 +110,8 @@ impl ItemWriter {
         ItemWriter { start, items: Vec::with_capacity(capacity), positioned: 0 }
     }
 
-    /// Begins a Moved entry at the end of `out`; it needs an item for each message that the origin
-    /// names, in that order.
+    /// Begins a Moved entry at the end of `out`. It needs one item for each message of `origin`, in
+    /// the same order.
     pub fn begin_moved(out: &mut Vec<u8>, now: Millis, origin: &Origin) -> ItemWriter {
         let start = out.len();
         put_head(out, now);
@@ -120,8 +119,8 @@ impl ItemWriter {
         ItemWriter { start, items: Vec::with_capacity(origin.count()), positioned: 0 }
     }
 
-    /// Begins a Finished entry at the end of `out`. [`Finished::new`](super::Finished::new) says
-    /// which items it needs.
+    /// Begins a Finished entry at the end of `out`. See [`Finished::new`](super::Finished::new) for
+    /// the items that it needs.
     pub fn begin_finished(out: &mut Vec<u8>, now: Millis, endings: &Endings) -> ItemWriter {
         let start = out.len();
         put_head(out, now);
@@ -129,18 +128,18 @@ impl ItemWriter {
         ItemWriter { start, items: Vec::with_capacity(endings.seqs.len()), positioned: 0 }
     }
 
-    /// Appends a message; `store` appends its stored form.
+    /// Appends a message. `store` must append its stored form.
     ///
     /// # Panics
-    /// When the entry grows to 4 GiB; frames are far smaller.
+    /// Panics if the entry reaches 4 GiB. Frames are far smaller.
     pub fn item(&mut self, out: &mut Vec<u8>, head: ItemHead, store: impl FnOnce(&mut Vec<u8>)) {
         self.item_with_delay_key(out, head, "", store);
     }
 
-    /// The same for a message of a publish, which may have a delay key. An empty one is none.
+    /// Like [`ItemWriter::item`], for a published message with a delay key, which may be empty.
     ///
     /// # Panics
-    /// As [`ItemWriter::item`].
+    /// See [`ItemWriter::item`].
     #[inline]
     pub fn item_with_delay_key(
         &mut self,
@@ -152,10 +151,10 @@ impl ItemWriter {
         self.item_of_publish(out, head, delay_key, None, store);
     }
 
-    /// The same for one that may also have a relation.
+    /// Like [`ItemWriter::item_with_delay_key`], for a message that may also have a relation.
     ///
     /// # Panics
-    /// As [`ItemWriter::item`].
+    /// See [`ItemWriter::item`].
     #[inline]
     pub fn item_of_publish(
         &mut self,
@@ -237,7 +236,7 @@ impl ItemWriter {
         });
     }
 
-    /// How many items so far get a position at once.
+    /// Returns how many of the items so far are not delayed, and so get a position immediately.
     #[must_use]
     pub fn positioned(&self) -> u32 {
         self.positioned
@@ -249,14 +248,14 @@ impl ItemWriter {
         self.items.is_empty()
     }
 
-    /// The items as [`Entry::decode`] would give them.
+    /// Returns the items, as [`Entry::decode`] would decode them.
     #[must_use]
     pub fn finish(self) -> Vec<Item> {
         self.items
     }
 }
 
-/// The items up to the end of the entry.
+/// Decodes the items up to the end of the entry.
 pub(super) fn items(from: &mut Decoder<'_>) -> Result<Vec<Item>, DecodeError> {
     let mut items = Vec::new();
     while !from.is_empty() {

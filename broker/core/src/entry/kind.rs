@@ -4,8 +4,8 @@ use super::Body;
 use crate::encoding::format::stored_kinds;
 
 stored_kinds! {
-    /// The kind of an entry's record. A byte is never used again. The content of an entry may need
-    /// a later format than its kind.
+    /// The kind of an entry's record. Bytes are never reused. The content of an entry may need a
+    /// later format than its kind.
     pub enum EntryKind {
         Epoch = 1, since FIRST;
         Publish = 2, since FIRST;
@@ -52,7 +52,7 @@ pub const PUBLISH_KIND: u8 = EntryKind::Publish.byte();
 pub const MOVED_KIND: u8 = EntryKind::Moved.byte();
 
 impl Body {
-    /// The kind byte of the entry's record.
+    /// Returns the kind byte of the entry's record.
     #[must_use]
     pub fn kind(&self) -> u8 {
         let kind = match self {

@@ -1,9 +1,9 @@
 //! Durable entries, which are stored in the journal (or the Raft log) and applied by
 //! [`crate::State::apply`].
 //!
-//! An entry is one journal record: the kind is the record's kind byte, the payload starts with a
-//! format version. Every entry is bounded; bulk work is a series of entries. Credits, CALLs,
-//! metrics and leases without a receipt are never in here.
+//! An entry is one journal record, which has a kind byte and a payload that starts with a format
+//! version. The size of an entry is bounded, so bulk work becomes a series of entries. Credit,
+//! calls, metrics and ordinary leases are never written as entries.
 
 mod cancelled;
 mod encoding;
@@ -30,7 +30,7 @@ pub use kind::{EntryKind, MOVED_KIND, PUBLISH_KIND};
 pub use moved::{Moved, Origin};
 pub use rerouted::Rerouted;
 
-/// Most messages that one entry names.
+/// The maximum number of messages that one entry refers to.
 pub const MESSAGES_PER_ENTRY_MAX: usize = 1_000;
 
 /// A durable change, with the logical time at which it was admitted.
@@ -38,292 +38,290 @@ pub const MESSAGES_PER_ENTRY_MAX: usize = 1_000;
 pub struct Entry {
     /// When it was admitted.
     pub now: Millis,
-    /// What changes.
+    /// The change.
     pub body: Body,
 }
 
-/// What changes.
+/// The change that an entry makes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Body {
-    /// A start or a new leadership: the leases of earlier epochs are void, unless they are stored.
+    /// Marks a startup or a new leader. The leases of earlier epochs become stale, unless they are
+    /// stored.
     Epoch {
         /// The new epoch.
         epoch: u64,
     },
-    /// Messages enter a queue.
+    /// Appends messages to a queue.
     Publish(Publish),
-    /// A group is done with messages.
+    /// Settles messages for a group.
     Settle(Settle),
-    /// The same with the outcome, and with dead letters and records.
+    /// Like [`Body::Settle`], with an outcome, dead letters and records.
     Finished(Box<Finished>),
-    /// Deliveries ended without being settled, and counted.
+    /// Records failed or snoozed deliveries, and the times of their retries.
     AttemptEnded(AttemptEnded),
-    /// Deliveries with receipts begin, or get other deadlines.
+    /// Stores leases with receipts, or their new deadlines.
     Leased(Leased),
-    /// Leases become claimable, or stop being so.
+    /// Stores or releases claimable leases.
     Claimable(Claimable),
-    /// Each stored message that expires does so no sooner than this long after it fell due.
+    /// Raises the time to live of all stored messages that have one.
     TtlExtended {
-        /// Which queue.
+        /// The queue.
         queue: QueueId,
-        /// How long.
+        /// The minimum time to live, counted from when a message became due.
         ttl_ms: u64,
     },
     /// Raises the format to 10, so that checkpoints store many keys or delays in one row.
     RowsPacked,
-    /// One stored message expires no sooner than this.
+    /// Postpones the expiry of one stored message.
     ExpiryPostponed {
-        /// Which queue.
+        /// The queue.
         queue: QueueId,
-        /// Which message.
+        /// The message's position.
         seq: Seq,
         /// The new expiry, or 0 for never.
         expires_at: Millis,
     },
-    /// Everything below a sequence is removed, for all groups.
+    /// Removes all messages below a position, for all groups.
     Floor {
-        /// Which queue.
+        /// The queue.
         queue: QueueId,
-        /// The first sequence that stays.
+        /// The first position to keep.
         to: Seq,
     },
-    /// A queue is created.
+    /// Creates a queue.
     QueueCreated {
-        /// Its number, never used before; when an entry of the same batch takes it first, the next
-        /// free one.
+        /// Its id, which was never used. If an earlier entry of the batch takes it, the next free
+        /// id is used.
         queue: QueueId,
         /// Its name.
         name: String,
         /// Its options.
         options: QueueOptions,
     },
-    /// A queue's options change.
+    /// Replaces a queue's options.
     QueueUpdated {
-        /// Which queue.
+        /// The queue.
         queue: QueueId,
-        /// All its options from now on.
+        /// The complete new options.
         options: QueueOptions,
     },
-    /// A queue is removed, with its messages, groups and contract.
+    /// Deletes a queue, with its messages, groups and contract.
     QueueDeleted {
-        /// Which queue.
+        /// The queue.
         queue: QueueId,
     },
-    /// A consumer group is created.
+    /// Creates a consumer group.
     GroupCreated {
-        /// Which queue.
+        /// The queue.
         queue: QueueId,
-        /// Its number, never used before; when an entry of the same batch takes it first, the next
-        /// free one.
+        /// Its id, which was never used. If an earlier entry of the batch takes it, the next free
+        /// id is used.
         group: GroupId,
         /// Its name.
         name: String,
-        /// The first sequence that it has not settled.
+        /// The first position that it has not settled.
         floor: Seq,
     },
-    /// A consumer group is removed; what only it had not settled is removed.
+    /// Deletes a consumer group, and the messages that only it still needed.
     GroupDeleted {
-        /// Which queue.
+        /// The queue.
         queue: QueueId,
-        /// Which group.
+        /// The group.
         group: GroupId,
     },
-    /// A pause, a group's own options or a lane's exception changes.
+    /// Changes a pause, a group's option overrides or a lane's exception.
     Controlled {
-        /// Which queue.
+        /// The queue.
         queue: QueueId,
-        /// Which group; none: the queue, for all its groups.
+        /// The group, or `None` for the controls of the whole queue.
         group: Option<GroupId>,
-        /// What changes.
+        /// The change.
         control: Control,
     },
-    /// A group gets a filter, another one, or none.
+    /// Sets, replaces or removes a group's filter.
     FilterSet {
-        /// Which queue.
+        /// The queue.
         queue: QueueId,
-        /// Which group.
+        /// The group.
         group: GroupId,
-        /// The filter from now on. Empty: none.
+        /// The new filter, or an empty string to remove it.
         expression: String,
     },
-    /// A group is done with messages that do not match its filter.
+    /// Settles messages that do not match a group's filter.
     FilteredOut(Settle),
-    /// The last group that waited for messages no longer matches them. They stay, and other groups
+    /// Settles messages that their last remaining group no longer matches, and lets other groups
     /// evaluate them again.
     Rerouted(Rerouted),
-    /// A descriptor file, or the text of a source file, that contracts refer to by content.
+    /// Stores a descriptor file or the text of a source file. Contracts refer to it by its hash.
     SchemaFile {
         /// SHA-256 of the bytes.
         hash: [u8; 32],
         /// The FileDescriptorProto, or the text.
         bytes: Vec<u8>,
     },
-    /// A new version of a queue's contract, which becomes active.
+    /// Adds a version to a queue's contract, and activates it.
     SchemaVersion {
-        /// Which queue.
+        /// The queue.
         queue: QueueId,
         /// The version.
         record: SchemaRecord,
     },
-    /// Another version becomes active; it is no longer retired.
+    /// Activates another version, even if it was retired.
     SchemaActive {
-        /// Which queue.
+        /// The queue.
         queue: QueueId,
-        /// The active version from now on.
+        /// The version to activate.
         version: u32,
     },
-    /// A version's publishers are refused from now on, until it becomes active again.
+    /// Retires a version. Its publishers are refused until it is activated again.
     SchemaRetired {
-        /// Which queue.
+        /// The queue.
         queue: QueueId,
         /// The version.
         version: u32,
     },
-    /// A queue loses its contract, all versions of it; their numbers are not used again.
+    /// Deletes all versions of a queue's contract. Their numbers are not reused.
     SchemaDeleted {
-        /// Which queue.
+        /// The queue.
         queue: QueueId,
     },
-    /// A version's files and sources are replaced by others of the same content: names, comments
-    /// and text.
+    /// Replaces a version's files and sources with equivalent ones, which differ only in names,
+    /// comments and text.
     SchemaRefreshed {
-        /// Which queue.
+        /// The queue.
         queue: QueueId,
-        /// The version, with what is new.
+        /// The version, with its new files and sources.
         record: SchemaRecord,
     },
-    /// An operator changes a schedule. Its runs are [`Body::Moved`].
+    /// Applies an operator's change to a schedule. Its runs are [`Body::Moved`] entries.
     Schedule {
-        /// Which schedule.
+        /// The schedule.
         key: schedule::Key,
-        /// What changes.
+        /// The change.
         change: schedule::Change,
     },
-    /// Messages move to where they are delivered next: they fall due, are dead-lettered or
-    /// redriven.
+    /// Moves messages that are due, dead-lettered or redriven.
     Moved(Moved),
-    /// Messages are removed for all groups: they expired or made room.
+    /// Removes expired or evicted messages for all groups.
     Removed {
-        /// Which queue.
+        /// The queue.
         queue: QueueId,
-        /// Which messages.
+        /// The messages' positions.
         seqs: Vec<Seq>,
     },
-    /// A delayed message is removed before it is due.
+    /// Removes a delayed message before it is due.
     Cancelled {
-        /// Which queue.
+        /// The queue.
         queue: QueueId,
-        /// Which message.
+        /// The message.
         which: Cancelled,
     },
-    /// Everything that a queue holds is removed, what is delayed included.
+    /// Removes all messages of a queue, including delayed ones.
     Purged {
-        /// Which queue.
+        /// The queue.
         queue: QueueId,
-        /// The first sequence that stays.
+        /// The first position to keep.
         to: Seq,
-        /// The number of the first delayed message that stays.
+        /// The number of the first delayed message to keep.
         delayed_to: u64,
     },
-    /// A group seeks to another position.
+    /// Moves a group to another position (a seek).
     Sought {
-        /// Which queue.
+        /// The queue.
         queue: QueueId,
-        /// Which group.
+        /// The group.
         group: GroupId,
-        /// The first sequence that it has not settled from now on.
+        /// Its new floor.
         to: Seq,
     },
-    /// A group is done with everything up to an offset.
+    /// Settles all messages up to an offset for a group.
     SettledThrough {
-        /// Which queue.
+        /// The queue.
         queue: QueueId,
-        /// Which group.
+        /// The group.
         group: GroupId,
-        /// The last sequence that it is done with.
+        /// The last position to settle.
         through: Seq,
     },
-    /// Messages can be published again under their idempotency keys: they were purged as dead
-    /// letters.
+    /// Deletes the idempotency keys of messages that were purged as dead letters, so that they can
+    /// be published again.
     KeysForgotten {
-        /// The queue that they were in.
+        /// Their original queue.
         queue: QueueId,
-        /// Where they were.
+        /// Their positions in that queue.
         seqs: Vec<Seq>,
     },
-    /// The idempotency keys of delayed messages are forgotten, because a purge removes these
-    /// messages.
+    /// Deletes the idempotency keys of delayed messages that a purge removes.
     DelayedKeysForgotten {
         /// Their queue.
         queue: QueueId,
         /// Their ids.
         ids: Vec<crate::MessageId>,
     },
-    /// The offset between the wall clock and the logical clock has changed.
+    /// Records a change of the offset between the wall clock and the logical clock.
     WallClock {
-        /// How far the wall clock is ahead. Negative: it is behind.
+        /// How far the wall clock is ahead. It is negative if the wall clock is behind.
         ahead_ms: i64,
     },
-    /// A client was seen today.
+    /// Records that a client was seen today.
     ClientSeen {
-        /// Which one.
+        /// The client.
         client: ClientKey,
         /// Its record, which is opaque here.
         facts: Vec<u8>,
     },
-    /// This epoch tracks clients.
+    /// Records that this epoch tracks clients.
     ClientsWatched,
-    /// A token of a client is made, changed or revoked.
+    /// Creates, changes or revokes a client token.
     Token {
         /// Its name.
         name: String,
-        /// Its record. `None`: it is revoked.
+        /// Its record, or `None` to revoke it.
         facts: Option<Vec<u8>>,
     },
-    /// A record of the audit trail.
+    /// Appends a record to the audit trail.
     Audited {
-        /// What it is about.
+        /// Whether it records a change or a refusal.
         what: Audited,
-        /// Its number, never used before; when an entry of the same batch takes it first, the next
-        /// free one.
+        /// Its number, which was never used. If an earlier entry of the batch takes it, the next
+        /// free number is used.
         number: u64,
         /// The encoded record.
         record: Vec<u8>,
     },
-    /// A newer version wrote an entry of an optional kind that this one does not know. Only its
-    /// time is applied.
+    /// An entry of an optional kind that this version does not know. Only its time is applied.
     Skipped {
         /// The kind byte of its record.
         kind: u8,
     },
 }
 
-/// Messages enter a queue, in order.
+/// Appends messages to a queue, in order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Publish {
-    /// Which queue.
+    /// The queue.
     pub queue: QueueId,
     /// The messages.
     pub items: Vec<Item>,
 }
 
-/// A group is done with messages.
+/// Settles messages for a group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Settle {
-    /// Which queue.
+    /// The queue.
     pub queue: QueueId,
-    /// Which group.
+    /// The group.
     pub group: GroupId,
-    /// Which messages, in the order of their acks.
+    /// The messages' positions, in the order of their acks.
     pub seqs: Vec<Seq>,
 }
 
-/// Deliveries with receipts begin, or get other deadlines.
+/// Stores leases with receipts, or their new deadlines.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Leased {
-    /// Which queue.
+    /// The queue.
     pub queue: QueueId,
-    /// Which group.
+    /// The group.
     pub group: GroupId,
     /// Each lease, with the position of its message.
     pub leases: Vec<(Seq, StoredLease)>,
@@ -332,9 +330,9 @@ pub struct Leased {
 /// Changes the leases of a group that clients can claim from the next leader.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Claimable {
-    /// Which queue.
+    /// The queue.
     pub queue: QueueId,
-    /// Which group.
+    /// The group.
     pub group: GroupId,
     /// The leases to store, with the positions of their messages.
     pub stored: Vec<(Seq, StoredLease)>,
@@ -353,106 +351,106 @@ pub enum Cause {
     Disconnected,
 }
 
-/// Deliveries ended without being settled, and counted.
+/// Records deliveries that ended without a settlement.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AttemptEnded {
-    /// Which queue.
+    /// The queue.
     pub queue: QueueId,
-    /// Which group.
+    /// The group.
     pub group: GroupId,
-    /// Which messages.
+    /// The deliveries.
     pub ended: Vec<Ended>,
 }
 
 /// One delivery that ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Ended {
-    /// The message.
+    /// The message's position.
     pub seq: Seq,
-    /// Attempts of it that have ended now. After a snooze they are as many as before.
+    /// The message's total number of failed attempts. A snooze leaves it unchanged.
     pub attempts: u32,
-    /// Why.
+    /// Why the delivery ended.
     pub cause: Cause,
-    /// Earliest next delivery.
+    /// The earliest time of the next delivery.
     pub not_before: Millis,
     /// When the delivery began, if it was the first one and had a receipt. Otherwise 0.
     pub began_at: Millis,
 }
 
-/// The result of an entry. All replies are made from it, so nothing is confirmed before it is
-/// durable.
+/// The result of applying an entry. All replies are built from it, so nothing is confirmed before
+/// it is durable.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Applied {
     /// The stored leases of these messages have ended without counting an attempt.
     Released(QueueId, GroupId, Vec<Seq>),
-    /// Messages have their positions.
+    /// Messages were appended to a queue.
     Published {
-        /// Which queue.
+        /// The queue.
         queue: QueueId,
-        /// The first one's position; the others follow.
+        /// The position of the first message. The others follow consecutively.
         first: Seq,
-        /// How many got a position; delayed ones did not.
+        /// The number of messages that got a position, which excludes delayed ones.
         count: u32,
-        /// The number of the first delayed one; the others follow.
+        /// The number of the first delayed message. The others follow consecutively.
         first_delayed: u64,
-        /// The earliest expiry among those with a position.
+        /// The earliest expiry among the messages with a position.
         expiry: Option<Millis>,
-        /// The numbers of the delayed messages that they have replaced.
+        /// The numbers of the delayed messages that were replaced.
         replaced: Vec<u64>,
     },
     /// A delayed message was cancelled.
     Cancelled {
-        /// Which queue.
+        /// The queue.
         queue: QueueId,
         /// Its number.
         number: u64,
     },
-    /// Messages moved.
+    /// Messages were moved.
     Moved {
         /// Where they came from.
         origin: Origin,
-        /// The queue that they are in now.
+        /// The destination queue.
         to: QueueId,
-        /// The first one's position there; the others follow.
+        /// The position of the first message there. The others follow consecutively.
         first: Seq,
-        /// Which of the entry's items moved; the others were not there any more.
+        /// The indexes of the entry's items that moved. The others had already left their origin.
         moved: Vec<usize>,
         /// The earliest expiry among them.
         expiry: Option<Millis>,
     },
     /// Messages were removed for all groups.
     Removed {
-        /// Which queue.
+        /// The queue.
         queue: QueueId,
-        /// Which messages.
+        /// The messages' positions.
         seqs: Vec<Seq>,
-        /// Streams: how many of them each group had not settled.
+        /// For a stream, how many of them each group had not settled.
         skipped: Vec<(GroupId, u64)>,
     },
-    /// Messages are settled for a group.
+    /// Messages were settled for a group.
     Settled(Settle),
-    /// Messages are settled for a group, because they do not match its filter.
+    /// Messages were settled for a group, because they do not match its filter.
     FilteredOut(Settle),
-    /// Messages are settled for one group, and no longer for others.
+    /// Messages were settled for one group, and reopened for others.
     Rerouted(Rerouted),
-    /// Attempts are counted.
+    /// Failed attempts were recorded.
     AttemptEnded(AttemptEnded),
-    /// A queue lost everything below a position.
+    /// All messages below a position were removed.
     Floored {
-        /// Which queue.
+        /// The queue.
         queue: QueueId,
-        /// The first sequence that stays.
+        /// The first position that was kept.
         to: Seq,
-        /// The number of the first delayed message that stays; 0: they all do.
+        /// The number of the first delayed message that was kept, or 0 if all were.
         delayed_to: u64,
-        /// How many messages went, delayed ones included.
+        /// The number of removed messages, including delayed ones.
         messages: u64,
-        /// Streams, unless it was a purge: how many of them each group had not settled.
+        /// For a stream, how many of them each group had not settled. It is empty after a purge.
         skipped: Vec<(GroupId, u64)>,
     },
-    /// A group has sought. Its leases, attempts and key locks are void.
+    /// A seek moved a group. Its leases, attempts and key locks are invalid.
     Sought(QueueId, GroupId),
-    /// A group is done with everything below its floor.
+    /// A group settled all messages below its new floor.
     SettledThrough(QueueId, GroupId),
     /// A queue was created, changed or deleted.
     Queue(QueueId),
@@ -460,14 +458,15 @@ pub enum Applied {
     Group(QueueId, GroupId),
     /// The controls of a group changed, or those of its queue.
     Controlled(QueueId, Option<GroupId>),
-    /// A group got a filter, another one, or none.
+    /// A group's filter was set, replaced or removed.
     FilterSet(QueueId, GroupId),
     /// A schedule was created, changed or deleted.
     Schedule(schedule::Key),
     /// A contract changed.
     Schema(QueueId),
-    /// A token was made, changed or revoked.
+    /// A token was created, changed or revoked.
     Token,
-    /// No effect that anybody waits for. An earlier entry may have deleted its target.
+    /// The entry had no effect that others must react to. An earlier entry may have deleted its
+    /// target.
     Nothing,
 }

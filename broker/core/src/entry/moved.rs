@@ -12,54 +12,54 @@ use crate::schedule::Run;
 pub struct Moved {
     /// The origin, which determines the destination.
     pub origin: Origin,
-    /// The messages in the form in which they arrive; one for each that the origin names.
+    /// The messages as they are stored in the destination, one for each message of the origin.
     pub items: Vec<Item>,
 }
 
 /// Where moved messages come from.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Origin {
-    /// They fall due in their queue.
+    /// Delayed messages become due in their queue.
     Due {
-        /// Which queue.
+        /// The queue.
         queue: QueueId,
         /// The delayed messages.
         keys: Vec<DelayedKey>,
     },
-    /// They required all of their parts to succeed, and go to the queue's dead letters instead of
-    /// falling due. It needs format 10.
+    /// Delayed messages that required all their parts to succeed become dead letters instead of
+    /// becoming due. This needs format 10.
     PartsFailed {
-        /// Which queue.
+        /// The queue.
         queue: QueueId,
         /// The delayed messages.
         keys: Vec<DelayedKey>,
     },
-    /// A group is done with them, and they go to the queue's dead letters.
+    /// Messages are settled for a group, and become dead letters.
     Failed {
-        /// Which queue.
+        /// The source queue.
         queue: QueueId,
-        /// Which group; none: the queue had none, and they go for good.
+        /// The group, or `None` to remove the messages for all groups.
         group: Option<GroupId>,
         /// The messages.
         seqs: Vec<Seq>,
     },
-    /// They break the contract and go to the queue's dead letters without having been in the queue.
+    /// Messages that violate the contract become dead letters without entering the queue.
     Invalid {
-        /// Which queue.
+        /// The queue that they were published to.
         queue: QueueId,
-        /// How many.
+        /// The number of messages.
         count: usize,
     },
-    /// Dead letters go to a queue again. If both queues are the same, a message is stored anew with
-    /// a higher priority.
+    /// Dead letters return to a queue. If both queues are the same, the message is stored again
+    /// with a higher priority.
     Redriven {
         /// The dead letter queue.
         from: QueueId,
         /// The dead letters.
         seqs: Vec<Seq>,
-        /// The queue that they go to.
+        /// The destination queue.
         to: QueueId,
-        /// The only group that gets them; none: all of them.
+        /// The only group that receives them, or `None` for all groups.
         only: Option<GroupId>,
     },
     /// A schedule publishes its message.
@@ -67,7 +67,7 @@ pub enum Origin {
 }
 
 impl Origin {
-    /// How many messages it names.
+    /// Returns the number of messages.
     #[must_use]
     pub fn count(&self) -> usize {
         match self {

@@ -14,7 +14,8 @@ const NOBODY: GroupId = GroupId(u32::MAX);
 const NOWHERE: QueueId = QueueId(u32::MAX);
 
 impl Body {
-    /// The settlement that the entry is written as; `None`: it is written as itself.
+    /// Returns the pseudo settlement that this entry is stored as, or `None` if it has its own
+    /// encoding.
     pub(super) fn as_settlement(&self) -> Option<Settle> {
         match self {
             Body::KeysForgotten { queue, seqs } => {
@@ -27,7 +28,7 @@ impl Body {
         }
     }
 
-    /// What was written as this settlement.
+    /// Returns the entry that a stored settlement stands for.
     pub(super) fn of_settlement(settle: Settle) -> Body {
         match settle {
             Settle { queue: NOWHERE, seqs, .. } => {

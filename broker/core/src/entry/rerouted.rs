@@ -6,12 +6,12 @@ use super::encoding::{group, queue, seqs};
 use crate::encoding::codec::{DecodeError, Decoder, put_varint};
 use crate::ids::GroupId;
 
-/// A group is done with messages that do not match its filter, and they stay in their queue.
+/// Settles messages that do not match a group's filter, but keeps them in their queue.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Rerouted {
     /// The group, and the messages in ascending order.
     pub from: Settle,
-    /// The groups that have not settled them from now on. None: they are dead letters, and wait for
+    /// The groups for which they are reopened. If it is empty, they are dead letters that wait for
     /// an operator.
     pub to: Vec<GroupId>,
 }

@@ -1,8 +1,9 @@
-//! [`Relation`]: a message's relation to other messages. It holds the latest due time that replacements
-//! inherit, the set of parts that the message waits for, or the set that it belongs to.
+//! [`Relation`]: how a message depends on other messages. It holds the latest due time that
+//! replacements inherit, the set of parts that the message waits for, or the set that it belongs
+//! to.
 //!
-//! Few messages have one, so a queue keeps relations beside its messages, in the bytes of their rows.
-//! `state/parts.rs` has the rules of parts, and docs/adr/delivery/0067 the reasons.
+//! Few messages have one, so a queue keeps relations apart from its messages, encoded as in their
+//! rows. `state/parts.rs` has the rules for parts, and docs/adr/delivery/0067 the reasons.
 
 use std::collections::BTreeSet;
 
@@ -24,15 +25,15 @@ const HAS_ROSTER: u8 = 16;
 const REQUIRES_SUCCESS: u8 = 32;
 const HAS_IDENTITY: u8 = 64;
 
-/// The two bits of a part that has ended.
+/// The two-bit outcome of a part that has ended.
 const ACKNOWLEDGED: u8 = 1;
 const FAILED: u8 = 2;
 
-/// The relation of a message. `Waiting` names the message that waits for a part: the state has its
-/// place, and an entry its delay key.
+/// The relation of a message. `Waiting` identifies the message that waits for a part: by its
+/// [`DelayedKey`] in the state, and by its delay key in an entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Relation<Waiting = DelayedKey> {
-    /// Neither it nor a replacement is due later; 0: there is no such time.
+    /// The latest due time of the message and of its replacements, or 0 if there is no limit.
     pub latest: Millis,
     /// The parts that it waits for.
     pub set: Option<Set>,
@@ -40,8 +41,8 @@ pub struct Relation<Waiting = DelayedKey> {
     pub part: Option<Part<Waiting>>,
 }
 
-/// The relation that a publish gives. The waiting message may be in a batch that is not applied yet, so
-/// it has no place to name.
+/// The relation of a message in a publish. It names the waiting message by its delay key, because
+/// that message may be in a batch that is not applied yet.
 pub type NewRelation = Relation<Box<str>>;
 
 /// One part of a set.
@@ -49,13 +50,13 @@ pub type NewRelation = Relation<Box<str>>;
 pub struct Part<Waiting = DelayedKey> {
     /// The queue of the waiting message.
     pub queue: QueueId,
-    /// That message.
+    /// The waiting message.
     pub waiting: Waiting,
-    /// Which of its parts this is.
+    /// The part's index in its set.
     pub index: u32,
-    /// It is a dead letter, so its ending counts for nothing until it is redriven.
+    /// It is a dead letter, so settling it does not count until it is redriven.
     pub is_dead_letter: bool,
-    /// What the roster of its set records about it. Only the entry of a publish has this.
+    /// The id and digest for its set's roster. Only a publish entry has them.
     pub identity: Option<PartIdentity>,
 }
 
@@ -64,7 +65,8 @@ pub struct Part<Waiting = DelayedKey> {
 pub struct Set {
     /// The id of the waiting message.
     pub id: MessageId,
-    /// The group that ends a part. Empty: the oldest group of the part's queue.
+    /// The group whose settlement ends a part. If it is empty, the oldest group of the part's queue
+    /// is used.
     pub group: Box<str>,
     /// The state records each published part. Sets from version 0.1.1 or from a dump have no
     /// roster.
@@ -75,25 +77,26 @@ pub struct Set {
     ended: Vec<u8>,
 }
 
-/// How the parts of a set have ended.
+/// The number of parts of a set, by outcome.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PartTally {
-    /// All parts.
+    /// The total number of parts.
     pub count: u32,
-    /// Those that were acknowledged.
+    /// The parts that were acknowledged.
     pub acknowledged: u32,
-    /// Those that have failed, and were not acknowledged later.
+    /// The parts that failed, and were not acknowledged later.
     pub failed: u32,
 }
 
 impl PartTally {
-    /// The parts that have not ended.
+    /// Returns the number of parts that have not ended.
     #[must_use]
     pub fn missing(self) -> u32 {
         self.count.saturating_sub(self.acknowledged.saturating_add(self.failed))
     }
 
-    /// What the set counts toward the size of its message: about the most that its bits can take.
+    /// Returns the bytes that the set adds to the size of its message: about the maximum size of
+    /// its outcome bits.
     #[must_use]
     pub fn bytes(self) -> u32 {
         self.count / 4
@@ -101,8 +104,8 @@ impl PartTally {
 }
 
 impl Set {
-    /// A set of `count` parts, of which those in `ended` have ended; see [`Set::ended`]. `None`:
-    /// `ended` is not valid for that count.
+    /// Creates a set of `count` parts with the outcomes in `ended`; see [`Set::ended`]. Returns
+    /// `None` if `ended` is not valid for that count.
     #[must_use]
     pub fn new(id: MessageId, count: u32, group: &str, ended: &[u8]) -> Option<Set> {
         let tally = PartTally { count, acknowledged: 0, failed: 0 };
@@ -128,14 +131,14 @@ impl Set {
         Some(set)
     }
 
-    /// How its parts have ended.
+    /// Returns the number of parts by outcome.
     #[must_use]
     pub fn tally(&self) -> PartTally {
         self.tally
     }
 
-    /// Two bits for each part, from the lowest bits of the first byte: 1 acknowledged, 2 failed. It
-    /// stops at the last part that has ended.
+    /// Returns two bits per part, starting with the lowest bits of the first byte: 1 for
+    /// acknowledged, 2 for failed. It stops at the last part that has ended.
     #[must_use]
     pub fn ended(&self) -> &[u8] {
         &self.ended
@@ -153,7 +156,7 @@ impl Set {
         (bits != 0).then_some(bits == ACKNOWLEDGED)
     }
 
-    /// Notes that a part has ended, and returns whether that is news. An ack wins over a failure.
+    /// Records the outcome of a part, and returns whether it changed. An ack overrides a failure.
     pub(crate) fn end(&mut self, index: u32, is_acknowledged: bool) -> bool {
         let at = index as usize / 4;
         let shift = index % 4 * 2;
@@ -212,13 +215,13 @@ impl Set {
 }
 
 impl<Waiting> Relation<Waiting> {
-    /// Whether it binds its message to nothing.
+    /// Whether the relation is empty.
     #[must_use]
     pub fn is_none(&self) -> bool {
         self.latest == 0 && self.set.is_none() && self.part.is_none()
     }
 
-    /// The oldest format that holds it.
+    /// Returns the oldest format that can store it.
     pub(crate) fn format(&self) -> Format {
         let has_newer_set =
             self.set.as_ref().is_some_and(|set| set.has_roster || set.requires_success);
@@ -312,23 +315,23 @@ impl Relation {
 }
 
 impl DelayedKey {
-    /// Among the [`Relations`], those of delayed messages begin here.
+    /// The lowest key of a delayed message in [`Relations`].
     pub(crate) const AFTER_POSITIONS: DelayedKey = DelayedKey { due: 1, number: 0 };
 
-    /// The place among the [`Relations`] of the message at a position. No delayed message has it,
-    /// because none is due at 0.
+    /// Returns the key in [`Relations`] for the message at a position. It cannot collide with a
+    /// delayed message, because none is due at 0.
     #[must_use]
     pub fn of_position(seq: Seq) -> DelayedKey {
         DelayedKey { due: 0, number: seq }
     }
 }
 
-/// The relations of one queue's messages, by their places. That of a message with a position stays until
-/// the checkpoint after its removal.
+/// The relations of one queue's messages. The relation of a message with a position is kept until
+/// the checkpoint after the message's removal.
 #[derive(Debug, Clone, Default)]
 pub struct Relations {
     rows: Packed,
-    /// The messages whose parts have all ended. It follows from the rows.
+    /// The messages whose parts have all ended. It is derived from the rows.
     complete: BTreeSet<DelayedKey>,
 }
 
@@ -344,13 +347,13 @@ impl Relations {
         self.rows.memory_bytes()
     }
 
-    /// The relation of a message.
+    /// Returns the relation of a message.
     #[must_use]
     pub fn get(&self, place: DelayedKey) -> Option<Relation> {
         Some(Relation::from_row(&mut Decoder::new(self.row(place)?)).expect("`put` has written it"))
     }
 
-    /// The set that a delayed message waits for.
+    /// Returns the set that a delayed message waits for.
     #[must_use]
     pub fn set(&self, place: DelayedKey) -> Option<Set> {
         self.get(place)?.set
@@ -360,7 +363,7 @@ impl Relations {
         self.rows.get(place)
     }
 
-    /// The places of the relations from one on, in order.
+    /// Returns the keys of the relations from `from` on, in order.
     pub(crate) fn places(&self, from: DelayedKey) -> impl Iterator<Item = DelayedKey> {
         self.rows.since(from).map(|(place, _)| place)
     }
@@ -369,7 +372,7 @@ impl Relations {
         &self.complete
     }
 
-    /// Gives a message this relation in place of the one that it has.
+    /// Sets or replaces the relation of a message.
     pub(crate) fn put(&mut self, place: DelayedKey, relation: &Relation) {
         self.remove(place);
         let mut row = Vec::new();
@@ -381,7 +384,7 @@ impl Relations {
             .extend(relation.set.as_ref().filter(|set| set.tally.missing() == 0).map(|_| place));
     }
 
-    /// Returns whether the message had a relation.
+    /// Removes a message's relation, and returns whether it had one.
     pub(crate) fn remove(&mut self, place: DelayedKey) -> bool {
         self.complete.remove(&place);
         self.rows.remove(place, |_| ()).is_some()

@@ -31,7 +31,7 @@ impl PartIdentity {
     }
 }
 
-/// A published part, and where it last waited for a consumer.
+/// A published part, and its last known location.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Member {
     pub(crate) identity: PartIdentity,
@@ -49,7 +49,7 @@ impl Member {
     }
 }
 
-/// Names one part of one set within the queue of the waiting message.
+/// Identifies one part of one set within the queue of the waiting message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Slot {
     /// The [`DelayedKey::number`] of the waiting message.
@@ -58,12 +58,12 @@ pub(crate) struct Slot {
 }
 
 impl Slot {
-    /// All slots of a set.
+    /// Returns the range of all slots of a set.
     pub(crate) fn all_of(set: u64) -> RangeInclusive<Slot> {
         Slot { set, index: 0 }..=Slot { set, index: u32::MAX }
     }
 
-    /// [`Packed`] needs only an ordered pair of numbers.
+    /// Returns the slot as a key for [`Packed`], which needs only an ordered pair of numbers.
     fn key(self) -> DelayedKey {
         DelayedKey { due: self.set, number: self.index.into() }
     }
@@ -74,7 +74,7 @@ impl Slot {
     }
 }
 
-/// The rosters of the sets that wait in one queue, in the bytes of their rows.
+/// The rosters of the sets that wait in one queue, encoded as in their rows.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Rosters {
     rows: Packed,
@@ -119,7 +119,7 @@ impl Rosters {
             .map_while(move |key| u32::try_from(key.number - first.number).ok())
     }
 
-    /// The sets that have a member, from the number `from` on.
+    /// Returns the sets that have a member, from the number `from` on.
     pub(crate) fn sets(&self, from: u64) -> impl Iterator<Item = u64> {
         let next =
             |set| self.rows.since(Slot { set, index: 0 }.key()).next().map(|(key, _)| key.due);

@@ -15,7 +15,7 @@ use crate::queue::Queue;
 use crate::state::State;
 use crate::state::rosters::PartStatus;
 
-/// The queues, sets and parts that one step examines.
+/// The number of queues, sets and parts that one step examines.
 const EXAMINED_AT_ONCE: u32 = 1_000;
 
 /// The time between two steps.
@@ -31,17 +31,17 @@ const ABANDONED_MS: u64 = 10 * 60_000;
 /// The parts of a set that have not ended.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct MissingParts {
-    /// Parts that their group can still end.
+    /// Parts that their group can still settle.
     pub queued: u32,
-    /// Parts that were removed or skipped without ending.
+    /// Parts that were removed or skipped without an outcome.
     pub lost: u32,
     /// Parts that were never published.
     pub unpublished: u32,
 }
 
 impl MissingParts {
-    /// Counts them for the message at `waiting`. Returns `None` unless it waits for a set with a
-    /// roster.
+    /// Counts the missing parts of the message at `waiting`. Returns `None` unless it waits for a
+    /// set with a roster.
     #[must_use]
     pub fn of(state: &State, queue: &Queue, waiting: DelayedKey) -> Option<MissingParts> {
         let set = queue.relations.set(waiting).filter(|set| set.has_roster)?;
@@ -68,7 +68,7 @@ impl MissingParts {
     }
 }
 
-/// The search, and what it has found.
+/// The state and the results of the search.
 #[derive(Debug, Default)]
 pub struct StuckSets {
     /// The queues that may have open sets, each with the result of its last walk.
@@ -82,7 +82,7 @@ pub struct StuckSets {
 #[derive(Debug, Default)]
 struct Findings {
     stuck: BTreeMap<DelayedKey, MissingParts>,
-    /// For each set that lacks only unpublished parts: how many, and since when.
+    /// For each set that lacks only unpublished parts, their number and when it last changed.
     idle: BTreeMap<DelayedKey, (u32, Millis)>,
 }
 
@@ -108,7 +108,7 @@ impl StuckSets {
         StuckSets { queues: queues.collect(), is_stale: true, ..StuckSets::default() }
     }
 
-    /// Notes an applied entry.
+    /// Schedules another pass after an entry was applied.
     #[inline]
     pub fn applied(&mut self, state: &State, applied: &Applied) {
         self.is_stale = true;
@@ -119,7 +119,7 @@ impl StuckSets {
         }
     }
 
-    /// The stuck sets of a queue as of the last walk, the earliest deadline first.
+    /// Returns the stuck sets of a queue as of the last walk, earliest deadline first.
     pub fn of<'a>(
         &'a self,
         queue: &'a Queue,
@@ -130,14 +130,14 @@ impl StuckSets {
             .filter(|(waiting, _)| queue.relations.row(*waiting).is_some())
     }
 
-    /// How many sets of a queue are stuck. It may still include some that have fallen due since the
-    /// last walk.
+    /// Returns the number of stuck sets in a queue. It may include sets that have become due since
+    /// the last walk.
     #[must_use]
     pub fn count(&self, queue: &Queue) -> u64 {
         self.of(queue).next().map_or(0, |_| self.queues[&queue.id].stuck.len() as u64)
     }
 
-    /// When [`StuckSets::step`] has work to do.
+    /// Returns the next time at which [`StuckSets::step`] has work.
     #[must_use]
     pub fn next_step(&self) -> Option<Millis> {
         let pause = if self.is_stale || self.walk.is_some() { STEP_MS } else { IDLE_PASS_MS };

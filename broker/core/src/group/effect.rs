@@ -10,19 +10,19 @@ use crate::ids::Seq;
 use crate::options::Mode;
 use crate::queue::Queue;
 
-/// What a change of a group does to messages.
+/// The effect of a group deletion or a seek on messages.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct GroupEffect {
-    /// Messages that the group has not settled and no longer gets.
+    /// Unsettled messages that the group will no longer receive.
     pub dropped: u64,
-    /// Messages that leave the queue, because no group waits for them any more.
+    /// Messages that are deleted, because no group needs them any more.
     pub removed: u64,
-    /// Messages that the group has settled or skipped, and now gets.
+    /// Messages that the group has settled or skipped, and will now receive.
     pub repeated: u64,
 }
 
 impl Queue {
-    /// The effect of deleting one of its groups.
+    /// Returns the effect of deleting one of its groups.
     #[must_use]
     pub fn effect_of_deletion(&self, group: &Group) -> GroupEffect {
         // A queue without groups keeps its messages.
@@ -34,7 +34,7 @@ impl Queue {
         }
     }
 
-    /// The effect of moving one of its groups to a position.
+    /// Returns the effect of moving one of its groups to a position.
     #[must_use]
     pub fn effect_of_seek(&self, group: &Group, to: Seq) -> GroupEffect {
         let to = to.min(self.next_seq);

@@ -14,18 +14,18 @@ use crate::encoding::format::{self, Format};
 use crate::group::stored_leases::StoredLeases;
 use crate::ids::{GroupId, Millis, Seq};
 
-/// What is remembered of a message whose delivery ended without being settled.
+/// The retry state of a message whose delivery ended without a settlement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Attempt {
-    /// Deliveries that ended and counted.
+    /// The number of failed attempts.
     pub ended: u32,
-    /// Earliest next delivery.
+    /// The earliest time of the next delivery.
     pub not_before: Millis,
-    /// When the first of them ended. If it had a receipt: when it began.
+    /// When the first attempt ended, or began if it had a receipt.
     pub first_at: Millis,
-    /// One of them ended by expiry or disconnect: the message may be what kills its consumers.
+    /// An attempt ended by a timeout or a disconnect, so the message may be crashing its consumers.
     pub suspect: bool,
-    /// Its consumer has put it off until `not_before`, and that counted no attempt.
+    /// Its consumer snoozed it until `not_before`, which counted no attempt.
     pub snoozed: bool,
 }
 
@@ -37,12 +37,12 @@ impl Attempt {
     }
 }
 
-/// The filter of a group. Only the shard knows what its expression means.
+/// The filter of a group. The expression is opaque here; the shard evaluates it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupFilter {
     /// The expression, as its user wrote it.
     pub expression: Arc<str>,
-    /// How many messages this filter, and those that it has replaced, have settled.
+    /// The number of messages that this filter and its predecessors have settled.
     pub filtered: u64,
 }
 
@@ -53,21 +53,22 @@ pub struct Group {
     pub id: GroupId,
     /// Its name.
     pub name: String,
-    /// Everything below is settled.
+    /// All positions below are settled.
     pub(crate) floor: Seq,
-    /// What is settled at or above the floor; never holds the floor itself.
+    /// The settled positions above the floor. It never contains the floor itself.
     pub(crate) settled: IntervalSet,
-    /// Unsettled messages with ended deliveries.
+    /// The retry state of unsettled messages.
     pub(crate) attempts: BTreeMap<Seq, Attempt>,
-    /// The leases of deliveries with receipts.
+    /// The leases that survive a restart.
     pub(crate) leases: StoredLeases,
-    /// Streams: how many messages retention removed unsettled, up to which position, until a
-    /// consumer has acknowledged the gap. Between two positions lies a message that the group may
-    /// still settle.
+    /// For a stream, the number of unsettled messages that retention removed, keyed by the last
+    /// position of each gap. A gap is kept until a consumer has acknowledged it. Two gaps are
+    /// separated by a message that the group may still settle.
     skipped: BTreeMap<Seq, u64>,
-    /// Its pause and own options. They have a row of their own.
+    /// Its pause and option overrides, which are stored in a separate row.
     pub(crate) controls: Controls,
-    /// It is in the group's own row, so no damage of the store leaves the group without it.
+    /// It is stored in the group's own row, so that damage to the store cannot leave the group
+    /// without its filter.
     pub(crate) filter: Option<GroupFilter>,
 }
 
@@ -86,63 +87,64 @@ impl Group {
         }
     }
 
-    /// Its filter. `None`: it gets all messages.
+    /// Returns its filter, or `None` if it receives all messages.
     #[must_use]
     pub fn filter(&self) -> Option<&GroupFilter> {
         self.filter.as_ref()
     }
 
-    /// The first sequence that the group has not settled.
+    /// Returns the first position that the group has not settled.
     #[must_use]
     pub fn ack_floor(&self) -> Seq {
         self.floor
     }
 
-    /// Whether the group is done with `seq`.
+    /// Whether the group has settled `seq`.
     #[must_use]
     pub fn is_settled(&self, seq: Seq) -> bool {
         seq < self.floor || (!self.settled.is_empty() && self.settled.contains(seq))
     }
 
-    /// The first sequence at or above `seq` that the group has not settled.
+    /// Returns the first position at or above `seq` that the group has not settled.
     #[must_use]
     pub fn next_unsettled(&self, seq: Seq) -> Seq {
         let seq = seq.max(self.floor);
         self.settled.find(seq).map_or(seq, |interval| interval.end)
     }
 
-    /// Intervals that are settled above the floor.
+    /// Returns the number of settled intervals above the floor.
     #[must_use]
     pub fn settled_intervals(&self) -> usize {
         self.settled.len()
     }
 
-    /// Nothing from here on is settled.
+    /// Returns the position after the last settled message.
     #[must_use]
     pub fn settled_end(&self) -> Seq {
         self.settled.end().unwrap_or(self.floor)
     }
 
-    /// Messages below `next_seq` that it has not settled.
+    /// Counts the unsettled messages below `next_seq`.
     #[must_use]
     pub(crate) fn lag(&self, next_seq: Seq) -> u64 {
         next_seq - self.floor - self.settled.count()
     }
 
-    /// Messages with ended deliveries, in order.
+    /// Returns the retry state of unsettled messages, by position.
     #[must_use]
     pub fn attempts(&self) -> &BTreeMap<Seq, Attempt> {
         &self.attempts
     }
 
-    /// Messages that retention removed unsettled, and whose gap no consumer has acknowledged.
+    /// Counts the unsettled messages that retention removed, in gaps that no consumer has
+    /// acknowledged.
     #[must_use]
     pub fn skipped(&self) -> u64 {
         self.skipped.values().sum()
     }
 
     /// Records that retention removed `count` unsettled messages, the last of them at `last`. They
-    /// count as settled by now.
+    /// must already be marked as settled.
     pub(crate) fn skip(&mut self, mut count: u64, last: Seq) {
         while let Some((&before, &more)) = self.skipped.range(..=last).next_back()
             && self.next_unsettled(before) > last
@@ -153,7 +155,7 @@ impl Group {
         self.skipped.insert(last, count);
     }
 
-    /// A consumer has settled `seq`, and so has acknowledged the gaps before it.
+    /// Clears the gaps before `seq`, which a consumer has acknowledged by settling `seq`.
     pub(crate) fn hear_of_skipped(&mut self, seq: Seq) {
         if !self.skipped.is_empty() {
             self.skipped = self.skipped.split_off(&seq);
@@ -182,7 +184,7 @@ impl Group {
         self.settled.count() > before
     }
 
-    /// Takes back the settlement of a stored message. Returns whether it was settled.
+    /// Reverts the settlement of a stored message. Returns whether it was settled.
     pub(crate) fn unsettle(&mut self, seq: Seq) -> bool {
         if seq >= self.floor {
             return self.settled.remove(seq);
@@ -243,14 +245,13 @@ impl Group {
             last = interval.end;
         }
 
-        // Behind the intervals stand what was skipped, as intervals without length: released
-        // versions pass over those.
+        // The skipped gaps follow as zero-length intervals, which released versions ignore.
         for value in self.skipped.iter().flat_map(|(last, count)| [*last, *count]) {
             put_varint(out, value);
             put_varint(out, 0);
         }
 
-        // A snoozed message stands twice: released versions read the same attempt again.
+        // A snoozed message is written twice. Released versions just read the same attempt again.
         let attempts = || {
             self.attempts.iter().chain(self.attempts.iter().filter(|(_, attempt)| attempt.snoozed))
         };
@@ -380,7 +381,7 @@ mod tests {
             "one number for what nothing lies between"
         );
 
-        // 12 is leased, so retention takes what comes behind it.
+        // 12 is leased, so retention removes the message after it.
         group.settle(13);
         group.skip(1, 13);
         assert_eq!((group.skipped(), group.skipped.len()), (13, 2));

@@ -10,11 +10,11 @@ use crate::encoding::codec::{DecodeError, Decoder, put_varint};
 use crate::encoding::format::Format;
 use crate::ids::{Millis, QueueId, Seq};
 
-/// How long a group remembers where a dead letter went, in milliseconds. No receipt hides a message
-/// for longer.
+/// How long a group remembers where a dead letter was moved, in milliseconds. No receipt hides a
+/// message for longer.
 const DEAD_LETTERED_KEPT_MS: Millis = 12 * 60 * 60 * 1_000;
 
-/// How many dead letters a group remembers at most.
+/// The maximum number of dead letters that a group remembers.
 const DEAD_LETTERED_MAX: usize = 10_000;
 
 /// A lease that survives a restart.
@@ -26,7 +26,7 @@ pub struct StoredLease {
     pub attempt: u32,
     /// When the delivery began.
     pub granted_at: Millis,
-    /// With a receipt, nobody else gets the message before then.
+    /// With a receipt, no other consumer receives the message before this time.
     pub deadline: Millis,
     /// `None` for a delivery with a receipt.
     pub claim: Option<Claim>,
@@ -37,7 +37,7 @@ pub struct StoredLease {
 pub struct Claim {
     /// The secret in the lease id.
     pub secret: u64,
-    /// The lease's length at its delivery.
+    /// The lease's duration when it was granted.
     pub length_ms: u64,
 }
 
@@ -46,9 +46,9 @@ pub struct Claim {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct DeadLettered {
     pub(crate) lease: (u64, u64),
-    /// When the message had got its position in its first queue.
+    /// When the message got its position in its original queue.
     pub(crate) arrived_at: Millis,
-    /// When it moved, and where it is.
+    /// When it was moved. `queue` and `seq` are its new location.
     pub(crate) moved_at: Millis,
     pub(crate) queue: QueueId,
     pub(crate) seq: Seq,
@@ -121,7 +121,7 @@ impl StoredLeases {
         !self.running.is_empty() && self.running.contains_key(&seq)
     }
 
-    /// The lease of a message ends, if it has one.
+    /// Removes the lease of a message, if it has one.
     #[inline]
     pub(crate) fn end(&mut self, seq: Seq) {
         if !self.running.is_empty() {
@@ -141,7 +141,7 @@ impl StoredLeases {
         }
     }
 
-    /// Returns the oldest format that holds these leases.
+    /// Returns the oldest format that can store these leases.
     pub(crate) fn format(&self) -> Format {
         let has_claims = self.running.values().any(|lease| lease.claim.is_some());
         if has_claims { Format::V0_1_2 } else { Format::V0_1_1 }

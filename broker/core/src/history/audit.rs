@@ -14,18 +14,18 @@ use std::sync::Arc;
 use crate::encoding::codec::Decoder;
 use crate::ids::Millis;
 
-/// What a record is about.
+/// The kind of an audit record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Audited {
-    /// Something was changed.
+    /// A change was made.
     Change,
-    /// Something was refused.
+    /// A request was refused.
     Refusal,
 }
 
 const DAY_MS: Millis = 24 * 60 * 60 * 1_000;
 
-/// The limits of a list: its bytes, overhead included, and the age of its records.
+/// Returns the limits of a list: its bytes including overhead, and the age of its records.
 const fn bounds(list: Audited) -> (usize, Millis) {
     match list {
         Audited::Change => (8 << 20, 400 * DAY_MS),
@@ -63,11 +63,11 @@ pub(crate) struct Audit {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct List {
     records: BTreeMap<u64, (Millis, Arc<[u8]>)>,
-    /// Their bytes, overhead included.
+    /// Their total size, including overhead.
     bytes: usize,
 }
 
-/// The pseudo hash of a record.
+/// Returns the pseudo hash of a record.
 pub(crate) fn pseudo_hash(list: Audited, at: Millis, number: u64) -> PseudoHash {
     let mut pseudo_hash = [0; 32];
     pseudo_hash[11] = match list {
@@ -79,7 +79,8 @@ pub(crate) fn pseudo_hash(list: Audited, at: Millis, number: u64) -> PseudoHash 
     pseudo_hash
 }
 
-/// The list, the time and the number in a pseudo hash. `None`: it is not that of a record.
+/// Parses the list, time and number from a pseudo hash. Returns `None` if it does not belong to an
+/// audit record.
 pub(crate) fn parse_pseudo_hash(pseudo_hash: &PseudoHash) -> Option<(Audited, Millis, u64)> {
     let list = match pseudo_hash.strip_prefix(&MARK)?.first()? {
         2 => Audited::Change,
@@ -92,12 +93,12 @@ pub(crate) fn parse_pseudo_hash(pseudo_hash: &PseudoHash) -> Option<(Audited, Mi
 }
 
 impl Audit {
-    /// The number that the next record gets.
+    /// Returns the number of the next record.
     pub(crate) fn next(&self) -> u64 {
         self.next
     }
 
-    /// The records before a number, the newest first.
+    /// Returns the records before a number, newest first.
     pub(crate) fn before(&self, number: u64) -> impl Iterator<Item = (u64, Audited, &[u8])> {
         let mut changes = self.changes.before(number).peekable();
         let mut refusals = self.refusals.before(number).peekable();
@@ -110,7 +111,8 @@ impl Audit {
         })
     }
 
-    /// Adds a record. When its number is taken, it gets the next free one.
+    /// Adds a record, and evicts old or surplus ones. If its number is taken, it gets the next free
+    /// number.
     pub(crate) fn add(&mut self, now: Millis, what: Audited, number: u64, record: Vec<u8>) {
         let number = number.max(self.next);
         self.next = number + 1;
@@ -149,7 +151,7 @@ impl Audit {
         }
     }
 
-    /// The rows that have changed since the last call; `None`: it is gone.
+    /// Takes the rows that have changed since the last call. A value of `None` deletes the row.
     pub(crate) fn take_rows(&mut self) -> BTreeMap<PseudoHash, Option<Vec<u8>>> {
         let dirty = std::mem::take(&mut self.dirty);
         let row = |pseudo_hash: &PseudoHash| {
@@ -161,7 +163,7 @@ impl Audit {
         dirty.into_iter().map(|pseudo_hash| (pseudo_hash, row(&pseudo_hash))).collect()
     }
 
-    /// Loads a row, at start.
+    /// Loads a row at startup.
     pub(crate) fn load(&mut self, what: Audited, at: Millis, number: u64, record: &[u8]) {
         self.next = self.next.max(number.saturating_add(1));
         self.list(what).insert(number, at, record.into());
@@ -181,11 +183,11 @@ impl List {
     }
 }
 
-/// Divides `room` among numbered records, the oldest first, and returns how much of it they use.
-/// The others go to `surplus`.
+/// Divides `room` bytes among records, which are sorted oldest first, and returns the bytes that
+/// they use. The numbers of the records that do not fit are added to `surplus`.
 ///
-/// Records with the same value of the first of `fields` get an equal share, which they divide by
-/// the next field. What a small share does not use goes to the larger ones.
+/// Each value of the first of `fields` gets an equal share, which is subdivided by the next field.
+/// The unused part of a small share goes to the larger ones.
 fn share(records: Vec<(u64, &[u8])>, fields: &[u64], room: usize, surplus: &mut Vec<u64>) -> usize {
     let bytes = |records: &[(u64, &[u8])]| {
         records.iter().map(|(_, record)| record.len() + RECORD_BYTES).sum::<usize>()
@@ -219,7 +221,8 @@ fn share(records: Vec<(u64, &[u8])>, fields: &[u64], room: usize, surplus: &mut 
     room - left
 }
 
-/// A field of a protobuf message that has only numbers and fields with a length.
+/// Returns a length-delimited field of a protobuf message that has only varint and length-delimited
+/// fields.
 fn text_field(message: &[u8], field: u64) -> Option<&[u8]> {
     let mut from = Decoder::new(message);
     loop {

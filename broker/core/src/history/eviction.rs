@@ -11,16 +11,16 @@ use crate::state::State;
 /// The oldest records of one queue.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct OldestRecords {
-    /// They are all records below this number.
+    /// All records below this position are selected.
     pub below: Seq,
-    /// How many there are.
+    /// Their number.
     pub count: u64,
     /// Their total size.
     pub bytes: u64,
 }
 
 impl State {
-    /// The size of the records of all queues.
+    /// Returns the total size of the records of all queues.
     #[must_use]
     pub fn record_bytes(&self) -> u64 {
         self.record_streams().map(Queue::stored_bytes).sum()

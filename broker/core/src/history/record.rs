@@ -1,17 +1,18 @@
 //! [`Record`]: the record that a queue with `keep_finished` stores when a group finishes a message.
 //!
 //! A record is a message of a hidden stream (`state/records.rs`). Its stored form is that of the
-//! message that has ended, and then one more field with the outcome. So whatever reads a stored
-//! form reads a record too. docs/adr/delivery/0065 explains the design.
+//! finished message, followed by one more field with the outcome. So any code that reads a stored
+//! form can read a record too. docs/adr/delivery/0065 explains the design.
 
 use crate::encoding::codec::{DecodeError, Decoder, put_bytes, put_varint};
 use crate::ids::{Millis, Seq};
 use crate::stored::{Fields, split_attachment};
 
-/// A record leaves out a larger payload.
+/// The largest payload that a record includes.
 pub const PAYLOAD_BYTES_MAX: usize = 16 << 10;
 
-/// The field of a stored form that has the facts. `qwerq.v1.Delivered` does not use this number.
+/// The field of a stored form that holds the [`Record`]. `qwerq.v1.Delivered` does not use this
+/// number.
 const FACTS: u64 = 2_047;
 
 /// The field of the payload.
@@ -21,22 +22,22 @@ const VERSION: u8 = 1;
 const HAS_RESULT: u8 = 1;
 const LACKS_PAYLOAD: u8 = 2;
 
-/// How a group ends a message.
+/// How a group finished a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum Outcome {
     /// A consumer acknowledged it.
     Acked = 0,
-    /// It became a dead letter, also by its expiry.
+    /// It became a dead letter, possibly because it expired.
     DeadLettered = 1,
-    /// It failed in a queue that drops what fails, or an operator dropped it.
+    /// It failed under `on_failure = drop`, or an operator dropped it.
     Dropped = 2,
     /// Its time to live passed, and the queue dropped it.
     Expired = 3,
 }
 
 impl Outcome {
-    /// All of them.
+    /// All outcomes, in the order of their stored values.
     pub const ALL: [Outcome; 4] =
         [Outcome::Acked, Outcome::DeadLettered, Outcome::Dropped, Outcome::Expired];
 
@@ -56,7 +57,7 @@ pub struct Failure<'a> {
     pub attempt: u32,
     /// When it failed.
     pub at: Millis,
-    /// The client that had the message.
+    /// The client that held the message.
     pub consumer: &'a str,
     /// How it failed, such as `nack`.
     pub how: &'a str,
@@ -64,35 +65,34 @@ pub struct Failure<'a> {
     pub error: &'a str,
 }
 
-/// The facts of a record. Times are those of the wall clock. The stored form beside them has the
-/// id, the time of the publish, the headers, the ordering key, the lane, the priority and the
-/// payload.
+/// The outcome data of a record. Times are wall-clock times. The accompanying stored form has the
+/// id, the publish time, the headers, the ordering key, the lane, the priority and the payload.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Record<'a> {
     /// The position that the message had in its queue.
     pub seq: Seq,
-    /// The group that ended it. Empty: it expired in a queue without groups.
+    /// The group that finished it, or an empty string if it expired in a queue without groups.
     pub group: &'a str,
     /// How it ended.
     pub outcome: Outcome,
     /// When it ended.
     pub ended_at: Millis,
-    /// When its last delivery began. 0: it had none, or none was running.
+    /// When its last delivery began, or 0 if it was not leased when it ended.
     pub delivered_at: Millis,
-    /// The client that had it last.
+    /// The last client that held it.
     pub consumer: &'a str,
     /// How many deliveries it has had.
     pub attempts: u32,
-    /// The reason of its dead letter. Empty: it became none.
+    /// The dead letter reason, or an empty string if it was not dead-lettered.
     pub reason: &'a str,
     /// The error that ended it.
     pub error: &'a str,
-    /// The failed attempts before that, as far as the leader knew them.
+    /// The earlier failed attempts, as far as the leader knew them.
     pub failures: Vec<Failure<'a>>,
-    /// The result in its ack, and the version of the contract that has accepted it (0: none).
+    /// The result in its ack, and the contract version that accepted the result or 0.
     pub result: Option<(&'a [u8], u32)>,
-    /// The size of the payload, if the record leaves it out. [`Record::encode`] finds that out by
-    /// itself.
+    /// The size of the payload, if the record omits it. [`Record::encode`] ignores this field and
+    /// computes the size.
     pub left_out_bytes: Option<u64>,
 }
 
@@ -111,7 +111,7 @@ impl<'a> Record<'a> {
         }
 
         put_varint(out, FACTS << 3 | 2);
-        // The length comes first and mostly takes one byte.
+        // Reserve one byte for the length prefix, which usually suffices.
         let length_at = out.len();
         out.push(0);
         self.encode_facts(left_out, out);
@@ -169,10 +169,10 @@ impl<'a> Record<'a> {
         }
     }
 
-    /// Reads the facts in the stored form of a record.
+    /// Decodes the outcome data from the stored form of a record.
     ///
     /// # Errors
-    /// [`DecodeError`]: the bytes are no record, or a newer version wrote it.
+    /// Returns [`DecodeError`] if the bytes are not a record, or a newer version wrote them.
     pub fn decode(stored: &'a [u8]) -> Result<Record<'a>, DecodeError> {
         let from = &mut Decoder::new(Fields::of(stored).field(FACTS));
         from.version("record version", VERSION)?;

@@ -25,7 +25,7 @@ const DAY_MS: Millis = 24 * 60 * 60 * 1_000;
 /// The prefix of a pseudo hash. The client and the day follow.
 const MARK: [u8; 12] = [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1];
 
-/// The reserved key of the row that says since when clients are tracked.
+/// The reserved key of the row that stores when tracking began.
 const WATCH: ClientKey = [0; 16];
 
 const VERSION: u8 = 1;
@@ -40,23 +40,23 @@ pub(crate) struct SeenClients {
     seen: BTreeMap<ClientKey, (u32, Arc<[u8]>)>,
     /// The last epoch that tracked clients, and since when tracking has had no gap.
     watch: Option<(u64, Millis)>,
-    /// The last day of any client.
+    /// The last day on which any client was seen.
     newest: u32,
     /// The keys of the rows that the next checkpoint writes or deletes.
     dirty: Vec<PseudoHash>,
 }
 
-/// The day of a time.
+/// Returns the day of a time, counted from the Unix epoch.
 fn day(at: Millis) -> u32 {
     u32::try_from(at / DAY_MS).unwrap_or(u32::MAX)
 }
 
-/// The pseudo hash of a client's entry at that time.
+/// Returns the pseudo hash of a client's entry at that time.
 pub(crate) fn pseudo_hash(client: &ClientKey, at: Millis) -> PseudoHash {
     pseudo_hash_of(client, day(at))
 }
 
-/// The pseudo hash of the entry that starts tracking in an epoch.
+/// Returns the pseudo hash of the entry that starts tracking in an epoch.
 pub(crate) fn watch_pseudo_hash() -> PseudoHash {
     pseudo_hash_of(&WATCH, 0)
 }
@@ -69,7 +69,8 @@ fn pseudo_hash_of(client: &ClientKey, day: u32) -> PseudoHash {
     pseudo_hash
 }
 
-/// The client and the day in a pseudo hash. `None`: it is not that of a client.
+/// Parses the client and the day from a pseudo hash. Returns `None` if it does not belong to a
+/// client.
 pub(crate) fn parse_pseudo_hash(pseudo_hash: &PseudoHash) -> Option<(ClientKey, u32)> {
     let (mark, rest) = pseudo_hash.split_at(12);
     let (client, day) = rest.split_at(16);
@@ -84,7 +85,7 @@ pub(crate) fn is_watch(client: &ClientKey) -> bool {
 }
 
 impl SeenClients {
-    /// What was noted of each client last.
+    /// Returns the latest record of each client.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&ClientKey, &[u8])> {
         self.seen.iter().map(|(client, (_, facts))| (client, &**facts))
     }
@@ -116,8 +117,8 @@ impl SeenClients {
         }
     }
 
-    /// This epoch tracks clients. Tracking starts again if the previous epoch did not, or if no
-    /// client came for a long time.
+    /// Records that this epoch tracks clients. Tracking restarts if the previous epoch did not, or
+    /// if no client was seen for a long time.
     pub(crate) fn watched(&mut self, now: Millis, epoch: u64) {
         let is_recent = day(now) <= self.newest.saturating_add(GAP_DAYS);
         let goes_on = |last: u64| last == epoch || last + 1 == epoch && is_recent;
@@ -126,7 +127,7 @@ impl SeenClients {
         self.dirty.push(watch_pseudo_hash());
     }
 
-    /// The rows that have changed since the last call; `None`: it is gone.
+    /// Takes the rows that have changed since the last call. A value of `None` deletes the row.
     pub(crate) fn take_rows(&mut self) -> BTreeMap<PseudoHash, Option<Vec<u8>>> {
         let dirty = std::mem::take(&mut self.dirty);
         dirty.into_iter().map(|pseudo_hash| (pseudo_hash, self.row(&pseudo_hash))).collect()
@@ -144,7 +145,7 @@ impl SeenClients {
         self.seen.get(&client).filter(|(last, _)| *last == day).map(|(_, facts)| facts.to_vec())
     }
 
-    /// Loads a row, at start.
+    /// Loads a row at startup.
     pub(crate) fn load(
         &mut self,
         client: ClientKey,
@@ -152,7 +153,7 @@ impl SeenClients {
         from: &mut Decoder<'_>,
     ) -> Result<(), DecodeError> {
         if is_watch(&client) {
-            // Commit a5a4c78 has stored what the entry says, which is nothing.
+            // Commit a5a4c78 stores the entry's content verbatim, which is empty.
             if !from.is_empty() {
                 from.version("sightings version", VERSION)?;
                 self.watch = Some((from.varint()?, from.varint()?));
@@ -160,7 +161,7 @@ impl SeenClients {
             return Ok(());
         }
 
-        // It has also kept every day.
+        // That commit also keeps a row for every day, so older rows must be deleted.
         let facts = from.rest().into();
         self.newest = self.newest.max(day);
         match self.seen.get(&client) {

@@ -13,7 +13,7 @@ use crate::stored::key_hash;
 /// The tag of the hashes among the [extensions](crate::encoding::extension) of a message.
 pub(crate) const EXTENSION: u8 = 1;
 
-/// The parts of the hashes.
+/// The bit masks of the three hashes.
 const VALUE: u64 = 0xff_ffff;
 const ID: u64 = VALUE << 24;
 const SOURCE: u64 = 0xffff << 48;
@@ -21,25 +21,25 @@ const SOURCE: u64 = 0xffff << 48;
 /// Hashes of a message's id (24 bits), of its find value (24 bits), and of the source of that value
 /// (16 bits).
 ///
-/// The source is the path of a field, or empty for the ordering key. With it a scan knows the
-/// messages that were hashed under another `find_by`, or in another queue. They are stored, so the
-/// functions must not change.
+/// The source is the path of a field, or empty for the ordering key. It lets a scan recognize
+/// messages that were hashed under another `find_by`, or in another queue. The hashes are stored,
+/// so the functions must not change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FindHashes(u64);
 
 impl FindHashes {
-    /// The message has none, because its queue had neither `find_by` nor `keep_finished` when it
-    /// came.
+    /// No hashes, for a message whose queue had neither `find_by` nor `keep_finished` when it
+    /// arrived.
     pub const NONE: FindHashes = FindHashes(0);
 
-    /// The hashes of a message that has `value` in `source`.
+    /// Returns the hashes of a message that has `value` in `source`.
     #[must_use]
     #[inline]
     pub fn of(id: MessageId, source: &str, value: &str) -> FindHashes {
         FindHashes(source_bits(source) | id_bits(id) | value_bits(value))
     }
 
-    /// The hash of an id alone.
+    /// Returns hashes that contain only the id.
     #[inline]
     pub(crate) fn of_id(id: MessageId) -> FindHashes {
         FindHashes(id_bits(id))
@@ -58,14 +58,14 @@ impl FindHashes {
         self.0 & SOURCE == source_bits(source)
     }
 
-    /// Whether the message has any.
+    /// Whether there are any hashes.
     #[must_use]
     #[inline]
     pub fn are_some(self) -> bool {
         self != FindHashes::NONE
     }
 
-    /// Appends them as an extension, if there are any.
+    /// Appends the hashes as an extension, if there are any.
     pub(crate) fn put_extension(self, out: &mut Vec<u8>) {
         if self.are_some() {
             out.push(EXTENSION);
@@ -86,7 +86,8 @@ impl FindHashes {
     }
 }
 
-/// The finalizer of splitmix64. Ids differ in few bits, and so do the hashes of short texts.
+/// The finalizer of splitmix64. It is needed because ids, and the hashes of short texts, differ in
+/// few bits.
 #[inline]
 fn mix(number: u64) -> u64 {
     let number = (number ^ (number >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -94,7 +95,8 @@ fn mix(number: u64) -> u64 {
     number ^ (number >> 31)
 }
 
-/// Never 0, so that hashes differ from none. The ordering key has a number of its own.
+/// Returns the hash of a source. It is never 0, so that hashes differ from [`FindHashes::NONE`].
+/// The ordering key has a reserved value.
 fn source_bits(source: &str) -> u64 {
     if source.is_empty() { 1 << 48 } else { (mix(key_hash(source)) & SOURCE).max(2 << 48) }
 }
@@ -109,30 +111,30 @@ fn value_bits(value: &str) -> u64 {
     mix(key_hash(value)) & VALUE
 }
 
-/// No part of any hashes has these bits.
+/// A value that matches no masked hash.
 const NOTHING: u64 = u64::MAX;
 
-/// What a scan looks for: an id, a value, or both.
+/// The search key of a scan: an id, a value, or both.
 #[derive(Debug, Clone, Copy)]
 pub struct Probe {
     id: u64,
-    /// The value as it was given, and as a field would have it.
+    /// The hashes of the value as it was given, and as a field would store it.
     values: [u64; 2],
-    /// The source that the values are looked for in. [`NOTHING`]: no value is looked for.
+    /// The hash of the source to search, or [`NOTHING`] in a search by id only.
     source: u64,
     /// The hash of the ordering key, if that is the source and [`Properties::key`] can decide.
     key: Option<u64>,
 }
 
 impl Probe {
-    /// Looks for an id alone.
+    /// Creates a probe for an id.
     #[must_use]
     pub fn for_id(id: MessageId) -> Probe {
         Probe { id: id_bits(id), values: [NOTHING; 2], source: NOTHING, key: None }
     }
 
-    /// Looks for one of two values in `source`, and for the id if there is one. The first value may
-    /// be an ordering key.
+    /// Creates a probe for either of two values in `source`, and for `id` if it is given. The first
+    /// value may be an ordering key.
     #[must_use]
     pub fn for_values(id: Option<MessageId>, source: &str, values: [&str; 2]) -> Probe {
         Probe {
@@ -143,13 +145,13 @@ impl Probe {
         }
     }
 
-    /// The same among messages whose properties lack their ordering key, as records do.
+    /// Adapts the probe to messages whose properties lack their ordering key, such as records.
     #[must_use]
     pub fn without_keys(self) -> Probe {
         Probe { key: None, ..self }
     }
 
-    /// Whether a message may be one that is looked for.
+    /// Whether a message may match.
     #[must_use]
     #[inline]
     pub fn may_match(&self, properties: Properties) -> bool {
@@ -182,10 +184,10 @@ impl Probe {
     }
 }
 
-/// What the scan of one chunk has found.
+/// The result of scanning one chunk.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Candidates {
-    /// The lowest sequence that was scanned. The scan goes on below it.
+    /// The lowest position that was scanned. The scan continues below it.
     pub from: Seq,
     /// The stored messages that may match, in order.
     pub seqs: Vec<Seq>,
@@ -201,8 +203,8 @@ mod tests {
         MessageId::ulid(1_800_000_000_000 + seq / 100, 0, QueueId(1), u32::try_from(seq).unwrap())
     }
 
-    /// Message `n` has the value and the ordering key `n`. `source` gives the source of its hashes,
-    /// if it has any.
+    /// Builds messages in which message `n` has the value and the ordering key `n`. `source`
+    /// returns the source of its hashes, if it has any.
     fn messages(count: u64, source: impl Fn(Seq) -> Option<&'static str>) -> Messages {
         let mut messages = Messages::default();
         for seq in 0..count {

@@ -25,10 +25,10 @@ const LANES: usize = 128;
 /// The size of a chunk's Bloom filter. It rules out seven of eight chunks.
 const FILTER_BYTES: usize = 1_024;
 
-/// The most candidates that one call returns. A search that is interrupted asks for the rest again.
+/// The maximum number of candidates that one call returns. The search then asks for the rest.
 const CANDIDATES_MAX: usize = 16;
 
-/// The most chunks that one call skips, which bounds its time.
+/// The maximum number of chunks that one call skips, which bounds its time.
 const SKIPPED_CHUNKS_MAX: usize = 64;
 
 /// The cached tags of all queues.

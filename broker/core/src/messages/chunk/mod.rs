@@ -1,8 +1,8 @@
 //! [`Chunk`]: columnar metadata for 1,024 consecutive sequence numbers.
 //!
-//! A full chunk's columns are as narrow as their numbers allow (`column.rs`). When most of its
-//! messages are gone, the columns keep only the others. A chunk does not know its neighbours.
-//! `stored.rs` defines its encoding.
+//! A full chunk's columns are as narrow as their numbers allow (`collections/column.rs`). When most
+//! of its messages are removed, the columns keep only the remaining ones. A chunk does not know its
+//! neighbours. `stored.rs` defines its encoding.
 
 mod stored;
 
@@ -15,59 +15,58 @@ use crate::ids::{Millis, Seq};
 use crate::messages::find::{FindHashes, Probe};
 use crate::messages::properties::{Priority, Properties};
 
-/// The time column's mark for a message that came too long after the chunk's first one.
+/// The time column's marker for a message whose offset from `base_time` does not fit 32 bits.
 const LATE: u32 = u32::MAX;
 
-/// The columns drop the messages that are gone when at most one in this many of their slots is in
-/// use.
+/// The columns are compacted when at most one in this many of their slots is in use.
 const SPARSE: usize = 4;
 
-/// A *position* is a sequence less the chunk's first one. A *slot* is an index into the columns.
+/// The metadata of up to [`CHUNK`] messages. A *position* is a sequence number relative to the
+/// chunk's first one. A *slot* is an index into the columns.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Chunk {
     /// Chunk n holds sequences n * CHUNK and up.
     pub(super) number: u64,
-    /// Sequences so far, whether they still have a message or not.
+    /// The number of positions assigned so far, including those of removed messages.
     pub(super) length: usize,
     pub(super) live: usize,
     pub(super) present: Presence,
-    /// The position of each slot, in order. Empty: each position has the slot of its own number.
+    /// The position of each slot, in order. It is empty while slots and positions are equal.
     positions: Box<[u16]>,
     sizes: Column,
-    /// Admission times as differences from `base_time`; [`LATE`] where the difference is larger.
+    /// Admission times as offsets from `base_time`, or [`LATE`] if the offset does not fit.
     times: Column,
     base_time: Millis,
-    /// The admission times of the last ones, which came 49 days after the first or later.
+    /// The admission times of the last messages, if they arrived 49 days or more after the first.
     late: Vec<Millis>,
-    /// Key hashes; empty when no message of the chunk has a key.
+    /// Ordering key hashes. It is empty if no message of the chunk has a key.
     keys: Vec<u64>,
     /// Lane hashes, up to the last message that has a lane.
     lanes: Vec<u64>,
-    /// Priorities, up to the last message that has another one than the default.
+    /// Priorities, up to the last message with a non-default priority.
     priorities: Vec<Priority>,
     /// [`FindHashes`], up to the last message that has any.
     finds: Vec<u64>,
-    /// When messages expire, 0: never; empty when none of the chunk does.
+    /// Expiry times, with 0 for never. It is empty if no message of the chunk expires.
     expiries: Vec<Millis>,
-    /// The earliest and the latest of them; they stay when their messages go, so that they only
-    /// ever span too much.
+    /// The earliest and the latest expiry. Removals do not shrink the span, so it may be too wide.
     pub(super) expiry_span: Option<(Millis, Millis)>,
     /// The bytes that the queue's total includes for this chunk; see [`Chunk::recount`].
     pub(super) counted_bytes: usize,
 }
 
 impl Chunk {
-    /// A chunk whose first message comes at `base_time`.
+    /// Creates a chunk whose first message arrives at `base_time`.
     pub(super) fn new(number: u64, base_time: Millis) -> Chunk {
         Chunk { number, base_time, ..Chunk::default() }
     }
 
-    /// Only the newest chunk is not.
+    /// Whether all positions are assigned. Only the newest chunk can be incomplete.
     pub(super) fn is_full(&self) -> bool {
         self.length as u64 == CHUNK
     }
 
-    /// The facts of the message at a position.
+    /// Returns the metadata of the message at a position.
     #[inline]
     pub(super) fn get(&self, at: usize) -> Option<Facts> {
         let slot = self.present.has(at).then(|| self.slot(at))?;
@@ -78,22 +77,22 @@ impl Chunk {
         })
     }
 
-    /// The size of the message at a position that has one.
+    /// Returns the size of the message at a position, which must be occupied.
     pub(super) fn size(&self, at: usize) -> u32 {
         self.sizes.get(self.slot(at))
     }
 
-    /// The positions that have a message.
+    /// Returns the positions that have a message.
     pub(super) fn stored(&self) -> impl Iterator<Item = usize> {
         self.present.ranges().flatten()
     }
 
-    /// The ranges of sequences that have a message.
+    /// Returns the ranges of sequence numbers that have a message.
     pub(super) fn ranges(&self) -> impl Iterator<Item = Range<Seq>> {
         self.present.seqs(self.number)
     }
 
-    /// Position and expiry of each stored message that has one.
+    /// Returns the position and expiry of each stored message that expires.
     pub(super) fn live_expiries(&self) -> impl Iterator<Item = (u64, Millis)> {
         let all =
             self.expiries.iter().enumerate().map(|(slot, expiry)| (self.position(slot), *expiry));
@@ -108,7 +107,7 @@ impl Chunk {
         self.note_expiry(expires_at);
     }
 
-    /// Returns whether an expiry has changed.
+    /// Replaces each expiry with `change(arrival, expiry)`. Returns whether any has changed.
     pub(super) fn change_expiries(&mut self, change: impl Fn(Millis, Millis) -> Millis) -> bool {
         let mut has_changed = false;
         self.expiry_span = None;
@@ -120,14 +119,14 @@ impl Chunk {
         has_changed
     }
 
-    /// Sequence and lane of each stored message that has a lane.
+    /// Returns the sequence number and lane of each stored message that has a lane.
     pub(super) fn live_lanes(&self) -> impl Iterator<Item = (Seq, u64)> {
         let all = self.lanes.iter().enumerate().map(|(slot, lane)| (self.position(slot), *lane));
         all.filter(|(at, lane)| *lane != 0 && self.present.has(*at))
             .map(|(at, lane)| (self.number * CHUNK + at as u64, lane))
     }
 
-    /// The sequences of the stored messages that may be what `probe` looks for.
+    /// Returns the sequence numbers of the stored messages that may match `probe`.
     pub(super) fn candidates(&self, probe: &Probe) -> Vec<Seq> {
         if self.finds.len() == self.slots() && probe.rules_out(&self.finds) {
             return Vec::new();
@@ -136,13 +135,12 @@ impl Chunk {
         positions.map(|at| self.number * CHUNK + at as u64).collect()
     }
 
-    /// Admission time of the newest message that the columns have. No stored message of the chunk
-    /// came later.
+    /// Returns the admission time in the last slot. No stored message of the chunk arrived later.
     pub(super) fn last_time(&self) -> Millis {
         self.slots().checked_sub(1).map_or(self.base_time, |last| self.time(last))
     }
 
-    /// Adds a message behind all others.
+    /// Appends a message at position `at`.
     pub(super) fn push(&mut self, at: usize, facts: Facts) {
         // After a purge the queue may begin in the middle of a chunk.
         while self.length < at {
@@ -174,12 +172,12 @@ impl Chunk {
         Some(size)
     }
 
-    /// Drops the slots of messages that are gone, if these are most of them. So a message that
-    /// waits does not keep the memory of a whole chunk. Returns whether it dropped any.
+    /// Compacts the columns if most messages were removed, so that a few waiting messages do not
+    /// keep the memory of a whole chunk. Returns whether it did.
     #[inline]
     pub(super) fn thin_if_sparse(&mut self) -> bool {
-        // Late times are found from the chunk's end. A queue has few chunks with such times,
-        // because each spans 49 days.
+        // Late times are indexed from the chunk's end, so such a chunk is not compacted. A queue
+        // has few of them, because each spans 49 days.
         let is_sparse = self.live * SPARSE <= self.slots()
             && self.live > 0
             && self.is_full()
@@ -214,7 +212,8 @@ impl Chunk {
         self.expiries = only(&kept, &self.expiries, 0);
     }
 
-    /// The slot of a position. For a position without one it is the slot before, or else the first.
+    /// Returns the slot of a position. For a position without a slot it returns the preceding slot,
+    /// or else the first.
     #[inline]
     fn slot(&self, at: usize) -> usize {
         if self.positions.is_empty() {
@@ -244,7 +243,7 @@ impl Chunk {
 
     fn time(&self, slot: usize) -> Millis {
         match self.times.get(slot) {
-            // A released version keeps no time of those.
+            // An older release did not store late times, so they may be missing.
             LATE => self
                 .late
                 .iter()
@@ -256,7 +255,7 @@ impl Chunk {
         }
     }
 
-    /// Adds a sequence, with or without a message.
+    /// Appends a position, with or without a message.
     fn push_position(&mut self, size: Option<u32>, time: u32) {
         if size.is_some() {
             self.present.insert(self.length);
@@ -297,9 +296,10 @@ impl Chunk {
         }
     }
 
-    /// What the column says of the time of the next message.
+    /// Returns the time column's value for the next message, and stores its time separately if it
+    /// is late.
     fn note_time(&mut self, time: Millis) -> u32 {
-        // The clock never goes back, so behind a late one there are only late ones.
+        // The clock never goes back, so all messages after a late one are late too.
         match u32::try_from(time.saturating_sub(self.base_time)) {
             Ok(time) if time != LATE && self.late.is_empty() => time,
             _ => {
@@ -316,7 +316,7 @@ impl Chunk {
         }
     }
 
-    /// Bytes that the columns of the properties have allocated.
+    /// Returns the bytes allocated by the property columns.
     pub(super) fn property_bytes(&self) -> usize {
         8 * (self.keys.capacity()
             + self.lanes.capacity()
@@ -326,7 +326,7 @@ impl Chunk {
     }
 }
 
-/// The values of some slots, up to the last one that is not `usual`.
+/// Returns the values in `slots`, up to the last one that differs from `usual`.
 fn only<T: Copy + PartialEq>(slots: &[usize], values: &[T], usual: T) -> Vec<T> {
     let end = slots
         .iter()

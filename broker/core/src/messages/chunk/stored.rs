@@ -30,13 +30,12 @@ impl Chunk {
 
         let mut last = 0;
         for time in (0..self.length).map(|at| self.times.get(self.slot(at))) {
-            // Times rise, but for the zeros of a purged beginning.
+            // Times ascend, except for the zeros at the start of a purged chunk.
             put_varint(out, u64::from(time.wrapping_sub(last)));
             last = time;
         }
 
-        // Late times stand behind the keys of all messages, where released versions read and ignore
-        // them.
+        // Late times follow the keys of all messages, where released versions read and ignore them.
         let keys = if self.late.is_empty() { self.positions_of(&self.keys) } else { self.length };
         put_varint(out, (keys + self.late.len()) as u64);
         for key in self.by_position(&self.keys, keys).chain(self.late.iter().copied()) {
@@ -70,7 +69,7 @@ impl Chunk {
         let mut chunk = Chunk::new(number, from.varint()?);
         let mut sizes = Vec::with_capacity(length);
         for _ in 0..length {
-            // 0: it has no message any more.
+            // A 0 means that the message was removed.
             sizes.push(from.u32("message size")?.checked_sub(1));
         }
 
@@ -109,7 +108,7 @@ impl Chunk {
         Ok(chunk)
     }
 
-    /// The position of the last stored message that has a lane or a priority.
+    /// Returns the position of the last stored message that has a lane or a priority.
     pub(in crate::messages) fn last_with_lane_or_priority(&self) -> Option<usize> {
         let slots = (0..self.lanes.len().max(self.priorities.len())).rev();
         slots
@@ -126,7 +125,7 @@ impl Chunk {
             .any(|(slot, hashes)| *hashes != 0 && self.present.has(self.position(slot)))
     }
 
-    /// Reads 8 bytes for each stored message.
+    /// Reads the find hashes, 8 bytes for each stored message.
     fn decode_find_hashes(&mut self, from: &mut Decoder<'_>) -> Result<(), DecodeError> {
         let present = self.present;
         let mut last = FindHashes::NONE;
@@ -141,12 +140,12 @@ impl Chunk {
         Ok(())
     }
 
-    /// How many positions a column reaches.
+    /// Returns the number of positions that a column covers.
     fn positions_of(&self, column: &[u64]) -> usize {
         column.len().checked_sub(1).map_or(0, |last| self.position(last) + 1)
     }
 
-    /// The values of a column for this many positions. A position without a value gets 0.
+    /// Returns a column's values for the first `positions` positions, with 0 where it has none.
     fn by_position(&self, column: &[u64], positions: usize) -> impl Iterator<Item = u64> {
         let mut values = column.iter().enumerate().peekable();
         (0..positions).map(move |at| {
