@@ -84,8 +84,9 @@ fn a_follower_without_space_for_a_snapshot_is_reported_and_catches_up_after_a_pu
             payload: vec![b'.'; 512 << 10].into(),
             ..wire::PublishItem::default()
         };
-        (0..2 * mib)
-            .for_each(|_| drop(session.publish(queue, item.clone()).expect("a majority has room")));
+        for _ in 0..2 * mib {
+            session.publish(queue, item.clone()).expect("a majority has room");
+        }
     };
     let has_caught_up = |nodes: &Nodes| {
         nodes.status_anywhere().is_some_and(|status| {

@@ -78,10 +78,9 @@ fn slow_replication_of_a_large_publish_causes_no_election() {
     let before = deposed(&nodes);
 
     // Replication takes five seconds, which is longer than any election timeout.
-    nodes
-        .followers(leader)
-        .into_iter()
-        .for_each(|follower| nodes.link(leader, follower).slow_down(3_000_000));
+    for follower in nodes.followers(leader) {
+        nodes.link(leader, follower).slow_down(3_000_000);
+    }
     let large =
         wire::PublishItem { payload: vec![7; 1_000_000].into(), ..wire::PublishItem::default() };
     let publish = wire::Publish {

@@ -418,9 +418,9 @@ fn a_typed_dead_letter_queue_uses_its_own_version_numbers_and_gets_no_invalid_me
     register(&broker, "orders", "", &[]);
     raw.publish_payloads("orders", &[b"\xffirst"]);
     assert_eq!(raw.info("failed").depth, 1);
-    ["orders", "mails", "failed"]
-        .into_iter()
-        .for_each(|queue| register(&broker, queue, "  bool paid = 2;\n", &[]));
+    for queue in ["orders", "mails", "failed"] {
+        register(&broker, queue, "  bool paid = 2;\n", &[]);
+    }
     make_dead_letters(&mut raw, "orders", &[b"\xffsecond", b"\x10\x01"]);
     assert_eq!((raw.info("failed").depth, raw.info("orders.dlq").depth), (2, 1));
     assert_eq!(

@@ -739,7 +739,9 @@ fn a_redrive_and_a_purge_skip_dead_letters_that_arrive_later() {
     while let Some(from_seq) = next {
         let letters = Some(wire::DeadLetters { from_seq, ..of("orders") });
         let piece = redrive(&mut admin, &wire::Redrive { letters, ..wire::Redrive::default() });
-        (next, redriven, requests) = (piece.next_seq, redriven + piece.redriven, requests + 1);
+        next = piece.next_seq;
+        redriven += piece.redriven;
+        requests += 1;
         assert!(redriven <= LETTERS, "it takes its own new failures");
         reject_all();
     }

@@ -205,9 +205,9 @@ fn pipelined_publishes_and_cancels_keep_their_order_and_survive_a_kill() {
         for round in 0..100 {
             raw.send(Opcode::Publish, None, &request(vec![keyed("first", "a", DAY_MS)]));
             raw.send(Opcode::Publish, None, &request(vec![keyed("second", "a", DAY_MS)]));
-            (0..2).for_each(|again| {
-                raw.send(Opcode::CancelDelayed, Some(1 + 2 * round + again), &by_key("a"))
-            });
+            for again in 0..2 {
+                raw.send(Opcode::CancelDelayed, Some(1 + 2 * round + again), &by_key("a"));
+            }
         }
 
         for _ in 0..100 {

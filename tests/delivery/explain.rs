@@ -380,7 +380,9 @@ fn searches_stop_when_their_client_disconnects() {
     // While a job is pending, each turn of the shard runs one step, and each request causes a turn.
     until("the steps stop", || {
         let before = broker.metric(STEPS);
-        (0..3).for_each(|_| drop(other.info(QUEUE)));
+        for _ in 0..3 {
+            other.info(QUEUE);
+        }
         broker.metric(STEPS) <= before
     });
     assert!(broker.metric(STEPS) < 30_000.0, "the searches have run to their end");

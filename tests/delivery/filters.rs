@@ -86,7 +86,9 @@ fn unmatched_messages_are_settled_and_counted_without_a_consumer() {
     let delivered = raw.take(5);
     assert_eq!(numbers(&delivered), [0, 2, 4, 6, 8]);
     assert!(delivered.iter().all(|message| message.attempt == 1));
-    delivered.iter().for_each(|message| drop(raw.ack(message)));
+    for message in &delivered {
+        raw.ack(message);
+    }
     assert_eq!(raw.info("orders").depth, 0);
 }
 

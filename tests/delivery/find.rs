@@ -141,7 +141,9 @@ fn find_returns_one_entry_per_group() {
         [(keeping_by_id(), "a finished acknowledged"), (by("order_id"), "a finished")]
     {
         let (_broker, mut raw) = start(options);
-        ["a", "b", "c"].into_iter().for_each(|group| drop(fetch(&mut raw, "q", group)));
+        for group in ["a", "b", "c"] {
+            fetch(&mut raw, "q", group);
+        }
         publish(&mut raw, "q", order(7));
         end(&mut raw, "a", Opcode::Ack);
         end(&mut raw, "b", Opcode::Reject);
@@ -328,7 +330,9 @@ fn find_by_must_name_a_field_of_the_contract_whichever_changes() {
 #[test]
 fn explain_reports_the_outcome_of_a_finished_message() {
     let (_broker, mut raw) = start(record_options());
-    ["a", "b"].into_iter().for_each(|group| drop(fetch(&mut raw, "q", group)));
+    for group in ["a", "b"] {
+        fetch(&mut raw, "q", group);
+    }
     let id = publish(&mut raw, "q", order(7));
     let explain = |raw: &mut Raw, id: &[u8]| {
         let request = wire::Explain {

@@ -255,9 +255,9 @@ fn the_lane_field_cannot_be_removed_and_is_read_from_older_versions() {
         (&json!(false), &json!("lane-field"))
     );
 
-    refusals.iter().for_each(|refusal| {
-        contains_all(refusal, &["`region`", "qwer-q queue update mails --lane-by"])
-    });
+    for refusal in &refusals {
+        contains_all(refusal, &["`region`", "qwer-q queue update mails --lane-by"]);
+    }
     assert_eq!(raw.info("mails").contract.expect("a contract").version, 3);
     run_ok(&broker, &words("queue update mails --lane-by none"));
     run_ok(&broker, &words("schema rollback mails --version 1 --force"));

@@ -111,9 +111,9 @@ fn each_group_leaves_a_record_for_each_kind_of_ending() {
     let (broker, mut raw) = start(record_options());
     publish_items(&mut raw, "q", vec![expiring()]);
     until("it expires without a group", || endings(&mut raw, "q") == ["0  expired"]);
-    ["a", "b"]
-        .into_iter()
-        .for_each(|group| drop(run(&broker, &format!("group create {group} -q q"))));
+    for group in ["a", "b"] {
+        run(&broker, &format!("group create {group} -q q"));
+    }
     raw.publish_payloads("q", &[b"1", b"2", b"3"]);
     let of_a = fetch(&mut raw, "q", "a");
     raw.ack(&of_a[0]);
@@ -248,7 +248,9 @@ fn an_ack_larger_than_a_batch_writes_all_its_records() {
     const MESSAGES: usize = 1_500;
     let (_broker, mut raw) = start(record_options());
     let payload = vec![b'x'; 16 << 10];
-    (0..3).for_each(|_| drop(raw.publish_payloads("q", &[&payload[..]; MESSAGES / 3])));
+    for _ in 0..3 {
+        raw.publish_payloads("q", &[&payload[..]; MESSAGES / 3]);
+    }
     raw.consume_as(&wire::Consume {
         queue: "q".to_owned(),
         prefetch: 2_000,

@@ -1,6 +1,6 @@
-//! Options that relate messages to each other: a latest time, a unique key, and sets of parts.
+//! Options that relate messages to each other: a maximum delay, a unique key, and fan-in sets.
 //!
-//! The core's simulation has the races with time and with batches that are under way.
+//! The core's simulation tests the races with timers and uncommitted batches.
 
 use bytes::Bytes;
 use qwerq_proto::Opcode;
@@ -56,7 +56,7 @@ pub(crate) fn publish(
     raw.publish(&wire::Publish { queue: queue.to_owned(), items, ..wire::Publish::default() })
 }
 
-/// Publishes the waiting message and all its parts. Gives the id of that message.
+/// Publishes the waiting message and all its parts. Returns the id of the waiting message.
 pub(crate) fn publish_set(raw: &mut Raw, count: u32, group: &str) -> Bytes {
     let id = publish(raw, "reports", vec![opening(count, group)]).remove(0).id;
     let results = publish(raw, "pages", (0..count).map(|index| part(index, &id)).collect());
@@ -64,7 +64,7 @@ pub(crate) fn publish_set(raw: &mut Raw, count: u32, group: &str) -> Bytes {
     id
 }
 
-/// What became of each item, in a word.
+/// Returns a one-word outcome for each item.
 pub(crate) fn outcomes(results: &[wire::PublishResult]) -> Vec<&str> {
     let outcomes = results.iter().map(|result| match &result.error {
         Some(error) => error.name.as_str(),
@@ -94,8 +94,8 @@ fn ended(raw: &mut Raw) -> (u32, u32) {
     (parts.acknowledged(), parts.failed())
 }
 
-/// The headers of the one message that comes in `reports`: all parts, the acknowledged, the failed
-/// and the missing ones.
+/// Waits for the one message in `reports`. Returns its counts of total, acknowledged, failed and
+/// missing parts.
 pub(crate) fn tally(raw: &mut Raw) -> String {
     until("the waiting message has come", || !raw.stored("reports").is_empty());
     let [message] = &raw.stored("reports")[..] else { panic!("more than one message has come") };
@@ -175,7 +175,7 @@ fn a_unique_key_deduplicates_only_until_its_message_is_delivered() {
         outcomes(&publish(&mut raw, "other", vec![brief.clone()])) == ["new"]
     });
 
-    // What an atomic publish does not store holds no key.
+    // A refused atomic publish holds no key.
     let items = vec![unique("a"), PublishItem { priority: Some(99), ..unique("b") }];
     let refused = raw.publish(&wire::Publish {
         queue: "other".to_owned(),
@@ -262,7 +262,7 @@ fn the_waiting_message_is_delivered_once_the_named_group_has_finished_every_part
     run(&broker, "consume pages -g render -n 1");
     assert_eq!(ended(&mut raw), (1, 1));
 
-    // The publisher has crashed, and begins again.
+    // The publisher starts over, as after a crash.
     let repeated = publish(&mut raw, "reports", vec![opening(3, "render")]);
     assert_eq!((outcomes(&repeated), &repeated[0].id), (vec!["duplicate"], &id));
     run(&broker, "consume pages -g render -n 1");

@@ -169,10 +169,8 @@ fn new_connections_get_a_renewed_certificate_and_a_bad_one_changes_nothing() {
     until("SIGHUP has it read again", || metric("qwerq_tls_reload_failures_total") == 2);
 
     // Install an expired certificate, as if an old backup had been restored.
-    let (key, good_key) = (
-        rcgen::KeyPair::generate().expect("a key"),
-        fs::read(certificates.path("broker.test.key")).expect("a key"),
-    );
+    let key = rcgen::KeyPair::generate().expect("a key");
+    let good_key = fs::read(certificates.path("broker.test.key")).expect("a key");
     let mut params = rcgen::CertificateParams::new(["localhost".to_owned()]).expect("a name");
     params.not_after = rcgen::date_time_ymd(2021, 1, 1);
     fs::write(certificates.path("expired"), params.self_signed(&key).expect("a certificate").pem())
@@ -315,8 +313,8 @@ fn a_certificate_that_is_not_valid_yet_logs_a_warning_at_startup() {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let key = rcgen::KeyPair::generate().expect("a key");
     let mut params = rcgen::CertificateParams::new(["localhost".to_owned()]).expect("a name");
-    (params.not_before, params.not_after) =
-        (rcgen::date_time_ymd(2110, 1, 1), rcgen::date_time_ymd(2120, 1, 1));
+    params.not_before = rcgen::date_time_ymd(2110, 1, 1);
+    params.not_after = rcgen::date_time_ymd(2120, 1, 1);
     let certificate = params.self_signed(&key).expect("a certificate");
     let path = folder.path().join("later.pem");
     fs::write(&path, certificate.pem() + &key.serialize_pem()).expect("a written file");

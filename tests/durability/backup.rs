@@ -115,7 +115,7 @@ fn populated_broker() -> (Broker, String) {
     (broker, secret)
 }
 
-/// Restores a backup of [`populated_broker`], and finds everything in it.
+/// Restores a backup of [`populated_broker`], and checks that nothing is missing.
 fn restores_whole(file: &[u8]) {
     let home = tempfile::tempdir().expect("a temporary directory");
     // Imitate the root of a new file system.
@@ -326,9 +326,9 @@ fn a_backup_corrects_one_flipped_bit_and_lists_worse_damage_as_a_dead_letter() {
     piped(&broker);
     assert_eq!(broker.terminate().code(), Some(0));
     for (payload, mask) in [(payloads[1], 0x01), (payloads[2], 0xff)] {
-        find_in_files(&broker.data().join("store"), payload)
-            .into_iter()
-            .for_each(|(path, at)| flip_bits(&path, at as u64, mask));
+        for (path, at) in find_in_files(&broker.data().join("store"), payload) {
+            flip_bits(&path, at as u64, mask);
+        }
     }
 
     broker.restart();
@@ -408,7 +408,9 @@ fn restored_data_fits_the_size_that_check_reports() {
     use std::os::unix::fs::MetadataExt;
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
-    (0..8).for_each(|_| drop(raw.publish_payloads("orders", &[&[7_u8; 16 << 10][..]; 128])));
+    for _ in 0..8 {
+        raw.publish_payloads("orders", &[&[7_u8; 16 << 10][..]; 128]);
+    }
     let file = piped(&broker);
     let home = tempfile::tempdir().expect("a temporary directory");
     let said = contents(&file, &["--check"])["disk_bytes"].as_u64().expect("a size");
@@ -417,7 +419,8 @@ fn restored_data_fits_the_size_that_check_reports() {
         let files = fs::read_dir(home.path().join(folder)).expect("it was made").flatten();
         files.map(|file| file.metadata().expect("it is ours").blocks() * 512).sum()
     };
-    let (store, all) = (taken("store"), taken("store") + taken("journal"));
+    let store = taken("store");
+    let all = store + taken("journal");
     assert!(all <= said && store < file.len() as u64 * 103 / 100, "{store} and {all} of {said}");
     let restored = Broker::start_via(Vec::new(), home.path().to_owned());
     assert_eq!(rest(&restored, "", "GET", "/queues/orders", &Value::Null).ok()["depth"], 1_024);
@@ -432,7 +435,9 @@ fn repeated_backups_reuse_their_memory() {
         raw.publish_payloads("q", &[&[b'.'; 500][..]; 1_000]);
     }
     let memory_after = |backups: usize| {
-        (0..backups).for_each(|_| drop(run_ok(&broker, &["backup", "--to", "/dev/null"])));
+        for _ in 0..backups {
+            run_ok(&broker, &["backup", "--to", "/dev/null"]);
+        }
         own_bytes(&broker)
     };
 

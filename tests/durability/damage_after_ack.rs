@@ -39,9 +39,9 @@ fn check(queue_flags: &[&str], acks: usize, finder: &Finder) {
 
     broker.kill();
     compact(broker.data());
-    find_in_files(&broker.data().join("store"), PAYLOAD)
-        .into_iter()
-        .for_each(|(file, at)| flip_bits(&file, at as u64, 0xff));
+    for (file, at) in find_in_files(&broker.data().join("store"), PAYLOAD) {
+        flip_bits(&file, at as u64, 0xff);
+    }
     if *finder == Finder::Doctor {
         doctor(broker.data(), &["--repair"], 0);
     }

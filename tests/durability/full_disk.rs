@@ -86,9 +86,9 @@ fn dead_letters_of_expired_messages_wait_for_disk_space_and_show_in_status() {
     let Some(disk) = SmallDisk::mount() else { return };
     let mut broker = disk.broker();
     succeeds(&broker, "queue create orders --on-expiry dlq");
-    ["a", "b", "c"]
-        .into_iter()
-        .for_each(|group| succeeds(&broker, &format!("group create {group} -q orders")));
+    for group in ["a", "b", "c"] {
+        succeeds(&broker, &format!("group create {group} -q orders"));
+    }
     let mut raw = Raw::hello(broker.address);
     for number in 0..MESSAGES {
         assert!(publish(
@@ -170,7 +170,9 @@ fn low_disk_space_evicts_the_oldest_records_of_all_queues() {
     let Some(disk) = SmallDisk::mount() else { return };
     let broker = disk.broker();
     let mut raw = Raw::hello(broker.address);
-    QUEUES.into_iter().for_each(|queue| drop(raw.create(queue, record_options())));
+    for queue in QUEUES {
+        raw.create(queue, record_options());
+    }
 
     // The records take 76 MiB, and less than that is free above the reserve.
     fill(&disk, 100 * MIB);
@@ -231,9 +233,9 @@ fn a_disk_that_fills_at_random_causes_no_exit_and_no_loss() {
     let mut run = Run::begin("QWERQ_FULL_DISK_ROUNDS", 12);
     let mut broker = disk.broker();
     succeeds(&broker, "queue create work --on-expiry dlq --max-deliveries 2");
-    ["a", "b"]
-        .into_iter()
-        .for_each(|group| succeeds(&broker, &format!("group create {group} -q work")));
+    for group in ["a", "b"] {
+        succeeds(&broker, &format!("group create {group} -q work"));
+    }
     succeeds(&broker, "queue create other");
     succeeds(&broker, "schedule create tick -q other --every 1s --body tick");
     let mut raw = Raw::hello(broker.address);

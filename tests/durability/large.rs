@@ -20,9 +20,9 @@ fn payload(number: u64) -> Vec<u8> {
 /// Checks the payload of every stored message, and returns their positions.
 fn stored(broker: &Broker) -> Vec<u64> {
     let stored = Raw::hello(broker.address).stored("files");
-    stored.iter().for_each(|message| {
-        assert!(message.payload == payload(message.seq), "message {}", message.seq)
-    });
+    for message in &stored {
+        assert!(message.payload == payload(message.seq), "message {}", message.seq);
+    }
     stored.iter().map(|message| message.seq).collect()
 }
 

@@ -162,7 +162,9 @@ fn a_message_that_is_damaged_after_its_delivery_is_acknowledged_without_a_record
     let mut raw = restarted(&mut broker);
     let delivered = fetch(&mut raw, "q", "g");
     damage(&broker.data().join("store"), "the fourth order");
-    delivered.iter().for_each(|delivered| drop(raw.ack(delivered)));
+    for delivered in &delivered {
+        raw.ack(delivered);
+    }
     assert_eq!(endings(&mut raw, "q")[3..], ["4 g acknowledged"]);
     let info = raw.info("q");
     assert_eq!(

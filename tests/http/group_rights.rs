@@ -64,9 +64,9 @@ fn a_group_token_has_no_consume_permission_for_other_groups() {
     let mut without = forbidden("caller", ("call", "orders"));
     without.extend([Opcode::Call, Opcode::MessageStatus]);
     let mut other = forbidden("mailer", ("consume", "orders:mailer"));
-    [&mut without, &mut other]
-        .into_iter()
-        .for_each(|opcodes| opcodes.sort_by_key(|opcode| *opcode as u8));
+    for opcodes in [&mut without, &mut other] {
+        opcodes.sort_by_key(|opcode| *opcode as u8);
+    }
     assert_eq!(other, without);
     assert_eq!(
         forbidden("billing", ("consume", "orders:billing")),

@@ -234,7 +234,9 @@ fn on_invalid_dlq_keeps_json_that_breaks_the_contract() {
     register(&broker, "orders");
     // The second one is valid protobuf: an id of 32 bytes.
     let wrong = [r#"{"id": 5}"#.to_owned(), format!("\n {}", "x".repeat(32))];
-    wrong.iter().for_each(|body| drop(queue.send(body)));
+    for body in &wrong {
+        queue.send(body);
+    }
     let one = rest(&broker, "queues/orders/messages", &json!({"body": {"totl": 1}}));
     assert!(one["dead_lettered"].to_string().contains("totl"), "{one}");
 
@@ -265,9 +267,9 @@ fn a_longer_retention_period_reaches_waiting_and_delayed_messages_and_dead_lette
     queue.send("waits");
     queue.send_with("delayed", json!({"DelaySeconds": 900}));
     for seconds in ["1209600", "60"] {
-        [&queue, &dead]
-            .into_iter()
-            .for_each(|queue| queue.set(json!({"MessageRetentionPeriod": seconds})));
+        for queue in [&queue, &dead] {
+            queue.set(json!({"MessageRetentionPeriod": seconds}));
+        }
     }
 
     broker.kill();

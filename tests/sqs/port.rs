@@ -103,9 +103,9 @@ fn the_access_key_id_is_the_token_and_each_action_checks_its_permission() {
 #[test]
 fn an_address_with_many_wrong_tokens_is_throttled() {
     let (_broker, stranger) = start(&["--auth-token", ADMIN]);
-    (0..101).for_each(|_| {
-        assert_eq!(stranger.refused("ListQueues", json!({})), "InvalidClientTokenId")
-    });
+    for _ in 0..101 {
+        assert_eq!(stranger.refused("ListQueues", json!({})), "InvalidClientTokenId");
+    }
     let began = Instant::now();
     assert_eq!(stranger.refused("ListQueues", json!({})), "InvalidClientTokenId");
     assert!(began.elapsed() >= Duration::from_millis(200));

@@ -42,9 +42,9 @@ fn a_timeout_of_0_hides_nothing_from_the_next_receive_when_commits_overlap() {
     let broker = Broker::start_with(&["--sqs-port", "0"], &[("QWERQ_TEST_COMMITS", "overlapped")]);
     let queue = Sqs::of(&broker).create("orders", json!({}));
     queue.send("a");
-    (0..50).for_each(|_| {
-        assert_eq!(bodies(&queue.receive_with(json!({"VisibilityTimeout": 0}))), ["a"])
-    });
+    for _ in 0..50 {
+        assert_eq!(bodies(&queue.receive_with(json!({"VisibilityTimeout": 0}))), ["a"]);
+    }
 }
 
 #[test]

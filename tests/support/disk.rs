@@ -135,7 +135,7 @@ impl SmallDisk {
             .expect("so much is free");
     }
 
-    /// Takes back what [`SmallDisk::fill_leaving`] took.
+    /// Deletes the ballast file of [`SmallDisk::fill_leaving`].
     pub fn empty(&self) {
         fs::remove_file(self.mount.path_outside().join("ballast")).expect("the disk was filled");
     }

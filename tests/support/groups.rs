@@ -58,7 +58,7 @@ pub fn use_both_features(address: SocketAddr) {
     create_tokens(address);
 }
 
-/// Checks that both features hold as [`use_both_features`] has set them.
+/// Checks that the settings of [`use_both_features`] are enforced.
 pub fn check(address: SocketAddr) {
     for (secret, queue, error) in
         [(OPS, "orders", "group-not-declared"), (MAILER, "mails", "forbidden")]

@@ -362,10 +362,11 @@ impl Nodes {
 
     /// Cuts a node off from all others, both ways.
     pub fn isolate(&self, id: u64) {
-        self.links
-            .iter()
-            .filter(|((from, to), _)| *from == id || *to == id)
-            .for_each(|(_, link)| link.cut());
+        for ((from, to), link) in &self.links {
+            if *from == id || *to == id {
+                link.cut();
+            }
+        }
     }
 
     pub fn heal_all(&self) {

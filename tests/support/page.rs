@@ -1,13 +1,12 @@
-//! A page of the documentation that is run: its commands in their order, and what they print is
-//! compared with what the page shows.
+//! Runs the commands of a documentation page in order, and compares their output with the page.
 //!
-//! Markdown comments before a block say how it is run; readers do not see them.
+//! A Markdown comment before a block, invisible to readers, selects how the block is run:
 //!
-//! | comment | the block |
+//! | comment | effect |
 //! |---|---|
-//! | `<!-- not run by the tests: WHY -->` | is left out |
-//! | `<!-- runs until stopped -->` | goes on running, as in a terminal of its own; it is interrupted in the end, and must end well |
-//! | `<!-- printed by what runs -->` | a `text` block: the next lines of what runs |
+//! | `<!-- not run by the tests: WHY -->` | The block is skipped. |
+//! | `<!-- runs until stopped -->` | It runs in the background until the page ends. It is then interrupted, and must exit successfully. |
+//! | `<!-- printed by what runs -->` | This `text` block has the next lines of the background command. |
 
 use std::fs;
 use std::io::{BufRead, BufReader, Lines};

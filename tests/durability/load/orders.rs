@@ -228,9 +228,11 @@ impl Orders {
         for request in std::mem::take(&mut self.requests).into_values() {
             match request {
                 Request::Publish(batch) if batch.is_idempotent => self.again.push(batch),
-                Request::Ack { group, numbers } => numbers
-                    .iter()
-                    .for_each(|number| self.order(*number).fates[group] = Fate::Doubtful),
+                Request::Ack { group, numbers } => {
+                    for number in numbers {
+                        self.order(number).fates[group] = Fate::Doubtful;
+                    }
+                }
                 Request::Publish(_) | Request::GiveBack => {}
             }
         }
@@ -262,9 +264,9 @@ impl Orders {
                 let settled = wire::Settled::decode(frame.payload).expect("a SETTLED");
                 assert_eq!(settled.refused, [], "nothing that is settled in time is refused");
                 if let Request::Ack { group, numbers } = answers() {
-                    numbers
-                        .iter()
-                        .for_each(|number| self.order(*number).fates[group] = Fate::Settled);
+                    for number in numbers {
+                        self.order(number).fates[group] = Fate::Settled;
+                    }
                 }
             }
             other => panic!("{other:?} is not expected: {:?}", wire::Error::decode(frame.payload)),

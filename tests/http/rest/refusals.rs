@@ -148,7 +148,9 @@ fn full_queues_large_messages_and_missing_queues_are_listed() {
         (&json!("x".repeat(256)), &json!(8 << 20))
     );
 
-    (0..300).for_each(|n| drop(shop.publish_payloads(&format!("job{n}"), &[b"1", b"2"])));
+    for n in 0..300 {
+        shop.publish_payloads(&format!("job{n}"), &[b"1", b"2"]);
+    }
     assert_eq!(rows(&broker, "job299"), json!([["shop", "refused", "queue-not-found", null, 2]]));
     assert_eq!(refusals(&broker, "jobs").len(), 2, "names of no queue push out no queue");
 
