@@ -1,4 +1,4 @@
-//! Pauses, own options and exceptions in the durable state: their bytes, and how long they live.
+//! Tests the stored bytes and the lifetime of pauses, group options and lane exceptions.
 
 #[path = "support/rows.rs"]
 mod rows;
@@ -26,7 +26,7 @@ impl Stored {
         stored
     }
 
-    /// Applies an entry as the journal gives it back.
+    /// Encodes, decodes and applies an entry.
     fn apply(&mut self, now: Millis, body: Body) {
         let kind = body.kind();
         let mut bytes = Vec::new();
@@ -38,7 +38,7 @@ impl Stored {
         self.apply(now, Body::Controlled { queue: QUEUE, group, control });
     }
 
-    /// Takes a checkpoint, and goes on with the state that its rows give.
+    /// Takes a checkpoint, and reloads the state from its rows.
     fn restart(&mut self) {
         rows::write(&mut self.rows, self.state.take_changes().rows);
         self.state = State::default();
@@ -52,7 +52,7 @@ impl Stored {
         self.state.queue(QUEUE).and_then(|queue| queue.controls(group)).expect("it exists").clone()
     }
 
-    /// The values of the rows of controls.
+    /// Returns the values of the rows that store controls.
     fn control_rows(&self) -> Vec<&[u8]> {
         self.rows
             .iter()
@@ -70,7 +70,7 @@ fn lane(name: &str, max_in_flight: Option<u64>, pause: Pause) -> Control {
     })
 }
 
-/// Controls of every kind, on the queue and on its group.
+/// Returns a state with controls of every kind, on the queue and on its group.
 fn controlled() -> Stored {
     let mut stored = Stored::with_group();
     let options = GroupOptions {

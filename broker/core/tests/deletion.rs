@@ -1,4 +1,4 @@
-//! Queues that are deleted: what goes with them, and who gives back their memory.
+//! Tests which data is deleted with a queue, and who frees its memory.
 
 use qwerq_core::options::QueueOptions;
 use qwerq_core::{Body, Entry, SchemaRecord, State};

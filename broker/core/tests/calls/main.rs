@@ -1,5 +1,5 @@
-//! The machine of calls: its rules one by one, and random histories against a model that does
-//! everything the slow way.
+//! Tests the state machine for calls: each rule on its own, and random histories against a naive
+//! model.
 
 mod model;
 #[path = "../support/random.rs"]

@@ -1,4 +1,4 @@
-//! Calls without an index: lists that are searched from the front, rules that can be read off.
+//! A naive model of calls. It searches plain lists, so its rules are easy to read.
 
 use qwerq_core::calls::{
     End, FRAME_BYTES, KEPT_BYTES_MAX, LINE_BYTES_MAX, LINE_CALLS_MAX, NotTaken,
@@ -6,7 +6,7 @@ use qwerq_core::calls::{
 use qwerq_core::dispatch::Bounds;
 use qwerq_core::{Caller, SessionId, SubscriptionKey};
 
-/// What the model says to somebody; calls are named by their number of acceptance.
+/// An event of the model. Calls are numbered in the order of their acceptance.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Said {
     Handed { to: SubscriptionKey, call: u64, remaining_ms: u64 },
@@ -20,9 +20,9 @@ struct Call {
     queue: &'static str,
     deadline: u64,
     bytes: u64,
-    /// The position of the responder that has it.
+    /// The index of the responder that holds it.
     with: Option<usize>,
-    /// Its request is there still.
+    /// Whether its request is still stored.
     kept: bool,
 }
 
@@ -37,7 +37,7 @@ struct Responder {
     last_call: u64,
 }
 
-/// All calls and all responders that ever were.
+/// All open calls, and all responders that ever existed.
 #[derive(Debug, Default)]
 pub(crate) struct Model {
     taken: u64,
@@ -298,7 +298,7 @@ impl Model {
         open.into_iter().for_each(|at| self.end_deserted(self.responders[at].queue));
     }
 
-    /// Numbers of calls that responders have, with the session of each.
+    /// Returns the session and the number of each call that a responder holds.
     pub(crate) fn held(&self) -> Vec<(SessionId, u64)> {
         self.calls
             .iter()

@@ -1,4 +1,4 @@
-//! Each rule by itself.
+//! One test for each rule of calls.
 
 use qwerq_core::calls::{
     CallId, End, Event, FRAME_BYTES, KEPT_BYTES_MAX, LINE_BYTES_MAX, LINE_CALLS_MAX, NewCall,
@@ -13,7 +13,7 @@ fn key(session: u64) -> SubscriptionKey {
     SubscriptionKey { session: SessionId(session), number: 1 }
 }
 
-/// Calls with one responder for each given prefetch, of sessions 1, 2, 3...
+/// Creates calls with one responder for each prefetch, on sessions 1, 2, 3 and so on.
 fn served_by(prefetches: &[u32]) -> Calls {
     let mut calls = Calls::new(7);
     for (session, prefetch) in (1..).zip(prefetches) {
@@ -30,7 +30,7 @@ fn call(calls: &mut Calls, now: u64, request_id: u32, deadline: u64) -> Result<(
     calls.call(now, NewCall { caller, queue: "q", deadline, request: vec![0; 10] })
 }
 
-/// The next event is a hand-over: to which session, with which id.
+/// Expects a handover as the next event, and returns its session and call id.
 fn handed(calls: &mut Calls) -> (u64, CallId) {
     match calls.next_event() {
         Some(Event::Handed { to, call, .. }) => (to.session.0, call),
@@ -38,7 +38,7 @@ fn handed(calls: &mut Calls) -> (u64, CallId) {
     }
 }
 
-/// The next event is an end: of which request, and why.
+/// Expects the end of a call as the next event, and returns its request id and cause.
 fn ended(calls: &mut Calls) -> (u32, End) {
     match calls.next_event() {
         Some(Event::Ended { caller, end, .. }) => (caller.request_id, end),
@@ -112,7 +112,7 @@ fn a_responder_that_lets_calls_run_out_does_not_draw_them_all() {
         assert!(calls.reply(21, SessionId(works), id).is_some());
     }
 
-    // Any answer of the other, late as it is, makes it an equal again.
+    // Any reply of the stuck responder, however late, resets its load.
     assert_eq!(calls.reply(30, SessionId(stuck), first), None);
     call(&mut calls, 40, 6, 1_000).unwrap();
     assert_eq!(handed(&mut calls).0, stuck);

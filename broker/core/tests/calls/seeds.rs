@@ -1,5 +1,5 @@
-//! Random histories, machine against model: the same refusals, the same events in the same order,
-//! and every call ends exactly once.
+//! Compares the state machine with the model in random histories. They must produce the same
+//! refusals and the same events in the same order, and every call must end exactly once.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,11 +19,11 @@ struct World {
     calls: Calls,
     model: Model,
     now: u64,
-    /// The machine's ids by the model's numbers, of all calls that were ever handed out.
+    /// The id of every call that was handed out, by the model's number.
     ids: BTreeMap<u64, CallId>,
-    /// Calls that were taken on and have not ended, by who waits.
+    /// The accepted calls that have not ended, by caller.
     waiting: BTreeMap<Caller, u64>,
-    /// Calls that a responder gave back and that no other one has got yet.
+    /// Calls that a responder returned and that no other responder has received yet.
     given_back: BTreeSet<u64>,
 }
 
@@ -108,7 +108,7 @@ impl World {
         }
     }
 
-    /// Of a call that is out, of one that ended long ago, or by somebody who never had it.
+    /// Replies to an open call, to one that has ended, or from a session that never held it.
     fn reply(&mut self) {
         let held = self.model.held();
         let (session, number) = match self.random.pick(&held) {

@@ -1,11 +1,12 @@
-//! The filters of groups. These steps add to those of `main.rs` and `flow.rs`:
+//! Tests group filters. These steps add to those of `main.rs` and `flow.rs`:
 //!
 //! | step | meaning |
 //! |---|---|
-//! | `filter g ac`, `filter g` | group g gets only messages whose names begin with a or c; it has no filter |
-//! | `verdicts 2` | the filters judge two messages after each step |
-//! | `no ticks`, `ticks` | nothing is proposed, so what does not match is not settled yet; it is again |
-//! | `filtered` | shows how many messages the filter of g has settled, and its lag |
+//! | `filter g ac` | group g receives only messages whose names begin with a or c |
+//! | `filter g` | removes the filter |
+//! | `verdicts 2` | the filters evaluate two messages after each step |
+//! | `no ticks`, `ticks` | stops or resumes the proposals that settle filtered messages |
+//! | `filtered` | shows how many messages the filter of g has settled, and its backlog |
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -146,7 +147,7 @@ fn the_gaps_that_a_filter_makes_do_not_pause_its_group() {
     );
 }
 
-/// The queue 0 with the group 0, whose filter takes every second message.
+/// Queue 0 with group 0, whose filter matches every second message.
 struct Halved {
     state: State,
     dispatch: Dispatch,
@@ -160,7 +161,7 @@ impl Halved {
         self.dispatch.applied(&self.state, 1, &applied);
     }
 
-    /// Runs the filter until it rests; how many messages it has judged.
+    /// Runs the filter until it stops, and returns the number of messages that it evaluated.
     fn run(&mut self) -> u64 {
         let mut judged = 0;
         let GroupKey { queue, group } = Halved::KEY;
@@ -212,14 +213,14 @@ fn a_filter_rests_at_a_million_gaps_and_goes_on_when_consumers_close_them() {
     assert_eq!(halved.run(), 10_000);
 }
 
-/// What a seeded run knows of the group `g`.
+/// The expectations of a seeded run for the group `g`.
 #[derive(Default)]
 struct Ledger {
-    /// Empty: it has none.
+    /// Empty if the group has no filter.
     filter: String,
     /// The messages by number, each with its name and its ordering key.
     published: Vec<(String, u64)>,
-    /// Those that every filter since their publish has matched.
+    /// The messages that every filter since their publish has matched.
     owed: BTreeSet<String>,
     delivered: BTreeSet<String>,
     /// For each key, the number of the newest message that was delivered.

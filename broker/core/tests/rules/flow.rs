@@ -245,7 +245,7 @@ fn a_suspect_skips_turns_and_obeys_pauses() {
 
 #[test]
 fn a_limit_does_not_make_a_suspect_wait_anew() {
-    // Each delivery to the other consumer uses up the rate, and so ends the reservation. No
+    // Each delivery to the other consumer uses up the rate limit, which ends the reservation. No
     // consumer is ever idle.
     let suspect = "deliveries 2; publish b c a; lease 3s x1; extend b 90s; +2s; lease 3s x1; \
         extend c 90s; +2s; lease 3s; drop";

@@ -272,7 +272,8 @@ fn keyed_publishes_are_refused_beyond_dedup_max_keys_until_the_window_has_passed
     );
 }
 
-/// The key that a client gives a publish by itself, so many numbers after its oldest open one.
+/// Returns the idempotency key that a client generates for publish `number`, whose oldest open
+/// publish is `back` numbers earlier.
 fn retry_key(number: u64, back: u64) -> String {
     format!("\u{1}client-1{number}.{back}")
 }
@@ -340,7 +341,7 @@ fn the_dead_letter_queue_appears_with_the_first_dead_letter() {
         "publish a; lease 60s; letters; depth q.dlq; reject a; depth q.dlq",
         "deliver a #1; no letters; depth 0; depth 1",
     );
-    // Its message went before it could become one.
+    // The message was purged before it could become a dead letter.
     check("publish a; lease 60s; purge; letters", "deliver a #1; no letters");
 }
 
@@ -550,7 +551,7 @@ fn more_messages_than_one_look_takes_expire_all_the_same() {
 
 #[test]
 fn a_message_that_is_due_after_its_own_end_still_goes() {
-    // The sweep at 5 s has looked at what expires until then; the delayed one arrives behind it.
+    // The sweep at 5 s has covered all earlier expiries, and the delayed message arrives after it.
     check("publish a~5s b+1s~2s; +9s; depth; lease 60s", "depth 0");
 }
 
@@ -699,7 +700,7 @@ fn a_group_that_nobody_uses_goes_after_group_expiry() {
         "groups g; groups g; groups",
     );
     check_with(options(), "+8s; lease 60s; +8s; close; +8s; groups", "groups g");
-    // What only that group had not settled goes with it.
+    // Messages that only the expired group had not settled are deleted with it.
     check_with(
         options(),
         "group h; lease 60s h; publish a; ack a; depth; +9s; depth",
@@ -841,7 +842,7 @@ fn a_consumer_is_kept_for_a_suspect_until_it_is_idle() {
         &format!("{steps}; ack b; ack a"),
         &format!("{seen}; deliver a #2; deliver c #1"),
     );
-    // An idle one that comes meanwhile takes it, and the other one goes on.
+    // An idle consumer that joins meanwhile takes the suspect, and the reserved one resumes.
     check_with(
         two_deliveries(),
         &format!("{steps}; lease 60s"),
@@ -1039,7 +1040,7 @@ fn what_is_in_the_way_of_a_group_is_told() {
         ),
         ("publish a b; lease 30s x1; why", "deliver a #1; g: b: no-credit"),
         ("publish a; lease 30s; nack a 5s; why", "deliver a #1; g: a: backing-off"),
-        // What waits behind it is for no consumer, whether or not there is one.
+        // The message behind it is not deliverable, whether or not there is a consumer.
         (
             "publish a/k b/k; lease 30s; nack a 5s; why; close; why",
             "deliver a #1; g: a: backing-off; g: a: backing-off",

@@ -25,7 +25,7 @@ struct Core {
 }
 
 impl Core {
-    /// So many queues, each with one group of the same number.
+    /// Creates `queues` queues, each with one group whose id equals the queue's.
     fn new(queues: u32) -> Core {
         let state = State::default();
         let mut core = Core { dispatch: Dispatch::new(&state, 1), state, now: 1, pulls: 0 };

@@ -1,4 +1,4 @@
-//! When a group has a trouble, and when it has none. The step `symptoms` shows them, or `well`.
+//! Tests when a group has a problem. The step `symptoms` shows its problems, or `well`.
 
 use qwerq_core::QueueOptions;
 use qwerq_core::options::OnFailure;
@@ -58,8 +58,8 @@ fn a_handler_hangs_when_it_takes_far_longer_than_its_lease_and_than_others() {
     let slow = "publish a; lease 30s; extend a 900s; +100s; ack a; publish b; extend b 900s";
     check(&format!("{slow}; +300s; symptoms; +1s; symptoms"), "well; b hangs 301 s");
 
-    // The time in the queue does not count, and what waits behind a handler that hangs is no second
-    // trouble.
+    // Time in the queue does not count, and the messages behind a hanging handler are not a second
+    // problem.
     check(
         "publish a b; +900s; lease 30s x1; extend a 900s; symptoms; +61s; symptoms",
         "late 900 s; a hangs 61 s",

@@ -151,14 +151,14 @@ fn a_message_that_goes_back_and_forth_is_delivered_once() {
 
 const GROUPS: [&str; 3] = ["g", "h", "i"];
 
-/// What a seeded run knows.
+/// The expectations of a seeded run.
 #[derive(Default)]
 struct Ledger {
-    /// Empty: the group has none.
+    /// An empty filter means that the group has none.
     filters: BTreeMap<&'static str, &'static str>,
     consumers: BTreeMap<SessionId, &'static str>,
     published: BTreeSet<String>,
-    /// Those that a group matched when they were published.
+    /// The messages that a group matched when they were published.
     owed: BTreeSet<String>,
     acked: BTreeSet<(&'static str, String)>,
     steps: Vec<String>,
@@ -192,7 +192,7 @@ impl Ledger {
         scenario.seen()
     }
 
-    /// Ends the lease at a place among all that were granted.
+    /// Ends the lease at index `at` among all granted leases.
     fn settle(&mut self, scenario: &mut Scenario, at: usize, how: &str) {
         let lease = scenario.leases()[at].clone();
         let earlier = &scenario.leases()[..=at];

@@ -1,4 +1,4 @@
-//! The dice: splitmix64, so that a seed means the same for ever.
+//! A seeded random generator. It is splitmix64, so the meaning of a seed never changes.
 
 /// A seeded generator.
 pub(crate) struct Random(u64);
@@ -9,7 +9,7 @@ impl Random {
         Random(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ 0x5851_f42d_4c95_7f2d)
     }
 
-    /// Any number.
+    /// Returns the next 64 random bits.
     pub(crate) fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;
@@ -23,12 +23,12 @@ impl Random {
         self.next() % n
     }
 
-    /// A number of `from..=to`.
+    /// Returns a number in `from..=to`.
     pub(crate) fn within(&mut self, from: u64, to: u64) -> u64 {
         from + self.below(to - from + 1)
     }
 
-    /// As [`Random::within`], for what fits 32 bits.
+    /// Like [`Random::within`], for 32-bit numbers.
     pub(crate) fn within_u32(&mut self, from: u32, to: u32) -> u32 {
         u32::try_from(self.within(from.into(), to.into())).expect("between two u32")
     }
@@ -38,7 +38,7 @@ impl Random {
         self.below(n) == 0
     }
 
-    /// One of them, if there is one.
+    /// Picks a random item, or returns `None` if the slice is empty.
     pub(crate) fn pick<'a, T>(&mut self, from: &'a [T]) -> Option<&'a T> {
         let n = u64::try_from(from.len()).expect("a length fits");
         (n > 0).then(|| &from[usize::try_from(self.below(n)).expect("below a length")])

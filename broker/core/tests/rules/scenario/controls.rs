@@ -1,4 +1,4 @@
-//! The steps of a scenario that concern flow control. `flow.rs` has the words.
+//! The flow control steps of a scenario. `rules/flow.rs` lists them.
 
 use qwerq_core::controls::{Control, GroupOptions, LaneException, OwnLimits, Pause};
 use qwerq_core::dispatch::Obstacle;
@@ -97,7 +97,7 @@ impl Scenario {
     }
 }
 
-/// The name of `a:A^9`, and its lane and priority.
+/// Parses `a:A^9` into the name, and the properties with its lane and priority.
 pub(super) fn turn_of(item: &str) -> (&str, Properties) {
     let (item, priority) = item.split_once('^').unwrap_or((item, "4"));
     let (name, lane) = item.split_once(':').unwrap_or((item, ""));
@@ -105,7 +105,7 @@ pub(super) fn turn_of(item: &str) -> (&str, Properties) {
     (name, Properties { lane: key_hash(lane), priority, ..Properties::PLAIN })
 }
 
-/// The numbers of a cause that concerns flow control.
+/// Formats the numbers of a flow control obstacle.
 pub(super) fn numbers(obstacle: &Obstacle) -> String {
     match obstacle {
         Obstacle::PausedByOperator { scope, remaining_ms: None } => format!(" {scope:?}"),

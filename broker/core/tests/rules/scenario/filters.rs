@@ -1,4 +1,4 @@
-//! The steps of a scenario that concern the filters of groups. `filters.rs` has the words.
+//! The filter steps of a scenario. `rules/filters.rs` lists them.
 
 use qwerq_core::dispatch::Verdict;
 use qwerq_core::{Body, SessionId};
@@ -14,8 +14,8 @@ impl Scenario {
         });
     }
 
-    /// Gives as many verdicts as a step may. Dispatch delivers before the settlements are durable,
-    /// as it does in the shard.
+    /// Evaluates as many messages as one step allows. As in the shard, dispatch delivers before the
+    /// settlements are durable.
     pub(super) fn judge(&mut self) {
         self.judge_up_to(self.verdicts);
     }
@@ -51,7 +51,7 @@ impl Scenario {
             self.deliver();
             self.dispatch.check_invariants(&self.state);
             self.let_time_act();
-            // A handover gives another filter work.
+            // A handover may have created work for another filter.
             self.judge_up_to(left);
         }
     }

@@ -1,5 +1,5 @@
-//! A scenario: steps on the core as the shell takes them, each committed before the next, and what
-//! is seen of it. `main.rs` has the words.
+//! Runs a list of steps on the core as the shard would, committing each before the next, and
+//! records the output. `rules/main.rs` lists the steps.
 
 mod controls;
 mod filters;
@@ -33,12 +33,12 @@ pub(crate) struct Scenario {
     /// The rows at the last `downgrade`.
     rows_at_downgrade: BTreeMap<Vec<u8>, Vec<u8>>,
     journal: Vec<(u8, Vec<u8>)>,
-    /// Entries that the rows contain.
+    /// The number of journal entries that the rows include.
     in_rows: usize,
     sessions: u64,
     /// The newest consumer, pull or reader.
     newest: SubscriptionKey,
-    /// Of stored messages, by queue and sequence; of delayed ones, by number.
+    /// The names of stored messages by queue and sequence, and of delayed messages by number.
     names: BTreeMap<(QueueId, Seq), String>,
     delayed_names: BTreeMap<u64, String>,
     leases: Vec<Lease>,
@@ -48,24 +48,24 @@ pub(crate) struct Scenario {
     on_disk: Vec<String>,
     /// How many messages the filters judge after each step.
     verdicts: u64,
-    /// Whether dispatch is told that time passes.
+    /// Whether dispatch's timers run.
     has_ticks: bool,
     /// Messages that were counted as unmatched and dropped.
     dropped: u64,
 }
 
-/// A lease that was granted, whatever became of it.
+/// A lease that was granted. It may have ended since.
 #[derive(Debug, Clone)]
 pub(crate) struct Lease {
     pub(crate) name: String,
     pub(crate) attempt: u32,
     pub(crate) session: SessionId,
     id: LeaseId,
-    /// As if the group `g` had got it.
+    /// Its receipt, assuming that the group is `g`.
     receipt: Receipt,
 }
 
-/// A dead letter that was proposed, whatever became of it.
+/// A dead letter that was proposed. It may not be stored.
 struct NamedDeadLetter {
     name: String,
     seq: Seq,
@@ -105,7 +105,7 @@ impl Scenario {
         scenario
     }
 
-    /// Takes the steps, and delivers what can be delivered after each.
+    /// Runs the steps, and makes all possible deliveries after each.
     pub(crate) fn take(&mut self, steps: &str) {
         for step in steps.split(';') {
             self.step(&step.split_whitespace().collect::<Vec<_>>());
@@ -117,7 +117,7 @@ impl Scenario {
         }
     }
 
-    /// What was seen since the last call.
+    /// Returns the output since the last call.
     pub(crate) fn seen(&mut self) -> Vec<String> {
         std::mem::take(&mut self.seen)
     }
@@ -127,7 +127,7 @@ impl Scenario {
         std::mem::take(&mut self.leases)
     }
 
-    /// What is wrong with the group `g`, and for how long.
+    /// Describes the problems of the group `g`, with their ages.
     pub(crate) fn symptoms(&self) -> String {
         let queue = self.state.queue(QUEUE).expect("created first");
         let name = |seq| &self.names[&(QUEUE, seq)];
@@ -337,7 +337,7 @@ impl Scenario {
         found.map(|((_, seq), _)| *seq).expect("a message of the scenario")
     }
 
-    // Messages come.
+    // Publishing and moving messages.
 
     fn publish(&mut self, items: &[&str]) {
         let mut payload = Vec::new();
@@ -412,7 +412,7 @@ impl Scenario {
         );
     }
 
-    /// Commits a move; the names go with the messages.
+    /// Commits a move, and records the new positions of the names.
     fn move_messages(&mut self, origin: &Origin, items: &[(String, ItemHead)]) {
         let mut payload = Vec::new();
         let mut writer = ItemWriter::begin_moved(&mut payload, self.now, origin);
@@ -489,7 +489,7 @@ impl Scenario {
         );
     }
 
-    // Consumers come, and go.
+    // Consumers and their leases.
 
     fn consume(&mut self, visibility_timeout_ms: u64, more: &[&str]) {
         let mut messages = 100;
@@ -615,7 +615,7 @@ impl Scenario {
         self.leases.push(Lease { name, attempt, session, id, receipt });
     }
 
-    /// The lease of `a`, the newest, or `a@1`, the first.
+    /// Looks up a lease: `a` is the newest lease of a, and `a@1` is its first.
     fn lease(&self, text: &str) -> Lease {
         let (name, nth) =
             text.split_once('@').map_or((text, None), |(name, nth)| (name, Some(nth)));
@@ -694,9 +694,9 @@ impl Scenario {
         proposals.into_iter().for_each(|proposal| self.propose(proposal));
     }
 
-    // Time passes, and what is durable changes.
+    // Timers, commits and crashes.
 
-    /// What is due at this moment, and what follows from it.
+    /// Runs the timers until nothing is due.
     fn let_time_act(&mut self) {
         const LOOKS_MAX: usize = 1_000;
         let is_due = |scenario: &Scenario| {
@@ -775,8 +775,7 @@ impl Scenario {
         let applied = self.state.apply(Entry::decode(kind, &payload).expect("just encoded"));
         self.journal.push((kind, payload));
         self.dispatch.applied(&self.state, self.now, &applied);
-        // Every other entry is checkpointed, so that a crash finds both rows and entries behind
-        // them.
+        // Every second entry is checkpointed, so that recovery uses both rows and journal entries.
         if self.journal.len().is_multiple_of(2) {
             self.checkpoint();
         }
@@ -802,14 +801,14 @@ impl Scenario {
     }
 }
 
-/// The id of a message is the first dead letter of its name.
+/// Returns a message's id, which is the first letter of its name.
 fn id_of(name: &str) -> MessageId {
     let mut id = MessageId([0; 16]);
     id.0[0] = name.as_bytes()[0];
     id
 }
 
-/// `x5`: five messages and no limit of bytes.
+/// Parses `x5` as five messages, without a byte limit.
 fn most(text: &str) -> Bounds {
     Bounds {
         messages: text.trim_start_matches('x').parse().expect("x and a number"),
@@ -817,7 +816,7 @@ fn most(text: &str) -> Bounds {
     }
 }
 
-/// `5s` or `700ms`.
+/// Parses `5s` or `700ms`.
 fn millis(text: &str) -> Millis {
     let (number, unit) = text
         .strip_suffix("ms")

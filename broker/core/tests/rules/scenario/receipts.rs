@@ -1,5 +1,5 @@
-//! The steps of a scenario that concern receipts and named dead letter queues. `receipts.rs` has
-//! the words.
+//! The steps of a scenario for receipts and named dead letter queues. `rules/receipts.rs` lists
+//! them.
 
 use qwerq_core::dispatch::{Redeemed, Redemption, Subscribe};
 use qwerq_core::{Body, QueueOptions, SubscriptionKey};

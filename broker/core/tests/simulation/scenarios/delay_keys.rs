@@ -1,10 +1,9 @@
-//! Seeded simulation of delay keys: publishes that replace, cancels, and messages that fall due, in
-//! batches that overlap, with crashes, checkpoints and steps of the clock. `QWERQ_SIM_SEED` runs
-//! one seed.
+//! Delay keys: replacing publishes, cancels and messages that become due, in overlapping batches,
+//! with crashes, checkpoints and clock steps.
 //!
-//! The model is a list that every request changes at once, as clients see it. The core must give
-//! the same answers before its entries are applied, and the same messages afterwards. A new leader
-//! is a start from the log, so crashes stand for changes of the leader too.
+//! The model is a list that every request changes at once, as clients see it. The core must return
+//! the same replies before its entries are applied, and hold the same messages afterwards. A new
+//! leader also starts from the log, so crashes cover failovers too.
 
 use std::collections::BTreeSet;
 
@@ -23,8 +22,7 @@ const QUEUE: QueueId = QueueId(0);
 const MESSAGES_MAX: u64 = 6;
 const BYTES_MAX: u64 = 150;
 
-/// A message. The hash of its ordering key is its `name`, so that the state tells which message it
-/// has.
+/// A message. Its `name` serves as the hash of its ordering key, which identifies it in the state.
 #[derive(Debug, Clone, Copy)]
 struct Message {
     name: u64,
@@ -33,7 +31,7 @@ struct Message {
     delay_key: &'static str,
 }
 
-/// What the queue holds after an entry.
+/// The contents of the queue after an entry.
 #[derive(Debug, Clone, Default)]
 struct Model {
     delayed: Vec<Message>,
@@ -89,7 +87,7 @@ struct Written {
     kind: u8,
     payload: Vec<u8>,
     after: Model,
-    /// The messages of which its answer says `removed` or `replaced`.
+    /// The messages that its reply reports as `removed` or `replaced`.
     promised: Vec<u64>,
 }
 
@@ -103,7 +101,7 @@ struct World {
     dice: Random,
     now: Millis,
     state: State,
-    /// With all that is pending.
+    /// The model including all pending entries.
     model: Model,
     durable: Model,
     log: Log<Written>,
@@ -293,7 +291,8 @@ impl World {
         self.commit();
     }
 
-    /// The shard moves what the state has, although a pending entry may remove it.
+    /// Moves the due messages of the state, as the shard does, although a pending entry may remove
+    /// them.
     fn fall_due(&mut self) {
         let due: Vec<_> = self.queue().delayed().due(self.now).collect();
         let mut payload = Vec::new();

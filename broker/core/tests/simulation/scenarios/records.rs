@@ -1,6 +1,6 @@
-//! Seeded simulation of records. The rule: a queue has one record for each ending by ack, dead
-//! letter, drop or expiry while the disk has room, until retention takes it. Commits overlap, and
-//! there are crashes, seeks, purges and new options. `QWERQ_SIM_SEED` runs one seed.
+//! Records of finished messages. A queue has one record for each ack, dead letter, drop or expiry
+//! while the disk has space, until retention deletes it. Commits overlap, and there are crashes,
+//! seeks, purges and option changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,7 +34,7 @@ struct Expected {
     bytes: u64,
 }
 
-/// What the committed entries promise.
+/// The state that the committed entries imply.
 #[derive(Default)]
 struct Model {
     groups: BTreeSet<GroupId>,
@@ -48,7 +48,7 @@ struct Model {
 }
 
 impl Model {
-    /// Whether the message ends by this.
+    /// Ends a message for a group, or for all groups. Returns false if it had already ended.
     fn end(&mut self, seq: Seq, group: Option<GroupId>) -> bool {
         let Some(open) = self.messages.get_mut(&seq) else { return false };
         let ends = group.is_none_or(|group| open.remove(&group));
@@ -245,7 +245,7 @@ impl World {
         self.commit();
     }
 
-    /// Messages go while their endings may be proposed, as when a full queue drops its oldest.
+    /// Removes messages while their endings may be proposed, as when a full queue drops its oldest.
     fn overtake(&mut self) {
         let seqs = self.model.messages.keys().copied().take(4).collect();
         self.push(Body::Removed { queue: QUEUE, seqs });
@@ -265,7 +265,7 @@ impl World {
         self.commit_alone(body);
     }
 
-    /// Only the deadlines of dispatch start a tick, so a missing timer shows.
+    /// Ticks only at dispatch's deadlines, so that a missing timer is detected.
     fn tick(&mut self) {
         if self.dispatch.next_deadline().is_some_and(|at| at <= self.now) {
             self.dispatch
@@ -380,7 +380,7 @@ impl World {
 
     fn finished(&mut self, now: Millis, finished: &Finished, payload: &[u8]) {
         let Endings { group, outcome, seqs, .. } = &finished.endings;
-        // The shell's part: where the bytes of each number are.
+        // Keeps the bytes of each record, as the shard's store would.
         if let Some(stream) = self.stream().filter(|stream| stream.options.max_age_ms != 0) {
             let records = self
                 .state

@@ -1,9 +1,8 @@
-//! Schedules, driven as the shard drives them, with crashes, new leaders and steps of the wall
-//! clock.
+//! Schedules, driven as the shard drives them, with crashes, new leaders and wall clock steps.
 //!
-//! The books are kept outside of the core: no time is published twice, each time is published,
-//! missed or dropped exactly once, and no schedule sleeps while it could publish. Leases do not
-//! matter here, so this world has no dispatch.
+//! A ledger outside the core checks that each time is published, missed or dropped exactly once,
+//! and that no schedule sleeps while it could publish. Leases do not matter here, so this scenario
+//! has no dispatch.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -53,16 +52,16 @@ impl Times for Grid {
     }
 }
 
-/// What users have seen of one schedule.
+/// The history of one schedule, as users have seen it.
 #[derive(Debug, Default)]
 struct Books {
-    /// The times of its messages, since an operator has last let it begin anew after a step back.
+    /// The times of its messages since an operator last restarted it after the clock was set back.
     published: BTreeSet<Millis>,
     messages: u64,
     by_hand: u64,
     /// The sum of the headers that count missed times.
     missed: u64,
-    /// The times that it had before it last began anew.
+    /// The number of its times before its last restart.
     former_times: u64,
     /// When it was last resumed.
     resumed: Millis,
@@ -75,7 +74,7 @@ struct World {
     state: State,
     agenda: Agenda,
     log: Log<Record>,
-    /// What a former leader has proposed, and may still arrive.
+    /// Proposals of a former leader that may still be committed.
     late: Vec<Record>,
     refusing: BTreeSet<QueueId>,
     books: BTreeMap<Key, Books>,
@@ -149,7 +148,7 @@ impl World {
         self.state.queue_named(name).expect("it was just created").id
     }
 
-    /// What the shard does when a schedule is due. Says whether one was.
+    /// Runs the due schedules, as the shard does. Returns whether any was due.
     fn turn(&mut self) -> bool {
         let mut left = if self.dice.one_in(2) { 3 } else { 256 };
         let mut was_due = false;
@@ -316,7 +315,7 @@ impl World {
         }
     }
 
-    /// What an operator does to a schedule.
+    /// Applies a random operator action to a schedule.
     fn operate(&mut self) {
         let key: Key = (self.queue(), if self.dice.one_in(2) { "first" } else { "second" }.into());
         let definition = self.definition();
@@ -392,8 +391,8 @@ impl World {
         assert_eq!(self.state.schedules().bytes(), bytes);
     }
 
-    /// Once the queues take messages again, each schedule publishes all that is due, unless a rule
-    /// stops it.
+    /// Checks that once the queues accept messages again, each schedule publishes all due times,
+    /// unless a rule stops it.
     fn check_that_none_sleeps(&mut self) {
         self.refusing.clear();
         self.now += 1_000;

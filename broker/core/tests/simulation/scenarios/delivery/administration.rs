@@ -1,4 +1,4 @@
-//! Operators: queues, groups, options, purges, seeks.
+//! Operator actions: queues, groups, options, purges and seeks.
 
 use qwerq_core::dispatch::GroupKey;
 use qwerq_core::options::{Mode, OnExpiry, OnFailure, OnFull};
@@ -47,7 +47,7 @@ impl World {
         self.with_any_limits(options)
     }
 
-    /// Few names, so that one batch creates the same twice.
+    /// Uses only a few names, so that a batch sometimes creates the same queue twice.
     pub(super) fn create_queue(&mut self) {
         let name = *self.dice.pick(&["orders", "mails", "invoices"]).expect("three");
         let mode = if self.dice.one_in(4) { Mode::Stream } else { Mode::Queue };
@@ -70,7 +70,7 @@ impl World {
         self.enter(Body::QueueDeleted { queue });
     }
 
-    /// The beginning, the end, or somewhere between.
+    /// Picks the beginning, the end, or a position in between.
     fn any_position(&mut self, next_seq: Seq) -> Seq {
         match self.dice.below(4) {
             0 => next_seq,
@@ -105,7 +105,7 @@ impl World {
         self.covered.purges += 1;
     }
 
-    /// Dead letters are purged, and with them the idempotency keys that their messages had.
+    /// Forgets an idempotency key, as a purge of dead letters does.
     pub(super) fn forget_keys(&mut self) {
         let Some(queue) = self.any_source() else { return };
         let known: Vec<_> =

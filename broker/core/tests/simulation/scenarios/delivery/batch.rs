@@ -10,7 +10,7 @@ use crate::harness::{Batched, Log, Record, Scenario};
 pub(crate) struct PendingEntry {
     pub(super) now: Millis,
     pub(super) kind: u8,
-    /// What was written of it; empty for an entry without messages, which may still grow.
+    /// The encoded entry. It is empty for an entry without messages, which may still grow.
     pub(super) payload: Vec<u8>,
     pub(super) body: Body,
 }
@@ -42,7 +42,7 @@ impl World {
         });
     }
 
-    /// A queue without a group would only fill.
+    /// Sometimes adds a group to a queue that has none, because such a queue would only fill up.
     fn open_bare_queue(&mut self) {
         let bare: Vec<_> = self
             .model

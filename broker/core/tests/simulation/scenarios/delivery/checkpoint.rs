@@ -38,7 +38,7 @@ impl World {
         }
     }
 
-    /// A new epoch, whose clock may have been set back or forward meanwhile.
+    /// Begins a new epoch, whose clock may have been set back or forward.
     pub(super) fn begin_epoch(&mut self) {
         self.model.crash();
         self.sessions.clear();

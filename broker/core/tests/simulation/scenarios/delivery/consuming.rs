@@ -1,4 +1,4 @@
-//! Consumers: they come, take what they can get, change their bounds, fall silent and go.
+//! Consumers: they subscribe, receive, change their credit, fall silent and disconnect.
 
 use qwerq_core::dispatch::{Bounds, IsReady, Obstacle, Subscribe};
 use qwerq_core::{Delivery, Millis, Seq, SessionId, SubscriptionKey};
@@ -96,8 +96,8 @@ impl World {
         self.propose_all(given, &expected);
     }
 
-    /// Some payloads come from the disk first. That holds up only their lanes, and the lower
-    /// priorities.
+    /// Makes all possible deliveries. Some payloads must be read from disk first, which holds up
+    /// only their lanes and the lower priorities.
     pub(super) fn deliver(&mut self) {
         let now = self.now;
         let mut awaited = Vec::new();
@@ -164,7 +164,7 @@ impl World {
         self.covered.isolated += u64::from(self.model.last_is_isolated());
     }
 
-    /// Somebody asks why a message does not move.
+    /// Explains a random message, and checks the explanation.
     pub(super) fn explain(&mut self) {
         let Some(key) = self.any_group() else { return };
         let seq = self.dice.within(0, self.model.queues[&key.queue].next_seq);
@@ -180,7 +180,7 @@ impl World {
         self.covered.explained += 1;
     }
 
-    /// A pull takes what is there; one that finds nothing may wait among the consumers.
+    /// Pulls the available messages. A pull that finds none may wait like a consumer.
     pub(super) fn pull(&mut self) {
         let Some(group) = self.any_group() else { return };
         let key = SubscriptionKey::pull(self.any_session(), self.next_pull);
@@ -218,7 +218,7 @@ impl World {
         }
     }
 
-    /// A pull that waited is answered.
+    /// Answers a waiting pull.
     pub(super) fn answer_pull(&mut self) {
         let waiting: Vec<_> = self
             .model

@@ -1,4 +1,4 @@
-//! How often what happened; a simulation in which something never happens tests nothing of it.
+//! Counts of events, to detect one that the simulation never reaches.
 
 macro_rules! covered {
     ($($name:ident),* $(,)?) => {

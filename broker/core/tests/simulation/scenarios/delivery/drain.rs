@@ -1,5 +1,5 @@
-//! The end of every seed: consumers come for everything. Whatever was committed and not settled
-//! arrives, and nothing is left.
+//! The end of every seed: consumers drain all queues. Every committed and unsettled message must
+//! arrive, and nothing may be left.
 
 use qwerq_core::Millis;
 use qwerq_core::dispatch::{Bounds, Subscribe};
@@ -9,9 +9,10 @@ use qwerq_core::{SessionId, SubscriptionKey};
 use super::World;
 use crate::harness::Scenario;
 
-/// Longer than any delay that the dice give.
+/// Longer than any random delay.
 const LONG_MS: Millis = 1_000_000;
-/// Rounds without a delivery: a message may still have to fall due, and its end to become durable.
+/// The limit for rounds without a delivery. A message may still have to become due, and its end to
+/// become durable.
 const IDLE_ROUNDS_MAX: u32 = 5;
 
 impl World {
@@ -69,7 +70,7 @@ impl World {
             || self.model.queues.values().any(|queue| !queue.delayed.is_empty())
     }
 
-    /// Groups come into being while the last messages move.
+    /// Subscribes to each group that has no consumer. New groups may appear during the drain.
     fn join_all(&mut self, session: SessionId) {
         for (number, group) in (100..).zip(self.model.group_keys()) {
             let taken =

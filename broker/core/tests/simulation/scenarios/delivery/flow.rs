@@ -10,8 +10,8 @@ use super::World;
 
 const LANES: [&str; 7] = ["", "acme", "bolt", "cora", "dune", "echo", "flux"];
 
-/// What a seed uses. Each comes by itself, so that some seeds are plain and some have only one of
-/// them.
+/// The features that a seed uses. Each is chosen independently, so some seeds have none and some
+/// have only one.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Flow {
     lanes: bool,
@@ -120,7 +120,7 @@ impl World {
         }
     }
 
-    /// Now and then an operator sets something on a group, or on its queue.
+    /// Occasionally sets a control on a group or its queue.
     pub(super) fn control(&mut self) {
         if !self.flow.limits || !self.dice.one_in(12) {
             return;

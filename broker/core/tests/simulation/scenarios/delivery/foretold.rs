@@ -1,5 +1,5 @@
-//! Compares the counts that operators get for a deletion or a seek of a group with what the entry
-//! then does.
+//! Compares the counts that operators see before a group's deletion or seek with the actual effect
+//! of the entry.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,7 @@ pub(super) struct Foretold {
 }
 
 impl Foretold {
-    /// `None`: the entry changes no group.
+    /// Returns `None` if the entry neither deletes nor seeks an existing group.
     pub(super) fn of(state: &State, body: &Body) -> Option<Foretold> {
         let (id, group, to) = match *body {
             Body::GroupDeleted { queue, group } => (queue, group, None),

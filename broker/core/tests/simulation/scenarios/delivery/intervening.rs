@@ -11,8 +11,8 @@ impl World {
         if !self.dice.one_in(25) {
             return;
         }
-        // The shell commits before and after. Only a lease that is settling is also tried without
-        // that, and must be refused.
+        // The shard commits before and after an intervention. Only a settling lease is also tried
+        // without that, and must be refused.
         let settling: Vec<_> = self
             .model
             .leases

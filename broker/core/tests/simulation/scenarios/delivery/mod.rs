@@ -46,8 +46,8 @@ const SEEDS: u64 = 10_000;
 /// Steps of one seed, before the queues are drained.
 const STEPS: u64 = 150;
 const STEPS_LARGE: u64 = 80;
-/// One seed in so many works with thousands of messages instead of dozens, so that chunks fill and
-/// leave.
+/// One in this many seeds uses thousands of messages instead of dozens, so that chunks fill up and
+/// are removed.
 const LARGE_ONE_IN: u64 = 300;
 
 struct World {
@@ -66,14 +66,14 @@ struct World {
     admitted: Vec<PendingItem>,
     /// How many of those each departed batch has.
     admitted_by_batch: VecDeque<usize>,
-    /// The entry from which on the state has changes that no checkpoint took.
+    /// The first journal entry whose changes no checkpoint has taken.
     dirty_since: usize,
     removed: Vec<(usize, QueueId, Space, u64)>,
     dropped: Vec<(usize, QueueId)>,
     sessions: Vec<SessionId>,
     next_session: u64,
     next_pull: u64,
-    /// Numbers of messages, which are what they contain.
+    /// The number of the next message, which is also its content.
     next_message: u64,
     /// Every lease ever granted, and to whom.
     granted: Vec<(SessionId, LeaseId)>,
@@ -197,7 +197,7 @@ impl World {
         self.dice.pick(&queues).copied()
     }
 
-    /// One that clients may publish to.
+    /// Picks a queue that clients may publish to.
     fn any_source(&mut self) -> Option<QueueId> {
         let queues: Vec<_> = self
             .model

@@ -1,5 +1,5 @@
-//! What the shell makes of moves: messages that fall due, dead letters, redrives. It copies a
-//! message's stored form from where it was.
+//! Writes moves as the shard does: due messages, dead letters and redrives. Each copies a message's
+//! stored form from its origin.
 
 use std::collections::BTreeMap;
 
@@ -29,7 +29,7 @@ impl World {
         });
     }
 
-    /// Delayed messages whose time has come move to the end of their queue, some at a time.
+    /// Moves due messages to the end of their queue, sometimes only a few.
     pub(super) fn fall_due(&mut self) {
         let ready: Vec<_> = self
             .model
@@ -72,7 +72,7 @@ impl World {
         }
     }
 
-    /// Dead letters of one queue and group go together, some at a time.
+    /// Writes dead letters in small batches, each for one queue and group.
     pub(super) fn dead_letter(&mut self, dead_letters: Vec<DeadLetter>) {
         let mut by_group: BTreeMap<(QueueId, Option<GroupId>), Vec<Seq>> = BTreeMap::new();
         for dead_letter in dead_letters {
@@ -99,7 +99,7 @@ impl World {
         }
     }
 
-    /// A stored message in the form in which it arrives elsewhere: no ttl, no delay, no idempotency
+    /// Returns a stored message as it arrives in another queue: without TTL, delay or idempotency
     /// key.
     fn arriving(&self, queue: QueueId, seq: Seq) -> (ItemHead, Vec<u8>) {
         let stored = &self.model.queues[&queue].stored[&seq];

@@ -8,7 +8,7 @@ use qwerq_core::{Admission, Body, MessageId, NewMessage, Properties, Rejection};
 use super::World;
 use super::batch::PendingEntry;
 
-/// Enough for the model; streams may have no limit of their own.
+/// A cap that keeps the model fast, because streams may have no limit of their own.
 const STORED_MAX: u64 = 2_500;
 
 impl World {
@@ -102,7 +102,7 @@ impl World {
         }
     }
 
-    /// A new message's number, and some bytes behind it.
+    /// Returns the bytes of a new message: its number and some padding.
     fn stored_form(&mut self, size: u32) -> Vec<u8> {
         let mut stored = self.next_message.to_le_bytes().to_vec();
         self.next_message += 1;
@@ -110,8 +110,7 @@ impl World {
         stored
     }
 
-    /// With on_invalid = dlq a payload that breaks the contract is accepted, as a dead letter of
-    /// nobody.
+    /// With `on_invalid = dlq`, an invalid payload is accepted as a dead letter without a group.
     pub(super) fn publish_invalid(&mut self) {
         let Some(queue) = self.any_source() else { return };
         let items = (0..self.dice.within(1, 3)).map(|_| {

@@ -1,4 +1,4 @@
-//! What consumers do with their leases, and what becomes of the proposals.
+//! Consumers use their leases, and the resulting proposals become entries.
 
 use qwerq_core::entry::{AttemptEnded, MESSAGES_PER_ENTRY_MAX, Settle};
 use qwerq_core::{Body, LeaseId, Proposal, Rejection, SessionId};
@@ -7,8 +7,8 @@ use super::World;
 use super::model::Expected;
 
 impl World {
-    /// Acks, nacks, snoozes, rejects, releases or extends: mostly leases in force, sometimes any
-    /// that ever was, or one that never was.
+    /// Acks, nacks, snoozes, rejects, releases or extends a lease. It is usually a running one, and
+    /// sometimes a stale or forged one.
     pub(super) fn use_lease(&mut self) {
         let anybody = self.any_session();
         let running = self.model.leases.iter().filter(|lease| !lease.settling);
@@ -124,8 +124,8 @@ impl World {
         self.covered.renewed_in_transit += u64::from(is_running);
     }
 
-    /// A client says that this message waits, with the later ones of its subscription. It releases
-    /// most of what is recalled.
+    /// A client reports this message and the later ones of its subscription as not started. It
+    /// releases most of the recalled messages.
     fn say_waiting(&mut self, session: SessionId, id: LeaseId) {
         let serial =
             self.model.leases.iter().find(|lease| lease.id == id).map(|lease| lease.serial);
@@ -158,7 +158,7 @@ impl World {
         }
     }
 
-    /// The broker takes a lease if and only if the model does, and proposes the same.
+    /// Checks that dispatch accepts a lease exactly if the model does, and makes the same proposal.
     fn stale_or(
         &mut self,
         given: Result<Option<Proposal>, Rejection>,
@@ -172,7 +172,7 @@ impl World {
         }
     }
 
-    /// Dispatch proposes what the rules ask for, each once; of dead letters the shell makes moves.
+    /// Checks that dispatch has made each expected proposal exactly once, and writes the entries.
     pub(super) fn propose_all(&mut self, given: Vec<Proposal>, expected: &[Expected]) {
         let mut left: Vec<_> = given.iter().collect();
         for expected in expected {

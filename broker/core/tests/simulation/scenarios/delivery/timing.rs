@@ -1,4 +1,4 @@
-//! Time passes: to just before something is due, to the moment, or beyond.
+//! Advances time to just before a deadline, exactly to it, or beyond it.
 
 use qwerq_core::Proposal;
 use qwerq_core::dispatch::Ending;

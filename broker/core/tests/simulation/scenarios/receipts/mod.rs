@@ -1,8 +1,8 @@
-//! Seeded simulation of what front ends use: pulls with receipts beside ordinary ones, runs of
-//! ordering keys, receipts of any age, named dead letter queues and attachments, with crashes,
-//! failovers, seeks, purges and operators. `QWERQ_SIM_SEED` runs one seed.
+//! The features that front ends use: pulls with and without receipts, runs of ordering keys,
+//! receipts of any age, named dead letter queues and attachments. It includes crashes, failovers,
+//! seeks, purges and operator actions.
 //!
-//! This file plays the shell. The rules are in `model.rs`.
+//! This file plays the shard and its clients. The rules are in `model.rs`.
 
 mod model;
 
@@ -493,8 +493,8 @@ impl World {
         match (&entry.body, applied) {
             (Body::Publish(publish), Applied::Published { first, .. }) => {
                 for (seq, item) in (*first..).zip(&publish.items) {
-                    // The attachment comes back as it was given, and the rest is the stored form
-                    // that the message has without one.
+                    // The attachment round-trips, and the rest is the stored form of the message
+                    // without one.
                     let mut plain = Vec::new();
                     field_varint(&mut plain, 7, entry.now);
                     assert_eq!(
@@ -576,8 +576,8 @@ impl World {
         }
     }
 
-    /// Another node leads. It has applied the same entries, and the first ones of those that the
-    /// former leader has proposed last.
+    /// Another node becomes the leader. It has applied the same entries, plus a prefix of the
+    /// former leader's last proposals.
     fn fail_over(&mut self) {
         let committed = self.dice.below(self.log.batch.len() as u64 + 1);
         self.log.batch.truncate(usize::try_from(committed).expect("a batch is small"));

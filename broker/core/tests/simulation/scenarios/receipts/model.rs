@@ -1,7 +1,7 @@
 //! The rules of receipts, runs and named dead letter queues for one group, as a list of its
 //! messages.
 //!
-//! The durable half changes only by entries. `mod.rs` says what happens.
+//! The durable half changes only through entries. `mod.rs` drives it.
 
 use std::collections::BTreeMap;
 
@@ -15,14 +15,14 @@ pub(super) struct Message {
     pub(super) properties: Properties,
     pub(super) ended: u32,
     pub(super) not_before: Millis,
-    /// When its first delivery that has ended began, if that had a receipt.
+    /// The start of its first ended delivery, if that had a receipt.
     pub(super) first_at: Option<Millis>,
     pub(super) lease: Option<Lease>,
-    /// Its lease as far as that is durable.
+    /// Its lease as it is stored.
     pub(super) stored: Option<Lease>,
-    /// What the holder of its last receipt was promised: nobody gets the message before then.
+    /// The holder of its last receipt was promised that the message stays hidden until then.
     pub(super) hidden_until: Millis,
-    /// Its last delivery, unless the group has sought since.
+    /// Its last delivery, unless a seek has followed.
     pub(super) last: Option<Receipt>,
     /// Its settlement or its expiry is being written.
     pub(super) is_leaving: bool,
@@ -99,7 +99,8 @@ impl Model {
         })
     }
 
-    /// A message goes only when it is free. The same pull has all earlier ones of its key.
+    /// Checks that a delivered message is free, and that the same pull holds all earlier messages
+    /// of its key.
     pub(super) fn check_delivery(&self, now: Millis, pull: Pull, receipt: &Receipt) {
         let seq = receipt.seq;
         let message = &self.messages[&receipt.seq];
@@ -129,7 +130,7 @@ impl Model {
     }
 
     /// Whether the leased message would become a dead letter now, before an earlier one of its run.
-    /// `ending`: those count too whose end is being written.
+    /// With `ending`, leases whose end is being written count too.
     pub(super) fn would_overtake(&self, seq: Seq, ending: bool) -> bool {
         let is_ahead = |(other, message): (Seq, &Message)| {
             other < seq && message.lease.is_some_and(|lease| ending || !lease.is_ending)
@@ -138,8 +139,8 @@ impl Model {
             && self.others_of_key(seq).any(is_ahead)
     }
 
-    /// A pull with receipts that has room has left nothing that it could have had, suspects
-    /// included.
+    /// Checks that a pull with receipts and spare capacity has left no deliverable message,
+    /// including suspects.
     pub(super) fn check_nothing_is_withheld(&self, now: Millis, pull: Pull) {
         for (&seq, _) in self.messages.iter().filter(|(_, message)| message.is_free(now)) {
             let is_own = |message: &Message| {
@@ -151,7 +152,8 @@ impl Model {
         }
     }
 
-    /// What comes of a receipt. `None`: a crash has lost what would tell, so it may settle or not.
+    /// Returns the outcome of redeeming a receipt, or `None` if a crash has made either outcome
+    /// valid.
     pub(super) fn outcome(
         &self,
         now: Millis,
@@ -178,7 +180,7 @@ impl Model {
         if self.names_target && self.has_target { "failed" } else { "q.dlq" }
     }
 
-    /// Only stored leases go on.
+    /// Only stored leases survive a restart.
     pub(super) fn restart(&mut self, now: Millis) {
         self.void.clear();
         for message in self.messages.values_mut() {

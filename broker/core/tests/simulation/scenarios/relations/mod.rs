@@ -1,9 +1,8 @@
-//! Seeded simulation of `max_delay`, unique keys and sets of parts: two groups, retries, dead
-//! letters, redrives and purges, in batches that overlap, with checkpoints and crashes.
-//! `QWERQ_SIM_SEED` runs one seed.
+//! `max_delay`, unique keys and sets of parts, with two groups, retries, dead letters, redrives and
+//! purges, in overlapping batches with checkpoints and crashes.
 //!
-//! This file plays the shard, `parts.rs` publishes and repeats parts, and `model.rs` has the
-//! promises. `reports` has the messages with delay keys, and `work` all others.
+//! This file plays the shard, `parts.rs` publishes and repeats parts, and `model.rs` has the rules.
+//! The queue `reports` has the messages with delay keys, and `work` has all others.
 
 mod model;
 mod parts;
@@ -55,7 +54,7 @@ struct World {
     state: State,
     dispatch: Dispatch,
     unique_keys: UniqueKeys,
-    /// With all that is pending.
+    /// The model including all pending entries.
     model: Model,
     durable: Model,
     /// By unique key: the message that was published with it since the last start, until a group
@@ -359,7 +358,7 @@ impl World {
         let name = self.name_at(WORK, seq);
         let case = self.model.end(name, GROUPS[group.0 as usize], outcome == Outcome::Acked);
         self.happened.extend(case);
-        // The dead letter of another group is no part.
+        // The dead letter of another group is not a part.
         let name = if case == Some(OF_ANOTHER_GROUP) { 0 } else { name };
         match (self.state.needs_outcome(WORK, seq), outcome) {
             (true, _) => self.finish(
@@ -440,7 +439,8 @@ impl World {
         self.commit();
     }
 
-    /// The shard moves what the state has, although a pending entry may remove it.
+    /// Moves the due messages of the state, as the shard does, although a pending entry may remove
+    /// them.
     fn fall_due(&mut self) {
         let now = self.now;
         let state = self.state.clone();

@@ -1,5 +1,4 @@
-//! What clients are promised of latest times and sets of parts, as a list that each request changes
-//! at once.
+//! The rules of `max_delay` and sets of parts, as a list that each request changes at once.
 
 use std::collections::BTreeMap;
 
@@ -8,8 +7,8 @@ use qwerq_core::{Millis, PartTally, Queue};
 /// One of the rare cases of [`Model::end`].
 pub(super) const OF_ANOTHER_GROUP: &str = "another group ends a part";
 
-/// A message that holds a delay key. The hash of its ordering key is its `name`, so that the state
-/// tells which message it has.
+/// A message that holds a delay key. Its `name` serves as the hash of its ordering key, which
+/// identifies it in the state.
 #[derive(Debug, Clone)]
 pub(super) struct Waiting {
     pub(super) name: u64,
@@ -70,7 +69,7 @@ impl Model {
         self.waiting.retain(|message| message.name != name);
     }
 
-    /// A group ends a message. Says which rare case that is, if it is one.
+    /// Ends a message for a group. Returns the rare case that this is, if any.
     pub(super) fn end(&mut self, name: u64, group: &str, is_ack: bool) -> Option<&'static str> {
         let (waiting, index) = *self.parts.get(&name)?;
         let Some(message) = self.waiting.iter_mut().find(|message| message.name == waiting) else {

@@ -28,7 +28,7 @@ impl Acks {
         self.originals.get(&seq).copied().unwrap_or(seq)
     }
 
-    /// The group that a plain redrive returns a dead letter to. `None`: all groups.
+    /// Returns the group to which a plain redrive sends a dead letter, or `None` for all groups.
     pub(super) fn group_of(&self, holder: QueueId, seq: Seq) -> Option<GroupId> {
         self.dead_letters.get(&(holder, seq))?.1
     }

@@ -1,8 +1,8 @@
-//! The books of a run: what has become of each message, and what follows from that for records,
-//! sets of parts and snoozes.
+//! The ledger of a run: the fate of each message, and its consequences for records, sets of parts
+//! and snoozes.
 //!
-//! They follow the entries that are durable. They do not know which message goes next; `model/` has
-//! those rules.
+//! It follows the durable entries. It does not know which message is delivered next;
+//! `delivery/model/` has those rules.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,10 +18,10 @@ use super::{RENDER, WORK};
 /// The size of a message is its name, because it stays the same through every move.
 pub(super) type Name = u32;
 
-/// A message of a queue in one group. `None`: in all groups.
+/// A message of a queue in one group, or with `None` in all groups.
 type Place = (QueueId, Seq, Option<GroupId>);
 
-/// What the shard means by an entry.
+/// The shard's intent for an entry.
 #[derive(Debug, Clone)]
 pub(super) enum Meaning {
     Published(Published),
@@ -31,7 +31,7 @@ pub(super) enum Meaning {
         outcome: Outcome,
         record: Option<u64>,
     },
-    /// A filter settles messages, and so many are counted as unmatched and dropped.
+    /// A filter settles messages, of which `unmatched` are counted as unmatched and dropped.
     Filtered {
         unmatched: u64,
     },
@@ -39,14 +39,14 @@ pub(super) enum Meaning {
     Unmatched {
         group: Option<GroupId>,
     },
-    /// An attempt ends. A snooze says until when, and which attempt is next.
+    /// An attempt ends. A snooze has its end time and the next attempt.
     Returned {
         place: Place,
         snooze: Option<(Millis, u32)>,
     },
     /// A purge, a cancel or `drop-oldest` takes messages.
     Taken,
-    /// Only what moves may leave its queue by it.
+    /// Any other entry. Only the messages that it moves may leave their queue.
     Other,
 }
 
@@ -54,7 +54,7 @@ pub(super) enum Meaning {
 #[derive(Debug, Clone, Default)]
 pub(super) struct Published {
     pub(super) name: Name,
-    /// 0: at once.
+    /// The due time, or 0 without a delay.
     pub(super) due: Millis,
     pub(super) max_due: Option<Millis>,
     pub(super) replaces: Option<Name>,
@@ -69,7 +69,7 @@ pub(super) struct Published {
 struct Delayed {
     due: Millis,
     max_due: Option<Millis>,
-    /// For each part whether it was acknowledged. `None`: it has not ended.
+    /// For each part, whether it was acknowledged, or `None` if it has not ended.
     parts: Option<Vec<Option<bool>>>,
 }
 
@@ -302,7 +302,7 @@ impl Ledger {
         }
     }
 
-    /// The shard has nothing left to do at `now`.
+    /// Checks that nothing is overdue when the shard has no work left at `now`.
     pub(super) fn check_nothing_is_overdue(&self, now: Millis) {
         let overdue = self.delayed.iter().find(|(_, message)| message.is_due(now));
         assert!(overdue.is_none(), "a message does not come: {overdue:?}");

@@ -1,9 +1,8 @@
-//! Seeded simulation of all features that read or end a message, switched on at random.
-//! `QWERQ_SIM_SEED` runs one seed.
+//! All features that read or end a message, enabled at random.
 //!
-//! This file is what publishers, consumers and operators do. `shard.rs` writes and applies their
-//! entries, and `ledger.rs` checks that no message, record or last step is lost or doubled. All
-//! messages go to `work`, which may name `failed` for its dead letters.
+//! This file plays publishers, consumers and operators. `shard.rs` writes and applies their
+//! entries, and `ledger.rs` checks that no message, record or fan-in step is lost or duplicated.
+//! All messages go to `work`, which may name `failed` as its dead letter queue.
 
 mod acks;
 mod ledger;
@@ -54,13 +53,13 @@ struct World {
     /// By unique key: the last message since the start, until a group gets it, ends it or passes it
     /// over.
     untouched: BTreeMap<u64, Name>,
-    /// The messages of `failed` that have come back from its own dead letters. They no longer say
-    /// that they are from `work`.
+    /// The messages of `failed` that were redriven from its own dead letter queue. They no longer
+    /// record `work` as their source.
     strays: BTreeSet<Seq>,
     held: Vec<Delivery>,
     receipts: Vec<Receipt>,
     names: Name,
-    /// Numbers pulls and records.
+    /// A counter for pulls and records.
     serial: u64,
 }
 
@@ -269,8 +268,8 @@ impl World {
         self.write(PUBLISH_KIND, payload, Meaning::Published(new));
     }
 
-    /// Lets a message wait for parts, or gives it a latest time. `false`: it repeats the message
-    /// that waits.
+    /// Makes a message wait for parts, or sets its `max_delay`. Returns false if it repeats the
+    /// waiting message.
     fn take_delay_key(
         &mut self,
         delay_key: &str,
@@ -355,7 +354,7 @@ impl World {
         deliveries
     }
 
-    /// A group has got a message, or is done with it.
+    /// Records that a group has received or finished a message.
     fn touch(&mut self, queue: QueueId, seq: Seq) {
         let name = self.queue(queue).messages().get(seq).map(|facts| facts.size);
         self.untouched.retain(|_, waiting| Some(*waiting) != name);
@@ -417,7 +416,7 @@ impl World {
         self.run_timers(verdicts);
     }
 
-    /// Sends a dead letter back to the queue that has given it up.
+    /// Redrives a dead letter to its source queue.
     fn redrive(&mut self) {
         self.commit();
         let (holder, to) =
@@ -442,7 +441,7 @@ impl World {
         }
 
         let facts = self.queue(from).messages().get(seq).expect("it was just chosen");
-        // The copy of another group is a new message for the books, because it is no part.
+        // The copy of another group is not a part, so the ledger treats it as a new message.
         self.names += 1;
         let name = if self.ledger.of_other_groups.contains(&(from, seq)) {
             self.names

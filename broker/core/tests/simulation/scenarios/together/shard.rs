@@ -1,8 +1,7 @@
-//! Plays the shard: turns proposals into entries, lets batches overlap, runs the timers, takes
-//! checkpoints and crashes.
+//! Plays the shard: turns proposals into entries, runs the timers, and connects the scenario to the
+//! harness.
 //!
-//! It chooses nothing that a client chooses. Read on in `ledger.rs`, which sees each entry that is
-//! applied.
+//! It makes none of the clients' choices. Read on in `ledger.rs`, which sees each applied entry.
 
 use qwerq_core::dispatch::{DeadLetter, Ending, GroupKey, Reason, UniqueKeys, Verdict};
 use qwerq_core::entry::{
@@ -89,7 +88,7 @@ impl World {
         self.propose_as(proposal, None);
     }
 
-    /// `snooze` says until when a consumer has snoozed the message, and in which attempt.
+    /// `snooze` has the end time and the attempt, if a consumer has snoozed the message.
     pub(super) fn propose_as(&mut self, proposal: Proposal, snooze: Option<(Millis, u32)>) {
         match proposal {
             Proposal::Settle { group: GroupKey { queue, group }, seq, ending } => {
@@ -151,7 +150,8 @@ impl World {
         }
     }
 
-    /// Writes the entry by which a group ends a message. The state says if that needs its outcome.
+    /// Writes the entry by which a group ends a message. The state decides whether that needs the
+    /// outcome.
     fn end(&mut self, queue: QueueId, group: GroupId, seq: Seq, outcome: Outcome) {
         self.serial += 1;
         let facts = self.queue(queue).messages().get(seq).expect("what ends is stored");
@@ -188,8 +188,8 @@ impl World {
 
 /// Timers.
 impl World {
-    /// Lets filters give so many verdicts, and runs the timers that are due. So a missing timer
-    /// shows.
+    /// Lets the filters evaluate up to `verdicts` messages, and runs only the due timers, so that a
+    /// missing timer is detected.
     pub(super) fn run_timers(&mut self, verdicts: u64) {
         self.judge(verdicts);
         if self.dispatch.next_deadline().is_some_and(|at| at <= self.now) {
@@ -252,7 +252,7 @@ impl World {
         }
     }
 
-    /// Does all that is to do at this time.
+    /// Commits and runs the timers until no work is left.
     pub(super) fn catch_up(&mut self) {
         loop {
             self.commit();

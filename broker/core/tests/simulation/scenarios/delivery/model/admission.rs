@@ -1,5 +1,5 @@
-//! The publish rules: limits and idempotency keys, counting what is pending; a duplicate is told of
-//! before any limit.
+//! The admission rules: limits and idempotency keys, including pending messages. A duplicate is
+//! reported before a full queue.
 
 use qwerq_core::options::{Mode, OnFull};
 use qwerq_core::{Admission, MessageId, Millis, NewMessage, Obstacle, QueueId, Rejection};

@@ -1,4 +1,4 @@
-//! Whether the durable half of the broker says the same as the model.
+//! Compares the durable state with the model.
 
 use std::collections::BTreeSet;
 
@@ -28,7 +28,8 @@ impl Model {
         self.check_nothing_is_lost();
     }
 
-    /// Every key ever recorded gets the same answer, now, at its end and just before.
+    /// Checks that both admit each recorded key alike: now, just before its expiry, and at its
+    /// expiry.
     fn check_dedup(&self, id: QueueId, state: &State) {
         let expected = &self.queues[&id];
         for key in &expected.keys {
@@ -102,7 +103,7 @@ impl Queue {
                 "{name} {seq}"
             );
 
-            // Looked up by time: the first one of its time.
+            // A lookup by time finds the first message of that time.
             if seq % 61 == 0 {
                 let first = self
                     .stored

@@ -1,5 +1,5 @@
-//! Which message goes next. Each choice looks at all messages of the group, and remembers only when
-//! each lane was served last.
+//! Chooses the next message. Each choice scans all messages of the group, and remembers only when
+//! each lane was last served.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -10,13 +10,13 @@ use qwerq_core::{Millis, Seq};
 use super::suspect::is_suspect;
 use super::{Class, Group, Model, Stored};
 
-/// A message that can go unless a limit or pause stops it.
+/// A message that is deliverable unless a limit or a pause stops it.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Head {
     pub(super) seq: Seq,
     pub(super) stored: Stored,
     pub(super) is_suspect: bool,
-    /// Otherwise an expired message is before it in its ordering key. That one may hold the key
+    /// False if an expired message precedes it in its ordering key. That message may hold the key
     /// until its end is durable.
     pub(super) is_sure: bool,
 }
@@ -32,8 +32,8 @@ impl Group {
 }
 
 impl Model {
-    /// What is due, not expired, not leased, waits for no retry, and is the first of its ordering
-    /// key; in order.
+    /// Returns, in order, the messages that are due, unexpired, unleased, not backing off, and
+    /// first in their ordering key.
     pub(super) fn heads(&self, key: GroupKey, now: Millis) -> Vec<Head> {
         let queue = &self.queues[&key.queue];
         let group = self.group(key).unwrap();
@@ -68,7 +68,7 @@ impl Model {
         found
     }
 
-    /// Those of them that no limit and no pause stops.
+    /// Returns the heads that no limit and no pause stops.
     pub(super) fn can_go(&self, key: GroupKey, now: Millis) -> Vec<Head> {
         let mut heads = self.heads(key, now);
         let lanes: BTreeSet<_> = heads.iter().map(|head| head.stored.lane).collect();
@@ -78,14 +78,15 @@ impl Model {
         heads
     }
 
-    /// A pull has got nothing.
+    /// Checks that an empty pull has missed no deliverable message.
     pub(crate) fn check_nothing_can_go(&self, key: GroupKey, now: Millis) {
         let missed =
             self.can_go(key, now).into_iter().find(|head| head.is_sure && !head.is_suspect);
         assert!(missed.is_none(), "a pull of {key:?} got nothing, and {missed:?} can go");
     }
 
-    /// The rules choose this message, whichever of the expired ones still hold their keys.
+    /// Checks that the rules choose this message, for some combination of the expired messages that
+    /// still hold their keys.
     pub(super) fn check_choice(&self, key: GroupKey, seq: Seq, now: Millis) {
         let heads: Vec<_> =
             self.can_go(key, now).into_iter().filter(|head| !head.is_suspect).collect();

@@ -1,5 +1,5 @@
-//! What operators set on a queue or group, and which setting is in force: the narrowest. `None` for
-//! a lane means the whole group.
+//! The controls that operators set on a queue or group. The narrowest setting applies. A lane of
+//! `None` means the whole group.
 
 use std::collections::BTreeMap;
 
@@ -72,7 +72,7 @@ impl Queue {
         }
     }
 
-    /// The limits of a group, of a lane that nobody has named, and of each lane that somebody has.
+    /// Returns the limits of a group, of a lane without an exception, and of each lane with one.
     pub(super) fn all_limits(&self, group: &Group) -> Vec<Limits> {
         let named =
             self.controls.lanes.keys().chain(group.controls.lanes.keys()).copied().map(Some);

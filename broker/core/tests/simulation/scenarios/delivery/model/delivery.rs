@@ -1,5 +1,5 @@
-//! What a group may get, what it must get, and every rule that a delivery keeps. Which message goes
-//! first is in `choice.rs`.
+//! The rules for deliveries: which messages a group may receive, and which it must. `choice.rs`
+//! decides their order.
 
 use qwerq_core::dispatch::{Dispatch, GroupKey};
 use qwerq_core::options::OnFailure;
@@ -8,11 +8,11 @@ use qwerq_core::{Delivery, Millis, Seq, State};
 use super::suspect::is_suspect;
 use super::{Class, Lease, Model, Subscription};
 
-/// What a delivery may take in a pull's answer beside payload and headers.
+/// The bytes that a delivery may take in a pull's reply, besides payload and headers.
 const FRAME_BYTES: u64 = 2_048;
 
 impl Model {
-    /// Why the group must not get `seq` at `now`.
+    /// Returns the reason why the group must not receive `seq` at `now`, if there is one.
     fn objection(&self, key: GroupKey, seq: Seq, now: Millis) -> Option<&'static str> {
         let queue = &self.queues[&key.queue];
         let group = &queue.groups[&key.group];
@@ -34,7 +34,7 @@ impl Model {
         }
 
         let mut earlier = queue.unsettled(group).take_while(|(earlier, _)| *earlier < seq);
-        // An expired one that nobody holds is passed over.
+        // An expired message that is not leased is skipped.
         let blocks = |earlier: Seq, is_expired: bool| !is_expired || self.is_leased(key, earlier);
         if stored.key != 0
             && earlier.any(|(earlier, other)| {
@@ -50,9 +50,9 @@ impl Model {
         None
     }
 
-    /// Holds a delivery against every rule, but only if `thorough` against what else could have
-    /// been delivered; and takes note of it. `asked`: the consumer asked for what is there now,
-    /// whoever else waits.
+    /// Checks a delivery against every rule, and records it. Only with `thorough` is it compared
+    /// with the other possible deliveries. With `asked`, it answers a pull, which ignores other
+    /// waiting consumers.
     pub(crate) fn delivered(
         &mut self,
         now: Millis,
@@ -135,8 +135,9 @@ impl Model {
         group.skipped = 0;
     }
 
-    /// A delivery goes to a consumer with credit, and to the one that has the fewest; one may be
-    /// kept for a suspect. Equals take turns, and a retry passes over the connection that failed.
+    /// Checks that a delivery goes to the consumer with credit that holds the fewest messages. One
+    /// consumer may be reserved for a suspect. Equals take turns, and a retry skips the connection
+    /// that failed.
     fn check_consumer(
         &self,
         now: Millis,
@@ -187,7 +188,7 @@ impl Model {
         }
     }
 
-    /// What operators are told of each group.
+    /// Checks the statistics of each group.
     pub(crate) fn check_stats(&self, dispatch: &Dispatch) {
         for key in self.group_keys() {
             let stats = dispatch.group_stats(key);
@@ -206,7 +207,7 @@ impl Model {
         }
     }
 
-    /// Since when the oldest message of a group waits that is not leased and waits for no retry.
+    /// Checks the arrival time of a group's oldest message that is neither leased nor backing off.
     pub(crate) fn check_oldest(
         &self,
         dispatch: &Dispatch,
@@ -223,7 +224,7 @@ impl Model {
         let found = state.queue(key.queue).unwrap();
         let given = dispatch.waiting_since(found, &found.groups()[&key.group]);
 
-        // Those that have expired may count or not.
+        // Expired messages may or may not count.
         let alive =
             waiting.iter().find(|(_, stored)| !stored.is_expired(now)).map(|(_, stored)| stored.at);
         let is_expired = waiting.iter().any(|(_, stored)| {
@@ -235,8 +236,8 @@ impl Model {
         );
     }
 
-    /// Nothing that a willing consumer could have stays behind, and dispatch looks again at
-    /// `deadline`, before a rate or pause allows more.
+    /// Checks that no deliverable message waits while a consumer has credit, and that dispatch's
+    /// `deadline` is no later than the end of each rate limit or pause.
     pub(crate) fn check_nothing_is_withheld(&self, now: Millis, deadline: Option<Millis>) {
         for key in self.group_keys() {
             let willing: Vec<_> =

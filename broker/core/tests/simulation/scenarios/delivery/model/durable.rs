@@ -1,5 +1,5 @@
-//! What a durable entry does. An entry for what was deleted before it changes nothing; a name that
-//! exists already stays as it is.
+//! The effect of each durable entry. An entry for a deleted queue or group changes nothing, and
+//! neither does creating an existing name.
 
 use std::collections::BTreeSet;
 
@@ -13,26 +13,26 @@ use qwerq_core::{
 use super::group::{Attempt, Group};
 use super::{Delayed, Model, Queue, Remembered, Stored};
 
-/// What the publisher sent: the stored form begins with its number.
+/// Returns the number of a message, with which its stored form begins.
 pub(super) fn message_of(payload: &[u8], item: &Item) -> u64 {
     let start = usize::try_from(item.stored.start).unwrap();
     u64::from_le_bytes(payload[start..start + 8].try_into().unwrap())
 }
 
-/// The id that the message has.
+/// Returns the id of the message with this number.
 pub(crate) fn id_of(message: u64) -> MessageId {
     let mut id = MessageId([0; 16]);
     id.0[..8].copy_from_slice(&message.to_le_bytes());
     id
 }
 
-/// The earliest of those that expire at all.
+/// Returns the earliest expiry. 0 means never, and is ignored.
 pub(super) fn earliest(expiries: impl Iterator<Item = Millis>) -> Option<Millis> {
     expiries.filter(|expiry| *expiry != 0).min()
 }
 
 impl Model {
-    /// Applies a durable entry, of which dispatch is told at `now`.
+    /// Applies a durable entry, of which dispatch is notified at `now`.
     pub(crate) fn apply(
         &mut self,
         entry_now: Millis,
@@ -92,7 +92,7 @@ impl Model {
                 self.wall_clock.push((self.clock, *ahead_ms));
                 Applied::Nothing
             }
-            // It says nothing of messages.
+            // These entries do not affect messages.
             Body::ClientSeen { .. }
             | Body::RowsPacked
             | Body::ClientsWatched
@@ -329,8 +329,8 @@ impl Queue {
         );
     }
 
-    /// What a group that begins at `floor` counts as settled: what lies before it, and what is
-    /// gone.
+    /// Returns the positions that a group starting at `floor` counts as settled: all before it, and
+    /// all removed ones.
     pub(super) fn not_from(&self, floor: Seq) -> BTreeSet<Seq> {
         (0..self.next_seq).filter(|seq| *seq < floor || !self.stored.contains_key(seq)).collect()
     }

@@ -1,4 +1,4 @@
-//! What the rules ask dispatch to propose, with the little that it may choose.
+//! The proposals that the rules expect from dispatch, with the freedom that it has.
 
 use std::ops::RangeInclusive;
 
@@ -6,8 +6,8 @@ use qwerq_core::dispatch::{DeadLetter, GroupKey};
 use qwerq_core::entry::Ended;
 use qwerq_core::{Millis, Proposal};
 
-/// A proposal; a retry's time may be chosen within bounds, and the broker finds its own words where
-/// the consumer gave none.
+/// An expected proposal. A retry's time may vary within bounds, and the broker writes its own error
+/// text if the consumer sent none.
 #[derive(Debug, Clone)]
 pub(crate) struct Expected {
     proposal: Proposal,
@@ -27,7 +27,7 @@ impl Expected {
         Expected { proposal: Proposal::AttemptEnded { group, ended }, not_before }
     }
 
-    /// Whether `given` is what the rules ask for.
+    /// Whether `given` satisfies the expectation.
     pub(crate) fn accepts(&self, given: &Proposal) -> bool {
         match (&self.proposal, given) {
             (

@@ -1,4 +1,4 @@
-//! What EXPLAIN says of a message must be so.
+//! Checks that EXPLAIN is truthful.
 
 use qwerq_core::dispatch::{Dispatch, GroupKey, Obstacle, Scope};
 use qwerq_core::{Millis, Seq, State};
@@ -7,8 +7,7 @@ use super::Model;
 use super::suspect::is_suspect;
 
 impl Model {
-    /// Holds what is said to be in the way of a message against what the rules know of it, and
-    /// gives it.
+    /// Checks the obstacle that dispatch reports for a message against the rules, and returns it.
     pub(crate) fn check_explanation(
         &self,
         dispatch: &Dispatch,

@@ -1,5 +1,5 @@
-//! A consumer group as the rules see it: what it settled, what was attempted, what happened to it
-//! since the start.
+//! The model of a consumer group: its settled messages, its attempts, and its history since
+//! startup.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,26 +11,28 @@ use super::limits::Rates;
 #[derive(Default)]
 pub(crate) struct Group {
     pub(crate) name: String,
-    /// Each one, also those before the group was.
+    /// Every settled position, including those from before the group existed.
     pub(crate) settled: BTreeSet<Seq>,
     pub(crate) attempts: BTreeMap<Seq, Attempt>,
     /// The connection on which each message last failed.
     pub(crate) failed_on: BTreeMap<Seq, SessionId>,
-    /// Copies that it acknowledged, and must not get again unless somebody asks for it.
+    /// The copies that it has acknowledged, and must not receive again unless an operator asks for
+    /// that.
     pub(crate) acked: BTreeSet<u64>,
     /// Delivered in this epoch.
     pub(crate) delivered: BTreeSet<Seq>,
-    /// Those with attempts that dispatch wakes up for, as their time has not come yet.
+    /// The messages that are backing off, for which dispatch needs a timer.
     pub(crate) waiting: BTreeSet<Seq>,
     /// By lane: the number of its last delivery.
     pub(crate) served: BTreeMap<u64, u64>,
-    /// By lane: what kind its last delivery was, suspects aside.
+    /// By lane: the class of its last delivery, ignoring suspects.
     pub(crate) last: BTreeMap<u64, Class>,
     pub(crate) controls: Controls,
     pub(crate) rates: Rates,
     /// Expired messages whose end is proposed.
     pub(crate) leaving: BTreeSet<Seq>,
-    /// Messages that a stream let go before the group settled them, since its last delivery.
+    /// The messages that a stream has removed before the group settled them, since its last
+    /// delivery.
     pub(crate) skipped: u64,
     /// The positions of such messages, until the group settles something behind them.
     pub(crate) missed: BTreeSet<Seq>,
@@ -45,7 +47,7 @@ pub(crate) struct Attempt {
     pub(crate) suspect: bool,
 }
 
-/// Which of the two kinds that alternate a delivery is.
+/// Whether a delivery is a first one or a redelivery. The two classes alternate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Class {
     Fresh,
@@ -55,7 +57,7 @@ pub(crate) enum Class {
 /// Whether anybody uses a group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) enum Idle {
-    /// Not looked at since it changed.
+    /// Not checked since it last changed.
     #[default]
     Unknown,
     Since(Millis),
@@ -64,7 +66,7 @@ pub(crate) enum Idle {
 }
 
 impl Group {
-    /// What is durable stays.
+    /// Drops the volatile state.
     pub(crate) fn crash(&mut self) {
         self.delivered.clear();
         self.waiting = self.attempts.keys().copied().collect();
@@ -92,7 +94,8 @@ impl Group {
         self.waiting.retain(|seq| *seq >= to);
     }
 
-    /// Nothing is remembered but the name, the controls, the rates and what `settled` says.
+    /// Resets the group to the positions `settled`. It keeps only its name, idle time, controls and
+    /// rates.
     pub(crate) fn begin_anew(&mut self, settled: BTreeSet<Seq>) {
         let Group { name, idle, controls, rates, .. } = std::mem::take(self);
         *self = Group { name, settled, idle, controls, rates, ..Group::default() };

@@ -66,9 +66,9 @@ impl Model {
         })
     }
 
-    /// The consumer that has lost a lease to an operator gets nothing until it is heard, if another
-    /// one takes messages. One other consumer may be kept for a suspect, so dispatch chooses then.
-    /// Says whether the consumer is silent now.
+    /// A consumer that has lost a lease to an operator receives nothing until it shows activity, if
+    /// another consumer has credit. One other consumer may be reserved for a suspect, and then
+    /// dispatch may choose. Returns whether the consumer is silent now.
     pub(crate) fn pass_over_holder(
         &mut self,
         dispatch: &Dispatch,
@@ -106,7 +106,7 @@ impl Model {
         is_silent
     }
 
-    /// Operators are told who holds each message, and since when.
+    /// Checks the list of who holds each message, and since when.
     pub(crate) fn check_holdings(&self, dispatch: &Dispatch, key: GroupKey) {
         let mut given: Vec<_> = dispatch
             .holdings(key)

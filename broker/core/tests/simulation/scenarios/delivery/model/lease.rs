@@ -1,5 +1,5 @@
-//! The rules of leases: a lease settles only while it runs, once, for the connection that got it (a
-//! detached one for anybody); and what follows its end.
+//! The rules of leases, and the consequences of their end. A lease settles once, only while it
+//! runs, and only for its connection. Any connection may settle a detached lease.
 
 use std::ops::RangeInclusive;
 
@@ -16,7 +16,7 @@ pub(crate) struct Lease {
     pub(crate) group: GroupKey,
     pub(crate) seq: Seq,
     pub(super) lane: u64,
-    /// Whose it is; nobody's: whoever has the id may settle it.
+    /// The connection that owns it, or `None` if anyone with the id may settle it.
     pub(crate) owner: Option<SessionId>,
     /// The connection that received it.
     pub(super) session: SessionId,
@@ -28,9 +28,9 @@ pub(crate) struct Lease {
     pub(super) size: u32,
     /// Its end is proposed and not durable yet.
     pub(crate) settling: bool,
-    /// A suspect: nothing else goes to its consumer.
+    /// It is a suspect's lease, so its consumer receives nothing else.
     pub(super) alone: bool,
-    /// By an ack.
+    /// Whether it is settling by an ack.
     pub(super) acked: bool,
 }
 
@@ -69,7 +69,7 @@ impl Model {
         Some(self.end_attempt(id, Cause::Nack, now, not_before, error))
     }
 
-    /// The message comes again after the delay, and has lost no attempt, whichever it was.
+    /// The message is redelivered after the delay, and uses up no attempt.
     pub(crate) fn snooze(
         &mut self,
         now: Millis,
@@ -89,7 +89,7 @@ impl Model {
         Some(Expected::retry(lease.group, ended, ended.not_before..=ended.not_before))
     }
 
-    /// Failure handling at once; where failing is no end, it is a nack.
+    /// Runs failure handling at once. If the queue retries for ever, this is a nack.
     pub(crate) fn reject(
         &mut self,
         now: Millis,
@@ -192,7 +192,7 @@ impl Model {
         found
     }
 
-    /// A lease whose message is in transit begins anew. It never gets shorter by that.
+    /// Renews a lease whose message is in transit. That never shortens it.
     pub(crate) fn renew(&mut self, now: Millis, counter: u64) -> bool {
         let lease =
             self.leases.iter_mut().find(|lease| lease.id.counter == counter && !lease.settling);

@@ -1,9 +1,9 @@
-//! What became of every acknowledged message. A message may leave only because somebody settled it
-//! or somebody let it go.
+//! The fate of every acknowledged publish. A message may only disappear because it was settled or a
+//! rule discarded it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Messages by what their publishers sent.
+/// The fates by message number.
 #[derive(Default)]
 pub(crate) struct Ledger {
     fates: BTreeMap<u64, Fate>,
@@ -12,8 +12,8 @@ pub(crate) struct Ledger {
 #[derive(Default)]
 struct Fate {
     acked: bool,
-    /// Purged, dropped, expired, passed over by a seek, gone with its queue: the rules say that it
-    /// may be gone.
+    /// A rule allows it to be gone: it was purged, dropped, expired, skipped by a seek, or deleted
+    /// with its queue.
     let_go: bool,
 }
 
@@ -33,7 +33,7 @@ impl Ledger {
         self.fates.entry(message).or_default().let_go = true;
     }
 
-    /// Every message is somewhere, or was acknowledged, or was let go.
+    /// Checks that every message is stored, was acknowledged, or was discarded.
     pub(crate) fn check(&self, stored: &BTreeSet<u64>) {
         for (message, fate) in &self.fates {
             assert!(

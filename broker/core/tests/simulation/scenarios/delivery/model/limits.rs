@@ -1,6 +1,6 @@
-//! When limits and pauses let a message go. And, apart from that, what they promise: no more leases
-//! than a limit, no more than N deliveries and the burst in any span of T, and none in a pause.
-//! `None` for a lane means the whole group.
+//! Computes when limits and pauses allow a delivery. It also checks their guarantees independently:
+//! no more leases than a limit, no more than N deliveries plus the burst in any span T, and none
+//! during a pause. A lane of `None` means the whole group.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use super::{Model, Queue};
 /// The deliveries of a group and of its lanes under their rates.
 #[derive(Default)]
 pub(crate) struct Rates {
-    /// Those that were in force at the last start.
+    /// The rate limits that were in force at the last startup.
     at_start: Vec<Rate>,
     /// The rate of the last delivery that had one, and the times of all deliveries under it since
     /// the start.
@@ -21,7 +21,7 @@ pub(crate) struct Rates {
     /// The rate in force, and the times of all deliveries under it, on a clock that no crash sets
     /// back.
     ever: BTreeMap<Option<u64>, (Pace, Vec<Counted>)>,
-    /// When a fetch first had room for a batch since the start.
+    /// When a fetch first had capacity for a batch since startup.
     first_batch_at: Option<Millis>,
     /// The deliveries of `since_start` for the whole group.
     paced: Vec<Paced>,
@@ -38,18 +38,18 @@ fn pace(limits: Limits) -> Option<Pace> {
 #[derive(Clone, Copy)]
 struct Counted {
     at: Millis,
-    /// How many more its fetch could take.
+    /// How many more messages its fetch could take.
     room: u32,
-    /// It was one that the rate had left unused, and that went to a fetch.
+    /// It went to a fetch, and used credit that the rate limit had left unused.
     is_saved: bool,
-    /// The start during which it happened.
+    /// The epoch in which it happened.
     epoch: u64,
 }
 
 /// A delivery under the rate of its group.
 struct Paced {
     at: Millis,
-    /// When its message came.
+    /// When its message arrived.
     arrived: Millis,
     /// The rate was scarce, and its lane had other messages in flight.
     is_further: bool,
@@ -69,7 +69,7 @@ impl Queue {
 }
 
 impl Model {
-    /// A dispatch begins at `now`. The last one ended at `before`.
+    /// Records that a new dispatch starts at `now`. The previous one ended at `before`.
     pub(crate) fn started(&mut self, state: &State, before: Millis, now: Millis) {
         (self.started_at, self.set_back) = (now, self.set_back + before.saturating_sub(now));
         for key in self.group_keys() {
@@ -102,8 +102,8 @@ impl Model {
         u64::try_from(leases.count()).unwrap()
     }
 
-    /// From when on nothing stops the messages of a lane, unless a lease ends or an operator acts
-    /// before.
+    /// Returns the earliest time at which a lane may deliver, unless a lease ends or an operator
+    /// acts first.
     pub(super) fn opens_at(&self, key: GroupKey, lane: u64) -> Millis {
         let queue = &self.queues[&key.queue];
         let group = self.group(key).unwrap();
@@ -118,8 +118,8 @@ impl Model {
         self.next_times(key, lane).1
     }
 
-    /// The generic cell rate algorithm over all deliveries since the start, with each time
-    /// multiplied by 100 N. Gives the time of the next delivery by that alone, and with what
+    /// Runs the generic cell rate algorithm over all deliveries since startup, with each time
+    /// multiplied by 100 N. Returns the time of the next delivery without and with the credit that
     /// fetches have saved.
     fn next_times(&self, key: GroupKey, lane: Option<u64>) -> (Millis, Millis) {
         let group = self.group(key).unwrap();
@@ -191,8 +191,8 @@ impl Model {
         kept_up.any(|(paced, _)| paced.next_at > paced.at) && !paced.windows(2).any(lacks_consumers)
     }
 
-    /// Counts a delivery, whose lease is noted, of a message that came at `arrived`. Its fetch can
-    /// take `room` more.
+    /// Counts the delivery of a message that arrived at `arrived`. Its lease must be recorded
+    /// already. Its fetch can take `room` more messages.
     pub(super) fn count_delivery(
         &mut self,
         key: GroupKey,
@@ -224,9 +224,9 @@ impl Model {
         }
     }
 
-    /// Holds a delivery, whose lease is noted, against what limits and pauses promise. A start
-    /// forgets the batches before it, so what they had saved does not count. Apart from that, this
-    /// knows nothing of the algorithm above.
+    /// Checks a delivery, whose lease is recorded, against the guarantees of limits and pauses. A
+    /// restart forgets earlier batches, so their saved credit does not count. Otherwise this is
+    /// independent of the algorithm above.
     fn check_promises(&mut self, key: GroupKey, lane: u64, now: Millis, room: u32) {
         for lane in [None, Some(lane)] {
             let queue = &self.queues[&key.queue];

@@ -1,10 +1,9 @@
-//! The rules of the broker, stated naively: plain lists and sets, each rule once, as slow as it
-//! likes.
+//! A naive model of the broker's rules. It uses plain lists and sets, states each rule once, and
+//! ignores speed.
 //!
 //! It knows nothing of floors, cursors, chunks or locks. The durable half changes only in
-//! [`Model::apply`]; the volatile half (leases, subscriptions, timers) is dropped by
-//! [`Model::crash`]. Read on in `durable.rs`, `moves.rs`, `timers.rs`, `delivery.rs` and
-//! `choice.rs`.
+//! [`Model::apply`], and [`Model::crash`] drops the volatile half (leases, subscriptions, timers).
+//! Read on in `durable.rs`, `moves.rs`, `timers.rs`, `delivery.rs` and `choice.rs`.
 
 mod admission;
 mod check;
@@ -54,7 +53,7 @@ pub(crate) struct Model {
     next_group: u32,
     next_serial: u64,
     next_copy: u64,
-    /// What applied entries removed, for whoever writes checkpoints.
+    /// The messages that applied entries have removed, for checking checkpoints.
     pub(crate) removed: Vec<(QueueId, Space, u64)>,
     pub(crate) dropped: Vec<QueueId>,
     /// In order of opening, closed ones included while their connection lasts.
@@ -65,11 +64,11 @@ pub(crate) struct Model {
     pub(crate) readers: Vec<Reader>,
     ended_readers: Vec<SubscriptionKey>,
     ledger: Ledger,
-    /// When dispatch was told of the last entry.
+    /// When dispatch was notified of the last entry.
     now: Millis,
-    /// When dispatch began last.
+    /// When dispatch last started.
     started_at: Millis,
-    /// How far starts have set the clock back.
+    /// The total by which restarts have set the clock back.
     set_back: Millis,
     /// Messages whose payloads are not ready in this pass.
     pub(crate) is_on_disk: Option<fn(Seq, Millis) -> bool>,
@@ -94,7 +93,7 @@ impl Model {
         self.group(key).map_or(0, |group| self.queues[&key.queue].unsettled(group).count())
     }
 
-    /// The queue of a name.
+    /// Looks up a queue by name.
     pub(crate) fn named(&self, name: &str) -> Option<QueueId> {
         self.queues.iter().find(|(_, queue)| queue.name == name).map(|(id, _)| *id)
     }
@@ -105,7 +104,7 @@ impl Model {
         std::mem::take(&mut self.ended)
     }
 
-    /// All leases and connections are gone; what is durable stays, and nothing counts.
+    /// Drops all leases and connections, without counting attempts. The durable state stays.
     pub(crate) fn crash(&mut self) {
         self.subscriptions.clear();
         self.leases.clear();

@@ -1,7 +1,7 @@
-//! Messages that move, each in one step, and groups that do: due, dead letters, redrive, purge,
-//! retention, seek.
+//! Atomic moves of messages and groups: due messages, dead letters, redrives, purges, retention and
+//! seeks.
 //!
-//! What is not where it came from any more does not arrive either.
+//! A message that is no longer at its origin does not arrive at the destination.
 
 use qwerq_core::dispatch::GroupKey;
 use qwerq_core::entry::{Applied, Moved, Origin};
@@ -66,7 +66,7 @@ impl Model {
         Applied::Moved { origin: origin.clone(), to, first, moved: taken, expiry }
     }
 
-    /// Takes away what is where the origin says; gives the positions of those that were there.
+    /// Removes the messages at the origin, and returns the indexes of those that were still there.
     fn take(&mut self, origin: &Origin) -> Vec<usize> {
         match origin {
             Origin::Due { queue, keys } => {
@@ -97,7 +97,7 @@ impl Model {
         Some(delayed.message)
     }
 
-    /// The group counts it as settled; the others keep it.
+    /// Settles a message for one group. The other groups keep it.
     fn take_of_group(&mut self, key: GroupKey, seq: Seq) -> bool {
         let Some(group) =
             self.queues.get_mut(&key.queue).and_then(|queue| queue.groups.get_mut(&key.group))
@@ -112,7 +112,7 @@ impl Model {
         true
     }
 
-    /// It is gone for every group.
+    /// Removes a message for all groups.
     fn take_of_all(&mut self, id: QueueId, seq: Seq) -> Option<Stored> {
         let queue = self.queues.get_mut(&id)?;
         let stored = queue.stored.remove(&seq)?;
@@ -124,7 +124,7 @@ impl Model {
         Some(stored)
     }
 
-    /// How many of `seqs` each group has not settled; only a stream's readers are told.
+    /// Counts how many of `seqs` each group has not settled. Only streams report that.
     fn skipped(&self, id: QueueId, seqs: &[Seq]) -> Vec<(GroupId, u64)> {
         let queue = &self.queues[&id];
         let unsettled =
@@ -134,7 +134,7 @@ impl Model {
         counts.filter(|(_, count)| *count > 0 && queue.options.mode == Mode::Stream).collect()
     }
 
-    /// Each group of a stream takes note of which of `seqs` it misses.
+    /// Records which of `seqs` each group of a stream misses.
     fn miss(&mut self, id: QueueId, seqs: &[Seq]) {
         let queue = self.queues.get_mut(&id).unwrap();
         for group in queue.groups.values_mut().filter(|_| queue.options.mode == Mode::Stream) {
@@ -167,7 +167,7 @@ impl Model {
         Applied::Removed { queue: id, seqs: seqs.to_vec(), skipped }
     }
 
-    /// Everything below `to` goes.
+    /// Removes all messages below `to`.
     pub(super) fn floor(&mut self, id: QueueId, to: Seq) -> Applied {
         let Some(queue) = self.queues.get(&id) else { return Applied::Nothing };
         let to = to.min(queue.next_seq);
@@ -195,8 +195,8 @@ impl Model {
         }
     }
 
-    /// As a floor, and what is delayed goes too; nobody is told that it skipped something, and all
-    /// of it can be published again.
+    /// Like [`Model::floor`], but also removes delayed messages. No group counts them as skipped,
+    /// and all of them can be published again.
     pub(super) fn purge(&mut self, id: QueueId, to: Seq, delayed_to: u64) -> Applied {
         let Some(queue) = self.queues.get(&id) else { return Applied::Nothing };
         let delayed: Vec<_> =
@@ -224,8 +224,7 @@ impl Model {
         Applied::Floored { queue: id, to, delayed_to, messages, skipped: Vec::new() }
     }
 
-    /// The group has settled what lies before `to` and nothing else; whatever it held or tried is
-    /// forgotten.
+    /// Settles exactly the messages before `to`, and forgets the group's leases and attempts.
     pub(super) fn seek(&mut self, id: QueueId, group: GroupId, to: Seq) -> Applied {
         let Some(queue) = self.queues.get_mut(&id) else { return Applied::Nothing };
         let settled = queue.not_from(to);
@@ -233,7 +232,7 @@ impl Model {
         seeking.begin_anew(settled);
         queue.stored.range(..to).for_each(|(_, stored)| self.ledger.let_go(stored.message));
 
-        // Where nobody else reads, the messages that it passes are as good as purged.
+        // Without other groups, the skipped messages count as purged.
         if queue.options.mode == Mode::Queue && queue.groups.len() == 1 {
             let stored = &queue.stored;
             queue.keys.retain(|known| {
@@ -263,7 +262,7 @@ impl Model {
     }
 }
 
-/// The positions of those that could be taken.
+/// Returns the indexes of the items for which `take` succeeds.
 fn positions<T>(all: &[T], mut take: impl FnMut(&T) -> bool) -> Vec<usize> {
     all.iter().enumerate().filter_map(|(at, one)| take(one).then_some(at)).collect()
 }

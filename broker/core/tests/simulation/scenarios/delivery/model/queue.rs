@@ -1,5 +1,4 @@
-//! A queue as the rules see it: what is stored, what is delayed, who reads it, which idempotency
-//! keys are known.
+//! The model of a queue: its stored and delayed messages, its groups and its idempotency keys.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,7 +22,7 @@ pub(crate) struct Queue {
     pub(crate) keys: Vec<Remembered>,
     /// Expired messages of a queue without groups whose end is proposed.
     pub(crate) leaving: BTreeSet<Seq>,
-    /// Messages that retention has proposed to let go.
+    /// Messages whose removal retention has proposed.
     pub(crate) going: BTreeSet<Seq>,
     pub(crate) controls: Controls,
     /// It has stored a message with a lane or a priority.
@@ -38,12 +37,12 @@ pub(crate) struct Stored {
     pub(crate) priority: Priority,
     pub(crate) at: Millis,
     pub(crate) expires_at: Millis,
-    /// What its publisher sent, wherever it has moved since.
+    /// The number of the published message, which stays the same through moves.
     pub(crate) message: u64,
-    /// Tells it from every other time that the message was stored. Arrivals and deliveries are
-    /// numbered in their order.
+    /// Distinguishes this copy from other copies of the message. Arrivals and deliveries are
+    /// numbered in order.
     pub(crate) copy: u64,
-    /// Whose dead letter it is.
+    /// The group whose dead letter it is.
     pub(crate) dead_letter_of: Option<GroupId>,
 }
 
@@ -86,12 +85,12 @@ impl Queue {
         }
     }
 
-    /// The use of groups is looked at anew.
+    /// Makes the idle time of all groups be checked again.
     pub(crate) fn look_again(&mut self) {
         self.groups.values_mut().for_each(|group| group.idle = Idle::Unknown);
     }
 
-    /// Timers and proposals are gone; a start looks at everything again.
+    /// Drops timers and proposals. Startup checks everything again.
     pub(crate) fn crash(&mut self) {
         self.leaving.clear();
         self.going.clear();
@@ -149,8 +148,8 @@ impl Queue {
         u64::try_from(starts.count()).unwrap()
     }
 
-    /// Beyond `max_unsettled` intervals nothing new begins; what lies between settled messages must
-    /// go on, or the group were stuck.
+    /// Beyond `max_unsettled` intervals, no later message is delivered. Messages between settled
+    /// ones must still be, or the group would be stuck.
     pub(crate) fn pauses(&self, group: &Group, seq: Seq) -> bool {
         group.settled.last().is_none_or(|last| *last < seq) && self.is_paused(group)
     }

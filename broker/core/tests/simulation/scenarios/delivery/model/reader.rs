@@ -1,5 +1,5 @@
-//! The rules of readers: a position of their own, credit that is used up, no leases, nothing left
-//! behind.
+//! The rules of readers: each has its own position and uses up credit. Readers have no leases and
+//! skip no stored message.
 
 use qwerq_core::dispatch::{Bounds, Reading};
 use qwerq_core::options::Mode;
@@ -52,13 +52,14 @@ impl Model {
         self.ended_readers.extend(ended.map(|reader| reader.key));
     }
 
-    /// Readers whose queue is gone since the last call, sorted.
+    /// Returns the readers whose queue was deleted since the last call, sorted.
     pub(crate) fn take_ended_readers(&mut self) -> Vec<SubscriptionKey> {
         self.ended_readers.sort_unstable();
         std::mem::take(&mut self.ended_readers)
     }
 
-    /// What a reader with credit reads next, and how much of a stream it has missed.
+    /// Returns the next message for a reader with credit, and how many messages of a stream it has
+    /// missed.
     fn next_of(&self, reader: &Reader) -> Option<(Seq, u64)> {
         let queue = &self.queues[&reader.queue];
         let (seq, _) = queue.stored.range(reader.next..).next()?;
@@ -66,7 +67,7 @@ impl Model {
         (reader.credit.messages > 0 && reader.credit.bytes > 0).then_some((*seq, missed))
     }
 
-    /// Holds a reading against the rules and takes note of it.
+    /// Checks a reading against the rules, and records it.
     pub(crate) fn reads(&mut self, reading: &Reading) {
         let at = self
             .readers

@@ -1,13 +1,13 @@
-//! The rules of recalls: messages that wait in a consumer are asked back only for an idle one, and
-//! do not return at once.
+//! The rules of recalls: prefetched messages are recalled only for an idle consumer, and do not
+//! return to their holder at once.
 
 use qwerq_core::{LeaseId, Millis, SessionId};
 
 use super::{Lease, Model, Subscription};
 
 impl Model {
-    /// The leases that the client is asked for; `None`: the rules do not say, since the model does
-    /// not know who has credit.
+    /// Returns the leases that must be recalled, or `None` if the model cannot tell which consumers
+    /// have credit.
     pub(crate) fn must_recall(
         &self,
         now: Millis,
@@ -64,7 +64,7 @@ impl Model {
         );
     }
 
-    /// Ends leases by a durable change. Whoever was settling one has made progress.
+    /// Ends leases because of a durable change. A consumer that was settling one has made progress.
     pub(super) fn end_leases(&mut self, ends: impl Fn(&Lease) -> bool) {
         for lease in self.leases.extract_if(.., |lease| ends(lease)).filter(|lease| lease.settling)
         {

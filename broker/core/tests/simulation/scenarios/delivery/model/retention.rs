@@ -1,8 +1,8 @@
-//! What a queue lets go by itself: the oldest beyond its limits, and what is older than a stream
-//! keeps.
+//! Retention: a queue removes its oldest messages beyond its limits, and a stream those beyond its
+//! maximum age.
 //!
-//! The newest ones stay, as many as fit, whoever works on them, and the newest one in any case. An
-//! older one stays while it is leased, up to twice the limits and twice the age.
+//! As many of the newest messages stay as fit, whether leased or not, and the newest one always
+//! stays. An older message stays while it is leased, up to twice the limits and twice the age.
 
 use std::collections::BTreeSet;
 
@@ -11,11 +11,11 @@ use qwerq_core::{Millis, Proposal, QueueId, Seq};
 
 use super::{Model, Queue, Stored};
 
-/// One look lets go of so many at most; the next one follows when those are gone.
+/// The most messages that one pass removes. The next pass follows when they are gone.
 const PER_LOOK_MAX: usize = 10_000;
 
 impl Model {
-    /// Holds what dispatch proposes to let go at `now` against the rules.
+    /// Checks the removals that dispatch proposes at `now` against the rules.
     pub(crate) fn retain(&mut self, now: Millis, given: &[&Proposal]) {
         for id in self.queues.keys().copied().collect::<Vec<_>>() {
             let gone = self.let_go_by(id, given);
@@ -29,7 +29,7 @@ impl Model {
             );
 
             let less: Vec<_> = surplus.difference(&gone).collect();
-            // While some are going, the next ones are looked at once those are gone.
+            // While a removal is pending, the next messages are checked only after it.
             let is_all = less.is_empty() || queue.lets_go() || gone.len() >= PER_LOOK_MAX;
             assert!(
                 is_all,
@@ -57,7 +57,7 @@ impl Model {
         gone
     }
 
-    /// What the queue must let go at `now`.
+    /// Returns the messages that the queue must remove at `now`.
     fn surplus(&self, id: QueueId, now: Millis) -> BTreeSet<Seq> {
         let queue = &self.queues[&id];
         let leased = self.leased(id);
@@ -86,7 +86,7 @@ impl Model {
         queue.stored.keys().filter(|seq| !left.contains_key(seq)).copied().collect()
     }
 
-    /// When a queue must let something go because of its age.
+    /// Returns when a queue must next remove a message because of its age.
     pub(super) fn next_age(&self, id: QueueId) -> Option<Millis> {
         let queue = &self.queues[&id];
         let age = queue.max_age_ms().filter(|_| !queue.lets_go())?;
@@ -98,14 +98,14 @@ impl Model {
             .min()
     }
 
-    /// What any group works on.
+    /// Returns the messages that any group has leased.
     fn leased(&self, id: QueueId) -> BTreeSet<Seq> {
         self.leases.iter().filter(|lease| lease.group.queue == id).map(|lease| lease.seq).collect()
     }
 }
 
 impl Queue {
-    /// What these and the delayed messages come to, as limits count them.
+    /// Returns the count and the bytes of these messages plus the delayed ones.
     fn held<'a>(&self, stored: impl Iterator<Item = &'a Stored>) -> (u64, u64) {
         let sizes = stored
             .map(|stored| stored.size)
@@ -113,7 +113,8 @@ impl Queue {
         sizes.fold((0, 0), |(messages, bytes), size| (messages + 1, bytes + u64::from(size)))
     }
 
-    /// Whether so much is within so many times the limits of a queue that makes room.
+    /// Whether these amounts are within `times` the limits. It is always true unless the queue
+    /// drops its oldest messages.
     fn has_room(&self, messages: u64, bytes: u64, times: u64) -> bool {
         let within = |held: u64, max: u64| max == 0 || held <= times * max;
         let options = &self.options;
@@ -121,7 +122,7 @@ impl Queue {
             || (within(messages, options.max_messages) && within(bytes, options.max_bytes))
     }
 
-    /// The newest one, and those before it for which there is room.
+    /// Returns the newest message, and as many before it as fit.
     fn newest_that_fit(&self) -> BTreeSet<Seq> {
         let (mut messages, mut bytes) = self.held(std::iter::empty());
         let mut fit = BTreeSet::new();
@@ -140,7 +141,7 @@ impl Queue {
         Some(self.options.max_age_ms).filter(|age| *age != 0 && self.options.mode == Mode::Stream)
     }
 
-    /// Whether something is proposed to go, and is not gone yet.
+    /// Whether a proposed removal is still pending.
     fn lets_go(&self) -> bool {
         self.going.iter().any(|seq| self.stored.contains_key(seq))
     }

@@ -1,4 +1,5 @@
-//! The rules of subscriptions: who takes how much, and what becomes of what they hold when they go.
+//! The rules of subscriptions: how many messages each takes, and what happens to its leases when it
+//! closes.
 
 use qwerq_core::dispatch::{Bounds, GroupKey, Subscribe};
 use qwerq_core::entry::Cause;
@@ -9,28 +10,28 @@ use super::{Expected, Lease, Model};
 
 pub(crate) struct Subscription {
     pub(crate) key: SubscriptionKey,
-    /// Tells this one from a later one of the same number.
+    /// Distinguishes it from a later subscription with the same number.
     pub(crate) serial: u64,
     pub(crate) group: GroupKey,
     pub(crate) bounds: Bounds,
     pub(super) concurrency: u32,
     pub(crate) visibility_timeout_ms: u64,
     pub(crate) open: bool,
-    /// It is answered once, in one frame.
+    /// Set for a pull, which is answered once, in one frame.
     pub(crate) pull: Option<Pull>,
-    /// A lease expired; nothing more until the connection shows a sign of life.
+    /// A lease has expired, so it receives nothing until its connection shows activity.
     pub(crate) silent: bool,
     /// Messages were recalled from it, and it has settled none since.
     pub(super) stalled: bool,
     /// Until then it gets nothing while it is stalled.
     pub(super) skipped_until: Option<Millis>,
-    /// When it settled each message; `None`: its prefetch is not adaptive.
+    /// When it settled each message, or `None` if its prefetch is not adaptive.
     pub(super) settled_at: Option<Vec<Millis>>,
     /// The counter of its newest lease.
     pub(super) last_lease: u64,
 }
 
-/// How a subscription differs that takes what is there.
+/// The settings of a subscription that is a pull.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Pull {
     /// Its leases belong to no connection.
@@ -123,7 +124,7 @@ impl Model {
             || self.grant(key, bounds)
     }
 
-    /// Releases what the subscription holds, or lets it run on.
+    /// Closes a subscription, and releases its leases unless `keep_leases` is set.
     pub(crate) fn unsubscribe(&mut self, key: SubscriptionKey, keep_leases: bool) -> bool {
         let Some(subscription) = self.open_mut(key) else { return self.close_reader(key) };
         subscription.open = false;
@@ -136,8 +137,8 @@ impl Model {
         true
     }
 
-    /// Ends every lease of the connection but detached ones; the oldest `concurrency` of each
-    /// subscription count, unless it said goodbye.
+    /// Ends all leases of the connection except detached ones. Unless the close was graceful, the
+    /// oldest `concurrency` leases of each subscription count an attempt.
     pub(crate) fn disconnect(
         &mut self,
         now: Millis,
@@ -183,7 +184,7 @@ impl Model {
         (u32::try_from(held().count()).unwrap(), held().map(|lease| u64::from(lease.size)).sum())
     }
 
-    /// Consumers of the group that take a message now, for sure.
+    /// Returns the consumers of the group that would certainly take a message now.
     pub(super) fn willing(
         &self,
         key: GroupKey,
@@ -207,8 +208,8 @@ impl Model {
             && self.held(subscription).0 >= subscription.concurrency.max(settled)
     }
 
-    /// Whether a subscription takes a message. What it has acknowledged takes no credit, unless it
-    /// is a pull.
+    /// Whether a subscription may take a message. Acknowledged messages use no credit, except in a
+    /// pull.
     pub(super) fn may_take(&self, subscription: &Subscription) -> bool {
         let (mut messages, mut bytes) = self.held(subscription);
         for lease in self.leases.iter().filter(|lease| {

@@ -1,5 +1,5 @@
-//! The rules of suspects: the last attempt of a message that took its consumer along is delivered
-//! alone, one of a group at a time.
+//! The rules of suspects. If a message's lease has expired or its consumer has disconnected, its
+//! last attempt is delivered alone, one per group at a time.
 
 use qwerq_core::dispatch::GroupKey;
 use qwerq_core::options::OnFailure;
@@ -7,8 +7,8 @@ use qwerq_core::{Millis, Seq};
 
 use super::{Group, Model, Queue, Stored, Subscription};
 
-/// Whether the next delivery is the last one before failure handling, and one before it took its
-/// consumer along.
+/// Whether the next delivery is the last one before failure handling, and an earlier attempt ended
+/// by an expiry or a disconnect.
 pub(super) fn is_suspect(queue: &Queue, group: &Group, seq: Seq) -> bool {
     queue.on_failure() != OnFailure::RetryForever
         && group.attempts.get(&seq).is_some_and(|attempt| {
@@ -35,8 +35,8 @@ impl Model {
         }
     }
 
-    /// Whether a consumer may be kept for a suspect: for one that waits, or one that has expired
-    /// meanwhile and was not looked at yet.
+    /// Whether a consumer may be reserved for a suspect: one that waits, or one that has expired
+    /// without dispatch noticing yet.
     pub(super) fn may_keep_one(&self, key: GroupKey, now: Millis) -> bool {
         let queue = &self.queues[&key.queue];
         let group = self.group(key).unwrap();

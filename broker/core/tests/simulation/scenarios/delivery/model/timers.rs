@@ -1,5 +1,5 @@
-//! What the passing of time leads to: leases expire, retries fall due, messages outlive their ttl,
-//! unused groups go.
+//! Timers: leases expire, retries become due, messages outlive their TTL, and unused groups are
+//! deleted.
 
 use qwerq_core::dispatch::{DeadLetter, Ending, GroupKey, Reason};
 use qwerq_core::entry::Cause;
@@ -10,7 +10,7 @@ use super::group::Idle;
 use super::{Expected, Model};
 
 impl Model {
-    /// What dispatch must propose at `now`, but for retention.
+    /// Returns the proposals that dispatch must make at `now`, except for retention.
     pub(crate) fn tick(&mut self, now: Millis) -> Vec<Expected> {
         for group in self.queues.values_mut().flat_map(|queue| queue.groups.values_mut()) {
             group.waiting.retain(|seq| group.attempts[seq].not_before > now);
@@ -24,8 +24,8 @@ impl Model {
         expected
     }
 
-    /// Leases whose time has come end and count; their subscriptions get nothing more until they
-    /// are heard.
+    /// Ends the expired leases and counts their attempts. Their subscriptions receive nothing more
+    /// until they show activity.
     fn expire_leases(&mut self, now: Millis) -> Vec<Expected> {
         let due: Vec<_> = self
             .leases
@@ -47,8 +47,8 @@ impl Model {
             .collect()
     }
 
-    /// Expired messages that nobody holds end for each group that has not settled them; without a
-    /// group they go for good.
+    /// Ends expired, unleased messages for each group that has not settled them. Without a group,
+    /// they are removed.
     fn expire_messages(&mut self, now: Millis) -> Vec<Expected> {
         let mut expected = Vec::new();
         for (id, group, seq, at) in self.expiring() {
@@ -84,8 +84,8 @@ impl Model {
         expected
     }
 
-    /// Messages that will expire, for whom, and when; not those that are leased or whose end is
-    /// proposed.
+    /// Returns each message that will expire, with its group and time, unless it is leased or its
+    /// end is proposed.
     fn expiring(&self) -> Vec<(QueueId, Option<GroupKey>, Seq, Millis)> {
         let mut expiring = Vec::new();
         for (id, queue) in &self.queues {
@@ -133,7 +133,7 @@ impl Model {
         expected
     }
 
-    /// When dispatch must look again at the latest.
+    /// Returns the latest time at which dispatch must tick again.
     pub(crate) fn next_deadline(&self) -> Option<Millis> {
         let leases = self.leases.iter().filter(|lease| !lease.settling).map(|lease| lease.deadline);
         let groups = || {
