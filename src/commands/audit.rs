@@ -12,7 +12,7 @@ use crate::failure::Failure;
 use crate::input::queue_arg::OptionalQueueArg;
 use crate::input::{setting, time};
 use crate::output::Output;
-use crate::output::table::{Table, Way};
+use crate::output::table::{Overflow, Table};
 
 /// Text that `--help` prints after the flags.
 pub(super) const EXAMPLES: &str = "\
@@ -60,9 +60,13 @@ async fn audit(args: AuditArgs) -> Result<(), Failure> {
     };
     let mut left = args.count.unwrap_or(usize::MAX);
     let mut output = Output::stdout();
-    let ways = [("CHANGE", Way::KeepStart(20)), ("FROM", Way::Out), ("CHANGE", Way::KeepStart(8))];
+    let overflow = [
+        ("CHANGE", Overflow::KeepStart(20)),
+        ("FROM", Overflow::Hide),
+        ("CHANGE", Overflow::KeepStart(8)),
+    ];
     let mut table = Table::new(&["AT", "WHO", "FROM", "ACTION", "QUEUE", "OUTCOME", "CHANGE"])
-        .giving_way(&ways);
+        .with_overflow(&overflow);
     loop {
         let page = client.audit(audit.clone()).await?;
         for record in page.records.iter().take(left) {

@@ -32,16 +32,16 @@ Examples:
   qwer-q queue list -b qwerqs://broker.internal --tls-ca ca.pem";
 
 /// The subject of every CA that this command creates, and so the issuer of its certificates.
-const AUTHORITY: &str = "QWER-Q private authority";
+const CA_NAME: &str = "QWER-Q private authority";
 
 /// Loopback names added to every certificate, so that the CLI works on the broker's host.
-const HERE: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
+const LOOPBACK_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
 /// How long the CA is valid. Replacing it means distributing the new one to all clients.
-const AUTHORITY_VALID: Duration = Duration::from_secs(10 * 365 * 24 * 60 * 60);
+const CA_VALIDITY: Duration = Duration::from_secs(10 * 365 * 24 * 60 * 60);
 
 /// Certificates are backdated by this much, to tolerate clock skew.
-const CLOCKS_DIFFER: Duration = Duration::from_secs(60 * 60);
+const CLOCK_SKEW: Duration = Duration::from_secs(60 * 60);
 
 #[derive(Debug, Args)]
 pub(crate) struct CertArgs {
@@ -78,11 +78,12 @@ pub(crate) fn run(args: CertArgs) -> Result<(), Failure> {
     let key = args.out.join(format!("{name}.key"));
     let mut hosts = args.host.clone();
     hosts.extend(
-        HERE.iter()
-            .filter(|here| !args.host.iter().any(|host| host == *here))
-            .map(|here| (*here).to_owned()),
+        LOOPBACK_HOSTS
+            .iter()
+            .filter(|loopback| !args.host.iter().any(|host| host == *loopback))
+            .map(|loopback| (*loopback).to_owned()),
     );
-    let mut params = CertificateParams::new(hosts).map_err(|error| made_badly(&error))?;
+    let mut params = CertificateParams::new(hosts).map_err(|error| generation_failure(&error))?;
     params.distinguished_name = named(&args.host[0]);
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
 
@@ -92,7 +93,7 @@ pub(crate) fn run(args: CertArgs) -> Result<(), Failure> {
     params.use_authority_key_identifier_extension = true;
     valid_for(&mut params, args.valid);
     let pair = new_pair()?;
-    let signed = params.signed_by(&pair, &authority).map_err(|error| made_badly(&error))?;
+    let signed = params.signed_by(&pair, &authority).map_err(|error| generation_failure(&error))?;
 
     // Write the key first. A broker that reads the files in between sees that they do not match,
     // and retries.
@@ -110,7 +111,7 @@ fn authority(folder: &Path, output: &mut Output) -> Result<Issuer<'static, KeyPa
     let certificate = folder.join("ca.pem");
     let key = folder.join("ca.key");
     let mut params = CertificateParams::default();
-    params.distinguished_name = named(AUTHORITY);
+    params.distinguished_name = named(CA_NAME);
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     if certificate.exists() || key.exists() {
@@ -122,7 +123,7 @@ fn authority(folder: &Path, output: &mut Output) -> Result<Issuer<'static, KeyPa
         };
         let identity =
             Identity::read(&certificate, &key).map_err(|error| other(error.to_string()))?;
-        if identity.facts.as_ref().is_none_or(|facts| facts.subject.as_deref() != Some(AUTHORITY)) {
+        if identity.facts.as_ref().is_none_or(|facts| facts.subject.as_deref() != Some(CA_NAME)) {
             return Err(other(format!("`qwer-q cert` did not create {}", certificate.display())));
         }
 
@@ -134,9 +135,9 @@ fn authority(folder: &Path, output: &mut Output) -> Result<Issuer<'static, KeyPa
         return Ok(Issuer::new(params, pair));
     }
 
-    valid_for(&mut params, AUTHORITY_VALID);
+    valid_for(&mut params, CA_VALIDITY);
     let pair = new_pair()?;
-    let signed = params.self_signed(&pair).map_err(|error| made_badly(&error))?;
+    let signed = params.self_signed(&pair).map_err(|error| generation_failure(&error))?;
     for (path, pem, is_secret) in
         [(&key, pair.serialize_pem(), true), (&certificate, signed.pem(), false)]
     {
@@ -150,10 +151,10 @@ fn authority(folder: &Path, output: &mut Output) -> Result<Issuer<'static, KeyPa
 }
 
 fn new_pair() -> Result<KeyPair, Failure> {
-    KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(|error| made_badly(&error))
+    KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(|error| generation_failure(&error))
 }
 
-fn made_badly(error: &rcgen::Error) -> Failure {
+fn generation_failure(error: &rcgen::Error) -> Failure {
     Failure::failed(format!("cannot create a certificate: {error}"))
 }
 
@@ -166,7 +167,8 @@ fn named(name: &str) -> DistinguishedName {
 fn valid_for(params: &mut CertificateParams, validity: Duration) {
     let since_1970 = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     let now = date_time_ymd(1970, 1, 1) + since_1970;
-    (params.not_before, params.not_after) = (now - CLOCKS_DIFFER, now + validity);
+    params.not_before = now - CLOCK_SKEW;
+    params.not_after = now + validity;
 }
 
 /// Replaces a file atomically. A secret file is readable only by its owner.

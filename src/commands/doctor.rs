@@ -67,7 +67,7 @@ pub(crate) fn run(args: DoctorArgs) -> Result<(), Failure> {
     if args.json {
         output.json(&report)?;
     } else {
-        let groups = alike(&report.findings);
+        let groups = group_similar(&report.findings);
         for group in groups.iter().take(LINES_MAX) {
             output.line(line(group))?;
         }
@@ -94,7 +94,7 @@ fn failure(error: &DoctorError) -> Failure {
 
 /// Groups findings that differ only in their offset and message number. Groups with data loss come
 /// first.
-fn alike(findings: &[Finding]) -> Vec<Vec<&Finding>> {
+fn group_similar(findings: &[Finding]) -> Vec<Vec<&Finding>> {
     let mut groups = Vec::<Vec<&Finding>>::new();
     let mut known = BTreeMap::new();
     for finding in findings {

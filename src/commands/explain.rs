@@ -1,8 +1,6 @@
 //! `qwer-q explain`: prints the broker's explanation of why a message, ordering key or consumer
 //! group is waiting.
 
-use std::collections::BTreeMap;
-
 use clap::Args;
 use qwerq::{Explain, Explanation, MessageId};
 use qwerq_json as json;
@@ -102,6 +100,18 @@ fn print(explanation: &Explanation, output: &mut Output) -> Result<(), Failure> 
     if !explanation.group.is_empty() {
         output.line(format!("  group: {}", explanation.group))?;
     }
-    let details: BTreeMap<_, _> = explanation.details.iter().collect();
+
+    let mut details: Vec<_> =
+        explanation.details.iter().map(|(key, value)| (label(key), value)).collect();
+    details.sort();
     details.into_iter().try_for_each(|(name, value)| output.line(format!("  {name}: {value}")))
+}
+
+/// Returns the word that the manual and the tables use for a detail. `--json` keeps the key.
+fn label(key: &str) -> &str {
+    match key {
+        "lag" => "backlog",
+        "backing_off" => "retrying",
+        _ => key,
+    }
 }

@@ -16,7 +16,7 @@ use crate::broker::{self, BrokerArgs};
 use crate::failure::Failure;
 use crate::input::time;
 use crate::output::message_json::MessageLines;
-use crate::output::table::{Table, Way};
+use crate::output::table::{Overflow, Table};
 use crate::output::{Output, note};
 
 /// Maximum characters of a payload or a result in the timeline.
@@ -196,9 +196,13 @@ fn timeline(messages: &[(wire::Tracked, TrackedMessage)]) -> Table {
     let now_ms =
         published.iter().map(|(.., at_ms)| *at_ms).fold(time::to_ms(SystemTime::now()), u64::max);
     rows.sort_by_key(|(at_ms, ..)| at_ms.unwrap_or(now_ms));
-    let ways =
-        [("EVENT", Way::KeepStart(60)), ("POSITION", Way::Out), ("EVENT", Way::KeepStart(36))];
-    let mut table = Table::new(&["TIME", "QUEUE", ">POSITION", "GROUP", "EVENT"]).giving_way(&ways);
+    let overflow = [
+        ("EVENT", Overflow::KeepStart(60)),
+        ("POSITION", Overflow::Hide),
+        ("EVENT", Overflow::KeepStart(36)),
+    ];
+    let mut table =
+        Table::new(&["TIME", "QUEUE", ">POSITION", "GROUP", "EVENT"]).with_overflow(&overflow);
     for (at_ms, object, group, text) in rows {
         let at = at_ms.map_or_else(|| "now".to_owned(), time::to_the_second);
         let seq = object.seq.map(|seq| seq.to_string());

@@ -33,7 +33,7 @@ const TLS_SCHEME: &str = "https://";
 pub(crate) struct HealthArgs {
     /// Host and port of the broker's HTTP server [default: the host of QWERQ_BIND, QWERQ_BROKER or
     /// 127.0.0.1, and QWERQ_METRICS_PORT or 9877]
-    #[arg(long, value_name = "HOST:PORT", env = "QWERQ_HEALTH_ADDRESS", hide_env_values = true, value_parser = given)]
+    #[arg(long, value_name = "HOST:PORT", env = "QWERQ_HEALTH_ADDRESS", hide_env_values = true, value_parser = parse_address)]
     address: Option<String>,
     /// Only check that the broker responds, even during startup or while copying data. Use this
     /// where a failed check kills the container, as in Docker Swarm
@@ -47,7 +47,7 @@ pub(crate) fn run(args: HealthArgs) -> Result<(), Failure> {
         Some(address) => vec![address],
         None => {
             let (bind, port) = serve::http_of_variables().map_err(Failure::into_failed)?;
-            usual(bind, port, &std::env::var("QWERQ_BROKER").unwrap_or_default())
+            default_addresses(bind, port, &std::env::var("QWERQ_BROKER").unwrap_or_default())
                 .map_err(Failure::failed)?
         }
     };
@@ -55,7 +55,7 @@ pub(crate) fn run(args: HealthArgs) -> Result<(), Failure> {
     // As for other commands, one ready node is enough.
     let mut outcome = Ok(());
     for address in addresses {
-        outcome = ask(&address, args.live);
+        outcome = probe(&address, args.live);
         if outcome.is_ok() {
             break;
         }
@@ -63,7 +63,7 @@ pub(crate) fn run(args: HealthArgs) -> Result<(), Failure> {
     outcome
 }
 
-fn ask(address: &str, live: bool) -> Result<(), Failure> {
+fn probe(address: &str, live: bool) -> Result<(), Failure> {
     let (path, verdict) = if live { ("/healthz", "live") } else { ("/readyz", "ready") };
     let answer = http::get(address, path).map_err(|error| {
         Failure::failed(format!("no answer from {}{path}: {error}", shown(address)))
@@ -82,7 +82,7 @@ fn shown(address: &str) -> String {
 }
 
 /// A value parser for `--address`, which may be written as a URL.
-fn given(text: &str) -> Result<String, String> {
+fn parse_address(text: &str) -> Result<String, String> {
     let (scheme, rest) = match text.strip_prefix(TLS_SCHEME) {
         Some(rest) => (TLS_SCHEME, rest),
         None => ("", text.strip_prefix("http://").unwrap_or(text)),
@@ -102,7 +102,11 @@ fn given(text: &str) -> Result<String, String> {
 
 /// Returns the default HTTP addresses: the broker's own bind address, else the hosts of `brokers`,
 /// else localhost.
-fn usual(bind: Option<IpAddr>, port: u16, brokers: &str) -> Result<Vec<String>, String> {
+fn default_addresses(
+    bind: Option<IpAddr>,
+    port: u16,
+    brokers: &str,
+) -> Result<Vec<String>, String> {
     let host = match bind {
         Some(IpAddr::V4(Ipv4Addr::UNSPECIFIED)) => IpAddr::V4(Ipv4Addr::LOCALHOST),
         Some(IpAddr::V6(Ipv6Addr::UNSPECIFIED)) => IpAddr::V6(Ipv6Addr::LOCALHOST),
@@ -150,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn the_broker_s_own_address_counts_before_that_of_another() {
+    fn the_bind_address_takes_precedence_over_the_broker_list() {
         for (bind, brokers, asked) in [
             (None, "", &["127.0.0.1:80"][..]),
             (None, "queue.example:5", &["queue.example:80"]),
@@ -162,16 +166,16 @@ mod tests {
         ] {
             let bind = bind.map(|bind| bind.parse().expect("an address"));
             assert_eq!(
-                usual(bind, 80, brokers).expect("good addresses"),
+                default_addresses(bind, 80, brokers).expect("good addresses"),
                 asked,
                 "{bind:?} {brokers}"
             );
         }
-        assert!(usual(None, 80, "38175").is_err());
+        assert!(default_addresses(None, 80, "38175").is_err());
     }
 
     #[test]
-    fn an_address_may_be_written_as_a_browser_has_it() {
+    fn an_address_may_be_written_as_a_url() {
         for (text, address) in [
             ("a:1", "a:1"),
             ("http://a:1/readyz", "a:1"),
@@ -180,8 +184,8 @@ mod tests {
             ("https://a", "https://a:9877"),
             ("", ""),
         ] {
-            assert_eq!(given(text).as_deref(), Ok(address));
+            assert_eq!(parse_address(text).as_deref(), Ok(address));
         }
-        assert!(given("tcp://a").is_err() && given("9877").is_err());
+        assert!(parse_address("tcp://a").is_err() && parse_address("9877").is_err());
     }
 }

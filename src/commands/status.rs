@@ -30,10 +30,10 @@ Examples:
   qwer-q status --json | jq -r '.troubles[].text'";
 
 /// The refresh interval of `--watch`.
-const PERIOD: Duration = Duration::from_secs(2);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 
 /// How long to wait for the broker's reply, so that a monitoring check cannot hang.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Moves the cursor to the top of a terminal, and clears it.
 const CLEAR: &[u8] = b"\x1b[H\x1b[2J";
@@ -65,7 +65,7 @@ pub(crate) fn run(args: StatusArgs) -> Result<(), Failure> {
     let interruption = args.watch.then(Interruption::catch);
     broker::block_on(async {
         let Some(interruption) = interruption else {
-            let status = ask(&args, &mut None).await?;
+            let status = fetch(&args, &mut None).await?;
             print(&args, &status)?;
             if status.queues == 0 && status.total == 0 && args.broker.has_token() {
                 output::note(
@@ -73,7 +73,7 @@ pub(crate) fn run(args: StatusArgs) -> Result<(), Failure> {
                      that `status` checks",
                 );
             }
-            return if args.check && status.total > 0 { Err(Failure::trouble()) } else { Ok(()) };
+            return if args.check && status.total > 0 { Err(Failure::unhealthy()) } else { Ok(()) };
         };
         tokio::select! {
             watched = watch(&args) => watched,
@@ -87,7 +87,7 @@ pub(crate) fn run(args: StatusArgs) -> Result<(), Failure> {
 /// unreachable.
 async fn watch(args: &StatusArgs) -> Result<(), Failure> {
     let mut client = None;
-    let mut answer = Ok(ask(args, &mut client).await?);
+    let mut answer = Ok(fetch(args, &mut client).await?);
     loop {
         if !args.json {
             let mut output = Output::stdout();
@@ -98,14 +98,14 @@ async fn watch(args: &StatusArgs) -> Result<(), Failure> {
             Ok(status) => print(args, &status)?,
             Err(failure) => output::note_lines(Failure::report(&failure)),
         }
-        tokio::time::sleep(PERIOD).await;
-        answer = ask(args, &mut client).await;
+        tokio::time::sleep(REFRESH_INTERVAL).await;
+        answer = fetch(args, &mut client).await;
     }
 }
 
 /// Fetches the status on the `kept` connection, or on a new one. The connection is kept only if the
 /// request succeeds.
-async fn ask(args: &StatusArgs, kept: &mut Option<Client>) -> Result<StatusResponse, Failure> {
+async fn fetch(args: &StatusArgs, kept: &mut Option<Client>) -> Result<StatusResponse, Failure> {
     let queue = args.queue.0.as_deref();
     let asked = async {
         let client = match kept.take() {
@@ -119,7 +119,7 @@ async fn ask(args: &StatusArgs, kept: &mut Option<Client>) -> Result<StatusRespo
         *kept = Some(client);
         Ok(status)
     };
-    tokio::time::timeout(ANSWER_TIMEOUT, asked)
+    tokio::time::timeout(REPLY_TIMEOUT, asked)
         .await
         .unwrap_or_else(|_| Err(args.broker.unreachable("the broker does not answer")))
 }
@@ -144,7 +144,7 @@ fn print(args: &StatusArgs, status: &StatusResponse) -> Result<(), Failure> {
     let mut output = Output::stdout();
     if args.json {
         let mut object = Status::from(status.clone());
-        for remedy in object.troubles.iter_mut().flat_map(|trouble| &mut trouble.remedies) {
+        for remedy in object.troubles.iter_mut().flat_map(|problem| &mut problem.remedies) {
             remedy.command = args.broker.for_same_broker(&remedy.command);
         }
         output.json(&object)?;
@@ -152,16 +152,16 @@ fn print(args: &StatusArgs, status: &StatusResponse) -> Result<(), Failure> {
     }
 
     output.line(headline(status, args.queue.0.as_deref()))?;
-    for trouble in &status.troubles {
-        let since = trouble
+    for problem in &status.troubles {
+        let since = problem
             .since_ms
             .map_or_else(|| "now".to_owned(), |since| age(status.at_ms.saturating_sub(since)));
         output.line("")?;
-        output.line(format!("{:<4} {since:>7}  {}", trouble.severity, sentence(trouble)))?;
-        if !trouble.queues.is_empty() {
-            output.line(format!("{:>13} {}", "in:", affected_queues(trouble)))?;
+        output.line(format!("{:<4} {since:>7}  {}", problem.severity, sentence(problem)))?;
+        if !problem.queues.is_empty() {
+            output.line(format!("{:>13} {}", "in:", affected_queues(problem)))?;
         }
-        for (at, remedy) in trouble.remedies.iter().enumerate() {
+        for (at, remedy) in problem.remedies.iter().enumerate() {
             output.line(format!(
                 "{:>13} {}",
                 if at == 0 { "next:" } else { "or:" },
@@ -175,7 +175,7 @@ fn print(args: &StatusArgs, status: &StatusResponse) -> Result<(), Failure> {
         output.line("")?;
         output.line(format!(
             "{} not shown; --count shows up to 1000.",
-            counted(more, "more trouble is", "more troubles are")
+            counted(more, "more problem is", "more problems are")
         ))?;
     }
 
@@ -195,24 +195,33 @@ fn print(args: &StatusArgs, status: &StatusResponse) -> Result<(), Failure> {
 }
 
 /// Names the first few queues of a merged problem.
-fn affected_queues(trouble: &Trouble) -> String {
+fn affected_queues(problem: &Trouble) -> String {
     const NAMED_MAX: usize = 4;
-    match trouble.queues.split_at_checked(NAMED_MAX) {
+    match problem.queues.split_at_checked(NAMED_MAX) {
         Some((named, [_, ..])) => format!("{} and others; --expand lists them", named.join(", ")),
-        _ => trouble.queues.join(", "),
+        _ => problem.queues.join(", "),
     }
 }
 
 fn headline(status: &StatusResponse, queue: Option<&str>) -> String {
-    let all = counted(status.queues, "queue", "queues");
-    let well = status.queues.saturating_sub(status.troubled_queues);
-    let troubles = counted(status.total, "thing needs", "things need");
-    match (status.total, queue) {
-        (0, Some(queue)) => format!("All is well with {queue}."),
-        (0, None) => format!("All is well: {all} checked."),
-        (_, Some(queue)) => format!("{troubles} you in {queue}."),
-        (_, None) if status.queues == 0 => format!("{troubles} you."),
-        (_, None) => format!("{troubles} you: {all} checked, {} well.", count(well)),
+    let problems = match status.total {
+        0 => "No problems".to_owned(),
+        total => counted(total, "problem", "problems"),
+    };
+    if let Some(queue) = queue {
+        return format!("{problems} in {queue}.");
+    }
+    if status.total > 0 && status.queues == 0 {
+        return format!("{problems}.");
+    }
+
+    let healthy = status.queues.saturating_sub(status.troubled_queues);
+    match status.troubled_queues {
+        0 => format!("{problems}: {} healthy.", counted(healthy, "queue", "queues")),
+        affected => {
+            let affected = counted(affected, "queue needs", "queues need");
+            format!("{problems}: {affected} attention, {} healthy.", count(healthy))
+        }
     }
 }
 

@@ -61,7 +61,7 @@ fn reference() -> String {
 }
 
 #[test]
-fn the_reference_says_what_the_help_says() {
+fn the_command_reference_matches_the_help() {
     let file = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/commands.md");
     let fresh = reference();
     if std::env::var_os("QWERQ_BLESS").is_some() {

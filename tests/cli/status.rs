@@ -158,12 +158,12 @@ fn each_trouble_of_the_demo_has_its_queue_its_age_its_cause_and_a_remedy() {
     );
     assert_eq!(demo.run(&["status", "--check"]).status.code(), Some(4));
     assert!(
-        run_ok(&demo, &["status", "orders", "--check"]).starts_with("All is well with orders.\n")
+        run_ok(&demo, &["status", "orders", "--check"]).starts_with("No problems in orders.\n")
     );
 
     contains_all(
         &run_ok(&demo, &words("status -n 2")),
-        &["6 things need you", "4 more troubles are not shown"],
+        &["6 problems: ", "4 more problems are not shown"],
     );
 
     let consumer =
@@ -206,7 +206,7 @@ fn a_healthy_broker_says_so_and_an_unknown_queue_is_an_error() {
     run_ok(&broker, &words("group create billing -q orders"));
     let said = run_ok(&broker, &["status", "--check"]);
     let [first, second] = said.lines().collect::<Vec<_>>()[..] else { panic!("two lines: {said}") };
-    assert_eq!(first, "All is well: 1 queue checked.");
+    assert_eq!(first, "No problems: 1 queue healthy.");
 
     contains_all(
         second,

@@ -60,7 +60,7 @@ fn status_merges_problems_with_one_cause_before_it_applies_the_limit() {
     contains_all(
         &run_ok(&broker, &["status", "--count", "4"]),
         &[
-            "4 things need you",
+            "4 problems: ",
             "6 job types of photos have never had a consumer: 6 messages wait.",
             "2 job types of photos have 2 dead letters",
             "in: photos.job0, photos.job1\n",
@@ -68,8 +68,8 @@ fn status_merges_problems_with_one_cause_before_it_applies_the_limit() {
             "photos.unrelated has never had a consumer",
         ],
     );
-    contains_all(&run_ok(&broker, &["status", "photos"]), &["3 things need you in photos"]);
-    contains_all(&run_ok(&broker, &["status", "photos", "--expand"]), &["9 things need you"]);
+    contains_all(&run_ok(&broker, &["status", "photos"]), &["3 problems in photos."]);
+    contains_all(&run_ok(&broker, &["status", "photos", "--expand"]), &["9 problems in photos."]);
     assert_eq!(json_lines(&broker, &["status", "--json"])[0]["total"], 10);
     assert_eq!(ask(broker.http, "GET", "/api/v1/status", &[], b"").ok()["total"], 10);
 }

@@ -47,7 +47,7 @@ pub(crate) fn run(
 ) -> io::Result<Appended> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
     let address = listener.local_addr()?;
-    let logging = cores.on_the_brokers(|| {
+    let logging = cores.on_broker_core(|| {
         std::thread::spawn(move || append_all(&listener.accept()?.0, log, payload_bytes))
     });
     let stream = TcpStream::connect(address)?;
@@ -120,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_message_is_appended_and_counted_back() {
+    fn every_sent_message_is_appended_and_acknowledged() {
         let directory = tempfile::tempdir().expect("a temporary directory");
         for (payload_bytes, window, messages) in [(16, 1, 3), (300, 64, 1_000), (5 << 20, 2, 5)] {
             let log = Probe::new(directory.path(), payload_bytes, Duration::ZERO).expect("a file");

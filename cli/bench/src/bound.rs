@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn bounds_are_multiples_of_figures_of_the_same_run() {
+    fn a_bound_is_a_multiple_of_another_measurement() {
         for (bound, holds) in [
             ("figure = 'latency.fsync.p50_us'\nat_most = 1000.0", true),
             ("figure = 'latency.fsync.p50_us'\nat_most = 299.0", false),
@@ -134,20 +134,20 @@ mod tests {
     }
 
     #[test]
-    fn a_broken_bound_is_named() {
+    fn a_violated_bound_reports_its_measurement_and_limit() {
         let (sentence, _) = checked("figure = 'latency.fsync.p50_us'\nat_most = 200.0\nwhy = 'x'");
         assert_eq!(sentence, "BROKEN: latency.fsync.p50_us is 300, must be at most 200 (x)");
     }
 
     #[test]
-    fn a_bound_has_one_side() {
+    fn a_bound_without_exactly_one_limit_is_refused() {
         for bound in ["figure = 'a'", "figure = 'a'\nat_least = 1.0\nat_most = 2.0"] {
             assert!(Bounds::parse(&format!("[[bound]]\n{bound}")).is_err());
         }
     }
 
     #[test]
-    fn the_committed_bounds_read() {
+    fn the_committed_bounds_file_parses() {
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/bench-check.toml");
         assert!(Bounds::read(&path).is_ok());
     }

@@ -15,7 +15,7 @@ use qwerq_cli_support::failure::Failure;
 const PAIRS: usize = 5;
 
 /// How long to publish before the leader is killed, and again afterwards.
-const AROUND_A_KILL: Duration = Duration::from_secs(4);
+const TIME_AROUND_KILL: Duration = Duration::from_secs(4);
 
 /// The results of one run.
 pub(crate) struct Cluster {
@@ -82,8 +82,8 @@ async fn gap(nodes: &mut [BrokerProcess], sample: &Sample) -> Result<Duration, F
     let mut last = Instant::now();
     let mut gap = Duration::ZERO;
     let mut killed = false;
-    while started.elapsed() < 2 * AROUND_A_KILL {
-        if !killed && started.elapsed() >= AROUND_A_KILL {
+    while started.elapsed() < 2 * TIME_AROUND_KILL {
+        if !killed && started.elapsed() >= TIME_AROUND_KILL {
             nodes[0].kill();
             killed = true;
         }

@@ -126,7 +126,7 @@ async fn measure(bench: &Bench, launch: &Launch, scenario: Scenario) -> Result<V
             let broker =
                 lanes::filled(launch, sample, lanes::Layout::Plain, bench.queued_messages())
                     .await?;
-            tokio::time::sleep(lanes::UNTIL_STORED).await;
+            tokio::time::sleep(lanes::CHECKPOINT_WAIT).await;
             vec![("memory.stored_file_bytes".to_owned(), broker.file_bytes()? as f64, "B")]
         }
         Scenario::Stalls => {

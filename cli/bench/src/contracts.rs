@@ -37,7 +37,7 @@ const MESSAGES: usize = 12;
 const ROUNDS: usize = 5;
 
 /// Number of small contracts, each on its own queue.
-pub(crate) const MANY: usize = 10_000;
+pub(crate) const SMALL_CONTRACTS: usize = 10_000;
 
 /// Number of fields in a small contract.
 const FIELDS: usize = 6;
@@ -70,7 +70,7 @@ pub(crate) async fn large(launch: &Launch) -> Result<Large, Failure> {
                 "{CORPUS} is missing (`cargo xtask corpus` downloads it): using a synthetic large \
                  contract"
             ));
-            made = made_up().map_err(|error| {
+            made = synthetic_contract().map_err(|error| {
                 Failure::failed(format!("cannot write the large contract: {error}"))
             })?;
             (made.path().join("root.proto"), vec![made.path().to_owned()], "bench.Root")
@@ -110,17 +110,17 @@ pub(crate) async fn many(launch: &Launch) -> Result<Many, Failure> {
     let mut broker = BrokerProcess::start(launch)?;
     let client = Target::of(&broker).connect(1).await?;
     let began = Instant::now();
-    for number in 0..MANY {
+    for number in 0..SMALL_CONTRACTS {
         client.register_schema(small(number)).await?;
     }
 
-    let per_second = MANY as f64 / began.elapsed().as_secs_f64();
+    let per_second = SMALL_CONTRACTS as f64 / began.elapsed().as_secs_f64();
     client.close().await?;
     let anonymous = broker.memory_bytes("RssAnon")?;
     let files = broker.file_bytes()?;
     let ready_after_kill = broker.crash_and_restart()?;
     let client = Target::of(&broker).connect(1).await?;
-    let last = small(MANY - 1);
+    let last = small(SMALL_CONTRACTS - 1);
     let back = client.schema(&last.queue, None).await?;
     client.close().await?;
     if back.descriptor_set != last.descriptor_set {
@@ -210,7 +210,7 @@ fn small(number: usize) -> NewSchema {
 
 /// Writes the synthetic contract: files that each import a few earlier ones, and a `root.proto`
 /// that imports them all.
-fn made_up() -> std::io::Result<tempfile::TempDir> {
+fn synthetic_contract() -> std::io::Result<tempfile::TempDir> {
     let folder = tempfile::tempdir()?;
     let head = "syntax = \"proto3\";\npackage bench;\n";
     let mut imports = String::new();
@@ -252,8 +252,8 @@ mod tests {
     use qwerq_contracts::Contract;
 
     #[test]
-    fn the_contracts_that_are_made_up_are_contracts() {
-        let folder = made_up().expect("a folder");
+    fn synthetic_contracts_compile_to_distinct_fingerprints() {
+        let folder = synthetic_contract().expect("a folder");
         let compiled = compile(&folder.path().join("root.proto"), &[folder.path().to_owned()])
             .expect("it compiles");
         assert!(Contract::compile(&compiled.descriptor_set, "bench.Root", None).is_ok());

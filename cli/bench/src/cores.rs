@@ -26,17 +26,17 @@ impl Cores {
 
     /// Runs `work` on the broker's core, for example to start the broker, and then moves this
     /// thread to the benchmark's core.
-    pub(crate) fn on_the_brokers<T>(self, work: impl FnOnce() -> T) -> T {
+    pub(crate) fn on_broker_core<T>(self, work: impl FnOnce() -> T) -> T {
         if let Cores::Apart { broker, .. } = self {
             pin(broker);
         }
         let result = work();
-        self.take_the_benchs();
+        self.pin_to_bench_core();
         result
     }
 
     /// Moves this thread to the bench's core.
-    pub(crate) fn take_the_benchs(self) {
+    pub(crate) fn pin_to_bench_core(self) {
         if let Cores::Apart { bench, .. } = self {
             pin(bench);
         }

@@ -27,7 +27,7 @@ const WORK: Duration = Duration::from_millis(50);
 const SMALL_LANE: &str = "small";
 
 /// How long the bench waits for a delivery.
-const PATIENCE: Duration = Duration::from_secs(60);
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The channel on which workers report when they start a message, and whether it belongs to
 /// [`SMALL_LANE`].
@@ -49,7 +49,7 @@ pub(crate) async fn run(
     messages: u64,
 ) -> Result<Latency, Failure> {
     let broker = lanes::filled(launch, sample, Layout::Sorted(backlog), backlog).await?;
-    sleep(lanes::UNTIL_STORED).await;
+    sleep(lanes::CHECKPOINT_WAIT).await;
     let target = Target::of(&broker);
     let (begins, mut begun): (Begins, _) = mpsc::unbounded_channel();
     let mut workers = JoinSet::new();
@@ -63,7 +63,7 @@ pub(crate) async fn run(
     }
 
     let mut next_of = async |small_lane: bool| loop {
-        match timeout(PATIENCE, begun.recv()).await {
+        match timeout(DELIVERY_TIMEOUT, begun.recv()).await {
             Ok(Some((at, is_small))) if is_small == small_lane => return Ok(at),
             Ok(Some(_)) => {}
             _ => return Err(Failure::failed("the workers received no message for a minute")),
@@ -82,7 +82,7 @@ pub(crate) async fn run(
             .await
             .into_iter()
             .try_for_each(|result| result.map(drop))?;
-        let begins = timeout(PATIENCE, next_of(true)).await.map_err(|_| {
+        let begins = timeout(DELIVERY_TIMEOUT, next_of(true)).await.map_err(|_| {
             Failure::failed("a message of the small lane has waited for a minute")
         })??;
         waits.record(begins.saturating_duration_since(published));

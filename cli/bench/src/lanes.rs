@@ -23,7 +23,7 @@ const LANE_MESSAGES: u64 = 100;
 const SHORT_LANE_MESSAGES: u64 = 10;
 
 /// After this time without publishes, a checkpoint has moved all messages into the store.
-pub(crate) const UNTIL_STORED: Duration = Duration::from_secs(12);
+pub(crate) const CHECKPOINT_WAIT: Duration = Duration::from_secs(12);
 
 /// Publishes in flight while a backlog is filled.
 const WINDOW: usize = 4_096;
@@ -94,7 +94,7 @@ pub(crate) async fn rates(
         brokers.push(filled(launch, sample, layout, messages).await?);
     }
 
-    tokio::time::sleep(UNTIL_STORED).await;
+    tokio::time::sleep(CHECKPOINT_WAIT).await;
     let mut rates = [0.0; 3];
     let [first, last] = pairs::order(round, [1, 2]);
     for at in [first, 0, last] {

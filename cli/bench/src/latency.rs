@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn percentiles_are_of_what_was_recorded() {
+    fn percentiles_reflect_the_recorded_latencies() {
         let mut latency = Latency::new();
         for us in 1..=1_000 {
             latency.record(Duration::from_micros(us));

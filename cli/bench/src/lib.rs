@@ -16,9 +16,9 @@ mod contracts;
 mod cores;
 mod dedup;
 mod fairness;
-mod holding;
+mod footprint;
 mod http_client;
-mod inside;
+mod in_process;
 mod json;
 mod lanes;
 mod latency;
@@ -252,7 +252,7 @@ fn measure(
     measurements: &mut Measurements,
 ) -> Result<(), Failure> {
     let progress = progress::spinner("{spinner} measuring {msg} ({elapsed})");
-    bench.launch.cores.take_the_benchs();
+    bench.launch.cores.pin_to_bench_core();
     let mut probe = machine::Probe::new(
         &bench.launch.directory,
         bench.load.payload_bytes,
@@ -301,7 +301,7 @@ fn scenarios(args: &BenchArgs) -> Vec<Scenario> {
         None => Scenario::value_variants()
             .iter()
             .copied()
-            .filter(|scenario| !scenario.is_special())
+            .filter(|scenario| !scenario.is_opt_in())
             .collect(),
     };
     let chosen = if args.scenario.is_empty() { all } else { args.scenario.clone() };
@@ -317,7 +317,7 @@ fn measure_machine(
     for batch in machine::BATCHES {
         // Use the core that the broker's journal writes from, because disk completions reach some
         // cores sooner than others.
-        let appends = bench.launch.cores.on_the_brokers(|| probe.appends(batch, MACHINE_TIME))?;
+        let appends = bench.launch.cores.on_broker_core(|| probe.appends(batch, MACHINE_TIME))?;
         let name = format!("machine.append_{}", appends.batch);
         measurements.add(format!("{name}.per_s"), appends.per_second, "msg/s");
         measurements.add(format!("{name}.p50_us"), appends.latency.p50_us(), "us");
@@ -335,7 +335,7 @@ fn measure_machine_at_rate(
 ) -> io::Result<()> {
     if bench.load.rate.is_some() {
         let pace = Load { connections: 1, ..bench.load.clone() }.pace();
-        let latency = bench.launch.cores.on_the_brokers(|| probe.appends_when_due(pace))?;
+        let latency = bench.launch.cores.on_broker_core(|| probe.appends_when_due(pace))?;
         scenario::add_latency(measurements, machine::AT_RATE, &latency, &[]);
     }
     Ok(())

@@ -287,9 +287,9 @@ impl Pace {
     fn sleep_time(&self) -> Duration {
         /// How long a sleep may overshoot. If messages are far apart, the benchmark spins for this
         /// last part of the wait.
-        const LATE: Duration = Duration::from_micros(200);
-        let spin = if self.interval.is_some_and(|interval| interval >= LATE * 5) {
-            LATE
+        const SLEEP_OVERSHOOT: Duration = Duration::from_micros(200);
+        let spin = if self.interval.is_some_and(|interval| interval >= SLEEP_OVERSHOOT * 5) {
+            SLEEP_OVERSHOOT
         } else {
             Duration::ZERO
         };
@@ -324,7 +324,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_run_of_messages_ends_with_the_last() {
+    async fn a_run_ends_after_its_share_of_the_messages() {
         let load = Load {
             payload_bytes: 1,
             window: 1,

@@ -93,8 +93,9 @@ impl Probe {
                 &block[..usize::try_from(count).expect("at most `max`") * self.payload_bytes],
             )?;
             let synced = Instant::now();
-            (pace.sent - count..pace.sent)
-                .for_each(|n| latency.record(synced.saturating_duration_since(pace.due_at(n))));
+            for n in pace.sent - count..pace.sent {
+                latency.record(synced.saturating_duration_since(pace.due_at(n)));
+            }
         }
         Ok(latency)
     }
@@ -128,7 +129,7 @@ pub(crate) fn sequential_write(
 pub(crate) fn ping_pong(cores: Cores, payload_bytes: usize, time: Duration) -> io::Result<Latency> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
     let address = listener.local_addr()?;
-    let echo = cores.on_the_brokers(|| {
+    let echo = cores.on_broker_core(|| {
         std::thread::spawn(move || -> io::Result<()> {
             let (mut stream, _) = listener.accept()?;
             stream.set_nodelay(true)?;
@@ -176,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn the_ping_pong_measures_something() {
+    fn the_ping_pong_records_a_positive_latency() {
         let latency = ping_pong(Cores::Shared, 16, Duration::from_millis(5)).expect("a ping-pong");
         assert!(latency.count() > 0);
         assert!(latency.p50_us() > 0.0);

@@ -9,7 +9,7 @@ use serde::Serialize;
 use crate::pairs::median;
 use qwerq_cli_support::failure::Failure;
 use qwerq_cli_support::output::Output;
-use qwerq_cli_support::output::table::{Table, Way};
+use qwerq_cli_support::output::table::{Overflow, Table};
 
 /// The samples of one measurement.
 #[derive(Debug, Clone)]
@@ -42,7 +42,7 @@ pub(crate) struct Measurements {
 
 impl Measurements {
     pub(crate) fn add(&mut self, name: impl Into<String>, value: f64, unit: &'static str) {
-        self.add_beside(name, value, unit, &[]);
+        self.add_with_baselines(name, value, unit, &[]);
     }
 
     pub(crate) fn add_all(&mut self, values: Vec<(String, f64, &'static str)>) {
@@ -53,7 +53,7 @@ impl Measurements {
 
     /// Adds a value, to be reported with its ratio to each of `others`. Those may be measured
     /// earlier or later in the run.
-    pub(crate) fn add_beside(
+    pub(crate) fn add_with_baselines(
         &mut self,
         name: impl Into<String>,
         value: f64,
@@ -94,7 +94,7 @@ impl Measurements {
 
     pub(crate) fn print_table(&self, output: &mut Output) -> Result<(), Failure> {
         let mut table = Table::new(&["FIGURE", ">VALUE", "UNIT", "BESIDE"])
-            .giving_way(&[("BESIDE", Way::KeepStart(16)), ("BESIDE", Way::Out)]);
+            .with_overflow(&[("BESIDE", Overflow::KeepStart(16)), ("BESIDE", Overflow::Hide)]);
         for measurement in self.measurements() {
             let beside: Vec<String> = measurement
                 .ratios
@@ -140,11 +140,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn figures_stand_beside_what_was_measured() {
+    fn ratios_use_the_median_of_each_measured_baseline() {
         let mut measurements = Measurements::default();
         measurements.add("machine.append_1024.per_s", 3_000_000.0, "msg/s");
         let beside = ["machine.append_1024.per_s", "absent"];
-        measurements.add_beside("publish.contract.per_s", 600_000.0, "msg/s", &beside);
+        measurements.add_with_baselines("publish.contract.per_s", 600_000.0, "msg/s", &beside);
         // The machine is measured repeatedly, and the median is used.
         measurements.add("machine.append_1024.per_s", 9_000_000.0, "msg/s");
         measurements.add("machine.append_1024.per_s", 2_900_000.0, "msg/s");
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_are_readable() {
+    fn numbers_get_two_decimals_or_thousands_separators() {
         for (value, text) in [(0.204, "0.20"), (99.5, "99.50"), (1234567.0, "1,234,567")] {
             assert_eq!(readable(value), text);
         }

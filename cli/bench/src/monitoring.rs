@@ -65,7 +65,7 @@ fn scrape(address: &str) -> Result<usize, Failure> {
 
 /// The kind of monitoring client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Eye {
+pub(crate) enum MonitorKind {
     /// A scraper of /metrics, and a program that follows all events.
     Metrics,
     /// A browser on the dashboard's overview. It reloads the page repeatedly, and follows the
@@ -81,7 +81,7 @@ pub(crate) struct Watcher {
 
 impl Watcher {
     /// Starts monitoring the broker at the HTTP address `address`.
-    pub(crate) fn start(address: &str, eye: Eye) -> Result<Watcher, Failure> {
+    pub(crate) fn start(address: &str, kind: MonitorKind) -> Result<Watcher, Failure> {
         // Connect before measuring, so that a wrong address fails instead of appearing as zero
         // overhead.
         let events = follow(address).map_err(|error| {
@@ -91,8 +91,8 @@ impl Watcher {
         let stops = [Arc::clone(&stop), Arc::clone(&stop)];
         let address = address.to_owned();
         let [first, second] = stops;
-        let threads = match eye {
-            Eye::Metrics => vec![
+        let threads = match kind {
+            MonitorKind::Metrics => vec![
                 std::thread::spawn(move || {
                     while !first.load(Ordering::Relaxed) {
                         // Ignore a failed scrape. If the broker is gone, the run itself fails.
@@ -102,7 +102,7 @@ impl Watcher {
                 }),
                 std::thread::spawn(move || read_until(events, || second.load(Ordering::Relaxed))),
             ],
-            Eye::Dashboard => {
+            MonitorKind::Dashboard => {
                 drop(events);
                 vec![std::thread::spawn(move || {
                     while !first.load(Ordering::Relaxed) {
@@ -211,7 +211,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_message_of_any_length_says_how_long_it_is() {
+    fn a_websocket_frame_header_grows_with_the_text_length() {
         for (length, head) in [(125, 2), (126, 4), (65_535, 4), (65_536, 10)] {
             let frame = text_message(&"x".repeat(length));
             assert_eq!(frame.len(), head + 4 + length, "{length}");

@@ -94,7 +94,7 @@ impl BrokerProcess {
         for _ in 1..ATTEMPTS {
             let mut nodes = Vec::new();
             match BrokerProcess::form_cluster(launch, &mut nodes) {
-                Err(_) if nodes.iter().any(BrokerProcess::lacked_a_port) => {}
+                Err(_) if nodes.iter().any(BrokerProcess::port_was_in_use) => {}
                 formed => return formed.map(|()| nodes),
             }
         }
@@ -124,7 +124,7 @@ impl BrokerProcess {
         let started = Instant::now();
         loop {
             for node in nodes.iter_mut() {
-                node.look()?;
+                node.poll_startup()?;
             }
             let status =
                 nodes[0].addresses.as_ref().map(|first| http::get(&first.http, "/api/v1/cluster"));
@@ -133,9 +133,8 @@ impl BrokerProcess {
                 break;
             }
             if started.elapsed() > START_TIMEOUT {
-                return Err(
-                    nodes[0].why_not("the nodes did not form a cluster within a minute".into())
-                );
+                return Err(nodes[0]
+                    .failure_with_log("the nodes did not form a cluster within a minute".into()));
             }
             std::thread::sleep(Duration::from_millis(20));
         }
@@ -216,7 +215,7 @@ impl BrokerProcess {
     fn wait_until_ready(&mut self) -> Result<(), Failure> {
         let started = Instant::now();
         loop {
-            self.look()?;
+            self.poll_startup()?;
             let is_ready = |ready: &Addresses| {
                 http::get(&ready.http, "/readyz").is_ok_and(|answer| answer.status == 200)
             };
@@ -224,16 +223,18 @@ impl BrokerProcess {
                 return Ok(());
             }
             if started.elapsed() > START_TIMEOUT {
-                return Err(self.why_not("the broker did not become ready within a minute".into()));
+                return Err(
+                    self.failure_with_log("the broker did not become ready within a minute".into())
+                );
             }
             std::thread::sleep(Duration::from_millis(2));
         }
     }
 
     /// Reads the addresses that the broker has printed. Fails if it has exited.
-    fn look(&mut self) -> Result<(), Failure> {
+    fn poll_startup(&mut self) -> Result<(), Failure> {
         if let Ok(Some(status)) = self.child.try_wait() {
-            return Err(self.why_not(format!("the broker exited with {status}")));
+            return Err(self.failure_with_log(format!("the broker exited with {status}")));
         }
         if self.addresses.is_none() {
             self.addresses = fs::read_to_string(ready_file(self.data.path()))
@@ -253,11 +254,11 @@ impl BrokerProcess {
     }
 
     /// Returns whether the broker exited because one of its ports was in use.
-    fn lacked_a_port(&self) -> bool {
+    fn port_was_in_use(&self) -> bool {
         self.log().contains("in use")
     }
 
-    fn why_not(&self, cause: String) -> Failure {
+    fn failure_with_log(&self, cause: String) -> Failure {
         let log = self.log();
         let lines: Vec<&str> = log.lines().rev().take(5).collect();
         let tail: Vec<&str> = lines.into_iter().rev().collect();
@@ -315,7 +316,7 @@ fn spawn(launch: &Launch, data: &Path, flags: &[String]) -> Result<Child, Failur
         .stdin(Stdio::null())
         .stdout(ready)
         .stderr(log);
-    launch.cores.on_the_brokers(|| command.spawn()).map_err(cannot)
+    launch.cores.on_broker_core(|| command.spawn()).map_err(cannot)
 }
 
 /// Returns a port that is currently free.
@@ -361,7 +362,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_broker_says_its_addresses_when_it_is_ready() {
+    fn addresses_are_parsed_from_a_complete_ready_line() {
         let both = Addresses {
             broker: "127.0.0.1:4000".to_owned(),
             http: "127.0.0.1:4001".to_owned(),
@@ -382,7 +383,7 @@ mod tests {
     }
 
     #[test]
-    fn files_count_what_they_take_on_disk() {
+    fn disk_usage_ignores_the_holes_of_sparse_files() {
         let directory = tempfile::tempdir().expect("a temporary directory");
         fs::create_dir(directory.path().join("inner")).expect("a folder");
         fs::write(directory.path().join("inner/full"), vec![1; 100_000]).expect("a file");

@@ -142,9 +142,11 @@ async fn collect(
         messages += u64::from(count);
         let acknowledged = Instant::now();
         match interval {
-            Some(interval) => (0..count).for_each(|n| {
-                latency.record(acknowledged.saturating_duration_since(due + interval * n))
-            }),
+            Some(interval) => {
+                for n in 0..count {
+                    latency.record(acknowledged.saturating_duration_since(due + interval * n));
+                }
+            }
             None => latency.record(acknowledged.saturating_duration_since(due)),
         }
     }

@@ -25,7 +25,7 @@ const BACKLOG: u64 = 50_000;
 const SEARCHES: usize = 21;
 
 /// The ordering key of the message to search for.
-const SOUGHT: &str = "4711";
+const SEARCH_KEY: &str = "4711";
 
 /// The options that keep every record of a run.
 pub(crate) fn options() -> QueueOptions {
@@ -77,7 +77,7 @@ impl Bench {
         load.prepare(&Target::of(&broker), &self.sample, true).await?;
         let client = Target::of(&broker).connect(1).await?;
         let id = client
-            .publish(&queue, self.sample.message().ordering_key(SOUGHT))
+            .publish(&queue, self.sample.message().ordering_key(SEARCH_KEY))
             .await?
             .id
             .to_string();
@@ -87,7 +87,7 @@ impl Bench {
         for bytes in &mut anonymous {
             self.finish(&Target::of(&broker), &load, half).await?;
             if is_full {
-                tokio::time::sleep(lanes::UNTIL_STORED).await;
+                tokio::time::sleep(lanes::CHECKPOINT_WAIT).await;
             }
             broker.crash_and_restart()?;
             *bytes = broker.memory_bytes("RssAnon").ok();
@@ -107,7 +107,7 @@ impl Bench {
             measurements.add("find.record_bytes", (both as f64 - first as f64) / half as f64, "B");
         }
         for (name, value, hits) in
-            [("by_id", id.as_str(), 1), ("by_value", SOUGHT, 1), ("nothing", "4712", 0)]
+            [("by_id", id.as_str(), 1), ("by_value", SEARCH_KEY, 1), ("nothing", "4712", 0)]
         {
             for _ in 0..SEARCHES {
                 measurements.add(

@@ -7,18 +7,18 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 
-use crate::inside::InsideBroker;
+use crate::in_process::InProcessBroker;
 use crate::latency::Latency;
 use crate::load::{Load, Sample, Until};
 use crate::machine::{BATCHES, Probe};
 use crate::measurement::Measurements;
-use crate::monitoring::{Eye, Watcher};
+use crate::monitoring::{MonitorKind, Watcher};
 use crate::process::{BrokerProcess, Launch};
 use crate::stalls::{self, Sizes};
 use crate::target::Target;
 use crate::{MACHINE_TIME, machine_failure};
 use crate::{
-    bare_log, call, cluster, contracts, fairness, holding, lanes, machine, memory, monitoring,
+    bare_log, call, cluster, contracts, fairness, footprint, lanes, machine, memory, monitoring,
     outage, pairs, publish, round_trip, single,
 };
 use qwerq_cli_support::failure::Failure;
@@ -91,7 +91,7 @@ pub(crate) enum Scenario {
 
 impl Scenario {
     /// Returns whether the scenario runs only when `--scenario` names it.
-    pub(crate) fn is_special(self) -> bool {
+    pub(crate) fn is_opt_in(self) -> bool {
         matches!(
             self,
             Scenario::BareLog
@@ -188,7 +188,7 @@ pub(crate) struct Running {
 #[expect(dead_code, reason = "the values are kept for what happens when they go")]
 enum Host {
     Process(BrokerProcess),
-    Inside(InsideBroker),
+    InProcess(InProcessBroker),
 }
 
 impl Bench {
@@ -252,8 +252,8 @@ impl Bench {
             let process = BrokerProcess::start(launch)?;
             (process.address(), process.http_address(), Host::Process(process))
         } else {
-            let inside = InsideBroker::start(launch)?;
-            (inside.address(), inside.http_address(), Host::Inside(inside))
+            let in_process = InProcessBroker::start(launch)?;
+            (in_process.address(), in_process.http_address(), Host::InProcess(in_process))
         };
         let target =
             Target { address, http_address: Some(http_address), token: None, tls_ca: None };
@@ -267,7 +267,7 @@ impl Bench {
             let broker = self.broker(&self.launch.durability).await?;
             let run = publish::run(&broker.target, &self.load, &self.sample, *contract).await?;
             let name = format!("publish.{}", contract_word(*contract));
-            measurements.add_beside(
+            measurements.add_with_baselines(
                 format!("{name}.per_s"),
                 run.per_second(),
                 "msg/s",
@@ -293,7 +293,7 @@ impl Bench {
             let word = contract_word(*contract);
             let publish = format!("publish.{word}.per_s");
             let name = format!("round_trip.{word}.per_s");
-            measurements.add_beside(
+            measurements.add_with_baselines(
                 name,
                 run.per_second(),
                 "msg/s",
@@ -315,7 +315,7 @@ impl Bench {
         let broker = self.broker(&self.launch.durability).await?;
         let run = round_trip::run(&broker.target, load, &self.sample, contract).await?;
         let word = contract_word(contract);
-        measurements.add_beside(
+        measurements.add_with_baselines(
             format!("{name}.{word}.per_s"),
             run.per_second(),
             "msg/s",
@@ -462,7 +462,7 @@ impl Bench {
         measurements.add("memory.queued_file_bytes", run.queued_files as f64, "B");
         let ready = run.ready_after_kill.as_secs_f64() * 1e3;
         measurements.add("memory.ready_after_kill_ms", ready, "ms");
-        let one = holding::run(&self.launch).await?;
+        let one = footprint::run(&self.launch).await?;
         measurements.add("memory.queue_bytes", one.queue, "B");
         measurements.add("memory.connection_bytes", one.connection, "B");
         measurements.add("memory.consumer_bytes", one.consumer, "B");
@@ -474,15 +474,15 @@ impl Bench {
         let broker = self.broker_of(&self.launch).await?;
         let http = broker.target.http_address.clone().expect("the bench has started it");
         let load = pairs::short(&self.load);
-        for (eye, name) in [
-            (Eye::Metrics, "monitoring.watched_over_alone"),
-            (Eye::Dashboard, "monitoring.dashboard_over_alone"),
+        for (kind, name) in [
+            (MonitorKind::Metrics, "monitoring.watched_over_alone"),
+            (MonitorKind::Dashboard, "monitoring.dashboard_over_alone"),
         ] {
             let mut ratios = Vec::new();
             for pair in 0..pairs::PAIRS {
                 let mut rates = [0.0; 2];
                 for watched in pairs::order(pair, [false, true]) {
-                    let watcher = watched.then(|| Watcher::start(&http, eye)).transpose()?;
+                    let watcher = watched.then(|| Watcher::start(&http, kind)).transpose()?;
                     rates[usize::from(watched)] =
                         round_trip::run(&broker.target, &load, &self.sample, contract)
                             .await?
@@ -506,11 +506,16 @@ impl Bench {
         let large = contracts::large(&self.launch).await?;
         let compile = "contracts.compile_ms";
         measurements.add(compile, ms(large.compile), "ms");
-        measurements.add_beside("contracts.register_ms", ms(large.register), "ms", &[compile]);
-        measurements.add_beside("contracts.check_ms", ms(large.check), "ms", &[compile]);
+        measurements.add_with_baselines(
+            "contracts.register_ms",
+            ms(large.register),
+            "ms",
+            &[compile],
+        );
+        measurements.add_with_baselines("contracts.check_ms", ms(large.check), "ms", &[compile]);
         let many = contracts::many(&self.launch).await?;
-        measurements.add("contracts.many", contracts::MANY as f64, "");
-        measurements.add_beside(
+        measurements.add("contracts.many", contracts::SMALL_CONTRACTS as f64, "");
+        measurements.add_with_baselines(
             "contracts.many_per_s",
             many.per_second,
             "1/s",
@@ -527,7 +532,7 @@ impl Bench {
         // A cluster supports no other durability mode.
         let launch = Launch { durability: "fsync".to_owned(), ..self.launch.clone() };
         let run = cluster::run(&launch, &self.load, &self.sample, contract).await?;
-        measurements.add_beside(
+        measurements.add_with_baselines(
             "cluster.publish.per_s",
             run.publish,
             "msg/s",
@@ -547,7 +552,7 @@ impl Bench {
             .and_then(|log| bare_log::run(*cores, log, payload_bytes, window, until));
         let run = run
             .map_err(|error| Failure::failed(format!("cannot measure a log over TCP: {error}")))?;
-        measurements.add_beside(
+        measurements.add_with_baselines(
             BARE_LOG,
             run.per_second(),
             "msg/s",
@@ -566,13 +571,13 @@ impl Bench {
             let write = self
                 .launch
                 .cores
-                .on_the_brokers(|| machine::sequential_write(directory, *disk_delay, MACHINE_TIME));
+                .on_broker_core(|| machine::sequential_write(directory, *disk_delay, MACHINE_TIME));
             measurements.add(DISK, write.map_err(machine_failure)?, "B/s");
             let sample = Sample::new(bytes)?;
             let broker = self.broker(&self.launch.durability).await?;
             let run = publish::run(&broker.target, &self.load, &sample, contract).await?;
             measurements.add(format!("sizes.{bytes}.per_s"), run.per_second(), "msg/s");
-            measurements.add_beside(
+            measurements.add_with_baselines(
                 format!("sizes.{bytes}.bytes_per_s"),
                 run.per_second() * bytes as f64,
                 "B/s",
@@ -629,13 +634,18 @@ pub(crate) fn add_latency(
     let [p50, p99] = at_rate.each_ref().map(|measurement| {
         if beside.contains(&ONE_APPEND) { vec![measurement.as_str()] } else { Vec::new() }
     });
-    measurements.add_beside(
+    measurements.add_with_baselines(
         format!("{name}.p50_us"),
         latency.p50_us(),
         "us",
         &[beside, &p50[..]].concat(),
     );
-    measurements.add_beside(format!("{name}.p99_us"), latency.percentile_us(99.0), "us", &p99);
+    measurements.add_with_baselines(
+        format!("{name}.p99_us"),
+        latency.percentile_us(99.0),
+        "us",
+        &p99,
+    );
     measurements.add(format!("{name}.p999_us"), latency.percentile_us(99.9), "us");
     measurements.add(format!("{name}.messages"), latency.count() as f64, "msg");
 }

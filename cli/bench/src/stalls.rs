@@ -97,7 +97,7 @@ const COMMITS: u64 = 10;
 
 /// How long to keep measuring after an operation returns, because the broker may still be working
 /// on it.
-const AFTERWARDS: Duration = Duration::from_millis(500);
+const TAIL_TIME: Duration = Duration::from_millis(500);
 
 /// Time between two publishes of the timed client.
 const PAUSE: Duration = Duration::from_millis(1);
@@ -148,7 +148,7 @@ pub(crate) async fn run(launch: &Launch, sizes: Sizes) -> Result<Vec<Stall>, Fai
         .await?,
     );
     drop(broker);
-    stalls.extend(beside_a_trickle(launch, sizes).await?);
+    stalls.extend(with_low_rate_queues(launch, sizes).await?);
     Ok(stalls)
 }
 
@@ -173,7 +173,7 @@ pub(crate) async fn of_changed_queues(
 
 /// Measures on a new broker whose many queues receive messages at a low rate, so that a checkpoint
 /// reads many small pieces.
-async fn beside_a_trickle(launch: &Launch, sizes: Sizes) -> Result<Vec<Stall>, Failure> {
+async fn with_low_rate_queues(launch: &Launch, sizes: Sizes) -> Result<Vec<Stall>, Failure> {
     let broker = BrokerProcess::start(launch)?;
     let target = Target::of(&broker);
     let client = use_queues(&target, 0..sizes.trickling).await?;
@@ -415,23 +415,23 @@ async fn during(
     target: &Target,
     happening: impl Future<Output = Result<(), Failure>>,
 ) -> Result<Stall, Failure> {
-    let watched = Watched::start(target)?;
+    let watched = TimedPublisher::start(target)?;
     if let Err(failure) = happening.await {
         output::note_lines(failure.report_at(name));
     }
-    pause(AFTERWARDS).await?;
+    pause(TAIL_TIME).await?;
     Ok(Stall { during: name, waits: watched.stop()? })
 }
 
 /// A client that publishes sequentially and records its latency, until it is stopped.
-struct Watched {
+struct TimedPublisher {
     stop: Arc<AtomicBool>,
     thread: JoinHandle<Result<Latency, Failure>>,
 }
 
-impl Watched {
+impl TimedPublisher {
     /// Starts the client, and waits for its first publish.
-    fn start(target: &Target) -> Result<Watched, Failure> {
+    fn start(target: &Target) -> Result<TimedPublisher, Failure> {
         let stop = Arc::new(AtomicBool::new(false));
         let (began, beginning) = mpsc::channel();
         let target = target.clone();
@@ -441,7 +441,7 @@ impl Watched {
         let thread = std::thread::spawn(move || broker::block_on(watch(&target, &stopped, &began)));
         // A closed channel means that the thread exited; `stop` reports why.
         let _ = beginning.recv();
-        Ok(Watched { stop, thread })
+        Ok(TimedPublisher { stop, thread })
     }
 
     fn stop(self) -> Result<Latency, Failure> {

@@ -31,7 +31,7 @@ impl Bench {
 
             self.store(&target, &load).await?;
             let beside = median(poll(&target, &queue, id).await?);
-            measurements.add_beside(
+            measurements.add_with_baselines(
                 format!("status.{name}_ms"),
                 beside,
                 "ms",

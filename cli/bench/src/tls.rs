@@ -28,7 +28,7 @@ const HANDSHAKES_PER_SECOND: u32 = 1_000;
 const THREADS: u32 = 4;
 
 /// How long publishes are timed, both with and without concurrent handshakes.
-const WATCHED: Duration = Duration::from_secs(3);
+const MEASURE_TIME: Duration = Duration::from_secs(3);
 
 /// Time between two timed publishes.
 const PAUSE: Duration = Duration::from_millis(1);
@@ -73,7 +73,7 @@ impl Bench {
         measurements.add("tls.handshakes.per_s", handshakes.per_second(), "1/s");
         drop(handshakes);
         measurements.add("tls.publish_alone.p99_us", alone.percentile_us(99.0), "us");
-        measurements.add_beside(
+        measurements.add_with_baselines(
             "tls.publish_beside_handshakes.p99_us",
             beside.percentile_us(99.0),
             "us",
@@ -94,7 +94,7 @@ struct Brokers {
 impl Brokers {
     fn start(launch: &Launch) -> Result<Brokers, Failure> {
         let folder = launch.data_directory()?;
-        certify(&launch.binary, folder.path())?;
+        create_certificate(&launch.binary, folder.path())?;
         let flag =
             |name: &str, file: &str| format!("--{name}={}", folder.path().join(file).display());
         let flags = vec![flag("tls-cert", "localhost.pem"), flag("tls-key", "localhost.key")];
@@ -120,7 +120,7 @@ impl Brokers {
 }
 
 /// Runs `qwer-q cert` to create a certificate in `folder`.
-fn certify(binary: &Path, folder: &Path) -> Result<(), Failure> {
+fn create_certificate(binary: &Path, folder: &Path) -> Result<(), Failure> {
     let made = Command::new(binary)
         .args(["cert", "--host", "localhost", "--out"])
         .arg(folder)
@@ -141,7 +141,7 @@ async fn waits(target: &Target, sample: &Sample) -> Result<Latency, Failure> {
     target.fresh_queue(&client, QUEUE).await?;
     let mut latency = Latency::new();
     let began = Instant::now();
-    while began.elapsed() < WATCHED {
+    while began.elapsed() < MEASURE_TIME {
         let started = Instant::now();
         client.publish(QUEUE, sample.message()).await?;
         latency.record(started.elapsed());
@@ -174,7 +174,7 @@ impl Handshakes {
         let address = target.address.trim_start_matches("qwerqs://").to_owned();
 
         // Check once before measuring, because failing handshakes would appear to cost nothing.
-        shake(&address, &config).map_err(|error| failed(&error))?;
+        handshake(&address, &config).map_err(|error| failed(&error))?;
         let began = Instant::now();
         let made = Arc::new(AtomicU64::new(0));
         let stop = Arc::new(AtomicBool::new(false));
@@ -188,7 +188,7 @@ impl Handshakes {
                 while !stop.load(Ordering::Relaxed) {
                     std::thread::sleep(due.saturating_duration_since(Instant::now()));
                     due += Duration::from_secs(1) * THREADS / HANDSHAKES_PER_SECOND;
-                    if shake(&address, &config).is_ok() {
+                    if handshake(&address, &config).is_ok() {
                         made.fetch_add(1, Ordering::Relaxed);
                     }
                 }
@@ -214,7 +214,7 @@ impl Drop for Handshakes {
     }
 }
 
-fn shake(address: &str, config: &Arc<ClientConfig>) -> Result<(), Box<dyn std::error::Error>> {
+fn handshake(address: &str, config: &Arc<ClientConfig>) -> Result<(), Box<dyn std::error::Error>> {
     let mut connection = ClientConnection::new(Arc::clone(config), server_name(address)?)?;
     let mut stream = TcpStream::connect(address)?;
     while connection.is_handshaking() {

@@ -69,10 +69,11 @@ pub fn run(args: &DemoArgs, server: Server) -> Result<(), Failure> {
         Failure::failed(format!("cannot create a temporary directory: {error}"))
             .next_step("set TMPDIR to a writable directory")
     })?;
-    let port = |given: Option<u16>, usual| {
+    let choose_port = |given: Option<u16>, usual| {
         given.unwrap_or_else(|| if is_free(usual) { usual } else { 0 }).to_string()
     };
-    let (port, http_port) = (port(args.port, BROKER_PORT), port(args.metrics_port, HTTP_PORT));
+    let port = choose_port(args.port, BROKER_PORT);
+    let http_port = choose_port(args.metrics_port, HTTP_PORT);
     let data_dir = folder.path().display().to_string();
     let config = (server.config)(&[
         ("port", &*port),
@@ -88,17 +89,17 @@ pub fn run(args: &DemoArgs, server: Server) -> Result<(), Failure> {
     let (ready, is_ready) = channel();
     let (stop, stopped) = channel();
     let mut shop = runtime.spawn_blocking(move || {
-        is_ready.recv().map_or(Ok(()), |addresses| trade(&addresses, past, &stopped))
+        is_ready.recv().map_or(Ok(()), |addresses| run_shop(&addresses, past, &stopped))
     });
-    let mut traded = None;
+    let mut shop_result = None;
 
     // Stop the shop first, so that the broker has no clients to wait for.
     let ends = async {
         tokio::select! {
             () = interruption.happened() => drop(stop),
-            ended = &mut shop => return traded = ended.ok(),
+            ended = &mut shop => return shop_result = ended.ok(),
         }
-        traded = shop.await.ok();
+        shop_result = shop.await.ok();
     };
     let front_ends = (server.front_ends)(&config);
     let served = runtime.block_on(qwerq_broker::serve(
@@ -109,7 +110,7 @@ pub fn run(args: &DemoArgs, server: Server) -> Result<(), Failure> {
     ));
     runtime.shutdown_background();
     served.map_err(|error| chain(&error))?;
-    traded.unwrap_or(Ok(()))
+    shop_result.unwrap_or(Ok(()))
 }
 
 fn is_free(port: u16) -> bool {
@@ -121,7 +122,7 @@ fn is_free(port: u16) -> bool {
 }
 
 /// Runs the shop until the sender of `stopped` is dropped.
-fn trade(addresses: &Addresses, mut past: Past, stopped: &Receiver<()>) -> Result<(), Failure> {
+fn run_shop(addresses: &Addresses, mut past: Past, stopped: &Receiver<()>) -> Result<(), Failure> {
     let mut progress = SeedProgress::start(http_address(addresses));
     let mut shop = Shop::open(addresses.broker)
         .map_err(|error| Failure::failed(format!("cannot start the demo shop: {error}")))?;

@@ -12,7 +12,7 @@ use qwerq_proto::{Opcode, router, wire};
 
 use crate::connection::Connection;
 use crate::story::{
-    BLOCKED_KEY, Habit, NEW_CONTRACT_S, ORDER, ORDER_ERRORS, ORDER_S, PAYMENT_S, QUEUES, Queue,
+    BLOCKED_KEY, Behavior, NEW_CONTRACT_S, ORDER, ORDER_ERRORS, ORDER_S, PAYMENT_S, QUEUES, Queue,
     ROUTER, STAGES, STEP_S, WORKERS, WRONG_SCHEMA_S, Worker, outage_error,
 };
 
@@ -36,7 +36,7 @@ struct Service {
     worker: &'static Worker,
     connection: Option<Connection>,
     /// The message on which it hangs or fails.
-    troubled: Option<wire::Delivered>,
+    failing_message: Option<wire::Delivered>,
 }
 
 impl Shop {
@@ -82,7 +82,7 @@ impl Shop {
         )?;
         let services = WORKERS
             .iter()
-            .map(|worker| Service { worker, connection: None, troubled: None })
+            .map(|worker| Service { worker, connection: None, failing_message: None })
             .collect();
         Ok(Shop {
             broker,
@@ -111,7 +111,7 @@ impl Shop {
         for service in self
             .services
             .iter_mut()
-            .filter(|service| matches!(service.worker.habit, Habit::Slow) == slow)
+            .filter(|service| matches!(service.worker.behavior, Behavior::Slow) == slow)
         {
             if self.now_s >= service.worker.until_s
                 || service.work(self.broker, self.now_s).is_err()
@@ -133,7 +133,7 @@ impl Shop {
 
         for (at, queue) in (0..).zip(&QUEUES) {
             // On average this is the queue's rate.
-            let count = (queue.per_minute * STEP_S + scatter(self.now_s * 16 + at) % 60) / 60;
+            let count = (queue.per_minute * STEP_S + pseudorandom(self.now_s * 16 + at) % 60) / 60;
             let numbered =
                 |number| message(queue, &format!("{}-{number}", &queue.name[..1]), number);
             let mut items: Vec<_> = (self.made..self.made + count).map(numbered).collect();
@@ -186,7 +186,7 @@ impl Service {
         let hangs_on = Vec::from_iter(connection.hangs_on.clone());
         connection.send(Opcode::ExtendVisibility, &settle(hangs_on, String::new()));
         connection.finish()?;
-        if matches!(worker.habit, Habit::Reports) {
+        if matches!(worker.behavior, Behavior::Reports) {
             return advance_jobs(connection);
         }
 
@@ -194,9 +194,11 @@ impl Service {
             let mut done = Vec::new();
             for message in std::mem::take(&mut connection.inbox) {
                 let lease = vec![message.lease_id.clone()];
-                match &worker.habit {
-                    Habit::Bills => bill(connection, &message),
-                    Habit::Hangs(from_s) if now_s >= *from_s && self.troubled.is_none() => {
+                match &worker.behavior {
+                    Behavior::Bills => bill(connection, &message),
+                    Behavior::Hangs(from_s)
+                        if now_s >= *from_s && self.failing_message.is_none() =>
+                    {
                         let lease_id = message.lease_id.clone();
                         let text = "rendering page 2 of 5".to_owned();
                         connection.send(
@@ -204,12 +206,12 @@ impl Service {
                             &wire::Progress { lease_id, confirm: true, percent: 40, text },
                         );
                         connection.hangs_on = Some(message.lease_id.clone());
-                        self.troubled = Some(message);
+                        self.failing_message = Some(message);
                     }
-                    Habit::Blocks(from_s)
+                    Behavior::Blocks(from_s)
                         if now_s >= *from_s
                             && message.ordering_key == BLOCKED_KEY
-                            && self.troubled.get_or_insert_with(|| message.clone()).seq
+                            && self.failing_message.get_or_insert_with(|| message.clone()).seq
                                 == message.seq =>
                     {
                         connection.send(
@@ -217,7 +219,7 @@ impl Service {
                             &settle(lease, format!("warehouse HAM has no bin for {BLOCKED_KEY}")),
                         );
                     }
-                    Habit::Outage(time) if time.contains(&now_s) => {
+                    Behavior::Outage(time) if time.contains(&now_s) => {
                         let (error, is_final) = outage_error(message.seq);
                         connection.send(
                             if is_final { Opcode::Reject } else { Opcode::Nack },
@@ -230,7 +232,7 @@ impl Service {
 
             connection.send(Opcode::Ack, &settle(done, String::new()));
             connection.finish()?;
-            if matches!(worker.habit, Habit::Slow) {
+            if matches!(worker.behavior, Behavior::Slow) {
                 break;
             }
         }
@@ -284,7 +286,7 @@ fn connected(
 
 fn subscribe(broker: SocketAddr, worker: &Worker) -> io::Result<Connection> {
     let mut connection = Connection::open(broker, worker.client)?;
-    let at_once = if matches!(worker.habit, Habit::Slow) { 1 } else { 8 };
+    let at_once = if matches!(worker.behavior, Behavior::Slow) { 1 } else { 8 };
     let is_consumed = |queue: &&Queue| {
         router::split(queue.name).map_or(queue.name, |(router, _)| router) == worker.queue
     };
@@ -332,7 +334,7 @@ fn for_queue(contract: &wire::SchemaRegister, queue: &Queue) -> wire::SchemaRegi
 /// Builds a message with this `id`. The other fields are derived from `number`.
 fn message(queue: &Queue, id: &str, number: u64) -> wire::PublishItem {
     let is_stock = queue.name == "stock";
-    let chance = scatter(number);
+    let chance = pseudorandom(number);
     let subject = if is_stock { SKUS } else { CUSTOMERS }[(chance % 7) as usize].to_owned();
     let mut payload = Vec::new();
     string::encode(1, &id.to_owned(), &mut payload);
@@ -343,7 +345,7 @@ fn message(queue: &Queue, id: &str, number: u64) -> wire::PublishItem {
 }
 
 /// Returns a pseudorandom number that depends only on `number`.
-fn scatter(number: u64) -> u64 {
+fn pseudorandom(number: u64) -> u64 {
     let mixed = number.wrapping_mul(0x9e37_79b9_7f4a_7c15);
     (mixed ^ mixed >> 31).wrapping_mul(0xbf58_476d_1ce4_e5b9) >> 32
 }

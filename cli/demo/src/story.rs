@@ -105,12 +105,12 @@ pub(crate) struct Worker {
     pub(crate) group: &'static str,
     /// When the worker disconnects for good.
     pub(crate) until_s: u64,
-    pub(crate) habit: Habit,
+    pub(crate) behavior: Behavior,
 }
 
 /// How a worker handles its messages. Each failure is over once an operator has dealt with its
 /// messages.
-pub(crate) enum Habit {
+pub(crate) enum Behavior {
     /// Acknowledges each message at once.
     Healthy,
     /// Acknowledges with an invoice as the result. On [`ORDER`], it first fails with each of
@@ -134,81 +134,81 @@ pub(crate) static WORKERS: [Worker; 11] = [
         queue: "mails",
         group: "mailer",
         until_s: ALWAYS,
-        habit: Habit::Slow,
+        behavior: Behavior::Slow,
     },
     Worker {
         client: "mailer-1",
         queue: "mails",
         group: "mailer",
         until_s: 4 * MINUTE,
-        habit: Habit::Slow,
+        behavior: Behavior::Slow,
     },
     Worker {
         client: "billing-0",
         queue: "orders",
         group: "billing",
         until_s: ALWAYS,
-        habit: Habit::Bills,
+        behavior: Behavior::Bills,
     },
     Worker {
         client: "ledger-0",
         queue: "payments",
         group: "ledger",
         until_s: ALWAYS,
-        habit: Habit::Healthy,
+        behavior: Behavior::Healthy,
     },
     Worker {
         client: "warehouse-0",
         queue: "stock",
         group: "warehouse",
         until_s: ALWAYS,
-        habit: Habit::Blocks(9 * MINUTE),
+        behavior: Behavior::Blocks(9 * MINUTE),
     },
     Worker {
         client: "pdf-0",
         queue: "invoices",
         group: "pdf",
         until_s: ALWAYS,
-        habit: Habit::Hangs(20 * MINUTE + 30),
+        behavior: Behavior::Hangs(20 * MINUTE + 30),
     },
     Worker {
         client: "campaigns-0",
         queue: "newsletter",
         group: "campaigns",
         until_s: 13 * MINUTE,
-        habit: Habit::Healthy,
+        behavior: Behavior::Healthy,
     },
     Worker {
         client: "payouts-0",
         queue: "refunds",
         group: "payouts",
         until_s: ALWAYS,
-        habit: Habit::Outage(19 * MINUTE..29 * MINUTE),
+        behavior: Behavior::Outage(19 * MINUTE..29 * MINUTE),
     },
     Worker {
         client: "crm-0",
         queue: "reminders",
         group: "crm",
         until_s: ALWAYS,
-        habit: Habit::Healthy,
+        behavior: Behavior::Healthy,
     },
     Worker {
         client: "analytics-0",
         queue: "visits",
         group: "analytics",
         until_s: ALWAYS,
-        habit: Habit::Healthy,
+        behavior: Behavior::Healthy,
     },
     Worker {
         client: "studio-0",
         queue: "photos",
         group: "studio",
         until_s: ALWAYS,
-        habit: Habit::Reports,
+        behavior: Behavior::Reports,
     },
 ];
 
-/// The progress that [`Habit::Reports`] reports in each step.
+/// The progress that [`Behavior::Reports`] reports in each step.
 pub(crate) const STAGES: [(u32, &str); 3] = [(10, "loading"), (50, "processing"), (90, "saving")];
 
 /// Returns the error of the message at `seq` during the outage, and whether it is permanent.

@@ -40,7 +40,7 @@ pub(crate) fn mismatch(bound: &str, broker_id: Option<&str>) -> Problem {
         "this outbox is bound to broker {}, but the relay is connected to {connected}",
         excerpt(bound)
     ));
-    Problem::lasting(failure.next_step(
+    Problem::permanent(failure.next_step(
         "check --broker and the database URL; to send the rows to this broker from now on, start \
          the relay once with --rebind",
     ))

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use qwerq_cli_support::failure::Failure;
-use qwerq_cli_support::output::table::{self, Way};
+use qwerq_cli_support::output::table::{self, Overflow};
 use qwerq_cli_support::output::{Output, note};
 use qwerq_proto::duration;
 use qwerq_text::quantity::{age, count, counted};
@@ -54,7 +54,8 @@ struct Status {
     oldest_ms: Option<u64>,
     refused: u64,
     queues: Vec<Queue>,
-    troubles: Vec<String>,
+    #[serde(rename = "troubles")]
+    problems: Vec<String>,
 }
 
 /// A queue that has rows.
@@ -75,7 +76,7 @@ pub(crate) async fn run(args: &StatusArgs) -> Result<(), Failure> {
         note(format!("warning: {}", shape::NOT_MIGRATED));
     }
     let mut status = read(&database).await?;
-    status.troubles = troubles(&status, args.max_age);
+    status.problems = problems(&status, args.max_age);
     let mut output = Output::stdout();
     if args.json {
         output.json(&status)?;
@@ -83,7 +84,7 @@ pub(crate) async fn run(args: &StatusArgs) -> Result<(), Failure> {
         print(&status, &mut output)?;
     }
     output.flush()?;
-    if args.check && !status.troubles.is_empty() { Err(Failure::trouble()) } else { Ok(()) }
+    if args.check && !status.problems.is_empty() { Err(Failure::unhealthy()) } else { Ok(()) }
 }
 
 /// Returns an SQL expression for the milliseconds since `time`. It works for any timestamp,
@@ -140,15 +141,15 @@ async fn read(database: &Database) -> Result<Status, Problem> {
         oldest_ms: queues.iter().filter_map(|queue| queue.oldest_ms).max(),
         refused: queues.iter().map(|queue| queue.refused).sum(),
         queues,
-        troubles: Vec::new(),
+        problems: Vec::new(),
     })
 }
 
-fn troubles(status: &Status, max_age_ms: u64) -> Vec<String> {
-    let mut troubles = Vec::new();
+fn problems(status: &Status, max_age_ms: u64) -> Vec<String> {
+    let mut problems = Vec::new();
     if status.relay.is_none() {
-        troubles.push(
-            "No relay works. Start `qwer-q outbox relay`; if it runs, its log says why it waits."
+        problems.push(
+            "No relay is active. Start `qwer-q outbox relay`, or check the log of a running one."
                 .to_owned(),
         );
     }
@@ -156,15 +157,15 @@ fn troubles(status: &Status, max_age_ms: u64) -> Vec<String> {
     for Queue { queue, oldest_ms, held_by, refused, last_refusal, .. } in &status.queues {
         if let Some(ms) = oldest_ms.filter(|ms| *ms > max_age_ms) {
             let reason = held_by.as_ref().map_or_else(String::new, |reason| format!(": {reason}"));
-            troubles.push(format!("A row of {queue} has waited for {}{reason}.", age(ms)));
+            problems.push(format!("A row of {queue} has waited for {}{reason}.", age(ms)));
         }
         if let Some(error) = last_refusal {
             let rows = counted(*refused, "refused row", "refused rows");
             let step = "Correct the cause, then run `qwer-q outbox retry`";
-            troubles.push(format!("{queue} has {rows}; the last error is {error}. {step}."));
+            problems.push(format!("{queue} has {rows}; the last error is {error}. {step}."));
         }
     }
-    troubles
+    problems
 }
 
 fn print(status: &Status, output: &mut Output) -> Result<(), Failure> {
@@ -179,7 +180,7 @@ fn print(status: &Status, output: &mut Output) -> Result<(), Failure> {
 
     if !status.queues.is_empty() {
         let mut table = table::Table::new(&["QUEUE", ">WAITING", ">OLDEST", ">REFUSED", "HELD BY"])
-            .giving_way(&[("HELD BY", Way::KeepStart(16))]);
+            .with_overflow(&[("HELD BY", Overflow::KeepStart(16))]);
         for queue in &status.queues {
             let oldest = queue.oldest_ms.map(age);
             let held_by = queue.held_by.clone();
@@ -196,9 +197,9 @@ fn print(status: &Status, output: &mut Output) -> Result<(), Failure> {
         table.print(output)?;
     }
 
-    for trouble in &status.troubles {
+    for problem in &status.problems {
         output.line("")?;
-        output.line(trouble)?;
+        output.line(problem)?;
     }
     Ok(())
 }

@@ -29,7 +29,7 @@ pub enum Exit {
     /// --dry-run` found changes.
     Differs,
     /// 4: `status --check` found problems, and has already printed them.
-    Trouble,
+    Unhealthy,
     /// 5: `gen verify` found contracts that break the code generated from the lock.
     Breaks,
 }
@@ -66,8 +66,8 @@ impl Failure {
     }
 
     /// Creates a silent failure for a status check that found problems (exit code 4).
-    pub fn trouble() -> Failure {
-        Failure::new(Exit::Trouble, "there is trouble")
+    pub fn unhealthy() -> Failure {
+        Failure::new(Exit::Unhealthy, "the check found problems")
     }
 
     /// Creates a failure for a check that found breaking changes (exit code 5).
@@ -109,8 +109,8 @@ impl Failure {
         let place = place_in_expression(refusal);
         failure.context.extend(place.iter().flatten().cloned());
         for (name, value) in &refusal.details {
-            let said = place.is_some() || (name == "queue" && refusal.message.contains(value));
-            if !said {
+            let is_shown = place.is_some() || (name == "queue" && refusal.message.contains(value));
+            if !is_shown {
                 failure = failure.context(format!("{name}: {value}"));
             }
         }
@@ -200,7 +200,7 @@ impl Failure {
 
     /// Returns whether the failure should exit without printing a message.
     pub fn is_silent(&self) -> bool {
-        matches!(self.exit, Exit::ClosedPipe | Exit::Trouble)
+        matches!(self.exit, Exit::ClosedPipe | Exit::Unhealthy)
     }
 
     pub fn exit_code(&self) -> ExitCode {
@@ -209,7 +209,7 @@ impl Failure {
             Exit::Failed => 1,
             Exit::Usage => 2,
             Exit::Unreachable => 3,
-            Exit::Differs | Exit::Trouble => 4,
+            Exit::Differs | Exit::Unhealthy => 4,
             Exit::Breaks => 5,
         })
     }
@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_list_of_what_breaks_has_lines_of_its_own() {
+    fn only_an_incompatibility_error_spans_several_lines() {
         let text = "a:\n  b\n    c\u{7}";
         let report = |code: ErrorCode| {
             Failure::from(qwerq::Error::from(code.with(text).detail("path", "x\nnext: y"))).report()
@@ -368,7 +368,7 @@ mod tests {
     }
 
     #[test]
-    fn the_caret_stands_under_the_place_in_an_expression() {
+    fn the_caret_points_at_the_error_in_an_expression() {
         let shown = |expression: &str, line: u32, column: usize| {
             let error = ErrorCode::InvalidExpression
                 .with("no")

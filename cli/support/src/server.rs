@@ -34,14 +34,14 @@ pub struct Server {
 pub fn chain(error: &dyn std::error::Error) -> Failure {
     let mut failure = Failure::failed(error.to_string());
     let mut cause = error.source();
-    let mut said = error.to_string();
+    let mut previous = error.to_string();
     while let Some(error) = cause {
         let text = error.to_string();
         // Some errors already include their source in their message.
-        if !said.contains(&text) {
+        if !previous.contains(&text) {
             failure = failure.context(&text);
         }
-        said = text;
+        previous = text;
         cause = error.source();
     }
     failure

@@ -93,7 +93,7 @@ impl StartFile {
             }
 
             report.plans(&plans, &found)?;
-            let Some((queue, error)) = super::first_error(&client, &plans).await else {
+            let Some((queue, error)) = super::execute_plans(&client, &plans).await else {
                 let changes = plans.iter().map(|plan| plan.changes.len() as u64).sum();
                 report.summary(&format!("made {}", counted(changes, "change", "changes")))?;
                 break;

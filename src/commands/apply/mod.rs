@@ -142,7 +142,8 @@ async fn apply(
     queues: &[wanted::Queue],
     report: &mut Report,
 ) -> Result<(), Failure> {
-    let (mut plans, found) = judged(client, run, queues, report, "nothing is changed").await?;
+    let (mut plans, found) =
+        validated_plans(client, run, queues, report, "nothing is changed").await?;
     report.plans(&plans, &found)?;
     if found.defaults.is_none() && queues.iter().any(|queue| queue.router.is_some()) {
         note(
@@ -171,7 +172,7 @@ async fn apply(
     }
 
     let mut made = 1;
-    while let Some((queue, error)) = first_error(client, &plans).await {
+    while let Some((queue, error)) = execute_plans(client, &plans).await {
         if !steps::is_conflict(&error) || made == PLANS_MAX {
             let failure = broker::failure(error, Some(&queue))
                 .context(format!("queue {queue} does not match the file yet"));
@@ -179,7 +180,7 @@ async fn apply(
                 "completed changes are kept, and the next `qwer-q apply` applies the rest",
             ));
         }
-        plans = judged(
+        plans = validated_plans(
             client,
             run,
             queues,
@@ -210,7 +211,7 @@ fn unchanged(file: &str, plans: &[Plan], others: &[String]) -> String {
 
 /// Returns the plans of all queues and the broker's state. Fails if the broker would refuse a step,
 /// with a message that ends in `consequence`.
-async fn judged(
+async fn validated_plans(
     client: &Client,
     run: &Run<'_>,
     queues: &[wanted::Queue],
@@ -261,19 +262,21 @@ async fn plan_all(
 ) -> Result<Vec<Plan>, Failure> {
     let plans = pipelined(queues.iter().map(|queue| run.plan(queue, found))).await;
     let mut plans = plans.into_iter().collect::<Result<Vec<_>, _>>()?;
-    check_room(&mut plans, found.schedules);
+    check_schedule_limits(&mut plans, found.schedules);
     dead_letter_queues::check(run, queues, &mut plans).await?;
     Ok(plans)
 }
 
 fn take_mistakes(plans: &mut [Plan]) -> Mistakes {
     let mut mistakes = Mistakes::default();
-    plans.iter_mut().for_each(|plan| mistakes.append(std::mem::take(&mut plan.mistakes)));
+    for plan in plans {
+        mistakes.append(std::mem::take(&mut plan.mistakes));
+    }
     mistakes
 }
 
 /// Checks the broker-wide limits on schedules. `stored` is the current number of schedules.
-fn check_room(plans: &mut [Plan], stored: usize) {
+fn check_schedule_limits(plans: &mut [Plan], stored: usize) {
     let changes =
         plans.iter().flat_map(|plan| &plan.changes).filter(|change| change.kind == Kind::Schedule);
     let count = |action| changes.clone().filter(|change| change.action == action).count();
@@ -302,7 +305,7 @@ fn check_room(plans: &mut [Plan], stored: usize) {
 
 /// Executes the steps of all plans. Returns the first error with its queue, preferring other errors
 /// to conflicts.
-async fn first_error(client: &Client, plans: &[Plan]) -> Option<(String, qwerq::Error)> {
+async fn execute_plans(client: &Client, plans: &[Plan]) -> Option<(String, qwerq::Error)> {
     for wave in dead_letter_queues::waves(plans) {
         let outcomes =
             pipelined(wave.iter().map(|(queue, steps)| steps::take(client, queue, steps))).await;

@@ -134,7 +134,7 @@ pub(super) async fn check_features(
 
 /// Checks that the token has permission for every step. A contract's dry run has already checked
 /// the `contract` permission.
-pub(super) async fn check_rights(
+pub(super) async fn check_permissions(
     client: &Client,
     queue: &str,
     steps: &[(Phase, Step)],

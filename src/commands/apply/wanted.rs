@@ -343,15 +343,20 @@ impl Reader<'_> {
     fn options(&mut self, options: &Options, may_inherit: bool) -> Vec<GivenOption> {
         let parsed = |(option, text): &(&'static QueueOption, Spanned<String>)| {
             let words: Vec<String> = option.kind.words().map(str::to_owned).collect();
-            let help = match suggestion::alike(&excerpt(text.get_ref()).to_lowercase(), &words) {
-                Some(word) => format!("did you mean {word}?"),
-                None if words.is_empty() => {
-                    format!("correct the value; the default is {}", option.default)
-                }
-                None => {
-                    format!("write one of {}; the default is {}", words.join(", "), option.default)
-                }
-            };
+            let help =
+                match suggestion::similar_names(&excerpt(text.get_ref()).to_lowercase(), &words) {
+                    Some(word) => format!("did you mean {word}?"),
+                    None if words.is_empty() => {
+                        format!("correct the value; the default is {}", option.default)
+                    }
+                    None => {
+                        format!(
+                            "write one of {}; the default is {}",
+                            words.join(", "),
+                            option.default
+                        )
+                    }
+                };
             let parse = |text: &str| {
                 let mut value = wire::QueueOptions::default();
                 if may_inherit && text == INHERIT {

@@ -11,7 +11,7 @@ use crate::failure::Failure;
 use crate::output::{self, say};
 
 /// Delay before printing a note that explains the wait.
-const SOON: Duration = Duration::from_secs(1);
+const NOTE_DELAY: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Args)]
 pub(super) struct AddArgs {
@@ -26,7 +26,7 @@ pub(super) async fn run(args: AddArgs) -> Result<(), Failure> {
     let (id, address) = &args.node;
     let client = leader(&args.broker).await?;
     let mut added = std::pin::pin!(client.add_node(id.number(), address));
-    let outcome = match tokio::time::timeout(SOON, &mut added).await {
+    let outcome = match tokio::time::timeout(NOTE_DELAY, &mut added).await {
         Ok(outcome) => outcome,
         Err(_) => {
             output::note(format!("node {id} is copying all data; this can take a while"));

@@ -75,9 +75,9 @@ pub(crate) fn run(args: ClusterArgs) -> Result<(), Failure> {
 
 /// Connects to the leader, with a client that follows leader changes.
 async fn leader(broker: &BrokerArgs) -> Result<Client, Failure> {
-    let patience =
+    let retries =
         Reconnect { attempts: Some(20), max: Duration::from_secs(1), ..Reconnect::default() };
-    Ok(broker.builder().reconnect(patience).connect().await?)
+    Ok(broker.builder().reconnect(retries).connect().await?)
 }
 
 /// Converts the leader's refusal of a membership change into a failure.

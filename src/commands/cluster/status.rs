@@ -10,14 +10,14 @@ use tokio::task::JoinSet;
 
 use crate::broker::BrokerArgs;
 use crate::failure::Failure;
-use crate::output::table::{Table, Way};
+use crate::output::table::{Overflow, Table};
 use crate::output::{self, Output};
 
 /// How long a node may take to answer.
 const NODE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A running node replies to the leader within this time.
-const SILENT_MS: u64 = 1_000;
+const UNRESPONSIVE_MS: u64 = 1_000;
 
 /// The version of each node that replied, by node id.
 type Versions = BTreeMap<u64, String>;
@@ -128,7 +128,7 @@ async fn best_answer(broker: &BrokerArgs) -> Option<ClusterStatus> {
             if status.leader == Some(status.node_id) {
                 return Some(status);
             }
-            if best.as_ref().is_none_or(|best| knows(&status) > knows(best)) {
+            if best.as_ref().is_none_or(|best| rank(&status) > rank(best)) {
                 best = Some(status);
             }
         }
@@ -145,9 +145,10 @@ async fn best_answer(broker: &BrokerArgs) -> Option<ClusterStatus> {
 /// Asks each node for its version, at the given addresses and at the members' addresses. Skips
 /// nodes that are not responding to the leader.
 async fn ask_versions(broker: &BrokerArgs, status: &ClusterStatus) -> Versions {
-    let is_heard = |member: &&ClusterMember| member.last_contact_ms.is_none_or(|ms| ms < SILENT_MS);
-    let (heard, silent): (Vec<_>, Vec<_>) = status.members.iter().partition(is_heard);
-    let mut addresses: BTreeSet<String> = heard
+    let is_responsive =
+        |member: &&ClusterMember| member.last_contact_ms.is_none_or(|ms| ms < UNRESPONSIVE_MS);
+    let (responsive, silent): (Vec<_>, Vec<_>) = status.members.iter().partition(is_responsive);
+    let mut addresses: BTreeSet<String> = responsive
         .iter()
         .map(|member| member.client_address.clone())
         .chain(broker.addresses())
@@ -165,11 +166,11 @@ async fn ask_versions(broker: &BrokerArgs, status: &ClusterStatus) -> Versions {
     }
 
     let mut versions = Versions::new();
-    while versions.len() < heard.len()
+    while versions.len() < responsive.len()
         && let Some(answer) = answers.join_next().await
     {
         if let Ok(Ok(Ok((own, version)))) = answer
-            && heard.iter().any(|member| member.id == own.node_id)
+            && responsive.iter().any(|member| member.id == own.node_id)
         {
             versions.insert(own.node_id, version);
         }
@@ -178,7 +179,7 @@ async fn ask_versions(broker: &BrokerArgs, status: &ClusterStatus) -> Versions {
 }
 
 /// Ranks an answer. Before a cluster has formed, only the bootstrapping node knows what is missing.
-fn knows(status: &ClusterStatus) -> (bool, u64, bool) {
+fn rank(status: &ClusterStatus) -> (bool, u64, bool) {
     (status.leader.is_some(), status.term, status.state.starts_with("waiting"))
 }
 
@@ -200,7 +201,11 @@ fn headline(status: &ClusterStatus) -> String {
 }
 
 fn table(status: &ClusterStatus, versions: &Versions) -> Table {
-    let ways = [("NODES", Way::Out), ("CLIENTS", Way::KeepStart(20)), ("LAST CONTACT", Way::Out)];
+    let overflow = [
+        ("NODES", Overflow::Hide),
+        ("CLIENTS", Overflow::KeepStart(20)),
+        ("LAST CONTACT", Overflow::Hide),
+    ];
     let mut table = Table::new(&[
         ">NODE",
         "ROLE",
@@ -211,7 +216,7 @@ fn table(status: &ClusterStatus, versions: &Versions) -> Table {
         ">LAG",
         ">LAST CONTACT",
     ])
-    .giving_way(&ways);
+    .with_overflow(&overflow);
     for member in &status.members {
         table.row(vec![
             match member.name.as_str() {
@@ -232,7 +237,7 @@ fn table(status: &ClusterStatus, versions: &Versions) -> Table {
 
 /// Formats the time since a node last replied, and marks it if the node seems to be down.
 fn last_contact(ms: u64) -> String {
-    if ms < SILENT_MS { format!("{ms} ms") } else { format!("{ms} ms: no answer") }
+    if ms < UNRESPONSIVE_MS { format!("{ms} ms") } else { format!("{ms} ms: no answer") }
 }
 
 fn or_dash(text: &str) -> String {

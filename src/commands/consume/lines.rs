@@ -31,10 +31,10 @@ const SINGLE_LINES: u32 = 1_000;
 const READER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The interval at which to check how much a slow reader has read.
-pub(super) const LOOK: Duration = Duration::from_millis(100);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The same interval, when the command is about to exit.
-const LAST_LOOK: Duration = Duration::from_millis(5);
+const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Writes lines to stdout, and tracks how much the reader has read.
 pub(super) struct Lines {
@@ -48,7 +48,7 @@ pub(super) struct Lines {
 struct Pipe {
     stdout: AsyncFd<io::Stdout>,
     /// The pipe's original size, while it is shrunk.
-    before: Option<i32>,
+    original_size: Option<i32>,
     written_at: Instant,
     lines: u32,
 }
@@ -60,7 +60,7 @@ impl Lines {
         let pipe = if is_pipe { events_of_stdout() } else { None };
         let pipe = pipe.map(|stdout| Pipe {
             stdout,
-            before: size::make_small(),
+            original_size: size::make_small(),
             written_at: Instant::now(),
             lines: 0,
         });
@@ -69,18 +69,18 @@ impl Lines {
 
     /// Waits until more may be written: the reader has drained the pipe, or has taken so long that
     /// the pipe's size is restored. Cancel safe.
-    pub(super) async fn room(&mut self) -> Result<(), Failure> {
+    pub(super) async fn wait_writable(&mut self) -> Result<(), Failure> {
         let Some(pipe) = &mut self.pipe else { return Ok(()) };
-        if pipe.before.is_some() && self.is_ending.get() {
+        if pipe.original_size.is_some() && self.is_ending.get() {
             pipe.restore();
         }
-        if pipe.before.is_some() {
-            match timeout_at(pipe.written_at + READER_TIMEOUT, pipe.room()).await {
-                Ok(room) => return room,
+        if pipe.original_size.is_some() {
+            match timeout_at(pipe.written_at + READER_TIMEOUT, pipe.wait_writable()).await {
+                Ok(result) => return result,
                 Err(_) => pipe.restore(),
             }
         }
-        pipe.room().await
+        pipe.wait_writable().await
     }
 
     /// Writes a line, waiting if the pipe is full. Cancellation may leave a partial line.
@@ -90,8 +90,8 @@ impl Lines {
             while !part.is_empty() {
                 // Shutdown may begin during the wait, so check again periodically.
                 loop {
-                    if let Ok(room) = timeout(LOOK, self.room()).await {
-                        break room?;
+                    if let Ok(result) = timeout(POLL_INTERVAL, self.wait_writable()).await {
+                        break result?;
                     }
                 }
                 match write(io::stdout(), part) {
@@ -137,10 +137,10 @@ impl Lines {
 
     /// Waits until the reader has read more, or until it is time to check again. Cancel safe.
     pub(super) async fn progress(&mut self) -> Result<(), Failure> {
-        if let Some(pipe) = self.pipe.as_ref().filter(|pipe| pipe.before.is_none()) {
+        if let Some(pipe) = self.pipe.as_ref().filter(|pipe| pipe.original_size.is_none()) {
             pause(pipe.written_at.elapsed()).await;
         }
-        self.room().await
+        self.wait_writable().await
     }
 
     /// Waits until the reader has read all lines or exited. Returns `true` if it left lines unread.
@@ -152,7 +152,7 @@ impl Lines {
             if pipe.events(PollFlags::empty()).is_ok_and(|events| events.contains(PollFlags::ERR)) {
                 return true;
             }
-            sleep(LAST_LOOK).await;
+            sleep(EXIT_POLL_INTERVAL).await;
         }
         false
     }
@@ -163,7 +163,7 @@ impl Lines {
 
     /// Returns whether the pipe has its full size, so that unread lines can accumulate in it.
     pub(super) fn is_read_late(&self) -> bool {
-        self.pipe.as_ref().is_some_and(|pipe| pipe.before.is_none())
+        self.pipe.as_ref().is_some_and(|pipe| pipe.original_size.is_none())
     }
 }
 
@@ -178,7 +178,7 @@ async fn pause(waited: Duration) {
         std::thread::sleep(waited);
         tokio::task::yield_now().await;
     } else {
-        sleep(waited.min(LOOK)).await;
+        sleep(waited.min(POLL_INTERVAL)).await;
     }
 }
 
@@ -193,7 +193,7 @@ fn events_of_stdout() -> Option<AsyncFd<io::Stdout>> {
 }
 
 impl Pipe {
-    async fn room(&self) -> Result<(), Failure> {
+    async fn wait_writable(&self) -> Result<(), Failure> {
         loop {
             let mut ready =
                 self.stdout.writable().await.map_err(|error| Failure::stdout(&error))?;
@@ -219,7 +219,7 @@ impl Pipe {
 
     /// Restores the pipe's original size.
     fn restore(&mut self) {
-        if let Some(bytes) = self.before.take() {
+        if let Some(bytes) = self.original_size.take() {
             size::set(bytes);
         }
     }
@@ -240,9 +240,9 @@ mod size {
     pub(super) fn make_small() -> Option<i32> {
         // SAFETY: the call takes no pointers; it reads a number that belongs to the pipe.
         #[expect(unsafe_code, reason = "rustix has it behind a feature that nothing else needs")]
-        let before = unsafe { libc::fcntl(libc::STDOUT_FILENO, libc::F_GETPIPE_SZ) };
+        let original_size = unsafe { libc::fcntl(libc::STDOUT_FILENO, libc::F_GETPIPE_SZ) };
         let small = i32::try_from(PAGE_BYTES).expect("a page is small");
-        (before > 0 && set(small)).then_some(before)
+        (original_size > 0 && set(small)).then_some(original_size)
     }
 
     /// Sets the pipe's size, and returns whether that succeeded. It fails if the pipe holds more

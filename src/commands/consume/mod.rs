@@ -5,7 +5,7 @@
 //! prints and settles, `lines.rs` tracks the reader, and `notes.rs` reports side effects.
 
 mod lines;
-mod news;
+mod notes;
 mod printer;
 mod settle;
 
@@ -22,7 +22,7 @@ use crate::input::interruption::Interruption;
 use crate::input::queue_arg::{QueueAndGroupArgs, group_help};
 use crate::input::{filter, setting, start_at};
 use crate::output;
-use news::Before;
+use notes::PriorState;
 use printer::Printer;
 use settle::{Settle, SettleArgs};
 
@@ -34,7 +34,7 @@ const PREFETCH: u32 = 64;
 const FETCH_WAIT: Duration = Duration::from_secs(60);
 
 /// Time limit for shutdown, because both the broker and the reader of stdout may hang.
-const LAST_ANSWERS: Duration = Duration::from_secs(2);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Text that `--help` prints after the flags.
 pub(super) const EXAMPLES: &str = "By default, each message is acknowledged once its line has \
@@ -105,11 +105,11 @@ pub(crate) fn run(args: ConsumeArgs) -> Result<(), Failure> {
 async fn consume(args: ConsumeArgs) -> Result<(), Failure> {
     let client = args.broker.builder().reconnect(args.reconnect.policy()).connect().await?;
     let interruption = Interruption::catch_within(
-        LAST_ANSWERS,
+        SHUTDOWN_TIMEOUT,
         "interrupted; the messages that were printed last may be delivered again",
     );
     let settle = args.settle.settle();
-    let before = Before::look(&client, &args).await?;
+    let before = PriorState::query(&client, &args).await?;
     let outcome = match &settle {
         Settle::Settled(_) => subscribe(&client, &args, &settle, &before, &interruption).await,
         Settle::Left => fetch_and_leave(&client, &args, &settle, &before, &interruption).await,
@@ -123,7 +123,7 @@ async fn subscribe(
     client: &Client,
     args: &ConsumeArgs,
     settle: &Settle,
-    before: &Before,
+    before: &PriorState,
     interruption: &Interruption,
 ) -> Result<(), Failure> {
     let options = ConsumeOptions {
@@ -139,7 +139,7 @@ async fn subscribe(
     };
     let mut subscription =
         opened.map_err(|error| broker::failure(error, Some(&args.target.queue)))?;
-    before.tell(args, subscription.group(), subscription.group_existed());
+    before.print_notes(args, subscription.group(), subscription.group_existed());
     let outcome =
         match subscription.group().is_empty() && *settle != Settle::Settled(Settlement::Ack) {
             true => Err(Failure::usage(format!(
@@ -225,7 +225,7 @@ async fn print_last(
     printer: &mut Printer<'_>,
     left: u64,
 ) -> Result<(), Failure> {
-    if !printer.is_piped() || printer.has_cut_a_line() {
+    if !printer.is_piped() || printer.has_partial_line() {
         return Ok(());
     }
     let Some(mut batch) = next_batch(subscription, Some(Instant::now())).await? else {
@@ -268,7 +268,7 @@ async fn fetch_and_leave(
     client: &Client,
     args: &ConsumeArgs,
     settle: &Settle,
-    before: &Before,
+    before: &PriorState,
     interruption: &Interruption,
 ) -> Result<(), Failure> {
     let mut printer = Printer::new(client, settle);
@@ -281,7 +281,7 @@ async fn fetch(
     client: &Client,
     printer: &mut Printer<'_>,
     args: &ConsumeArgs,
-    before: &Before,
+    before: &PriorState,
     interruption: &Interruption,
 ) -> Result<(), Failure> {
     let group = args.target.group.as_deref().unwrap_or("default");
@@ -305,7 +305,7 @@ async fn fetch(
             gone = &mut unread => return Err(gone),
         };
         if std::mem::take(&mut is_first) {
-            before.tell(args, group, before.has_group(group));
+            before.print_notes(args, group, before.has_group(group));
         }
 
         if fetched.is_empty() && args.wait.is_some() {

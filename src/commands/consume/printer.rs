@@ -7,7 +7,7 @@ use std::time::Duration;
 use qwerq::{Client, Delivery, ErrorCode, LeaseId, Settlement};
 use tokio::time::timeout;
 
-use super::lines::{LOOK, Lines};
+use super::lines::{Lines, POLL_INTERVAL};
 use super::settle::Settle;
 use crate::failure::Failure;
 use crate::output;
@@ -15,10 +15,10 @@ use crate::output::message_json::MessageLines;
 
 /// How long to wait at exit for the reader to read the last lines, or to exit if it was interrupted
 /// too.
-const LAST_LINE: Duration = Duration::from_millis(300);
+const READER_EXIT_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// How long printing may continue after an interrupt.
-const LAST_LINES: Duration = Duration::from_millis(500);
+const FINAL_PRINT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Called before messages are settled, with the number that a slow reader has not read yet.
 pub(super) type Hold<'a> = &'a mut dyn FnMut(usize) -> Result<(), Failure>;
@@ -65,7 +65,7 @@ impl<'a> Printer<'a> {
             printed = &mut printing => return printed.map(|()| false),
             () = interrupted => is_ending.set(true),
         }
-        let printed = timeout(LAST_LINES, printing).await;
+        let printed = timeout(FINAL_PRINT_TIMEOUT, printing).await;
         printed.unwrap_or(Ok(())).map(|()| true)
     }
 
@@ -82,8 +82,8 @@ impl<'a> Printer<'a> {
 
     async fn print_next(&mut self, line: &str, hold: Hold<'_>) -> Result<(), Failure> {
         loop {
-            match timeout(LOOK, self.lines.room()).await {
-                Ok(room) => break room?,
+            match timeout(POLL_INTERVAL, self.lines.wait_writable()).await {
+                Ok(result) => break result?,
                 // A slow reader delays the next line, but the lines that it has read are still
                 // settled.
                 Err(_) => self.settle_read(hold).await?,
@@ -101,7 +101,7 @@ impl<'a> Printer<'a> {
     }
 
     /// Returns whether the last line was only partly written, in which case nothing may follow it.
-    pub(super) fn has_cut_a_line(&self) -> bool {
+    pub(super) fn has_partial_line(&self) -> bool {
         self.printed.back().is_some_and(|(end, _)| *end > self.lines.written())
     }
 
@@ -131,7 +131,8 @@ impl<'a> Printer<'a> {
     /// Settles messages that were read or remain readable in the pipe. Releases the rest without
     /// using an attempt.
     pub(super) async fn end(mut self) -> Result<(), Failure> {
-        let is_abandoned = timeout(LAST_LINE, self.lines.abandoned()).await.unwrap_or(false);
+        let is_abandoned =
+            timeout(READER_EXIT_TIMEOUT, self.lines.abandoned()).await.unwrap_or(false);
         let read = if is_abandoned { self.lines.taken() } else { self.lines.written() };
         let settled = self.settle_up_to(read).await;
         let rest = self.printed.iter().map(|(_, delivery)| delivery).chain(&self.next);
@@ -183,13 +184,13 @@ async fn settle(
                 output::note(format!(
                     "note: the message at position {seq} was not {} and will be redelivered: \
                      {error}",
-                    past(settlement)
+                    past_participle(settlement)
                 ));
             }
             Err(error) => {
                 return Err(Failure::from(error).context(format!(
                     "the message at position {seq} was not {} and will be redelivered",
-                    past(settlement)
+                    past_participle(settlement)
                 )));
             }
         }
@@ -197,7 +198,7 @@ async fn settle(
     Ok(())
 }
 
-fn past(settlement: &Settlement) -> &'static str {
+fn past_participle(settlement: &Settlement) -> &'static str {
     match settlement {
         Settlement::Ack => "acknowledged",
         Settlement::Nack { .. } => "put back",

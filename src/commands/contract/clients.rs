@@ -9,7 +9,7 @@ use crate::broker::{self, BrokerArgs};
 use crate::failure::Failure;
 use crate::input::queue_arg::QueueArg;
 use crate::output::Output;
-use crate::output::table::{Table, Way};
+use crate::output::table::{Overflow, Table};
 
 #[derive(Debug, Args)]
 pub(super) struct ClientsArgs {
@@ -40,16 +40,16 @@ pub(super) async fn run(args: ClientsArgs) -> Result<(), Failure> {
 }
 
 fn client_table(clients: &[SchemaClient]) -> Table {
-    let ways = [
-        ("READS", Way::KeepStart(20)),
-        ("CLIENT", Way::KeepStart(20)),
-        ("GROUP", Way::KeepStart(12)),
-        ("LAST SEEN", Way::Out),
-        ("CLIENT", Way::KeepStart(12)),
+    let overflow = [
+        ("READS", Overflow::KeepStart(20)),
+        ("CLIENT", Overflow::KeepStart(20)),
+        ("GROUP", Overflow::KeepStart(12)),
+        ("LAST SEEN", Overflow::Hide),
+        ("CLIENT", Overflow::KeepStart(12)),
     ];
     let mut table =
         Table::new(&["CLIENT", "ROLE", "GROUP", "VERSION", "CONNECTED", "LAST SEEN", "READS"])
-            .giving_way(&ways);
+            .with_overflow(&overflow);
     for client in clients {
         table.row(vec![
             client.client.clone(),

@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn an_rpc_that_streams_takes_no_other_with_it() {
+    fn a_streaming_rpc_is_skipped_with_a_warning() {
         let compiled = compiled("rpc Get (A) returns (B); rpc Watch (A) returns (stream B);");
         let (found, warning) = contracts(&compiled, "shop.v1.PricingDesk", None).expect("one");
         assert_eq!(
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_called_is_refused_by_name() {
+    fn an_unusable_service_is_refused_with_its_cause() {
         for (rpcs, service, says) in [
             ("rpc Get (A) returns (stream B);", "shop.v1.PricingDesk", "Get"),
             ("rpc Get (A) returns (B);", "shop.v1.Pricing", "shop.v1.PricingDesk"),

@@ -6,7 +6,7 @@ use qwerq_text::timestamp;
 
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::output::table::{Table, Way};
+use crate::output::table::{Overflow, Table};
 
 /// Prints versions as a table or as JSON lines.
 pub(super) fn print(versions: &[SchemaVersion], json: bool) -> Result<(), Failure> {
@@ -30,16 +30,16 @@ fn version_table(versions: &[SchemaVersion]) -> Table {
     columns.extend(has_owners.then_some("OWNER"));
     columns.extend(has_tokens.then_some("TOKEN"));
 
-    let ways = [
-        ("FINGERPRINT", Way::Out),
-        ("BY", Way::Out),
-        ("REPLY", Way::KeepEnd(12)),
-        ("MESSAGE", Way::KeepEnd(16)),
-        ("QUEUE", Way::KeepStart(16)),
-        ("REGISTERED", Way::Out),
-        ("REPLY", Way::Out),
+    let overflow = [
+        ("FINGERPRINT", Overflow::Hide),
+        ("BY", Overflow::Hide),
+        ("REPLY", Overflow::KeepEnd(12)),
+        ("MESSAGE", Overflow::KeepEnd(16)),
+        ("QUEUE", Overflow::KeepStart(16)),
+        ("REGISTERED", Overflow::Hide),
+        ("REPLY", Overflow::Hide),
     ];
-    let mut table = Table::new(&columns).giving_way(&ways);
+    let mut table = Table::new(&columns).with_overflow(&overflow);
     for version in versions {
         let reply = match Answer::of(&version.reply_type, &version.result_type) {
             Answer::None => "-".to_owned(),

@@ -97,7 +97,7 @@ impl ChoiceArgs {
     }
 
     /// Returns the queue name to send to the broker.
-    fn meant(&self) -> &str {
+    fn selected_queue(&self) -> &str {
         if self.means_own { &self.target.queue } else { self.queue() }
     }
 
@@ -107,9 +107,9 @@ impl ChoiceArgs {
 
     /// Returns the queue that the broker searches first: the one in the option `dead_letter_queue`,
     /// or else `QUEUE.dlq`.
-    async fn holder(&self, client: &Client) -> String {
+    async fn storing_queue(&self, client: &Client) -> String {
         let options = client
-            .queue_info(self.meant())
+            .queue_info(self.selected_queue())
             .await
             .ok()
             .and_then(|info| info.options)
@@ -124,7 +124,7 @@ impl ChoiceArgs {
     /// dead letter queue and any remain.
     pub(super) async fn kept_in_own_dlq(&self, client: &Client) -> Option<u64> {
         let own = self.dead_letter_queue();
-        if self.holder(client).await == own {
+        if self.storing_queue(client).await == own {
             return None;
         }
         let depth = client.queue_info(&own).await.ok()?.depth;
@@ -148,7 +148,7 @@ impl ChoiceArgs {
         client: &'a Client,
         filter: DeadLetterFilter,
     ) -> DeadLetterSelection<'a> {
-        let selection = client.select_dead_letters(self.meant(), &filter);
+        let selection = client.select_dead_letters(self.selected_queue(), &filter);
         self.expression.iter().fold(
             self.error.iter().fold(selection, DeadLetterSelection::error),
             DeadLetterSelection::matching,
@@ -183,7 +183,7 @@ impl ChoiceArgs {
         let given = flags
             .into_iter()
             .filter_map(|(flag, value)| Some(format!(" {flag} {}", shell_word(&value?))));
-        std::iter::once(self.meant().to_owned()).chain(given).collect()
+        std::iter::once(self.selected_queue().to_owned()).chain(given).collect()
     }
 
     /// After an empty result, prints a hint if the named queue holds other queues' dead letters.
@@ -218,7 +218,7 @@ pub(crate) struct DeadLetters<'a> {
     from_seq: Option<u64>,
     left: u64,
     /// The queue that the broker searches first, once it is known.
-    holder: Option<String>,
+    storing_queue: Option<String>,
     report: SearchReport,
 }
 
@@ -228,7 +228,7 @@ impl<'a> DeadLetters<'a> {
             choice,
             from_seq: Some(0),
             left: choice.count.unwrap_or(u64::MAX),
-            holder: None,
+            storing_queue: None,
             report: SearchReport::new(),
         }
     }
@@ -264,13 +264,13 @@ impl<'a> DeadLetters<'a> {
             .filter(|_| self.choice.expression.is_none())
             .map(|last| last.seq + 1);
         self.from_seq = page.next_seq.or(after_last);
-        let holder = match self.holder.take() {
-            Some(holder) => holder,
-            None => self.choice.holder(client).await,
+        let storing_queue = match self.storing_queue.take() {
+            Some(storing_queue) => storing_queue,
+            None => self.choice.storing_queue(client).await,
         };
         let dead_letter = |mut message: Peeked| {
             let queue = if message.seq < OWN_DLQ_BASE {
-                holder.clone()
+                storing_queue.clone()
             } else {
                 self.choice.dead_letter_queue()
             };
@@ -278,7 +278,7 @@ impl<'a> DeadLetters<'a> {
             DeadLetter { queue, message }
         };
         let dead_letters = page.letters.into_iter().map(dead_letter).collect();
-        self.holder = Some(holder);
+        self.storing_queue = Some(storing_queue);
         Ok(Some(dead_letters))
     }
 }

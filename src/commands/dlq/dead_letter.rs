@@ -6,7 +6,7 @@ use qwerq_proto::PRIORITY_DEFAULT;
 use serde_json::{Value, json};
 
 use crate::output::message_json::on_wire;
-use crate::output::table::{Table, Way};
+use crate::output::table::{Overflow, Table};
 
 /// Maximum characters of an error in a table row.
 const ERROR_CHARS: usize = 60;
@@ -48,19 +48,21 @@ pub(crate) fn table(rows: Vec<Vec<String>>) -> Table {
     let head: Vec<&str> = shown.iter().map(|at| columns[*at]).collect();
 
     // Never truncate the id, because users copy it into `--id`.
-    let mut ways = vec![
-        ("ERROR", Way::KeepStart(20)),
-        ("FAILED AT", Way::Out),
-        ("ATTEMPTS", Way::Out),
-        ("PRIORITY", Way::Out),
-        ("GROUP", Way::KeepStart(12)),
-        ("LANE", Way::KeepStart(12)),
-        ("POSITION", Way::Out),
-        ("ERROR", Way::KeepStart(8)),
+    let mut overflow = vec![
+        ("ERROR", Overflow::KeepStart(20)),
+        ("FAILED AT", Overflow::Hide),
+        ("ATTEMPTS", Overflow::Hide),
+        ("PRIORITY", Overflow::Hide),
+        ("GROUP", Overflow::KeepStart(12)),
+        ("LANE", Overflow::KeepStart(12)),
+        ("POSITION", Overflow::Hide),
+        ("ERROR", Overflow::KeepStart(8)),
     ];
-    ways.retain(|(name, _)| head.iter().any(|column| column.trim_start_matches('>') == *name));
-    let mut table = Table::new(&head).giving_way(&ways);
-    rows.into_iter().for_each(|row| table.row(shown.iter().map(|at| row[*at].clone()).collect()));
+    overflow.retain(|(name, _)| head.iter().any(|column| column.trim_start_matches('>') == *name));
+    let mut table = Table::new(&head).with_overflow(&overflow);
+    for row in rows {
+        table.row(shown.iter().map(|at| row[*at].clone()).collect());
+    }
     table
 }
 

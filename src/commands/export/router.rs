@@ -88,7 +88,9 @@ impl JobOptions {
 pub(super) fn take_common(tables: &mut [Keys]) -> Keys {
     let mut common = tables.first().cloned().unwrap_or_default();
     common.retain(|key| tables.iter().all(|keys| keys.contains(key)));
-    tables.iter_mut().for_each(|keys| keys.retain(|key| !common.contains(key)));
+    for keys in tables {
+        keys.retain(|key| !common.contains(key));
+    }
     common
 }
 

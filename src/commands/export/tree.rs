@@ -157,7 +157,9 @@ fn arrange(mut entries: Vec<Entry<'_>>, present: &[String]) -> Result<Tree, Fail
         }
 
         if !has_culprit {
-            texts.into_iter().for_each(|entry| entry.form = Form::Descriptors);
+            for entry in texts {
+                entry.form = Form::Descriptors;
+            }
         }
     }
 }

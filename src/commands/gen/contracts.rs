@@ -186,7 +186,7 @@ pub(super) fn of_compiled(folder: Folder, all_types: bool, known: &Lock) -> Resu
         files.extend(linked.files(contract)?.names().map(str::to_owned));
     }
 
-    let mut told = Vec::new();
+    let mut warnings = Vec::new();
     let mut refused = Vec::new();
     for Breach { file, diagnostic } in folder.breaches {
         match (new_files.contains(&file), known_files.contains(&file)) {
@@ -194,11 +194,11 @@ pub(super) fn of_compiled(folder: Folder, all_types: bool, known: &Lock) -> Resu
             (true, _) => refused.push(diagnostic),
             (false, false) if all_types => refused.push(folder::with_exclude(diagnostic)),
             // The file was accepted before this rule existed, or no contract needs it.
-            _ => told.push(Diagnostic { severity: Severity::Warning, ..diagnostic }),
+            _ => warnings.push(Diagnostic { severity: Severity::Warning, ..diagnostic }),
         }
     }
 
-    warn(&Diagnostics(told));
+    warn(&Diagnostics(warnings));
     if !refused.is_empty() {
         return Err(failure(&Diagnostics(refused)));
     }
@@ -296,7 +296,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_contract_that_protoc_refuses_stays_where_the_lock_has_it() {
+    fn a_contract_that_protoc_refuses_is_accepted_only_if_locked() {
         let folder = tempfile::tempdir().expect("a temporary directory");
         let write = |name: &str, text: &str| {
             fs::write(folder.path().join(name), text).expect("it can be written")

@@ -74,12 +74,12 @@ impl Emission {
         is_locked: bool,
     ) -> Result<Emission, Failure> {
         if !contracts.lost.is_empty() && !is_locked {
-            return Err(clients_would_go(plan, &contracts.lost));
+            return Err(clients_would_be_lost(plan, &contracts.lost));
         }
         let is_locked = is_locked && plan.keeps_lock;
         warn(&invalid_rules::warnings(&contracts.contracts));
         let mut outputs = Vec::with_capacity(plan.targets.len());
-        let mut said = BTreeSet::new();
+        let mut reported = BTreeSet::new();
         let mut lock = Lock::new(contracts.contracts.clone());
         lock.groups = contracts.groups.clone();
         lock.routers.clone_from(&contracts.routers);
@@ -120,14 +120,14 @@ impl Emission {
                 // matches nothing is probably mistyped.
                 let is_mistake = plan.asks_broker() || !target.queues.is_empty();
                 if is_mistake && has_types(&contracts.before, target, &generated)? {
-                    return Err(types_would_go(plan, target));
+                    return Err(types_would_be_lost(plan, target));
                 }
                 output::note(untyped(target));
             }
 
             warn_of_removed(plan, target, contracts, &settings.known);
             // Several outputs can produce the same warning for one schema.
-            generated.warnings.0.retain(|warning| said.insert(warning.to_string()));
+            generated.warnings.0.retain(|warning| reported.insert(warning.to_string()));
             warn(&generated.warnings);
             warn(&imports.warnings(&target.out, &generated));
             warn(&go_managed::warnings(plan, target, &generated));
@@ -393,7 +393,7 @@ fn has_types(before: &Lock, target: &Target, untyped: &Generated) -> Result<bool
 
 /// Returns the error for a run that would remove all of a client's types. That is rarely intended:
 /// either a pattern is mistyped, or the broker is the wrong one or has lost its data.
-fn types_would_go(plan: &Plan, target: &Target) -> Failure {
+fn types_would_be_lost(plan: &Plan, target: &Target) -> Failure {
     let out = target.out.display();
     let failure = Failure::failed(format!(
         "{}, and the client in {out} has types, so nothing was changed",
@@ -412,7 +412,7 @@ fn types_would_go(plan: &Plan, target: &Target) -> Failure {
 }
 
 /// The error for queues whose contract is neither in the lock nor available from a broker.
-fn clients_would_go(plan: &Plan, lost: &[String]) -> Failure {
+fn clients_would_be_lost(plan: &Plan, lost: &[String]) -> Failure {
     let lock = shown(&plan.folder, qwerq_codegen::lock::LOCK);
     Failure::failed(format!(
         "the client of {} would be removed, because {lock} has no usable contract for it; nothing \

@@ -35,7 +35,9 @@ impl FolderLocks {
         folders.sort();
 
         let mut locks = FolderLocks::default();
-        folders.into_iter().for_each(|folder| locks.lock(folder));
+        for folder in folders {
+            locks.lock(folder);
+        }
         locks
     }
 

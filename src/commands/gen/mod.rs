@@ -191,7 +191,7 @@ impl ForceArgs {
         let Some(unknown) = self.queues.iter().find(|queue| !known.contains(queue)) else {
             return Ok(());
         };
-        let step = suggestion::alike(unknown, &known).map_or_else(
+        let step = suggestion::similar_names(unknown, &known).map_or_else(
             || "name a queue that has `message`".to_owned(),
             |name| format!("did you mean {name}?"),
         );

@@ -36,7 +36,7 @@ pub(super) fn warnings(
     }
     let used = uses_in_project(target);
     for Member { queue, name, .. } in members {
-        let Some((file, line)) = used.get(&letters(name)) else { continue };
+        let Some((file, line)) = used.get(&normalized(name)) else { continue };
         if contracts.iter().any(|contract| contract.queue == *queue && contract.has_value_rules()) {
             let what = format!(
                 "the outbox of {queue} does not check value rules, so an invalid message is \
@@ -69,16 +69,16 @@ fn uses_in_project(target: &Target) -> BTreeMap<String, (PathBuf, usize)> {
     };
     let mut folders = VecDeque::from([project(&target.out, manifests)]);
     let mut used = BTreeMap::new();
-    let mut room = ENTRIES_MAX;
-    while let Some(folder) = folders.pop_front().filter(|_| room > 0) {
+    let mut entries_left = ENTRIES_MAX;
+    while let Some(folder) = folders.pop_front().filter(|_| entries_left > 0) {
         let mut entries: Vec<_> = fs::read_dir(Path::new(".").join(&folder))
             .into_iter()
             .flatten()
             .flatten()
-            .take(room)
+            .take(entries_left)
             .collect();
         entries.sort_by_key(fs::DirEntry::file_name);
-        room -= entries.len();
+        entries_left -= entries.len();
         for entry in entries {
             let (name, Ok(kind)) = (entry.file_name(), entry.file_type()) else { continue };
             let path = folder.join(&name);
@@ -94,7 +94,7 @@ fn uses_in_project(target: &Target) -> BTreeMap<String, (PathBuf, usize)> {
                     .extension()
                     .is_some_and(|own| extensions.iter().any(|extension| own == *extension))
             {
-                for (member, line) in uses(&beginning(&path)) {
+                for (member, line) in uses(&read_prefix(&path)) {
                     used.entry(member).or_insert_with(|| (path.clone(), line));
                 }
             }
@@ -112,7 +112,7 @@ fn project(out: &Path, manifests: &[&str]) -> PathBuf {
     found.or_else(|| above().next()).unwrap_or(out).to_owned()
 }
 
-fn beginning(file: &Path) -> String {
+fn read_prefix(file: &Path) -> String {
     let mut bytes = Vec::new();
     let read =
         fs::File::open(file).and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut bytes));
@@ -131,7 +131,7 @@ fn uses(source: &str) -> Vec<(String, usize)> {
         let (member, rest) = next_name(source[at + "outbox".len()..].trim_start_matches('_'))?;
         let (method, _) = next_name(rest)?;
         (method.starts_with("publish") || matches!(method, "row" | "rows" | "row_with"))
-            .then(|| (letters(member), line))
+            .then(|| (normalized(member), line))
     };
     source.match_indices("outbox").filter_map(used).collect()
 }
@@ -150,7 +150,7 @@ fn next_name(text: &str) -> Option<(&str, &str)> {
 }
 
 /// Normalizes a member name so that its spellings in all languages compare equal.
-fn letters(name: &str) -> String {
+fn normalized(name: &str) -> String {
     name.replace('_', "")
 }
 
@@ -159,7 +159,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_use_is_found_in_each_language_and_nothing_else_is() {
+    fn only_outbox_publishes_are_found_in_each_language() {
         let cases = [
             ("await outbox.ordersCreated.publish(client, order)", Some(1)),
             ("\nqueues.outbox.orders_created.publish_all(session, orders)", Some(2)),

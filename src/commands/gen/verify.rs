@@ -382,7 +382,9 @@ fn breaks_of_subset(
     let verdict = Verdict::check(active, &[locked], &readers)?;
     let mut breaks = verdict.breaks(&readers[0], rule);
     // The rule allows removing a field with a reservation, but this code needs its value.
-    breaks.iter_mut().for_each(|finding| finding.breaks_old_readers |= !is_break(finding));
+    for finding in &mut breaks {
+        finding.breaks_old_readers |= !is_break(finding);
+    }
     for finding in verdict.breaks(&readers[1], rule) {
         if is_break(&finding) && !breaks.contains(&finding) {
             breaks.push(finding);

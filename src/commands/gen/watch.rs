@@ -16,11 +16,11 @@ use crate::failure::Failure;
 use crate::output;
 
 /// The polling interval.
-const PAUSE: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The inputs of the last run.
 #[derive(Debug, PartialEq, Eq)]
-struct Seen {
+struct Inputs {
     files: FileStamps,
     /// Each contract's queue, version and router, or the error if the broker could not be reached.
     contracts: Result<Vec<(String, u32, String)>, String>,
@@ -67,27 +67,28 @@ pub(super) fn run(args: &RunArgs) -> Result<(), Failure> {
     let mut client = None;
     let mut last = None;
     loop {
-        let seen = runtime.block_on(look(args, &mut client));
-        if last.as_ref() != Some(&seen) {
+        let inputs = runtime.block_on(poll(args, &mut client));
+        if last.as_ref() != Some(&inputs) {
             match generate(args) {
                 Err(failure) if failure.is_silent() => return Err(failure),
                 Err(failure) => output::note_lines(failure.report()),
                 Ok(()) => {}
             }
-            last = Some(seen);
+            last = Some(inputs);
         }
-        runtime.block_on(async { tokio::time::sleep(PAUSE).await });
+        runtime.block_on(async { tokio::time::sleep(POLL_INTERVAL).await });
     }
 }
 
-async fn look(args: &RunArgs, client: &mut Option<Client>) -> Seen {
+async fn poll(args: &RunArgs, client: &mut Option<Client>) -> Inputs {
     let files = FileStamps::of(&args.config.config);
-    let contracts = if files.asks_broker { ask(args, client).await } else { Ok(Vec::new()) };
-    Seen { files, contracts }
+    let contracts =
+        if files.asks_broker { list_contracts(args, client).await } else { Ok(Vec::new()) };
+    Inputs { files, contracts }
 }
 
 /// Lists the broker's active contracts. After a failure, the next poll reconnects.
-async fn ask(
+async fn list_contracts(
     args: &RunArgs,
     client: &mut Option<Client>,
 ) -> Result<Vec<(String, u32, String)>, String> {

@@ -9,7 +9,7 @@ use crate::commands::control::{list_cell, pauses_cell};
 use crate::failure::Failure;
 use crate::input::queue_option;
 use crate::output::Output;
-use crate::output::table::{Table, Way};
+use crate::output::table::{Overflow, Table};
 
 /// A group's counts, and the options and pauses that apply to it.
 pub(crate) struct Group {
@@ -43,14 +43,14 @@ pub(crate) fn table(groups: &[Group]) -> Table {
         "PAUSED",
         "OPTIONS",
     ];
-    let ways = [
-        ("GROUP", Way::KeepStart(20)),
-        ("BLOCKED KEYS", Way::Out),
-        ("RETRYING", Way::Out),
-        ("GROUP", Way::KeepStart(12)),
-        ("POSITION", Way::Out),
-        ("OPTIONS", Way::KeepStart(16)),
-        ("PAUSED", Way::KeepStart(12)),
+    let overflow = [
+        ("GROUP", Overflow::KeepStart(20)),
+        ("BLOCKED KEYS", Overflow::Hide),
+        ("RETRYING", Overflow::Hide),
+        ("GROUP", Overflow::KeepStart(12)),
+        ("POSITION", Overflow::Hide),
+        ("OPTIONS", Overflow::KeepStart(16)),
+        ("PAUSED", Overflow::KeepStart(12)),
     ];
     let options = |Group { in_force, filter, .. }: &Group| {
         let filter = filter.iter().map(|set| {
@@ -69,7 +69,7 @@ pub(crate) fn table(groups: &[Group]) -> Table {
     let mut shown = columns[..columns.len() - left_out].to_vec();
     shown.extend(has_owners.then_some("OWNER"));
 
-    let mut table = Table::new(&shown).giving_way(&ways[..ways.len() - left_out]);
+    let mut table = Table::new(&shown).with_overflow(&overflow[..overflow.len() - left_out]);
     for whole @ Group { info: group, in_force, .. } in groups {
         let cells = [
             group.name.clone(),

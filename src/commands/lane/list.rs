@@ -9,7 +9,7 @@ use crate::broker::BrokerArgs;
 use crate::commands::control::{self, list_cell, pauses_cell};
 use crate::failure::Failure;
 use crate::input::queue_arg::{QueueAndGroupArgs, group_help};
-use crate::output::table::{Table, Way, age};
+use crate::output::table::{Overflow, Table, age};
 use crate::output::{Output, with_field};
 
 #[derive(Debug, Args)]
@@ -52,14 +52,14 @@ pub(super) async fn run(args: ListArgs) -> Result<(), Failure> {
 }
 
 fn table(lanes: &Lanes) -> Table {
-    let ways = [
-        ("LANE", Way::KeepStart(24)),
-        ("LIMITS", Way::KeepStart(16)),
-        ("PAUSED", Way::KeepStart(12)),
-        ("LANE", Way::KeepStart(12)),
+    let overflow = [
+        ("LANE", Overflow::KeepStart(24)),
+        ("LIMITS", Overflow::KeepStart(16)),
+        ("PAUSED", Overflow::KeepStart(12)),
+        ("LANE", Overflow::KeepStart(12)),
     ];
     let mut table = Table::new(&["LANE", ">WAITING", ">IN FLIGHT", ">OLDEST", "PAUSED", "LIMITS"])
-        .giving_way(&ways);
+        .with_overflow(&overflow);
     for lane in &lanes.lanes {
         table.row(vec![
             lane_name(&lane.name).into_owned(),

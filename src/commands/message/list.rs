@@ -24,7 +24,7 @@ use crate::output::{Output, note, with_field};
 const PAGE: u32 = 1_000;
 
 /// Number of message states to request concurrently.
-const ASKED_AT_ONCE: u32 = 32;
+const CONCURRENT_REQUESTS: u32 = 32;
 
 const STATES: &[&str] =
     &["delayed", "waiting", "in-flight", "retrying", "snoozed", "dead", "finished"];
@@ -164,7 +164,8 @@ async fn waiting(client: &Client, args: &ListArgs) -> Result<(), Failure> {
     let mut from = floor.unwrap_or_default();
     while listing.left > 0 && from < info.next_seq {
         let page =
-            explained(client.peek(queue, from, ASKED_AT_ONCE).await, client, &args.target).await?;
+            explained(client.peek(queue, from, CONCURRENT_REQUESTS).await, client, &args.target)
+                .await?;
         let Some(last) = page.last() else { break };
         from = last.seq + 1;
         for found in

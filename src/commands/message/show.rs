@@ -191,11 +191,15 @@ async fn find(client: &Client, name: &NameArgs) -> Result<Shown, Failure> {
         &format!("message or dead letter {which}"),
         "it may be settled, expired or cancelled",
     );
-    Err(failure.context(if is_old_broker { String::new() } else { reach(client, name).await? }))
+    Err(failure.context(if is_old_broker {
+        String::new()
+    } else {
+        why_no_record(client, name).await?
+    }))
 }
 
 /// Explains why there is no record of a message.
-async fn reach(client: &Client, name: &NameArgs) -> Result<String, Failure> {
+async fn why_no_record(client: &Client, name: &NameArgs) -> Result<String, Failure> {
     let queue = &name.target.queue;
     let info = explained(client.queue_info(queue).await, client, &name.target).await?;
     Ok(match info.records {

@@ -6,7 +6,7 @@ use qwerq_proto::wire::Tracked;
 use qwerq_text::quantity;
 
 use crate::input::time;
-use crate::output::table::{Table, Way};
+use crate::output::table::{Overflow, Table};
 
 /// Maximum characters of an error in a table row.
 const ERROR_CHARS: usize = 60;
@@ -48,17 +48,17 @@ pub(super) fn table(states: &[MessageState], with_groups: bool) -> Table {
         "NEXT ATTEMPT",
         "LAST ERROR",
     ];
-    let ways = [
-        ("LAST ERROR", Way::KeepStart(24)),
-        ("STATE", Way::Out),
-        ("KEY", Way::KeepStart(12)),
-        ("CONSUMER", Way::KeepStart(10)),
-        ("ATTEMPT", Way::Out),
-        ("LAST ERROR", Way::KeepStart(10)),
-        ("KEY", Way::Out),
+    let overflow = [
+        ("LAST ERROR", Overflow::KeepStart(24)),
+        ("STATE", Overflow::Hide),
+        ("KEY", Overflow::KeepStart(12)),
+        ("CONSUMER", Overflow::KeepStart(10)),
+        ("ATTEMPT", Overflow::Hide),
+        ("LAST ERROR", Overflow::KeepStart(10)),
+        ("KEY", Overflow::Hide),
     ];
     let first = usize::from(!with_groups);
-    let mut table = Table::new(&columns[first..]).giving_way(&ways);
+    let mut table = Table::new(&columns[first..]).with_overflow(&overflow);
     for state in states {
         let row = [
             state.group.clone(),
@@ -80,8 +80,8 @@ pub(super) fn table(states: &[MessageState], with_groups: bool) -> Table {
 }
 
 pub(super) fn waiting_table(states: &[MessageState]) -> Table {
-    let mut table =
-        Table::new(&["GROUP", ">POSITION", "ID", "KEY"]).giving_way(&[("KEY", Way::KeepStart(12))]);
+    let mut table = Table::new(&["GROUP", ">POSITION", "ID", "KEY"])
+        .with_overflow(&[("KEY", Overflow::KeepStart(12))]);
     for state in states {
         table.row(vec![
             cell(&state.group),
@@ -94,14 +94,14 @@ pub(super) fn waiting_table(states: &[MessageState]) -> Table {
 }
 
 pub(super) fn delayed_table(messages: Vec<DelayedMessage>) -> Table {
-    let ways = [("KEY", Way::KeepStart(12)), ("DELAY KEY", Way::KeepStart(12))];
+    let overflow = [("KEY", Overflow::KeepStart(12)), ("DELAY KEY", Overflow::KeepStart(12))];
     let has_parts = messages.iter().any(|message| message.parts.is_some());
     let heads: &[_] = if has_parts {
         &["ID", "DUE AT", "DELAY KEY", "KEY", "PARTS ENDED"]
     } else {
         &["ID", "DUE AT", "DELAY KEY", "KEY"]
     };
-    let mut table = Table::new(heads).giving_way(&ways);
+    let mut table = Table::new(heads).with_overflow(&overflow);
     for DelayedMessage { id, due_at, delay_key, ordering_key, parts, .. } in messages {
         let mut row = vec![
             id,
@@ -120,14 +120,14 @@ pub(super) fn delayed_table(messages: Vec<DelayedMessage>) -> Table {
 pub(super) fn finished_table(records: &[Tracked]) -> Table {
     let columns =
         ["ENDED", "GROUP", ">POSITION", "ID", "KEY", "OUTCOME", ">ATTEMPTS", "CONSUMER", "ERROR"];
-    let ways = [
-        ("ERROR", Way::KeepStart(24)),
-        ("KEY", Way::Out),
-        ("CONSUMER", Way::Out),
-        ("POSITION", Way::Out),
-        ("ERROR", Way::Out),
+    let overflow = [
+        ("ERROR", Overflow::KeepStart(24)),
+        ("KEY", Overflow::Hide),
+        ("CONSUMER", Overflow::Hide),
+        ("POSITION", Overflow::Hide),
+        ("ERROR", Overflow::Hide),
     ];
-    let mut table = Table::new(&columns).giving_way(&ways);
+    let mut table = Table::new(&columns).with_overflow(&overflow);
     for record in records {
         let Some(message) = &record.message else { continue };
         table.row(vec![

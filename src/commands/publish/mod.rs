@@ -29,7 +29,7 @@ use crate::input::json_texts::Form;
 use crate::input::message_option::{parse_delay_key, parse_lane, parse_priority};
 use crate::input::payload::{Bytes, parse_header, parse_hex, read_raw};
 use crate::input::queue_arg::QueueAndBodyArgs;
-use crate::input::reading::{self, LINES_AHEAD, Line, Room};
+use crate::input::reading::{self, LINES_AHEAD, Line, ReadAheadPermit};
 use crate::input::text;
 use crate::input::time;
 use crate::output::{self, Output, progress};
@@ -38,7 +38,7 @@ use refusals::{Ranges, Refusals};
 use relations::RelationArgs;
 
 /// How often the same error is printed in full before further lines are only counted.
-const REASON_TOLD_MAX: usize = 10;
+const REPEATS_MAX: usize = 10;
 
 /// Text that `--help` prints after the flags.
 pub(super) const EXAMPLES: &str = "\
@@ -234,16 +234,16 @@ struct Attempt {
     line: u64,
     submitted: Submitted,
     /// Counts the line against the read-ahead budget until the broker has replied.
-    room: Room,
+    permit: ReadAheadPermit,
 }
 
 enum Submitted {
     /// The message was submitted, and awaits the broker's reply.
     Sent(Receipt),
     /// The line is unreadable, or does not match the contract.
-    Unfit(Failure),
+    Invalid(Failure),
     /// The client refused to submit the message.
-    NotTaken(Error),
+    NotSubmitted(Error),
 }
 
 async fn send_lines(
@@ -253,19 +253,19 @@ async fn send_lines(
     publisher: &Publisher,
     args: &PublishArgs,
 ) {
-    let mut before = 0_u32;
-    while let Some(Line { number, text, room }) = lines.recv().await {
+    let mut index = 0_u32;
+    while let Some(Line { number, text, permit }) = lines.recv().await {
         let submitted = match encoder.line(text) {
             Ok(payload) => publisher
-                .submit(message(args, payload, before))
+                .submit(message(args, payload, index))
                 .await
-                .map_or_else(Submitted::NotTaken, Submitted::Sent),
-            Err(failure) => Submitted::Unfit(failure),
+                .map_or_else(Submitted::NotSubmitted, Submitted::Sent),
+            Err(failure) => Submitted::Invalid(failure),
         };
         // A refused line still uses up its index, so that the part indexes stay the same once that
         // line is corrected.
-        before = before.saturating_add(1);
-        if attempts.send(Attempt { line: number, submitted, room }).await.is_err() {
+        index = index.saturating_add(1);
+        if attempts.send(Attempt { line: number, submitted, permit }).await.is_err() {
             // Reporting stopped early, so stop publishing.
             return;
         }
@@ -282,15 +282,15 @@ async fn report_attempts(
     let progress =
         progress::counter("{spinner} {human_pos} messages, {per_sec}", !io::stdin().is_terminal());
     // For interactive input, report every failed line.
-    let told_max = if io::stdin().is_terminal() { usize::MAX } else { REASON_TOLD_MAX };
+    let repeats_max = if io::stdin().is_terminal() { usize::MAX } else { REPEATS_MAX };
     let mut tally = Tally::default();
-    let mut refusals = Refusals::new(told_max);
+    let mut refusals = Refusals::new(repeats_max);
     let mut unknown = Unknown::default();
-    while let Some(Attempt { line, submitted, room: _room }) = attempts.recv().await {
+    while let Some(Attempt { line, submitted, permit: _permit }) = attempts.recv().await {
         let outcome = match submitted {
             Submitted::Sent(receipt) => receipt.await,
-            Submitted::NotTaken(error) => Err(error),
-            Submitted::Unfit(failure) => {
+            Submitted::NotSubmitted(error) => Err(error),
+            Submitted::Invalid(failure) => {
                 report_refusal(&progress, &mut refusals, line, &failure);
                 continue;
             }
@@ -327,7 +327,7 @@ async fn report_attempts(
                 output.flush()?;
                 refusals.rest().into_iter().for_each(output::note_lines);
                 let place = format!("at line {line}, after {} messages", tally.published);
-                return Err(unknown.add_to(gone(error, args)).context(place));
+                return Err(unknown.add_to(fatal_failure(error, args)).context(place));
             }
         }
         progress.set_position(tally.published + refusals.count);
@@ -355,7 +355,7 @@ async fn report_attempts(
 }
 
 /// Converts an error after which the client cannot send any more.
-fn gone(error: Error, args: &PublishArgs) -> Failure {
+fn fatal_failure(error: Error, args: &PublishArgs) -> Failure {
     match error {
         // The client gave up reconnecting, either between two lines or before it sent a submitted
         // one.
@@ -539,7 +539,7 @@ impl Encoder {
 }
 
 /// Builds the message at `index` in the input.
-fn message(args: &PublishArgs, payload: Vec<u8>, before: u32) -> Message {
+fn message(args: &PublishArgs, payload: Vec<u8>, index: u32) -> Message {
     let mut options = PublishOptions {
         headers: args.headers.iter().map(|(name, value)| (name, value)).collect(),
         ordering_key: args.key.clone(),
@@ -559,7 +559,7 @@ fn message(args: &PublishArgs, payload: Vec<u8>, before: u32) -> Message {
     if let Some(key) = &args.delay_key {
         options = options.delay_key(key);
     }
-    Message::new(payload).with(args.relations.add_to(options, before))
+    Message::new(payload).with(args.relations.add_to(options, index))
 }
 
 #[cfg(test)]
@@ -567,7 +567,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_of_unknown_fate_are_told_by_their_ranges() {
+    fn unconfirmed_lines_are_reported_as_ranges() {
         let mut unknown = Unknown::default();
         assert_eq!(unknown.add_to(Failure::failed("x")), Failure::failed("x"));
         let firsts: Vec<bool> =

@@ -91,7 +91,7 @@ mod tests {
     use super::Tally;
 
     #[test]
-    fn only_what_happened_is_told() {
+    fn the_summary_omits_zero_counts() {
         for (published, duplicates, dead_lettered, words) in [
             (1, 0, 0, "published 1 message"),
             (3, 1, 0, "published 3 messages, 1 of them known by the idempotency key"),

@@ -11,7 +11,7 @@ const REASONS_MAX: usize = 1_000;
 #[derive(Debug)]
 pub(super) struct Refusals {
     /// How often the same error is printed in full.
-    told_max: usize,
+    repeats_max: usize,
     reasons: HashMap<String, Reason>,
     pub(super) count: u64,
 }
@@ -19,14 +19,14 @@ pub(super) struct Refusals {
 #[derive(Debug)]
 struct Reason {
     first: u64,
-    told: usize,
+    printed: usize,
     /// Lines that were only counted.
     more: Ranges,
 }
 
 impl Refusals {
-    pub(super) fn new(told_max: usize) -> Refusals {
-        Refusals { told_max, reasons: HashMap::new(), count: 0 }
+    pub(super) fn new(repeats_max: usize) -> Refusals {
+        Refusals { repeats_max, reasons: HashMap::new(), count: 0 }
     }
 
     /// Records a failed line, and returns the text to print immediately, if any.
@@ -35,18 +35,18 @@ impl Refusals {
         let report = || Some(failure.report_at(&format!("line {line}")).trim_end().to_owned());
         let key = failure.report();
         match self.reasons.get_mut(&key) {
-            Some(reason) if reason.told >= self.told_max => {
+            Some(reason) if reason.printed >= self.repeats_max => {
                 reason.more.add(line);
                 None
             }
             Some(reason) => {
-                reason.told += 1;
+                reason.printed += 1;
                 report()
             }
             None => {
                 if self.reasons.len() < REASONS_MAX {
                     self.reasons
-                        .insert(key, Reason { first: line, told: 1, more: Ranges::default() });
+                        .insert(key, Reason { first: line, printed: 1, more: Ranges::default() });
                 }
                 report()
             }
@@ -116,13 +116,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_reason_is_told_so_many_times_and_its_other_lines_by_their_ranges() {
+    fn a_repeated_error_is_summarized_as_ranges_after_the_limit() {
         let mut refusals = Refusals::new(2);
-        let told: Vec<u64> = [1, 2, 3, 4, 7]
+        let printed: Vec<u64> = [1, 2, 3, 4, 7]
             .into_iter()
             .filter(|line| refusals.add(*line, &Failure::failed("x")).is_some())
             .collect();
-        assert_eq!(told, [1, 2]);
+        assert_eq!(printed, [1, 2]);
         assert_eq!(refusals.add(5, &Failure::failed("y")).as_deref(), Some("error: line 5: y"));
         assert_eq!(
             (refusals.count, refusals.rest()),
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn of_many_ranges_the_first_are_told_and_the_others_counted() {
+    fn lines_after_the_tenth_range_are_only_counted() {
         let mut ranges = Ranges::default();
         assert!((1..=10).all(|number| ranges.add(2 * number)));
         assert!(!ranges.add(21), "the tenth range goes on");

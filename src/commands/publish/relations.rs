@@ -36,7 +36,7 @@ pub(super) struct RelationArgs {
 }
 
 impl RelationArgs {
-    /// Whether one message would be a part without an index.
+    /// Returns whether `--part-of` is set without `--part`.
     pub(super) fn lacks_index(&self) -> bool {
         self.part_of.is_some() && self.part.is_none()
     }
@@ -54,8 +54,8 @@ impl RelationArgs {
         }
     }
 
-    /// Applies the flags to the options of the message at index `before` in the input.
-    pub(super) fn add_to(&self, mut options: PublishOptions, before: u32) -> PublishOptions {
+    /// Applies the flags to the options of the message at `index` in the input.
+    pub(super) fn add_to(&self, mut options: PublishOptions, index: u32) -> PublishOptions {
         if let Some(delay) = self.max_delay {
             options = options.max_delay(delay);
         }
@@ -75,7 +75,7 @@ impl RelationArgs {
 
         match &self.part_of {
             Some((queue, key)) => {
-                options.part_of(queue, key, self.part.unwrap_or(0).saturating_add(before), None)
+                options.part_of(queue, key, self.part.unwrap_or(0).saturating_add(index), None)
             }
             None => options,
         }

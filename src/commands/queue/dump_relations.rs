@@ -47,7 +47,7 @@ impl DumpedParts {
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct DumpedPart {
-    /// Empty: the queue of the part, whatever name it is loaded into.
+    /// The queue of the waiting message. If empty, it is the queue that the part is loaded into.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     queue: String,
     delay_key: String,
@@ -107,7 +107,7 @@ pub(super) fn take_headers(
     }
 }
 
-/// By an `ended` that is not empty, the broker tells a restored set from a new one.
+/// Builds a restored set. `ended` is never empty, which is how the broker tells it from a new one.
 fn restored(count: u32, group: String, ended: Vec<u8>) -> wire::Parts {
     wire::Parts {
         count,

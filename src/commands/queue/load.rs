@@ -346,8 +346,12 @@ impl Load {
             let last = rest[length - 1].0;
             match self.publish(part, is_keyed).await {
                 Ok(results) => {
-                    results.iter().for_each(|published| self.counts.add(published));
-                    (self.done, rest, size) = (last, &rest[length..], 2 * length);
+                    for published in &results {
+                        self.counts.add(published);
+                    }
+                    self.done = last;
+                    rest = &rest[length..];
+                    size = 2 * length;
                     self.progress.set_position(last);
                 }
                 Err(error) if error.maybe_stored() => {

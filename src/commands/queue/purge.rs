@@ -76,7 +76,9 @@ async fn some(
     let mut removed = 0;
     let watch = |step: &wire::MessagesPurged| {
         removed += step.messages;
-        step.searched.iter().for_each(|searched| report.step(searched));
+        if let Some(searched) = &step.searched {
+            report.step(searched);
+        }
     };
     let outcome = client.purge_messages(purge, watch).await;
     drop(report);

@@ -9,18 +9,18 @@ use crate::commands::{control, group};
 use crate::failure::Failure;
 use crate::input::{queue_option, time};
 use crate::output::Output;
-use crate::output::table::{Table, Way, age};
+use crate::output::table::{Overflow, Table, age};
 
 /// Formats queues as a table. It has a column for pauses only if a queue is paused.
 pub(crate) fn table(queues: &[(QueueInfo, Controls)]) -> Table {
-    let ways = [
-        ("CONTRACT", Way::KeepEnd(16)),
-        ("BYTES", Way::Out),
-        ("DELAYED", Way::Out),
-        ("QUEUE", Way::KeepStart(20)),
-        ("GROUPS", Way::Out),
-        ("MODE", Way::Out),
-        ("CONTRACT", Way::Out),
+    let overflow = [
+        ("CONTRACT", Overflow::KeepEnd(16)),
+        ("BYTES", Overflow::Hide),
+        ("DELAYED", Overflow::Hide),
+        ("QUEUE", Overflow::KeepStart(20)),
+        ("GROUPS", Overflow::Hide),
+        ("MODE", Overflow::Hide),
+        ("CONTRACT", Overflow::Hide),
     ];
     let columns = [
         "QUEUE",
@@ -37,7 +37,7 @@ pub(crate) fn table(queues: &[(QueueInfo, Controls)]) -> Table {
     ];
     let shown =
         columns.len() - usize::from(queues.iter().all(|(_, controls)| controls.pause.is_none()));
-    let mut table = Table::new(&columns[..shown]).giving_way(&ways);
+    let mut table = Table::new(&columns[..shown]).with_overflow(&overflow);
     for (queue, controls) in queues {
         let mode = queue.options.as_ref().and_then(|options| options.mode.clone());
         let cells = [

@@ -61,7 +61,7 @@ pub(super) async fn delete(
 ) -> Result<(), Failure> {
     let queue = &args.queue;
     let name = &args.name;
-    confirmation.ask_people(&format!("delete schedule {name} of {queue}"))?;
+    confirmation.ask_if_interactive(&format!("delete schedule {name} of {queue}"))?;
     args.broker
         .connect()
         .await?

@@ -26,9 +26,9 @@ pub(super) async fn run(args: &NameArgs) -> Result<(), Failure> {
             .map(|body| json!(body));
         let mut table = Table::new(&["FACT", "VALUE"]);
         let facts = facts(&info).into_iter().chain(message_facts(&message, body));
-        facts
-            .filter(|(_, value)| !value.is_empty())
-            .for_each(|(name, value)| table.row(vec![name.to_owned(), value]));
+        for (name, value) in facts.filter(|(_, value)| !value.is_empty()) {
+            table.row(vec![name.to_owned(), value]);
+        }
         table.print(&mut output)?;
     }
     output.flush()

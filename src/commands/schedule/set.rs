@@ -109,7 +109,7 @@ pub(super) async fn update(
 ) -> Result<(), Failure> {
     let client = broker.connect().await?;
     if all {
-        return begin_anew(&client, queue.as_deref(), json).await;
+        return restart_stalled(&client, queue.as_deref(), json).await;
     }
     let (name, queue) = name.zip(queue).expect("both are required without --all");
     let schedule = NameArgs { name, queue, json, broker };
@@ -123,7 +123,7 @@ pub(super) async fn update(
 
 /// Restarts each schedule that is stalled because the clock was set back. A refusal does not stop
 /// the others.
-async fn begin_anew(client: &Client, queue: Option<&str>, json: bool) -> Result<(), Failure> {
+async fn restart_stalled(client: &Client, queue: Option<&str>, json: bool) -> Result<(), Failure> {
     let mut waiting =
         client.list_schedules(queue).await.map_err(|error| broker::failure(error, queue))?;
     waiting.retain(|info| info.cause == "clock-set-back");

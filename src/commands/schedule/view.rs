@@ -6,7 +6,7 @@ use qwerq_proto::wire::ScheduleInfo;
 
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::output::table::{Table, Way};
+use crate::output::table::{Overflow, Table};
 
 /// Prints what a command has done to a schedule, such as `is paused`, and when the schedule runs
 /// next.
@@ -30,14 +30,14 @@ pub(super) fn report(as_json: bool, info: &ScheduleInfo, done: &str) -> Result<(
 /// Formats schedules as a table.
 pub(super) fn table(schedules: &[ScheduleInfo]) -> Table {
     let columns = ["QUEUE", "SCHEDULE", "TIMES", "TZ", "STATE", "NEXT", ">RUNS", ">MISSED"];
-    let ways = [
-        ("RUNS", Way::Out),
-        ("TZ", Way::Out),
-        ("QUEUE", Way::KeepStart(16)),
-        ("SCHEDULE", Way::KeepStart(16)),
-        ("NEXT", Way::Out),
+    let overflow = [
+        ("RUNS", Overflow::Hide),
+        ("TZ", Overflow::Hide),
+        ("QUEUE", Overflow::KeepStart(16)),
+        ("SCHEDULE", Overflow::KeepStart(16)),
+        ("NEXT", Overflow::Hide),
     ];
-    let mut table = Table::new(&columns).giving_way(&ways);
+    let mut table = Table::new(&columns).with_overflow(&overflow);
     for info in schedules {
         table.row(vec![
             info.queue.clone(),

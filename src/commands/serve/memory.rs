@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn the_lowest_limit_counts_whichever_version_has_it() {
+    fn the_lowest_limit_of_either_cgroup_version_applies() {
         let mounted = tempfile::tempdir().expect("a folder");
         let write = |path: &str, text: &str| {
             let path = mounted.path().join(path);

@@ -109,7 +109,9 @@ pub(crate) fn run(args: ServeArgs) -> Result<(), Failure> {
     let mut sources = Sources::new(args.0, own_variables()?);
     sources.read_file()?;
     let settings = sources.settings()?;
-    settings.auth_token.iter().for_each(output::secrets::remember);
+    if let Some(token) = &settings.auth_token {
+        output::secrets::remember(token);
+    }
     let log = output::log::to_stderr()?;
     for warning in sources.warnings.iter().map(String::as_str).chain(UNOPTIMISED_WARNING) {
         tracing::warn!("{warning}");

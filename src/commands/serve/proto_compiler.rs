@@ -11,14 +11,14 @@ use crate::commands::contract::service_contracts;
 
 /// Maximum number of lexical tokens in all files. The compiler needs a few hundred bytes for each,
 /// and the descriptors of more would hardly fit in a frame.
-const WORDS_MAX: usize = 1_000_000;
+const TOKENS_MAX: usize = 1_000_000;
 
 /// Compiles .proto text, unless it exceeds the token limit.
 fn compile(root: &str, files: &BTreeMap<String, String>) -> Result<Compiled, String> {
-    let words: usize = files.values().map(|text| words(text.as_bytes())).sum();
-    if words > WORDS_MAX {
+    let tokens: usize = files.values().map(|text| count_tokens(text.as_bytes())).sum();
+    if tokens > TOKENS_MAX {
         return Err(format!(
-            "the files have {words} lexical tokens, and the limit is {WORDS_MAX}; send fewer \
+            "the files have {tokens} lexical tokens, and the limit is {TOKENS_MAX}; send fewer \
              files, or a descriptor set"
         ));
     }
@@ -26,9 +26,9 @@ fn compile(root: &str, files: &BTreeMap<String, String>) -> Result<Compiled, Str
 }
 
 /// Counts the identifiers, strings and punctuation outside of comments.
-fn words(mut text: &[u8]) -> usize {
+fn count_tokens(mut text: &[u8]) -> usize {
     let is_letter = |byte: &u8| byte.is_ascii_alphanumeric() || *byte == b'_';
-    let mut words = 0;
+    let mut tokens = 0;
     while let [first, rest @ ..] = text {
         let (counted, length) = match (first, rest) {
             (b'/', [b'/', ..]) => (0, rest.iter().position(|byte| *byte == b'\n')),
@@ -47,10 +47,10 @@ fn words(mut text: &[u8]) -> usize {
             _ if is_letter(first) => (1, rest.iter().position(|byte| !is_letter(byte))),
             _ => (usize::from(!first.is_ascii_whitespace()), Some(0)),
         };
-        words += counted;
+        tokens += counted;
         text = length.map_or(&[][..], |length| &rest[length..]);
     }
-    words
+    tokens
 }
 
 fn text(compiled: Compiled) -> CompiledText {

@@ -694,7 +694,7 @@ mod tests {
     }
 
     #[test]
-    fn hosts_and_origins_are_taken_as_people_copy_them() {
+    fn hosts_and_origins_may_be_pasted_as_urls() {
         let mut settings = Settings::default();
         for (flag, text) in [
             ("allowed-hosts", "a.example, http://b.example,c.example:9877,https://d.example:9877/"),

@@ -193,7 +193,8 @@ impl Sources {
             let setting = BROKER_SETTINGS.iter().find(|setting| setting.flag() == flag);
             setting.and_then(|setting| self.find(setting)).map(|(source, _)| source)
         };
-        let (token, file) = (strength("auth-token"), strength("auth-token-file"));
+        let token = strength("auth-token");
+        let file = strength("auth-token-file");
         if token.is_some() && token == file {
             return Err(Failure::usage("both auth-token and auth-token-file are set")
                 .next_step("keep one of them"));
@@ -272,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn where_http_listens_follows_from_variables_and_file() {
+    fn the_http_address_comes_from_variables_and_the_file() {
         let of = |environment: &[(&str, &str)], file| {
             sources(&[], environment, file).http().expect("good values")
         };
@@ -308,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn the_stronger_source_decides_about_the_token() {
+    fn the_token_comes_from_the_source_with_higher_precedence() {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let path = directory.path().join("token");
         std::fs::write(&path, "from-file\n").expect("a written file");

@@ -6,7 +6,7 @@ use clap::Args;
 use qwerq_broker::token;
 use qwerq_proto::duration;
 
-use super::rights::RightsArgs;
+use super::permissions::PermissionArgs;
 use super::view;
 use crate::broker::BrokerArgs;
 use crate::failure::Failure;
@@ -36,7 +36,7 @@ pub(super) struct CreateArgs {
     #[arg(long)]
     json: bool,
     #[command(flatten)]
-    rights: RightsArgs,
+    rights: PermissionArgs,
     #[command(flatten)]
     confirmation: ConfirmationArgs,
     #[command(flatten)]

@@ -6,8 +6,8 @@
 mod create;
 mod hash;
 mod list;
+mod permissions;
 mod revoke;
-mod rights;
 mod rotate;
 mod show;
 mod view;

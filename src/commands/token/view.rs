@@ -8,19 +8,19 @@ use qwerq_proto::secret::Secret;
 use qwerq_text::timestamp;
 
 use crate::failure::Failure;
-use crate::output::table::{Table, Way};
+use crate::output::table::{Overflow, Table};
 use crate::output::{self, Output};
 
 /// Formats tokens as a table.
 pub(super) fn table(tokens: &[Token]) -> Table {
-    let ways = [
-        ("MADE BY", Way::Out),
-        ("MADE", Way::Out),
-        ("RIGHTS", Way::KeepStart(20)),
-        ("TOKEN", Way::KeepStart(12)),
+    let overflow = [
+        ("MADE BY", Overflow::Hide),
+        ("MADE", Overflow::Hide),
+        ("RIGHTS", Overflow::KeepStart(20)),
+        ("TOKEN", Overflow::KeepStart(12)),
     ];
     let mut table =
-        Table::new(&["TOKEN", "RIGHTS", "EXPIRES", "MADE", "MADE BY"]).giving_way(&ways);
+        Table::new(&["TOKEN", "RIGHTS", "EXPIRES", "MADE", "MADE BY"]).with_overflow(&overflow);
     for token in tokens {
         let rights: Vec<String> =
             token.rights.iter().map(|right| in_words(&right.right, &right.queues)).collect();

@@ -30,7 +30,7 @@ fn status_shows_what_waits_and_retry_sends_refused_rows_again() {
     let url = scene.postgres.url();
     contains_all(
         &fails(&url, 4, &["status", "--check"]),
-        &["waiting: 4 rows", "No relay works", "A row of a has waited for"],
+        &["waiting: 4 rows", "No relay is active", "A row of a has waited for"],
     );
     assert!(!fails(&url, 0, &["status", "--max-age", "2h"]).contains("has waited"));
 

@@ -153,14 +153,14 @@ impl<'a> Login<'a> {
                 Ok(session) => return Ok(Ok(session)),
                 Err(error) => error,
             };
-            if !self.give_up_cause_of(&error) {
+            if !self.drop_optional_setting(&error) {
                 return Ok(Err(error));
             }
         }
     }
 
     /// Drops the optional setting that may have caused `error`. Returns `false` if there is none.
-    fn give_up_cause_of(&mut self, error: &Error) -> bool {
+    fn drop_optional_setting(&mut self, error: &Error) -> bool {
         if let Some(refused) = refused_certificate(error) {
             let is_optional = self.mode < Mode::Require && refused.is_unsupported;
             if !is_optional || self.trust.take().is_none() {

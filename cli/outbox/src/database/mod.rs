@@ -134,7 +134,7 @@ impl Database {
             let opened = async {
                 let limit = settings.connect_timeout;
                 let resolved = timeout(limit, server.resolve()).await;
-                let addresses = resolved.map_err(|_| Problem::silent(limit))??;
+                let addresses = resolved.map_err(|_| Problem::timed_out(limit))??;
 
                 let mut database =
                     Database::connect(settings, addresses, statement_timeout).await?;
@@ -175,7 +175,7 @@ impl Database {
         let mut problems = Vec::new();
         for server in addresses {
             let login = timeout(limit, login::log_in(settings, &server)).await;
-            match login.unwrap_or_else(|_| Err(Problem::silent(limit))) {
+            match login.unwrap_or_else(|_| Err(Problem::timed_out(limit))) {
                 Ok(Session { client, connection, encryption, warnings }) => {
                     // If the connection fails, its statements report the error.
                     let task = tokio::spawn(async move { drop(connection.await) });
@@ -190,7 +190,7 @@ impl Database {
                         warnings,
                     });
                 }
-                Err(problem) if problem.lasts => return Err(problem),
+                Err(problem) if problem.is_permanent => return Err(problem),
                 Err(problem) => problems.push(problem),
             }
         }
@@ -225,7 +225,7 @@ impl Database {
         statement: &str,
         parameters: &Parameters<'_>,
     ) -> Result<Vec<Row>, Problem> {
-        self.in_time(self.client.query_typed(statement, parameters)).await
+        self.with_timeout(self.client.query_typed(statement, parameters)).await
     }
 
     /// Runs a statement, and returns how many rows it has changed.
@@ -234,7 +234,7 @@ impl Database {
         statement: &str,
         parameters: &Parameters<'_>,
     ) -> Result<u64, Problem> {
-        self.in_time(self.client.execute_typed(statement, parameters)).await
+        self.with_timeout(self.client.execute_typed(statement, parameters)).await
     }
 
     /// Runs several statements in one round trip and one transaction, and returns their first row.
@@ -242,13 +242,13 @@ impl Database {
         &self,
         statements: &str,
     ) -> Result<Option<SimpleQueryRow>, Problem> {
-        let messages = self.in_time(self.client.simple_query(statements)).await?;
+        let messages = self.with_timeout(self.client.simple_query(statements)).await?;
         Ok(messages.into_iter().find_map(|message| {
             if let SimpleQueryMessage::Row(row) = message { Some(row) } else { None }
         }))
     }
 
-    async fn in_time<T>(
+    async fn with_timeout<T>(
         &self,
         statement: impl Future<Output = Result<T, tokio_postgres::Error>>,
     ) -> Result<T, Problem> {
@@ -271,7 +271,7 @@ impl Database {
 
         // Ignore errors, because the server may be gone.
         let _ = timeout(CANCEL_TIMEOUT, cancel).await;
-        Err(Problem::silent(self.statement_timeout))
+        Err(Problem::timed_out(self.statement_timeout))
     }
 }
 
@@ -303,7 +303,7 @@ mod tests {
         let connected = Database::connect(&settings, addresses.into(), Duration::MAX).await;
 
         let problem = connected.err().expect("neither address answers");
-        assert!(problem.failure.sentence().contains("did not respond") && !problem.lasts);
+        assert!(problem.failure.sentence().contains("did not respond") && !problem.is_permanent);
         for listener in [first, second] {
             let accepted = timeout(Duration::from_secs(60), listener.accept()).await;
             assert!(accepted.is_ok(), "each address is tried");

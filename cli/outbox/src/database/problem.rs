@@ -22,33 +22,33 @@ pub(super) const NAME_PRIMARY: &str =
 pub(crate) struct Problem {
     pub(crate) failure: Failure,
     /// Whether an operator must fix it. A database restart or failover does not explain it.
-    pub(crate) lasts: bool,
+    pub(crate) is_permanent: bool,
     /// Whether a lock or the content of a row caused it. Statements on other rows can still
     /// succeed.
     pub(crate) is_row_level: bool,
 }
 
 impl Problem {
-    pub(crate) fn lasting(failure: Failure) -> Problem {
-        Problem { failure, lasts: true, is_row_level: false }
+    pub(crate) fn permanent(failure: Failure) -> Problem {
+        Problem { failure, is_permanent: true, is_row_level: false }
     }
 
-    pub(crate) fn passing(failure: Failure) -> Problem {
-        Problem { failure, lasts: false, is_row_level: false }
+    pub(crate) fn transient(failure: Failure) -> Problem {
+        Problem { failure, is_permanent: false, is_row_level: false }
     }
 
     pub(super) fn unreachable(error: &dyn Display) -> Problem {
         let failure = Failure::unreachable(format!("cannot reach the database: {error}"));
-        Problem::passing(failure.next_step(
+        Problem::transient(failure.next_step(
             "check that PostgreSQL is running, and that the URL has the correct \
                 host and port",
         ))
     }
 
-    pub(super) fn silent(waited: Duration) -> Problem {
+    pub(super) fn timed_out(waited: Duration) -> Problem {
         let failure =
             Failure::unreachable(format!("the database did not respond within {waited:?}"));
-        Problem::passing(failure.next_step(
+        Problem::transient(failure.next_step(
             "check the network, and whether a transaction holds a lock on the outbox tables",
         ))
     }
@@ -67,7 +67,7 @@ impl Problem {
     pub(super) fn and(self, other: Problem) -> Problem {
         Problem {
             failure: self.failure.context(other.failure.sentence()),
-            lasts: self.lasts && other.lasts,
+            is_permanent: self.is_permanent && other.is_permanent,
             is_row_level: false,
         }
     }
@@ -101,7 +101,7 @@ impl From<tokio_postgres::Error> for Problem {
                      outbox sql`"
                 }
             };
-            return Problem::lasting(
+            return Problem::permanent(
                 Failure::failed(format!("cannot use the database: {cause}")).next_step(step),
             );
         };
@@ -113,7 +113,7 @@ impl From<tokio_postgres::Error> for Problem {
             "add sslrootcert=FILE with the CA certificate to the URL (the default is \
              ~/.postgresql/root.crt), and use a host that the certificate names"
         };
-        Problem::lasting(
+        Problem::permanent(
             Failure::failed(format!("{} {}", refused.subject, refused.reason)).next_step(step),
         )
     }
@@ -139,19 +139,19 @@ fn refused(refusal: &DbError) -> Problem {
     let failure = details.fold(failure, Failure::context);
 
     if let Some(step) = row_level_advice(code) {
-        return Problem { is_row_level: true, ..Problem::passing(failure.next_step(step)) };
+        return Problem { is_row_level: true, ..Problem::transient(failure.next_step(step)) };
     }
     // PgBouncer uses the same code for all of its errors.
-    let pooler_says =
+    let is_pooler_error =
         |words: &str| *code == SqlState::PROTOCOL_VIOLATION && refusal.message().contains(words);
     let step = if code.code().starts_with("28")
-        || pooler_says("authentication failed")
-        || pooler_says("SSL required")
+        || is_pooler_error("authentication failed")
+        || is_pooler_error("SSL required")
     {
         "check the user, the password and the sslmode of the URL, and the server's pg_hba.conf"
-    } else if *code == SqlState::INVALID_CATALOG_NAME || pooler_says("no such database") {
+    } else if *code == SqlState::INVALID_CATALOG_NAME || is_pooler_error("no such database") {
         "check the name of the database in the URL"
-    } else if pooler_says("unsupported startup parameter") {
+    } else if is_pooler_error("unsupported startup parameter") {
         "take `options` out of the URL and unset PGOPTIONS; --schema names the schema"
     } else if *code == SqlState::INSUFFICIENT_PRIVILEGE {
         "connect as the owner of the tables, or grant the user this privilege"
@@ -163,11 +163,11 @@ fn refused(refusal: &DbError) -> Problem {
     } else if code.code().starts_with("42") || *code == SqlState::INVALID_SCHEMA_NAME {
         CREATE_TABLES
     } else if *code == SqlState::READ_ONLY_SQL_TRANSACTION {
-        return Problem::passing(failure.next_step(NAME_PRIMARY));
+        return Problem::transient(failure.next_step(NAME_PRIMARY));
     } else {
-        return Problem::passing(failure.next_step("if this persists, check the PostgreSQL log"));
+        return Problem::transient(failure.next_step("if this persists, check the PostgreSQL log"));
     };
-    Problem::lasting(failure.next_step(step))
+    Problem::permanent(failure.next_step(step))
 }
 
 /// Returns advice if the error concerns only the rows of one statement.

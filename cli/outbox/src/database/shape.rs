@@ -87,7 +87,7 @@ pub(crate) async fn check(database: &Database) -> Result<(), Problem> {
     }
 
     let cause = format!("the outbox tables have the wrong shape: {}", defects.join("; "));
-    Err(Problem::lasting(Failure::failed(cause).next_step(
+    Err(Problem::permanent(Failure::failed(cause).next_step(
         "alter them to match `qwer-q outbox sql`, and exclude them from your migration tool",
     )))
 }

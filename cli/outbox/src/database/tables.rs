@@ -67,7 +67,7 @@ pub(super) async fn find(database: &Database, search_path: &[String]) -> Result<
     Ok(Tables::of(found.or(search_path.first().map(String::as_str))))
 }
 
-const FACTS: &str = "\
+const TABLE_ACCESS: &str = "\
     select quote_ident(current_user), current_database()::text, current_setting('transaction_read_only') = 'on', found is not null,
         coalesce(row_security_active(found), false),
         array_to_string(array(select kind from unnest(string_to_array($2, ', ')) kind where not has_table_privilege(found, kind)), ', ')
@@ -77,26 +77,28 @@ const FACTS: &str = "\
 /// is writable if `needs` includes writes.
 pub(super) async fn check(database: &Database, needs: Needs) -> Result<(), Problem> {
     let mut grants = Vec::new();
-    for (table, rights) in needs {
+    for (table, privileges) in needs {
         let name = database.tables.name(*table);
-        for facts in database.query(FACTS, &[(&name, Type::TEXT), (rights, Type::TEXT)]).await? {
-            let user: &str = facts.try_get(0)?;
-            let catalog: &str = facts.try_get(1)?;
-            let lacking: &str = facts.try_get(5)?;
-            let is_read_only: bool = facts.try_get(2)?;
-            let is_there: bool = facts.try_get(3)?;
-            let hides_rows: bool = facts.try_get(4)?;
-            if is_read_only && *rights != "select" {
-                return Err(Problem::passing(
+        for row in
+            database.query(TABLE_ACCESS, &[(&name, Type::TEXT), (privileges, Type::TEXT)]).await?
+        {
+            let user: &str = row.try_get(0)?;
+            let catalog: &str = row.try_get(1)?;
+            let missing: &str = row.try_get(5)?;
+            let is_read_only: bool = row.try_get(2)?;
+            let exists: bool = row.try_get(3)?;
+            let hides_rows: bool = row.try_get(4)?;
+            if is_read_only && *privileges != "select" {
+                return Err(Problem::transient(
                     Failure::failed("the database is read-only").next_step(NAME_PRIMARY),
                 ));
             }
 
-            if !is_there {
+            if !exists {
                 let failure = Failure::failed(format!(
                     "the user {user} cannot find the table {name} in the database {catalog}"
                 ));
-                return Err(Problem::lasting(failure.next_step(CREATE_TABLES)));
+                return Err(Problem::permanent(failure.next_step(CREATE_TABLES)));
             }
 
             if hides_rows {
@@ -107,11 +109,11 @@ pub(super) async fn check(database: &Database, needs: Needs) -> Result<(), Probl
                     "run `alter role {user} bypassrls` or `alter table {name} disable row level \
                      security`"
                 );
-                return Err(Problem::lasting(failure.next_step(step)));
+                return Err(Problem::permanent(failure.next_step(step)));
             }
 
-            if !lacking.is_empty() {
-                grants.push(format!("grant {lacking} on {name} to {user};"));
+            if !missing.is_empty() {
+                grants.push(format!("grant {missing} on {name} to {user};"));
             }
         }
     }
@@ -120,7 +122,7 @@ pub(super) async fn check(database: &Database, needs: Needs) -> Result<(), Probl
         return Ok(());
     }
     let failure = Failure::failed("the user lacks privileges on the outbox tables");
-    Err(Problem::lasting(
+    Err(Problem::permanent(
         failure.next_step(format!("run this as their owner: {}", grants.join(" "))),
     ))
 }

@@ -41,7 +41,7 @@ impl Target {
         if database.query(&format!("select 1 where {condition}"), &[]).await?.is_empty() {
             let failure = Failure::failed(format!("the database is {otherwise}"));
             let step = "check the hosts and target_session_attrs of the URL";
-            return Err(Problem::passing(failure.next_step(step)));
+            return Err(Problem::transient(failure.next_step(step)));
         }
         Ok(())
     }

@@ -94,7 +94,7 @@ pub(super) fn system_trust() -> Result<Trust, Problem> {
         let failure = Failure::usage(
             "this system has no CA certificates to verify the database's certificate",
         );
-        Problem::lasting(
+        Problem::permanent(
             failure.next_step("add sslrootcert=FILE with the CA certificate to the URL"),
         )
     })
@@ -103,7 +103,7 @@ pub(super) fn system_trust() -> Result<Trust, Problem> {
 /// Returns the error for a certificate or key file that cannot be used.
 pub(super) fn unusable(why: impl Display) -> Problem {
     let failure = Failure::usage(why.to_string());
-    Problem::lasting(failure.next_step("check sslrootcert, sslcert and sslkey of the URL"))
+    Problem::permanent(failure.next_step("check sslrootcert, sslcert and sslkey of the URL"))
 }
 
 impl TlsConnect<Box<dyn Socket>> for Encryption {

@@ -20,7 +20,7 @@ use super::tls::{IdentityFiles, Mode, TlsSettings};
 
 /// Prefixes of parameters that are ignored without a warning, because they tune another tool's pool
 /// or driver, or request the default behaviour.
-const HARMLESS: [&str; 13] = [
+const IGNORED_PREFIXES: [&str; 13] = [
     "client_encoding",
     "connection_limit",
     "default_query_exec_mode",
@@ -93,8 +93,8 @@ impl Settings {
             .find_map(|quote| text.strip_prefix(quote)?.strip_suffix(quote))
             .unwrap_or(text);
         let mut given = match text.split_once("://").filter(|(scheme, _)| !scheme.contains('=')) {
-            Some((scheme, rest)) => of_url(scheme, rest)?,
-            None => of_words(text).ok_or("is neither a URL nor a list of key=value")?,
+            Some((scheme, rest)) => parse_url(scheme, rest)?,
+            None => parse_pairs(text).ok_or("is neither a URL nor a list of key=value")?,
         };
         given.retain(|_, value| !value.is_empty());
         if given.iter().any(|(name, value)| {
@@ -162,7 +162,7 @@ impl Settings {
             .filter(|seconds| *seconds > 0);
         let ignored: Vec<String> = given
             .into_keys()
-            .filter(|name| !HARMLESS.iter().any(|harmless| name.starts_with(harmless)))
+            .filter(|name| !IGNORED_PREFIXES.iter().any(|harmless| name.starts_with(harmless)))
             .collect();
 
         // Ignoring one of these could give less protection than the user asked for.
@@ -196,7 +196,7 @@ fn is_name(text: &str) -> bool {
             .all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-' | b'.'))
 }
 
-fn of_url(scheme: &str, rest: &str) -> Result<Parameters, String> {
+fn parse_url(scheme: &str, rest: &str) -> Result<Parameters, String> {
     let scheme = scheme.to_ascii_lowercase();
     let product = scheme.trim_start_matches("jdbc:").split('+').next().unwrap_or_default();
     if !["postgres", "postgresql", "postgis", "pgsql"].contains(&product) {
@@ -293,7 +293,7 @@ fn host_and_port(address: &str) -> (&str, &str) {
 }
 
 /// Parses libpq's pairs, such as `host=db password='it\'s'`.
-fn of_words(mut rest: &str) -> Option<Parameters> {
+fn parse_pairs(mut rest: &str) -> Option<Parameters> {
     let mut given = Parameters::new();
     while !rest.is_empty() {
         let (name, after) = rest.split_once('=').filter(|(name, _)| is_name(name.trim_end()))?;
@@ -474,7 +474,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_are_read_as_people_have_them() {
+    fn connection_strings_of_common_drivers_are_parsed() {
         for (text, expected) in [
             ("postgres://u:p@db/shop", "u p db:5432 shop Prefer"),
             ("\u{feff} \"postgresql://u:p@db:6432/shop\"\r\n", "u p db:6432 shop Prefer"),

@@ -15,7 +15,7 @@ use super::message::{self, Outgoing};
 use super::rows::{Claimed, Refused};
 
 /// How long to wait for the broker's reply.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The broker, and the conditions for publishing to it.
 #[derive(Clone, Copy)]
@@ -71,7 +71,7 @@ pub(super) async fn send(
 ) -> Outcome {
     let Destination { broker, until, .. } = target;
     let mut outcome = Outcome::default();
-    if let Err(error) = in_time(contracts.prepare(target, queue, &rows)).await {
+    if let Err(error) = with_timeout(contracts.prepare(target, queue, &rows)).await {
         return Outcome { stop: Some(error.into()), ..outcome };
     }
 
@@ -92,7 +92,7 @@ pub(super) async fn send(
             outcome.stop = Some(Stop::Late);
             break;
         }
-        let results = in_time(publish(broker, queue, run))
+        let results = with_timeout(publish(broker, queue, run))
             .await
             .unwrap_or_else(|error| vec![Err(error); run.len()]);
         let mut verdicts: Vec<Verdict> = results
@@ -115,16 +115,18 @@ pub(super) async fn send(
 
         match (run, &verdicts[..]) {
             ([row], [Verdict::Refused(error)]) => outcome.refused.push(refused(row, error)),
-            _ => parts(run, &verdicts).into_iter().rev().for_each(|part| runs.push_front(part)),
+            _ => {
+                for part in parts(run, &verdicts).into_iter().rev() {
+                    runs.push_front(part);
+                }
+            }
         }
     }
     outcome
 }
 
-async fn in_time<T>(request: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
-    timeout(ANSWER_TIMEOUT, request)
-        .await
-        .unwrap_or(Err(Error::Disconnected { maybe_stored: true }))
+async fn with_timeout<T>(request: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+    timeout(REPLY_TIMEOUT, request).await.unwrap_or(Err(Error::Disconnected { maybe_stored: true }))
 }
 
 async fn publish(
@@ -154,7 +156,7 @@ enum Verdict {
     /// The message is in the queue, or in its dead letter queue.
     Stored,
     /// The row was refused only because of other rows in the same atomic publish.
-    Fine,
+    NotAtFault,
     /// The same row would be refused again.
     Refused(Error),
     Waits(Error),
@@ -164,7 +166,7 @@ enum Verdict {
 fn verdict(result: Result<Published, Error>, row: &Outgoing, rows: usize) -> Verdict {
     let Err(error) = result else { return Verdict::Stored };
     match error.code() {
-        Some(ErrorCode::AtomicRefused) if rows > 1 => Verdict::Fine,
+        Some(ErrorCode::AtomicRefused) if rows > 1 => Verdict::NotAtFault,
         Some(code) if code.is_permanent() => Verdict::Refused(error),
         Some(ErrorCode::QueueFull) if never_fits(&row.message, &error) => Verdict::Refused(error),
         _ => Verdict::Waits(error),
@@ -194,12 +196,13 @@ fn refused(row: &Outgoing, error: &Error) -> Refused {
 /// Splits the rows that have a verdict into smaller publishes. Adjacent rows that are not at fault
 /// stay together, and every other row is published alone.
 fn parts<'a, T>(run: &'a [T], verdicts: &[Verdict]) -> Vec<&'a [T]> {
-    let is_fine = |verdict: &Verdict| matches!(verdict, Verdict::Fine);
+    let is_not_at_fault = |verdict: &Verdict| matches!(verdict, Verdict::NotAtFault);
     // If the reply blames no row, split anyway, so that the same publish is not repeated forever.
-    let blames_none = verdicts.len() == run.len() && verdicts.iter().all(is_fine);
+    let blames_none = verdicts.len() == run.len() && verdicts.iter().all(is_not_at_fault);
     let mut rest = run;
-    let lengths =
-        verdicts.chunk_by(|a, b| is_fine(a) && is_fine(b) && !blames_none).map(<[Verdict]>::len);
+    let lengths = verdicts
+        .chunk_by(|a, b| is_not_at_fault(a) && is_not_at_fault(b) && !blames_none)
+        .map(<[Verdict]>::len);
     lengths.filter_map(|length| rest.split_off(..length)).collect()
 }
 
@@ -210,8 +213,9 @@ mod tests {
     #[test]
     fn a_refused_publish_is_split_around_the_rows_that_are_to_blame() {
         let split = |marks: &str| {
-            let verdict =
-                |mark| if mark == '.' { Verdict::Fine } else { Verdict::Refused(Error::Closed) };
+            let verdict = |mark| {
+                if mark == '.' { Verdict::NotAtFault } else { Verdict::Refused(Error::Closed) }
+            };
             let verdicts: Vec<Verdict> = marks.chars().map(verdict).collect();
             parts(b"abcde", &verdicts)
                 .iter()

@@ -27,7 +27,7 @@ pub(super) struct Lease {
     /// When the lease expires, or `None` if this relay does not hold it.
     until: Option<Instant>,
     /// The last logged state: whether this relay is active.
-    said: Option<bool>,
+    logged_active: Option<bool>,
     /// Whether the next renewal first binds the outbox to this relay's broker.
     rebind: bool,
     /// Whether the tables can store a binding.
@@ -44,7 +44,7 @@ impl Lease {
             length,
             due: Instant::now(),
             until: None,
-            said: None,
+            logged_active: None,
             rebind,
             is_migrated: false,
         }
@@ -88,17 +88,17 @@ impl Lease {
             (&held_queues, Type::TEXT),
             (&broker_id, Type::TEXT),
         ];
-        let works = database.execute(&self.statement(database), parameters).await? > 0;
-        if !works
+        let is_active = database.execute(&self.statement(database), parameters).await? > 0;
+        if !is_active
             && let Some(bound) = binding::read(database).await?
             && Some(bound.as_str()) != broker_id
         {
             return Err(Lost::Broker(binding::mismatch(&bound, broker_id)));
         }
 
-        self.until = works.then(|| asked + self.length);
+        self.until = is_active.then(|| asked + self.length);
         self.due = asked + self.length / ATTEMPTS;
-        match (self.said.replace(works) != Some(works), works) {
+        match (self.logged_active.replace(is_active) != Some(is_active), is_active) {
             (true, true) => tracing::info!(name = %self.holder, "this relay is active"),
             (true, false) => {
                 tracing::info!(name = %self.holder, "another relay is active; this one stands by")
@@ -113,7 +113,7 @@ impl Lease {
         if !self.is_migrated {
             self.is_migrated = shape::is_migrated(database).await?;
         }
-        if !self.is_migrated && self.said.is_none() {
+        if !self.is_migrated && self.logged_active.is_none() {
             tracing::warn!("{}", shape::NOT_MIGRATED);
         }
         Ok(())
@@ -139,19 +139,20 @@ impl Lease {
 
     /// Forgets the lease after a lost connection. The next connection may reach another server, so
     /// the lease must be requested again.
-    pub(super) fn doubt(&mut self) {
-        (self.until, self.due) = (None, Instant::now());
+    pub(super) fn invalidate(&mut self) {
+        self.until = None;
+        self.due = Instant::now();
         self.is_migrated = false;
     }
 
     /// Lets another relay take over at once.
-    pub(super) async fn give_up(&mut self, database: &Database) {
+    pub(super) async fn release(&mut self, database: &Database) {
         if self.until.is_some() {
             let statement =
                 format!("update {} set until = now() where holder = $1", database.tables.lease);
             // If this fails, the lease still expires.
             let _ = database.execute(&statement, &[(&self.holder, Type::TEXT)]).await;
         }
-        self.doubt();
+        self.invalidate();
     }
 }

@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn options_that_cannot_be_followed_are_refused() {
+    fn invalid_options_are_refused() {
         for (options, part) in [
             (
                 r#"{"orderingKey": "a"}"#,

@@ -62,7 +62,7 @@ const NEEDS: Needs = &[
 const RETRY: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_secs(2);
 
 /// How often the log repeats a warning.
-const REMINDER: Duration = Duration::from_secs(60);
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A statement may take as long as the lease lasts, and at least this long.
 const STATEMENT_TIMEOUT_MIN: Duration = Duration::from_secs(3);
@@ -161,10 +161,10 @@ impl From<qwerq::Error> for Lost {
     fn from(error: qwerq::Error) -> Lost {
         Lost::Broker(match error {
             qwerq::Error::Closed | qwerq::Error::Disconnected { .. } => {
-                Problem::passing(Failure::unreachable("the connection to the broker is lost"))
+                Problem::transient(Failure::unreachable("the connection to the broker is lost"))
             }
-            qwerq::Error::Refused(_) => Problem::lasting(error.into()),
-            _ => Problem::passing(error.into()),
+            qwerq::Error::Refused(_) => Problem::permanent(error.into()),
+            _ => Problem::transient(error.into()),
         })
     }
 }
@@ -201,7 +201,7 @@ impl Relay<'_> {
             let worked = if connected.is_ok() { self.work().await } else { connected };
             let Err(lost) = worked else { break Ok(()) };
             let problem = self.close(lost).await;
-            if problem.lasts && !self.has_worked {
+            if problem.is_permanent && !self.has_worked {
                 break Err(problem.failure);
             }
 
@@ -213,7 +213,7 @@ impl Relay<'_> {
                 () = sleep(wait) => {}
             }
         };
-        self.give_up_lease().await;
+        self.release_lease().await;
         outcome
     }
 
@@ -272,7 +272,7 @@ impl Relay<'_> {
                     .await?;
                 // A broker counts for readiness only once it is known to be the right one.
                 self.metrics.has_broker.store(true, Relaxed);
-                self.metrics.works.store(self.lease.until().is_some(), Relaxed);
+                self.metrics.is_active.store(self.lease.until().is_some(), Relaxed);
             }
 
             match self.lease.until() {
@@ -284,7 +284,7 @@ impl Relay<'_> {
                 }
                 Some(_) => {}
                 None => {
-                    self.rounds.rest();
+                    self.rounds.clear_held_metric();
                     next_step = self.lease.due();
                 }
             }
@@ -306,28 +306,28 @@ impl Relay<'_> {
 
     /// Drops the connection that has failed.
     async fn close(&mut self, lost: Lost) -> Problem {
-        self.metrics.works.store(false, Relaxed);
-        self.rounds.rest();
+        self.metrics.is_active.store(false, Relaxed);
+        self.rounds.clear_held_metric();
         match lost {
             Lost::Database(problem) => {
                 self.database = None;
                 self.metrics.has_database.store(false, Relaxed);
-                self.lease.doubt();
+                self.lease.invalidate();
                 problem
             }
             Lost::Broker(problem) => {
                 self.broker = None;
                 self.metrics.has_broker.store(false, Relaxed);
                 // Another relay may reach the broker.
-                self.give_up_lease().await;
+                self.release_lease().await;
                 problem
             }
         }
     }
 
-    async fn give_up_lease(&mut self) {
+    async fn release_lease(&mut self) {
         if let Some(database) = &self.database {
-            self.lease.give_up(database).await;
+            self.lease.release(database).await;
         }
     }
 
@@ -336,7 +336,7 @@ impl Relay<'_> {
         if self
             .warned
             .as_ref()
-            .is_none_or(|(last, at)| *last != sentence || at.elapsed() >= REMINDER)
+            .is_none_or(|(last, at)| *last != sentence || at.elapsed() >= WARNING_INTERVAL)
         {
             tracing::warn!("the relay waits and tries again: {sentence}");
             self.warned = Some((sentence, Instant::now()));

@@ -50,7 +50,7 @@ impl Sampled {
 pub(super) struct Metrics {
     pub(super) has_database: AtomicBool,
     pub(super) has_broker: AtomicBool,
-    pub(super) works: AtomicBool,
+    pub(super) is_active: AtomicBool,
     pub(super) relayed: AtomicU64,
     pub(super) refused: AtomicU64,
     pub(super) held_queues: AtomicU64,
@@ -62,7 +62,7 @@ pub(super) struct Metrics {
 impl Metrics {
     /// Returns why the relay is not ready, if it is not. A standby relay is ready, so that a
     /// rollout can replace the active one.
-    fn lack(&self) -> Option<&'static str> {
+    fn not_ready_reason(&self) -> Option<&'static str> {
         match (self.has_database.load(Relaxed), self.has_broker.load(Relaxed)) {
             (false, _) => Some("no connection to the database\n"),
             (_, false) => Some("no connection to the broker\n"),
@@ -70,16 +70,16 @@ impl Metrics {
         }
     }
 
-    fn metrics(&self) -> String {
+    fn render(&self) -> String {
         let flag = |is_so: bool| Some(f64::from(u8::from(is_so)));
-        let number = |figure: &AtomicU64| Some(figure.load(Relaxed) as f64);
+        let number = |metric: &AtomicU64| Some(metric.load(Relaxed) as f64);
         let families = [
             (
                 "ready",
                 "1 if the relay is connected to the database and to the broker.",
-                flag(self.lack().is_none()),
+                flag(self.not_ready_reason().is_none()),
             ),
-            ("working", "1 if this relay has the lease.", flag(self.works.load(Relaxed))),
+            ("working", "1 if this relay has the lease.", flag(self.is_active.load(Relaxed))),
             ("sent_rows_total", "Rows that the broker has taken.", number(&self.relayed)),
             (
                 "refused_rows_total",
@@ -112,10 +112,10 @@ impl Metrics {
         families.map(family).concat()
     }
 
-    fn answer(&self, path: &str) -> Response<String> {
-        let (status, text) = match (path, self.lack()) {
-            ("/metrics", _) => (StatusCode::OK, self.metrics()),
-            ("/readyz", Some(lack)) => (StatusCode::SERVICE_UNAVAILABLE, lack.to_owned()),
+    fn respond(&self, path: &str) -> Response<String> {
+        let (status, text) = match (path, self.not_ready_reason()) {
+            ("/metrics", _) => (StatusCode::OK, self.render()),
+            ("/readyz", Some(reason)) => (StatusCode::SERVICE_UNAVAILABLE, reason.to_owned()),
             ("/readyz" | "/healthz", _) => (StatusCode::OK, "ok\n".to_owned()),
             _ => {
                 (StatusCode::NOT_FOUND, "the relay has /metrics, /readyz and /healthz\n".to_owned())
@@ -156,8 +156,8 @@ pub(super) async fn serve(
 }
 
 async fn accept(listener: TcpListener, metrics: Arc<Metrics>) {
-    let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
-    while let Ok(place) = Arc::clone(&places).acquire_owned().await {
+    let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    while let Ok(permit) = Arc::clone(&permits).acquire_owned().await {
         let Ok((socket, _)) = listener.accept().await else {
             // The process may be out of file descriptors.
             sleep(Duration::from_millis(100)).await;
@@ -166,7 +166,7 @@ async fn accept(listener: TcpListener, metrics: Arc<Metrics>) {
 
         let metrics = Arc::clone(&metrics);
         let service = service_fn(move |request: Request<Incoming>| {
-            std::future::ready(Ok::<_, Infallible>(metrics.answer(request.uri().path())))
+            std::future::ready(Ok::<_, Infallible>(metrics.respond(request.uri().path())))
         });
         let connection = http1::Builder::new()
             .keep_alive(false)
@@ -175,7 +175,7 @@ async fn accept(listener: TcpListener, metrics: Arc<Metrics>) {
         tokio::spawn(async move {
             // A client that fails or stalls harms only itself.
             let _ = timeout(CONNECTION_TIMEOUT, connection).await;
-            drop(place);
+            drop(permit);
         });
     }
 }

@@ -19,8 +19,8 @@ use super::batch::{self, Destination, Stop};
 use super::contracts::Contracts;
 use super::keys::Keys;
 use super::monitor::Metrics;
-use super::rows::{self, BATCH_BYTES_MAX, BATCH_ROWS_MAX, Head, Refused, Scope, Seen};
-use super::{Lost, REMINDER};
+use super::rows::{self, BATCH_BYTES_MAX, BATCH_ROWS_MAX, Head, Refused, RowSummary, Scope};
+use super::{Lost, WARNING_INTERVAL};
 use crate::database::{Database, Problem};
 
 /// How long a statement waits for a lock. It is long enough for PostgreSQL's internal locks.
@@ -41,7 +41,7 @@ const HOLD: RangeInclusive<Duration> = Duration::from_millis(20)..=Duration::fro
 const SLOW_POLL_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// After this time without rows the relay forgets a queue.
-const QUEUE_KEPT: Duration = Duration::from_secs(600);
+const QUEUE_IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Maximum number of held queues listed in the lease row.
 const HELD_QUEUES_NAMED_MAX: usize = 100;
@@ -61,7 +61,7 @@ struct Round {
     after: Option<String>,
     /// Whether any queue has more rows than fitted in its batch.
     has_more: bool,
-    slowest_look: Duration,
+    slowest_poll: Duration,
     oldest_ms: u64,
 }
 
@@ -104,15 +104,15 @@ impl Rounds {
             began: now,
             after: None,
             has_more: false,
-            slowest_look: Duration::ZERO,
+            slowest_poll: Duration::ZERO,
             oldest_ms: 0,
         };
         let mut round = self.round.take().unwrap_or_else(new);
         let after = round.after.as_deref();
         let mut later = self.queues.range::<str, _>((after.map_or(Unbounded, Excluded), Unbounded));
         let held = later.find(|(_, queue)| queue.waits(now)).map(|(name, _)| name.as_str());
-        let head = rows::look(database, after, held).await?;
-        round.slowest_look = round.slowest_look.max(now.elapsed());
+        let head = rows::find_head(database, after, held).await?;
+        round.slowest_poll = round.slowest_poll.max(now.elapsed());
         let Some(head) = head else { return Ok(self.end(&round)) };
         let turn = self.turn(database, target, &head).await;
         round.has_more |= turn.as_ref().is_ok_and(|has_more| *has_more);
@@ -125,7 +125,7 @@ impl Rounds {
     }
 
     /// Resets the held queues metric while this relay is not active.
-    pub(super) fn rest(&self) {
+    pub(super) fn clear_held_metric(&self) {
         self.metrics.held_queues.store(0, Relaxed);
     }
 
@@ -139,7 +139,7 @@ impl Rounds {
 
     /// Ends the round, and returns how long to wait before the next one.
     fn end(&mut self, round: &Round) -> Duration {
-        self.queues.retain(|_, queue| queue.seen_at.elapsed() < QUEUE_KEPT);
+        self.queues.retain(|_, queue| queue.seen_at.elapsed() < QUEUE_IDLE_TIMEOUT);
         // These queues had no rows in this round, so something else has removed the rows that were
         // on hold.
         for queue in self.queues.values_mut().filter(|queue| queue.seen_at < round.began) {
@@ -154,7 +154,7 @@ impl Rounds {
         self.metrics.oldest_ms.set(round.oldest_ms);
         self.metrics
             .poll_us
-            .store(u64::try_from(round.slowest_look.as_micros()).unwrap_or(u64::MAX), Relaxed);
+            .store(u64::try_from(round.slowest_poll.as_micros()).unwrap_or(u64::MAX), Relaxed);
         if round.has_more {
             return Duration::ZERO;
         }
@@ -163,7 +163,7 @@ impl Rounds {
         // often.
         self.poll
             .saturating_sub(round.began.elapsed())
-            .max((2 * round.slowest_look).min(SLOW_POLL_WAIT_MAX))
+            .max((2 * round.slowest_poll).min(SLOW_POLL_WAIT_MAX))
     }
 
     /// Gives a queue its turn, unless it is on hold. Returns whether more rows can follow at once.
@@ -235,7 +235,8 @@ impl Queue {
 
         let reason = match outcome.stop {
             None => {
-                (self.hold, self.rows_max) = (None, (4 * self.rows_max).min(BATCH_ROWS_MAX));
+                self.hold = None;
+                self.rows_max = (4 * self.rows_max).min(BATCH_ROWS_MAX);
                 let is_full = batch.len() == BATCH_ROWS_MAX || batch[0].bytes > BATCH_BYTES_MAX;
                 return Ok(is_full || batch.len() < head.rows.len());
             }
@@ -261,7 +262,7 @@ impl Queue {
     /// Backs off from a queue that accepted only `rows_sent` rows of a batch. The delay grows while
     /// it accepts none.
     fn hold(&mut self, name: &str, reason: String, rows_sent: usize) {
-        if self.warned_at.is_none_or(|at| at.elapsed() >= REMINDER) {
+        if self.warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
             tracing::warn!(queue = %excerpt(name), "the rows of this queue are on hold: {reason}");
             self.warned_at = Some(Instant::now());
         }
@@ -276,7 +277,7 @@ impl Queue {
 }
 
 /// Returns the leading rows that fit in one batch.
-fn batch_of(rows: &[Seen], rows_max: usize) -> &[Seen] {
+fn batch_of(rows: &[RowSummary], rows_max: usize) -> &[RowSummary] {
     let mut bytes = 0;
     let fitting = rows.iter().take(rows_max).take_while(|row| {
         bytes += row.bytes;
@@ -288,7 +289,7 @@ fn batch_of(rows: &[Seen], rows_max: usize) -> &[Seen] {
 /// Returns the rows to refuse without reading their content: those with an invalid queue name, and
 /// those that are too large.
 fn refused_unread(head: &Head) -> Vec<Refused> {
-    let refused = |row: &Seen, code: ErrorCode, error: String| Refused {
+    let refused = |row: &RowSummary, code: ErrorCode, error: String| Refused {
         id: row.id,
         code: code.name().to_owned(),
         error,
@@ -301,7 +302,7 @@ fn refused_unread(head: &Head) -> Vec<Refused> {
             .collect();
     }
 
-    let too_large = |row: &Seen| {
+    let too_large = |row: &RowSummary| {
         refused(
             row,
             ErrorCode::MessageTooLarge,

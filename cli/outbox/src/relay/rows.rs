@@ -58,12 +58,12 @@ pub(super) struct Head {
     /// The age of the first row.
     pub(super) age_ms: u64,
     /// The rows, ordered by id.
-    pub(super) rows: Vec<Seen>,
+    pub(super) rows: Vec<RowSummary>,
 }
 
 /// A row without its content.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Seen {
+pub(super) struct RowSummary {
     pub(super) id: i64,
     pub(super) bytes: u64,
     has_key: bool,
@@ -93,7 +93,7 @@ pub(super) struct Refused {
 }
 
 /// Finds the first queue after `after` that has rows. If it is `held`, its rows are not listed.
-pub(super) async fn look(
+pub(super) async fn find_head(
     database: &Database,
     after: Option<&str>,
     held: Option<&str>,
@@ -136,7 +136,7 @@ pub(super) async fn look(
     let Some(row) = database.first_row_of(&statements).await? else { return Ok(None) };
     let seen = |text: &str| {
         let mut words = text.split(' ');
-        Some(Seen {
+        Some(RowSummary {
             id: words.next()?.parse().ok()?,
             bytes: words.next()?.parse().ok()?,
             has_key: words.next()? == "t",
@@ -155,7 +155,7 @@ pub(super) async fn look(
 /// too, so a crash cannot undo a row that was published.
 pub(super) async fn claim(
     scope: Scope<'_>,
-    rows: &[Seen],
+    rows: &[RowSummary],
     keys: &mut Keys,
 ) -> Result<Vec<Claimed>, Problem> {
     let Scope { database, queue, .. } = scope;
@@ -288,7 +288,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_stored_error_is_one_short_line_that_every_encoding_has() {
+    fn a_stored_error_is_one_short_ascii_line() {
         assert_eq!(storable("a\0\n€"), "a\\u0000\\n\\u{20ac}");
         assert_eq!(storable(&"x".repeat(1 << 20)).len(), ERROR_CHARS_MAX);
     }

@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_missing_port_is_the_usual_one() {
+    fn a_missing_port_defaults_to_the_broker_port() {
         for (given, address) in [
             ("localhost:1", "localhost:1"),
             ("queue.example", "queue.example:9876"),
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_address_is_answered_with_one() {
+    fn an_invalid_address_gets_a_suggested_correction() {
         for (given, write) in [
             ("38175", "write localhost:38175"),
             (":38175", "write localhost:38175"),

@@ -118,7 +118,7 @@ pub(crate) mod tests {
         message Order { string id = 1; uint64 quantity = 2; repeated string tags = 3; }";
 
     #[test]
-    fn json_becomes_a_payload_and_comes_back() {
+    fn json_round_trips_through_a_payload() {
         let contract = contract(ORDER, "shop.v1.Order");
         let payload = contract.encode(r#"{"id":"o-1","quantity":"2"}"#).expect("an order");
         assert_eq!(payload, b"\x0a\x03o-1\x10\x02");
@@ -129,7 +129,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn json_that_does_not_fit_is_refused_by_name() {
+    fn invalid_json_is_refused_with_its_cause() {
         let contract = contract(ORDER, "shop.v1.Order");
         for (json, part) in [
             (r#"{"idd":"o-1"}"#, "idd"),

@@ -17,7 +17,7 @@ use crate::failure::Failure;
 pub const HOLDING_GROUP: &str = "qwer-q.apply";
 
 /// Maximum number of requests in flight.
-const AT_ONCE: usize = 64;
+const IN_FLIGHT_MAX: usize = 64;
 
 /// The broker configuration that is visible to the token.
 #[derive(Debug, Default)]
@@ -72,7 +72,7 @@ pub struct Schedule {
 
 /// Runs requests without waiting for each reply. The results are in the order of the requests.
 pub async fn pipelined<T>(requests: impl IntoIterator<Item = impl Future<Output = T>>) -> Vec<T> {
-    stream::iter(requests).buffered(AT_ONCE).collect().await
+    stream::iter(requests).buffered(IN_FLIGHT_MAX).collect().await
 }
 
 /// Reads the broker's configuration for the queues whose names satisfy `wants`.

@@ -14,7 +14,7 @@ use crate::failure::Failure;
 const NAMES_MAX: usize = 3;
 
 /// Minimum similarity, from 0 to 1. One letter in four may differ.
-const ALIKE_MIN: f32 = 0.75;
+const SIMILARITY_MIN: f32 = 0.75;
 
 /// Adds similar names or a router's job queues to a failure about a missing queue. `matches` holds
 /// the arguments of the failed command.
@@ -42,8 +42,8 @@ pub fn add_to(failure: Failure, matches: &ArgMatches) -> Failure {
         return of_router(failure, &missing, &jobs);
     }
 
-    match alike(&missing, &names) {
-        Some(alike) => failure.context(format!("did you mean {alike}?")),
+    match similar_names(&missing, &names) {
+        Some(similar_names) => failure.context(format!("did you mean {similar_names}?")),
         None => failure,
     }
 }
@@ -60,9 +60,9 @@ pub fn of_router(failure: Failure, name: &str, jobs: &[String]) -> Failure {
 /// Adds similar names from `groups` to a failure about a missing group.
 pub fn of_group(failure: Failure, missing: &str, groups: &[qwerq::GroupInfo]) -> Failure {
     let names: Vec<String> = groups.iter().map(|group| group.name.clone()).collect();
-    alike(missing, &names)
-        .into_iter()
-        .fold(failure, |failure, alike| failure.context(format!("did you mean {alike}?")))
+    similar_names(missing, &names).into_iter().fold(failure, |failure, similar_names| {
+        failure.context(format!("did you mean {similar_names}?"))
+    })
 }
 
 /// The failure for a group that is not among the `groups` of its queue.
@@ -91,9 +91,9 @@ fn deepest(matches: &ArgMatches) -> &ArgMatches {
 }
 
 /// Returns a formatted list of the `names` that resemble `missing`, if any.
-pub fn alike(missing: &str, names: &[String]) -> Option<String> {
+pub fn similar_names(missing: &str, names: &[String]) -> Option<String> {
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    let close = get_close_matches(missing, &names, NAMES_MAX, ALIKE_MIN);
+    let close = get_close_matches(missing, &names, NAMES_MAX, SIMILARITY_MIN);
     (!close.is_empty()).then(|| close.join(" or "))
 }
 
@@ -102,11 +102,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_that_are_alike_are_suggested_and_others_not() {
+    fn only_similar_names_are_suggested() {
         let names = ["orders", "orders.dlq", "mails", "invoices"].map(str::to_owned);
-        assert_eq!(alike("ordrs", &names).as_deref(), Some("orders"));
-        assert_eq!(alike("Invoice", &names).as_deref(), Some("invoices"));
-        assert_eq!(alike("payments", &names), None);
-        assert_eq!(alike("orders", &[]), None);
+        assert_eq!(similar_names("ordrs", &names).as_deref(), Some("orders"));
+        assert_eq!(similar_names("Invoice", &names).as_deref(), Some("invoices"));
+        assert_eq!(similar_names("payments", &names), None);
+        assert_eq!(similar_names("orders", &[]), None);
     }
 }

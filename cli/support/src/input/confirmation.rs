@@ -17,22 +17,22 @@ pub struct ConfirmationArgs {
 impl ConfirmationArgs {
     /// Prompts for confirmation, and fails unless the user confirms or passed `--yes`. `action`
     /// completes "this would ...", such as `delete queue jobs`.
-    pub fn ask(self, deed: &str) -> Result<(), Failure> {
+    pub fn ask(self, action: &str) -> Result<(), Failure> {
         if self.yes {
             return Ok(());
         }
         if !on_a_terminal() {
             return Err(Failure::usage(format!(
-                "this would {deed}, and there is no terminal to confirm it"
+                "this would {action}, and there is no terminal to confirm it"
             ))
             .next_step("add --yes to do it"));
         }
-        ask(deed)
+        ask(action)
     }
 
     /// Like [`Self::ask`], but proceeds without confirmation if there is no terminal.
-    pub fn ask_people(self, deed: &str) -> Result<(), Failure> {
-        if self.yes || !on_a_terminal() { Ok(()) } else { ask(deed) }
+    pub fn ask_if_interactive(self, action: &str) -> Result<(), Failure> {
+        if self.yes || !on_a_terminal() { Ok(()) } else { ask(action) }
     }
 }
 
@@ -58,9 +58,9 @@ fn on_a_terminal() -> bool {
     io::stdin().is_terminal() && io::stderr().is_terminal()
 }
 
-fn ask(deed: &str) -> Result<(), Failure> {
+fn ask(action: &str) -> Result<(), Failure> {
     let mut answer = String::new();
-    output::prompt(&format!("This will {deed}. Continue? [y/N]"))
+    output::prompt(&format!("This will {action}. Continue? [y/N]"))
         .and_then(|()| io::stdin().read_line(&mut answer))
         .map_err(|error| {
             Failure::failed(format!("cannot prompt for input: {error}"))

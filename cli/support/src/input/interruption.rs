@@ -15,13 +15,13 @@ use tokio::sync::watch;
 use crate::output;
 
 /// The signals that start a graceful shutdown.
-const ENDING: [SignalKind; 2] = [SignalKind::terminate(), SignalKind::interrupt()];
+const SHUTDOWN_SIGNALS: [SignalKind; 2] = [SignalKind::terminate(), SignalKind::interrupt()];
 
 /// A SIGTERM within this interval of another signal is treated as a duplicate.
-const SAME_SIGNAL: Duration = Duration::from_secs(1);
+const DUPLICATE_WINDOW: Duration = Duration::from_secs(1);
 
 /// How long to wait for the final log line before exiting.
-const LAST_WORDS: Duration = Duration::from_millis(300);
+const FINAL_LOG_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// Tracks whether a shutdown signal has been received.
 #[derive(Debug, Clone)]
@@ -30,12 +30,12 @@ pub struct Interruption(watch::Receiver<bool>);
 impl Interruption {
     /// Catches SIGTERM and Ctrl-C from now on.
     pub fn catch() -> Interruption {
-        Interruption::by(&ENDING, Vec::new(), None)
+        Interruption::by(&SHUTDOWN_SIGNALS, Vec::new(), None)
     }
 
     /// Like [`Self::catch`], but prints `why` and exits if shutdown takes longer than `timeout`.
-    pub fn catch_within(patience: Duration, why: &'static str) -> Interruption {
-        Interruption::by(&ENDING, Vec::new(), Some((patience, why)))
+    pub fn catch_within(timeout: Duration, why: &'static str) -> Interruption {
+        Interruption::by(&SHUTDOWN_SIGNALS, Vec::new(), Some((timeout, why)))
     }
 
     /// Installs handlers for shutdown signals and for signals that are only logged. `overdue` holds
@@ -45,9 +45,9 @@ impl Interruption {
         noted: Vec<(SignalKind, fn())>,
         overdue: Option<(Duration, &'static str)>,
     ) -> Interruption {
-        let (tell, interrupted) = watch::channel(false);
+        let (notify, interrupted) = watch::channel(false);
         let (ready, is_ready) = sync_channel(1);
-        let mut told = interrupted.clone();
+        let mut is_interrupted = interrupted.clone();
         let ending = ending.to_vec();
         let listen = move || {
             let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build()
@@ -63,10 +63,10 @@ impl Interruption {
                 let mut interrupted: Option<Instant> = None;
                 let is_overdue = async {
                     match overdue {
-                        Some((patience, why)) => {
+                        Some((timeout, why)) => {
                             // The timeout starts at the first signal.
-                            let _ = told.wait_for(|told| *told).await;
-                            tokio::time::sleep(patience).await;
+                            let _ = is_interrupted.wait_for(|is_interrupted| *is_interrupted).await;
+                            tokio::time::sleep(timeout).await;
                             why
                         }
                         None => std::future::pending().await,
@@ -76,14 +76,14 @@ impl Interruption {
                 loop {
                     tokio::select! {
                         at = any(&mut signals) => {
-                            let is_same = ending[at] == SignalKind::terminate() && interrupted.is_some_and(|last| last.elapsed() < SAME_SIGNAL);
+                            let is_same = ending[at] == SignalKind::terminate() && interrupted.is_some_and(|last| last.elapsed() < DUPLICATE_WINDOW);
                             if !is_same && interrupted.replace(Instant::now()).is_some() {
-                                end_at_once("interrupted again: exiting immediately");
+                                exit_immediately("interrupted again: exiting immediately");
                             }
-                            tell.send_replace(true);
+                            notify.send_replace(true);
                         }
                         at = any(&mut noted) => notes[at](),
-                        why = &mut is_overdue => end_at_once(why),
+                        why = &mut is_overdue => exit_immediately(why),
                     }
                 }
             });
@@ -108,16 +108,16 @@ impl Interruption {
     }
 }
 
-fn end_at_once(why: &'static str) -> ! {
+fn exit_immediately(why: &'static str) -> ! {
     // Writing to stderr may block too.
-    let (said, is_said) = sync_channel(1);
-    let say = move || {
+    let (logged, is_logged) = sync_channel(1);
+    let log_reason = move || {
         output::note(why);
         output::log::flush();
-        let _ = said.send(());
+        let _ = logged.send(());
     };
-    if std::thread::Builder::new().name("last words".to_owned()).spawn(say).is_ok() {
-        let _ = is_said.recv_timeout(LAST_WORDS);
+    if std::thread::Builder::new().name("last words".to_owned()).spawn(log_reason).is_ok() {
+        let _ = is_logged.recv_timeout(FINAL_LOG_TIMEOUT);
     }
     std::process::exit(1)
 }
@@ -125,8 +125,8 @@ fn end_at_once(why: &'static str) -> ! {
 /// Waits for the next of these signals, and returns its index.
 async fn any(signals: &mut [Signal]) -> usize {
     std::future::poll_fn(|context| {
-        let heard = signals.iter_mut().position(|signal| signal.poll_recv(context).is_ready());
-        heard.map_or(std::task::Poll::Pending, std::task::Poll::Ready)
+        let received = signals.iter_mut().position(|signal| signal.poll_recv(context).is_ready());
+        received.map_or(std::task::Poll::Pending, std::task::Poll::Ready)
     })
     .await
 }

@@ -31,7 +31,7 @@ pub struct JsonTexts<L> {
     lines: L,
     form: Form,
     bytes_max: usize,
-    open: Option<Open>,
+    open: Option<PartialValue>,
     /// The first line number and the indentation of the previous value, if it was malformed.
     broken: Option<(u64, usize)>,
     ready: VecDeque<Numbered>,
@@ -39,13 +39,13 @@ pub struct JsonTexts<L> {
 
 /// A value whose last line has not been read yet.
 #[derive(Default)]
-struct Open {
+struct PartialValue {
     number: u64,
     text: String,
     lines: u64,
     indentation: usize,
     /// Whether the value is pretty-printed, with only a bracket on its first line.
-    is_laid_out: bool,
+    is_pretty_printed: bool,
     /// The stack of open brackets, and the last non-whitespace byte.
     brackets: Vec<u8>,
     last: u8,
@@ -106,11 +106,11 @@ impl<L: Iterator<Item = Numbered>> JsonTexts<L> {
                 ));
             }
             _ => {
-                self.open = Some(Open {
+                self.open = Some(PartialValue {
                     number,
                     indentation,
-                    is_laid_out: matches!(content, "{" | "["),
-                    ..Open::default()
+                    is_pretty_printed: matches!(content, "{" | "["),
+                    ..PartialValue::default()
                 })
             }
         }
@@ -118,7 +118,8 @@ impl<L: Iterator<Item = Numbered>> JsonTexts<L> {
     }
 
     fn close(&mut self) {
-        let Some(Open { number, text, lines, indentation, failure, .. }) = self.open.take() else {
+        let Some(PartialValue { number, text, lines, indentation, failure, .. }) = self.open.take()
+        else {
             return;
         };
         let values = values(&text, self.form != Form::JsonWithArrays);
@@ -178,13 +179,16 @@ impl<L: Iterator<Item = Numbered>> Iterator for JsonTexts<L> {
     }
 }
 
-impl Open {
+impl PartialValue {
     /// Returns whether `line` starts the next value, which means that this one was truncated.
     fn ends_before(&self, line: &str) -> bool {
         let wants_value = matches!(self.last, b':' | b'[')
             || self.last == b',' && self.brackets.last() == Some(&b'[');
-        let begins =
-            if self.is_laid_out { line.trim() == "{" } else { line.trim_start().starts_with('{') };
+        let begins = if self.is_pretty_printed {
+            line.trim() == "{"
+        } else {
+            line.trim_start().starts_with('{')
+        };
         begins && !wants_value && indentation(line) <= self.indentation
     }
 
@@ -280,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_is_read_whole_and_a_broken_one_gives_none_of_its_parts() {
+    fn a_multiline_value_is_one_item_even_if_malformed() {
         for (input, texts) in [
             ("{}\n\n{'a': '{'} {}", "1:{} 3:{'a':'{'} 3:{}"),
             ("{\n  'a': [\n    {}\n  ]\n}\n{\n}", "1:{'a':[{}]} 6:{}"),

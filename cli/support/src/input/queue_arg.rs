@@ -325,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_stands_behind_the_queue_or_in_a_flag() {
+    fn a_body_is_either_positional_or_a_flag() {
         for line in [
             &["send", "orders", "{}"][..],
             &["send", "orders", "--body", "{}"],

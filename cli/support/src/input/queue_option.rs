@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn every_word_of_the_table_is_one_that_the_broker_knows() {
+    fn the_broker_accepts_every_value_in_the_option_table() {
         for option in flags() {
             for word in option.kind.words() {
                 let given = set(option.flag(), word).expect(word);

@@ -21,11 +21,11 @@ pub struct Line {
     /// The 1-based line number.
     pub number: u64,
     pub text: io::Result<String>,
-    pub room: Room,
+    pub permit: ReadAheadPermit,
 }
 
 /// A line's share of the read-ahead memory budget, released on drop.
-pub struct Room {
+pub struct ReadAheadPermit {
     _bytes: Option<OwnedSemaphorePermit>,
 }
 
@@ -52,7 +52,7 @@ fn lines_within(
     let (sender, lines) = mpsc::channel(LINES_AHEAD);
     let runtime = Handle::current();
     std::thread::spawn(move || {
-        let room = Arc::new(Semaphore::new(bytes_ahead as usize));
+        let permit = Arc::new(Semaphore::new(bytes_ahead as usize));
         for (number, text) in
             JsonTexts::new((1..).zip(text::Lines::new(input, bytes_max)), form, bytes_max)
         {
@@ -60,9 +60,10 @@ fn lines_within(
                 text.as_ref().is_err_and(|error| error.kind() != io::ErrorKind::InvalidData);
             let bytes = text.as_ref().map_or(0, String::len);
             let bytes = u32::try_from(bytes).unwrap_or(u32::MAX).min(bytes_ahead);
-            let room =
-                Room { _bytes: runtime.block_on(Arc::clone(&room).acquire_many_owned(bytes)).ok() };
-            if sender.blocking_send(Line { number, text, room }).is_err() || is_broken {
+            let permit = ReadAheadPermit {
+                _bytes: runtime.block_on(Arc::clone(&permit).acquire_many_owned(bytes)).ok(),
+            };
+            if sender.blocking_send(Line { number, text, permit }).is_err() || is_broken {
                 return;
             }
         }
@@ -89,7 +90,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn no_more_is_read_than_there_is_room_for() {
+    async fn reading_ahead_stops_at_the_byte_budget() {
         let mut lines =
             lines_within(10, &b"12345\n12345\n1\n123456789012345\nlast"[..], Form::Lines, 100);
         let first = lines.recv().await.expect("there is room");

@@ -10,7 +10,7 @@ use std::path::Path;
 use qwerq_proto::{FRAME_OVERHEAD_BYTES, MAX_FRAME_BYTES, size};
 
 /// The byte order mark.
-const MARK: char = '\u{feff}';
+const BOM: char = '\u{feff}';
 
 /// Maximum message size in bytes.
 pub const MESSAGE_BYTES_MAX: usize = (MAX_FRAME_BYTES - FRAME_OVERHEAD_BYTES) as usize;
@@ -24,16 +24,16 @@ const CHUNK_BYTES: usize = 64 * 1024;
 
 /// A value parser for text on the command line, such as `--body "$(cat order.json)"`.
 pub fn argument(text: &str) -> Result<String, String> {
-    Ok(unmarked(text).to_owned())
+    Ok(strip_bom(text).to_owned())
 }
 
 /// Strips the byte order mark and surrounding newlines from a token.
 pub fn token(text: &str) -> &str {
-    unmarked(text).trim_matches(['\r', '\n'])
+    strip_bom(text).trim_matches(['\r', '\n'])
 }
 
-fn unmarked(text: &str) -> &str {
-    text.trim_start_matches(MARK)
+fn strip_bom(text: &str) -> &str {
+    text.trim_start_matches(BOM)
 }
 
 /// Reads a text file and converts it to UTF-8.
@@ -58,13 +58,13 @@ pub struct Lines {
     input: io::Result<Box<dyn BufRead>>,
     bytes_max: usize,
     /// Whether EOF was reached. Reading a terminal again would wait for another Ctrl-D.
-    is_over: bool,
+    is_eof: bool,
 }
 
 impl Lines {
     /// Creates a line reader. Lines longer than `bytes_max` are discarded and yield an error.
     pub fn new(input: impl Read + 'static, bytes_max: usize) -> Lines {
-        Lines { input: decoded(input), bytes_max, is_over: false }
+        Lines { input: decoded(input), bytes_max, is_eof: false }
     }
 
     /// Returns the bytes of the next line, or `None` at the end of the input.
@@ -73,23 +73,23 @@ impl Lines {
             Ok(input) => input,
             Err(error) => return Err(io::Error::new(error.kind(), error.to_string())),
         };
-        if self.is_over {
+        if self.is_eof {
             return Ok(None);
         }
 
         let mut line = Vec::new();
         let mut length = 0;
         loop {
-            let there = match input.fill_buf() {
+            let available = match input.fill_buf() {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-                there => there?,
+                available => available?,
             };
-            let end = there.iter().position(|byte| *byte == b'\n');
-            let part = &there[..end.unwrap_or(there.len())];
-            let is_end = there.is_empty() || end.is_some();
-            let used = end.map_or(there.len(), |end| end + 1);
-            self.is_over = there.is_empty();
-            let is_last = self.is_over && length == 0;
+            let end = available.iter().position(|byte| *byte == b'\n');
+            let part = &available[..end.unwrap_or(available.len())];
+            let is_end = available.is_empty() || end.is_some();
+            let used = end.map_or(available.len(), |end| end + 1);
+            self.is_eof = available.is_empty();
+            let is_last = self.is_eof && length == 0;
             length += part.len();
             if length <= self.bytes_max {
                 line.extend_from_slice(part);
@@ -114,7 +114,7 @@ impl Iterator for Lines {
     fn next(&mut self) -> Option<io::Result<String>> {
         let line = self.next_bytes().and_then(|line| line.map(utf8).transpose()).transpose()?;
         // Concatenated files can each have a byte order mark.
-        Some(line.map(|line| unmarked(line.strip_suffix('\r').unwrap_or(&line)).to_owned()))
+        Some(line.map(|line| strip_bom(line.strip_suffix('\r').unwrap_or(&line)).to_owned()))
     }
 }
 
@@ -145,18 +145,18 @@ fn utf8(bytes: Vec<u8>) -> io::Result<String> {
         };
         io::Error::new(io::ErrorKind::InvalidData, why)
     })?;
-    Ok(if text.starts_with(MARK) { unmarked(&text).to_owned() } else { text })
+    Ok(if text.starts_with(BOM) { strip_bom(&text).to_owned() } else { text })
 }
 
 /// Converts the input to UTF-8. Detects the encoding from the first bytes, without waiting for more
 /// than the shortest possible line.
 fn decoded<'a>(mut input: impl Read + 'a) -> io::Result<Box<dyn BufRead + 'a>> {
     let mut start = Vec::new();
-    let mut is_over = input.by_ref().take(2).read_to_end(&mut start)? < 2;
+    let mut is_eof = input.by_ref().take(2).read_to_end(&mut start)? < 2;
     if matches!(start[..], [0, 1..=255] | [1..=255, 0]) {
         // Without a BOM, UTF-16 text in Latin letters is recognised by its zero bytes (RFC 4627,
         // section 3).
-        is_over = input.by_ref().take(2).read_to_end(&mut start)? < 2;
+        is_eof = input.by_ref().take(2).read_to_end(&mut start)? < 2;
     }
 
     let (order, mark) = match start[..] {
@@ -168,7 +168,7 @@ fn decoded<'a>(mut input: impl Read + 'a) -> io::Result<Box<dyn BufRead + 'a>> {
     };
 
     // Do not read from a terminal again after EOF.
-    let rest = input.take(if is_over { 0 } else { u64::MAX });
+    let rest = input.take(if is_eof { 0 } else { u64::MAX });
     let rest =
         BufReader::with_capacity(CHUNK_BYTES, Cursor::new(start.split_off(mark)).chain(rest));
     Ok(match order {
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn every_form_of_a_text_is_the_same_text() {
+    fn utf_8_and_utf_16_decode_to_the_same_text() {
         let text = "{\"id\": \"o-1\"}\r\nKäse 🧀\n";
         for (what, bytes) in [
             ("plain", text.as_bytes().to_vec()),
@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn marks_of_joined_files_go_and_what_looks_a_little_like_utf_16_stays() {
+    fn boms_are_stripped_per_line_and_a_single_nul_is_not_utf_16() {
         assert_eq!(
             lines("\u{feff}a\n\u{feff}b".into(), 100),
             [Some("a".to_owned()), Some("b".to_owned())]
@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_that_cannot_be_read_does_not_end_the_others() {
+    fn reading_continues_after_an_invalid_line() {
         assert_eq!(
             lines(b"one\n\xff\nthree\n12345678\nfive".to_vec(), 7),
             [Some("one".to_owned()), None, Some("three".to_owned()), None, Some("five".to_owned())]
@@ -319,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn half_a_character_costs_its_own_line_only() {
+    fn an_unpaired_surrogate_invalidates_only_its_line() {
         let units = |text: &str| text.encode_utf16().collect::<Vec<_>>();
         for (half, behind) in [(0xd83d, "ef"), (0xdc00, "ef"), (0xd83d, ""), (0xd83d, "🧀")] {
             let text =
@@ -347,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    fn one_end_of_a_terminal_is_enough() {
+    fn a_terminal_is_not_read_again_after_eof() {
         for typed in [vec![&b""[..]], vec![b"a", b""], vec![b"a\n", b""], vec![b"a\n", b"b", b""]] {
             let expected: Vec<u8> = typed.concat();
             let expected: Vec<String> =
@@ -363,7 +363,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_has_neither_a_mark_nor_line_ends() {
+    fn a_token_is_stripped_of_its_bom_and_newlines() {
         assert_eq!(token("\u{feff}s3cret\r\n"), "s3cret");
         assert_eq!(token(" s3cret "), " s3cret ");
     }

@@ -20,7 +20,7 @@ use crate::failure::Failure;
 const WAITING_BYTES_MAX: usize = 1 << 20;
 
 /// How long a flush waits for each line before it gives up on the reader.
-const LAST_LINES: Duration = Duration::from_millis(500);
+const FLUSH_LINE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The process's log, once it has been started.
 static LOG: OnceLock<Log> = OnceLock::new();
@@ -110,7 +110,7 @@ impl Log {
             let waited = self
                 .0
                 .changed
-                .wait_timeout_while(lines, LAST_LINES, |lines| lines.written == before);
+                .wait_timeout_while(lines, FLUSH_LINE_TIMEOUT, |lines| lines.written == before);
             let (now, timeout) = waited.unwrap_or_else(PoisonError::into_inner);
             if timeout.timed_out() {
                 return;
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_that_nobody_reads_holds_nobody_up_and_says_what_is_missing() {
+    fn a_stalled_log_drops_and_counts_lines_without_blocking() {
         let (let_on, let_go) = channel();
         let (read, lines) = channel();
         let log = Log::to(Reader { let_go, read }).expect("a thread");

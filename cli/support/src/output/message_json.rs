@@ -228,7 +228,7 @@ mod tests {
     );
 
     #[test]
-    fn a_payload_without_a_contract_is_base64_and_text_if_it_is_some() {
+    fn an_untyped_payload_is_base64_and_also_text_if_utf_8() {
         assert_eq!(
             text(b"hi", None),
             format!(r#"{START}"payload_text":"hi","payload_base64":"aGk="}}"#)
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn a_body_that_json_cannot_hold_falls_back_to_bytes_and_says_why() {
+    fn an_undecodable_body_falls_back_to_bytes_with_an_error() {
         let contract = contract(
             "syntax = \"proto3\"; import \"google/protobuf/any.proto\"; message A { \
              google.protobuf.Any any = 1; }",

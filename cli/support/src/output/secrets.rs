@@ -38,8 +38,8 @@ pub fn hidden(text: &str) -> String {
 
 /// Returns clap's error message with secrets redacted, or `None` if it contains none.
 pub fn hidden_in_usage(error: &clap::Error) -> Option<String> {
-    let said = error.render().to_string();
-    let mut shown = said.clone();
+    let rendered = error.render().to_string();
+    let mut shown = rendered.clone();
     // Redact a PostgreSQL connection string that was unquoted or passed in the wrong position.
     for word in std::env::args_os().map(|word| word.to_string_lossy().into_owned()) {
         if let Some(at) =
@@ -55,5 +55,5 @@ pub fn hidden_in_usage(error: &clap::Error) -> Option<String> {
             shown = shown.replace(word, &secret::hidden_in_address(word));
         }
     }
-    Some(hidden(&shown)).filter(|shown| error.use_stderr() && *shown != said)
+    Some(hidden(&shown)).filter(|shown| error.use_stderr() && *shown != rendered)
 }

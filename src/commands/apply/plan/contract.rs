@@ -367,7 +367,7 @@ impl Planner<'_> {
             Err(error) if run.is_dry && error.code() == Some(ErrorCode::Forbidden) => Ok(None),
             // `plan_options` reports each of the invalid rules.
             Err(error)
-                if error.code() == Some(ErrorCode::SchemaInvalid) && self.has_senseless_rules() =>
+                if error.code() == Some(ErrorCode::SchemaInvalid) && self.has_invalid_rules() =>
             {
                 Ok(None)
             }
@@ -375,7 +375,7 @@ impl Planner<'_> {
         }
     }
 
-    fn has_senseless_rules(&self) -> bool {
+    fn has_invalid_rules(&self) -> bool {
         self.options.rules == Rules::Enforce
             && self
                 .contract
@@ -422,10 +422,9 @@ impl Planner<'_> {
             !is_stricter_rule(finding) || Some(&finding.version) == numbers.first()
         });
         if self.options.rules == Rules::Enforce && self.options_before.rules == Rules::Enforce {
-            findings
-                .iter_mut()
-                .filter(|finding| is_stricter_rule(finding))
-                .for_each(|finding| finding.breaks_new_readers = true);
+            for finding in findings.iter_mut().filter(|finding| is_stricter_rule(finding)) {
+                finding.breaks_new_readers = true;
+            }
         }
         Ok(findings)
     }

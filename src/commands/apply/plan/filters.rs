@@ -71,11 +71,11 @@ impl Planner<'_> {
             };
         }
 
-        if groups
+        let sets_filter = groups
             .iter()
             .filter_map(|group| group.update.as_ref())
-            .any(|changes| !changes.filter().is_empty())
-        {
+            .any(|changes| !changes.filter().is_empty());
+        if sets_filter {
             // The broker may be too old to count, or a filter may need the new contract.
             let unknown = |_| {
                 vec![format!(
@@ -98,12 +98,9 @@ impl Planner<'_> {
                     && (kind == Kind::Queue
                         || change.values.iter().any(|value| value.key == "where"))
             };
-            self.plan
-                .changes
-                .iter_mut()
-                .rfind(is_meant)
-                .into_iter()
-                .for_each(|change| change.notes.extend(notes.iter().cloned()));
+            if let Some(change) = self.plan.changes.iter_mut().rfind(is_meant) {
+                change.notes.extend(notes);
+            }
         }
     }
 

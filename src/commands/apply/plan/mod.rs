@@ -322,7 +322,7 @@ impl Run<'_> {
         if self.is_dry {
             Ok(())
         } else {
-            steps::check_rights(client, queue, &planner.plan.steps).await
+            steps::check_permissions(client, queue, &planner.plan.steps).await
         }
     }
 }

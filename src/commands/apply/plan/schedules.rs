@@ -70,10 +70,10 @@ impl Planner<'_> {
         } else {
             before.clone()
         };
-        let judged = self
+        let validated = self
             .with_keys(&base, &wanted.keys)
             .and_then(|after| self.check_message(wanted, &after).map(|()| after));
-        let after = match judged {
+        let after = match validated {
             Ok(after) => after,
             Err((place, sentence)) => {
                 return self.plan.mistakes.note_sentence(&place, &sentence, "correct the value");
@@ -125,7 +125,7 @@ impl Planner<'_> {
         } else {
             Rules::Warn
         };
-        let is_in_the_way = self.has_new_contract
+        let blocks_contract = self.has_new_contract
             && contract
                 .as_ref()
                 .is_some_and(|typed| self.violation(typed, before.payload(), rules).is_some());
@@ -133,14 +133,14 @@ impl Planner<'_> {
             Some(typed) => self.violation(typed, set.payload(), rules).is_none(),
             None => !self.is_strict(),
         };
-        let why_anew = match is_in_the_way && !is_accepted_now {
+        let recreate_reason = match blocks_contract && !is_accepted_now {
             true => Some("neither message fits both contracts"),
             false => (before.ttl_ms.is_some() && set.ttl_ms.is_none())
                 .then_some("an update cannot remove `ttl`"),
         };
-        match why_anew {
+        match recreate_reason {
             None => self.step(
-                if is_in_the_way { Phase::Clear } else { Phase::Members },
+                if blocks_contract { Phase::Clear } else { Phase::Members },
                 Step::UpdateSchedule(set),
             ),
             Some(why) => {
@@ -162,14 +162,14 @@ impl Planner<'_> {
         before: &wire::ScheduleSet,
         keys: &[Given<ScheduleKey>],
     ) -> Result<preview::Schedule, (Place, String)> {
-        let judge = |keys: &[Given<ScheduleKey>]| {
+        let validate = |keys: &[Given<ScheduleKey>]| {
             let mut set = before.clone();
             keys.iter().try_for_each(|key| self.set_key(&mut set, &key.value))?;
             preview::schedule(&set).map_err(|error| error.message)
         };
-        judge(keys).map_err(|why| {
+        validate(keys).map_err(|why| {
             let first = (0..keys.len()).find_map(|last| {
-                judge(&keys[..=last]).err().map(|why| (keys[last].place.clone(), why))
+                validate(&keys[..=last]).err().map(|why| (keys[last].place.clone(), why))
             });
             first.unwrap_or_else(|| (self.wanted.place.clone(), why))
         })
@@ -189,7 +189,7 @@ impl Planner<'_> {
                     }
                     None => text.into_bytes(),
                 };
-                if !self.says_the_same(set.payload(), &payload) {
+                if !self.is_equivalent(set.payload(), &payload) {
                     set.payload = Some(payload.into());
                 }
             }
@@ -207,7 +207,7 @@ impl Planner<'_> {
     }
 
     /// Whether two payloads differ only in the order of their fields or of the entries of a map.
-    fn says_the_same(&self, a: &[u8], b: &[u8]) -> bool {
+    fn is_equivalent(&self, a: &[u8], b: &[u8]) -> bool {
         let json = self.contract.as_ref().and_then(|typed| typed.json().ok());
         let value = |payload: &[u8]| serde_json::to_value(json?.decode(payload).ok()?).ok();
         a.len() == b.len() && value(a).is_some_and(|a| Some(a) == value(b))

@@ -68,9 +68,10 @@ pub(super) fn find(
     pruning: Pruning,
 ) -> Vec<Undeclared> {
     let prunes = pruning.is_on;
-    let mut stay = if is_guest { Vec::new() } else { options(wanted, found, defaults, prunes) };
+    let mut unchanged =
+        if is_guest { Vec::new() } else { options(wanted, found, defaults, prunes) };
     if !is_guest && wanted.contract.is_none() && found.info.contract.is_some() {
-        stay.push(Undeclared::new(Kind::Contract, ""));
+        unchanged.push(Undeclared::new(Kind::Contract, ""));
     }
 
     let owner = wanted.owner.as_deref();
@@ -80,26 +81,26 @@ pub(super) fn find(
             Some(_) if is_foreign && !pruning.is_taken_over => {}
             Some(declared) if prunes => prune_group(declared, group),
             Some(declared) => {
-                stay.extend(of_group(declared, group, found.options.retry_backoff_max_ms()))
+                unchanged.extend(of_group(declared, group, found.options.retry_backoff_max_ms()))
             }
             None if is_guest || is_foreign => {}
             // Its consumers may be those of another repository, so it keeps its filter and its
             // options.
-            None => stay.push(Undeclared::new(Kind::Group, name)),
+            None => unchanged.push(Undeclared::new(Kind::Group, name)),
         }
     }
 
     if !prunes && !is_guest {
-        stay.extend(of_sqs(wanted, found));
+        unchanged.extend(of_sqs(wanted, found));
         for (name, schedule) in &found.schedules {
             match wanted.schedules.iter().find(|declared| declared.name == *name) {
-                Some(declared) => stay.extend(of_schedule(declared, &schedule.set)),
+                Some(declared) => unchanged.extend(of_schedule(declared, &schedule.set)),
                 None if schedule.is_from_code => {}
-                None => stay.push(Undeclared::new(Kind::Schedule, name)),
+                None => unchanged.push(Undeclared::new(Kind::Schedule, name)),
             }
         }
     }
-    stay
+    unchanged
 }
 
 impl Planner<'_> {
@@ -162,13 +163,13 @@ fn options(
     let mut differing = unnamed(&wanted.options, &found.options);
     differing.retain(|(option, value)| *value != fields(option, &defaults));
     let mut pruned = found.options.clone();
-    differing.iter().for_each(|(option, _)| overlay(&mut pruned, &fields(option, &defaults)));
-    wanted
-        .options
-        .iter()
-        .filter_map(|(_, given)| given.value.as_ref())
-        .for_each(|value| overlay(&mut pruned, value));
-    let mut stay = Vec::new();
+    for (option, _) in &differing {
+        overlay(&mut pruned, &fields(option, &defaults));
+    }
+    for value in wanted.options.iter().filter_map(|(_, given)| given.value.as_ref()) {
+        overlay(&mut pruned, value);
+    }
+    let mut unchanged = Vec::new();
     for (option, value) in differing {
         let guards_messages = could_delete(option, &pruned, &found.info);
         if prunes && !guards_messages {
@@ -178,13 +179,13 @@ fn options(
             ));
         } else {
             let keys = keys::of_options(&value, defaults.retry_backoff_max_ms());
-            stay.extend(
+            unchanged.extend(
                 keys.into_iter()
                     .map(|key| Undeclared { guards_messages, ..Undeclared::option("", key) }),
             );
         }
     }
-    stay
+    unchanged
 }
 
 /// Returns the options that a new queue of this mode would have.

@@ -20,7 +20,7 @@ pub(super) struct Base {
     /// The queues of its qwerq.toml. Empty if there is none that can be read.
     pub(super) declared: Declared,
     /// A caveat that explains why a reported break may not come from the current changes.
-    pub(super) doubt: Option<String>,
+    pub(super) caveat: Option<String>,
 }
 
 /// The project to compare, as given on the command line.
@@ -130,7 +130,7 @@ fn of_path(path: &Path, project: Project<'_>, now: &Source) -> Result<Base, Fail
         .ok_or_else(|| Failure::failed(format!("there is no {LOCK} in {}", path.display())))?;
     let config = if path.is_dir() { project.config_of(&contracts) } else { path.to_owned() };
     let declared = contracts.declared(&config).unwrap_or_default();
-    Ok(Base { name: path.display().to_string(), contracts, declared, doubt: None })
+    Ok(Base { name: path.display().to_string(), contracts, declared, caveat: None })
 }
 
 /// Resolves a file system path to a contract source.
@@ -199,7 +199,7 @@ fn of_revision(
         declared: declared.unwrap_or_default(),
         name: format!("{}{none}", revision.shown()),
         contracts: contracts.unwrap_or_default(),
-        doubt: revision.doubt.clone(),
+        caveat: revision.caveat.clone(),
     })
 }
 

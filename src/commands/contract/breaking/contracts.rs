@@ -194,7 +194,7 @@ impl Snapshot {
     /// Pairs each contract with its earlier version, as `(name, before, after)`. If one revision
     /// declares no queues, each queue's contract is found in it by type name. If neither does,
     /// every type is its own contract.
-    pub(super) fn beside(
+    pub(super) fn paired_with(
         &self,
         base: &Snapshot,
     ) -> Vec<(String, Option<ContractSource>, Option<ContractSource>)> {

@@ -174,7 +174,7 @@ pub(super) async fn run(args: &BreakingArgs) -> Result<(), Failure> {
         "{} {verb} rule, {compared}",
         counted(broken as u64, "contract", "contracts")
     ));
-    let failure = base.doubt.into_iter().chain(hints).fold(failure, Failure::context);
+    let failure = base.caveat.into_iter().chain(hints).fold(failure, Failure::context);
     Err(failure.next_step(
         "follow the `instead` suggestion; if nobody uses the old version any more, approve the \
          break with `approve_break` in qwerq.toml",
@@ -191,7 +191,7 @@ fn compare(args: &BreakingArgs) -> Result<(Snapshot, against::Base, Vec<Checked>
     let source = source.ok_or_else(|| nothing(args))?;
     let now = source.read()?.ok_or_else(|| nothing(args))?;
     let base = against::find(&args.against, project, &source)?;
-    let queues = now.beside(&base.contracts);
+    let queues = now.paired_with(&base.contracts);
 
     // A mistyped name would leave the queue to a weaker rule.
     let fits = |rule: &&QueueRule| {

@@ -28,7 +28,7 @@ pub(super) struct Revision {
     /// The unambiguous name, such as `refs/heads/main`.
     pub(super) full_name: String,
     /// A caveat if differences may come from the other branch, because the merge base is unknown.
-    pub(super) doubt: Option<String>,
+    pub(super) caveat: Option<String>,
 }
 
 /// Why a commit cannot be resolved.
@@ -108,10 +108,10 @@ impl Revision {
         let is_branch =
             ["refs/heads/", "refs/remotes/"].iter().any(|kind| full_name.starts_with(kind))
                 || found == "FETCH_HEAD";
-        let (commit, doubt) =
-            if is_branch { shared_commit(folder, found, &tip) } else { (tip, None) };
+        let (commit, caveat) =
+            if is_branch { merge_base(folder, found, &tip) } else { (tip, None) };
         let full_name = if full_name.is_empty() { commit.clone() } else { full_name };
-        Ok(Revision { top, commit, name: found.clone(), full_name, doubt })
+        Ok(Revision { top, commit, name: found.clone(), full_name, caveat })
     }
 
     /// The name with the commit: `main (1a2b3c4d5e)`.
@@ -159,7 +159,7 @@ impl Revision {
 /// Returns the merge base of a branch and HEAD, so that later changes to that branch are not
 /// attributed to this one. If a shallow clone lacks it, returns the branch's tip, possibly with a
 /// caveat.
-fn shared_commit(folder: &Path, name: &str, tip: &str) -> (String, Option<String>) {
+fn merge_base(folder: &Path, name: &str, tip: &str) -> (String, Option<String>) {
     if let Ok(shared) = git(folder, &["merge-base", tip, "HEAD"]) {
         return (shared.lines().next().unwrap_or(tip).to_owned(), None);
     }
@@ -170,11 +170,11 @@ fn shared_commit(folder: &Path, name: &str, tip: &str) -> (String, Option<String
         .lines()
         .take_while(|line| !line.is_empty())
         .filter_map(|line| line.strip_prefix("parent "));
-    let doubt = format!(
+    let caveat = format!(
         "this clone lacks the merge base with {name}, so later additions to {name} will appear as \
          removals"
     );
-    (tip.to_owned(), (!parents.any(|parent| parent == tip)).then_some(doubt))
+    (tip.to_owned(), (!parents.any(|parent| parent == tip)).then_some(caveat))
 }
 
 impl Checkout {
@@ -294,7 +294,9 @@ impl Checkout {
                 Some(toml::Value::Array(entries)) => entries.iter().collect(),
                 entry => Vec::from_iter(entry),
             };
-            entries.iter().filter_map(|entry| entry.as_str()).for_each(|it| self.note_name(it));
+            for name in entries.iter().filter_map(|entry| entry.as_str()) {
+                self.note_name(name);
+            }
         }
         Ok(())
     }

@@ -1,26 +1,26 @@
 //! Human-readable tables with aligned columns and, on a terminal, a bold header. Programs should
 //! use `--json`.
 //!
-//! On a narrow terminal, [`room`] shrinks or hides columns in the order that the caller specifies.
+//! On a narrow terminal, [`layout`] shrinks or hides columns in the order that the caller specifies.
 //! Piped output is never truncated.
 
-mod room;
+mod layout;
 
 use qwerq_proto::printable;
 
 use crate::failure::Failure;
 use crate::output::{self, Output};
 
-pub use room::Way;
-use room::{GAP, Shown};
+pub use layout::Overflow;
+use layout::{GAP, Shown};
 
 /// A table with a header. Every row has one cell per column.
 pub struct Table {
     head: Vec<&'static str>,
     right: Vec<bool>,
     rows: Vec<Vec<String>>,
-    /// The columns that give way, the least important one first.
-    ways: Vec<(usize, Way)>,
+    /// The columns to shrink or hide, least important first.
+    overflow: Vec<(usize, Overflow)>,
 }
 
 impl Table {
@@ -31,19 +31,16 @@ impl Table {
             head: columns.iter().map(|name| name.trim_start_matches('>')).collect(),
             right: columns.iter().map(|name| name.starts_with('>')).collect(),
             rows: Vec::new(),
-            ways: Vec::new(),
+            overflow: Vec::new(),
         }
     }
 
     /// Sets the columns to shrink or hide on a narrow terminal, least important first.
-    pub fn giving_way(mut self, ways: &[(&'static str, Way)]) -> Table {
+    pub fn with_overflow(mut self, overflow: &[(&'static str, Overflow)]) -> Table {
         let column = |name: &str| {
-            self.head
-                .iter()
-                .position(|head| *head == name)
-                .expect("a column of the table gives way")
+            self.head.iter().position(|head| *head == name).expect("the table has this column")
         };
-        self.ways = ways.iter().map(|(name, way)| (column(name), *way)).collect();
+        self.overflow = overflow.iter().map(|(name, rule)| (column(name), *rule)).collect();
         self
     }
 
@@ -62,14 +59,14 @@ impl Table {
     }
 
     /// Renders the table within `max_width` characters, or without a limit if that is `None`.
-    fn lines(&self, colour: bool, room: Option<usize>) -> Vec<String> {
+    fn lines(&self, colour: bool, max_width: Option<usize>) -> Vec<String> {
         let natural: Vec<usize> = (0..self.head.len())
             .map(|column| {
                 let cells = self.rows.iter().map(|row| row[column].chars().count());
                 cells.chain([self.head[column].len()]).max().unwrap_or(0)
             })
             .collect();
-        let shown = room::fit(&natural, &self.ways, room.unwrap_or(usize::MAX));
+        let shown = layout::fit(&natural, &self.overflow, max_width.unwrap_or(usize::MAX));
         let style = |code: &str, line: String| {
             if colour { format!("\x1b[{code}m{line}\x1b[0m") } else { line }
         };
@@ -122,7 +119,7 @@ fn shortened(cell: &str, shown: &Shown) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{Table, Way};
+    use super::{Overflow, Table};
 
     #[test]
     fn columns_are_aligned_and_colour_is_optional() {
@@ -137,8 +134,12 @@ mod tests {
     }
 
     fn wide() -> Table {
-        let ways = [("BY", Way::Out), ("MESSAGE", Way::KeepEnd(8)), ("QUEUE", Way::KeepStart(6))];
-        let mut table = Table::new(&["QUEUE", "MESSAGE", ">DEPTH", "BY"]).giving_way(&ways);
+        let overflow = [
+            ("BY", Overflow::Hide),
+            ("MESSAGE", Overflow::KeepEnd(8)),
+            ("QUEUE", Overflow::KeepStart(6)),
+        ];
+        let mut table = Table::new(&["QUEUE", "MESSAGE", ">DEPTH", "BY"]).with_overflow(&overflow);
         table.row(vec![
             "orders.created".into(),
             "shop.v1.Örder".into(),
@@ -149,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wide_table_is_whole_where_nobody_counts_columns() {
+    fn a_table_without_a_width_limit_is_not_truncated() {
         assert_eq!(
             wide().lines(false, None)[1],
             "orders.created  shop.v1.Örder      7  jonas@laptop"
@@ -157,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn a_narrow_terminal_gets_the_important_columns_and_is_told_of_the_others() {
+    fn a_narrow_table_hides_columns_and_lists_them() {
         assert_eq!(
             wide().lines(false, Some(32)),
             [
@@ -171,10 +172,10 @@ mod tests {
     }
 
     #[test]
-    fn no_line_is_wider_than_the_room_unless_every_column_is_at_its_least() {
-        for room in 23..60 {
-            for line in &wide().lines(false, Some(room))[..2] {
-                assert!(line.chars().count() <= room, "{room}: {line:?}");
+    fn lines_fit_every_width_down_to_the_minimum() {
+        for max_width in 23..60 {
+            for line in &wide().lines(false, Some(max_width))[..2] {
+                assert!(line.chars().count() <= max_width, "{max_width}: {line:?}");
             }
         }
     }

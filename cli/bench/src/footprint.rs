@@ -15,7 +15,7 @@ const CONNECTIONS: usize = 500;
 const CONSUMERS: usize = 10;
 
 /// Anonymous memory per queue, connection and consumer, in bytes.
-pub(crate) struct Holding {
+pub(crate) struct Footprint {
     pub(crate) queue: f64,
     pub(crate) connection: f64,
     /// Includes the consumer's group.
@@ -23,7 +23,7 @@ pub(crate) struct Holding {
 }
 
 /// Creates queues, then connections, then consumers on a dedicated broker, and measures each step.
-pub(crate) async fn run(launch: &Launch) -> Result<Holding, Failure> {
+pub(crate) async fn run(launch: &Launch) -> Result<Footprint, Failure> {
     let broker = BrokerProcess::start(&Launch { durability: "none".to_owned(), ..launch.clone() })?;
     let target = Target::of(&broker);
     let mut clients = vec![target.connect(1).await?];
@@ -55,7 +55,7 @@ pub(crate) async fn run(launch: &Launch) -> Result<Holding, Failure> {
 
     let each =
         |before: u64, after: u64, count: usize| after.saturating_sub(before) as f64 / count as f64;
-    Ok(Holding {
+    Ok(Footprint {
         queue: each(before, with_queues, QUEUES),
         connection: each(with_queues, with_connections, CONNECTIONS),
         consumer: each(with_connections, with_consumers, subscriptions.len()),

@@ -11,7 +11,7 @@ use crate::failure::Failure;
 use crate::output;
 
 /// The state of the queue before subscribing.
-pub(super) struct Before {
+pub(super) struct PriorState {
     /// The existing consumer groups; `None` if the queue did not exist or was not queried.
     groups: Option<Vec<String>>,
     /// Whether the queue is a stream, whose retention does not depend on its groups.
@@ -19,14 +19,14 @@ pub(super) struct Before {
     /// Whether to print notes about created queues and groups. They are not printed in scripts.
     is_terminal: bool,
     /// Similar queue names, if the queue did not exist.
-    meant: Option<String>,
+    similar: Option<String>,
 }
 
-impl Before {
+impl PriorState {
     /// Queries the broker, if a note may be needed.
-    pub(super) async fn look(client: &Client, args: &ConsumeArgs) -> Result<Before, Failure> {
+    pub(super) async fn query(client: &Client, args: &ConsumeArgs) -> Result<PriorState, Failure> {
         let is_terminal = io::stderr().is_terminal();
-        let mut before = Before { groups: None, is_stream: false, is_terminal, meant: None };
+        let mut before = PriorState { groups: None, is_stream: false, is_terminal, similar: None };
         if !is_terminal && args.from.is_none() {
             return Ok(before);
         }
@@ -40,7 +40,7 @@ impl Before {
             Err(error) if error.code() == Some(ErrorCode::QueueNotFound) => {
                 let names: Vec<String> =
                     client.list_queues().await?.into_iter().map(|queue| queue.name).collect();
-                before.meant = suggestion::alike(&args.target.queue, &names);
+                before.similar = suggestion::similar_names(&args.target.queue, &names);
             }
             // A token with `consume` may lack `look`, which leaves nothing to compare with.
             Err(error) if error.code() == Some(ErrorCode::Forbidden) => before.is_terminal = false,
@@ -54,7 +54,7 @@ impl Before {
     }
 
     /// Prints the notes after subscribing. `group` is empty for a reader without a group.
-    pub(super) fn tell(&self, args: &ConsumeArgs, group: &str, group_existed: bool) {
+    pub(super) fn print_notes(&self, args: &ConsumeArgs, group: &str, group_existed: bool) {
         let queue = &args.target.queue;
         if args.from.is_some() && group_existed {
             output::note(format!(
@@ -67,13 +67,13 @@ impl Before {
             return;
         }
         if self.groups.is_none() {
-            let meant = self
-                .meant
+            let similar = self
+                .similar
                 .as_ref()
-                .map(|meant| format!(" Did you mean {meant}?"))
+                .map(|similar| format!(" Did you mean {similar}?"))
                 .unwrap_or_default();
             output::note(format!(
-                "note: there was no queue {queue}, so it was created.{meant} `qwer-q queue list` \
+                "note: there was no queue {queue}, so it was created.{similar} `qwer-q queue list` \
                  shows the queues, `qwer-q queue delete {queue}` removes it"
             ));
         } else if !group.is_empty() && !group_existed {

@@ -4,9 +4,9 @@
 
 /// How a column is reduced when the table is too wide.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Way {
+pub enum Overflow {
     /// The column is hidden.
-    Out,
+    Hide,
     /// Cells are truncated at the end, to no fewer than this many characters.
     KeepStart(usize),
     /// Cells are truncated at the start, to no fewer than this many characters. This suits
@@ -25,26 +25,32 @@ pub(super) struct Shown {
 /// Characters between two columns.
 pub(super) const GAP: usize = 2;
 
-/// Fits columns into `room` characters; `None` marks a hidden column. Applies `ways` in order until
+/// Fits columns into `max_width` characters; `None` marks a hidden column. Applies `overflow` in order until
 /// the table fits, then returns spare width to truncated columns, last first. The table may still
-/// be too wide after all `ways`.
-pub(super) fn fit(natural: &[usize], ways: &[(usize, Way)], room: usize) -> Vec<Option<Shown>> {
+/// be too wide after all rules.
+pub(super) fn fit(
+    natural: &[usize],
+    overflow: &[(usize, Overflow)],
+    max_width: usize,
+) -> Vec<Option<Shown>> {
     let mut shown: Vec<_> =
         natural.iter().map(|width| Some(Shown { width: *width, keeps_end: false })).collect();
-    let mut gone = 0;
-    while let Some((column, way)) = ways.get(gone).filter(|_| total(&shown) > room) {
-        let shortened =
-            |least: usize, keeps_end| Shown { width: natural[*column].min(least), keeps_end };
-        shown[*column] = match way {
-            Way::Out => None,
-            Way::KeepStart(least) => Some(shortened(*least, false)),
-            Way::KeepEnd(least) => Some(shortened(*least, true)),
+    let mut applied = 0;
+    while let Some((column, rule)) = overflow.get(applied).filter(|_| total(&shown) > max_width) {
+        let shortened = |min_width: usize, keeps_end| Shown {
+            width: natural[*column].min(min_width),
+            keeps_end,
         };
-        gone += 1;
+        shown[*column] = match rule {
+            Overflow::Hide => None,
+            Overflow::KeepStart(min_width) => Some(shortened(*min_width, false)),
+            Overflow::KeepEnd(min_width) => Some(shortened(*min_width, true)),
+        };
+        applied += 1;
     }
 
-    for (column, _) in ways[..gone].iter().rev() {
-        let spare = room.saturating_sub(total(&shown));
+    for (column, _) in overflow[..applied].iter().rev() {
+        let spare = max_width.saturating_sub(total(&shown));
         if let Some(shown) = &mut shown[*column] {
             shown.width = natural[*column].min(shown.width + spare);
         }
@@ -63,20 +69,21 @@ mod tests {
 
     /// Returns the widths of three columns that need 10 + 2 + 20 + 2 + 30 = 64 characters. The last
     /// is truncated first, and then the middle one is hidden.
-    fn widths(room: usize) -> [Option<usize>; 3] {
-        let ways = [(2, Way::KeepEnd(12)), (1, Way::Out), (0, Way::KeepStart(5))];
-        let shown = fit(&[10, 20, 30], &ways, room);
+    fn widths(max_width: usize) -> [Option<usize>; 3] {
+        let overflow =
+            [(2, Overflow::KeepEnd(12)), (1, Overflow::Hide), (0, Overflow::KeepStart(5))];
+        let shown = fit(&[10, 20, 30], &overflow, max_width);
         [0, 1, 2].map(|column: usize| shown[column].map(|shown| shown.width))
     }
 
     #[test]
-    fn a_table_with_room_is_shown_as_it_is() {
+    fn a_table_that_fits_is_unchanged() {
         assert_eq!(widths(64), [Some(10), Some(20), Some(30)]);
         assert_eq!(widths(usize::MAX), [Some(10), Some(20), Some(30)]);
     }
 
     #[test]
-    fn columns_give_way_in_their_order_and_no_further_than_needed() {
+    fn columns_shrink_in_order_and_no_further_than_needed() {
         assert_eq!(widths(63), [Some(10), Some(20), Some(29)]);
         assert_eq!(widths(46), [Some(10), Some(20), Some(12)]);
         // Hiding a column frees width for the column that was truncated earlier.
@@ -87,8 +94,8 @@ mod tests {
     }
 
     #[test]
-    fn a_column_that_is_narrower_than_its_least_stays_as_it_is() {
-        let shown = fit(&[4, 9], &[(0, Way::KeepStart(6)), (1, Way::Out)], 10);
+    fn a_column_below_its_minimum_width_is_unchanged() {
+        let shown = fit(&[4, 9], &[(0, Overflow::KeepStart(6)), (1, Overflow::Hide)], 10);
         assert_eq!(shown, [Some(Shown { width: 4, keeps_end: false }), None]);
     }
 }

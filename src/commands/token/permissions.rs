@@ -5,7 +5,7 @@ use qwerq::TokenRight;
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Queue permissions (* in a name is a wildcard)")]
-pub(super) struct RightsArgs {
+pub(super) struct PermissionArgs {
     /// Publish messages
     #[arg(long, value_name = "QUEUE[,QUEUE...]", value_delimiter = ',')]
     publish: Vec<String>,
@@ -33,7 +33,7 @@ pub(super) struct RightsArgs {
     admin: bool,
 }
 
-impl RightsArgs {
+impl PermissionArgs {
     pub(super) fn rights(self) -> Vec<TokenRight> {
         let admin = if self.admin { vec!["*".to_owned()] } else { Vec::new() };
         let given = [

@@ -15,16 +15,16 @@ use crate::process::Launch;
 use qwerq_cli_support::failure::Failure;
 
 /// A running broker.
-pub(crate) struct InsideBroker {
+pub(crate) struct InProcessBroker {
     addresses: Addresses,
     stop: Option<oneshot::Sender<()>>,
     thread: Option<JoinHandle<Result<(), Failure>>>,
     _data: tempfile::TempDir,
 }
 
-impl InsideBroker {
+impl InProcessBroker {
     /// Starts a broker on an empty directory and waits until it is ready.
-    pub(crate) fn start(launch: &Launch) -> Result<InsideBroker, Failure> {
+    pub(crate) fn start(launch: &Launch) -> Result<InProcessBroker, Failure> {
         let data = launch.data_directory()?;
         let data_dir = data.path().display().to_string();
         let flags = [
@@ -39,11 +39,14 @@ impl InsideBroker {
         let (stop, stopped) = oneshot::channel();
         let thread = launch
             .cores
-            .on_the_brokers(|| std::thread::spawn(move || run(config, front_ends, ready, stopped)));
+            .on_broker_core(|| std::thread::spawn(move || run(config, front_ends, ready, stopped)));
         match is_ready.recv() {
-            Ok(addresses) => {
-                Ok(InsideBroker { addresses, stop: Some(stop), thread: Some(thread), _data: data })
-            }
+            Ok(addresses) => Ok(InProcessBroker {
+                addresses,
+                stop: Some(stop),
+                thread: Some(thread),
+                _data: data,
+            }),
             Err(mpsc::RecvError) => Err(match thread.join() {
                 Ok(Err(failure)) => failure,
                 _ => Failure::failed("the broker exited before it was ready"),
@@ -87,7 +90,7 @@ fn run(
     served.map_err(|error| failed(&error))
 }
 
-impl Drop for InsideBroker {
+impl Drop for InProcessBroker {
     fn drop(&mut self) {
         drop(self.stop.take());
         // The measurements are complete, so the thread's result is irrelevant.
