@@ -106,7 +106,7 @@ impl From<wire::Error> for Refused {
 /// A request that is not decoded yet.
 #[derive(Clone, Copy)]
 struct Incoming<'a> {
-    shared: &'a Shared,
+    shared: &'a Arc<Shared>,
     client: &'a Client,
     opcode: Opcode,
     request_id: Option<u32>,
@@ -122,6 +122,18 @@ impl Incoming<'_> {
             return Err(self.without_id().into());
         }
         Ok((requester, message))
+    }
+
+    /// Reads a request, and sends the shard the command that `to_command` builds from it.
+    #[inline]
+    fn forward<M>(
+        self,
+        request: Encoded<M>,
+        to_command: impl FnOnce(Requester, M) -> Command,
+    ) -> Result<(), Refused> {
+        let (requester, message) = self.read(request)?;
+        self.shared.send(to_command(requester, message));
+        Ok(())
     }
 
     /// Checks that a request was decoded successfully, and that the caller has permission for it.
@@ -193,7 +205,7 @@ pub(crate) async fn handle(
     }
 }
 
-/// Decodes and authorises a request, then handles it on this task or sends it to the shard.
+/// Identifies the request in a frame, checks its size limits, and passes it to its handler.
 async fn carry_out(
     shared: &Arc<Shared>,
     client: &Client,
@@ -201,145 +213,166 @@ async fn carry_out(
     room: Option<MemoryPermit>,
     received: Instant,
 ) -> Result<(), Refused> {
-    let Some(opcode) = Opcode::from_u8(frame.opcode) else {
-        let text = format!("opcode {:#04x} is unknown to this broker", frame.opcode);
-        return Err(Refused::Request(
-            ErrorCode::Unsupported.with(text).detail("opcode", frame.opcode),
-        ));
-    };
-
-    let session = client.session;
+    let opcode = Opcode::from_u8(frame.opcode).ok_or_else(|| unknown_opcode(frame.opcode))?;
     let payload = frame.payload;
-    let incoming = Incoming { shared, client, opcode, request_id: frame.request_id };
     lists::check(opcode, &payload).map_err(Refused::Request)?;
-    // Calls and their replies go straight to another connection's outbox, where they use memory
-    // until they are read.
-    if matches!(opcode, Opcode::Call | Opcode::CallResponse)
-        && payload.len() as u64 > ALLOWANCE_BYTES
-    {
+
+    // A call or its reply goes straight into another connection's outbox, and takes memory there
+    // until it is read.
+    let bypasses_shard = matches!(opcode, Opcode::Call | Opcode::CallResponse);
+    if bypasses_shard && payload.len() as u64 > ALLOWANCE_BYTES {
         shared.budget.answers.until_not_full().await;
     }
 
-    let Some(request) = Request::of(opcode, payload) else {
-        let text = format!("{} is not a request", opcode.name());
-        return Err(Refused::Request(
-            ErrorCode::Unsupported.with(text).detail("opcode", opcode as u8),
-        ));
-    };
+    let request = Request::of(opcode, payload).ok_or_else(|| not_a_request(opcode))?;
+    let incoming = Incoming { shared, client, opcode, request_id: frame.request_id };
+    route(incoming, request, room, received).await
+}
+
+#[cold]
+fn unknown_opcode(opcode: u8) -> Refused {
+    let text = format!("opcode {opcode:#04x} is unknown to this broker");
+    Refused::Request(ErrorCode::Unsupported.with(text).detail("opcode", opcode))
+}
+
+#[cold]
+fn not_a_request(opcode: Opcode) -> Refused {
+    let text = format!("{} is not a request", opcode.name());
+    Refused::Request(ErrorCode::Unsupported.with(text).detail("opcode", opcode as u8))
+}
+
+/// Runs the handler of a request. Most handlers only forward it to the shard.
+async fn route(
+    incoming: Incoming<'_>,
+    request: Request,
+    room: Option<MemoryPermit>,
+    received: Instant,
+) -> Result<(), Refused> {
+    let Incoming { shared, client, opcode, .. } = incoming;
+    let session = client.session;
 
     // No `_` arm: a new row of the table must get a handler.
-    let command = match request {
-        Request::Publish(request) => {
-            return publish(shared, incoming, request, room, received).await;
-        }
-        Request::Heartbeat(_) => Command::Heartbeat(session),
+    match request {
+        Request::Publish(request) => publish(shared, incoming, request, room, received).await?,
+        Request::Heartbeat(_) => shared.send(Command::Heartbeat(session)),
         Request::Ack(request)
         | Request::Nack(request)
         | Request::Reject(request)
         | Request::Release(request)
         | Request::ExtendVisibility(request) => {
-            let (requester, settle) = incoming.read(request)?;
-            Command::Settle(requester, opcode, settle)
+            incoming.forward(request, |from, settle| Command::Settle(from, opcode, settle))?
         }
-        Request::Progress(request) => {
-            let (requester, progress) = incoming.read(request)?;
-            let text = progress.text[..progress.text.floor_char_boundary(PROGRESS_TEXT_BYTES_MAX)]
-                .to_owned();
-            Command::Progress(requester, Box::new(wire::Progress { text, ..progress }))
-        }
-        Request::Call(request) => {
-            let (requester, call) = incoming.read(request)?;
-            let began = Instant::now();
-            shared.calls.call(
-                requester.session,
-                requester.request_id.expect("a CALL needs an id"),
-                client.sender(),
-                call,
-            );
-            client.time_slice.worked_since(began).await;
-            return Ok(());
-        }
-        Request::CallResponse(request) => {
-            let (requester, response) = incoming.read(request)?;
-            let began = Instant::now();
-            shared.calls.respond(
-                requester.session,
-                requester.request_id,
-                client.sender(),
-                response,
-            );
-            client.time_slice.worked_since(began).await;
-            return Ok(());
-        }
-        Request::Consume(request) => {
-            let (requester, consume) = incoming.read(request)?;
-            filters::compile(shared, &consume.queue, &consume.filter).await;
-            Command::Consume(requester, Box::new(consume))
-        }
+        Request::Progress(request) => incoming.forward(request, progress_command)?,
+        Request::Call(request) => call(incoming, request).await?,
+        Request::CallResponse(request) => respond_to_call(incoming, request).await?,
+        Request::Consume(request) => consume(incoming, request).await?,
         Request::Fetch(request) => {
-            let (requester, fetch) = incoming.read(request)?;
-            Command::Fetch(requester, Box::new(fetch))
+            incoming.forward(request, |from, fetch| Command::Fetch(from, Box::new(fetch)))?
         }
-        Request::Cancel(request) => {
-            let (_, cancel) = incoming.read(request)?;
-            // If the id does not belong to a call, it belongs to a fetch, or to a request whose
-            // reply is already being sent.
-            if shared.calls.cancel(session, cancel) {
-                return Ok(());
-            }
-            Command::Cancel(session, cancel)
+        Request::Cancel(request) => cancel(incoming, request)?,
+        Request::Credit(request) => {
+            incoming.forward(request, |_, credit| Command::Credit(session, credit))?
         }
-        Request::Credit(request) => Command::Credit(session, incoming.read(request)?.1),
-        Request::Unsubscribe(request) => {
-            let (requester, unsubscribe) = incoming.read(request)?;
-            Command::Unsubscribe(requester, unsubscribe)
-        }
+        Request::Unsubscribe(request) => incoming.forward(request, Command::Unsubscribe)?,
+        Request::Operation(request) => operate(incoming, request).await?,
         Request::SchemaRegister(request) => {
             let (requester, register) = incoming.read(request)?;
-            return register_schema(shared, requester, register).await;
+            register_schema(shared, requester, register).await?;
         }
         Request::SchemaActivate(request) => {
             let (requester, select) = incoming.read(request)?;
-            return activate_schema(shared, requester, select).await;
+            activate_schema(shared, requester, select).await?;
         }
-        Request::ClusterStatus(request) => {
-            cluster::status(shared, incoming.read(request)?.0);
-            return Ok(());
-        }
+        Request::ClusterStatus(request) => cluster::status(shared, incoming.read(request)?.0),
         Request::ClusterChange(request) => {
             let (requester, change) = incoming.read(request)?;
             cluster::change(shared, requester, &client.caller, change);
-            return Ok(());
         }
         Request::Status(request) => {
             let (requester, status) = incoming.read(request)?;
             // Boxed, so that the future of every other request stays small.
             Box::pin(answer_status(shared, requester, client, status)).await;
-            return Ok(());
         }
         Request::Hello(_) => {
-            return Err(ErrorCode::HelloRequired
-                .with("HELLO is only allowed as the first frame of a connection")
-                .into());
+            let text = "HELLO is only allowed as the first frame of a connection";
+            return Err(ErrorCode::HelloRequired.with(text).into());
         }
-        Request::Operation(request) => {
-            let (requester, operation) = incoming.read(request)?;
-            let expressions = filters::expressions_of(&operation);
-            let has_filter = !expressions.is_empty();
-            for expression in expressions {
-                filters::compile(shared, operation.queue(), expression).await;
-            }
-            if operation.has_large_reply() {
-                return wait_for_large_reply(shared, requester, operation).await;
-            }
-            if has_filter {
-                filters::send_and_wait(shared, Command::Operation(requester, operation)).await;
-                return Ok(());
-            }
-            Command::Operation(requester, operation)
-        }
-    };
-    shared.send(command);
+    }
+    Ok(())
+}
+
+/// Builds the command for a PROGRESS, with its text truncated to the limit.
+fn progress_command(requester: Requester, progress: wire::Progress) -> Command {
+    let end = progress.text.floor_char_boundary(PROGRESS_TEXT_BYTES_MAX);
+    let text = progress.text[..end].to_owned();
+    Command::Progress(requester, Box::new(wire::Progress { text, ..progress }))
+}
+
+/// Passes a CALL to a responder, bypassing the shard.
+async fn call(incoming: Incoming<'_>, request: Encoded<wire::Call>) -> Result<(), Refused> {
+    let Incoming { shared, client, .. } = incoming;
+    let (requester, call) = incoming.read(request)?;
+    let request_id = requester.request_id.expect("a CALL needs an id");
+
+    let began = Instant::now();
+    shared.calls.call(requester.session, request_id, client.sender(), call);
+    client.time_slice.worked_since(began).await;
+    Ok(())
+}
+
+/// Passes a CALL_RESPONSE to its caller, bypassing the shard.
+async fn respond_to_call(
+    incoming: Incoming<'_>,
+    request: Encoded<wire::CallResponse>,
+) -> Result<(), Refused> {
+    let Incoming { shared, client, .. } = incoming;
+    let (requester, response) = incoming.read(request)?;
+
+    let began = Instant::now();
+    shared.calls.respond(requester.session, requester.request_id, client.sender(), response);
+    client.time_slice.worked_since(began).await;
+    Ok(())
+}
+
+/// Compiles the filter of a CONSUME, and sends the request to the shard.
+async fn consume(incoming: Incoming<'_>, request: Encoded<wire::Consume>) -> Result<(), Refused> {
+    let (requester, consume) = incoming.read(request)?;
+    filters::compile(incoming.shared, &consume.queue, &consume.filter).await;
+    incoming.shared.send(Command::Consume(requester, Box::new(consume)));
+    Ok(())
+}
+
+/// Cancels a call. Any other CANCEL goes to the shard, because it refers to a fetch or to a request
+/// whose reply is on its way.
+fn cancel(incoming: Incoming<'_>, request: Encoded<wire::Cancel>) -> Result<(), Refused> {
+    let session = incoming.client.session;
+    let (_, cancel) = incoming.read(request)?;
+    if !incoming.shared.calls.cancel(session, cancel) {
+        incoming.shared.send(Command::Cancel(session, cancel));
+    }
+    Ok(())
+}
+
+/// Compiles the filters of an operation, and sends it to the shard. Waits for the shard if the
+/// operation has a filter or a large reply.
+async fn operate(incoming: Incoming<'_>, request: Encoded<Box<Operation>>) -> Result<(), Refused> {
+    let shared = incoming.shared;
+    let (requester, operation) = incoming.read(request)?;
+    let expressions = filters::expressions_of(&operation);
+    let has_filter = !expressions.is_empty();
+    for expression in expressions {
+        filters::compile(shared, operation.queue(), expression).await;
+    }
+
+    if operation.has_large_reply() {
+        return wait_for_large_reply(shared, requester, operation).await;
+    }
+    let command = Command::Operation(requester, operation);
+    if has_filter {
+        filters::send_and_wait(shared, command).await;
+    } else {
+        shared.send(command);
+    }
     Ok(())
 }
 

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use prost::Message;
 use qwerq_core::dispatch::GroupKey;
 use qwerq_core::options::SchemaMode;
-use qwerq_core::{Audited, Body, GroupEffect, Queue, QueueId, QueueOptions};
+use qwerq_core::{Audited, Body, GroupEffect, Queue, QueueOptions};
 use qwerq_proto::queue_option::given;
 use qwerq_proto::{Excerpt, excerpt, secret, wire};
 
@@ -175,111 +175,70 @@ impl AuditLog<'_> {
 
     /// Builds the audit record of an entry, or returns `None` if it is not audited.
     fn record_of(&self, body: &Body) -> Option<wire::AuditRecord> {
-        let schema_mode = self.view.parts.config.schema_mode;
-        let record = |action: &str, queue: &str, subject: String, values| wire::AuditRecord {
-            action: action.to_owned(),
-            queue: queue.to_owned(),
-            subject,
-            values,
-            ..wire::AuditRecord::default()
-        };
-        let about = |id: &QueueId,
-                     action: &str,
-                     tell: &dyn Fn(&Queue) -> (String, Vec<wire::AuditValue>)| {
-            let queue = self.view.state.queue(*id)?;
-            let (subject, values) = tell(queue);
-            Some(record(action, &queue.name, subject, values))
-        };
-        let active = |queue: &Queue| {
-            queue.schemas().active().map_or_else(String::new, |active| active.version.to_string())
-        };
+        let state = self.view.state;
+        let config = &self.view.parts.config;
         match body {
             Body::QueueCreated { name, options, .. } => {
-                let values = changed(&self.view.parts.config.queue_defaults, options, schema_mode);
-                let values = values
-                    .into_iter()
-                    .map(|value| wire::AuditValue { before: String::new(), ..value })
-                    .collect();
-                Some(record(Action::QueueCreate.name(), name, String::new(), values))
+                let mut values = changed(&config.queue_defaults, options, config.schema_mode);
+                for value in &mut values {
+                    value.before.clear();
+                }
+                Some(new_record(Action::QueueCreate.name(), name, "", values))
             }
             Body::QueueUpdated { queue, options } => {
-                about(queue, Action::QueueUpdate.name(), &|queue| {
-                    (String::new(), changed(&queue.options, options, schema_mode))
-                })
-                .filter(|record| !record.values.is_empty())
+                let queue = state.queue(*queue)?;
+                let values = changed(&queue.options, options, config.schema_mode);
+                let record = new_record(Action::QueueUpdate.name(), &queue.name, "", values);
+                Some(record).filter(|record| !record.values.is_empty())
             }
-            Body::QueueDeleted { queue } => about(queue, Action::QueueDelete.name(), &|queue| {
-                (String::new(), vec![value("messages", queue.stored_messages(), "")])
-            }),
+            Body::QueueDeleted { queue } => {
+                let queue = state.queue(*queue)?;
+                let values = vec![value("messages", queue.stored_messages(), "")];
+                Some(new_record(Action::QueueDelete.name(), &queue.name, "", values))
+            }
             Body::Purged { queue, .. } if queue.is_records() => {
-                about(&queue.owner(), Action::RecordsPurge.name(), &|_| {
-                    (
-                        String::new(),
-                        vec![value(
-                            "records",
-                            self.view.state.queue(*queue).map_or(0, Queue::stored_messages),
-                            0,
-                        )],
-                    )
-                })
+                let owner = state.queue(queue.owner())?;
+                let records = state.queue(*queue).map_or(0, Queue::stored_messages);
+                let values = vec![value("records", records, 0)];
+                Some(new_record(Action::RecordsPurge.name(), &owner.name, "", values))
             }
-            Body::Purged { queue, .. } => about(queue, Action::QueuePurge.name(), &|queue| {
-                (String::new(), vec![value("messages", queue.stored_messages(), 0)])
-            }),
+            Body::Purged { queue, .. } => {
+                let queue = state.queue(*queue)?;
+                let values = vec![value("messages", queue.stored_messages(), 0)];
+                Some(new_record(Action::QueuePurge.name(), &queue.name, "", values))
+            }
             Body::GroupCreated { queue, name, floor, .. } => {
-                about(queue, Action::GroupCreate.name(), &|_| {
-                    (name.clone(), vec![value("position", "", floor)])
-                })
+                let queue = state.queue(*queue)?;
+                let values = vec![value("position", "", floor)];
+                Some(new_record(Action::GroupCreate.name(), &queue.name, name, values))
             }
             Body::GroupDeleted { queue, group } => {
-                about(queue, Action::GroupDelete.name(), &|queue| {
-                    let group = queue.groups().get(group);
-                    (
-                        group.map_or_else(String::new, |group| group.name.clone()),
-                        self.audited_effect(body),
-                    )
-                })
+                let queue = state.queue(*queue)?;
+                let name = queue.groups().get(group).map_or("", |group| group.name.as_str());
+                let values = self.audited_effect(body);
+                Some(new_record(Action::GroupDelete.name(), &queue.name, name, values))
             }
-            Body::Sought { queue, group, to } => about(queue, Action::Seek.name(), &|queue| {
+            Body::Sought { queue, group, to } => {
+                let queue = state.queue(*queue)?;
                 let group = queue.groups().get(group);
-                let (name, floor) = group
-                    .map_or_else(Default::default, |group| (group.name.clone(), group.ack_floor()));
-                (name, [vec![value("position", floor, to)], self.audited_effect(body)].concat())
-            }),
-            Body::SchemaVersion { queue, record } => {
-                about(queue, Action::SchemaRegister.name(), &|queue| {
-                    (
-                        record.message_type.clone(),
-                        vec![value("version", active(queue), record.version)],
-                    )
-                })
+                let (name, floor) =
+                    group.map_or(("", 0), |group| (group.name.as_str(), group.ack_floor()));
+                let values =
+                    [vec![value("position", floor, to)], self.audited_effect(body)].concat();
+                Some(new_record(Action::Seek.name(), &queue.name, name, values))
             }
-            Body::SchemaRefreshed { queue, record } => about(queue, "contract.refresh", &|_| {
-                (
-                    record.message_type.clone(),
-                    vec![value("version", record.version, record.version)],
-                )
-            }),
-            Body::SchemaActive { queue, version } => {
-                about(queue, Action::SchemaActivate.name(), &|queue| {
-                    (String::new(), vec![value("version", active(queue), version)])
-                })
-            }
-            Body::SchemaRetired { queue, version } => {
-                about(queue, Action::SchemaRetire.name(), &|_| {
-                    (format!("version {version}"), Vec::new())
-                })
-            }
-            Body::SchemaDeleted { queue } => about(queue, Action::SchemaDelete.name(), &|queue| {
-                (String::new(), vec![value("version", active(queue), "")])
-            }),
+            Body::SchemaVersion { queue, .. }
+            | Body::SchemaRefreshed { queue, .. }
+            | Body::SchemaActive { queue, .. }
+            | Body::SchemaRetired { queue, .. }
+            | Body::SchemaDeleted { queue } => contract_record(state.queue(*queue)?, body),
             Body::Token { name, facts } => {
-                let (action, values) = match (facts, self.view.state.token(name)) {
+                let (action, values) = match (facts, state.token(name)) {
                     (None, _) => (Action::TokenRevoke, Vec::new()),
                     (Some(_), Some(_)) => (Action::TokenRotate, Vec::new()),
                     (Some(facts), None) => (Action::TokenCreate, rights(name, facts)),
                 };
-                Some(record(action.name(), "", name.clone(), values))
+                Some(new_record(action.name(), "", name, values))
             }
             // Messages, their settlements, and the broker's own bookkeeping are not audited.
             Body::Epoch { .. }
@@ -351,6 +310,49 @@ impl AuditLog<'_> {
             .filter(|(_, count)| *count > 0)
             .map(|(name, count)| value(name, "", count))
             .collect()
+    }
+}
+
+/// Builds the audit record of an entry that changes the contract of `queue`.
+fn contract_record(queue: &Queue, body: &Body) -> Option<wire::AuditRecord> {
+    let active =
+        queue.schemas().active().map_or_else(String::new, |active| active.version.to_string());
+    let (action, subject, values) = match body {
+        Body::SchemaVersion { record, .. } => {
+            let values = vec![value("version", active, record.version)];
+            (Action::SchemaRegister.name(), record.message_type.clone(), values)
+        }
+        Body::SchemaRefreshed { record, .. } => {
+            let values = vec![value("version", record.version, record.version)];
+            ("contract.refresh", record.message_type.clone(), values)
+        }
+        Body::SchemaActive { version, .. } => {
+            (Action::SchemaActivate.name(), String::new(), vec![value("version", active, version)])
+        }
+        Body::SchemaRetired { version, .. } => {
+            (Action::SchemaRetire.name(), format!("version {version}"), Vec::new())
+        }
+        Body::SchemaDeleted { .. } => {
+            (Action::SchemaDelete.name(), String::new(), vec![value("version", active, "")])
+        }
+        _ => return None,
+    };
+    Some(new_record(action, &queue.name, &subject, values))
+}
+
+/// Returns a record without its caller, time and outcome.
+fn new_record(
+    action: &str,
+    queue: &str,
+    subject: &str,
+    values: Vec<wire::AuditValue>,
+) -> wire::AuditRecord {
+    wire::AuditRecord {
+        action: action.to_owned(),
+        queue: queue.to_owned(),
+        subject: subject.to_owned(),
+        values,
+        ..wire::AuditRecord::default()
     }
 }
 

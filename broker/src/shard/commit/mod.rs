@@ -12,9 +12,10 @@ use std::time::Instant;
 use qwerq_core::dispatch::{Ending, Reason};
 use qwerq_core::entry::{Origin, Publish};
 use qwerq_core::stored::Fields;
-use qwerq_core::{Applied, Body, MessageId, Proposal, Space};
+use qwerq_core::{Applied, Body, MessageId, Millis, Proposal, Seq, Space};
 
 use super::context::RequestContext;
+use super::publish::relations::UniqueItem;
 use super::records::Remarks;
 use super::{Fault, Shard};
 use crate::replay::apply::apply_entry;
@@ -24,17 +25,12 @@ use log::Committed;
 
 impl Shard {
     /// Adds a proposal from dispatch to the batch, and counts its outcome in the metrics.
-    pub(super) fn propose(&mut self, now: qwerq_core::Millis, proposal: Proposal) {
+    pub(super) fn propose(&mut self, now: Millis, proposal: Proposal) {
         self.propose_with(now, proposal, Remarks::default());
     }
 
     /// Like [`Shard::propose`], with the error or result to keep in the message's record.
-    pub(super) fn propose_with(
-        &mut self,
-        now: qwerq_core::Millis,
-        proposal: Proposal,
-        remarks: Remarks<'_>,
-    ) {
+    pub(super) fn propose_with(&mut self, now: Millis, proposal: Proposal, remarks: Remarks<'_>) {
         match &proposal {
             Proposal::Settle { group, ending: Ending::Acked, .. } => {
                 self.activities.of(group.queue).acked += 1
@@ -158,70 +154,24 @@ impl Shard {
         self.apply(committed);
     }
 
+    /// Applies the entries of a committed batch to the state, and updates everything that is derived
+    /// from it.
     fn apply(&mut self, committed: Committed) {
         let Committed { appended, entries } = committed;
         self.history.has_entries = true;
         let now = self.clock.now();
         for logged in entries {
-            if let Body::Publish(publish) = &logged.body {
-                let count = publish.items.len() as u64;
-                self.parts.metrics.published.add(count);
-                self.checkpoints.published(count);
-                self.activities.of(publish.queue).published += count;
-                self.cache_ids(publish, &appended.buffer[logged.payload_at..]);
-            }
-
-            if let Body::Finished(finished) = &logged.body {
-                self.checkpoints.published(finished.records.len() as u64);
-            }
-            let start = appended.position(logged.payload_at);
             let record = &appended.buffer[logged.payload_at..];
+            self.before_apply(&logged.body, record);
+
+            let start = appended.position(logged.payload_at);
             let locate = |range: &_| Location::within(start, record, range);
-            let applied = apply_entry(
-                &mut self.state,
-                &mut self.payloads.locations,
-                logged.now,
-                logged.body,
-                locate,
-            );
-            let first = match &applied {
-                Applied::Published { queue, first, replaced, .. } => {
-                    self.leader.unique.stored(
-                        &self.state,
-                        &mut self.leader.dispatch,
-                        *queue,
-                        *first,
-                        &logged.unique_keys,
-                    );
-                    if !replaced.is_empty() {
-                        self.parts.metrics.replaced.add(replaced.len() as u64);
-                    }
-                    *first
-                }
-                Applied::Cancelled { .. } => {
-                    self.parts.metrics.cancelled.add(1);
-                    0
-                }
-                Applied::Moved { origin, to, first, moved, .. } => {
-                    self.leader.unique.stored(
-                        &self.state,
-                        &mut self.leader.dispatch,
-                        *to,
-                        *first,
-                        &logged.unique_keys,
-                    );
-                    self.count_moved(origin, moved.len() as u64);
-                    self.leader.cursors.dumps.moved(origin, *first, moved);
-                    0
-                }
-                _ => 0,
-            };
-            self.leader.first_seqs.push(first);
-            self.leader.dispatch.applied(&self.state, now, &applied);
-            self.leader.stuck_sets.applied(&self.state, &applied);
-            self.leader.agenda.applied(&self.state, &applied);
-            self.leader.failed_attempts.applied(&self.state, &applied);
-            self.leader.filters.groups.applied(&self.state, &applied);
+            let locations = &mut self.payloads.locations;
+            let applied = apply_entry(&mut self.state, locations, logged.now, logged.body, locate);
+
+            let first_seq = self.track_messages(&applied, &logged.unique_keys);
+            self.leader.first_seqs.push(first_seq);
+            self.update_leader(now, &applied);
         }
 
         self.leader.unique.keys.tidy(&self.state);
@@ -229,6 +179,57 @@ impl Shard {
         if let Some(buffer) = self.payloads.keep(appended) {
             self.log.reuse(buffer);
         }
+    }
+
+    /// Counts the messages and records that an entry is about to add, and caches the ids of a
+    /// publish. `record` is the encoded entry.
+    #[inline]
+    fn before_apply(&mut self, body: &Body, record: &[u8]) {
+        match body {
+            Body::Publish(publish) => {
+                let count = publish.items.len() as u64;
+                self.parts.metrics.published.add(count);
+                self.checkpoints.published(count);
+                self.activities.of(publish.queue).published += count;
+                self.cache_ids(publish, record);
+            }
+            Body::Finished(finished) => self.checkpoints.published(finished.records.len() as u64),
+            _ => {}
+        }
+    }
+
+    /// Updates the unique keys, metrics and dump cursors for the messages that an entry has
+    /// published, cancelled or moved. Returns the first sequence number of a publish, or else 0.
+    #[inline]
+    fn track_messages(&mut self, applied: &Applied, unique_keys: &[UniqueItem]) -> Seq {
+        let dispatch = &mut self.leader.dispatch;
+        match applied {
+            Applied::Published { queue, first, replaced, .. } => {
+                self.leader.unique.stored(&self.state, dispatch, *queue, *first, unique_keys);
+                if !replaced.is_empty() {
+                    self.parts.metrics.replaced.add(replaced.len() as u64);
+                }
+                return *first;
+            }
+            Applied::Cancelled { .. } => self.parts.metrics.cancelled.add(1),
+            Applied::Moved { origin, to, first, moved, .. } => {
+                self.leader.unique.stored(&self.state, dispatch, *to, *first, unique_keys);
+                self.count_moved(origin, moved.len() as u64);
+                self.leader.cursors.dumps.moved(origin, *first, moved);
+            }
+            _ => {}
+        }
+        0
+    }
+
+    /// Passes an applied entry to each part of the leader's state that follows the durable state.
+    #[inline]
+    fn update_leader(&mut self, now: Millis, applied: &Applied) {
+        self.leader.dispatch.applied(&self.state, now, applied);
+        self.leader.stuck_sets.applied(&self.state, applied);
+        self.leader.agenda.applied(&self.state, applied);
+        self.leader.failed_attempts.applied(&self.state, applied);
+        self.leader.filters.groups.applied(&self.state, applied);
     }
 
     /// Caches the ids of a publish that is about to be applied, so that MESSAGE_STATUS need not

@@ -57,6 +57,7 @@ impl Shard {
         }
     }
 
+    /// Encodes and sends a PUBLISH_ACK, now that the positions of its messages are known.
     fn answer_publish(&mut self, reply: PublishReply) {
         let mut results = std::mem::take(&mut self.scratch);
         results.clear();
@@ -64,63 +65,15 @@ impl Shard {
         for (position, item) in reply.items.into_iter().enumerate() {
             let version =
                 reply.item_versions.get(position).copied().unwrap_or(reply.schema_version);
-            match item {
-                ItemReply::Stored { id, entry, at, replaced, late } => {
-                    let seq = self.leader.first_seqs[entry] + u64::from(at);
-                    reply::put_stored_result(
-                        &mut results,
-                        id,
-                        Some(seq),
-                        version,
-                        ResultFlag::of(replaced, late),
-                    );
-                }
-                ItemReply::Delayed { id, replaced, late } => reply::put_stored_result(
-                    &mut results,
-                    id,
-                    None,
-                    version,
-                    ResultFlag::of(replaced, late),
-                ),
-                ItemReply::Duplicate { id, seq } => {
-                    duplicates += 1;
-                    reply::put_stored_result(
-                        &mut results,
-                        id,
-                        seq,
-                        version,
-                        &[ResultFlag::Duplicate],
-                    );
-                }
-                ItemReply::DuplicateOfPending { id, queue, key, unique } => {
-                    duplicates += 1;
-                    let first = unique
-                        .and_then(|unique| self.leader.unique.keys.last(queue, unique))
-                        .filter(|(first, _)| *first == id);
-                    let seq = first
-                        .map(|(_, seq)| seq)
-                        .or_else(|| self.state.queue(queue)?.remembered(&key));
-                    reply::put_stored_result(
-                        &mut results,
-                        id,
-                        seq,
-                        version,
-                        &[ResultFlag::Duplicate],
-                    );
-                }
-                ItemReply::Refused(error) => {
-                    self.parts.metrics.refused(&error);
-                    reply::put_refused_result(&mut results, *error);
-                }
-                ItemReply::DeadLettered { id, error } => {
-                    reply::put_dead_lettered_result(&mut results, id, *error)
-                }
-            }
+            let is_duplicate =
+                matches!(item, ItemReply::Duplicate { .. } | ItemReply::DuplicateOfPending { .. });
+            duplicates += u64::from(is_duplicate);
+            self.put_item_result(&mut results, item, version);
         }
-
         if duplicates > 0 {
             self.parts.metrics.duplicates.add(duplicates);
         }
+
         let durability = match self.parts.config.durability {
             _ if self.in_cluster.is_some() => wire::Durability::Quorum,
             Durability::Fsync => wire::Durability::Fsync,
@@ -141,6 +94,36 @@ impl Shard {
             );
         });
         self.scratch = results;
+    }
+
+    /// Appends the result of one item to a PUBLISH_ACK, and counts it if it is a refusal.
+    #[inline]
+    fn put_item_result(&self, results: &mut Vec<u8>, item: ItemReply, version: u32) {
+        const DUPLICATE: &[ResultFlag] = &[ResultFlag::Duplicate];
+        let (id, seq, flags) = match item {
+            ItemReply::Stored { id, entry, at, replaced, late } => {
+                let seq = self.leader.first_seqs[entry] + u64::from(at);
+                (id, Some(seq), ResultFlag::of(replaced, late))
+            }
+            ItemReply::Delayed { id, replaced, late } => (id, None, ResultFlag::of(replaced, late)),
+            ItemReply::Duplicate { id, seq } => (id, seq, DUPLICATE),
+            ItemReply::DuplicateOfPending { id, queue, key, unique } => {
+                let seq = unique
+                    .and_then(|unique| self.leader.unique.keys.last(queue, unique))
+                    .filter(|(original, _)| *original == id)
+                    .map(|(_, seq)| seq)
+                    .or_else(|| self.state.queue(queue)?.remembered(&key));
+                (id, seq, DUPLICATE)
+            }
+            ItemReply::Refused(error) => {
+                self.parts.metrics.refused(&error);
+                return reply::put_refused_result(results, *error);
+            }
+            ItemReply::DeadLettered { id, error } => {
+                return reply::put_dead_lettered_result(results, id, *error);
+            }
+        };
+        reply::put_stored_result(results, id, seq, version, flags);
     }
 
     /// Appends frames to a connection's outbox, if it is still open. Returns the number of bytes

@@ -2,24 +2,19 @@
 //! message. Settlements are in `settle.rs`, pulls in `fetch.rs`, and subscriptions without a group
 //! in `read.rs`.
 
-use prost::Message;
 use qwerq_core::dispatch::{Bounds, GroupKey, SharedLimit, Subscribe};
 use qwerq_core::options::{Groups, Mode};
-use qwerq_core::{Proposal, Queue, QueueId, SessionId, SubscriptionKey};
+use qwerq_core::{Queue, QueueId, SessionId, SubscriptionKey};
 use qwerq_proto::name::DEFAULT_GROUP;
 use qwerq_proto::wire::{self, Role};
-use qwerq_proto::{ErrorCode, MAX_FRAME_BYTES, Opcode, encode_frame};
+use qwerq_proto::{ErrorCode, Opcode, encode_frame};
 
-use crate::limits::{
-    DEAD_LETTER_TEXT_BYTES_MAX, PREFETCH_BYTES_DEFAULT, PREFETCH_MAX, SNOOZE_MS_MAX,
-    VISIBILITY_TIMEOUT_MS_MAX,
-};
+use crate::limits::{PREFETCH_BYTES_DEFAULT, PREFETCH_MAX, VISIBILITY_TIMEOUT_MS_MAX};
 use crate::session::{Requester, wire_number};
 use crate::shard::clients::seen::MadeFor;
 use crate::shard::connections::reply;
 use crate::shard::context::RequestContext;
 use crate::shard::lookup::{check_name, group_of, queue_of};
-use crate::shard::records::Remarks;
 use crate::shard::{Fault, Shard};
 use crate::token::Right;
 
@@ -130,13 +125,19 @@ impl Shard {
             };
         }
 
-        if let Err(error) = self.check_result_type(consume) {
-            return Ok(Err(error));
-        }
-        let group = match self.consumer_group(requester.session, queue, &consume.group) {
-            Ok(found) => found,
-            Err(error) => return Ok(Err(error)),
-        };
+        Ok(self.join_group(context, key, queue, consume))
+    }
+
+    /// Subscribes a consumer to its group.
+    fn join_group(
+        &mut self,
+        context: RequestContext,
+        key: SubscriptionKey,
+        queue: QueueId,
+        consume: &wire::Consume,
+    ) -> Result<wire::ConsumeAck, wire::Error> {
+        self.check_result_type(consume)?;
+        let group = self.consumer_group(key.session, queue, &consume.group)?;
         let queue = self.state.queue(group.queue).expect("just found or created");
         let visibility_timeout_ms = or_default(
             consume.visibility_timeout_ms,
@@ -148,29 +149,32 @@ impl Shard {
             concurrency: or_default(consume.concurrency, 1),
             visibility_timeout_ms,
         };
+
         let group = queue.groups()[&group.group].name.clone();
         let made_for = MadeFor { contract: &consume.contract, reads: consume.reads.as_ref() };
-        self.leader.clients.consumed(
-            requester.session,
-            queue.id,
-            &group,
-            made_for,
-            self.clock.now(),
-        );
-        let group_existed = !context.created_group;
-        let ack = wire::ConsumeAck {
+        self.leader.clients.consumed(key.session, queue.id, &group, made_for, self.clock.now());
+
+        self.leader
+            .dispatch
+            .subscribe(key, &subscribe)
+            .map_err(|rejection| reply::refusal(&rejection))?;
+        self.enable_consumer_features(key, consume);
+        Ok(wire::ConsumeAck {
             subscription: consume.subscription,
             group,
-            group_existed,
+            group_existed: !context.created_group,
             visibility_timeout_ms,
             contract_unknown: false,
-        };
-        let opened = self.leader.dispatch.subscribe(key, &subscribe);
-        if opened.is_ok() && consume.adaptive {
+        })
+    }
+
+    /// Enables the optional features that the client of a new subscription supports.
+    fn enable_consumer_features(&mut self, key: SubscriptionKey, consume: &wire::Consume) {
+        if consume.adaptive {
             self.leader.dispatch.adapt(key);
         }
 
-        if opened.is_ok() && consume.follows_controls {
+        if consume.follows_controls {
             self.leader.dispatch.follow_controls(&self.state, self.clock.now(), key);
             let shared = SharedLimit { id: consume.shared_limit_id, slots: consume.shared_limit };
             self.leader.dispatch.count_slots(key, (shared.id != 0).then_some(shared));
@@ -178,7 +182,6 @@ impl Shard {
                 self.leader.dispatch.allow_claims(self.clock.now(), key);
             }
         }
-        Ok(opened.map(|()| ack).map_err(|rejection| reply::refusal(&rejection)))
     }
 
     /// Looks up the queue that a consumer names. If the queue is new, the request has already
@@ -286,137 +289,6 @@ impl Shard {
         );
     }
 
-    /// Handles ACK, NACK, REJECT, RELEASE and EXTEND_VISIBILITY.
-    pub(in crate::shard) fn settle(
-        &mut self,
-        requester: Requester,
-        opcode: Opcode,
-        settle: &wire::Settle,
-    ) {
-        let now = self.clock.now();
-        self.leases_named(now, requester.session, &settle.lease_ids);
-        if let (Opcode::Ack, Some(result)) = (opcode, &settle.result) {
-            return self.ack_with_result(now, requester, settle, result);
-        }
-
-        // Truncate the texts, because each dead letter gets a copy.
-        let reason =
-            &settle.reason[..settle.reason.floor_char_boundary(DEAD_LETTER_TEXT_BYTES_MAX)];
-        let stack = &settle.stack[..settle.stack.floor_char_boundary(DEAD_LETTER_TEXT_BYTES_MAX)];
-        let is_snooze = opcode == Opcode::Nack && settle.snooze;
-        let mut refused = Vec::new();
-        let mut refused_bytes = 0;
-        let mut settled = 0;
-        let is_limited = self.limited_token(requester.session).is_some();
-        for (index, bytes) in settle.lease_ids.iter().enumerate() {
-            let outcome = reply::lease_id(bytes).and_then(|id| {
-                if is_limited {
-                    self.check_lease(requester.session, opcode, id)?;
-                }
-                if is_snooze {
-                    check_snooze(settle.delay_ms)?;
-                    let snoozed = self.leader.dispatch.snooze(
-                        &self.state,
-                        now,
-                        requester.session,
-                        id,
-                        settle.delay_ms,
-                    );
-                    // A snooze bypasses `propose`, which would count it as a failure.
-                    return snoozed
-                        .map(|proposal| self.log.propose(now, proposal))
-                        .map_err(|rejection| reply::refusal(&rejection));
-                }
-
-                let outcome = match opcode {
-                    Opcode::Ack => self
-                        .leader
-                        .dispatch
-                        .ack(requester.session, id)
-                        .map(Some)
-                        .inspect(|_| self.traces.acking(id)),
-                    Opcode::Nack => self
-                        .leader
-                        .dispatch
-                        .nack(&self.state, now, requester.session, id, settle.delay_ms, reason)
-                        .map(Some),
-                    Opcode::Reject => self
-                        .leader
-                        .dispatch
-                        .reject(&self.state, now, requester.session, id, reason)
-                        .map(Some),
-                    Opcode::Release => {
-                        self.leader.dispatch.release(requester.session, id).map(|()| None)
-                    }
-                    _ => {
-                        let length = settle.visibility_timeout_ms.min(VISIBILITY_TIMEOUT_MS_MAX);
-                        self.leader.dispatch.note_progress(
-                            now,
-                            requester.session,
-                            id,
-                            settle.waiting,
-                        );
-                        self.leader
-                            .dispatch
-                            .extend(now, requester.session, id, length)
-                            .map(|()| None)
-                    }
-                };
-                let Some(mut proposal) = outcome.map_err(|rejection| reply::refusal(&rejection))?
-                else {
-                    return Ok(());
-                };
-
-                if let Proposal::DeadLetter(dead_letter) = &mut proposal {
-                    stack.clone_into(&mut dead_letter.stack);
-                }
-                let waiting = self.leader.postponed.len();
-                self.note_failure(&proposal, reason);
-                self.propose_with(now, proposal, Remarks::error(reason));
-                if self.leader.postponed.len() > waiting {
-                    Err(crate::shard::dead_letters::postponed::not_written_yet())
-                } else {
-                    Ok(())
-                }
-            });
-            match outcome {
-                Ok(()) => settled += 1,
-                Err(error) => {
-                    self.parts.metrics.refused(&error);
-                    let index = u32::try_from(index).expect("a frame holds fewer leases");
-                    // A reply that is longer than a frame becomes an error, so it need not grow
-                    // further.
-                    if settle.confirm && refused_bytes <= MAX_FRAME_BYTES as usize {
-                        refused_bytes += error.encoded_len();
-                        refused.push(wire::RefusedLease { index, error: Some(error) });
-                    }
-                }
-            }
-        }
-
-        match opcode {
-            Opcode::Ack => self.parts.metrics.acked.add(u64::from(settled)),
-            Opcode::Nack if !is_snooze => self.parts.metrics.nacked.add(u64::from(settled)),
-            Opcode::ExtendVisibility if settle.waiting => {
-                self.recall(now, requester.session, &settle.lease_ids)
-            }
-            _ => {}
-        }
-
-        if settle.confirm {
-            let opcode = if opcode == Opcode::ExtendVisibility {
-                Opcode::ExtendVisibilityAck
-            } else {
-                Opcode::Settled
-            };
-            self.leader.replies.push(reply::frame(
-                requester,
-                opcode,
-                &wire::Settled { settled, refused },
-            ));
-        }
-    }
-
     /// Notifies the consumers, waiting fetches and readers whose group or queue was deleted.
     pub(in crate::shard) fn end_subscriptions(&mut self) {
         for key in self.leader.dispatch.take_ended() {
@@ -439,15 +311,6 @@ impl Shard {
             wire::SubscriptionEnded { subscription: wire_number(key), reason: Some(reason) };
         self.send(key.session, |out| encode_frame(out, Opcode::SubscriptionEnded, None, &ended));
     }
-}
-
-fn check_snooze(delay_ms: Option<u64>) -> Result<(), wire::Error> {
-    delay_ms.filter(|delay_ms| *delay_ms > SNOOZE_MS_MAX).map_or(Ok(()), |delay_ms| {
-        Err(ErrorCode::InvalidArgument.with(format!(
-            "the delay of the snooze is {delay_ms} ms, at most 365 days are \
-                possible; use a shorter one"
-        )))
-    })
 }
 
 /// The error for a consumer whose group does not exist and may not be created. `others` names the

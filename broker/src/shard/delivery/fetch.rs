@@ -50,6 +50,11 @@ pub(in crate::shard) struct Fetch {
 }
 
 impl Fetch {
+    /// Whether its reply may be sent out of order, which needs a request id.
+    fn can_wait(&self) -> bool {
+        self.requester.request_id.is_some()
+    }
+
     pub(in crate::shard) fn session(&self) -> SessionId {
         self.requester.session
     }
@@ -265,58 +270,62 @@ impl Shard {
 
     /// Answers a fetch in its place among the replies, or makes it wait.
     pub(in crate::shard) fn begin_fetch(&mut self, mut fetch: Fetch) -> Result<(), Fault> {
-        let can_wait = fetch.requester.request_id.is_some();
-        if self.leader.large_replies.are_enough() && can_wait {
+        let requester = fetch.requester;
+        let group = fetch.subscribe.group;
+        if self.leader.large_replies.are_enough() && fetch.can_wait() {
             self.leader.fetches.postponed.push(fetch);
             return Ok(());
         }
 
-        let outbox = self.sessions.get(fetch.requester.session).map(|session| &session.outbox);
+        let outbox = self.sessions.get(requester.session).map(|session| &session.outbox);
         let is_behind = outbox.is_some_and(|outbox| outbox.falls_behind());
         if outbox.is_some_and(|outbox| outbox.is_memory_short()) {
             fetch.subscribe.bounds.bytes = fetch.subscribe.bounds.bytes.min(ALLOWANCE_BYTES);
         }
-
-        let end = *fetch.end.get_or_insert_with(|| {
-            self.state.queue(fetch.subscribe.group.queue).map_or(0, qwerq_core::Queue::next_seq)
-        });
-        let Fetch { requester, subscribe, detached, until, .. } = &fetch;
-        if is_behind && !can_wait {
+        if is_behind && !fetch.can_wait() {
             let error = ErrorCode::Overloaded
                 .with("read the answers to earlier requests first")
                 .retry_after_ms(BEHIND_RETRY_MS);
-            self.send(requester.session, |out| encode_frame(out, Opcode::Error, None, &error));
+            self.send_fetch_error(requester, &error);
             return Ok(());
         }
 
+        let queue = self.state.queue(group.queue);
+        let end = *fetch.end.get_or_insert_with(|| queue.map_or(0, qwerq_core::Queue::next_seq));
         let key = self.leader.fetches.begin(requester.session);
-        if self
-            .state
-            .queue(subscribe.group.queue)
-            .is_none_or(|queue| !queue.groups().contains_key(&subscribe.group.group))
-        {
+        if queue.is_none_or(|queue| !queue.groups().contains_key(&group.group)) {
             let error = ErrorCode::GroupNotFound.with("the group or its queue was deleted");
-            self.send(requester.session, |out| {
-                encode_frame(out, Opcode::Error, requester.request_id, &error)
-            });
+            self.send_fetch_error(requester, &error);
             return Ok(());
         }
 
+        let dispatch = &mut self.leader.dispatch;
         match fetch.receipts {
-            None => self.leader.dispatch.open_pull(key, subscribe, *detached),
-            Some(with) => self.leader.dispatch.open_pull_with_receipts(key, subscribe, with.runs),
+            None => dispatch.open_pull(key, &fetch.subscribe, fetch.detached),
+            Some(with) => dispatch.open_pull_with_receipts(key, &fetch.subscribe, with.runs),
         }
         let now = self.clock.now();
         if is_behind {
             // The fetch receives messages once its client has caught up.
-            self.leader.dispatch.throttle(requester.session);
-            self.leader.fetches.wait(key, &fetch, until.unwrap_or(now + BEHIND_WAIT_MS));
+            dispatch.throttle(requester.session);
+            self.leader.fetches.wait(key, &fetch, fetch.until.unwrap_or(now + BEHIND_WAIT_MS));
             return Ok(());
         }
+        self.fill_fetch(now, key, fetch, end)
+    }
 
+    /// Answers a fetch whose pull is open with the messages that are ready. Postpones it while its
+    /// group is sorting, or filtering the messages below `end`.
+    fn fill_fetch(
+        &mut self,
+        now: Millis,
+        key: SubscriptionKey,
+        fetch: Fetch,
+        end: Seq,
+    ) -> Result<(), Fault> {
         self.run_group_filters()?;
         while self.leader.dispatch.is_sorting(&self.state, now, key) {
-            if can_wait {
+            if fetch.can_wait() {
                 self.leader.dispatch.close_pull(key);
                 self.leader.fetches.postponed.push(fetch);
                 return Ok(());
@@ -326,40 +335,56 @@ impl Shard {
             self.leader.dispatch.next_step();
         }
 
-        let mut fetched = Deliveries::default();
-        let mut messages = 0;
-        while let Some(delivery) = self.leader.dispatch.pull(&self.state, now, key) {
-            messages += u64::from(if fetch.receipts.is_some() {
-                self.put_with_receipt(now, subscribe.group, &delivery, &mut fetched.bytes)?
-            } else {
-                self.payloads
-                    .with(delivery.queue, delivery.seq, |stored| {
-                        put_fetched(&mut fetched, &delivery, stored)
-                    })?
-                    .is_some()
-            });
-        }
-
+        let (fetched, messages) = self.pull_ready(now, key, &fetch)?;
         if messages == 0 && self.leader.dispatch.is_filtering(&self.state, now, key, end) {
             self.leader.dispatch.close_pull(key);
-            if can_wait {
+            if fetch.can_wait() {
                 self.leader.fetches.postponed.push(fetch);
             } else {
                 let text = "the filter of the group is still reading its messages; try again, or \
                     give the fetch a request id";
                 let error = ErrorCode::Overloaded.with(text).retry_after_ms(BEHIND_RETRY_MS);
-                self.send(requester.session, |out| encode_frame(out, Opcode::Error, None, &error));
+                self.send_fetch_error(fetch.requester, &error);
             }
             return Ok(());
         }
 
         self.parts.metrics.consumed.add(messages);
         self.leader.large_replies.made(fetched.bytes.len());
-        match until {
-            Some(until) if messages == 0 => self.leader.fetches.wait(key, &fetch, *until),
-            _ => self.end_fetch(now, key, *requester, &fetched),
+        match fetch.until {
+            Some(until) if messages == 0 => self.leader.fetches.wait(key, &fetch, until),
+            _ => self.end_fetch(now, key, fetch.requester, &fetched),
         }
         Ok(())
+    }
+
+    /// Leases and encodes the messages that are ready for a fetch. Also returns their number, which
+    /// excludes damaged ones.
+    fn pull_ready(
+        &mut self,
+        now: Millis,
+        key: SubscriptionKey,
+        fetch: &Fetch,
+    ) -> Result<(Deliveries, u64), Fault> {
+        let mut fetched = Deliveries::default();
+        let mut messages = 0;
+        while let Some(delivery) = self.leader.dispatch.pull(&self.state, now, key) {
+            let is_read = if fetch.receipts.is_some() {
+                self.put_with_receipt(now, fetch.subscribe.group, &delivery, &mut fetched.bytes)?
+            } else {
+                let put = |stored: &[u8]| put_fetched(&mut fetched, &delivery, stored);
+                self.payloads.with(delivery.queue, delivery.seq, put)?.is_some()
+            };
+            messages += u64::from(is_read);
+        }
+        Ok((fetched, messages))
+    }
+
+    /// Sends an ERROR as the reply to a fetch, without waiting for a commit.
+    fn send_fetch_error(&mut self, requester: Requester, error: &wire::Error) {
+        self.send(requester.session, |out| {
+            encode_frame(out, Opcode::Error, requester.request_id, error)
+        });
     }
 
     fn end_fetch(
@@ -419,9 +444,7 @@ impl Shard {
     pub(super) fn fail_fetch(&mut self, key: SubscriptionKey, error: &wire::Error) {
         if let Some(LongPoll { requester, .. }) = self.leader.fetches.take(key) {
             self.leader.dispatch.close_pull(key);
-            self.send(requester.session, |out| {
-                encode_frame(out, Opcode::Error, requester.request_id, error)
-            });
+            self.send_fetch_error(requester, error);
         }
     }
 

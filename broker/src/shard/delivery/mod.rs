@@ -21,6 +21,7 @@ mod recalls;
 pub(super) mod receipts;
 mod results;
 mod serve;
+mod settle;
 pub(super) mod transit;
 
 use std::collections::BTreeMap;
@@ -91,35 +92,65 @@ pub(super) struct DeliverFrames {
     pub(super) has_more: bool,
 }
 
+/// The messages and bytes that one turn has sent to consumers, or to readers.
+#[derive(Default)]
+struct Volume {
+    messages: usize,
+    bytes: usize,
+}
+
 impl Shard {
     /// Delivers ready messages, up to the limits of a turn.
     pub(super) fn deliver(&mut self) -> Result<(), Fault> {
         self.run_group_filters()?;
         self.send_notices();
         let now = self.clock.now();
-        for (key, end) in self
-            .leader
-            .frames
-            .unanswered
-            .iter()
-            .map(|(key, (_, _, end))| (*key, *end))
-            .collect::<Vec<_>>()
-        {
-            if !self.is_preparing(now, key, end) {
-                self.send_deferred_ack(key);
-                self.leader
-                    .frames
-                    .subscribed
-                    .extend(self.leader.dispatch.queue_of_subscription(key));
-            }
-        }
+        self.send_ready_consume_acks(now);
 
         let subscribed = std::mem::take(&mut self.leader.frames.subscribed);
-        let mut delivered = 0;
-        let mut delivered_bytes = 0;
-        let mut scattered = Vec::new();
         let bytes_max = if self.memory.holds_deliveries() { 0 } else { BYTES_PER_TURN };
-        while delivered < DELIVERIES_PER_TURN && delivered_bytes < bytes_max {
+        let delivered = self.deliver_to_consumers(now, &subscribed, bytes_max)?;
+        self.answer_fetches(now)?;
+        let read = self.deliver_to_readers(now, &subscribed, bytes_max)?;
+        self.parts.metrics.consumed.add((delivered.messages + read.messages) as u64);
+
+        self.send_collected_frames(now);
+        // These notices may refer to messages of this turn.
+        self.send_notices();
+        self.report_to_tails();
+
+        let has_reached_limit = delivered.messages == DELIVERIES_PER_TURN
+            || read.messages == READINGS_PER_TURN
+            || self.tails_have_enough()
+            || delivered.bytes.max(read.bytes) >= BYTES_PER_TURN;
+        self.leader.frames.has_more = has_reached_limit || !self.payloads.damages.is_empty();
+        Ok(())
+    }
+
+    /// Sends the deferred CONSUME_ACKs whose groups have finished sorting and filtering.
+    fn send_ready_consume_acks(&mut self, now: Millis) {
+        let unanswered = self.leader.frames.unanswered.iter();
+        let deferred: Vec<_> = unanswered.map(|(key, (_, _, end))| (*key, *end)).collect();
+        for (key, end) in deferred {
+            if !self.is_preparing(now, key, end) {
+                self.send_deferred_ack(key);
+                let queue = self.leader.dispatch.queue_of_subscription(key);
+                self.leader.frames.subscribed.extend(queue);
+            }
+        }
+    }
+
+    /// Leases messages to consumers and waiting fetches, and encodes them. Messages of the queues in
+    /// `subscribed` do not wait for a prefetch.
+    fn deliver_to_consumers(
+        &mut self,
+        now: Millis,
+        subscribed: &FxHashSet<QueueId>,
+        bytes_max: usize,
+    ) -> Result<Volume, Fault> {
+        let mut sent = Volume::default();
+        let mut scattered = Vec::new();
+        while sent.messages < DELIVERIES_PER_TURN && sent.bytes < bytes_max {
             let is_ready =
                 &mut |queue, seq| subscribed.contains(&queue) || self.payloads.is_ready(queue, seq);
             let Some(delivery) = self.leader.dispatch.next_delivery(&self.state, now, is_ready)
@@ -127,33 +158,41 @@ impl Shard {
                 break;
             };
 
-            delivered += 1;
+            sent.messages += 1;
             self.latencies.delivered(&delivery, now);
             self.activities.of(delivery.queue).delivered += 1;
             if !self.payloads.are_scattered() {
-                delivered_bytes += self.put_delivery(now, &delivery)?;
+                sent.bytes += self.put_delivery(now, &delivery)?;
                 continue;
             }
 
             scattered.push(delivery);
-            let facts = self
-                .state
-                .queue(delivery.queue)
-                .and_then(|queue| queue.messages().get(delivery.seq));
-            if scattered.len() == SCATTERED_MAX
-                || facts.is_none_or(|facts| facts.size > SCATTERED_BYTES_MAX)
-            {
-                delivered_bytes += self.put_scattered(now, &mut scattered)?;
+            let queue = self.state.queue(delivery.queue);
+            let facts = queue.and_then(|queue| queue.messages().get(delivery.seq));
+            let is_large = facts.is_none_or(|facts| facts.size > SCATTERED_BYTES_MAX);
+            if scattered.len() == SCATTERED_MAX || is_large {
+                sent.bytes += self.put_scattered(now, &mut scattered)?;
             }
         }
 
         if !scattered.is_empty() {
-            delivered_bytes += self.put_scattered(now, &mut scattered)?;
+            sent.bytes += self.put_scattered(now, &mut scattered)?;
         }
-        self.answer_fetches(now)?;
-        let mut read = 0;
-        let mut read_bytes = 0;
-        while read < READINGS_PER_TURN && read_bytes < bytes_max && !self.tails_have_enough() {
+        Ok(sent)
+    }
+
+    /// Encodes messages for tails and for stream readers without a group, which take no leases.
+    fn deliver_to_readers(
+        &mut self,
+        now: Millis,
+        subscribed: &FxHashSet<QueueId>,
+        bytes_max: usize,
+    ) -> Result<Volume, Fault> {
+        let mut sent = Volume::default();
+        while sent.messages < READINGS_PER_TURN
+            && sent.bytes < bytes_max
+            && !self.tails_have_enough()
+        {
             let is_ready =
                 &mut |queue, seq| subscribed.contains(&queue) || self.payloads.is_ready(queue, seq);
             let Some(reading) = self.leader.dispatch.next_reading(&self.state, is_ready) else {
@@ -162,33 +201,25 @@ impl Shard {
             if !self.reader_takes(&reading)? {
                 continue;
             }
-            read += 1;
+
+            sent.messages += 1;
             self.activities.of(reading.queue).delivered += 1;
             let put = |frame: &mut Vec<u8>, stored: &[u8]| put_reading(frame, &reading, stored);
-            read_bytes +=
+            sent.bytes +=
                 self.put_message(now, reading.subscription, reading.queue, reading.seq, None, put)?;
         }
+        Ok(sent)
+    }
 
-        self.parts.metrics.consumed.add((delivered + read) as u64);
-        let order = std::mem::take(&mut self.leader.frames.order);
-        for key in &order {
-            if let Some(frame) = self.leader.frames.frames.remove(key) {
-                self.send_frame(now, *key, frame);
+    /// Sends this turn's MESSAGE frames in the order in which they were begun.
+    fn send_collected_frames(&mut self, now: Millis) {
+        let mut order = std::mem::take(&mut self.leader.frames.order);
+        for key in order.drain(..) {
+            if let Some(frame) = self.leader.frames.frames.remove(&key) {
+                self.send_frame(now, key, frame);
             }
         }
-
         self.leader.frames.order = order;
-        self.leader.frames.order.clear();
-        // These notices may refer to messages of this turn.
-        self.send_notices();
-        self.report_to_tails();
-        let has_found_damage = !self.payloads.damages.is_empty();
-        let are_many = delivered == DELIVERIES_PER_TURN
-            || read == READINGS_PER_TURN
-            || self.tails_have_enough();
-        self.leader.frames.has_more =
-            are_many || delivered_bytes.max(read_bytes) >= BYTES_PER_TURN || has_found_damage;
-        Ok(())
     }
 
     /// Whether a consumer's group needs further steps to know if there is a message for it below

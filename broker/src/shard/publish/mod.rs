@@ -1,8 +1,13 @@
-//! Publishing: from a decoded, validated request to an entry in the batch. The payload is copied
-//! once, into the batch's buffer.
+//! Publishing: from a decoded, validated request to entries in the batch.
+//!
+//! [`Shard::publish`] lists the steps. `admission.rs` decides on each item, `entries.rs` encodes the
+//! new ones, and `invalid.rs` handles those that violate the contract.
 
+mod admission;
 mod cancel;
 mod delayed;
+mod entries;
+mod invalid;
 mod keys;
 pub(super) mod lane;
 mod new_queues;
@@ -15,14 +20,9 @@ mod set_review;
 mod upgrades;
 
 use bytes::Bytes;
-use qwerq_core::dispatch::Reason;
-use qwerq_core::entry::{ItemHead, MESSAGES_PER_ENTRY_MAX, Origin};
-use qwerq_core::options::{OnInvalid, SchemaMode};
-use qwerq_core::stored::{self, Content, key_hash};
-use qwerq_core::{
-    Admission, DelayedMessage, MessageId, Millis, NewMessage, Pending, Priority, Properties, Queue,
-    QueueId, QueueOptions,
-};
+use qwerq_core::options::SchemaMode;
+use qwerq_core::stored::{Content, key_hash};
+use qwerq_core::{MessageId, Millis, NewMessage, Priority, Properties, QueueId, QueueOptions};
 use qwerq_proto::wire::{self, PublishItem};
 use qwerq_proto::{
     DELAY_KEY_BYTES_MAX, ErrorCode, LANE_BYTES_MAX, MESSAGE_ID_BYTES, PRIORITY_MAX, excerpt, name,
@@ -31,193 +31,140 @@ use qwerq_proto::{
 use super::command::{Command, PublishCommand};
 use super::connections::reply::{self, ItemReply, PublishReply, Reply};
 use super::context::RequestContext;
-use super::find_field::{FindField, hashes_in};
+use super::find_field::FindField;
 use super::lookup::queue_not_found;
-use super::memory::adds_to_replaced;
 use super::{Fault, Shard};
-use crate::clock::Clock;
-use crate::dead_letter::Cause;
-use crate::limits::{ATTACHMENT_BYTES_MAX, BATCH_ITEM_BYTES, KEY_BYTES_MAX, MOVED_BYTES};
+use crate::limits::{ATTACHMENT_BYTES_MAX, BATCH_ITEM_BYTES, KEY_BYTES_MAX};
 use crate::policies::contract_required;
-use crate::replay::MovedMessage;
 use crate::session::check_headers;
-use lane::{assign_lanes, check_lane};
-use relations::{RelatedItem, UniqueItem};
+use entries::Written;
+use lane::assign_lanes;
 use rules::enforce_rules;
 
+/// The decisions that apply to all items of one publish.
+struct PublishPlan {
+    context: RequestContext,
+    queue: QueueId,
+    /// The field whose value is hashed for FIND, if the queue hashes its messages.
+    find_field: Option<FindField>,
+    /// Whether the estimated size of the items exceeds even an empty batch.
+    may_exceed_batch: bool,
+    /// Whether any item uses the options in `relations.rs`.
+    has_relations: bool,
+    /// The time at which an atomic publish is both checked and stored. With two different times, a
+    /// message that it replaces could fall due in between.
+    atomic_at: Option<Millis>,
+}
+
 impl Shard {
+    /// Handles a PUBLISH: admits its items, adds them to the batch, and queues the reply.
     pub(super) fn publish(&mut self, mut command: PublishCommand) -> Result<(), Fault> {
         let context = RequestContext::from(command.requester);
         let queue = match self.publish_target(&command) {
             Ok(Some(queue)) => queue,
-            Ok(None) => {
-                let name = command.publish.queue.clone();
-                let body = self.state.create_queue(&name, self.parts.config.queue_defaults.clone());
-                return self.wait_for_queue(Command::Publish(Box::new(command)), &name, body);
-            }
+            Ok(None) => return self.create_queue_and_retry(command),
             Err(error) => {
                 self.refuse_publish(&mut command, &error);
                 return Ok(());
             }
         };
+
         self.pack_rows_if_needed(context, queue);
         self.update_key_memory();
         self.note_publisher(queue, &command);
-        let target = self.state.queue(queue).expect("just found or created");
-        let checked = self.check_again(queue, &mut command).and_then(|()| {
-            enforce_rules(&self.parts, &mut self.leader.rule_time, target, &mut command)
-        });
-        if let Err(error) = checked.and_then(|()| assign_lanes(&self.parts, target, &mut command)) {
+        if let Err(error) = self.finish_validation(queue, &mut command) {
             self.refuse_publish(&mut command, &error);
             return Ok(());
         }
 
-        command
-            .violations
-            .iter()
-            .for_each(|(_, error)| self.parts.metrics.checked(&command.publish.queue, error));
-        let find_field = FindField::if_hashing(&self.parts, target);
-        let bytes = batch_bytes(&command.publish.items);
-        self.reserve_memory(queue, &command, bytes)?;
-        let mut is_long = !self.log.has_room(bytes);
-        if is_long {
-            self.commit()?;
-            is_long = !self.log.has_room(bytes);
-        }
-
-        let has_relations = command.publish.items.iter().any(relations::are_used);
-        if has_relations {
-            self.review_parts(queue, &mut command)?;
-        }
-        let mut items = Vec::with_capacity(command.publish.items.len());
-
-        // An atomic publish is checked and stored at one time. Otherwise a message that it replaces
-        // could fall due in between.
-        let checked_at = command.publish.atomic.then(|| self.clock.now());
-        if checked_at.is_some_and(|now| !self.admits_all(queue, &command, now, &mut items)) {
-            self.reply_publish(&mut command, items);
+        let plan = self.prepare_batch(context, queue, &mut command)?;
+        if let Some(now) = plan.atomic_at
+            && let Err(refusals) = self.check_atomic(queue, &command, now)
+        {
+            self.reply_publish(&mut command, refusals);
             return Ok(());
         }
 
-        items.clear();
-        let mut violations = std::mem::take(&mut command.violations).into_iter().peekable();
-        let mut invalid = Vec::new();
-        let mut position = 0;
-        for chunk in command.publish.items.chunks(MESSAGES_PER_ENTRY_MAX) {
-            if is_long && !command.publish.atomic {
-                self.make_room(batch_bytes(chunk))?;
-            }
-            let now = checked_at.unwrap_or_else(|| self.clock.now());
-            let entry = self.leader.first_seqs.len() + self.log.len();
-            let (mut writer, payload_at) = self.log.begin_publish(now, queue, chunk.len());
-            let mut unique = Vec::new();
-            for item in chunk {
-                let violation =
-                    violations.next_if(|(at, _)| *at == position).map(|(_, error)| error);
-                let outcome = match violation.filter(|error| {
-                    !self.is_repeat(context, &self.leader.pending, queue, item, now, error)
-                }) {
-                    None => self.admit(context, &self.leader.pending, queue, item, now),
-                    Some(error) if self.is_dead_letter(context, queue, item, &error) => {
-                        if let Err(refusal) = self.memory.check_new_message() {
-                            items.push(ItemReply::Refused(Box::new(refusal)));
-                            position += 1;
-                            continue;
-                        }
-                        let id = self.message_id(queue, item, now);
-                        self.leader.pending.messages += 1;
-                        invalid.push((position, id, error.clone()));
-                        items.push(ItemReply::DeadLettered { id, error: Box::new(error) });
-                        position += 1;
-                        continue;
-                    }
-                    Some(error) => Err(error),
-                };
-                let version = command.version_of(position);
-                position += 1;
-                items.push(match outcome {
-                    Err(error) => ItemReply::Refused(Box::new(error)),
-                    Ok(Admission::Duplicate { id, seq }) => ItemReply::Duplicate { id, seq },
-                    Ok(Admission::DuplicateOfPending { id }) => ItemReply::DuplicateOfPending {
-                        id,
-                        queue,
-                        key: item.idempotency_key.clone(),
-                        unique: self.leader.unique.key_of(item),
-                    },
-                    Ok(Admission::New) => {
-                        let at = writer.positioned();
-                        let id = self.message_id(queue, item, now);
-                        let target = self.state.queue(queue).expect("just found or created");
-                        let related =
-                            self.related_item(context, &self.leader.pending, target, item, now, id);
-                        let (mut head, replaced) = accept(
-                            &mut self.leader.pending,
-                            target,
-                            &self.clock,
-                            now,
-                            item,
-                            id,
-                            related.as_deref(),
-                        );
-                        let (appendix, added) =
-                            related.as_deref().map(RelatedItem::appendix).unwrap_or_default();
-                        let late = related.as_ref().is_some_and(|related| related.is_late);
-                        unique.extend(
-                            related
-                                .as_ref()
-                                .and_then(|related| related.unique_key)
-                                .map(|key| UniqueItem { key, id, at }),
-                        );
-                        let relation = related
-                            .filter(|related| !related.relation.is_none())
-                            .map(|related| Box::new(related.relation));
-                        if let Some(field) = &find_field {
-                            head.properties.find =
-                                field.hashes(id, version, &item.payload, &item.ordering_key);
-                        }
-
-                        let due = head.due;
-                        let attachment = &item.attachment;
-                        head.size += added
-                            + u32::try_from(attachment.len()).expect("an attachment is bounded");
-                        let content = content(item, id, self.clock.wall_at(now), version);
-                        writer.item_of_publish(
-                            self.log.buffer(),
-                            head,
-                            &item.delay_key,
-                            relation,
-                            |out| {
-                                stored::attachment(out, attachment);
-                                content.encode(out);
-                                out.extend_from_slice(&appendix);
-                            },
-                        );
-                        if due == 0 {
-                            ItemReply::Stored { id, entry, at, replaced, late }
-                        } else {
-                            ItemReply::Delayed { id, replaced, late }
-                        }
-                    }
-                });
-            }
-            self.log.end_publish(now, queue, writer, payload_at);
-            self.log.note_unique_keys(unique);
-        }
-
-        if is_long && command.publish.atomic && !self.log.has_room(0) {
-            // There is nothing else in the batch.
-            let error = too_long(&command.publish, self.log.bytes());
-            self.log.discard();
-            self.leader.pending.clear();
+        let Written { mut replies, invalid } = self.write_items(&plan, &mut command)?;
+        if let Err(error) = self.discard_if_too_large(&plan, &command.publish) {
             self.refuse_publish(&mut command, &error);
             return Ok(());
         }
 
         self.dead_letter_invalid(queue, &command, invalid)?;
-        if has_relations {
-            self.upgrade_originals(context, queue, &command.publish.items, &mut items)?;
+        if plan.has_relations {
+            self.upgrade_originals(context, queue, &command.publish.items, &mut replies)?;
         }
-        self.reply_publish(&mut command, items);
+        self.reply_publish(&mut command, replies);
+        Ok(())
+    }
+
+    /// Adds the target queue of a publish to the batch. The publish runs again after the commit.
+    fn create_queue_and_retry(&mut self, command: PublishCommand) -> Result<(), Fault> {
+        let name = command.publish.queue.clone();
+        let body = self.state.create_queue(&name, self.parts.config.queue_defaults.clone());
+        self.wait_for_queue(Command::Publish(Box::new(command)), &name, body)
+    }
+
+    /// Repeats the connection's checks where the queue's contract, value rules or `lane_by` have
+    /// changed since, assigns the lanes, and counts the violations in the metrics.
+    fn finish_validation(
+        &mut self,
+        queue: QueueId,
+        command: &mut PublishCommand,
+    ) -> Result<(), wire::Error> {
+        let target = self.state.queue(queue).expect("just found or created");
+        self.validate_if_contract_is_new(queue, command)?;
+        enforce_rules(&self.parts, &mut self.leader.rule_time, target, command)?;
+        assign_lanes(&self.parts, target, command)?;
+
+        for (_, error) in &command.violations {
+            self.parts.metrics.checked(&command.publish.queue, error);
+        }
+        Ok(())
+    }
+
+    /// Reserves memory and space in the batch for a publish, and reviews its fan-in parts. Commits
+    /// the current batch first if the publish does not fit.
+    fn prepare_batch(
+        &mut self,
+        context: RequestContext,
+        queue: QueueId,
+        command: &mut PublishCommand,
+    ) -> Result<PublishPlan, Fault> {
+        let target = self.state.queue(queue).expect("just found or created");
+        let find_field = FindField::if_hashing(&self.parts, target);
+
+        let bytes = batch_bytes(&command.publish.items);
+        self.reserve_memory(queue, command, bytes)?;
+        let mut may_exceed_batch = !self.log.has_room(bytes);
+        if may_exceed_batch {
+            self.commit()?;
+            may_exceed_batch = !self.log.has_room(bytes);
+        }
+
+        let has_relations = command.publish.items.iter().any(relations::are_used);
+        if has_relations {
+            self.review_parts(queue, command)?;
+        }
+
+        let atomic_at = command.publish.atomic.then(|| self.clock.now());
+        Ok(PublishPlan { context, queue, find_field, may_exceed_batch, has_relations, atomic_at })
+    }
+
+    /// Discards an atomic publish that has been written and turns out not to fit into one batch.
+    fn discard_if_too_large(
+        &mut self,
+        plan: &PublishPlan,
+        publish: &wire::Publish,
+    ) -> Result<(), wire::Error> {
+        if plan.may_exceed_batch && publish.atomic && !self.log.has_room(0) {
+            // `prepare_batch` has committed everything else, so the batch holds only this publish.
+            let error = too_large_for_batch(publish, self.log.bytes());
+            self.log.discard();
+            self.leader.pending.clear();
+            return Err(error);
+        }
         Ok(())
     }
 
@@ -231,57 +178,6 @@ impl Shard {
         for item in &command.publish.items {
             self.leader.clients.published(session, queue, command.contract_of(item), now);
         }
-    }
-
-    /// Whether an item that violates the contract is dead-lettered instead of refused. Members of a
-    /// fan-in set are always refused, because a dead letter would leave the set waiting.
-    fn is_dead_letter(
-        &self,
-        context: RequestContext,
-        queue: QueueId,
-        item: &PublishItem,
-        error: &wire::Error,
-    ) -> bool {
-        let queue = self.state.queue(queue).expect("just found or created");
-        let options = &queue.options;
-        options.on_invalid == OnInvalid::Dlq
-            && error.known_code() == Some(ErrorCode::SchemaViolation)
-            && check_item(item).is_ok()
-            && item.parts.is_none()
-            && item.part.is_none()
-            && check_lane(self.formats(context), queue, &item.lane, priority_of(item.priority))
-                .is_ok()
-            && message_size(item) <= u64::from(options.max_message_bytes)
-    }
-
-    /// Adds the items that violate the contract to the batch as dead letters.
-    fn dead_letter_invalid(
-        &mut self,
-        queue: QueueId,
-        command: &PublishCommand,
-        invalid: Vec<(usize, MessageId, wire::Error)>,
-    ) -> Result<(), Fault> {
-        let mut invalid = invalid.into_iter().peekable();
-        while invalid.peek().is_some() {
-            let now = self.clock.now();
-            let mut messages = Vec::new();
-            let mut bytes = 0;
-            while messages.len() < MESSAGES_PER_ENTRY_MAX && bytes < MOVED_BYTES {
-                let Some((position, id, error)) = invalid.next() else { break };
-                let mut message =
-                    invalid_message(command, position, id, &error, self.clock.wall_at(now));
-                message.head.properties.find = hashes_in(
-                    &self.parts,
-                    self.state.queue(queue).expect("just found or created"),
-                    &message.stored,
-                );
-                bytes += message.stored.len();
-                messages.push(message);
-            }
-            self.make_room(bytes)?;
-            self.log.push_moved(now, Origin::Invalid { queue, count: messages.len() }, messages);
-        }
-        Ok(())
     }
 
     /// Returns the target queue of a publish, or `None` if it must be created first.
@@ -313,7 +209,11 @@ impl Shard {
 
     /// Validates the payloads if the queue had no contract when the connection checked them, but
     /// has one now.
-    fn check_again(&self, queue: QueueId, command: &mut PublishCommand) -> Result<(), wire::Error> {
+    fn validate_if_contract_is_new(
+        &self,
+        queue: QueueId,
+        command: &mut PublishCommand,
+    ) -> Result<(), wire::Error> {
         if command.schema_version != 0 {
             return Ok(());
         }
@@ -336,97 +236,15 @@ impl Shard {
         Ok(())
     }
 
-    /// Whether an atomic publish can be stored as a whole; if not, `items` says why.
-    fn admits_all(
-        &mut self,
-        queue: QueueId,
-        command: &PublishCommand,
-        now: Millis,
-        items: &mut Vec<ItemReply>,
-    ) -> bool {
-        let context = RequestContext::from(command.requester);
-        let mut violations = command.violations.iter().peekable();
-        let mut pending = self.leader.pending.clone();
-        let mut refused = 0;
-        let mut verdicts: Vec<Option<wire::Error>> =
-            Vec::with_capacity(command.publish.items.len());
-        for (at, item) in command.publish.items.iter().enumerate() {
-            let violation =
-                violations.next_if(|(position, _)| *position == at).map(|(_, error)| error.clone());
-            let violation = violation
-                .filter(|error| !self.is_repeat(context, &pending, queue, item, now, error));
-            let verdict =
-                violation.map_or_else(|| self.admit(context, &pending, queue, item, now), Err);
-            if matches!(verdict, Ok(Admission::New)) {
-                // A part may name the id of an earlier item.
-                let id = MessageId(item.id.as_ref().try_into().unwrap_or_default());
-                let target = self.state.queue(queue).expect("just found or created");
-                let related = self.related_item(context, &pending, target, item, now, id);
-                accept(&mut pending, target, &self.clock, now, item, id, related.as_deref());
-            }
-            refused += usize::from(verdict.is_err());
-            verdicts.push(verdict.err());
-        }
-
-        if refused == 0 {
-            return true;
-        }
-        let neighbour = || {
-            ErrorCode::AtomicRefused.with(format!(
-                "{refused} of {} items were refused, and the publish is atomic",
-                command.publish.items.len()
-            ))
-        };
-        items.extend(
-            verdicts
-                .into_iter()
-                .map(|verdict| ItemReply::Refused(Box::new(verdict.unwrap_or_else(neighbour)))),
-        );
-        false
-    }
-
-    #[inline]
-    fn admit(
-        &self,
-        context: RequestContext,
-        pending: &Pending,
-        queue: QueueId,
-        item: &PublishItem,
-        now: u64,
-    ) -> Result<Admission, wire::Error> {
-        check_item(item)?;
-        let queue = self.state.queue(queue).expect("just found or created");
-        check_lane(self.formats(context), queue, &item.lane, priority_of(item.priority))?;
-        let message = new_message(item, message_size(item));
-        if !item.delay_key.is_empty() {
-            self.formats(context).check_flow_control("a delay key")?;
-        }
-
-        let replaced = queue.holder_of(pending, now, &item.delay_key);
-        let plain = match queue.admit_in_place_of(pending, now, &message, replaced) {
-            Ok(Admission::New) if replaced.is_none() || adds_to_replaced(item) => {
-                self.memory.check_new_message().map(|()| Admission::New)
-            }
-            other => other.map_err(|rejection| self.view().refused(queue, now, &rejection)),
-        };
-        if relations::are_used(item) {
-            self.admit_related(context, pending, queue, item, now, plain)
-        } else {
-            plain
-        }
-    }
-
     /// Returns the id that the client chose, or generates one.
     fn message_id(&mut self, queue: QueueId, item: &PublishItem, now: Millis) -> MessageId {
         given_id(&item.id).unwrap_or_else(|| self.ids.next(now, queue))
     }
 
     fn refuse_publish(&mut self, command: &mut PublishCommand, error: &wire::Error) {
-        command
-            .publish
-            .items
-            .iter()
-            .for_each(|_| self.parts.metrics.checked(&command.publish.queue, error));
+        for _ in &command.publish.items {
+            self.parts.metrics.checked(&command.publish.queue, error);
+        }
         let errors = reply::for_each_item(error).take(command.publish.items.len());
         let items = errors.map(|error| ItemReply::Refused(Box::new(error))).collect();
         self.reply_publish(command, items);
@@ -440,10 +258,10 @@ impl Shard {
             self.note_unknown_contract(command, &items);
         }
 
-        if items
-            .iter()
-            .any(|item| matches!(item, ItemReply::Refused(_) | ItemReply::DeadLettered { .. }))
-        {
+        let has_failed = |item: &ItemReply| {
+            matches!(item, ItemReply::Refused(_) | ItemReply::DeadLettered { .. })
+        };
+        if items.iter().any(has_failed) {
             self.note_refusals(command, &items);
         }
 
@@ -466,90 +284,8 @@ impl Shard {
     }
 }
 
-/// Counts an admitted item as pending. Returns its head, and whether it replaces a delayed message.
-#[inline]
-fn accept(
-    pending: &mut Pending,
-    queue: &Queue,
-    clock: &Clock,
-    now: Millis,
-    item: &PublishItem,
-    id: MessageId,
-    related: Option<&RelatedItem>,
-) -> (ItemHead, bool) {
-    let size = message_size(item);
-    pending.add(queue, &new_message(item, size), id);
-    let deliver_at = related
-        .map(|related| related.due)
-        .or_else(|| item.deliver_at_ms.map(|wall| clock.when(wall)));
-    let (due, expires_at) = times(&queue.options, item, now, deliver_at);
-    let size = u32::try_from(size).expect("admission checked the size");
-    let properties = properties(item, expires_at);
-    let replaced = queue.holder_of(pending, now, &item.delay_key);
-    if !item.delay_key.is_empty() {
-        pending.pass_delay_key(
-            queue.id,
-            &item.delay_key,
-            replaced,
-            (due != 0).then_some((due, DelayedMessage { size, properties })),
-        );
-    }
-
-    if let Some(related) = related {
-        related.note(pending, queue.id, item, id, properties);
-    }
-    let dedup = (!item.idempotency_key.is_empty()).then(|| (item.idempotency_key.clone(), id));
-    (ItemHead { size, properties, due, dedup }, replaced.is_some())
-}
-
-/// Builds the dead letter of an item that violates the contract. `now` is wall-clock time.
-fn invalid_message(
-    command: &PublishCommand,
-    position: usize,
-    id: MessageId,
-    error: &wire::Error,
-    now: Millis,
-) -> MovedMessage {
-    let item = &command.publish.items[position];
-    let mut stored = Vec::new();
-    stored::attachment(&mut stored, &item.attachment);
-    content(item, id, now, command.version_of(position)).encode(&mut stored);
-    let detail = |name: &str| error.details.get(name).map_or("", String::as_str);
-    let place = if error.details.contains_key("rule") { "rule" } else { "offset" };
-    let text = format!(
-        "{}: {} [path={}, {place}={}, version={}]",
-        error.name,
-        error.message,
-        detail("path"),
-        detail(place),
-        command.version_of(position)
-    );
-    let cause = Cause {
-        stack: "",
-        reason: Reason::Invalid.word(),
-        error: &text,
-        queue: &command.publish.queue,
-        seq: None,
-        group: None,
-        attempts: 0,
-        first_at: now,
-        now,
-    };
-    let size = message_size(item) + (item.attachment.len() + cause.append(&mut stored)) as u64;
-    let size = u32::try_from(size).expect("a frame is smaller");
-    MovedMessage {
-        head: ItemHead {
-            size,
-            properties: properties(item, 0).of_dead_letter(),
-            due: 0,
-            dedup: None,
-        },
-        stored,
-    }
-}
-
 /// Returns the error for an atomic publish that does not fit into one batch.
-fn too_long(publish: &wire::Publish, bytes: usize) -> wire::Error {
+fn too_large_for_batch(publish: &wire::Publish, bytes: usize) -> wire::Error {
     let text = format!(
         "{} messages take {bytes} bytes in the journal, which is more than can be stored at once; \
          send fewer of them, or not as atomic",

@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use qwerq_contracts::{Answer, Contract, Fingerprint, SchemaError, StoredFiles};
-use qwerq_core::options::Mode;
+use qwerq_core::options::{Mode, Rules};
 use qwerq_core::{Body, Format, Queue, QueueId, QueueOptions, SchemaRecord};
 use qwerq_proto::{ErrorCode, wire};
 use rustc_hash::FxHashMap;
@@ -40,29 +40,9 @@ impl Committer<'_> {
     ) -> Handled<wire::SchemaResponse> {
         let wanted = command.check.wanted.take();
         let command = &command;
-        let is_known = |queue: &Queue| {
-            version_with(&self.parts().registry, queue, command.contract.fingerprint()).is_some()
-        };
-        if let Some(breach) = command.contract.breach()
-            && !self.state().queue_named(&command.queue).is_some_and(is_known)
-        {
-            return Err(ErrorCode::SchemaInvalid.with(breach.to_string()).into());
-        }
-
-        let found = self.state().queue_named(&command.queue);
-        let options = found.map_or(&self.parts().config.queue_defaults, |queue| &queue.options);
-        let rules = command.rules.unwrap_or(options.rules);
-        let options = QueueOptions { rules, ..options.clone() };
-        let is_new = found.is_none();
-        if is_new {
-            check_new_queue(&command.queue)?;
-        }
-
-        self.formats().check_options(&options)?;
-        if command.contract.result_type().is_some() {
-            self.formats().check(Format::V0_1_1, "a result type")?;
-        }
-        check_rules_are_valid(&command.queue, &command.contract, rules)?;
+        let options = self.check_registration(command)?;
+        let rules = options.rules;
+        let is_new = self.state().queue_named(&command.queue).is_none();
         let notes = Vec::from_iter(lost_results(&command.queue, &command.contract, &options));
         if is_new && command.dry_run {
             return Ok(with_rules(
@@ -77,7 +57,6 @@ impl Committer<'_> {
         }
         let queue = self.state().queue_named(&command.queue).expect("just found or created");
         let id = queue.id;
-        let message_type = command.contract.message_type();
         let fingerprint = command.contract.fingerprint();
         let without_effect = self.planner().check_predefined(queue, &command.contract, rules)?;
         let keeps_text = without_effect.is_some();
@@ -87,15 +66,7 @@ impl Committer<'_> {
         // `force` does not skip these checks. A dry run without it reports them as findings
         // instead.
         if !command.dry_run || command.force {
-            check_keeps_fields(queue, &command.contract)?;
-            self.planner().check_dead_letter_contracts(queue, message_type, fingerprint)?;
-            self.planner().check_accepts_schedules(queue, &command.contract, rules)?;
-            self.planner().check_keeps_filters(
-                queue,
-                &command.contract,
-                &command.check.filters,
-                command.force,
-            )?;
+            self.planner().check_dependents(queue, command, rules)?;
         }
 
         let checked =
@@ -117,32 +88,8 @@ impl Committer<'_> {
         };
         let response = with_rules(response, &command.contract, rules);
         if command.dry_run {
-            let record = self.planner().new_record(queue, command);
-            let version = wire::SchemaVersion {
-                version: known.unwrap_or(record.version),
-                ..version_on_wire(queue, &record)
-            };
-            let mut findings = fields_lost_by(queue, &command.contract);
-            findings.extend(self.planner().dead_letters_broken_by(
-                queue,
-                message_type,
-                fingerprint,
-            ));
-            findings.extend(self.planner().schedules_broken_by(queue, &command.contract, rules));
-            findings.extend(self.planner().filters_broken_by(
-                queue,
-                &command.contract,
-                &command.check.filters,
-                command.force,
-            ));
-            let refused = refused.is_some() || !findings.is_empty();
-            findings.extend(response.findings);
-            return Ok(wire::SchemaResponse {
-                version: Some(version),
-                refused,
-                findings,
-                ..response
-            });
+            let response = wire::SchemaResponse { refused: refused.is_some(), ..response };
+            return Ok(self.planner().complete_dry_run(queue, command, known, rules, response));
         }
 
         if let Some(error) = refused.filter(|_| !command.force) {
@@ -155,6 +102,33 @@ impl Committer<'_> {
         let queue = self.state().queue(id).expect("just found or created");
         let record = queue.schemas().version(version).expect("just registered");
         Ok(wire::SchemaResponse { version: Some(version_on_wire(queue, record)), ..response })
+    }
+
+    /// Runs the checks that must pass before a new queue is created for the contract. Returns the
+    /// options that the queue will have.
+    fn check_registration(&self, command: &RegisterCommand) -> Result<QueueOptions, wire::Error> {
+        let queue = self.state().queue_named(&command.queue);
+        let is_known = |queue: &Queue| {
+            version_with(&self.parts().registry, queue, command.contract.fingerprint()).is_some()
+        };
+        if let Some(breach) = command.contract.breach()
+            && !queue.is_some_and(is_known)
+        {
+            return Err(ErrorCode::SchemaInvalid.with(breach.to_string()));
+        }
+        if queue.is_none() {
+            check_new_queue(&command.queue)?;
+        }
+
+        let options = queue.map_or(&self.parts().config.queue_defaults, |queue| &queue.options);
+        let rules = command.rules.unwrap_or(options.rules);
+        let options = QueueOptions { rules, ..options.clone() };
+        self.formats().check_options(&options)?;
+        if command.contract.result_type().is_some() {
+            self.formats().check(Format::V0_1_1, "a result type")?;
+        }
+        check_rules_are_valid(&command.queue, &command.contract, rules)?;
+        Ok(options)
     }
 
     /// Reactivates a registered version. Its names, comments and source text are refreshed, unless
@@ -252,6 +226,56 @@ impl Committer<'_> {
 }
 
 impl Planner<'_> {
+    /// Refuses a contract that breaks a field option, a dead letter queue, a schedule or a filter.
+    fn check_dependents(
+        &self,
+        queue: &Queue,
+        command: &RegisterCommand,
+        rules: Rules,
+    ) -> Result<(), wire::Error> {
+        let contract = &command.contract;
+        check_keeps_fields(queue, contract)?;
+        self.check_dead_letter_contracts(queue, contract.message_type(), contract.fingerprint())?;
+        self.check_accepts_schedules(queue, contract, rules)?;
+        self.check_keeps_filters(queue, contract, &command.check.filters, command.force)
+    }
+
+    /// Completes the reply to a dry run with the version that the contract would get, and with the
+    /// failures of [`Self::check_dependents`] as findings.
+    fn complete_dry_run(
+        &self,
+        queue: &Queue,
+        command: &RegisterCommand,
+        known: Option<u32>,
+        rules: Rules,
+        response: wire::SchemaResponse,
+    ) -> wire::SchemaResponse {
+        let contract = &command.contract;
+        let record = self.new_record(queue, command);
+        let version = wire::SchemaVersion {
+            version: known.unwrap_or(record.version),
+            ..version_on_wire(queue, &record)
+        };
+
+        let mut findings = fields_lost_by(queue, contract);
+        findings.extend(self.dead_letters_broken_by(
+            queue,
+            contract.message_type(),
+            contract.fingerprint(),
+        ));
+        findings.extend(self.schedules_broken_by(queue, contract, rules));
+        findings.extend(self.filters_broken_by(
+            queue,
+            contract,
+            &command.check.filters,
+            command.force,
+        ));
+
+        let refused = response.refused || !findings.is_empty();
+        findings.extend(response.findings);
+        wire::SchemaResponse { version: Some(version), refused, findings, ..response }
+    }
+
     /// The reply to a dry run for a queue that does not exist. A first version breaks no client.
     fn first_version(&self, command: &RegisterCommand) -> wire::SchemaResponse {
         let version = wire::SchemaVersion {

@@ -136,6 +136,25 @@ fn audited_choice(wanted: &wire::DeadLetters) -> impl Iterator<Item = wire::Audi
     )
 }
 
+/// Builds the audit record of a redrive that moved `count` dead letters.
+fn redrive_record(redrive: &wire::Redrive, count: u64) -> wire::AuditRecord {
+    let wanted = redrive.letters.as_ref();
+    let mut values = vec![value("letters", count, "")];
+    values.extend(wanted.into_iter().flat_map(audited_choice));
+    if let (Some(payload), Some(wanted)) = (&redrive.payload, wanted) {
+        let id = MessageId(wanted.id.as_ref().try_into().expect("a dead letter has this id"));
+        values.push(value("payload", "", format!("of {id} replaced by {} bytes", payload.len())));
+    }
+
+    wire::AuditRecord {
+        action: Action::Redrive.name().to_owned(),
+        queue: wanted.map(|wanted| wanted.queue.clone()).unwrap_or_default(),
+        subject: redrive.to.clone(),
+        values,
+        ..wire::AuditRecord::default()
+    }
+}
+
 /// A redrive may replace the payload of only one message. Replacing many with the same payload
 /// would be a mistake.
 fn check_payload(redrive: &wire::Redrive, wanted: &wire::DeadLetters) -> Result<(), wire::Error> {
@@ -298,18 +317,8 @@ impl Admin<'_> {
     ) -> Result<Admitted, wire::Error> {
         let Transfer { message: dead_letter, to, contract, for_all_groups } = transfer;
         let queue = self.view.state.queue(to).expect("just looked up");
-        let group = header(dead_letter, GROUP).filter(|_| !for_all_groups);
-        let only = group
-            .map(|group| match group {
-                "" => Err(ErrorCode::InvalidArgument
-                    .with("all groups had finished this message before it was damaged")),
-                group => group_of(self.view.state, &queue.name, group).map(|(_, id)| id),
-            })
-            .transpose()
-            .map_err(|error| wire::Error {
-                message: format!("{}; redrive for all groups or to another queue", error.message),
-                ..error
-            })?;
+        let only =
+            if for_all_groups { None } else { self.planner().failed_group(queue, dead_letter)? };
         let schema_version = self.planner().check_dead_letter(queue, dead_letter)?;
         let warning =
             self.planner().check_values(queue, &dead_letter.payload, schema_version, now_ms)?;
@@ -317,6 +326,7 @@ impl Admin<'_> {
         let priority = priority_of(dead_letter.priority);
         assign_lane(self.view.parts, queue, schema_version, &dead_letter.payload, &mut lane)?;
         check_lane(self.planner().formats, queue, &lane, priority)?;
+
         let kept = || dead_letter.headers.iter().filter(|header| is_kept(&header.name));
         let size = dead_letter.payload.len()
             + kept().map(|header| header.name.len() + header.value.len()).sum::<usize>();
@@ -324,6 +334,7 @@ impl Admin<'_> {
         let id = <[u8; 16]>::try_from(dead_letter.id.as_ref())
             .map(MessageId)
             .expect("a stored id has 16 bytes");
+
         let mut stored = Vec::with_capacity(dead_letter.payload.len() + 64);
         stored::attachment(&mut stored, attachment);
         let contract =
@@ -346,23 +357,14 @@ impl Admin<'_> {
             payload: &dead_letter.payload,
         };
         content.encode(&mut stored);
+
         let find = hashes_in(self.view.parts, queue, &stored);
         let properties =
             Properties { lane: key_hash(&lane), priority, expires_at: 0, find, ..properties };
         self.planner().check_reaches_a_group(queue, only, &stored)?;
         self.admit(to, &message, id)?;
         if let Some(warning) = warning {
-            let session = self.context.session.and_then(|session| self.view.sessions.get(session));
-            let sender = session.map_or_else(Sender::default, |session| Sender {
-                client: &session.client,
-                from: &session.caller.peer,
-            });
-            let sent = Sent {
-                queue: &self.view.state.queue(to).expect("just looked up").name,
-                exists: true,
-                sender,
-            };
-            self.view.parts.metrics.note_broken_rules(sent, &[(&warning, &dead_letter.payload)]);
+            self.note_broken_rule(to, &warning, &dead_letter.payload);
         }
 
         let size = u32::try_from(
@@ -373,6 +375,18 @@ impl Admin<'_> {
             only,
             MovedMessage { head: ItemHead { size, properties, due: 0, dedup: None }, stored },
         ))
+    }
+
+    /// Records that a redriven payload violates a rule which its target queue only warns about.
+    fn note_broken_rule(&self, to: QueueId, warning: &wire::Error, payload: &[u8]) {
+        let session = self.context.session.and_then(|session| self.view.sessions.get(session));
+        let sender = session.map_or_else(Sender::default, |session| Sender {
+            client: &session.client,
+            from: &session.caller.peer,
+        });
+        let queue = &self.view.state.queue(to).expect("just looked up").name;
+        let sent = Sent { queue, exists: true, sender };
+        self.view.parts.metrics.note_broken_rules(sent, &[(warning, payload)]);
     }
 
     /// Returns the end position that the scan's first request fixed, and this request's cursor. A
@@ -399,20 +413,7 @@ impl Admin<'_> {
     /// one request.
     fn choose(&mut self, wanted: &wire::DeadLetters, end: Seq, scope: Scope) -> Handled<Chosen> {
         let source = source_name(&wanted.queue);
-        // A queue with a named dead letter queue may still have dead letters in its `.dlq`, which
-        // are addressed by that name.
-        if name::is_dlq(&wanted.queue)
-            && self
-                .view
-                .state
-                .queue_named(source)
-                .is_none_or(|source| source.options.dead_letter_queue.is_empty())
-        {
-            let source = wanted.queue.trim_end_matches(".dlq");
-            return Err(ErrorCode::InvalidArgument
-                .with(format!("name the queue that the letters come from: `{source}`"))
-                .into());
-        }
+        self.planner().check_names_source(&wanted.queue)?;
 
         // A queue without dead letters has none to choose from.
         let (dlq, base) = self
@@ -470,16 +471,8 @@ impl Admin<'_> {
                 .extend(dead_letter.map(|dead_letter| (seq, facts.properties, dead_letter)));
         }
 
-        // Clients read dead letters with the contract of their source.
-        let typed = self
-            .view
-            .state
-            .queue(id)
-            .filter(|holder| is_shared && holder.schemas().active().is_some());
-        if let Some((holder, source)) = typed.zip(self.view.state.queue_named(source)) {
-            dead_letters.iter_mut().for_each(|(.., message)| {
-                message.schema_version = version_in(source, holder, message.schema_version)
-            });
+        if is_shared {
+            self.planner().translate_versions(id, source, &mut dead_letters);
         }
 
         let searched =
@@ -602,27 +595,23 @@ impl Committer<'_> {
                 outcome.next_seq = Some(chosen.base + seq);
                 break;
             }
+
             let admitted = match &redrive.payload {
+                None => {
+                    let contract = header(&dead_letter, CONTRACT_QUEUE);
+                    let transfer = Transfer { message: &dead_letter, to, contract, for_all_groups };
+                    self.admin().admit_unchanged(chosen.queue, seq, transfer)?
+                }
                 Some(payload) => {
                     // No version of the contract has accepted the new payload, and the attachment
                     // may describe the old one.
-                    (dead_letter.payload, dead_letter.schema_version) = (payload.clone(), 0);
+                    dead_letter.payload = payload.clone();
+                    dead_letter.schema_version = 0;
+                    let transfer =
+                        Transfer { message: &dead_letter, to, contract: None, for_all_groups };
                     // Rounded up, as for a publish.
                     let now_ms = self.clock().wall() + 1;
-                    self.admin().admit_dead_letter(
-                        Transfer { message: &dead_letter, to, contract: None, for_all_groups },
-                        &[],
-                        properties,
-                        now_ms,
-                    )
-                }
-                None => {
-                    let contract = header(&dead_letter, CONTRACT_QUEUE);
-                    self.admin().admit_unchanged(
-                        chosen.queue,
-                        seq,
-                        Transfer { message: &dead_letter, to, contract, for_all_groups },
-                    )?
+                    self.admin().admit_dead_letter(transfer, &[], properties, now_ms)
                 }
             };
             match admitted {
@@ -644,30 +633,7 @@ impl Committer<'_> {
                 .push_moved(Origin::Redriven { from: chosen.queue, seqs, to, only }, messages);
         }
         if outcome.redriven > 0 {
-            let mut values = vec![value("letters", outcome.redriven, "")];
-            values.extend(redrive.letters.iter().flat_map(audited_choice));
-            if let (Some(payload), Some(wanted)) = (&redrive.payload, &redrive.letters) {
-                let id = <[u8; 16]>::try_from(wanted.id.as_ref())
-                    .map(MessageId)
-                    .expect("a dead letter has this id");
-                values.push(value(
-                    "payload",
-                    "",
-                    format!("of {id} replaced by {} bytes", payload.len()),
-                ));
-            }
-
-            self.push_record(wire::AuditRecord {
-                action: Action::Redrive.name().to_owned(),
-                queue: redrive
-                    .letters
-                    .as_ref()
-                    .map(|dead_letters| dead_letters.queue.clone())
-                    .unwrap_or_default(),
-                subject: redrive.to.clone(),
-                values,
-                ..wire::AuditRecord::default()
-            });
+            self.push_record(redrive_record(redrive, outcome.redriven));
         }
         self.commit()?;
         Ok(outcome)
@@ -675,6 +641,54 @@ impl Committer<'_> {
 }
 
 impl Planner<'_> {
+    /// Refuses the name of a `.dlq` in place of its source. It is allowed only if the source has a
+    /// named dead letter queue, to address the dead letters that remain in the `.dlq`.
+    fn check_names_source(&self, given: &str) -> Result<(), wire::Error> {
+        let source = self.view.state.queue_named(source_name(given));
+        let has_named_dlq =
+            source.is_some_and(|source| !source.options.dead_letter_queue.is_empty());
+        if name::is_dlq(given) && !has_named_dlq {
+            let source = given.trim_end_matches(".dlq");
+            return Err(ErrorCode::InvalidArgument
+                .with(format!("name the queue that the letters come from: `{source}`")));
+        }
+        Ok(())
+    }
+
+    /// Translates the contract versions of dead letters in a named queue to those of `source`,
+    /// because clients read them with that contract.
+    fn translate_versions(
+        &self,
+        holder: QueueId,
+        source: &str,
+        dead_letters: &mut [(Seq, Properties, wire::Delivered)],
+    ) {
+        let state = self.view.state;
+        let holder = state.queue(holder).filter(|holder| holder.schemas().active().is_some());
+        let Some((holder, source)) = holder.zip(state.queue_named(source)) else { return };
+        for (.., message) in dead_letters {
+            message.schema_version = version_in(source, holder, message.schema_version);
+        }
+    }
+
+    /// Looks up the group of `queue` that dead-lettered a message, if its headers name one.
+    fn failed_group(
+        &self,
+        queue: &Queue,
+        dead_letter: &wire::Delivered,
+    ) -> Result<Option<GroupId>, wire::Error> {
+        let found = match header(dead_letter, GROUP) {
+            None => return Ok(None),
+            Some("") => Err(ErrorCode::InvalidArgument
+                .with("all groups had finished this message before it was damaged")),
+            Some(group) => group_of(self.view.state, &queue.name, group).map(|(_, id)| Some(id)),
+        };
+        found.map_err(|error| wire::Error {
+            message: format!("{}; redrive for all groups or to another queue", error.message),
+            ..error
+        })
+    }
+
     /// Whether a queue has value rules or filters, which must be evaluated for each message that
     /// moves into it.
     fn evaluates_arrivals(&self, id: QueueId) -> bool {

@@ -1,0 +1,178 @@
+//! Settlements: ACK, NACK, REJECT, RELEASE and EXTEND_VISIBILITY.
+//!
+//! The core's dispatch checks each lease and proposes the entry. `results.rs` handles an ACK with a
+//! result, and `claims.rs` the leases of an earlier connection.
+
+use bytes::Bytes;
+use prost::Message;
+use qwerq_core::{LeaseId, Millis, Proposal, Rejection, SessionId};
+use qwerq_proto::{ErrorCode, MAX_FRAME_BYTES, Opcode, wire};
+
+use crate::limits::{DEAD_LETTER_TEXT_BYTES_MAX, SNOOZE_MS_MAX, VISIBILITY_TIMEOUT_MS_MAX};
+use crate::session::Requester;
+use crate::shard::Shard;
+use crate::shard::connections::reply;
+use crate::shard::dead_letters::postponed::not_written_yet;
+use crate::shard::records::Remarks;
+
+/// The values that all leases of one request share.
+struct Settlement<'a> {
+    now: Millis,
+    session: SessionId,
+    opcode: Opcode,
+    request: &'a wire::Settle,
+    /// The consumer's reason and stack trace, truncated because each dead letter gets a copy.
+    reason: &'a str,
+    stack: &'a str,
+    is_snooze: bool,
+    /// Whether the session's token is limited to groups, so that each lease needs a check.
+    is_limited: bool,
+}
+
+impl Shard {
+    /// Settles or extends each lease of a request, and queues the confirmation if it asks for one.
+    pub(in crate::shard) fn settle(
+        &mut self,
+        requester: Requester,
+        opcode: Opcode,
+        request: &wire::Settle,
+    ) {
+        let now = self.clock.now();
+        let session = requester.session;
+        self.leases_named(now, session, &request.lease_ids);
+        if let (Opcode::Ack, Some(result)) = (opcode, &request.result) {
+            return self.ack_with_result(now, requester, request, result);
+        }
+
+        let settlement = Settlement {
+            now,
+            session,
+            opcode,
+            request,
+            reason: truncated(&request.reason),
+            stack: truncated(&request.stack),
+            is_snooze: opcode == Opcode::Nack && request.snooze,
+            is_limited: self.limited_token(session).is_some(),
+        };
+        let outcome = self.settle_leases(&settlement);
+
+        let settled = u64::from(outcome.settled);
+        match opcode {
+            Opcode::Ack => self.parts.metrics.acked.add(settled),
+            Opcode::Nack if !settlement.is_snooze => self.parts.metrics.nacked.add(settled),
+            Opcode::ExtendVisibility if request.waiting => {
+                self.recall(now, session, &request.lease_ids)
+            }
+            _ => {}
+        }
+
+        if request.confirm {
+            let opcode = match opcode {
+                Opcode::ExtendVisibility => Opcode::ExtendVisibilityAck,
+                _ => Opcode::Settled,
+            };
+            self.leader.replies.push(reply::frame(requester, opcode, &outcome));
+        }
+    }
+
+    /// Settles each lease. The outcome lists refusals only if the request wants a confirmation.
+    #[inline]
+    fn settle_leases(&mut self, settlement: &Settlement<'_>) -> wire::Settled {
+        let mut outcome = wire::Settled::default();
+        let mut refused_bytes = 0;
+        for (index, lease_id) in settlement.request.lease_ids.iter().enumerate() {
+            let Err(error) = self.settle_lease(settlement, lease_id) else {
+                outcome.settled += 1;
+                continue;
+            };
+
+            self.parts.metrics.refused(&error);
+            let index = u32::try_from(index).expect("a frame holds fewer leases");
+            // A reply that is longer than a frame becomes an error, so it need not grow further.
+            if settlement.request.confirm && refused_bytes <= MAX_FRAME_BYTES as usize {
+                refused_bytes += error.encoded_len();
+                outcome.refused.push(wire::RefusedLease { index, error: Some(error) });
+            }
+        }
+        outcome
+    }
+
+    /// Settles one lease, and adds the resulting proposal to the batch.
+    #[inline]
+    fn settle_lease(
+        &mut self,
+        settlement: &Settlement<'_>,
+        lease_id: &Bytes,
+    ) -> Result<(), wire::Error> {
+        let id = reply::lease_id(lease_id)?;
+        if settlement.is_limited {
+            self.check_lease(settlement.session, settlement.opcode, id)?;
+        }
+        if settlement.is_snooze {
+            return self.snooze(settlement, id);
+        }
+
+        let proposal =
+            self.update_lease(settlement, id).map_err(|rejection| reply::refusal(&rejection))?;
+        let Some(mut proposal) = proposal else { return Ok(()) };
+        if let Proposal::DeadLetter(dead_letter) = &mut proposal {
+            settlement.stack.clone_into(&mut dead_letter.stack);
+        }
+
+        let postponed = self.leader.postponed.len();
+        self.note_failure(&proposal, settlement.reason);
+        self.propose_with(settlement.now, proposal, Remarks::error(settlement.reason));
+        if self.leader.postponed.len() > postponed { Err(not_written_yet()) } else { Ok(()) }
+    }
+
+    /// Passes the request for one lease to dispatch. A release or an extension has no proposal.
+    #[inline]
+    fn update_lease(
+        &mut self,
+        settlement: &Settlement<'_>,
+        id: LeaseId,
+    ) -> Result<Option<Proposal>, Rejection> {
+        let Settlement { now, session, request, reason, .. } = *settlement;
+        let dispatch = &mut self.leader.dispatch;
+        match settlement.opcode {
+            Opcode::Ack => dispatch.ack(session, id).map(Some).inspect(|_| self.traces.acking(id)),
+            Opcode::Nack => {
+                dispatch.nack(&self.state, now, session, id, request.delay_ms, reason).map(Some)
+            }
+            Opcode::Reject => dispatch.reject(&self.state, now, session, id, reason).map(Some),
+            Opcode::Release => dispatch.release(session, id).map(|()| None),
+            _ => {
+                let timeout_ms = request.visibility_timeout_ms.min(VISIBILITY_TIMEOUT_MS_MAX);
+                dispatch.note_progress(now, session, id, request.waiting);
+                dispatch.extend(now, session, id, timeout_ms).map(|()| None)
+            }
+        }
+    }
+
+    /// Ends a lease for a later retry that does not count as a failed attempt.
+    fn snooze(&mut self, settlement: &Settlement<'_>, id: LeaseId) -> Result<(), wire::Error> {
+        let Settlement { now, session, request, .. } = *settlement;
+        check_snooze(request.delay_ms)?;
+        let snoozed = self.leader.dispatch.snooze(&self.state, now, session, id, request.delay_ms);
+        let proposal = snoozed.map_err(|rejection| reply::refusal(&rejection))?;
+
+        // Bypass `Shard::propose`, which would count it as a failure.
+        self.log.propose(now, proposal);
+        Ok(())
+    }
+}
+
+/// Truncates a consumer's text to the length that a dead letter keeps.
+fn truncated(text: &str) -> &str {
+    &text[..text.floor_char_boundary(DEAD_LETTER_TEXT_BYTES_MAX)]
+}
+
+/// Refuses a snooze that is too long.
+fn check_snooze(delay_ms: Option<u64>) -> Result<(), wire::Error> {
+    delay_ms.filter(|delay_ms| *delay_ms > SNOOZE_MS_MAX).map_or(Ok(()), |delay_ms| {
+        Err(ErrorCode::InvalidArgument.with(format!(
+            "the delay of the snooze is {delay_ms} ms, at most 365 days are \
+                possible; use a shorter one"
+        )))
+    })
+}
