@@ -119,7 +119,7 @@ fn controls_outlive_a_restart_a_seek_and_a_purge() {
 }
 
 #[test]
-fn controls_go_with_their_group_or_queue() {
+fn controls_are_deleted_with_their_group_or_queue() {
     let mut stored = controlled();
     stored.apply(2, Body::GroupDeleted { queue: QUEUE, group: GROUP });
     stored.control(2, Some(GROUP), Control::Pause(Pause::UNTIL_RESUMED));
@@ -136,7 +136,7 @@ fn controls_go_with_their_group_or_queue() {
 }
 
 #[test]
-fn what_has_ended_or_says_nothing_is_not_kept() {
+fn expired_and_empty_controls_are_not_stored() {
     let mut stored = controlled();
     stored.control(100, None, lane("b", None, Pause(100)));
     stored.control(100, Some(GROUP), lane("a", None, Pause(50)));

@@ -40,7 +40,7 @@ fn delete(state: &mut State, name: &str) {
 }
 
 #[test]
-fn files_of_contracts_go_with_the_last_queue_that_has_them() {
+fn schema_file_is_deleted_with_the_last_queue_that_uses_it() {
     let mut state = two_queues();
     let files = |state: &State| [0, 1, 2].map(|file| state.schema_file(&[file; 32]).is_some());
     delete(&mut state, "orders");
@@ -50,7 +50,7 @@ fn files_of_contracts_go_with_the_last_queue_that_has_them() {
 }
 
 #[test]
-fn a_deleted_queue_is_dropped_by_whoever_takes_it() {
+fn deleted_queue_is_returned_to_the_caller_once() {
     let mut state = two_queues();
     delete(&mut state, "orders");
     let gone = state.take_deleted_queues();

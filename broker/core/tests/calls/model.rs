@@ -8,7 +8,7 @@ use qwerq_core::{Caller, SessionId, SubscriptionKey};
 
 /// An event of the model. Calls are numbered in the order of their acceptance.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Said {
+pub(crate) enum Expected {
     Handed { to: SubscriptionKey, call: u64, remaining_ms: u64 },
     Ended { caller: Caller, end: End },
 }
@@ -43,7 +43,7 @@ pub(crate) struct Model {
     taken: u64,
     calls: Vec<Call>,
     responders: Vec<Responder>,
-    pub(crate) said: Vec<Said>,
+    pub(crate) expected: Vec<Expected>,
 }
 
 impl Model {
@@ -101,7 +101,7 @@ impl Model {
                 self.calls.iter_mut().find(|other| other.number == call.number).expect("there");
             (handed.with, handed.kept) = (Some(to), kept + call.bytes <= KEPT_BYTES_MAX);
             self.responders[to].last_call = call.number;
-            self.said.push(Said::Handed {
+            self.expected.push(Expected::Handed {
                 to: self.responders[to].key,
                 call: call.number,
                 remaining_ms: call.deadline - now,
@@ -116,7 +116,7 @@ impl Model {
             self.responders[with].late += 1;
             self.responders[with].late_bytes += call.bytes + FRAME_BYTES;
         }
-        self.said.push(Said::Ended { caller: call.caller, end });
+        self.expected.push(Expected::Ended { caller: call.caller, end });
     }
 
     fn end_deserted(&mut self, queue: &'static str) {

@@ -96,7 +96,7 @@ fn the_least_loaded_responder_gets_the_call_and_equals_take_turns() {
 }
 
 #[test]
-fn a_responder_that_lets_calls_run_out_does_not_draw_them_all() {
+fn timed_out_calls_count_toward_a_responders_load() {
     let mut calls = served_by(&[8, 8]);
     call(&mut calls, 0, 0, 10).unwrap();
     call(&mut calls, 0, 1, 1_000).unwrap();
@@ -119,7 +119,7 @@ fn a_responder_that_lets_calls_run_out_does_not_draw_them_all() {
 }
 
 #[test]
-fn a_responder_that_answers_nothing_gets_no_more_than_its_bytes() {
+fn silent_responder_receives_no_more_than_its_byte_credit() {
     let mut calls = Calls::new(7);
     let bounds = Bounds { messages: 4, bytes: 10 * (10 + FRAME_BYTES) };
     calls.serve(0, key(1), &Serve { queue: "q", bounds, contract: None }).unwrap();
@@ -156,7 +156,7 @@ fn busy_responders_make_calls_wait_in_order_up_to_a_bound() {
 }
 
 #[test]
-fn the_line_is_bounded_in_bytes_too() {
+fn waiting_calls_are_limited_in_bytes() {
     let mut calls = served_by(&[0]);
     let mut large = |request_id, bytes| {
         let caller = Caller { session: SessionId(CALLER), request_id };
@@ -191,7 +191,7 @@ fn a_call_past_its_deadline_never_reaches_a_responder() {
 }
 
 #[test]
-fn a_responder_that_leaves_loses_its_calls_and_the_last_one_ends_the_line() {
+fn disconnect_fails_held_calls_and_the_last_disconnect_fails_waiting_calls() {
     let mut calls = served_by(&[1, 1]);
     for request in 0..3 {
         call(&mut calls, 0, request, 100).unwrap();
@@ -251,7 +251,7 @@ fn a_call_that_its_responder_has_not_begun_goes_to_another_one() {
 }
 
 #[test]
-fn a_request_that_was_too_much_to_keep_cannot_be_given_back() {
+fn call_beyond_the_kept_bytes_limit_cannot_be_given_back() {
     let mut calls = served_by(&[9, 9]);
     let mut large = |request_id, bytes| {
         let caller = Caller { session: SessionId(CALLER), request_id };
@@ -276,7 +276,7 @@ fn a_request_that_was_too_much_to_keep_cannot_be_given_back() {
 }
 
 #[test]
-fn a_cancelled_call_ends_once_and_makes_room() {
+fn a_cancelled_call_ends_once_and_frees_its_credit() {
     let mut calls = served_by(&[1]);
     call(&mut calls, 0, 1, 100).unwrap();
     call(&mut calls, 0, 2, 100).unwrap();
@@ -290,7 +290,7 @@ fn a_cancelled_call_ends_once_and_makes_room() {
 }
 
 #[test]
-fn a_request_id_names_one_call_at_a_time() {
+fn request_id_of_an_open_call_is_refused() {
     let mut calls = served_by(&[1]);
     call(&mut calls, 0, 1, 100).unwrap();
     assert_eq!(call(&mut calls, 0, 1, 100), Err(NotTaken::RequestIdInUse));

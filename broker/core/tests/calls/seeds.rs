@@ -7,7 +7,7 @@ use qwerq_core::calls::{CallId, Event, NewCall, Serve};
 use qwerq_core::dispatch::Bounds;
 use qwerq_core::{Caller, Calls, SessionId, SubscriptionKey};
 
-use super::model::{Model, Said};
+use super::model::{Expected, Model};
 use super::random::Random;
 
 const SEEDS: u64 = 400;
@@ -144,11 +144,14 @@ impl World {
     }
 
     fn compare(&mut self) {
-        for said in std::mem::take(&mut self.model.said) {
-            match (self.calls.next_event().expect("the machine says as much as the model"), said) {
+        for expected in std::mem::take(&mut self.model.expected) {
+            match (
+                self.calls.next_event().expect("the machine has as many events as the model"),
+                expected,
+            ) {
                 (
                     Event::Handed { to, call, remaining_ms, .. },
-                    Said::Handed { to: to_too, call: number, remaining_ms: left },
+                    Expected::Handed { to: to_too, call: number, remaining_ms: left },
                 ) => {
                     assert_eq!((to, remaining_ms), (to_too, left));
                     let before = self.ids.insert(number, call);
@@ -157,14 +160,14 @@ impl World {
                         "a call is with one responder at a time"
                     );
                 }
-                (Event::Ended { caller, end, .. }, Said::Ended { caller: too, end: also }) => {
+                (Event::Ended { caller, end, .. }, Expected::Ended { caller: too, end: also }) => {
                     assert_eq!((caller, end), (too, also));
                     assert!(
                         self.waiting.remove(&caller).is_some(),
                         "{end:?} ends a call that somebody waits for"
                     );
                 }
-                (event, said) => panic!("{event:?} instead of {said:?}"),
+                (event, expected) => panic!("{event:?} instead of {expected:?}"),
             }
         }
         assert_eq!(self.calls.next_event(), None);
@@ -186,7 +189,7 @@ impl World {
 }
 
 #[test]
-fn random_histories_go_as_the_model_says() {
+fn random_histories_match_the_model() {
     let mut ends = 0;
     for seed in 0..SEEDS {
         let random = Random::new(seed);

@@ -22,7 +22,7 @@ use crate::random::Random;
 use crate::scenario::Scenario;
 
 #[test]
-fn what_does_not_match_is_settled_without_a_consumer_and_leaves_when_all_groups_have_settled_it() {
+fn filtered_message_is_settled_without_a_consumer() {
     check(
         "filter g ac; publish a b c d; filtered; depth; lease 30s",
         "2 filtered, lag 2; depth 2; a; c",
@@ -39,7 +39,7 @@ fn what_does_not_match_is_settled_without_a_consumer_and_leaves_when_all_groups_
 }
 
 #[test]
-fn what_does_not_match_takes_no_key_no_place_and_no_part_of_a_rate() {
+fn filtered_message_counts_toward_no_ordering_key_or_limit() {
     check("filter g b; no ticks; publish a/k b/k; lease 30s", "b");
     check("filter g b; limit g 1; no ticks; publish a:A^9 b:A; lease 30s", "b");
     let slow =
@@ -86,7 +86,7 @@ fn a_new_filter_applies_to_messages_that_wait_and_a_consumer_may_finish_what_it_
 }
 
 #[test]
-fn what_a_former_filter_has_judged_is_settled() {
+fn message_rejected_by_a_replaced_filter_stays_settled() {
     check(
         "filter g b; no ticks; publish a b; lease 30s; filter g; publish c; ticks; depth",
         "b; c; depth 2",
@@ -108,7 +108,7 @@ fn a_seek_in_a_stream_judges_the_messages_again() {
 }
 
 #[test]
-fn a_filter_does_not_hear_for_the_consumers_what_retention_took() {
+fn filtering_does_not_reset_the_skipped_count_of_a_stream() {
     let short = QueueOptions {
         mode: Mode::Stream,
         max_messages: 2,
@@ -182,7 +182,7 @@ impl Halved {
 }
 
 #[test]
-fn a_filter_rests_at_a_million_gaps_and_goes_on_when_consumers_close_them() {
+fn filter_pauses_at_a_million_gaps_until_consumers_close_some() {
     let state = State::default();
     let GroupKey { queue, group } = Halved::KEY;
     let mut halved = Halved { dispatch: Dispatch::new(&state, 1), state };

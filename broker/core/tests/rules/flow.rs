@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `publish a:A b^9 c:A^9/k` | a in lane A, b with priority 9, c with both and the ordering key k |
 //! | `stop q`, `stop g 5s`, `stop A`, `resume g` | an operator pauses or resumes the queue, the group, or lane A |
-//! | `limit g 2`, `limit A 2` | the group, or its lane A, may have so many in flight |
+//! | `limit g 2`, `limit A 2` | the group, or its lane A, may have two messages in flight |
 //! | `deliveries 2`, `backoff 5s` | the group gets its own retry rules |
 //! | `adaptive` | the newest consumer's prefetch is adaptive |
 //! | `roomy 1` | the consumer of connection 1 may hold 100 messages |
@@ -13,7 +13,7 @@
 //! | `steps 2` | a step looks at two messages |
 //! | `blocked`, `mark` | shows the number of blocked keys; shows `mark` |
 //!
-//! What is seen is short here: `a` is the first delivery of a, and `a #2` the second.
+//! The output is abbreviated here: `a` is the first delivery of a, and `a #2` the second.
 
 use qwerq_core::options::OnFull;
 use qwerq_core::{QueueOptions, Rate};
@@ -38,7 +38,7 @@ fn the_lane_with_the_fewest_in_flight_goes_first() {
 }
 
 #[test]
-fn a_lane_that_gets_work_waits_behind_those_that_had_some() {
+fn newly_active_lane_waits_behind_the_active_lanes() {
     check("publish a:A b:A c:B; lease 30s x1; publish d:C; ack a; ack c; ack b", "a; c; b; d");
 }
 
@@ -170,7 +170,7 @@ fn a_rate_waits_one_interval_after_a_start_and_goes_on_after_a_seek() {
 }
 
 #[test]
-fn a_burst_comes_at_once_but_not_after_a_start() {
+fn burst_credit_is_zero_after_a_restart() {
     let options = || QueueOptions { burst: 2, ..rate(1, 1_000) };
     check_with(options(), "publish a b c d; lease 30s; roomy 1; mark; +1001ms", "a; b; c; mark; d");
     check_with(
@@ -216,7 +216,7 @@ fn a_pause_stops_deliveries_until_it_ends_and_survives_a_crash() {
 }
 
 #[test]
-fn leases_and_expiry_go_on_in_a_pause() {
+fn leases_and_expiry_continue_during_a_pause() {
     check("publish a b~5s c; lease 30s x1; stop g; ack a; +5s; depth; resume g", "a; depth 1; c");
 }
 
@@ -244,7 +244,7 @@ fn a_suspect_skips_turns_and_obeys_pauses() {
 }
 
 #[test]
-fn a_limit_does_not_make_a_suspect_wait_anew() {
+fn rate_limit_does_not_restart_a_suspects_wait() {
     // Each delivery to the other consumer uses up the rate limit, which ends the reservation. No
     // consumer is ever idle.
     let suspect = "deliveries 2; publish b c a; lease 3s x1; extend b 90s; +2s; lease 3s x1; \
@@ -306,7 +306,7 @@ fn an_adaptive_consumer_holds_what_it_handles_or_has_just_settled() {
 }
 
 #[test]
-fn the_figures_do_not_depend_on_sorting() {
+fn backlog_age_and_blocked_keys_are_correct_with_lanes() {
     check("publish a:A^0; +5s; publish b:B^9 c:B^9; lease 30s x1; behind", "b; behind 5 s");
     check("publish a:A/k b:A/k c:B/l d:B/l; lease 30s x1; blocked", "a; 1 blocked");
 }

@@ -1,5 +1,5 @@
-//! The broker's named rules, one line each: what is done, and what is seen. The simulation tries
-//! everything; this page tells what it means.
+//! The broker's rules as short examples: a list of steps, and the output that they produce. The
+//! simulation tries all combinations; these tests show what each rule means.
 //!
 //! A scenario is a list of steps on one queue `q` with the group `g`, each committed before the
 //! next:
@@ -8,22 +8,22 @@
 //! |---|---|
 //! | `publish a b/k c!i d+5s e~9s` | messages a, b with the ordering key k, c with the idempotency key i, d delayed, e with a ttl |
 //! | `invalid a` | a breaks the contract of a queue with on_invalid = dlq |
-//! | `lease 30s` | a consumer comes, on its own connection, and takes all it can get; `lease 30s x2`: two at most; `lease 30s h`: of group h; `lease 30s @r`: of queue r |
+//! | `lease 30s` | a consumer subscribes on its own connection, and takes all available messages; `lease 30s x2`: two at most; `lease 30s h`: of group h; `lease 30s @r`: of queue r |
 //! | `pull 30s x2` | the same, but what it takes is one answer; `pull 30s x2 detached`: and its leases outlive it |
 //! | `wait 30s x2`, `answer` | a pull for which nothing was there waits; the newest one is closed |
 //! | `read 3 x2`, `tail x2`, `credit x2` | a reader comes and begins at 3, or at the end, with credit for two; whoever is newest gets credit |
-//! | `why a`, `why key k`, `why` | what is in the way of a message, of a key, of the group |
+//! | `why a`, `why key k`, `why` | explains the obstacle of a message, a key or the group |
 //! | `behind` | for how long the oldest message of the group waits that no consumer has |
 //! | `ack a`, `nack a`, `nack a 5s`, `reject a WORDS`, `release a`, `extend a 9s` | for the newest lease of a; `ack a@1` for its first; `ack a by 9`: by connection 9 |
-//! | `waiting b c` | the consumer of b and c says that it has not begun them |
+//! | `waiting b c` | the consumer of b and c reports that it has not started them |
 //! | `lost ack a` | the ack is not durable yet; only a `crash` can follow |
-//! | `+31s` | the clock moves, and dispatch is told |
-//! | `heard`, `close`, `drop` | the newest consumer shows a sign of life, says goodbye, vanishes |
+//! | `+31s` | advances the clock and runs the timers |
+//! | `heard`, `close`, `drop` | the newest consumer shows activity, closes gracefully, or loses its connection |
 //! | `pause` | the newest consumer does not read what it got, until it is `heard` |
 //! | `unheard`, `listen` | the broker does not read from the newest consumer for now; it does again |
-//! | `group h`, `delete h`, `queue r` | a group comes or goes, another queue comes |
-//! | `purge`, `delete` | everything published so far goes; the queue goes |
-//! | `seek g b`, `seek g end`, `through g b` | a group begins anew at b or at the end, or is done with everything through b |
+//! | `group h`, `delete h`, `queue r` | creates a group, deletes a group, or creates another queue |
+//! | `purge`, `delete` | purges or deletes the queue |
+//! | `seek g b`, `seek g end`, `through g b` | a group seeks to b or to the end, or settles everything through b |
 //! | `redrive a`, `redrive a all`, `redrive a to r` | the newest dead letter of a goes back to its group, to all groups, or to another queue |
 //! | `crash` | all connections are gone, and the state is rebuilt from a checkpoint halfway and the entries behind it |
 //! | `depth`, `depth r`, `letters`, `groups` | shows how many messages are stored, the dead letters, the groups |
@@ -92,7 +92,7 @@ fn consumers_that_begin_nothing_do_not_pass_a_message_back_and_forth() {
 }
 
 #[test]
-fn a_consumer_whose_lease_expired_gets_nothing_until_it_is_heard() {
+fn consumer_with_an_expired_lease_gets_nothing_until_it_shows_activity() {
     check(
         "publish a; lease 30s; +31s; publish b; heard",
         "deliver a #1; deliver a #2; deliver b #1",
@@ -100,7 +100,7 @@ fn a_consumer_whose_lease_expired_gets_nothing_until_it_is_heard() {
 }
 
 #[test]
-fn a_consumer_that_does_not_read_gets_nothing_until_it_is_heard() {
+fn throttled_consumer_gets_nothing_until_it_shows_activity() {
     check("publish a; lease 30s; pause; publish b; heard", "deliver a #1; deliver b #1");
     check("publish a; lease 30s; pause; publish b; lease 30s", "deliver a #1; deliver b #1");
     check("publish a; tail x9; pause; publish b; publish c; heard", "read b; read c");
@@ -130,7 +130,7 @@ fn a_stale_lease_never_settles() {
 }
 
 #[test]
-fn a_nack_comes_back_after_its_delay_and_counts() {
+fn nack_counts_an_attempt_and_redelivers_after_its_delay() {
     check("publish a; lease 60s; nack a 5s; +4s; +1s", "deliver a #1; deliver a #2");
     check("publish a; lease 60s; nack a 0s", "deliver a #1; deliver a #2");
     // The default backoff: one second less at most a quarter, then two.
@@ -141,12 +141,12 @@ fn a_nack_comes_back_after_its_delay_and_counts() {
 }
 
 #[test]
-fn a_release_comes_back_uncounted() {
+fn released_message_is_redelivered_without_counting_an_attempt() {
     check("publish a; lease 60s; release a", "deliver a #1; deliver a #1");
 }
 
 #[test]
-fn a_disconnect_counts_only_what_was_being_worked_on() {
+fn disconnect_counts_an_attempt_only_for_running_messages() {
     check(
         "publish a b; lease 60s; drop; lease 60s",
         "deliver a #1; deliver b #1; deliver a #2; deliver b #1",
@@ -158,7 +158,7 @@ fn a_disconnect_counts_only_what_was_being_worked_on() {
 }
 
 #[test]
-fn a_crash_counts_nothing_and_forgets_no_attempt() {
+fn crash_neither_adds_nor_forgets_an_attempt() {
     check(
         "publish a b; lease 60s; crash; lease 60s",
         "deliver a #1; deliver b #1; deliver a #1; deliver b #1",
@@ -236,7 +236,7 @@ fn an_idempotency_key_is_remembered_for_its_window_and_across_a_crash() {
 }
 
 #[test]
-fn what_is_purged_unread_can_be_published_again_and_what_was_read_cannot() {
+fn purge_frees_the_idempotency_keys_of_unsettled_messages_only() {
     check(
         "publish a!i b!j+5s; purge; publish c!i d!j; publish e!i f!j; depth",
         "duplicate of c; duplicate of d; depth 2",
@@ -352,7 +352,7 @@ fn a_dead_letter_survives_a_crash_and_is_read_like_any_message() {
 }
 
 #[test]
-fn a_dead_letter_never_becomes_one_again() {
+fn failing_dead_letter_stays_in_its_queue() {
     let steps = format!(
         "publish a; lease 600s; reject a; lease 600s @q.dlq; {} reject a; +60s; depth q.dlq",
         "nack a 0s; ".repeat(6)
@@ -363,7 +363,7 @@ fn a_dead_letter_never_becomes_one_again() {
 }
 
 #[test]
-fn a_queue_drops_what_fails_when_it_says_so() {
+fn on_failure_drop_deletes_failed_messages() {
     let drop =
         QueueOptions { max_deliveries: 2, on_failure: OnFailure::Drop, ..QueueOptions::default() };
     let steps = "publish a b; lease 60s; nack a 0s; nack a 0s; reject b; depth; letters";
@@ -371,7 +371,7 @@ fn a_queue_drops_what_fails_when_it_says_so() {
 }
 
 #[test]
-fn a_queue_tries_for_ever_when_it_says_so() {
+fn on_failure_retry_forever_makes_no_dead_letter() {
     let forever = QueueOptions {
         max_deliveries: 1,
         on_failure: OnFailure::RetryForever,
@@ -386,7 +386,7 @@ fn a_queue_tries_for_ever_when_it_says_so() {
 }
 
 #[test]
-fn an_invalid_message_is_a_dead_letter_of_nobody_and_is_redriven_to_all() {
+fn invalid_message_is_a_dead_letter_that_is_redriven_to_all_groups() {
     let seen = "a invalid; deliver a #1; deliver a #1; depth 1; depth 0";
     check(
         "group h; invalid a; letters; redrive a; lease 60s; lease 60s h; depth; depth q.dlq",
@@ -395,7 +395,7 @@ fn an_invalid_message_is_a_dead_letter_of_nobody_and_is_redriven_to_all() {
 }
 
 #[test]
-fn the_next_of_a_key_goes_when_the_head_dead_letters_expires_or_is_dropped() {
+fn dead_letter_expiry_or_drop_unblocks_the_ordering_key() {
     check("publish a/k b/k; lease 60s; reject a", "deliver a #1; deliver b #1");
     check(
         "publish a/k~5s b/k; lease 60s x1; release a; drop; +6s; lease 60s",
@@ -421,7 +421,7 @@ fn a_redrive_to_all_groups_publishes_anew() {
 }
 
 #[test]
-fn a_second_redrive_of_a_dead_letter_doubles_nothing() {
+fn repeated_redrive_creates_no_duplicate() {
     check(
         "publish a; lease 60s; reject a; redrive a; redrive a; depth; depth q.dlq",
         "deliver a #1; deliver a #1; depth 1; depth 0",
@@ -474,7 +474,7 @@ fn delayed_messages_come_in_the_order_in_which_they_fall_due() {
 }
 
 #[test]
-fn a_delayed_message_holds_up_nobody() {
+fn delayed_message_does_not_block_its_ordering_key() {
     check(
         "publish a/k+5s b/k; lease 60s; ack b; depth; +5s",
         "deliver b #1; depth 1; deliver a #1",
@@ -496,7 +496,7 @@ fn a_delayed_message_is_remembered_by_its_idempotency_key() {
 }
 
 #[test]
-fn a_purge_clears_what_is_delayed() {
+fn purge_deletes_delayed_messages() {
     check("publish a+5s b; purge; depth; +9s; lease 60s; publish c", "depth 0; deliver c #1");
 }
 
@@ -514,7 +514,7 @@ fn ttl_counts_from_being_due() {
 }
 
 #[test]
-fn an_expired_message_goes_to_the_dead_letters_when_the_queue_says_so() {
+fn on_expiry_dlq_makes_a_dead_letter_for_each_group() {
     let dead_letters = || QueueOptions { on_expiry: OnExpiry::Dlq, ..QueueOptions::default() };
     check_with(
         dead_letters(),
@@ -529,7 +529,7 @@ fn an_expired_message_goes_to_the_dead_letters_when_the_queue_says_so() {
 }
 
 #[test]
-fn a_leased_message_does_not_expire_and_is_looked_at_when_it_comes_back() {
+fn leased_message_expires_only_after_its_lease_ends() {
     check(
         "publish a~5s b~5s c~5s; lease 60s; +9s; ack a; release b; nack c 0s; depth",
         "deliver a #1; deliver b #1; deliver c #1; depth 0",
@@ -538,25 +538,25 @@ fn a_leased_message_does_not_expire_and_is_looked_at_when_it_comes_back() {
 }
 
 #[test]
-fn an_expired_message_of_a_queue_without_groups_goes_too() {
+fn message_expires_in_a_queue_without_groups() {
     check("delete g; publish a~5s b; +5s; depth; lease 60s", "depth 1; deliver b #1");
 }
 
 #[test]
-fn more_messages_than_one_look_takes_expire_all_the_same() {
+fn expiry_continues_beyond_the_size_of_one_sweep() {
     let items: Vec<_> = (0..2_500).map(|n| format!("m{n}~5s")).collect();
     check(&format!("publish {}; +5s; depth", items.join(" ")), "depth 0");
     check(&format!("delete g; publish {}; +5s; depth", items.join(" ")), "depth 0");
 }
 
 #[test]
-fn a_message_that_is_due_after_its_own_end_still_goes() {
+fn message_that_is_moved_after_its_expiry_is_dropped() {
     // The sweep at 5 s has covered all earlier expiries, and the delayed message arrives after it.
     check("publish a~5s b+1s~2s; +9s; depth; lease 60s", "depth 0");
 }
 
 #[test]
-fn what_expired_while_it_was_leased_ends_for_groups_that_come_or_go_meanwhile() {
+fn message_that_expired_while_leased_is_dropped_despite_group_changes() {
     check("publish a~5s; lease 60s; +9s; group h; ack a; depth", "deliver a #1; depth 0");
     check("publish a~5s; lease 60s; +9s; delete g; depth", "deliver a #1; depth 0");
 }
@@ -604,7 +604,7 @@ fn settling_through_an_offset_settles_all_up_to_it() {
 }
 
 #[test]
-fn a_stream_drops_the_oldest_beyond_its_limits_and_says_what_was_skipped() {
+fn full_stream_drops_the_oldest_and_reports_the_skipped_count() {
     let short = || QueueOptions { max_messages: 2, ..stream() };
     check_with(
         short(),
@@ -625,7 +625,7 @@ fn a_stream_drops_the_oldest_beyond_its_limits_and_says_what_was_skipped() {
 }
 
 #[test]
-fn what_was_skipped_is_told_until_a_consumer_settles_something_behind_it() {
+fn skipped_count_is_repeated_until_a_later_message_is_settled() {
     let short = || QueueOptions { max_messages: 2, ..stream() };
     let seen = "deliver c #1 skipped 2; deliver c #1 skipped 2; deliver d #1; deliver d #1";
     check_with(
@@ -641,7 +641,7 @@ fn what_was_skipped_is_told_until_a_consumer_settles_something_behind_it() {
 }
 
 #[test]
-fn the_newest_messages_stay_and_older_ones_while_they_are_leased() {
+fn retention_keeps_the_newest_and_the_leased_messages() {
     let short = QueueOptions { max_messages: 2, ..stream() };
     let steps = "publish a b; lease 60s x1; publish c d; depth; ack a; depth";
     check_with(short, steps, "deliver a #1; depth 3; deliver c #1 skipped 1; depth 2");
@@ -654,7 +654,7 @@ fn the_newest_messages_stay_and_older_ones_while_they_are_leased() {
 }
 
 #[test]
-fn leased_messages_exceed_a_limit_by_as_much_again_and_then_the_oldest_goes() {
+fn retention_keeps_leased_messages_up_to_twice_the_limit() {
     let last_value = || QueueOptions { max_messages: 1, ..stream() };
     let narrow = || QueueOptions { max_bytes: 10, ..stream() };
     for options in [last_value, narrow] {
@@ -677,13 +677,13 @@ fn leased_messages_exceed_a_limit_by_as_much_again_and_then_the_oldest_goes() {
 }
 
 #[test]
-fn a_queue_that_refuses_again_drops_nothing() {
+fn full_queue_that_rejects_drops_no_message() {
     let full = QueueOptions { max_messages: 1, ..QueueOptions::default() };
     check_with(full, "publish a; publish b; +1s; depth", "full; depth 1");
 }
 
 #[test]
-fn a_stream_lets_go_of_what_is_older_than_max_age() {
+fn stream_deletes_messages_older_than_max_age() {
     let short = QueueOptions { max_age_ms: 5_000, ..stream() };
     let steps =
         "publish a; +3s; publish b; +1999ms; depth; +1ms; depth; lease 60s; ack b; +3s; depth";
@@ -691,7 +691,7 @@ fn a_stream_lets_go_of_what_is_older_than_max_age() {
 }
 
 #[test]
-fn a_group_that_nobody_uses_goes_after_group_expiry() {
+fn unused_group_is_deleted_after_group_expiry() {
     let options = || QueueOptions { group_expiry_ms: 9_000, ..QueueOptions::default() };
     check_with(options(), "+8999ms; groups; +1ms; groups", "groups g; groups");
     check_with(
@@ -722,7 +722,7 @@ fn a_pull_takes_what_is_ready_up_to_its_bound_and_its_leases_run_on() {
 }
 
 #[test]
-fn a_pull_that_waits_gets_what_comes_and_nothing_after_its_answer() {
+fn waiting_pull_receives_new_messages_until_it_is_answered() {
     check(
         "wait 30s x2; publish a b c; answer; publish d; ack a; depth",
         "deliver a #1; deliver b #1; depth 3",
@@ -767,7 +767,7 @@ fn a_reader_gets_what_is_published_without_leases_and_holds_nothing_back() {
 }
 
 #[test]
-fn a_reader_gets_as_many_as_its_last_credit_says() {
+fn reader_is_limited_by_its_latest_credit() {
     check("publish a b c d; read 0 x1; credit x2; credit x9", "read a; read b; read c; read d");
     check("publish a; read 0 x9; credit x0; publish b; credit x9", "read a; read b");
     check("publish a; read 0 x9; credit x0; publish b", "read a");
@@ -775,7 +775,7 @@ fn a_reader_gets_as_many_as_its_last_credit_says() {
 }
 
 #[test]
-fn a_reader_of_a_stream_is_told_what_retention_took_before_it() {
+fn stream_reader_receives_the_count_of_skipped_messages() {
     let stream = || QueueOptions { mode: Mode::Stream, ..QueueOptions::default() };
     check_with(
         stream(),
@@ -812,7 +812,7 @@ fn the_last_attempt_of_a_suspect_is_delivered_alone() {
 }
 
 #[test]
-fn a_message_is_no_suspect_by_a_nack_nor_before_its_last_attempt_nor_when_it_is_retried_for_ever() {
+fn nacks_early_attempts_and_endless_retries_make_no_suspect() {
     check_with(
         two_deliveries(),
         "publish a b; lease 60s; nack a 0s",
@@ -872,7 +872,7 @@ fn one_suspect_at_a_time_is_alone_while_others_consume() {
 }
 
 #[test]
-fn a_consumer_that_goes_or_pauses_is_kept_for_no_suspect() {
+fn closed_or_paused_consumer_is_not_reserved_for_a_suspect() {
     let steps =
         "publish a; lease 30s x1; publish b; lease 90s; +30s; publish c; close; lease 60s; ack a";
     check_with(
@@ -922,7 +922,7 @@ fn a_stopped_consumer_beside_a_healthy_one_sends_nothing_to_the_dead_letters() {
 }
 
 #[test]
-fn twenty_rolling_restarts_count_nothing() {
+fn twenty_rolling_restarts_count_no_attempt() {
     let mut scenario = Scenario::new(QueueOptions::default());
     scenario.take(&format!("publish a b c; {}letters", "lease 60s x10; close; ".repeat(20)));
     let seen = scenario.seen();
@@ -995,7 +995,7 @@ fn a_hundred_other_keys_flow_while_one_is_held() {
 }
 
 #[test]
-fn what_is_in_the_way_of_a_message_is_told() {
+fn explain_names_the_obstacle_of_a_message() {
     for (steps, seen) in [
         ("publish a; why a", "a: no-consumer"),
         ("publish a; lease 30s; why a", "deliver a #1; a: leased"),
@@ -1031,7 +1031,7 @@ fn what_is_in_the_way_of_a_message_is_told() {
 }
 
 #[test]
-fn what_is_in_the_way_of_a_group_is_told() {
+fn explain_names_the_obstacle_of_a_group() {
     for (steps, seen) in [
         ("why", "g: idle"),
         (

@@ -6,9 +6,9 @@
 //! | `receive 30s x3`, `receive 30s x3 runs` | a pull with receipts takes three messages at most; it also takes runs |
 //! | `poll 30s x3` | such a pull waits, until `answer` |
 //! | `redeem a`, `redeem a@1`, `redeem a promptly` | settles by the newest receipt of a, by its first, or only if it is not late |
-//! | `hide a 5s` | nobody gets a for so long |
+//! | `hide a 5s` | hides a for five seconds |
 //! | `first a` | shows when a was delivered first |
-//! | `target r`, `remove r` | q names r for its dead letters; the queue r goes |
+//! | `target r`, `remove r` | q names r for its dead letters; deletes the queue r |
 
 use qwerq_core::QueueOptions;
 
@@ -81,7 +81,7 @@ fn a_late_receipt_can_be_refused_but_not_while_its_message_is_hidden() {
 }
 
 #[test]
-fn hiding_counts_from_now_also_late_and_counts_no_attempt() {
+fn hide_starts_now_and_counts_no_attempt_even_with_a_late_receipt() {
     check(
         "publish a; receive 5s x1; +4s; hide a 5s; +4s; receive 5s x1; mark; +2s; receive 5s x1",
         "deliver a #1; mark; deliver a #2",
@@ -135,7 +135,7 @@ fn a_run_takes_its_key_first_and_the_key_waits_until_the_run_ends() {
 }
 
 #[test]
-fn a_run_comes_again_in_order() {
+fn a_run_is_redelivered_in_order() {
     let run = "publish a/k b/k c/k d/k; receive 5s x3 runs";
     let again = "deliver a #2; deliver b #2; deliver c #2; deliver d #1";
     check(&format!("{run}; +6s; receive 5s x9 runs"), &format!("{ABC}; {again}"));
@@ -165,7 +165,7 @@ fn the_dead_letters_of_a_run_keep_its_order() {
 }
 
 #[test]
-fn a_message_that_always_comes_back_keeps_no_other_from_its_retry() {
+fn always_failing_message_does_not_starve_other_retries() {
     let again = "receive 0s x1; receive 0s x1; receive 0s x1; receive 0s x1";
     check(
         &format!("publish a b c; receive 0s x3; {again}"),

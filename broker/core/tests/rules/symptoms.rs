@@ -19,7 +19,7 @@ fn check(steps: &str, wanted: &str) {
 }
 
 #[test]
-fn consumers_may_be_away_for_half_a_minute() {
+fn missing_consumer_is_reported_after_half_a_minute() {
     check(
         "lease 30s; close; publish a; +29s; symptoms; +1s; symptoms; lease 30s; symptoms",
         "well; 1 without consumer 30 s; well",
@@ -96,7 +96,7 @@ fn a_key_is_stuck_when_its_failed_message_holds_up_others_for_half_a_minute() {
 }
 
 #[test]
-fn a_message_without_a_key_is_a_trouble_after_ten_minutes_of_failures() {
+fn message_without_a_key_is_reported_after_ten_minutes_of_failures() {
     check(
         "publish a; lease 30s; nack a 1s; +1s; nack a 900s; +598s; symptoms; +1s; symptoms",
         "well; a fails 600 s",
@@ -128,7 +128,7 @@ fn a_group_is_late_by_the_time_that_a_message_could_have_been_delivered() {
 }
 
 #[test]
-fn ten_minutes_with_bursts_retries_and_restarts_show_no_trouble() {
+fn ten_minutes_with_bursts_retries_and_restarts_show_no_problem() {
     let mut scenario = Scenario::new(QueueOptions::default());
     scenario.take("lease 30s x5");
     let mut acked = 0;
@@ -168,7 +168,7 @@ fn ten_minutes_with_bursts_retries_and_restarts_show_no_trouble() {
 }
 
 #[test]
-fn a_group_is_behind_since_it_began_to_fall_behind() {
+fn late_symptom_keeps_its_start_while_the_group_stays_behind() {
     check("publish a; +10s; publish b; +70s; pull 90s x1; ack a; symptoms", "late 70 s");
     let steps =
         "publish a b; +10s; publish c; +70s; pull 90s x1; symptoms; ack a; pull 90s x1; symptoms";

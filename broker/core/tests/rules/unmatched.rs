@@ -115,7 +115,7 @@ fn a_message_that_another_group_may_have_acknowledged_is_redriven_only_to_the_la
 }
 
 #[test]
-fn a_wider_filter_takes_what_the_last_group_loses() {
+fn widened_filter_takes_over_messages_that_lose_their_last_group() {
     let routed = "group h; filters g=b h=ac; publish a b c";
     check(
         &format!("{routed}; filter g ab; lease 30s; mark; filter h c; letters"),

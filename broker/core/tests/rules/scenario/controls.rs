@@ -53,7 +53,7 @@ impl Scenario {
                     session: SessionId(session.parse().expect("a session")),
                     number: 1,
                 };
-                assert!(self.dispatch.credit(key, super::most("x100")), "it is open");
+                assert!(self.dispatch.credit(key, super::parse_bounds("x100")), "it is open");
             }
             ["adaptive"] => self.dispatch.adapt(self.newest),
             ["disk", names @ ..] => {
@@ -98,7 +98,7 @@ impl Scenario {
 }
 
 /// Parses `a:A^9` into the name, and the properties with its lane and priority.
-pub(super) fn turn_of(item: &str) -> (&str, Properties) {
+pub(super) fn parse_lane_and_priority(item: &str) -> (&str, Properties) {
     let (item, priority) = item.split_once('^').unwrap_or((item, "4"));
     let (name, lane) = item.split_once(':').unwrap_or((item, ""));
     let priority = priority.parse().ok().and_then(Priority::new).expect("a priority");

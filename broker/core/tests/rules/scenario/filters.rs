@@ -50,7 +50,7 @@ impl Scenario {
         if has_judged {
             self.deliver();
             self.dispatch.check_invariants(&self.state);
-            self.let_time_act();
+            self.run_timers();
             // A handover may have created work for another filter.
             self.judge_up_to(left);
         }

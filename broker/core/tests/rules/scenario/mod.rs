@@ -101,7 +101,7 @@ impl Scenario {
         scenario.dispatch = Dispatch::new(&scenario.state, 1);
         scenario.commit(scenario.state.create_queue("q", options));
         scenario.commit(scenario.state.create_group(QUEUE, "g", 0));
-        scenario.let_time_act();
+        scenario.run_timers();
         scenario
     }
 
@@ -109,7 +109,7 @@ impl Scenario {
     pub(crate) fn take(&mut self, steps: &str) {
         for step in steps.split(';') {
             self.step(&step.split_whitespace().collect::<Vec<_>>());
-            self.let_time_act();
+            self.run_timers();
             self.judge();
             self.deliver();
             self.state.check_invariants();
@@ -169,7 +169,10 @@ impl Scenario {
             }
             ["read", from, credit] => self.read(from.parse().expect("a position"), credit),
             ["credit", credit] => {
-                assert!(self.dispatch.credit(self.newest, most(credit)), "the newest one is open")
+                assert!(
+                    self.dispatch.credit(self.newest, parse_bounds(credit)),
+                    "the newest one is open"
+                )
             }
             ["ack", lease, "by", session] => {
                 let session = SessionId(session.parse().expect("a session"));
@@ -349,7 +352,7 @@ impl Scenario {
             let (item, delay) = item.split_once('+').unwrap_or((item, ""));
             let (item, idempotency_key) = item.split_once('!').unwrap_or((item, ""));
             let (name, ordering_key) = item.split_once('/').unwrap_or((item, ""));
-            let (name, turn) = controls::turn_of(name);
+            let (name, turn) = controls::parse_lane_and_priority(name);
             let message = NewMessage { size: SIZE.into(), lane: "", idempotency_key };
             let id = id_of(name);
             match self
@@ -527,7 +530,7 @@ impl Scenario {
     }
 
     fn open_pull(&mut self, visibility_timeout_ms: u64, more: &[&str]) -> SubscriptionKey {
-        let bounds = more.first().map_or(most("x100"), |bound| most(bound));
+        let bounds = more.first().map_or(parse_bounds("x100"), |bound| parse_bounds(bound));
         let subscribe = Subscribe {
             group: self.group(QUEUE, "g"),
             bounds,
@@ -550,7 +553,7 @@ impl Scenario {
     fn read(&mut self, from: Seq, credit: &str) {
         self.newest = SubscriptionKey { session: self.new_session(), number: 1 };
         self.dispatch
-            .read(self.newest, QUEUE, from, most(credit))
+            .read(self.newest, QUEUE, from, parse_bounds(credit))
             .expect("the first of its connection");
     }
 
@@ -697,7 +700,7 @@ impl Scenario {
     // Timers, commits and crashes.
 
     /// Runs the timers until nothing is due.
-    fn let_time_act(&mut self) {
+    fn run_timers(&mut self) {
         const LOOKS_MAX: usize = 1_000;
         let is_due = |scenario: &Scenario| {
             scenario
@@ -809,7 +812,7 @@ fn id_of(name: &str) -> MessageId {
 }
 
 /// Parses `x5` as five messages, without a byte limit.
-fn most(text: &str) -> Bounds {
+fn parse_bounds(text: &str) -> Bounds {
     Bounds {
         messages: text.trim_start_matches('x').parse().expect("x and a number"),
         bytes: u64::MAX,

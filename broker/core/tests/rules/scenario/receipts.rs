@@ -4,7 +4,7 @@
 use qwerq_core::dispatch::{Redeemed, Redemption, Subscribe};
 use qwerq_core::{Body, QueueOptions, SubscriptionKey};
 
-use super::{QUEUE, Scenario, millis, most};
+use super::{QUEUE, Scenario, millis, parse_bounds};
 
 impl Scenario {
     pub(super) fn receipt_step(&mut self, words: &[&str]) {
@@ -12,8 +12,12 @@ impl Scenario {
             [verb @ ("receive" | "poll"), timeout, max, more @ ..] => {
                 let group = self.group(QUEUE, "g");
                 let visibility_timeout_ms = millis(timeout);
-                let subscribe =
-                    Subscribe { group, bounds: most(max), concurrency: 1, visibility_timeout_ms };
+                let subscribe = Subscribe {
+                    group,
+                    bounds: parse_bounds(max),
+                    concurrency: 1,
+                    visibility_timeout_ms,
+                };
                 self.newest = SubscriptionKey::pull(self.new_session(), 1);
                 self.dispatch.open_pull_with_receipts(self.newest, &subscribe, more == ["runs"]);
                 if *verb == "receive" {

@@ -161,8 +161,8 @@ impl World {
         self.state.queue(QUEUE).expect("it was created")
     }
 
-    fn note(&mut self, what: &'static str, is_so: bool) {
-        self.happened.extend(is_so.then_some(what));
+    fn note(&mut self, what: &'static str, has_happened: bool) {
+        self.happened.extend(has_happened.then_some(what));
     }
 
     fn any_delay_key(&mut self) -> &'static str {

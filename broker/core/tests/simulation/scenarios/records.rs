@@ -24,12 +24,12 @@ const QUEUE: QueueId = QueueId(0);
 const SESSION: SessionId = SessionId(1);
 
 /// Which message has ended for which group, and how.
-type What = (Seq, String, Outcome);
+type EndedMessage = (Seq, String, Outcome);
 
 /// A record that the queue must have.
 #[derive(Debug)]
 struct Expected {
-    what: What,
+    what: EndedMessage,
     at: Millis,
     bytes: u64,
 }
@@ -414,8 +414,8 @@ impl World {
         let model = &mut self.model;
         match body {
             Body::QueueCreated { options, .. } | Body::QueueUpdated { options, .. } => {
-                (model.keep_ms, model.keep_bytes) =
-                    (options.keep_finished_ms, options.keep_finished_bytes);
+                model.keep_ms = options.keep_finished_ms;
+                model.keep_bytes = options.keep_finished_bytes;
             }
             Body::GroupCreated { group, .. } => _ = model.groups.insert(*group),
             Body::Publish(publish) => {

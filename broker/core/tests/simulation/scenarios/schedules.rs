@@ -54,7 +54,7 @@ impl Times for Grid {
 
 /// The history of one schedule, as users have seen it.
 #[derive(Debug, Default)]
-struct Books {
+struct History {
     /// The times of its messages since an operator last restarted it after the clock was set back.
     published: BTreeSet<Millis>,
     messages: u64,
@@ -77,7 +77,7 @@ struct World {
     /// Proposals of a former leader that may still be committed.
     late: Vec<Record>,
     refusing: BTreeSet<QueueId>,
-    books: BTreeMap<Key, Books>,
+    histories: BTreeMap<Key, History>,
     happened: BTreeSet<&'static str>,
 }
 
@@ -92,12 +92,12 @@ impl World {
             log: Log::default(),
             late: Vec::new(),
             refusing: BTreeSet::new(),
-            books: BTreeMap::new(),
+            histories: BTreeMap::new(),
             happened: BTreeSet::new(),
         };
         for _ in 0..STEPS {
             world.step();
-            world.check_books();
+            world.check_histories();
         }
         world.check_that_none_sleeps();
         world.happened
@@ -239,18 +239,19 @@ impl World {
         self.commit();
     }
 
-    fn book(&mut self, run: &Run) {
-        let books = self.books.get_mut(&run.key).expect("a deleted schedule publishes nothing");
+    fn record_run(&mut self, run: &Run) {
+        let history =
+            self.histories.get_mut(&run.key).expect("a deleted schedule publishes nothing");
         if run.after.is_none() {
-            books.by_hand += 1;
+            history.by_hand += 1;
             return;
         }
-        assert!(books.published.insert(run.time), "{run:?} publishes a time twice");
+        assert!(history.published.insert(run.time), "{run:?} publishes a time twice");
         let is_paused =
             self.state.schedules().get(&run.key).is_some_and(|schedule| schedule.is_paused);
-        assert!(!is_paused && run.time > books.resumed, "{run:?} publishes a time of a pause");
-        books.messages += 1;
-        books.missed += run.missed;
+        assert!(!is_paused && run.time > history.resumed, "{run:?} publishes a time of a pause");
+        history.messages += 1;
+        history.missed += run.missed;
         if run.missed > 0 {
             self.happened.insert(run.reason.word());
         }
@@ -290,7 +291,7 @@ impl World {
     fn change_queues(&mut self) {
         let queue = self.queue();
         if self.dice.one_in(4) {
-            self.books.retain(|key, _| key.0 != queue);
+            self.histories.retain(|key, _| key.0 != queue);
             self.enter(Body::QueueDeleted { queue });
         }
     }
@@ -321,35 +322,35 @@ impl World {
         let definition = self.definition();
         let wall = self.wall;
         let Some(schedule) = self.state.schedules().get(&key).cloned() else {
-            self.books.insert(key.clone(), Books::default());
+            self.histories.insert(key.clone(), History::default());
             self.late.clear();
             return self.enter(Body::Schedule { key, change: Change::create(definition, wall) });
         };
 
         let grid = Grid::of(&schedule);
-        let books = self.books.get_mut(&key).expect("it was created");
+        let history = self.histories.get_mut(&key).expect("it was created");
         let change = match self.dice.below(8) {
             0 => {
-                self.books.remove(&key);
+                self.histories.remove(&key);
                 Change::Delete
             }
             1 | 2 => {
                 let through = schedule.progress.through;
                 let is_set_back = through > wall + 1_000;
                 if is_set_back || definition.timing != schedule.definition.timing {
-                    books.former_times += grid.up_to(through.max(wall));
+                    history.former_times += grid.up_to(through.max(wall));
                     // A cluster applies nothing of a former leader after a change of the new one.
                     self.late.clear();
                 }
                 if is_set_back {
-                    books.published.clear();
-                    books.resumed = 0;
+                    history.published.clear();
+                    history.resumed = 0;
                     self.happened.insert("a new beginning after a step back");
                 }
                 schedule.update(definition, Some(&grid), wall)
             }
             _ if schedule.is_paused => {
-                books.resumed = wall;
+                history.resumed = wall;
                 schedule.resume(Some(&grid), wall)
             }
             3 => Change::Pause,
@@ -364,27 +365,27 @@ impl World {
 
     /// Each time up to a schedule's last one is published, missed or dropped, and only one of
     /// these.
-    fn check_books(&self) {
+    fn check_histories(&self) {
         assert_eq!(
             self.state.schedules().count(),
-            self.books.len(),
+            self.histories.len(),
             "deleted schedules are gone, and others are there"
         );
 
         let mut bytes = 0;
-        for (key, books) in &self.books {
+        for (key, history) in &self.histories {
             let schedule = self.state.schedules().get(key).expect("it was not deleted");
             let progress = schedule.progress;
             assert_eq!(
                 (progress.runs, progress.missed.iter().sum::<u64>()),
-                (books.messages + books.by_hand, books.missed),
+                (history.messages + history.by_hand, history.missed),
                 "{key:?}"
             );
-            let times = books.former_times + Grid::of(schedule).up_to(progress.through);
+            let times = history.former_times + Grid::of(schedule).up_to(progress.through);
             assert_eq!(
-                books.messages + books.missed + progress.dropped,
+                history.messages + history.missed + progress.dropped,
                 times,
-                "{key:?}: {books:?}, {progress:?}"
+                "{key:?}: {history:?}, {progress:?}"
             );
             bytes += schedule.definition.message.bytes();
         }
@@ -399,7 +400,7 @@ impl World {
         while self.turn() {
             self.commit();
         }
-        for key in self.books.keys() {
+        for key in self.histories.keys() {
             let schedule = self.state.schedules().get(key).expect("it was not deleted");
             let due = Grid::of(schedule).count(schedule.progress.through, self.wall);
             assert!(
@@ -429,7 +430,7 @@ impl Scenario for World {
         let applied = self.state.apply(entry);
         if let Applied::Moved { origin: Origin::Scheduled(run), .. } = &applied {
             assert_eq!(stored(&self.state), before + 1, "{run:?} stores its message");
-            self.book(run);
+            self.record_run(run);
         } else if is_run {
             assert_eq!(stored(&self.state), before, "a run that does not count stores nothing");
             self.happened.insert("a run that was overtaken");
@@ -445,7 +446,7 @@ impl Scenario for World {
     }
 
     fn check_recovered(&mut self) {
-        self.check_books();
+        self.check_histories();
     }
 
     /// The next leader has another wall clock.
@@ -456,7 +457,7 @@ impl Scenario for World {
 }
 
 #[test]
-fn a_schedule_that_is_planned_while_its_run_is_written_does_not_sleep() {
+fn schedule_planned_during_its_pending_run_does_not_stall() {
     assert!(std::panic::catch_unwind(|| World::run(283_282_705)).is_ok());
 }
 

@@ -2,7 +2,7 @@
 
 use qwerq_core::{Applied, Body, Entry, Millis, State};
 
-use super::foretold::Foretold;
+use super::prediction::Prediction;
 use super::{World, count};
 use crate::harness::{Batched, Log, Record, Scenario};
 
@@ -43,7 +43,7 @@ impl World {
     }
 
     /// Sometimes adds a group to a queue that has none, because such a queue would only fill up.
-    fn open_bare_queue(&mut self) {
+    fn add_missing_group(&mut self) {
         let bare: Vec<_> = self
             .model
             .queues
@@ -103,10 +103,10 @@ impl Scenario for World {
         written.check_decoded(&entry);
         let now = entry.now;
         let body = written.body;
-        let foretold = Foretold::of(&self.state, &body);
+        let prediction = Prediction::of(&self.state, &body);
         let applied = self.state.apply(entry);
-        if let Some(foretold) = foretold {
-            foretold.check(&self.state);
+        if let Some(prediction) = prediction {
+            prediction.check(&self.state);
         }
 
         trace!(self, "applied {body:?}: {applied:?}");
@@ -131,7 +131,7 @@ impl Scenario for World {
     }
 
     fn after_commit(&mut self) {
-        self.open_bare_queue();
+        self.add_missing_group();
         if !self.large || self.dice.one_in(10) {
             self.model.check_state(&self.state);
         }

@@ -210,7 +210,7 @@ impl World {
         }
 
         if taken == 0 {
-            self.model.check_nothing_can_go(group, self.now);
+            self.model.check_nothing_is_deliverable(group, self.now);
         }
         self.covered.pulled += taken;
         if taken > 0 || self.dice.one_in(2) {

@@ -37,7 +37,7 @@ impl World {
     }
 
     /// The lane and the priority of a new message.
-    pub(super) fn any_turn(&mut self, queue: QueueId) -> Properties {
+    pub(super) fn any_lane_and_priority(&mut self, queue: QueueId) -> Properties {
         let mut properties = Properties::PLAIN;
         if self.model.queues[&queue].options.mode == Mode::Queue {
             if self.flow.lanes {

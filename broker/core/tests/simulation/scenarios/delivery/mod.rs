@@ -19,11 +19,11 @@ mod consuming;
 mod covered;
 mod drain;
 mod flow;
-mod foretold;
 mod intervening;
 #[expect(clippy::unwrap_used, reason = "the model reports a broken rule by panicking")]
 mod model;
 mod moving;
+mod prediction;
 mod publishing;
 mod settling;
 mod timing;

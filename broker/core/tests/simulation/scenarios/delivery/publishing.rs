@@ -70,7 +70,7 @@ impl World {
                         id,
                     });
                     let dedup = (!idempotency_key.is_empty()).then_some((idempotency_key, id));
-                    let turn = self.any_turn(queue);
+                    let turn = self.any_lane_and_priority(queue);
                     let head = ItemHead {
                         size,
                         properties: Properties { key: key_hash(ordering_key), expires_at, ..turn },

@@ -44,7 +44,7 @@ impl World {
             16..18 => self.release(session, id),
             18..20 => self.extend(session, id),
             20 => self.renew_in_transit(id.counter),
-            _ => self.say_waiting(session, id),
+            _ => self.report_waiting(session, id),
         }
     }
 
@@ -59,7 +59,7 @@ impl World {
         self.stale_or(given.map(Some), expected.map(Some));
     }
 
-    fn any_words(&mut self) -> &'static str {
+    fn any_error_text(&mut self) -> &'static str {
         if self.dice.one_in(2) { "" } else { "out of stock" }
     }
 
@@ -69,7 +69,7 @@ impl World {
             1 => Some(self.dice.below(3_000)),
             _ => None,
         };
-        let error = self.any_words();
+        let error = self.any_error_text();
         let given = self.dispatch.nack(&self.state, self.now, session, id, delay_ms, error);
         trace!(self, "{session:?} nacks {id:?} with {delay_ms:?}: {given:?}");
         let expected = self.model.nack(self.now, session, id, delay_ms, error);
@@ -88,7 +88,7 @@ impl World {
     }
 
     fn reject(&mut self, session: SessionId, id: LeaseId) {
-        let error = self.any_words();
+        let error = self.any_error_text();
         let given = self.dispatch.reject(&self.state, self.now, session, id, error);
         trace!(self, "{session:?} rejects {id:?}: {given:?}");
         let expected = self.model.reject(self.now, session, id, error);
@@ -126,7 +126,7 @@ impl World {
 
     /// A client reports this message and the later ones of its subscription as not started. It
     /// releases most of the recalled messages.
-    fn say_waiting(&mut self, session: SessionId, id: LeaseId) {
+    fn report_waiting(&mut self, session: SessionId, id: LeaseId) {
         let serial =
             self.model.leases.iter().find(|lease| lease.id == id).map(|lease| lease.serial);
         let later = self

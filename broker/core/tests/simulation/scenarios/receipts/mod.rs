@@ -602,8 +602,8 @@ impl World {
         panic!("messages are left: {:?}", self.model.messages);
     }
 
-    fn note(&mut self, what: &str, is_so: bool) {
-        if is_so && !self.happened.contains(what) {
+    fn note(&mut self, what: &str, has_happened: bool) {
+        if has_happened && !self.happened.contains(what) {
             self.happened.insert(what.to_owned());
         }
     }

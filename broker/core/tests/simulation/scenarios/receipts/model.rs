@@ -85,7 +85,9 @@ impl Message {
         {
             self.first_at = Some(lease.began_at);
         }
-        (self.ended, self.not_before, self.stored) = (ended.attempts, ended.not_before, None);
+        self.ended = ended.attempts;
+        self.not_before = ended.not_before;
+        self.stored = None;
     }
 }
 

@@ -154,8 +154,8 @@ impl World {
         self.queue(queue).messages().get(seq).expect("it is stored").properties.key
     }
 
-    fn note(&mut self, what: &'static str, is_so: bool) {
-        self.happened.extend(is_so.then_some(what));
+    fn note(&mut self, what: &'static str, has_happened: bool) {
+        self.happened.extend(has_happened.then_some(what));
     }
 
     fn any<T: Copy>(&mut self, of: &[T]) -> T {

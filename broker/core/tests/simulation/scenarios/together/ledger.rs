@@ -123,8 +123,8 @@ fn is_open(state: &State, (queue, seq, group): Place) -> bool {
 }
 
 impl Ledger {
-    pub(super) fn note(&mut self, what: &'static str, is_so: bool) {
-        self.happened.extend(is_so.then_some(what));
+    pub(super) fn note(&mut self, what: &'static str, has_happened: bool) {
+        self.happened.extend(has_happened.then_some(what));
     }
 
     /// Notes an entry that is about to be applied.

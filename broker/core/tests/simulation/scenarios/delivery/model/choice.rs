@@ -69,7 +69,7 @@ impl Model {
     }
 
     /// Returns the heads that no limit and no pause stops.
-    pub(super) fn can_go(&self, key: GroupKey, now: Millis) -> Vec<Head> {
+    pub(super) fn deliverable(&self, key: GroupKey, now: Millis) -> Vec<Head> {
         let mut heads = self.heads(key, now);
         let lanes: BTreeSet<_> = heads.iter().map(|head| head.stored.lane).collect();
         let open: Vec<_> =
@@ -79,9 +79,9 @@ impl Model {
     }
 
     /// Checks that an empty pull has missed no deliverable message.
-    pub(crate) fn check_nothing_can_go(&self, key: GroupKey, now: Millis) {
+    pub(crate) fn check_nothing_is_deliverable(&self, key: GroupKey, now: Millis) {
         let missed =
-            self.can_go(key, now).into_iter().find(|head| head.is_sure && !head.is_suspect);
+            self.deliverable(key, now).into_iter().find(|head| head.is_sure && !head.is_suspect);
         assert!(missed.is_none(), "a pull of {key:?} got nothing, and {missed:?} can go");
     }
 
@@ -89,7 +89,7 @@ impl Model {
     /// still hold their keys.
     pub(super) fn check_choice(&self, key: GroupKey, seq: Seq, now: Millis) {
         let heads: Vec<_> =
-            self.can_go(key, now).into_iter().filter(|head| !head.is_suspect).collect();
+            self.deliverable(key, now).into_iter().filter(|head| !head.is_suspect).collect();
         let unsure: Vec<_> =
             heads.iter().filter(|head| !head.is_sure).map(|head| head.seq).collect();
         let choices = (0..1_u32 << unsure.len()).map(|blocked| {

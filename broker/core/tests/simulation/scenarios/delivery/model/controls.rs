@@ -28,7 +28,7 @@ impl Model {
         let Some(queue) = self.queues.get_mut(&id) else { return Applied::Nothing };
         let controls = match group {
             None => {
-                queue.look_again();
+                queue.reset_idle_times();
                 &mut queue.controls
             }
             Some(group) => {

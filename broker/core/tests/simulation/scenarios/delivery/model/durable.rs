@@ -40,7 +40,8 @@ impl Model {
         body: &Body,
         payload: &[u8],
     ) -> Applied {
-        (self.clock, self.now) = (self.clock.max(entry_now), now);
+        self.clock = self.clock.max(entry_now);
+        self.now = now;
         match body {
             Body::Epoch { epoch } => {
                 self.epoch = *epoch;
@@ -52,14 +53,14 @@ impl Model {
             Body::Floor { queue, to } => self.floor(*queue, *to),
             Body::QueueCreated { queue, name, options } => {
                 let id = self.create_queue(*queue, name, options);
-                self.queues.get_mut(&id).unwrap().look_again();
+                self.queues.get_mut(&id).unwrap().reset_idle_times();
                 Applied::Queue(id)
             }
             Body::QueueUpdated { queue: id, options } => {
                 let Some(queue) = self.queues.get_mut(id) else { return Applied::Nothing };
                 queue.options = options.clone();
                 queue.forget_other_rates();
-                queue.look_again();
+                queue.reset_idle_times();
                 Applied::Queue(*id)
             }
             Body::QueueDeleted { queue } => self.delete_queue(*queue),
@@ -69,7 +70,9 @@ impl Model {
             Body::GroupDeleted { queue: id, group } => {
                 let Some(queue) = self.queues.get_mut(id) else { return Applied::Nothing };
                 let Some(gone) = queue.groups.remove(group) else { return Applied::Nothing };
-                queue.unsettled(&gone).for_each(|(_, stored)| self.ledger.let_go(stored.message));
+                queue
+                    .unsettled(&gone)
+                    .for_each(|(_, stored)| self.ledger.discarded(stored.message));
                 let stored = queue.stored.keys().copied().collect();
                 self.remove_settled(*id, stored);
                 self.end_group(GroupKey { queue: *id, group: *group });
@@ -165,7 +168,7 @@ impl Model {
         for seq in &settle.seqs {
             if let Some(stored) = queue.stored.get(seq).filter(|_| group.settle(*seq)) {
                 if !stored.is_expired(self.clock) {
-                    group.hear_of_missed(*seq);
+                    group.clear_missed_before(*seq);
                 }
                 if self
                     .leases
@@ -175,7 +178,7 @@ impl Model {
                     group.acked.insert(stored.copy);
                     self.ledger.acked(stored.message);
                 } else {
-                    self.ledger.let_go(stored.message);
+                    self.ledger.discarded(stored.message);
                 }
             }
         }
@@ -247,7 +250,7 @@ impl Model {
             .values()
             .map(|stored| stored.message)
             .chain(queue.delayed.values().map(|delayed| delayed.message));
-        messages.for_each(|message| self.ledger.let_go(message));
+        messages.for_each(|message| self.ledger.discarded(message));
         self.dropped.push(id);
         self.end_readers(id);
         Applied::Queue(id)
@@ -260,8 +263,8 @@ impl Model {
         }
         let group = GroupId(group.0.max(self.next_group));
         self.next_group = group.0 + 1;
-        let settled = queue.not_from(floor);
-        queue.stored.range(..floor).for_each(|(_, stored)| self.ledger.let_go(stored.message));
+        let settled = queue.settled_at_start(floor);
+        queue.stored.range(..floor).for_each(|(_, stored)| self.ledger.discarded(stored.message));
         queue.groups.insert(group, Group { name: name.to_owned(), settled, ..Group::default() });
         Applied::Group(id, group)
     }
@@ -297,7 +300,7 @@ impl Queue {
         self.next_seq += 1;
         let Item { size, properties: Properties { key, expires_at, lane, priority, .. }, .. } =
             *item;
-        self.has_had_turns |= item.properties.has_lane_or_priority();
+        self.has_used_lanes |= item.properties.has_lane_or_priority();
         self.stored.insert(
             seq,
             Stored {
@@ -331,7 +334,7 @@ impl Queue {
 
     /// Returns the positions that a group starting at `floor` counts as settled: all before it, and
     /// all removed ones.
-    pub(super) fn not_from(&self, floor: Seq) -> BTreeSet<Seq> {
+    pub(super) fn settled_at_start(&self, floor: Seq) -> BTreeSet<Seq> {
         (0..self.next_seq).filter(|seq| *seq < floor || !self.stored.contains_key(seq)).collect()
     }
 }

@@ -24,7 +24,7 @@ impl Model {
         let lane = |scope: &Scope| {
             matches!(scope, Scope::Lane | Scope::LaneOfQueue).then(|| stored.unwrap().lane)
         };
-        let is_so = match &given {
+        let is_true = match &given {
             Obstacle::NotFound => stored.is_none() && !group.settled.contains(&seq),
             Obstacle::Settled => group.settled.contains(&seq),
             Obstacle::Settling { attempt } => {
@@ -92,7 +92,7 @@ impl Model {
             Obstacle::NoConsumer => self.consumers(key) == 0,
             _ => lease.is_none() && self.consumers(key) > 0,
         };
-        assert!(is_so, "{seq} of {key:?} does not move because of {given:?}, which is not so");
+        assert!(is_true, "{seq} of {key:?} does not move because of {given:?}, which is not so");
 
         let is_unmoved = !group.settled.contains(&seq) && stored.is_some() && lease.is_none();
         let is_unstopped =

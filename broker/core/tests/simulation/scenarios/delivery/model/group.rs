@@ -84,7 +84,7 @@ impl Group {
     }
 
     /// A consumer that settles `seq` knows what was skipped before it.
-    pub(crate) fn hear_of_missed(&mut self, seq: Seq) {
+    pub(crate) fn clear_missed_before(&mut self, seq: Seq) {
         self.missed.retain(|missed| *missed > seq);
     }
 
@@ -96,7 +96,7 @@ impl Group {
 
     /// Resets the group to the positions `settled`. It keeps only its name, idle time, controls and
     /// rates.
-    pub(crate) fn begin_anew(&mut self, settled: BTreeSet<Seq>) {
+    pub(crate) fn reset(&mut self, settled: BTreeSet<Seq>) {
         let Group { name, idle, controls, rates, .. } = std::mem::take(self);
         *self = Group { name, settled, idle, controls, rates, ..Group::default() };
     }

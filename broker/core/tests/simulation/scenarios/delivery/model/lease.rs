@@ -47,7 +47,8 @@ impl Model {
 
     pub(crate) fn ack(&mut self, session: SessionId, id: LeaseId) -> Option<Expected> {
         let lease = self.in_force(session, id)?;
-        (lease.settling, lease.acked) = (true, true);
+        lease.settling = true;
+        lease.acked = true;
         Some(Expected::exactly(Proposal::Settle {
             group: lease.group,
             seq: lease.seq,

@@ -14,7 +14,7 @@ struct Fate {
     acked: bool,
     /// A rule allows it to be gone: it was purged, dropped, expired, skipped by a seek, or deleted
     /// with its queue.
-    let_go: bool,
+    discarded: bool,
 }
 
 impl Ledger {
@@ -29,15 +29,15 @@ impl Ledger {
         self.fates.entry(message).or_default().acked = true;
     }
 
-    pub(crate) fn let_go(&mut self, message: u64) {
-        self.fates.entry(message).or_default().let_go = true;
+    pub(crate) fn discarded(&mut self, message: u64) {
+        self.fates.entry(message).or_default().discarded = true;
     }
 
     /// Checks that every message is stored, was acknowledged, or was discarded.
     pub(crate) fn check(&self, stored: &BTreeSet<u64>) {
         for (message, fate) in &self.fates {
             assert!(
-                fate.acked || fate.let_go || stored.contains(message),
+                fate.acked || fate.discarded || stored.contains(message),
                 "message {message} was acknowledged to its publisher and is lost"
             );
         }

@@ -71,7 +71,8 @@ impl Queue {
 impl Model {
     /// Records that a new dispatch starts at `now`. The previous one ended at `before`.
     pub(crate) fn started(&mut self, state: &State, before: Millis, now: Millis) {
-        (self.started_at, self.set_back) = (now, self.set_back + before.saturating_sub(now));
+        self.started_at = now;
+        self.set_back += before.saturating_sub(now);
         for key in self.group_keys() {
             let queue = self.queues.get_mut(&key.queue).unwrap();
             let at_start = queue
@@ -80,8 +81,9 @@ impl Model {
                 .filter_map(|limits| limits.rate)
                 .collect();
             let rates = &mut queue.groups.get_mut(&key.group).unwrap().rates;
-            (rates.at_start, rates.since_start, rates.paced) =
-                (at_start, BTreeMap::new(), Vec::new());
+            rates.at_start = at_start;
+            rates.since_start.clear();
+            rates.paced.clear();
             rates.first_batch_at = None;
         }
         // The state may forget lanes and priorities whose messages are gone.
@@ -90,7 +92,8 @@ impl Model {
                 .stored
                 .values()
                 .any(|stored| stored.lane != 0 || stored.priority != qwerq_core::Priority::DEFAULT);
-            queue.has_had_turns &= has_any || state.queue(*id).unwrap().messages().plain_from() > 0;
+            queue.has_used_lanes &=
+                has_any || state.queue(*id).unwrap().messages().plain_from() > 0;
         }
     }
 

@@ -160,7 +160,7 @@ impl Model {
         self.miss(id, seqs);
         for seq in seqs {
             if let Some(stored) = self.take_of_all(id, *seq) {
-                self.ledger.let_go(stored.message);
+                self.ledger.discarded(stored.message);
             }
         }
         self.skip(id, &skipped);
@@ -176,7 +176,7 @@ impl Model {
         self.miss(id, &gone);
         for seq in &gone {
             let stored = self.take_of_all(id, *seq).unwrap();
-            self.ledger.let_go(stored.message);
+            self.ledger.discarded(stored.message);
         }
 
         self.queues
@@ -205,7 +205,7 @@ impl Model {
             queue.groups.values().map(|group| (group.skipped, group.missed.clone())).collect();
         for key in &delayed {
             let message = self.take_delayed(id, *key).unwrap();
-            self.ledger.let_go(message);
+            self.ledger.discarded(message);
         }
 
         let queue = self.queues.get_mut(&id).unwrap();
@@ -227,10 +227,10 @@ impl Model {
     /// Settles exactly the messages before `to`, and forgets the group's leases and attempts.
     pub(super) fn seek(&mut self, id: QueueId, group: GroupId, to: Seq) -> Applied {
         let Some(queue) = self.queues.get_mut(&id) else { return Applied::Nothing };
-        let settled = queue.not_from(to);
+        let settled = queue.settled_at_start(to);
         let Some(seeking) = queue.groups.get_mut(&group) else { return Applied::Nothing };
-        seeking.begin_anew(settled);
-        queue.stored.range(..to).for_each(|(_, stored)| self.ledger.let_go(stored.message));
+        seeking.reset(settled);
+        queue.stored.range(..to).for_each(|(_, stored)| self.ledger.discarded(stored.message));
 
         // Without other groups, the skipped messages count as purged.
         if queue.options.mode == Mode::Queue && queue.groups.len() == 1 {
@@ -253,7 +253,7 @@ impl Model {
         let to = through.saturating_add(1).min(queue.next_seq);
         settling.settle_below(to);
         settling.missed.clear();
-        queue.stored.range(..to).for_each(|(_, stored)| self.ledger.let_go(stored.message));
+        queue.stored.range(..to).for_each(|(_, stored)| self.ledger.discarded(stored.message));
         let key = GroupKey { queue: id, group };
         let stored = queue.stored.keys().copied().collect();
         self.end_leases(|lease| lease.group == key && lease.seq < to);

@@ -26,7 +26,7 @@ pub(crate) struct Queue {
     pub(crate) going: BTreeSet<Seq>,
     pub(crate) controls: Controls,
     /// It has stored a message with a lane or a priority.
-    pub(crate) has_had_turns: bool,
+    pub(crate) has_used_lanes: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -81,12 +81,12 @@ impl Queue {
             leaving: BTreeSet::new(),
             going: BTreeSet::new(),
             controls: Controls::default(),
-            has_had_turns: false,
+            has_used_lanes: false,
         }
     }
 
     /// Makes the idle time of all groups be checked again.
-    pub(crate) fn look_again(&mut self) {
+    pub(crate) fn reset_idle_times(&mut self) {
         self.groups.values_mut().for_each(|group| group.idle = Idle::Unknown);
     }
 

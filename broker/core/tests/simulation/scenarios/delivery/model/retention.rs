@@ -18,7 +18,7 @@ impl Model {
     /// Checks the removals that dispatch proposes at `now` against the rules.
     pub(crate) fn retain(&mut self, now: Millis, given: &[&Proposal]) {
         for id in self.queues.keys().copied().collect::<Vec<_>>() {
-            let gone = self.let_go_by(id, given);
+            let gone = self.proposed_removals(id, given);
             let surplus = self.surplus(id, now);
             let queue = self.queues.get_mut(&id).unwrap();
             let more: Vec<_> = gone.difference(&surplus).collect();
@@ -30,7 +30,8 @@ impl Model {
 
             let less: Vec<_> = surplus.difference(&gone).collect();
             // While a removal is pending, the next messages are checked only after it.
-            let is_all = less.is_empty() || queue.lets_go() || gone.len() >= PER_LOOK_MAX;
+            let is_all =
+                less.is_empty() || queue.has_pending_removal() || gone.len() >= PER_LOOK_MAX;
             assert!(
                 is_all,
                 "{} keeps {less:?} beyond its limits or age; proposed: {given:?}",
@@ -40,7 +41,7 @@ impl Model {
         }
     }
 
-    fn let_go_by(&self, id: QueueId, given: &[&Proposal]) -> BTreeSet<Seq> {
+    fn proposed_removals(&self, id: QueueId, given: &[&Proposal]) -> BTreeSet<Seq> {
         let stored = &self.queues[&id].stored;
         let mut gone = BTreeSet::new();
         for proposal in given {
@@ -89,7 +90,7 @@ impl Model {
     /// Returns when a queue must next remove a message because of its age.
     pub(super) fn next_age(&self, id: QueueId) -> Option<Millis> {
         let queue = &self.queues[&id];
-        let age = queue.max_age_ms().filter(|_| !queue.lets_go())?;
+        let age = queue.max_age_ms().filter(|_| !queue.has_pending_removal())?;
         let leased = self.leased(id);
         queue
             .stored
@@ -127,7 +128,8 @@ impl Queue {
         let (mut messages, mut bytes) = self.held(std::iter::empty());
         let mut fit = BTreeSet::new();
         for (seq, stored) in self.stored.iter().rev() {
-            (messages, bytes) = (messages + 1, bytes + u64::from(stored.size));
+            messages += 1;
+            bytes += u64::from(stored.size);
             if !fit.is_empty() && !self.has_room(messages, bytes, 1) {
                 break;
             }
@@ -142,7 +144,7 @@ impl Queue {
     }
 
     /// Whether a proposed removal is still pending.
-    fn lets_go(&self) -> bool {
+    fn has_pending_removal(&self) -> bool {
         self.going.iter().any(|seq| self.stored.contains_key(seq))
     }
 }

@@ -204,7 +204,7 @@ impl Model {
         let group = self.group(subscription.group).unwrap();
         let settled =
             u32::try_from(settled_at.iter().filter(|at| now - **at < 100).count()).unwrap();
-        (queue.has_had_turns || queue.has_limits(group))
+        (queue.has_used_lanes || queue.has_limits(group))
             && self.held(subscription).0 >= subscription.concurrency.max(settled)
     }
 
@@ -215,7 +215,8 @@ impl Model {
         for lease in self.leases.iter().filter(|lease| {
             lease.serial == subscription.serial && lease.acked && subscription.pull.is_none()
         }) {
-            (messages, bytes) = (messages - 1, bytes - u64::from(lease.size));
+            messages -= 1;
+            bytes -= u64::from(lease.size);
         }
         let is_skipped = subscription.stalled && subscription.skipped_until.is_some();
         subscription.open

@@ -31,7 +31,7 @@ impl Model {
         if self.isolates(key) {
             0
         } else {
-            self.can_go(key, now).iter().filter(|head| head.is_suspect).count()
+            self.deliverable(key, now).iter().filter(|head| head.is_suspect).count()
         }
     }
 
@@ -54,18 +54,18 @@ impl Model {
             "{key:?} isolates one suspect at a time, and {seq} is the second"
         );
         let older =
-            self.can_go(key, now).into_iter().find(|head| head.is_suspect && head.seq < seq);
+            self.deliverable(key, now).into_iter().find(|head| head.is_suspect && head.seq < seq);
         assert!(older.is_none(), "the suspect {seq} went before {older:?}");
 
         let not_before = self.group(key).unwrap().attempts[&seq].not_before;
-        let patience = self
+        let timeouts = self
             .subscriptions
             .iter()
             .filter(|other| other.open && other.group == key)
             .map(|other| other.visibility_timeout_ms);
         let is_idle = self.held(to).0 == 0;
         assert!(
-            is_idle || now >= not_before + patience.min().unwrap(),
+            is_idle || now >= not_before + timeouts.min().unwrap(),
             "the suspect {seq} went to {:?}, which is not idle, too early",
             to.key
         );

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use qwerq_core::{Body, GroupEffect, GroupId, Queue, QueueId, Seq, State};
 
 /// The counts, and the queue before the entry.
-pub(super) struct Foretold {
+pub(super) struct Prediction {
     effect: GroupEffect,
     queue: QueueId,
     group: GroupId,
@@ -14,9 +14,9 @@ pub(super) struct Foretold {
     unsettled: BTreeSet<Seq>,
 }
 
-impl Foretold {
+impl Prediction {
     /// Returns `None` if the entry neither deletes nor seeks an existing group.
-    pub(super) fn of(state: &State, body: &Body) -> Option<Foretold> {
+    pub(super) fn of(state: &State, body: &Body) -> Option<Prediction> {
         let (id, group, to) = match *body {
             Body::GroupDeleted { queue, group } => (queue, group, None),
             Body::Sought { queue, group, to } => (queue, group, Some(to)),
@@ -28,7 +28,7 @@ impl Foretold {
             || queue.effect_of_deletion(changed),
             |to| queue.effect_of_seek(changed, to),
         );
-        Some(Foretold {
+        Some(Prediction {
             effect,
             queue: id,
             group,
