@@ -15,7 +15,7 @@ const NAME: &str = "has-tokens";
 /// can present it.
 pub(crate) const LOCK_TOKEN: &str = "lost-in-repair";
 
-/// What an operator does about that token.
+/// The advice for an operator whose broker has that token.
 pub(crate) const REGAIN_ACCESS_HINT: &str = "To get in, start it with --auth-token SECRET, create \
     the tokens again with that secret, and run `qwer-q token revoke lost-in-repair`";
 
@@ -31,7 +31,7 @@ impl TokenMark {
         data_dir.join(NAME).exists()
     }
 
-    /// The mark at a start. The log says so if a repair has lost the tokens.
+    /// Reads the marker at startup, and logs a warning if a repair has lost the tokens.
     pub(crate) fn at_start(data_dir: &Path, state: &State) -> TokenMark {
         if state.token(LOCK_TOKEN).is_some_and(<[u8]>::is_empty) {
             tracing::warn!(
@@ -41,7 +41,7 @@ impl TokenMark {
         TokenMark { data_dir: data_dir.to_owned(), is_there: TokenMark::is_in(data_dir) }
     }
 
-    /// Whether the file says something else than the state.
+    /// Returns whether the marker disagrees with the state.
     pub(crate) fn is_stale(&self, state: &State) -> bool {
         self.is_there != state.tokens().next().is_some()
     }

@@ -1,13 +1,15 @@
 //! Blocks: consecutive messages of one queue, packed into one LMDB value of about 32 KiB.
 //!
-//! A tree entry per message costs more than the message: blocks make a checkpoint a sequence of
-//! large writes, and dropping a queue a walk over few keys. A block's key names its first
-//! message. Its value is `head: count u32, crc u32 | count x (end u32, crc u32) | payloads`, all
-//! little-endian; `end` counts from the start of the payloads, and a number without a message is
-//! a gap of no bytes. Each checksum covers the key too, so that a misplaced value is caught.
+//! A tree entry per message would cost more than the message itself. With blocks, a checkpoint is a
+//! sequence of large writes, and dropping a queue visits few keys.
 //!
-//! Large messages may stay in the journal (`pinned/mod.rs`). A block of these has their locations
-//! instead, and a flag in `count`.
+//! A block's key is that of its first message. Its value is `head: count u32, crc u32 | count x
+//! (end u32, crc u32) | payloads`, all little-endian. `end` is an offset from the start of the
+//! payloads, and a number without a message is an empty entry, called a gap. Each checksum also
+//! covers the key, so that a misplaced value is detected.
+//!
+//! Large messages may stay in the journal (`pinned/mod.rs`). Their block holds their locations
+//! instead, and has a flag in `count`.
 
 use std::borrow::Cow;
 
@@ -18,20 +20,21 @@ use crate::checksum::{corrected, joined};
 /// pages of a full block have no slack.
 pub(super) const BLOCK_BYTES: usize = 8 * 4096 - 16;
 
-/// What a value of this length takes in pages of its own.
+/// Returns the space that a value of this length takes in overflow pages.
 pub(super) const fn paged(value_bytes: usize) -> usize {
     (value_bytes + 16).next_multiple_of(4096)
 }
 
-/// Whether more than 1/128 of the pages of a value stays unused. From 512 KiB on that is never so.
+/// Returns whether a value leaves more than 1/128 of its pages unused. Values of 512 KiB or more
+/// never do.
 pub(super) const fn is_wasteful(value_bytes: usize) -> bool {
     (paged(value_bytes) - value_bytes) * 128 > paged(value_bytes)
 }
 
-/// Numbers without a message that a block spans before a new one is cheaper.
+/// The longest gap within a block. Beyond it, starting a new block is cheaper.
 pub(super) const GAP_MAX: u64 = 64;
 
-/// Set in `count`: the block has locations in the journal, and not payloads.
+/// The flag in `count` for a block that holds journal locations instead of payloads.
 const HAS_LOCATIONS: u32 = 1 << 31;
 
 pub(super) const HEAD: usize = 8;
@@ -41,7 +44,7 @@ pub(super) const ENTRY: usize = 8;
 #[derive(Debug)]
 pub(super) struct BlockBuilder {
     first: MessageKey,
-    /// Numbers covered so far, the trailing gap not included.
+    /// The numbers covered so far, up to the last message.
     count: u32,
     /// Its entries are locations in the journal.
     has_locations: bool,
@@ -61,8 +64,8 @@ impl BlockBuilder {
         }
     }
 
-    /// Whether `key` with a payload of this length belongs into the block as it stands: it
-    /// follows closely, and there is room. Anything fits into an empty block.
+    /// Returns whether a message fits into this block: its key follows closely, and there is space
+    /// for its payload. Anything fits into an empty block.
     pub(super) fn fits(&self, key: MessageKey, payload_bytes: usize) -> bool {
         self.fits_as(false, key, payload_bytes)
     }
@@ -73,12 +76,12 @@ impl BlockBuilder {
         !self.has_locations && self.gap_before(key).is_some() && is_wasteful(self.value_bytes())
     }
 
-    /// The same as [`fits`](Self::fits) for a message that stays in the journal.
+    /// Like [`fits`](Self::fits), for a message that stays in the journal.
     pub(super) fn fits_location(&self, key: MessageKey) -> bool {
         self.fits_as(true, key, Location::BYTES)
     }
 
-    /// The same for either kind of block.
+    /// Like [`fits`](Self::fits), for an entry that is a location if `locations` is set.
     pub(super) fn fits_as(&self, locations: bool, key: MessageKey, payload_bytes: usize) -> bool {
         let Some(gap) = self.gap_before(key) else {
             return self.count == 0;
@@ -94,9 +97,8 @@ impl BlockBuilder {
         self.push_with(key, payload, checksum(key, payload));
     }
 
-    /// The same for a payload that was read from the journal. It keeps the checksum that it was
-    /// written with, so it need not be checked here: damage is found, and one flipped bit is
-    /// corrected, when the message is read.
+    /// Adds a payload that was read from the journal, without verifying it. It keeps its original
+    /// checksum, so damage is detected, and one flipped bit is corrected, when the message is read.
     pub(super) fn push_unchecked(&mut self, key: MessageKey, payload: &[u8], crc: u32) {
         let of_key = checksum(key, &[]);
         // The CRC is linear, so a payload's own difference from its checksum carries over.
@@ -109,7 +111,7 @@ impl BlockBuilder {
         self.push_as(true, key, &location.to_bytes());
     }
 
-    /// Adds an entry of another block of that kind, see [`fits_as`](Self::fits_as).
+    /// Adds an entry copied from another block; see [`fits_as`](Self::fits_as).
     pub(super) fn push_as(&mut self, locations: bool, key: MessageKey, entry: &[u8]) {
         self.has_locations = locations;
         self.push(key, entry);
@@ -120,6 +122,7 @@ impl BlockBuilder {
         self.push_with(key, payload, !checksum(key, payload));
     }
 
+    /// Adds a payload with the given checksum, after filling any gap before `key`.
     fn push_with(&mut self, key: MessageKey, payload: &[u8], crc: u32) {
         if self.count == 0 {
             self.first = key;
@@ -132,8 +135,8 @@ impl BlockBuilder {
         self.push_entry(crc);
     }
 
-    /// The numbers between the block's last message and `key`; `None` when `key` does not
-    /// follow.
+    /// Returns the size of the gap between the block's last message and `key`, or `None` if `key`
+    /// does not follow closely.
     fn gap_before(&self, key: MessageKey) -> Option<u64> {
         if self.count == 0 {
             return Some(0);
@@ -143,6 +146,7 @@ impl BlockBuilder {
         follows.then(|| key.number - next).filter(|gap| *gap <= GAP_MAX)
     }
 
+    /// Appends a table entry that ends at the current end of the payloads.
     fn push_entry(&mut self, crc: u32) {
         let end = u32::try_from(self.payloads.len()).expect("a block is far below 4 GiB");
         self.table.extend_from_slice(&end.to_le_bytes());
@@ -195,7 +199,7 @@ pub(super) struct Block<'a> {
     first: MessageKey,
     count: u32,
     has_locations: bool,
-    /// One bit of the head was wrong.
+    /// One flipped bit in the head has been corrected.
     is_mended: bool,
     table: &'a [u8],
     payloads: &'a [u8],
@@ -224,7 +228,7 @@ impl<'a> Block<'a> {
         Ok(Self { first, count, has_locations, is_mended, table, payloads })
     }
 
-    /// Whether the head is as it was written, and the value ends where the last message does.
+    /// Returns whether the head is intact, and the value ends with its last message.
     pub(super) fn is_whole(&self) -> bool {
         !self.is_mended
             && self
@@ -248,7 +252,7 @@ impl<'a> Block<'a> {
         self.locations_from(self.first.number).collect()
     }
 
-    /// The same from a number of the block on.
+    /// Like [`Block::locations`], starting at `number`.
     pub(super) fn locations_from(&self, number: u64) -> impl Iterator<Item = Location> {
         let place =
             |number| self.get(number).ok().flatten().and_then(|place| Location::from_bytes(&place));
@@ -276,8 +280,7 @@ impl<'a> Block<'a> {
         self.payloads.len()
     }
 
-    /// Reads a byte of each page, which brings the block from the disk into memory. Returns its
-    /// bytes.
+    /// Reads one byte of each page, to load the block from the disk. Returns the block's size.
     pub(super) fn touch(&self) -> usize {
         for part in [self.table, self.payloads] {
             std::hint::black_box(
@@ -287,13 +290,13 @@ impl<'a> Block<'a> {
         HEAD + self.table.len() + self.payloads.len()
     }
 
-    /// Length of one payload by its place in the block, without reading it; 0 is a gap.
+    /// Returns the length of the payload at `index` without reading it. A gap has length 0.
     pub(super) fn len_at(&self, index: u32) -> usize {
         let (start, end, _) = self.entry(index);
         usize::try_from(end.saturating_sub(start)).expect("usize holds a u32")
     }
 
-    /// The message with this number, or its place, as it was written; `None` for a gap or a number
+    /// Returns the verified payload or location with this number, or `None` for a gap or a number
     /// outside the block.
     pub(super) fn get(&self, number: u64) -> Result<Option<Cow<'a, [u8]>>, StoreError> {
         let Some(index) = self.index(number) else {
@@ -308,8 +311,9 @@ impl<'a> Block<'a> {
         Ok((!payload.is_empty()).then_some(payload))
     }
 
-    /// A message by its place in the block; a gap has no bytes. It is borrowed if it passes its
-    /// checksum, and a copy if one flipped bit was corrected. `None`: more is wrong.
+    /// Verifies the entry at `index`, which is empty for a gap. The result is borrowed if it passes
+    /// its checksum, a copy if one flipped bit was corrected, and `None` if it is damaged beyond
+    /// repair.
     pub(super) fn sound(&self, index: u32) -> Option<Cow<'a, [u8]>> {
         let key = self.first.at(self.first.number + u64::from(index));
         let (start, end, stored) = self.entry(index);
@@ -340,11 +344,13 @@ impl<'a> Block<'a> {
         range.and_then(|(start, end)| self.payloads.get(start..end))
     }
 
+    /// Returns the index of `number` in the block, or `None` if it is outside.
     fn index(&self, number: u64) -> Option<u32> {
         let index = u32::try_from(number.checked_sub(self.first.number)?).ok()?;
         (index < self.count).then_some(index)
     }
 
+    /// Returns the start offset, end offset and checksum of the entry at `index`.
     fn entry(&self, index: u32) -> (u32, u32, u32) {
         let at = usize::try_from(index).expect("usize holds a u32") * ENTRY;
         let word = |at: usize| {

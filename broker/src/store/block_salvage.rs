@@ -10,7 +10,7 @@ use super::block::Block;
 pub(super) enum Damaged {
     /// One bit was flipped, and is corrected.
     OneBit,
-    /// More than that.
+    /// The damage cannot be corrected.
     More,
 }
 
@@ -26,7 +26,7 @@ pub(super) struct BlockEntry<'a> {
     pub(super) damaged: Option<Damaged>,
 }
 
-/// Passes the messages of a block to `each`. `false`: the block's head is unreadable.
+/// Passes the messages of a block to `each`. Returns `false` if the block's head is unreadable.
 pub(super) fn read_block(
     first: MessageKey,
     value: &[u8],
@@ -53,7 +53,7 @@ pub(super) fn read_block(
     true
 }
 
-/// A block whose key may have a flipped bit.
+/// Parses a block, correcting a flipped bit in its key if necessary.
 pub(super) fn parse(first: MessageKey, value: &[u8]) -> Option<Block<'_>> {
     let with_bit_flipped = |bit: usize| {
         let mut key = first.to_bytes();

@@ -1,9 +1,8 @@
-//! [`Builder`] writes a complete new store. Snapshots from other nodes, restores, repairs and
-//! compaction write through it.
+//! [`Builder`] writes a complete new store. It is used for snapshots from other nodes, restores,
+//! repairs and compaction.
 //!
-//! It takes [`Piece`]s and does not know where they come from. No message of its store stays in a
-//! journal, so only the rows decide its format. `replacement.rs` puts such a store in the place of
-//! another one.
+//! It takes [`Piece`]s from any source. The new store pins no journal segment, so only the rows
+//! determine its format. `replacement.rs` swaps it in for an existing store.
 
 use std::path::Path;
 
@@ -15,12 +14,12 @@ use super::{Applied, MessageKey, Piece, Store, StoreError, StoreOptions};
 /// Bytes that are collected in memory before they are written.
 const PENDING_BYTES: usize = 4 << 20;
 
-/// A store that is being built. After an error it is of no use.
+/// A store that is being built. It must be discarded after an error.
 #[derive(Debug)]
 pub struct Builder {
     environment: Environment,
     rows: Vec<(Vec<u8>, Vec<u8>)>,
-    /// Full blocks, and the one that takes the next message.
+    /// The full blocks. `open` takes the next message.
     blocks: Vec<BlockBuilder>,
     open: BlockBuilder,
     pending_bytes: usize,
@@ -72,7 +71,7 @@ impl Builder {
             }
             Piece::Message(key, payload) => self.block_for(key, payload.len())?.push(key, payload),
             Piece::Damaged(key, rest) => {
-                // A block takes an entry without bytes for a gap.
+                // An empty entry would be read as a gap, so store one byte.
                 let rest = if rest.is_empty() { &[0] } else { rest };
                 self.block_for(key, rest.len())?.push_damaged(key, rest);
             }
@@ -91,6 +90,7 @@ impl Builder {
         Ok(Store::on(self.environment, StoreOptions::default()))
     }
 
+    /// Returns the block that takes the message `key`, closing the open one if it is full.
     fn block_for(
         &mut self,
         key: MessageKey,
@@ -100,22 +100,24 @@ impl Builder {
             return Err(StoreError::OutOfOrder(key));
         }
         self.last = Some(key);
-        // Messages of 16 KiB would each leave a fifth of their pages unused, and not fit the disk
-        // whose journal held them.
+        // Without `wants_more`, messages of 16 KiB would each leave a fifth of their pages unused,
+        // and might not fit on the disk whose journal held them.
         if !self.open.fits(key, payload_bytes) && !self.open.wants_more(key) {
             self.close_block();
         }
         Ok(&mut self.open)
     }
 
+    /// Queues the open block for writing, and starts a new one.
     fn close_block(&mut self) {
         if !self.open.is_empty() {
-            // A block with one short message has the memory of a full one.
+            // Even a block with one short message allocates the memory of a full one.
             self.pending_bytes += self.open.value_bytes().max(super::block::BLOCK_BYTES);
             self.blocks.push(std::mem::replace(&mut self.open, BlockBuilder::new()));
         }
     }
 
+    /// Commits the pending rows and blocks. `applied` is given for the last transaction.
     fn write(&mut self, applied: Option<Applied>) -> Result<(), StoreError> {
         let environment = &self.environment;
         let mut txn = environment.write()?;

@@ -1,8 +1,8 @@
-//! [`Capacity`]: the store's remaining space, and the reserve that publishes may not touch.
+//! [`Capacity`]: the store's remaining space, and the reserve that publishes may not use.
 //!
-//! On a full map LMDB cannot even delete, so the shard refuses publishes while the reserve is
-//! untouched. Dead letters may take a quarter of it, and messages that move a half. The rest
-//! belongs to acks and deletes.
+//! LMDB cannot even delete from a full map, so the shard refuses publishes before the reserve is
+//! touched. Dead letters may use a quarter of it, and moved messages half. The rest is for acks and
+//! deletes.
 
 use heed::RoTxn;
 use serde::{Deserialize, Serialize};
@@ -18,19 +18,20 @@ const TWO_GENERATIONS: u64 = 2 * GENERATION_BYTES as u64;
 /// Enough for acks, dead letters and deletes on any disk. On a large disk 5% would waste space.
 const LARGEST_RESERVE: u64 = 1024 * 1024 * 1024;
 
-/// A kind of write that has payloads. When room gets short, they stop in this order.
+/// A kind of write with payloads. When disk space runs short, the kinds are stopped in this order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Write {
     /// A new message, from a client or a schedule.
     Publish = 1,
     /// A dead letter. Each group makes its own copy of a message.
     DeadLetter,
-    /// A delayed message that is due, or a redrive. The copy replaces the message, and lets
-    /// consumers take it.
+    /// A delayed message that became due, or a redrive. The copy replaces the message, and makes it
+    /// available to consumers.
     Move,
 }
 
-/// How many kinds of [`Write`] have no room. Nodes send each other this number.
+/// The number of [`Write`] kinds that are stopped for lack of space. Nodes send this number to each
+/// other.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Shortage(pub u8);
 
@@ -41,7 +42,7 @@ impl Shortage {
         Shortage(write as u8)
     }
 
-    /// The worst kind of write that `lacks_room`.
+    /// Returns the shortage that stops the last kind of write for which `lacks_room` is true.
     pub fn find(lacks_room: impl Fn(Write) -> bool) -> Shortage {
         [Write::Move, Write::DeadLetter, Write::Publish]
             .into_iter()
@@ -49,7 +50,7 @@ impl Shortage {
             .map_or(Shortage(0), Shortage::of)
     }
 
-    /// Whether this kind has no room.
+    /// Returns whether this kind of write is stopped.
     #[must_use]
     pub fn stops(self, write: Write) -> bool {
         self >= Shortage::of(write)
@@ -80,15 +81,16 @@ pub struct Capacity {
     pub map_used: u64,
     /// What the map can grow to.
     pub map_bytes: u64,
-    /// What this user may still write on the disk. Free pages of the store do not count: the
-    /// journal cannot use them, and neither can the store while a snapshot is read. `free_pages.rs`
-    /// gives them back to the disk.
+    /// The disk space available to this user. The store's free pages do not count: the journal
+    /// cannot use them, and neither can the store while a snapshot is being read. `free_pages.rs`
+    /// releases them to the file system.
     pub disk_free: u64,
     /// Size of the disk.
     pub disk_bytes: u64,
 }
 
 impl Capacity {
+    /// Measures the map's usage and the disk's free space.
     pub(super) fn measure(environment: &Environment) -> Result<Self, StoreError> {
         let info = environment.env.info();
         let map_used = environment.used_bytes(&*environment.read()?)?;
@@ -109,14 +111,15 @@ impl Capacity {
         })
     }
 
-    /// Whether publishes must be refused. `coming` bytes are in the journal, and the store must
-    /// still take them over.
+    /// Returns whether publishes must be refused. `coming` is the number of journal bytes that have
+    /// yet to be copied to the store.
     #[must_use]
     pub fn is_low(&self, coming: u64) -> bool {
         !self.takes(Write::Publish, coming)
     }
 
-    /// Whether a kind of write has room while `coming` bytes are on their way to the store.
+    /// Returns whether there is space for this kind of write, with `coming` bytes still to be
+    /// copied to the store.
     #[must_use]
     pub fn takes(&self, write: Write, coming: u64) -> bool {
         let quarters = match write {
@@ -129,7 +132,8 @@ impl Capacity {
             && self.disk_free >= needed(self.disk_bytes)
     }
 
-    /// What has no room while `coming` bytes are on their way to the store.
+    /// Returns which kinds of write are stopped, with `coming` bytes still to be copied to the
+    /// store.
     #[must_use]
     pub fn shortage(&self, coming: u64) -> Shortage {
         Shortage::find(|write| !self.takes(write, coming))
@@ -155,8 +159,9 @@ impl Capacity {
     }
 }
 
-/// 5% of the whole, at least two generations and at most [`LARGEST_RESERVE`], but never more than
-/// a quarter: a small disk still takes messages.
+/// Returns the reserve for a disk or map of size `whole`: 5% of it, at least two generations and at
+/// most [`LARGEST_RESERVE`]. It never exceeds a quarter, so that a small disk still accepts
+/// messages.
 fn reserve(whole: u64) -> u64 {
     (whole / 20).min(LARGEST_RESERVE).max(TWO_GENERATIONS.min(whole / 4))
 }

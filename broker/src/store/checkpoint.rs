@@ -1,9 +1,9 @@
 //! [`Checkpoint`]: the changes of a frozen generation, and the code that writes them to the store.
 //!
-//! Payloads are streamed from the journal into blocks. A large checkpoint is several durable
-//! transactions, because LMDB keeps what a transaction wrote in memory until it commits: all but
-//! the last write only messages, which no row names yet and which `unfinished` records, so that
-//! a crash between them leaves nothing behind. The last one changes the rows and `applied`.
+//! Payloads are streamed from the journal into blocks. A large checkpoint uses several durable
+//! transactions, because LMDB keeps a transaction's writes in memory until it commits. All but the
+//! last one write only messages that no row refers to yet. The table `unfinished` lists them, so
+//! that they can be removed after a crash. The last transaction changes the rows and `applied`.
 
 use std::collections::BTreeSet;
 use std::io::Write as _;
@@ -26,7 +26,7 @@ use crate::system::WRITES_THROUGH;
 pub struct MessageRange {
     /// The key of the first.
     pub first: MessageKey,
-    /// Where the payloads lie: of `first`, of the number after it, and so on.
+    /// The journal locations of the payloads, one for each number from `first` on.
     pub locations: Vec<Location>,
 }
 
@@ -35,7 +35,7 @@ pub struct MessageRange {
 pub struct RemovedRange {
     /// The queue's id.
     pub queue: u32,
-    /// The numbering, see [`MessageKey::space`].
+    /// The number space; see [`MessageKey::space`].
     pub space: u8,
     /// The numbers.
     pub numbers: Range<u64>,
@@ -51,34 +51,34 @@ pub struct Checkpoint {
     pub messages: Vec<MessageRange>,
     /// Messages to remove.
     pub removed: Vec<RemovedRange>,
-    /// Queues whose messages all go. Their ids do not come back.
+    /// The queues whose messages are all deleted. Their ids are never reused.
     pub dropped_queues: Vec<u32>,
     /// The last journal entry that this checkpoint includes.
     pub applied: Applied,
-    /// The segment that the journal writes to; large messages may stay in it and in those before
-    /// it. `None`: all are copied.
+    /// The segment that the journal is writing to. Large messages may stay in it and in earlier
+    /// ones. With `None`, all messages are copied.
     pub open_segment: Option<u32>,
 }
 
-/// What a checkpoint cost.
+/// The result of a checkpoint.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Checkpointed {
-    /// The entry that the store reaches now.
+    /// The last journal entry that the store now includes.
     pub applied: Applied,
     /// Messages added.
     pub messages: u64,
-    /// Bytes of messages and rows written, LMDB's own not counted.
+    /// The bytes of messages and rows written, excluding LMDB's overhead.
     pub bytes: u64,
     /// Durable transactions.
     pub commits: u32,
     /// Time from start to the last commit's return.
     pub duration: Duration,
-    /// Numbers of the journal's segments that messages stay in.
+    /// The numbers of the pinned journal segments.
     pub kept: BTreeSet<u32>,
 }
 
-/// Writes a checkpoint; on return it is durable. After a failure the store is as before, and the
-/// same checkpoint may be tried again.
+/// Writes a checkpoint durably. With `is_full`, all messages stay in the journal instead of being
+/// copied. After a failure the store is unchanged, and the same checkpoint may be retried.
 pub(super) fn write(
     environment: &Environment,
     checkpoint: &mut Checkpoint,
@@ -126,7 +126,7 @@ pub(super) fn write(
         payloads,
         chunk_bytes,
     ) {
-        // The next checkpoint tries again. What was to be copied stays where it is.
+        // The messages stay in the journal, and the next checkpoint tries again.
         Err(StoreError::Full { .. }) => {}
         given_back => given_back?,
     }
@@ -166,7 +166,7 @@ struct BlockWriter<'a> {
     chunk_bytes: usize,
     /// Bytes of messages in the open transaction.
     pending_bytes: usize,
-    /// First key and last number of what is in the open transaction.
+    /// The key ranges written in the open transaction, each as its first key and last number.
     pending: Vec<(MessageKey, u64)>,
     block: BlockBuilder,
     staying: PinPlan,
@@ -188,7 +188,8 @@ impl<'a> BlockWriter<'a> {
         }
     }
 
-    /// Returns the transaction that is open at the end.
+    /// Writes the messages of `runs`, committing as needed. Returns the transaction that is still
+    /// open at the end.
     fn add(
         &mut self,
         mut txn: RwTxn<'a>,
@@ -221,6 +222,7 @@ impl<'a> BlockWriter<'a> {
         self.close_block(txn, payloads)
     }
 
+    /// Writes the current block, first committing the transaction if it is large enough.
     fn close_block(
         &mut self,
         mut txn: RwTxn<'a>,
@@ -247,6 +249,7 @@ impl<'a> BlockWriter<'a> {
         Ok(txn)
     }
 
+    /// Lists the pending messages in `unfinished`, commits them, and begins a new transaction.
     fn commit_chunk(&mut self, mut txn: RwTxn<'a>) -> Result<RwTxn<'a>, StoreError> {
         let fail = |error| self.environment.fail(error);
         let unfinished = self.environment.unfinished;
@@ -278,7 +281,7 @@ pub(super) fn put_block(
         .map_err(|error| environment.fail(error))
 }
 
-/// Removes what a checkpoint that never ended has left.
+/// Removes the messages of an interrupted checkpoint. Returns whether there were any.
 pub(super) fn sweep_unfinished(
     environment: &Environment,
     txn: &mut RwTxn<'_>,
@@ -299,6 +302,7 @@ pub(super) fn sweep_unfinished(
     Ok(swept)
 }
 
+/// Deletes all blocks, bitmaps and pinned ranges of a queue.
 fn drop_queue(
     environment: &Environment,
     txn: &mut RwTxn<'_>,
@@ -310,7 +314,7 @@ fn drop_queue(
     environment.forget_queue(txn, queue)
 }
 
-/// Returns the bytes written.
+/// Applies one row change, and returns the bytes written.
 fn change_row(
     environment: &Environment,
     txn: &mut RwTxn<'_>,
@@ -334,6 +338,7 @@ fn change_row(
     Ok(u64::try_from(bytes).expect("a length fits"))
 }
 
+/// Deletes all keys of a table that start with `prefix`.
 fn delete_prefix(table: Table, txn: &mut RwTxn<'_>, prefix: &[u8]) -> heed::Result<()> {
     if prefix.is_empty() {
         return table.clear(txn);

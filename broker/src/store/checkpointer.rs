@@ -22,10 +22,10 @@ use super::{Checkpoint, Checkpointed, Location, Payloads, Store, StoreError};
 /// Called on the checkpoint thread when a checkpoint has ended.
 pub type WhenDone = Box<dyn FnOnce(Result<Checkpointed, StoreError>) + Send>;
 
-/// How often a checkpoint is tried again on a full disk.
+/// The interval between retries of a checkpoint on a full disk.
 const FULL_DISK_RETRY: Duration = Duration::from_secs(1);
 
-/// How often the free pages are looked at between checkpoints: others may fill the disk, or a
+/// How often the free pages are checked between checkpoints. Other programs may fill the disk, or a
 /// snapshot may end.
 const FREE_PAGES_LOOK: Duration = Duration::from_secs(2);
 
@@ -34,15 +34,16 @@ struct Job {
     when_done: WhenDone,
 }
 
-/// A checkpoint that was not taken because one is already waiting.
+/// A checkpoint that was not accepted, because another one is already waiting.
 #[derive(Debug, thiserror::Error)]
 #[error("a checkpoint is already waiting")]
 pub struct CheckpointPending(pub Box<Checkpoint>);
 
-/// Writes checkpoints one after the other on a thread of its own. Dropping it abandons the one that
-/// runs and the one that waits: the store is then as after a crash, and nothing is lost, since what
-/// they would have taken over is in the journal. A stop must not take as long as a checkpoint on a
-/// slow disk.
+/// Writes checkpoints one at a time on a dedicated thread.
+///
+/// Dropping it abandons the running and the waiting checkpoint, so that a shutdown need not wait
+/// for a slow disk. The store is then as after a crash. Nothing is lost, because their data is
+/// still in the journal.
 #[derive(Debug)]
 pub struct Checkpointer {
     jobs: Option<SyncSender<Job>>,
@@ -91,10 +92,10 @@ impl<P: Payloads> Payloads for Paced<'_, P> {
 }
 
 impl Checkpointer {
-    /// Starts the thread. `background` is of the journal that shares the disk.
+    /// Starts the thread. `background` is the throttle of the journal on the same disk.
     ///
     /// # Errors
-    /// When the thread cannot be started.
+    /// Fails if the thread cannot be started.
     pub fn start(
         store: Arc<Store>,
         payloads: impl Payloads + Send + 'static,
@@ -157,7 +158,7 @@ impl Checkpointer {
         self.thread.is_none()
     }
 
-    /// Whether the checkpoint that runs has found the disk full.
+    /// Returns whether the running checkpoint is waiting for disk space.
     pub fn waits_for_room(&self) -> bool {
         self.waits_for_room.load(Ordering::Relaxed)
     }
@@ -170,14 +171,14 @@ impl Checkpointer {
         }
     }
 
-    /// Hands over a checkpoint, without waiting. `when_done` is called when it is durable or has
+    /// Submits a checkpoint without waiting. `when_done` is called when it is durable or has
     /// failed.
     ///
     /// # Errors
-    /// Gives the checkpoint back when one is already waiting behind the one that runs.
+    /// Returns the checkpoint if another one is already waiting behind the running one.
     ///
     /// # Panics
-    /// When a former `when_done` panicked and took the thread down.
+    /// Panics if an earlier `when_done` panicked and killed the thread.
     pub fn submit(
         &self,
         checkpoint: Checkpoint,
@@ -197,8 +198,8 @@ impl Checkpointer {
     }
 }
 
-/// Waits for the next checkpoint, and meanwhile gives free pages back to the disk. `None`: the
-/// checkpointer was dropped.
+/// Waits for the next checkpoint, and meanwhile releases free pages to the file system. Returns
+/// `None` once the checkpointer is dropped.
 fn next_job(inbox: &Receiver<Job>, store: &Store, free_pages: &mut FreePages) -> Option<Job> {
     loop {
         let mut next = Err(RecvTimeoutError::Timeout);
@@ -216,7 +217,8 @@ fn next_job(inbox: &Receiver<Job>, store: &Store, free_pages: &mut FreePages) ->
     }
 }
 
-/// A checkpoint has to be done before the next generation is full, since publishes wait then.
+/// Creates the throttle for a checkpoint. It must finish before the next generation is full,
+/// because publishes then have to wait.
 fn begin(background: &Arc<Background>, checkpoint: &Checkpoint) -> Pace {
     let locations = checkpoint.messages.iter().flat_map(|run| &run.locations);
     // Large messages may stay in the journal.
@@ -226,8 +228,8 @@ fn begin(background: &Arc<Background>, checkpoint: &Checkpoint) -> Pace {
     background.begin(BackgroundWork::Checkpoint, bytes, GENERATION_BYTES as u64 / 2)
 }
 
-/// Writes a checkpoint. On a full disk it leaves the messages in the journal, then uses the reserve
-/// file, and then waits for room.
+/// Writes a checkpoint. On a full disk, it first leaves the messages in the journal, then uses the
+/// reserve file, and finally waits for free space.
 fn write<P: Payloads>(
     store: &Store,
     checkpoint: &mut Checkpoint,

@@ -57,7 +57,7 @@ impl Chunk {
         Some(self.0).filter(|bytes| !bytes.is_empty())
     }
 
-    /// The pieces in the bytes of a chunk. Nothing follows an error.
+    /// Iterates over the pieces of an encoded chunk. The iterator ends after an error.
     pub fn pieces(mut bytes: &[u8]) -> impl Iterator<Item = Result<Piece<'_>, BrokenChunk>> {
         std::iter::from_fn(move || {
             let kind = *bytes.split_off_first()?;

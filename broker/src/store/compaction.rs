@@ -1,9 +1,8 @@
 //! Offline compaction: copies a store without its free pages, and replaces the original with the
 //! copy.
 //!
-//! `snapshot.rs` reads, `builder.rs` writes, and `replacement.rs` makes the switch safe against a
-//! kill. This module does not know what the journal holds: the caller says whether the journal is
-//! still needed.
+//! `snapshot.rs` reads, `builder.rs` writes, and `replacement.rs` makes the switch crash-safe. This
+//! module does not inspect the journal: the caller decides whether it is still needed.
 
 use std::fs;
 use std::path::Path;
@@ -14,24 +13,24 @@ use super::free_pages::allocated;
 use super::{Builder, FILE, Payloads, Piece, Purpose, Replacement, Store, StoreError};
 use crate::limits::SEGMENT_BYTES;
 
-/// A start compacts only for so many bytes or more.
+/// Startup compacts the store only if that frees at least this many bytes.
 const WORTH_BYTES: u64 = 64 << 20;
 
-/// A copy up to this size does not delay a start much.
+/// A copy up to this size does not delay startup much.
 const QUICK_BYTES: u64 = 256 << 20;
 
-/// How far a compaction is.
+/// The progress of a compaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CompactionProgress {
-    /// The folder for the new files is there. About so many bytes are to be copied.
+    /// The folder for the new files exists. Holds the estimated bytes to copy.
     Begun(u64),
-    /// So many bytes are copied.
+    /// This many bytes have been copied.
     Copied(u64),
-    /// The new store is whole.
+    /// The new store is complete.
     Built,
     /// The new files are about to take the place of the old ones.
     Switching,
-    /// They have.
+    /// The new files have replaced the old ones.
     Switched,
 }
 
@@ -39,14 +38,14 @@ pub enum CompactionProgress {
 const STEP_BYTES: u64 = 4 << 20;
 
 impl Store {
-    /// About the bytes of a copy, which also has the messages that stay in the journal.
+    /// Estimates the size of a copy, which includes the messages pinned in the journal.
     fn copy_bytes(&self) -> Result<u64, StoreError> {
         let kept: u64 = self.environment.kept_segments(&*self.environment.read()?)?.values().sum();
         Ok(self.room()?.map_used + kept)
     }
 
-    /// Whether a start should compact the store. Where holes have given the room back already, a
-    /// long copy gains nothing.
+    /// Returns whether startup should compact the store. If hole punching has already released the
+    /// space, a long copy gains nothing.
     pub(crate) fn is_mostly_empty(&self) -> Result<bool, StoreError> {
         let copy = self.copy_bytes()?;
         let length = fs::metadata(self.dir().join(FILE)).map_or(0, |file| file.len());
@@ -54,14 +53,16 @@ impl Store {
         Ok(taken.saturating_sub(self.room()?.map_used) >= copy.max(WORTH_BYTES))
     }
 
-    /// Replaces the store of `data_dir`, which is this one, by a compact copy in the first format
-    /// of tables. With `keeps_journal` the copy goes on with the old journal. Otherwise this store
-    /// must include all of the journal, and an empty one replaces it. Afterwards, also after an
-    /// error, drop this store, call [`Replacement::settle`], and open the store again.
+    /// Replaces this store, which belongs to `data_dir`, with a compact copy in the first table
+    /// format. With `keeps_journal`, the copy continues the old journal. Otherwise this store must
+    /// include the whole journal, which is replaced by an empty one.
+    ///
+    /// Afterwards, even after an error, drop this store, call [`Replacement::settle`], and reopen
+    /// the store.
     ///
     /// # Errors
-    /// When the disk has no room for the copy, when something is damaged, or when the system
-    /// refuses. Nothing is lost.
+    /// Fails if the disk has no space for the copy, if data is damaged, or on an I/O error. Nothing
+    /// is lost.
     pub(crate) fn compact(
         &self,
         data_dir: &Path,

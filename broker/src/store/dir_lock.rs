@@ -16,7 +16,7 @@ pub(super) struct DirLock {
 }
 
 impl DirLock {
-    /// Creates the directory if there is none, and takes it.
+    /// Creates the directory if necessary, and locks it.
     pub(super) fn take(dir: &Path) -> Result<Self, StoreError> {
         fs::create_dir_all(dir)
             .map_err(|source| denied(existing(dir), "create a directory in", source))?;
@@ -66,8 +66,8 @@ fn host() -> String {
     rustix::system::uname().nodename().to_string_lossy().into_owned()
 }
 
-/// Names the process whose number the file holds. A number from another host, such as another
-/// container on the same volume, says nothing here, so the host is named instead.
+/// Describes the process whose id is in the lock file. An id from another host, such as another
+/// container on the same volume, cannot be looked up here, so the host is named with it.
 fn holder(file: &mut File) -> String {
     let mut text = String::new();
     let read = file.read_to_string(&mut text);

@@ -83,20 +83,21 @@ pub(super) struct Environment {
     pub(super) meta: Table,
     store_id: [u8; 16],
     dir: PathBuf,
-    /// How much longer each sync takes than the disk needs.
+    /// An artificial delay for each sync.
     sync_delay: Duration,
     /// Size of the journal's segments.
     pub(super) segment_bytes: u32,
     /// Every read transaction must begin here.
     pub(super) readers: Readers,
-    /// Held by whoever waits for the write lock. LMDB's lock is not fair: a checkpoint would take
-    /// it again at once after each commit.
+    /// Held while waiting for the write lock. LMDB's lock is not fair, so a checkpoint would
+    /// otherwise retake it immediately after each commit.
     next_writer: Mutex<()>,
     // Released last: the environment is closed by then.
     _lock: DirLock,
 }
 
 impl Environment {
+    /// Locks `dir`, checks the file's pages and format, and opens or creates the tables.
     pub(super) fn open(dir: &Path, options: StoreOptions) -> Result<Self, StoreError> {
         let StoreOptions { map_bytes, sync_delay, segment_bytes, .. } = options;
         let lock = DirLock::take(dir)?;
@@ -176,10 +177,12 @@ impl Environment {
         self.store_id
     }
 
+    /// Reads the last journal entry that the store includes.
     pub(super) fn applied(&self, txn: &RoTxn<'_>) -> Result<Applied, StoreError> {
         self.meta(txn, APPLIED_KEY).map(applied_from)
     }
 
+    /// Records the last journal entry that the store includes.
     pub(super) fn put_applied(
         &self,
         txn: &mut RwTxn<'_>,
@@ -188,10 +191,12 @@ impl Environment {
         put_sealed(self.meta, txn, APPLIED_KEY, &applied_bytes(applied)).map_err(|e| self.fail(e))
     }
 
+    /// Returns whether the store has ever had a journal.
     pub(super) fn has_journal(&self, txn: &RoTxn<'_>) -> Result<bool, StoreError> {
         self.meta.get(txn, JOURNAL_KEY).map(|row| row.is_some()).map_err(|error| self.fail(error))
     }
 
+    /// Records that the store has a journal.
     pub(super) fn put_journal(&self, txn: &mut RwTxn<'_>) -> Result<(), StoreError> {
         put_sealed(self.meta, txn, JOURNAL_KEY, &[]).map_err(|error| self.fail(error))
     }
@@ -275,6 +280,7 @@ impl Environment {
         [self.meta, self.rows, self.messages, self.removed, self.unfinished, self.kept]
     }
 
+    /// Begins a read transaction.
     pub(super) fn read(&self) -> Result<Reading<'_>, StoreError> {
         self.readers.begin(|| self.env.read_txn()).map_err(|error| self.fail(error))
     }
@@ -284,24 +290,25 @@ impl Environment {
         self.readers.begin(|| self.env.clone().static_read_txn()).map_err(|error| self.fail(error))
     }
 
+    /// Begins the write transaction, waiting for any other writer.
     pub(super) fn write(&self) -> Result<RwTxn<'_>, StoreError> {
         let _next = self.next_writer.lock().unwrap_or_else(PoisonError::into_inner);
         self.env.write_txn().map_err(|error| self.fail(error))
     }
 
-    /// Makes a transaction durable. LMDB syncs twice for that: what was written, and the page that
-    /// makes it valid.
+    /// Commits a transaction durably. LMDB syncs twice: first the data, then the meta page.
     pub(super) fn commit(&self, txn: RwTxn<'_>) -> Result<(), StoreError> {
         wait(2 * self.sync_delay);
         let committed = txn.commit();
         self.view.close(|| committed.map_err(|error| self.fail(error)))
     }
 
-    /// Names the store in an LMDB error.
+    /// Converts an LMDB error, adding the store's path.
     pub(super) fn fail(&self, error: heed::Error) -> StoreError {
         lmdb_error(&self.dir, error)
     }
 
+    /// Reads and verifies a fixed-size row of the table `meta`.
     pub(super) fn meta<const N: usize>(
         &self,
         txn: &RoTxn<'_>,
@@ -311,18 +318,18 @@ impl Environment {
     }
 }
 
-/// Whether LMDB's file is missing or empty: a copy to a full disk and a power loss leave empty
-/// ones.
+/// Returns whether LMDB's file is missing or empty. A copy to a full disk or a power loss can leave
+/// an empty file.
 pub(crate) fn has_nothing(file: &Path) -> bool {
     std::fs::metadata(file).map_or(true, |file| file.len() == 0)
 }
 
-/// Makes the entries of new files and directories durable: LMDB syncs contents only. A journal
-/// whose store has vanished could not be told from somebody else's.
+/// Makes the names of new files and directories durable, because LMDB syncs only contents. A
+/// journal whose store had vanished could not be told from another store's journal.
 fn sync_dirs(dir: &Path) -> io::Result<()> {
     File::open(dir)?.sync_all()?;
     for above in dir.canonicalize()?.ancestors().skip(1).take(2) {
-        // A directory above that may not be read was not made here.
+        // An unreadable parent directory was not created by this process.
         if let Ok(above) = File::open(above) {
             above.sync_all()?;
         }
@@ -414,13 +421,14 @@ pub(super) fn put_sealed(
     })
 }
 
-/// The value without its checksum; `None` when that does not match.
+/// Verifies and strips a value's checksum. Returns `None` if it does not match.
 pub(super) fn unseal<'a>(key: &[u8], sealed: &'a [u8]) -> Option<&'a [u8]> {
     let (value, crc) = sealed.split_last_chunk::<4>()?;
     let expected = crc32c::crc32c_append(crc32c::crc32c(key), value);
     (u32::from_le_bytes(*crc) == expected).then_some(value)
 }
 
+/// Converts an LMDB error, recognising a full map, a full disk and missing permissions.
 fn lmdb_error(dir: &Path, error: heed::Error) -> StoreError {
     let path = dir.to_owned();
     let full = |detail: &str| StoreError::Full { path: path.clone(), detail: detail.to_owned() };
@@ -432,10 +440,10 @@ fn lmdb_error(dir: &Path, error: heed::Error) -> StoreError {
     }
 }
 
+/// Returns whether an I/O error was caused by a full disk.
 fn is_no_space(dir: &Path, error: &io::Error) -> bool {
     const NEXT_TO_NOTHING: u64 = 1024 * 1024;
-    // LMDB reports a write that the disk had no room for as an I/O error, when a part of it did
-    // fit.
+    // LMDB reports a partial write to a full disk as a generic I/O error.
     let cut_short = error.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error());
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
         || cut_short

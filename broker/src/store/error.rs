@@ -29,7 +29,7 @@ pub enum StoreError {
         path: PathBuf,
         /// The user that this process runs as.
         uid: u32,
-        /// What the system said.
+        /// The underlying I/O error.
         source: io::Error,
     },
     /// A newer program wrote this store.
@@ -105,7 +105,7 @@ pub enum StoreError {
     Full {
         /// The data directory.
         path: PathBuf,
-        /// Which limit was met.
+        /// The limit that was reached.
         detail: String,
     },
     /// A payload could not be read from the journal.
@@ -113,17 +113,17 @@ pub enum StoreError {
     Payload {
         /// What was to be read.
         location: Location,
-        /// What the journal said.
+        /// The journal's error.
         source: io::Error,
     },
     /// A file operation outside LMDB failed.
     #[error("cannot {action} {path}: {source}; check that path, or choose another --data-dir", path = path.display())]
     Io {
-        /// What was tried.
+        /// The operation that failed.
         action: &'static str,
         /// On which file or directory.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying I/O error.
         source: io::Error,
     },
     /// LMDB failed.
@@ -131,7 +131,7 @@ pub enum StoreError {
     Lmdb {
         /// The data directory.
         path: PathBuf,
-        /// What LMDB said.
+        /// LMDB's error message.
         message: String,
     },
 }
@@ -166,7 +166,7 @@ impl StoreError {
     }
 }
 
-/// What an operator does about a damaged file of a store, which is a folder of the data directory.
+/// Returns the advice for an operator whose store file is damaged.
 fn next_step(file: &Path) -> String {
     let data_dir = file.parent().and_then(Path::parent).unwrap_or(Path::new("DIR"));
     format!(

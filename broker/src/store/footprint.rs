@@ -7,10 +7,10 @@ use super::{MessageKey, Piece};
 /// What LMDB and the checksum add to a key and its value.
 const NODE_BYTES: usize = 16;
 
-/// From about this size on a value has pages of its own.
+/// The approximate size from which a value moves to overflow pages.
 const INLINE_BYTES_MAX: usize = 2_000;
 
-/// The size of a store, a little too high rather than too low.
+/// An estimate of a store's size, which errs on the high side.
 #[derive(Debug, Default)]
 pub struct Footprint {
     closed_bytes: u64,
@@ -46,7 +46,7 @@ impl Footprint {
     }
 }
 
-/// The pages of a table may be half empty.
+/// Estimates the space of one table entry, assuming that pages are half empty.
 fn in_table(key_bytes: usize, value_bytes: usize) -> u64 {
     let node = key_bytes + NODE_BYTES;
     (if node + value_bytes <= INLINE_BYTES_MAX {

@@ -1,8 +1,9 @@
-//! [`FreePages`]: gives the free pages of LMDB's file back to the disk while the broker runs, by punching holes.
+//! [`FreePages`] releases the free pages of LMDB's file to the file system while the broker runs,
+//! by punching holes.
 //!
-//! LMDB never shrinks its file, and never reads a free page before it has written it again. So a
-//! hole changes nothing that it sees, at whatever moment the process ends. This module does not
-//! know why pages are free. `compaction.rs` makes the file shorter, too.
+//! LMDB never shrinks its file, and never reads a free page before rewriting it. So a hole is
+//! invisible to LMDB, even if the process is killed at any moment. `compaction.rs` also shortens
+//! the file.
 
 use std::fs::{self, OpenOptions};
 use std::os::unix::fs::MetadataExt;
@@ -13,37 +14,37 @@ use super::{Capacity, Store, StoreError, pages, with_room};
 use crate::limits::{GENERATION_BYTES, GENERATION_BYTES_MAX};
 use crate::system::punch_hole;
 
-/// Checkpoints soon use so many free bytes again, and a hole would only make that slower.
+/// Checkpoints soon reuse this many free bytes, and a hole would only slow that down.
 const WORKING_BYTES: u64 = 2 * GENERATION_BYTES as u64;
 
-/// Free bytes that always stay: on a full disk LMDB needs pages to delete others.
+/// The free bytes that are never released. On a full disk, LMDB needs pages to delete others.
 const CUSHION_BYTES: u64 = 8 << 20;
 
-/// Bytes of one hole at most, so that the file is not locked for long.
+/// The maximum size of one hole, so that the file is not locked for long.
 const HOLE_BYTES_MAX: u64 = 16 << 20;
 
-/// How often to look for a moment without readers, and the pause between two looks.
+/// How many times to check for a moment without readers, and the pause between checks.
 const LOOKS: (usize, Duration) = (200, Duration::from_millis(1));
 
-/// What is remembered between two looks at the free pages.
+/// The state kept between two checks of the free pages.
 #[derive(Default)]
 pub(super) struct FreePages {
-    /// Free bytes that took room on the disk after the last attempt. Only more than that is worth
-    /// another one.
+    /// The free bytes that still used disk space after the last attempt. Another attempt is
+    /// worthwhile only for free bytes beyond that.
     left: u64,
 }
 
 impl FreePages {
-    /// Gives free pages back if the store is mostly empty, or the disk is nearly full.
-    /// `is_idle_for` waits so long, and says whether the thread has nothing else to do. A failure
-    /// costs only room, so it is logged.
+    /// Releases free pages if the store is mostly empty, or the disk is nearly full. `is_idle_for`
+    /// waits for the given time, and returns whether the thread has nothing else to do. A failure
+    /// only costs disk space, so it is just logged.
     pub(super) fn give_back(
         &mut self,
         store: &Store,
         is_idle_for: &mut dyn FnMut(Duration) -> bool,
     ) {
         let environment = &*store.environment;
-        // The shard measures the room too, and ends if that fails.
+        // The shard also measures the capacity, and stops if that fails.
         let Ok(room) = Capacity::measure(environment) else { return };
         let free = allocated(environment).saturating_sub(room.map_used);
         self.left = self.left.min(free);
@@ -82,13 +83,13 @@ impl Store {
     }
 }
 
-/// What LMDB's file takes on the disk, in bytes.
+/// Returns the disk usage of LMDB's file, in bytes.
 pub(super) fn allocated(environment: &Environment) -> u64 {
     fs::metadata(environment.dir().join(FILE)).map_or(0, |file| file.blocks() * 512)
 }
 
-/// Punches the holes. `false`: a reader or a checkpoint has interrupted it, and it must be tried
-/// again.
+/// Punches the holes. Returns `false` if a reader or a checkpoint interrupted it, so that it must
+/// be retried.
 fn punch(
     environment: &Environment,
     is_idle_for: &mut dyn FnMut(Duration) -> bool,

@@ -6,7 +6,7 @@ use std::ops::Range;
 use crate::checksum::corrected;
 use crate::journal::Position;
 
-/// Where a payload lies in the journal.
+/// The location of a payload in the journal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Location {
     /// The segment's number.
@@ -26,7 +26,7 @@ impl Location {
     /// Bytes of a location in the store.
     pub(super) const BYTES: usize = 16;
 
-    /// Four little-endian numbers.
+    /// Encodes the location as four little-endian numbers.
     pub(super) fn to_bytes(self) -> [u8; Self::BYTES] {
         let mut bytes = [0; Self::BYTES];
         for (place, field) in
@@ -37,14 +37,14 @@ impl Location {
         bytes
     }
 
-    /// Reads one back; `None` when the length is wrong.
+    /// Decodes a location, or returns `None` if the length is wrong.
     pub(super) fn from_bytes(bytes: &[u8]) -> Option<Self> {
         let bytes: &[u8; Self::BYTES] = bytes.try_into().ok()?;
         let field = |at: usize| Some(u32::from_le_bytes(bytes[at..at + 4].try_into().ok()?));
         Some(Self { segment: field(0)?, offset: field(4)?, len: field(8)?, crc: field(12)? })
     }
 
-    /// Where a part of a record is, whose payload begins at `start`.
+    /// Returns the location of `part` of a record whose payload begins at `start`.
     #[must_use]
     pub fn within(start: Position, record: &[u8], part: &Range<u32>) -> Self {
         let bytes = &record[part.start as usize..part.end as usize];
@@ -62,8 +62,8 @@ impl Location {
         crc32c::crc32c(payload) == self.crc
     }
 
-    /// The payload as it was written, from the bytes that were read here. One flipped bit is
-    /// corrected. `None`: more is wrong.
+    /// Verifies the bytes that were read from this location, correcting one flipped bit. Returns
+    /// `None` if they are damaged beyond repair.
     #[must_use]
     pub fn sound(self, read: &[u8]) -> Option<Cow<'_, [u8]>> {
         let crc = crc32c::crc32c(read);

@@ -10,7 +10,7 @@ use std::fmt;
 pub struct MessageKey {
     /// The queue's id. Ids are never reused.
     pub queue: u32,
-    /// [`MessageKey::LIVE`] or [`MessageKey::DELAYED`]: which numbering `number` belongs to.
+    /// The number space that `number` belongs to: [`MessageKey::LIVE`] or [`MessageKey::DELAYED`].
     pub space: u8,
     /// The sequence number, or the admission number of a message that is not due yet.
     pub number: u64,
@@ -34,7 +34,7 @@ impl MessageKey {
         bytes
     }
 
-    /// Reads a key back; `None` when it has the wrong length.
+    /// Decodes a key, or returns `None` if the length is wrong.
     #[must_use]
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
         let (queue, rest) = bytes.split_first_chunk()?;
@@ -52,7 +52,7 @@ impl MessageKey {
         Self { number, ..self }
     }
 
-    /// Whether both keys belong to one numbering.
+    /// Returns whether both keys have the same queue and number space.
     pub(super) fn is_beside(self, other: Self) -> bool {
         (self.queue, self.space) == (other.queue, other.space)
     }

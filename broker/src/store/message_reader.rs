@@ -1,24 +1,24 @@
 //! [`MessageReader`] reads individual messages, in any order.
 //!
-//! It checks only the message that is asked for, and does not copy it. Messages that stay in the
-//! journal cost a system call, so it reads ahead there, but only as many as it has just read in
-//! order. It does not know which messages are removed.
+//! It verifies only the requested message, and does not copy it. Each message pinned in the journal
+//! costs a system call, so the reader reads ahead there, by as many messages as it has just read in
+//! order. It does not check whether a message has been removed.
 
 use super::block::Block;
 use super::payloads::{Span, SpanReader};
 use super::{Location, MessageKey, StoreError, StoreReader};
 
-/// A message follows the one before if its number is at most so much higher. Those in between are
-/// mostly settled.
+/// A read counts as sequential if its number is at most this much higher than the last. The
+/// messages in between are usually settled.
 const STEP_MAX: u64 = 16;
 
-/// Messages that are read ahead in the journal at most.
+/// The maximum number of messages to read ahead in the journal.
 const AHEAD_MAX: usize = 256;
 
 /// Reads messages for one thread.
 pub struct MessageReader {
     store: StoreReader,
-    /// What was read from the journal last.
+    /// The bytes last read from the journal.
     span: Span,
     last: Option<MessageKey>,
     /// Reads in order since the last jump.
@@ -26,7 +26,7 @@ pub struct MessageReader {
 }
 
 impl MessageReader {
-    /// Reads from that store, and from the journal beside it.
+    /// Creates a reader for `store` and its journal.
     #[must_use]
     pub fn new(store: StoreReader) -> MessageReader {
         MessageReader { store, span: Span::default(), last: None, in_order: 0 }
@@ -38,22 +38,22 @@ impl MessageReader {
         &self.store
     }
 
-    /// Whether the last message has followed the one before.
+    /// Returns whether the last read was sequential.
     #[must_use]
     pub fn is_in_order(&self) -> bool {
         self.in_order > 0
     }
 
-    /// Makes the reads of these scattered messages faster.
+    /// Prefetches these scattered messages into the CPU cache.
     pub fn prepare(&self, keys: impl Iterator<Item = MessageKey>) {
         self.store.environment.touch_together(keys);
     }
 
-    /// Calls `each` with a message. `None`: the store does not have it. A removed message may still
-    /// be found. `each` must be quick and must not use the store.
+    /// Calls `each` with a message, or returns `None` if the store does not have it. A removed
+    /// message may still be found. `each` must be quick and must not use the store.
     ///
     /// # Errors
-    /// When the message or its block fails its checksum, or when the journal or LMDB fails.
+    /// Fails if the message or its block is corrupt, or if the journal or LMDB fails.
     pub fn with<T>(
         &mut self,
         key: MessageKey,

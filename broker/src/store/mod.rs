@@ -1,11 +1,12 @@
 //! The store: long-term storage in LMDB for data that outlives the journal.
 //!
-//! It holds the core's rows as opaque bytes, and the messages that were still there at a
-//! checkpoint. It knows nothing of queues beyond their ids, of consumers or of time, and is the
-//! only user of heed. Durability comes from the journal; a checkpoint only moves what it holds
-//! here, so that its segments can be recycled. See `environment.rs` (what is on disk) and
-//! `checkpoint.rs` (how it gets there). `snapshot.rs` reads a whole store, and `builder.rs` writes
-//! one.
+//! It holds the core's rows as opaque bytes, and the messages that still existed at a checkpoint.
+//! It knows queues only by id, is independent of consumers and time, and is the only user of heed.
+//! Durability comes from the journal. A checkpoint only moves data from there to here, so that
+//! journal segments can be reused.
+//!
+//! `environment.rs` documents the stored data, and `checkpoint.rs` writes it. `snapshot.rs` reads a
+//! whole store, and `builder.rs` writes one.
 
 mod address_space;
 mod block;
@@ -82,7 +83,7 @@ pub fn lock(dir: &Path) -> Result<impl Sized + use<>, StoreError> {
     dir_lock::DirLock::take(dir)
 }
 
-/// Repeats a write that finds the disk full, for as long as the reserve gives room.
+/// Retries a write that finds the disk full, for as long as the reserve can free space.
 fn with_room<T>(
     reserve: &Reserve,
     mut write: impl FnMut() -> Result<T, StoreError>,
@@ -101,18 +102,17 @@ pub struct Store {
     environment: Arc<Environment>,
     chunk_bytes: usize,
     reserve: Arc<Reserve>,
-    /// What a simulated disk has.
+    /// The capacity of a simulated disk.
     #[cfg(test)]
     simulated_room: std::sync::Mutex<Option<Capacity>>,
 }
 
 impl Store {
-    /// Opens the store in `dir`, which is created if there is none, and removes what a
-    /// checkpoint that never ended has left.
+    /// Opens or creates the store in `dir`, and removes the remains of an interrupted checkpoint.
     ///
     /// # Errors
-    /// When another process has the directory, when it cannot be written, when a newer program
-    /// wrote it, or when LMDB fails.
+    /// Fails if another process holds the directory, if it is not writable, if a newer version
+    /// wrote it, or if LMDB fails.
     pub fn open(dir: &Path, options: StoreOptions) -> Result<Self, StoreError> {
         let environment = Environment::open(dir, options)?;
         let mut txn = environment.write()?;
@@ -125,8 +125,8 @@ impl Store {
         Ok(Self::on(environment, options))
     }
 
-    /// The same for a broker: on a full disk the store gets room from `reserve`, now and for its
-    /// checkpoints.
+    /// Like [`Store::open`], but on a full disk the store takes space from `reserve`, now and for
+    /// its checkpoints.
     pub(crate) fn open_with_reserve(
         dir: &Path,
         options: StoreOptions,
@@ -136,6 +136,7 @@ impl Store {
             .map(|store| Store { reserve: Arc::clone(reserve), ..store })
     }
 
+    /// Wraps an open environment.
     fn on(environment: Environment, options: StoreOptions) -> Self {
         Self {
             environment: Arc::new(environment),
@@ -152,7 +153,8 @@ impl Store {
         self.environment.dir()
     }
 
-    /// Made at creation; the journal's segments carry it too, so that they cannot be mixed up.
+    /// Returns the random id assigned at creation. The journal's segments carry it too, so that
+    /// journals and stores cannot be mixed up.
     #[must_use]
     pub fn store_id(&self) -> [u8; 16] {
         self.environment.store_id()
@@ -167,7 +169,7 @@ impl Store {
         self.environment.applied(&txn)
     }
 
-    /// Whether the store has had a journal. If it has none now, that one is lost.
+    /// Returns whether the store has ever had a journal. If so, a missing journal has been lost.
     ///
     /// # Errors
     /// When LMDB fails.
@@ -215,17 +217,17 @@ impl Store {
         Ok(u8::try_from(number).map_or(Format::NEWEST, Format))
     }
 
-    /// The format that a version must read to open the store. It leaves out
-    /// [`Format::KEPT_BY_NODE`], which ends with those messages.
+    /// Returns the format of the data. It ignores [`Format::KEPT_BY_NODE`], which applies only
+    /// while a node has pinned messages.
     ///
     /// # Errors
-    /// When the record of it is corrupt.
+    /// Fails if the format row is corrupt.
     pub fn format(&self) -> Result<Format, StoreError> {
         let number = self.environment.format(&*self.environment.read()?)?;
         Ok(u8::try_from(number).map_or(Format::NEWEST, Format))
     }
 
-    /// Numbers of the journal's segments that messages are in. The journal must keep them.
+    /// Returns the numbers of the pinned segments, which the journal must keep.
     ///
     /// # Errors
     /// When a row fails its checksum, or LMDB fails.
@@ -234,7 +236,7 @@ impl Store {
         Ok(self.environment.kept_segments(&txn)?.into_keys().collect())
     }
 
-    /// Copies all messages that stay in the journal into the store: the journal is to go.
+    /// Copies all pinned messages into the store, so that the journal can be discarded.
     ///
     /// # Errors
     /// When a message cannot be read, when space runs out, or when LMDB fails.
@@ -243,7 +245,7 @@ impl Store {
         self.environment.give_back(&segments, payloads, self.chunk_bytes)
     }
 
-    /// Gives `each` all rows in key order, once at start.
+    /// Passes all rows to `each`, in key order.
     ///
     /// # Errors
     /// When a row fails its checksum, when `each` refuses one, or when LMDB fails.
@@ -277,8 +279,8 @@ impl Store {
         self.try_checkpoint(&mut checkpoint, payloads, false)
     }
 
-    /// The same for one that may have to be tried again. With `is_full` all messages stay in the
-    /// journal.
+    /// Like [`Store::checkpoint`], but borrows the checkpoint so that it can be retried. With
+    /// `is_full`, all messages stay in the journal.
     fn try_checkpoint(
         &self,
         checkpoint: &mut Checkpoint,
@@ -295,7 +297,7 @@ impl Store {
         StoreReader::new(Arc::clone(&self.environment))
     }
 
-    /// Everything as of now, see [`Snapshot`].
+    /// Takes a [`Snapshot`] of the whole store.
     ///
     /// # Errors
     /// When LMDB fails.
@@ -303,10 +305,10 @@ impl Store {
         Snapshot::new(Arc::clone(&self.environment))
     }
 
-    /// How much the store can still take. Costs a few system calls.
+    /// Measures the remaining capacity, at the cost of a few system calls.
     ///
     /// # Errors
-    /// When the disk cannot be asked, or LMDB fails.
+    /// Fails if the file system cannot be queried, or LMDB fails.
     pub fn room(&self) -> Result<Capacity, StoreError> {
         #[cfg(test)]
         if let Some(room) = *self.simulated_room.lock().unwrap() {

@@ -17,8 +17,8 @@ pub trait Payloads {
     /// When the segment is gone, shorter, or cannot be read.
     fn read(&self, location: Location, out: &mut Vec<u8>) -> io::Result<()>;
 
-    /// Bytes of messages that the next transaction may bring to the disk, at most `most`: others
-    /// may wait for the same disk.
+    /// Returns how many bytes of messages the next transaction may write, up to `most`. Other
+    /// writers may be waiting for the same disk.
     fn at_once(&self, most: usize) -> usize {
         most
     }
@@ -39,12 +39,13 @@ pub(super) struct SpanReader<'a> {
 /// Bytes of the journal that were read in one call.
 #[derive(Default)]
 pub(super) struct Span {
-    /// What `bytes` holds.
+    /// The journal range that `bytes` holds.
     location: Location,
     bytes: Vec<u8>,
 }
 
 impl Span {
+    /// Returns whether the span contains all of `wanted`.
     pub(super) fn holds(&self, wanted: Location) -> bool {
         wanted.segment == self.location.segment
             && wanted.offset >= self.location.offset
@@ -57,7 +58,7 @@ impl<'a> SpanReader<'a> {
         Self::resume(payloads, Span::default())
     }
 
-    /// Goes on with what another one has read.
+    /// Creates a reader that reuses the span of an earlier one.
     pub(super) fn resume(payloads: &'a dyn Payloads, span: Span) -> Self {
         Self { payloads, span }
     }
@@ -66,8 +67,8 @@ impl<'a> SpanReader<'a> {
         self.span
     }
 
-    /// The first payload of `upcoming`, which holds the locations that will be asked for next,
-    /// in order.
+    /// Reads the first payload of `upcoming`, which lists the locations that will be requested
+    /// next, in order.
     pub(super) fn read(&mut self, upcoming: &[Location]) -> Result<&[u8], StoreError> {
         let wanted = upcoming.first().copied().unwrap_or(Location::GAP);
         if !self.span.holds(wanted) {
@@ -89,7 +90,7 @@ impl<'a> SpanReader<'a> {
         Ok(&self.span.bytes[start..start + len])
     }
 
-    /// The same for one that must be as it was written.
+    /// Like [`SpanReader::read`], but verifies the checksum and corrects one flipped bit.
     pub(super) fn read_sound(
         &mut self,
         key: MessageKey,
@@ -105,7 +106,7 @@ impl<'a> SpanReader<'a> {
     }
 }
 
-/// The range to read for the first location and as many of the next as lie close behind it.
+/// Returns the range that covers the first location and as many of the next ones as follow closely.
 fn span_of(upcoming: &[Location]) -> Location {
     let mut locations = upcoming.iter().copied().filter(|location| location.len > 0);
     let Some(first) = locations.next() else {

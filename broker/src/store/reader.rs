@@ -1,6 +1,6 @@
 //! [`StoreReader`] reads messages in short transactions.
 //!
-//! An open read transaction keeps LMDB from reusing pages, so a reader's ends with the call.
+//! An open read transaction keeps LMDB from reusing pages, so each call uses its own.
 //! `message_reader.rs` reads the messages for deliveries, and `snapshot.rs` reads a whole store.
 
 use std::ops::Range;
@@ -18,7 +18,7 @@ use super::{Location, MessageKey, MessageReader, Payloads, StoreError};
 #[derive(Clone)]
 pub struct StoreReader {
     pub(super) environment: Arc<Environment>,
-    /// Has the messages that stay there.
+    /// The journal, which holds the pinned messages.
     pub(super) journal: Arc<dyn Payloads + Send + Sync>,
 }
 
@@ -36,13 +36,13 @@ impl StoreReader {
         StoreReader { environment, journal: Arc::new(NoJournal) }
     }
 
-    /// The same with the journal, from which it reads messages that stay there.
+    /// Attaches the journal, from which pinned messages are read.
     #[must_use]
     pub fn beside(self, journal: impl Payloads + Send + Sync + 'static) -> StoreReader {
         StoreReader { journal: Arc::new(journal), ..self }
     }
 
-    /// One message's bytes; `None` when the store does not have it.
+    /// Reads one message, or returns `None` if the store does not have it.
     ///
     /// # Errors
     /// When the message fails its checksum, or LMDB fails.
@@ -90,9 +90,9 @@ impl StoreReader {
         }
     }
 
-    /// Has the system read about `bytes_max` of one queue's messages from the disk, from
-    /// `from.number` on, and checks none of them. Returns the numbers that it has covered, which
-    /// include `from.number`, and their bytes.
+    /// Loads about `bytes_max` of one queue's messages into the page cache, starting at
+    /// `from.number`, without verifying them. Returns the numbers covered, which include
+    /// `from.number`, and their size.
     ///
     /// # Errors
     /// When a block is damaged, or the journal or LMDB fails.
@@ -103,7 +103,7 @@ impl StoreReader {
     ) -> Result<(Range<u64>, usize), StoreError> {
         let txn = self.environment.read()?;
         let mut journal = SpanReader::new(&*self.journal);
-        // A number takes 8 bytes of a block or more, so this ends only the way over wide gaps.
+        // Each number takes at least 8 bytes of a block, so this bound only stops at wide gaps.
         let far = from.number + bytes_max as u64 / 8;
         let mut start = from.number;
         let mut next = from.number;
@@ -141,7 +141,7 @@ impl StoreReader {
     }
 }
 
-/// Gives `each` the rows in key order until it answers `false`.
+/// Passes the rows to `each` in key order, until it returns `false`.
 pub(super) fn scan_rows(
     environment: &Environment,
     txn: &RoTxn<'_>,

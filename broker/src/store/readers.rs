@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering, fence};
 
 use heed::{RoTxn, WithoutTls};
 
-/// The count of a store.
+/// The number of open read transactions of a store.
 #[derive(Debug, Default)]
 pub(super) struct Readers(Arc<AtomicUsize>);
 

@@ -1,9 +1,9 @@
-//! [`Removal`]: takes messages out of blocks.
+//! [`Removal`] removes messages from blocks.
 //!
-//! A block is deleted with its last message. Until then a bitmap says which of its messages are
-//! gone; when most are, the block is rewritten with those that are left, so that a few old
-//! messages do not hold the space of many. With lanes all blocks of a backlog become sparse at
-//! the same time, so a checkpoint rewrites only some of them, and those that are nearly empty.
+//! A block is deleted with its last message. Until then, a bitmap marks its removed messages. Once
+//! most are removed, the block is rewritten with the rest, so that a few old messages do not hold
+//! the space of many. With lanes, all blocks of a backlog become sparse at the same time, so a
+//! checkpoint rewrites only a limited amount, plus the blocks that are nearly empty.
 
 use std::collections::BTreeMap;
 
@@ -18,11 +18,11 @@ use super::{Location, MessageKey, StoreError};
 /// A block is rewritten when fewer than one in this many of its bytes are in use.
 const SPARSE: usize = 4;
 
-/// Bytes of messages that a checkpoint rewrites at that share. Its last transaction holds them in
-/// memory.
+/// The bytes of messages that one checkpoint rewrites at the [`SPARSE`] threshold. Its last
+/// transaction holds them in memory.
 const REWRITTEN_BYTES: usize = 8 << 20;
 
-/// What replaces [`SPARSE`] after so many bytes.
+/// The threshold that replaces [`SPARSE`] after [`REWRITTEN_BYTES`].
 const NEARLY_EMPTY: usize = 32;
 
 /// A block below this size is not worth rewriting.
@@ -52,8 +52,8 @@ impl<'a, 'txn> Removal<'a, 'txn> {
         Self { environment, txn, open: None, in_journal: BTreeMap::new(), rewritten_bytes: 0 }
     }
 
-    /// Removes the messages of these runs, which may overlap. Returns how much that was of what
-    /// stays in the journal.
+    /// Removes the messages of these ranges, which may overlap. Returns the removed bytes of each
+    /// pinned range.
     pub(super) fn remove(
         mut self,
         runs: &mut [RemovedRange],
@@ -96,10 +96,10 @@ impl<'a, 'txn> Removal<'a, 'txn> {
         Ok(self.in_journal)
     }
 
-    /// Opens the block that holds `key`, or else the next one of that numbering.
+    /// Opens the block that holds `key`, or else the next one in the same number space.
     fn block_at(&mut self, key: MessageKey) -> Result<Option<&mut OpenBlock>, StoreError> {
         let is_open = self.open.as_ref().is_some_and(|block| {
-            // Runs come in order: an open block that starts behind `key` is the next one.
+            // Ranges are sorted, so an open block that starts after `key` is the next one.
             block.first.is_beside(key) && key.number < block.end
         });
         if !is_open {
@@ -109,6 +109,7 @@ impl<'a, 'txn> Removal<'a, 'txn> {
         Ok(self.open.as_mut())
     }
 
+    /// Loads the block at or after `key`, with its bitmap of removed messages.
     fn find(&self, key: MessageKey) -> Result<Option<OpenBlock>, StoreError> {
         let Some(block) = self.environment.block_from(self.txn, key)? else {
             return Ok(None);
@@ -123,7 +124,7 @@ impl<'a, 'txn> Removal<'a, 'txn> {
         Ok(Some(OpenBlock { first, end, removed, locations, changed: false }))
     }
 
-    /// Writes what has become of the open block.
+    /// Writes the changes to the open block: deletes it, rewrites it, or updates its bitmap.
     fn close(&mut self) -> Result<(), StoreError> {
         let Some(open) = self.open.take().filter(|open| open.changed) else {
             return Ok(());
@@ -158,7 +159,7 @@ impl<'a, 'txn> Removal<'a, 'txn> {
 }
 
 impl OpenBlock {
-    /// Where those of `numbers` are in the journal that are not removed yet.
+    /// Returns the journal locations of those `numbers` that are not removed yet.
     fn in_journal(&self, numbers: std::ops::Range<u64>) -> Vec<Location> {
         let numbers = if self.locations.is_empty() { 0..0 } else { numbers };
         let indexes = numbers.map(|number| {
@@ -171,7 +172,8 @@ impl OpenBlock {
     }
 }
 
-/// Blocks with the messages that are left; `None` when one of them is damaged: it stays as it is.
+/// Builds new blocks from the remaining messages. Returns `None` if one of them is damaged, so that
+/// the block stays unchanged.
 fn rewritten(block: &Block<'_>, removed: &RemovedMap) -> Option<Vec<BlockBuilder>> {
     let mut blocks = Vec::new();
     let mut builder = BlockBuilder::new();
@@ -208,7 +210,7 @@ impl RemovedMap {
         map
     }
 
-    /// Sets the bits of these numbers; says whether any was not set before.
+    /// Sets the bits of these numbers, and returns whether any bit changed.
     fn set(&mut self, first: u64, numbers: std::ops::Range<u64>) -> bool {
         let mut changed = false;
         for number in numbers {
@@ -241,7 +243,7 @@ pub(super) fn is_removed(bits: &[u8], index: u32) -> bool {
 }
 
 impl Environment {
-    /// The block that holds `key`, or else the first one behind it of the same numbering.
+    /// Returns the block that holds `key`, or else the next one in the same number space.
     pub(super) fn block_from<'txn>(
         &self,
         txn: &'txn heed::RoTxn<'_>,
@@ -257,7 +259,7 @@ impl Environment {
         parse_beside(key, behind)
     }
 
-    /// The key of the next block, of whatever numbering.
+    /// Returns the key of the next block, in any number space.
     pub(super) fn block_behind(
         &self,
         txn: &heed::RoTxn<'_>,
@@ -270,8 +272,8 @@ impl Environment {
         Ok(behind.and_then(|(first, _)| MessageKey::from_bytes(first)))
     }
 
-    /// The bitmap of a block's removed messages. `None`: there is none, or it is damaged. That is
-    /// harmless: no removed message is asked for.
+    /// Returns the bitmap of a block's removed messages, or `None` if it is absent or damaged.
+    /// Damage is harmless, because removed messages are never requested.
     pub(super) fn removed_of<'txn>(
         &self,
         txn: &'txn heed::RoTxn<'_>,
@@ -284,6 +286,7 @@ impl Environment {
     }
 }
 
+/// Parses a block that a lookup found, if it is in the same number space as `key`.
 fn parse_beside<'txn>(
     key: MessageKey,
     found: Option<(&'txn [u8], &'txn [u8])>,

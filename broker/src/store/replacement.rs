@@ -18,15 +18,15 @@ use super::{FILE, Store, StoreError, has_nothing};
 use crate::files::DiskFiles;
 use crate::journal::{self, Journal};
 
-/// Marker file: the new files are complete. Its text names the folder for the old ones. Without a
-/// text they are deleted.
+/// The marker file for complete new files. It contains the name of the folder for the old files, or
+/// is empty if they are to be deleted.
 const COMPLETE: &str = "complete";
 const INCOMPLETE: &str = "complete.new";
 
 /// The name of the new journal once the files of the old one are out of their place.
 const NEXT_JOURNAL: &str = "journal.next";
 
-/// Has the old files until they are deleted.
+/// The folder that holds the old files until they are deleted.
 const REPLACED: &str = "replaced";
 
 /// Why files are replaced.
@@ -57,12 +57,12 @@ pub struct Replacement {
 }
 
 impl Replacement {
-    /// Finishes or forgets what a killed process has left. Call it before anything of a data
-    /// directory is opened or locked.
+    /// Completes or discards a replacement that a killed process left behind. Call it before
+    /// opening or locking anything in a data directory.
     ///
     /// # Errors
-    /// When a restore is unfinished, when another process is still at work, or when the system
-    /// refuses.
+    /// Fails if a restore is unfinished, if another process is still working on it, or on an I/O
+    /// error.
     pub fn settle(data_dir: &Path) -> Result<(), StoreError> {
         for purpose in [Purpose::Rebuild, Purpose::Restore] {
             let folder = purpose.folder(data_dir);
@@ -84,12 +84,12 @@ impl Replacement {
         Ok(())
     }
 
-    /// Makes the empty folder. The caller has called [`settle`](Self::settle), and holds the lock
-    /// of the store until the replacement has ended: by an open [`Store`], or by
-    /// [`lock`](super::lock).
+    /// Creates the empty folder for the new files. The caller must have called
+    /// [`settle`](Self::settle), and must hold the store's lock until the replacement has ended,
+    /// through an open [`Store`] or [`lock`](super::lock).
     ///
     /// # Errors
-    /// When the system refuses, or the old files are on another mount than the data directory.
+    /// Fails on an I/O error, or if the old files are on another mount than the data directory.
     pub fn begin(data_dir: &Path, purpose: Purpose) -> Result<Replacement, StoreError> {
         let folder = purpose.folder(data_dir);
         if let Some(old) = ["store", "journal"]
@@ -137,7 +137,8 @@ impl Replacement {
     /// be used afterwards.
     ///
     /// # Errors
-    /// When the system refuses. [`settle`](Self::settle) then leaves the old files or the new ones.
+    /// Fails on an I/O error. [`settle`](Self::settle) then leaves either the old files or the new
+    /// ones.
     pub fn commit(self, store: Store, aside: Option<&str>) -> Result<(), StoreError> {
         drop(store);
         let switched = self.complete(aside).and_then(|()| switch(&self.data_dir, &self.folder));
@@ -157,6 +158,7 @@ impl Replacement {
         Ok(())
     }
 
+    /// Syncs the new files, and writes the marker that declares them complete.
     fn complete(&self, aside: Option<&str>) -> io::Result<()> {
         let unnamed = self.folder.join(INCOMPLETE);
         fs::write(&unnamed, aside.unwrap_or_default())?;
@@ -175,7 +177,7 @@ impl Replacement {
 impl Drop for Replacement {
     fn drop(&mut self) {
         if !self.folder.join(COMPLETE).exists() {
-            // What stays is removed by the next start, or by the next restore.
+            // If this fails, the next startup or restore removes the files.
             let _ = match self.purpose {
                 Purpose::Rebuild => discard(&self.folder),
                 Purpose::Restore => empty(&self.folder),
@@ -269,7 +271,7 @@ fn unless(kind: io::ErrorKind, outcome: io::Result<()>) -> io::Result<()> {
 /// Deletes what a replacement has put into its folder. A user may have other files there, such as
 /// the backup itself.
 fn empty(folder: &Path) -> io::Result<()> {
-    // The marks go first. With a mark, a part of the new files would count as all of them.
+    // Delete the markers first. Otherwise a subset of the new files could count as complete.
     for mark in [COMPLETE, INCOMPLETE] {
         unless(
             io::ErrorKind::NotFound,
@@ -282,7 +284,7 @@ fn empty(folder: &Path) -> io::Result<()> {
         .try_for_each(|name| unless(io::ErrorKind::NotFound, fs::remove_dir_all(folder.join(name))))
 }
 
-/// The same, and removes the folder if nothing else is in it.
+/// Like [`empty`], and also removes the folder if nothing else is in it.
 fn discard(folder: &Path) -> io::Result<()> {
     empty(folder)?;
     unless(
@@ -291,7 +293,7 @@ fn discard(folder: &Path) -> io::Result<()> {
     )
 }
 
-/// Gives a file, or a folder with all that is in it, to the owner of another file.
+/// Recursively changes the owner of `path` to that of another file.
 fn give(path: &Path, owner: &fs::Metadata) -> io::Result<()> {
     if path.symlink_metadata()?.is_dir() {
         fs::read_dir(path)?.try_for_each(|entry| give(&entry?.path(), owner))?;

@@ -20,10 +20,10 @@ use crate::checksum::{Flipped, corrected, flipped_bit};
 use crate::files::DiskFiles;
 use crate::journal::{self, Position};
 
-/// Commits that a search gives at most.
+/// The maximum number of commits that a search returns.
 const FOUND_MAX: usize = 3;
 
-/// A damage in the store.
+/// One instance of damage in the store.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoreFlaw {
     /// LMDB's file, or the file of the journal in which a message stays.
@@ -32,13 +32,13 @@ pub struct StoreFlaw {
     pub offset: Option<u64>,
     /// What is wrong.
     pub what: String,
-    /// What it is about.
+    /// The affected data.
     pub about: About,
     /// It was corrected without loss.
     pub mended: bool,
 }
 
-/// What a flaw is about.
+/// The data that a flaw affects.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum About {
     /// This message.
@@ -75,40 +75,40 @@ pub enum Piece<'a> {
     Row(&'a [u8], &'a [u8]),
     /// A message.
     Message(MessageKey, &'a [u8]),
-    /// What is left of a message.
+    /// The remains of a damaged message.
     Damaged(MessageKey, &'a [u8]),
 }
 
 /// A store that is read without LMDB.
 pub struct StoreSalvage {
     dir: PathBuf,
-    /// `None`: it is missing or empty.
+    /// LMDB's file, or `None` if it is missing or empty.
     file: Option<PageFile>,
     remains: Remains,
     head: StoreHead,
     /// Bitmaps of removed messages, by block.
     removed: BTreeMap<Vec<u8>, Vec<u8>>,
-    /// First message and last number of what no checkpoint has finished.
+    /// The message ranges of an unfinished checkpoint, each as its first key and last number.
     unfinished: BTreeMap<MessageKey, u64>,
     journal: Option<journal::Salvage<DiskFiles>>,
-    /// What is wrong outside of rows and messages.
+    /// The flaws outside of rows and messages.
     flaws: Vec<StoreFlaw>,
 }
 
 impl StoreSalvage {
-    /// The commits that the meta pages name, the one that LMDB would use first.
+    /// Returns the commits that the meta pages refer to, starting with the one that LMDB would use.
     ///
     /// # Errors
-    /// When the system refuses to read the file.
+    /// Fails on an I/O error.
     pub fn commits(dir: &Path) -> io::Result<Vec<Commit>> {
         PageFile::open(&dir.join(FILE))?.map_or(Ok(Vec::new()), |file| file.commits())
     }
 
-    /// Scans a damaged file for commits that no meta page names. Returns those that include most of
-    /// the journal. An intact file is not scanned.
+    /// Scans a damaged file for commits that no meta page refers to. Returns those that include
+    /// most of the journal. An intact file is not scanned.
     ///
     /// # Errors
-    /// When the system refuses to read the file.
+    /// Fails on an I/O error.
     pub fn search(dir: &Path) -> io::Result<Vec<Commit>> {
         let path = dir.join(FILE);
         let (Some(file), Some(_)) = (PageFile::open(&path)?, pages::check(&path)?) else {
@@ -132,7 +132,7 @@ impl StoreSalvage {
     /// Finds the entries of a commit, and reads the store's metadata.
     ///
     /// # Errors
-    /// When the system refuses to read the file.
+    /// Fails on an I/O error.
     pub fn open(dir: &Path, commit: Commit) -> io::Result<StoreSalvage> {
         let file = PageFile::open(&dir.join(FILE))?;
         let remains = file
@@ -159,8 +159,8 @@ impl StoreSalvage {
                 Some(MESSAGES) => About::Messages,
                 _ => About::Store,
             };
-            // What is removed is known from the rows as well, and what stays in the journal from
-            // the blocks.
+            // The other tables are redundant: the rows also show what was removed, and the blocks
+            // show what is pinned.
             let mended = !matches!(defect.table, Some(ROWS | MESSAGES | META));
             salvage.flaws.push(salvage.flaw(defect.offset, &defect.what, about, mended));
         }
@@ -251,11 +251,10 @@ impl StoreSalvage {
         &self.head
     }
 
-    /// Gives `each` all rows and then all messages that are there, the messages in key order.
-    /// Returns what is wrong.
+    /// Passes all readable rows to `each`, and then all messages in key order. Returns the flaws.
     ///
     /// # Errors
-    /// When the system refuses to read the file.
+    /// Fails on an I/O error.
     pub fn read(&self, each: &mut dyn FnMut(Piece<'_>)) -> io::Result<Vec<StoreFlaw>> {
         let mut flaws = self.flaws.clone();
         for entry in self.remains.entries(ROWS) {
@@ -328,7 +327,7 @@ impl StoreSalvage {
             .is_some_and(|(first, last)| key <= first.at(*last))
     }
 
-    /// Gives `each` a message of a block; returns what is wrong with it.
+    /// Passes one message of a block to `each`, and returns its flaw, if any.
     fn message(
         &self,
         entry: &Entry,
@@ -351,7 +350,7 @@ impl StoreSalvage {
         flaw
     }
 
-    /// The same for a message that stays in the journal.
+    /// Passes a message pinned in the journal to `each`, and returns its flaw, if any.
     fn in_journal(
         &self,
         key: MessageKey,
@@ -415,8 +414,8 @@ impl StoreSalvage {
 const ONE_BIT: &str = "one bit of a message is wrong";
 const FAILS: &str = "a message fails its checksum";
 
-/// The table that an entry is a sound one of. Without the value the key decides. The core's rows
-/// begin with a letter, and all other keys with the highest byte of a small number.
+/// Returns the table that an intact entry belongs to. Without the value, the key decides: the
+/// core's rows begin with a letter, and all other keys with the highest byte of a small number.
 fn table_of(key: &[u8], value: Option<&[u8]>) -> Option<&'static str> {
     // The keys of LMDB's list of free pages are numbers, whose first byte may be a letter. Only a
     // checksum tells them from ours.
@@ -449,7 +448,8 @@ struct Unsealed {
     mended: bool,
 }
 
-/// Checks and removes the checksum, and corrects one flipped bit. `None`: more is wrong.
+/// Verifies and strips the checksum, correcting one flipped bit. Returns `None` if the row is
+/// damaged beyond repair.
 fn unsealed(key: &[u8], sealed: &[u8]) -> Option<Unsealed> {
     let (value, stored) = sealed.split_last_chunk::<4>()?;
     let mut key = key.to_vec();

@@ -20,7 +20,7 @@ use super::{Applied, Location, MessageKey, Payloads, Piece, StoreError};
 pub struct Snapshot {
     txn: Reading<'static>,
     environment: Arc<Environment>,
-    /// Has the messages that stay there.
+    /// The journal, which holds the pinned messages.
     journal: Box<dyn Payloads + Send + Sync>,
 }
 
@@ -30,8 +30,8 @@ impl Snapshot {
         Ok(Self { txn, environment, journal: Box::new(NoJournal) })
     }
 
-    /// The same with the journal, from which it reads messages that stay there. The journal must
-    /// keep their segments meanwhile.
+    /// Attaches the journal, from which pinned messages are read. The journal must keep their
+    /// segments meanwhile.
     #[must_use]
     pub fn beside(self, journal: impl Payloads + Send + Sync + 'static) -> Snapshot {
         Snapshot { journal: Box::new(journal), ..self }
@@ -45,7 +45,7 @@ impl Snapshot {
         self.environment.applied(&self.txn)
     }
 
-    /// About the bytes of a store that is built from it.
+    /// Estimates the size of a store that is built from this snapshot.
     pub(crate) fn store_bytes(&self) -> Result<u64, StoreError> {
         Ok(self.environment.used_bytes(&self.txn)?
             + self.environment.kept_segments(&self.txn)?.values().sum::<u64>())
@@ -65,9 +65,9 @@ impl Snapshot {
         sealed.map(|sealed| unseal(key, sealed).ok_or_else(corrupt)).transpose()
     }
 
-    /// Gives `each` all rows and then all messages, both in key order, until it fails. One flipped
-    /// bit in a message is corrected. A message with worse damage comes as [`Piece::Damaged`]. If
-    /// the head of a block is damaged, only its first number comes, without bytes.
+    /// Passes all rows and then all messages to `each`, both in key order. One flipped bit in a
+    /// message is corrected. A message with worse damage is passed as [`Piece::Damaged`]. For a
+    /// block with a damaged head, only its first key is passed, without bytes.
     ///
     /// # Errors
     /// When `each` fails, when a row fails its checksum, or when the journal or LMDB fails.
@@ -115,6 +115,7 @@ impl Snapshot {
         self.environment.unfinished.iter(&self.txn).map_err(fail)?.map(range).collect()
     }
 
+    /// Passes the messages of one block to `each`, skipping removed ones.
     fn read_block<E: From<StoreError>>(
         &self,
         first: MessageKey,
@@ -164,7 +165,7 @@ impl Snapshot {
     }
 }
 
-/// Gives `each` a message that stays in the journal, at the first of the `upcoming` places.
+/// Passes the pinned message at the first of the `upcoming` locations to `each`.
 fn read_kept<E: From<StoreError>>(
     key: MessageKey,
     upcoming: &[Location],

@@ -470,7 +470,7 @@ fn what_was_damaged_before_a_checkpoint_is_damaged_after_it() {
 
     assert!(reader.read(live(7, 5)).is_err());
     assert_eq!(reader.remains(live(7, 5)).unwrap().len(), 300, "what is left is kept");
-    // Its neighbours may go, which writes the others anew.
+    // Removing its neighbours would normally rewrite the block.
     store
         .checkpoint(
             Checkpoint {
@@ -551,7 +551,7 @@ fn a_full_map_is_named_and_the_store_stays_usable() {
 #[test]
 fn the_checkpointer_takes_one_at_a_time_and_reports() {
     use std::sync::{Arc, Mutex, mpsc};
-    /// Reads only after it was told to.
+    /// A journal whose reads block until the test releases them.
     struct Gate(Segment, Mutex<mpsc::Receiver<()>>);
     impl Payloads for Gate {
         fn read(&self, location: Location, out: &mut Vec<u8>) -> io::Result<()> {
@@ -603,7 +603,7 @@ fn the_checkpointer_takes_one_at_a_time_and_reports() {
 #[test]
 fn a_checkpoint_that_is_abandoned_leaves_nothing_behind() {
     use std::sync::{Arc, Mutex, mpsc};
-    /// Says that it reads, and goes on when it is told to.
+    /// A journal that signals each read, and blocks it until the test releases it.
     struct Gate(Segment, mpsc::Sender<()>, Mutex<mpsc::Receiver<()>>);
     impl Payloads for Gate {
         fn read(&self, location: Location, out: &mut Vec<u8>) -> io::Result<()> {

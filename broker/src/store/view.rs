@@ -14,16 +14,16 @@ use super::environment::Environment;
 use super::readers::Reading;
 use super::{MessageKey, StoreError};
 
-/// So many consecutive numbers share an entry of the remembered blocks.
+/// The number of consecutive messages that share an entry in the block cache.
 const NEIGHBOURS: u64 = 64;
 
-/// Entries at most, which take 2.4 MB. Then the view forgets all of them.
+/// The maximum number of cache entries, which take 2.4 MB. The cache is cleared when it is full.
 const REMEMBERED_MAX: usize = 28_000;
 
-/// Bytes of a line of the processor's cache.
+/// The size of a CPU cache line.
 const LINE_BYTES: usize = 64;
 
-/// After so many lines of a message the processor reads ahead by itself.
+/// After this many cache lines of a message, the CPU prefetches the rest by itself.
 const TOUCHED_LINES: usize = 6;
 
 /// The view of a store. The first read opens it.
@@ -51,7 +51,7 @@ impl View {
 }
 
 impl Environment {
-    /// Calls `each` with the block that covers `key`. `None`: there is no such block. The next
+    /// Calls `each` with the block that covers `key`, or returns `None` if there is none. The next
     /// commit waits for `each`.
     #[inline]
     pub(super) fn with_block<T>(
@@ -98,6 +98,7 @@ impl Environment {
 }
 
 impl Open {
+    /// Returns the block that covers `key`, from the cache or from LMDB.
     fn find(
         &mut self,
         environment: &Environment,

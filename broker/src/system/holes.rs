@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io;
 use std::ops::Range;
 
-/// Gives the room of these bytes back to the file system. The file keeps its length.
+/// Releases the disk space of this byte range. The file keeps its length.
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 pub(crate) fn punch_hole(file: &File, bytes: Range<u64>) -> io::Result<()> {
     use rustix::fs::{FallocateFlags, fallocate};
@@ -16,7 +16,7 @@ pub(crate) fn punch_hole(file: &File, bytes: Range<u64>) -> io::Result<()> {
     )?)
 }
 
-/// On other systems the room comes back when a start compacts the store.
+/// On other systems, the space is released when startup compacts the store.
 #[cfg(not(all(target_os = "linux", not(feature = "portable"))))]
 pub(crate) fn punch_hole(_: &File, _: Range<u64>) -> io::Result<()> {
     Err(io::ErrorKind::Unsupported.into())

@@ -18,8 +18,8 @@ pub fn set_notsent_lowat(socket: &TcpStream) {
 #[cfg(not(all(target_os = "linux", not(feature = "portable"))))]
 pub fn set_notsent_lowat(_: &TcpStream) {}
 
-/// Bytes that were written to a socket and that its peer has not acknowledged. 0 if the system does
-/// not say.
+/// Returns the bytes written to a socket that its peer has not acknowledged, or 0 if the system
+/// does not report them.
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 pub(crate) fn unacknowledged_bytes(socket: RawFd) -> u64 {
     let mut bytes: libc::c_int = 0;

@@ -23,8 +23,7 @@ impl Past {
         Past(())
     }
 
-    /// Lets `wanted` pass at once, but never goes beyond the present. Gives the time that has
-    /// passed.
+    /// Advances the clock by `wanted`, but never beyond the present. Returns the time skipped.
     pub fn skip(&mut self, wanted: Duration) -> Duration {
         let ms = u64::try_from(wanted.min(behind()).as_millis())
             .expect("it was stored as such a number");

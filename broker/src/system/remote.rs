@@ -2,19 +2,19 @@
 
 use std::path::Path;
 
-/// The file system's name, if it is one of those over a network.
+/// Returns the name of the file system, if it is a network file system.
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 pub(crate) fn remote_file_system(path: &Path) -> Option<&'static str> {
     name_of(rustix::fs::statfs(path).ok()?.f_type)
 }
 
-/// Other systems have other numbers for file systems: nobody is warned there.
+/// Other systems identify file systems differently, so there is no warning on them.
 #[cfg(not(all(target_os = "linux", not(feature = "portable"))))]
 pub(crate) fn remote_file_system(_: &Path) -> Option<&'static str> {
     None
 }
 
-/// By the numbers of `linux/magic.h`.
+/// Maps the magic numbers of `linux/magic.h` to names.
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 fn name_of(kind: rustix::fs::FsWord) -> Option<&'static str> {
     // Some systems have 32 bits for it, with a sign.

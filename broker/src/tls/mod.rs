@@ -32,26 +32,26 @@ const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 /// request begins with it.
 const HANDSHAKE: u8 = 0x16;
 
-/// How ports are protected: those for clients, or the one for nodes.
+/// The TLS configuration of the client ports, or of the cluster port.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TlsConfig {
-    /// PEM: the certificate, and those between it and its authority.
+    /// The PEM file with the certificate and any intermediate certificates.
     pub certificate: PathBuf,
     /// PEM: its private key.
     pub key: PathBuf,
-    /// PEM, for nodes: the authority that signs the certificates of all nodes, which they ask each
-    /// other for. `None`: a node that connects shows none and is known by the token, and the
-    /// authorities of the system vouch for the others.
+    /// For nodes, the PEM file with the CA that signs the certificates of all nodes, which then
+    /// require each other's. With `None`, a connecting node presents no certificate and is
+    /// authenticated by the token, and it verifies the other node against the system's CAs.
     pub ca: Option<PathBuf>,
     /// Whether plain connections are served too.
     pub optional: bool,
 }
 
-/// Who connects to a port.
+/// The kind of peer that connects to a port.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Peers {
     Clients,
-    /// They are connected to as well.
+    /// Other nodes, to which this one also connects.
     Nodes,
 }
 
@@ -81,7 +81,8 @@ struct Shown {
 }
 
 impl Shown {
-    /// Whether its dates are at least as good as those of the one in use, at this moment.
+    /// Returns whether this certificate's validity is currently at least as good as that of the one
+    /// in use.
     fn may_replace(&self, used: &Shown) -> bool {
         let severity = |shown: &Shown| shown.identity.lapse().map(|lapse| lapse.severity());
         severity(self) <= severity(used)
@@ -91,13 +92,13 @@ impl Shown {
 /// What only nodes need.
 #[derive(Debug)]
 struct Nodes {
-    /// How others are connected to.
+    /// The configuration for connecting to other nodes.
     client: Arc<ClientConfig>,
-    /// Which of them may connect; `None`: the token alone decides.
+    /// The check of connecting nodes' certificates. With `None`, the token alone decides.
     admission: Option<Admission>,
 }
 
-/// All files at one moment, or why they cannot be read.
+/// The contents of all files at one moment, or the error that reading them caused.
 type Contents = Result<Vec<Vec<u8>>, String>;
 
 impl Tls {
@@ -121,7 +122,7 @@ impl Tls {
         self.config.optional
     }
 
-    /// The hash of the certificate that is shown now.
+    /// Returns the hash of the current certificate.
     pub(crate) fn fingerprint(&self) -> Fingerprint {
         pinned::fingerprint(
             self.shown
@@ -171,14 +172,13 @@ impl Tls {
         }
     }
 
-    /// Reads the files again when they have changed, and when SIGHUP asks for it. Open connections
-    /// live on.
+    /// Reloads the files when they change, and on SIGHUP. Open connections are not affected.
     pub(crate) async fn keep_current(self: Arc<Tls>) {
         let mut hangup = signal(SignalKind::hangup()).ok();
         let mut used = self.contents().await;
         let mut last = used.clone();
-        // What the files have, while it is worse than what is in use. Time changes that: one begins
-        // to be valid, the other one expires.
+        // A new certificate that is currently worse than the one in use. That changes when the new
+        // one becomes valid, or the old one expires.
         let mut waiting = None;
         loop {
             let asked = tokio::select! {
@@ -187,8 +187,8 @@ impl Tls {
             };
             let now = self.contents().await;
 
-            // Files that are being replaced are looked at once more: the certificate may be new and
-            // the key still the old one.
+            // Wait until the files are unchanged between two checks. The certificate may already be
+            // new while the key is still the old one.
             let is_settled = now == last;
             last = now;
             if asked || (is_settled && last != used) {
@@ -215,7 +215,7 @@ impl Tls {
         contents.unwrap_or_else(|error| Err(error.to_string()))
     }
 
-    /// Reads the files, and tells the operator if they cannot be used now.
+    /// Reloads the files, and logs an error if they cannot be used now.
     fn read_again(&self) -> Option<Shown> {
         let shown = read(&self.config, self.peers);
         let error = match &shown {
@@ -233,8 +233,7 @@ impl Tls {
         shown.ok()
     }
 
-    /// Tells the log and the metrics which certificate is in use, and what clients will dislike
-    /// about it.
+    /// Logs the certificate in use, updates its metrics, and warns if clients will refuse it.
     fn announce(&self) {
         let shown = self.shown.load();
         let file = self.config.certificate.display();
@@ -283,8 +282,8 @@ pub async fn is_spoken(socket: &TcpStream, until: Instant) -> io::Result<bool> {
     }
 }
 
-/// The same of a node. A plain frame may begin with that byte too; but its third one is 0, since
-/// HELLO is short, and in TLS it is a version.
+/// Returns whether a node uses TLS. A plain frame may begin with the same byte, but its third byte
+/// is 0, because HELLO is short. In TLS, that byte is part of the version.
 pub(crate) async fn is_spoken_by_node(socket: &TcpStream, until: Instant) -> io::Result<bool> {
     /// The other bytes come with the first one, or soon after it.
     const SOON: Duration = Duration::from_millis(1);
@@ -309,7 +308,8 @@ fn read(config: &TlsConfig, peers: Peers) -> Result<Shown, FileError> {
     let trust = config.ca.as_deref().map_or_else(Trust::system, Trust::file)?;
     let admission = config.ca.is_some().then(|| trust.admission()).transpose()?;
 
-    // All nodes are to trust the same, so a mistake shows here, before the cluster loses this node.
+    // All nodes should trust the same CA, so check this node's own certificate now, before the
+    // cluster would refuse it.
     let own = trust.check_own(&identity).and_then(|()| match &admission {
         Some(admission) if identity.lapse().is_none() => admission.check(Some(identity.chain())),
         _ => Ok(()),

@@ -13,10 +13,10 @@ pub struct Declared {
 }
 
 impl Declared {
-    /// A token with the hash of its secret, and an optional time of expiry.
+    /// Creates a token from the hash of its secret, with an optional expiry time.
     ///
     /// # Errors
-    /// What is wrong with its name, its hash or its rights.
+    /// Fails if its name, its hash or its permissions are invalid.
     pub fn new(
         name: String,
         rights: Vec<wire::TokenRight>,

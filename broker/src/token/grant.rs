@@ -10,10 +10,10 @@ use qwerq_proto::{ErrorCode, excerpt, wire};
 
 use super::right::Right;
 
-/// Rights that one token can have at most.
+/// The maximum number of grants per token.
 const GRANTS_MAX: usize = 1_000;
 
-/// The rights of a token.
+/// The permissions of a token.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Grants(Vec<Grant>);
 
@@ -21,7 +21,7 @@ pub struct Grants(Vec<Grant>);
 struct Grant {
     right: Right,
     queues: String,
-    /// The groups that it is limited to. `None`: it is for the whole queue.
+    /// The pattern of the groups that it is limited to, or `None` for the whole queue.
     groups: Option<String>,
 }
 
@@ -32,7 +32,8 @@ impl Grant {
         Grant { right, queues: queues.to_owned(), groups: groups.map(str::to_owned) }
     }
 
-    /// Whether it gives `right` for whole queues. Managing a group includes looking at its queue.
+    /// Returns whether it grants `right` for whole queues. Managing a group includes looking at its
+    /// queue.
     fn covers_queues(&self, right: Right) -> bool {
         self.right.includes(right) && (self.groups.is_none() || right == Right::Look)
     }
@@ -56,10 +57,10 @@ impl Grant {
 }
 
 impl Grants {
-    /// Reads the rights of a new token.
+    /// Parses the permissions of a new token.
     ///
     /// # Errors
-    /// What is wrong with them.
+    /// Fails if they are invalid.
     pub fn parse(rights: &[wire::TokenRight]) -> Result<Grants, wire::Error> {
         let refused = |text: String| ErrorCode::InvalidArgument.with(text);
         if rights.is_empty() {
@@ -95,8 +96,8 @@ impl Grants {
 
             let grant = Grant::new(right, &given.queues);
             if let Some(owner) = grant.queues.strip_suffix(DLQ_SUFFIX) {
-                // The rights of the source queue apply to its dead letters, so this right would
-                // allow nothing.
+                // The permissions for the source queue apply to its dead letters, so this grant
+                // would allow nothing.
                 let needed = if right == Right::Look { right } else { Right::Manage };
                 return Err(refused(format!(
                     "dead letters belong to their queue: for those in `{}` grant the permission \
@@ -134,7 +135,8 @@ impl Grants {
         rights.iter().map(grant).collect::<Result<_, _>>().map(Grants)
     }
 
-    /// The rights of a stored token. What only a newer version understands allows nothing here.
+    /// Reads the permissions of a stored token. Those that only a newer version understands allow
+    /// nothing.
     pub(super) fn stored(rights: &[wire::TokenRight]) -> Grants {
         let grant = |stored: &wire::TokenRight| {
             Some(Grant::new(Right::named(&stored.right)?, &stored.queues))
@@ -142,7 +144,7 @@ impl Grants {
         Grants(rights.iter().filter_map(grant).collect())
     }
 
-    /// The rights on the wire.
+    /// Converts the permissions to their wire form.
     #[must_use]
     pub fn to_wire(&self) -> Vec<wire::TokenRight> {
         self.0.iter().map(Grant::to_wire).collect()
@@ -158,8 +160,8 @@ impl Grants {
         self.0.iter().map(Grant::format).fold(Format::TOKENS, Format::max)
     }
 
-    /// Whether they allow this for a whole queue. Dead letters belong to the queue that they come
-    /// from: who may look at it sees them, and who manages it may do everything else with them.
+    /// Returns whether they grant `right` for a whole queue. Dead letters belong to their source
+    /// queue: `look` on it allows seeing them, and `manage` allows everything else.
     #[must_use]
     pub fn allow(&self, right: Right, queue: &str) -> bool {
         let (right, queue) = match queue.strip_suffix(DLQ_SUFFIX) {
@@ -170,8 +172,8 @@ impl Grants {
         self.0.iter().any(|grant| grant.covers_queues(right) && matches(&grant.queues, queue))
     }
 
-    /// Whether they allow `right` for this group of a queue. `None`: for at least one of its
-    /// groups.
+    /// Returns whether they grant `right` for this group of a queue, or with `None` for at least
+    /// one of its groups.
     pub(super) fn allow_group(&self, right: Right, queue: &str, group: Option<&str>) -> bool {
         let is_for_it = |grant: &Grant| {
             let has_group = grant
@@ -191,7 +193,7 @@ impl Grants {
         of_queue.filter_map(|grant| grant.groups.as_deref()).collect()
     }
 
-    /// Whether they allow this for some queue, whichever it is.
+    /// Returns whether they grant `right` for at least one queue.
     #[must_use]
     pub fn allow_somewhere(&self, right: Right) -> bool {
         self.0.iter().any(|grant| grant.groups.is_none() && grant.right.includes(right))

@@ -51,8 +51,8 @@ impl Known {
             .map(|(_, named)| named)
     }
 
-    /// Adds or updates a token. `None` removes it. This revokes each secret that it no longer has,
-    /// or has with other rights.
+    /// Adds or updates a token, or removes it if `record` is `None`. Each secret that the token no
+    /// longer has, or whose permissions changed, is revoked.
     pub(super) fn set(&mut self, name: &Arc<str>, source: Source, record: Option<&Record>) {
         let mut before = self.by_name.remove(name).unwrap_or_default();
         for (hash, named) in &before {

@@ -14,10 +14,11 @@ pub struct Named {
     /// The token's name.
     pub name: Arc<str>,
     pub(super) grants: Grants,
-    /// One of its rights is limited to groups. Each settlement asks for this.
+    /// One of its permissions is limited to groups. This is cached, because every settlement checks
+    /// it.
     pub(super) names_groups: bool,
-    /// When it expires, in milliseconds since 1970. `u64::MAX`: never. A rotation sets it for the
-    /// former secret.
+    /// When it expires, in milliseconds since 1970, or `u64::MAX` for never. A rotation sets it for
+    /// the former secret.
     pub(super) expires_at_ms: AtomicU64,
     /// It was revoked, or replaced by another one.
     pub(super) is_revoked: AtomicBool,
@@ -41,8 +42,8 @@ impl Named {
             .detail("token", &self.name))
     }
 
-    /// Whether its connections may stay open if the token now has this name and these rights.
-    /// The expiry does not matter here, because each request checks it.
+    /// Returns whether its connections may stay open if the token now has this name and these
+    /// permissions. The expiry does not matter here, because each request checks it.
     pub(super) fn is_same(&self, name: &str, grants: &Grants) -> bool {
         (&*self.name, &self.grants) == (name, grants)
     }

@@ -13,12 +13,12 @@ use super::right::Right;
 /// The identity that a token proves.
 #[derive(Debug, Clone)]
 pub enum Principal {
-    /// Anonymous. The broker has no token, so everybody may do everything. The flag is set when it
-    /// gets one.
+    /// A client of a broker without tokens, where everybody may do everything. The flag is set when
+    /// the broker gets its first token.
     Anonymous(Arc<AtomicBool>),
-    /// The admin's, `--auth-token`.
+    /// The holder of the admin token, `--auth-token`.
     Admin,
-    /// One with a name.
+    /// The holder of a named token.
     Token(Arc<Named>),
 }
 
@@ -40,7 +40,8 @@ impl Principal {
         }
     }
 
-    /// Whether it may do this to a whole queue. A right that is limited to groups does not count.
+    /// Returns whether it has `right` for a whole queue. A permission that is limited to groups
+    /// does not count.
     #[must_use]
     pub fn may(&self, right: Right, queue: &str) -> bool {
         match self {
@@ -49,7 +50,8 @@ impl Principal {
         }
     }
 
-    /// Whether it may consume for this group of a queue. `None`: for at least one of its groups.
+    /// Returns whether it may consume for this group of a queue, or with `None` for at least one of
+    /// its groups.
     #[must_use]
     pub fn may_consume(&self, queue: &str, group: Option<&str>) -> bool {
         match self {
@@ -58,12 +60,12 @@ impl Principal {
         }
     }
 
-    /// Whether one of its rights is limited to groups.
+    /// Returns whether one of its permissions is limited to groups.
     pub(crate) fn names_groups(&self) -> bool {
         matches!(self, Principal::Token(named) if named.names_groups)
     }
 
-    /// Whether it may do this to some queue, whichever it is.
+    /// Returns whether it has `right` for at least one queue.
     #[must_use]
     pub fn may_somewhere(&self, right: Right) -> bool {
         match self {
@@ -72,7 +74,7 @@ impl Principal {
         }
     }
 
-    /// Whether it may do anything to a queue, and so knows of it.
+    /// Returns whether it has any permission for a queue, and so may know that the queue exists.
     #[must_use]
     pub fn knows(&self, queue: &str) -> bool {
         match self {
@@ -87,12 +89,12 @@ impl Principal {
         self.may(Right::Admin, "")
     }
 
-    /// Refuses what it may not do. Front ends use `Broker::demand` or `LocalSession::demand`, which
-    /// note the refusal in the audit trail.
+    /// Requires `right` for a whole queue. Front ends use `Broker::demand` or
+    /// `LocalSession::demand`, which record a refusal in the audit trail.
     ///
     /// # Errors
-    /// `forbidden`; it names the token, the right and the queue, and says nothing of whether there
-    /// is such a queue.
+    /// `forbidden`. The error names the token, the permission and the queue, but does not reveal
+    /// whether the queue exists.
     pub(crate) fn demand(&self, right: Right, queue: &str) -> Result<(), wire::Error> {
         match right {
             _ if self.may(right, queue) => Ok(()),
@@ -140,7 +142,7 @@ impl Principal {
         Err(wire::Error { message, ..error }.detail("group", group))
     }
 
-    /// Refuses what needs any right for a queue, if it has none.
+    /// Requires any permission for a queue.
     ///
     /// # Errors
     /// `forbidden`.
@@ -148,8 +150,8 @@ impl Principal {
         if self.knows(queue) { Ok(()) } else { Err(self.forbidden("any", queue)) }
     }
 
-    /// The refusal of a consumer of `group`, or of a reader without one. It names the groups that
-    /// the token is for.
+    /// Builds the error for a consumer of `group`, or for a reader without one. It names the groups
+    /// that the token allows.
     fn forbidden_group(&self, queue: &str, group: Option<&str>) -> wire::Error {
         let error = self.forbidden(Right::Consume.name(), queue);
         let own = match self {
@@ -168,8 +170,8 @@ impl Principal {
         );
         match group.map(excerpt) {
             Some(group) => {
-                // A consumer that names no group is refused as `default`. On a stream a right for
-                // that group would not help it.
+                // A consumer that names no group is refused as `default`. On a stream, a permission
+                // for that group would not help it.
                 let reader = if &*group == DEFAULT_GROUP {
                     format!(" (to read a stream without a group: --consume {queue})")
                 } else {

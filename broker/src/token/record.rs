@@ -25,12 +25,12 @@ pub struct Record {
     pub(super) rights: Vec<wire::TokenRight>,
     #[prost(uint64, tag = "3")]
     pub(super) created_at_ms: u64,
-    /// How long it is valid from then on; 0: until it is revoked.
+    /// How long it is valid after its creation, or 0 if it never expires.
     #[prost(uint64, tag = "4")]
     pub(super) valid_ms: u64,
     #[prost(string, tag = "5")]
     pub(super) created_by: String,
-    /// The secret that it had before, and until when that is valid too.
+    /// The hash of its previous secret, which stays valid until `former_until_ms`.
     #[prost(bytes = "vec", tag = "6")]
     pub(super) former_hash: Vec<u8>,
     #[prost(uint64, tag = "7")]
@@ -58,10 +58,10 @@ impl Record {
         Grants::stored(&self.rights).format()
     }
 
-    /// A new token.
+    /// Creates a new token.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// Fails if its name, its permissions or its hash are invalid.
     pub fn create(create: &wire::TokenCreate, created_by: String) -> Result<Record, wire::Error> {
         check_name(&create.name)?;
         let rights = Grants::parse(&create.rights)?.to_wire();
@@ -76,10 +76,10 @@ impl Record {
         })
     }
 
-    /// The same token with another secret.
+    /// Returns the token with a new secret.
     ///
     /// # Errors
-    /// What is wrong with the secret.
+    /// Fails if the hash is invalid, or if the token would have three valid secrets.
     pub fn rotate(self, rotate: &wire::TokenRotate) -> Result<Record, wire::Error> {
         let secret_hash = checked(&rotate.secret_hash)?;
         let now = unix_ms();
@@ -106,7 +106,7 @@ impl Record {
         (self.valid_ms > 0).then(|| self.created_at_ms.saturating_add(self.valid_ms))
     }
 
-    /// Whether it is an admin's, and valid.
+    /// Returns whether it is an unexpired admin token.
     #[must_use]
     pub fn is_admins(&self) -> bool {
         let is_valid = self.expires_at_ms().is_none_or(|end| end > unix_ms());
@@ -134,7 +134,7 @@ impl Record {
     }
 }
 
-/// Refuses what cannot be the name of a token.
+/// Validates the name of a token.
 pub(super) fn check_name(name: &str) -> Result<(), wire::Error> {
     if secret::hidden(name) != name {
         return Err(secret_as_name());
@@ -155,13 +155,13 @@ pub(super) fn check_name(name: &str) -> Result<(), wire::Error> {
     }
 }
 
-/// Lists, logs and the audit trail show names.
+/// Builds the error for a secret used as a name. Lists, logs and the audit trail would show it.
 pub(super) fn secret_as_name() -> wire::Error {
     ErrorCode::InvalidName
         .with("a secret cannot be the name of a token; use a name such as `billing`")
 }
 
-/// Refuses what cannot be the hash of a secret.
+/// Validates the hash of a secret.
 pub(super) fn checked(secret_hash: &[u8]) -> Result<Vec<u8>, wire::Error> {
     match secret_hash.len() {
         32 if is_hash_of_nothing(secret_hash) => Err(ErrorCode::InvalidArgument.with(

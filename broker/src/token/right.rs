@@ -1,6 +1,6 @@
 //! The permissions that a token can have.
 
-/// What somebody may do, mostly to queues.
+/// A permission, usually for queues.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Right {
     /// Publish messages.
@@ -11,18 +11,18 @@ pub enum Right {
     Call,
     /// Serve a queue's calls.
     Serve,
-    /// See figures, stored messages and why they do not move.
+    /// See statistics, stored messages, and why they are not delivered.
     Look,
-    /// Register contracts, and say which version is active.
+    /// Register contracts, and choose the active version.
     Contract,
-    /// Make, change, empty and delete queues, groups and dead letters.
+    /// Create, change, purge and delete queues, groups and dead letters.
     Manage,
     /// Everything, tokens and the cluster included.
     Admin,
 }
 
 impl Right {
-    /// Every right.
+    /// All permissions.
     pub const ALL: [Right; 8] = [
         Right::Publish,
         Right::Consume,
@@ -34,7 +34,7 @@ impl Right {
         Right::Admin,
     ];
 
-    /// As it is written in requests, flags and settings.
+    /// Returns its name in requests, flags and settings.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -49,13 +49,13 @@ impl Right {
         }
     }
 
-    /// The right of that name.
+    /// Looks up a permission by name.
     #[must_use]
     pub fn named(name: &str) -> Option<Right> {
         Right::ALL.into_iter().find(|right| right.name() == name)
     }
 
-    /// Whether this right implies the other one.
+    /// Returns whether this permission implies the other one.
     pub(super) fn includes(self, other: Right) -> bool {
         self == other || self == Right::Admin || (self, other) == (Right::Manage, Right::Look)
     }

@@ -43,14 +43,14 @@ pub fn new_secret(name: &str) -> Secret {
     format!("{PREFIX}{name}_{random}").into()
 }
 
-/// Whether it is the hash of an empty text or of a line end. A script makes those of a variable
-/// that is not set.
+/// Returns whether `hash` is that of an empty or blank line, as a script produces from an unset
+/// variable.
 pub(super) fn is_hash_of_nothing(hash: &[u8]) -> bool {
     ["", "\n", "\r\n", " \r\n", " "].into_iter().any(|nothing| hash_of(nothing) == hash)
 }
 
-/// What is kept of a secret: its SHA-256. It needs no salt, since a secret has too many random bits
-/// to be guessed.
+/// Returns the SHA-256 of a secret, which is all that the broker stores. It needs no salt, because
+/// a secret has too many random bits to be guessed.
 #[must_use]
 pub fn hash_of(secret: &str) -> [u8; 32] {
     Sha256::digest(secret).into()
@@ -59,13 +59,13 @@ pub fn hash_of(secret: &str) -> [u8; 32] {
 /// The prefix of a hash in settings.
 const SHA256: &str = "sha256:";
 
-/// A hash as settings have it: `sha256:` and 64 hexadecimal digits.
+/// Formats a hash for the settings file: `sha256:` and 64 hexadecimal digits.
 #[must_use]
 pub fn hash_to_words(hash: &[u8; 32]) -> String {
     format!("{SHA256}{}", hex::encode(hash))
 }
 
-/// Reads a hash as settings have it.
+/// Parses a hash from the settings file.
 #[must_use]
 pub fn hash_in_words(words: &str) -> Option<[u8; 32]> {
     hex::FromHex::from_hex(words.trim().strip_prefix(SHA256)?).ok()

@@ -8,8 +8,8 @@ use super::record::secret_as_name;
 use super::table::Tokens;
 
 impl Tokens {
-    /// The refusal of a name that no token has. It may be a mistyped secret, so only a detail has
-    /// it, which is not recorded.
+    /// Builds the error for an unknown token name. The name may be a mistyped secret, so it appears
+    /// only in a detail, which is not recorded.
     #[must_use]
     pub fn not_found(&self, name: &str) -> wire::Error {
         let text = match self.authenticate(name) {

@@ -22,17 +22,17 @@ use super::throttle::Throttle;
 pub struct Tokens {
     /// `--auth-token`.
     admin: Option<Token>,
-    /// Those of the settings.
+    /// The tokens declared in the settings file.
     declared: Vec<Declared>,
     current: RwLock<Current>,
-    /// When the next token expires. `u64::MAX`: none does. The shard reads it in each turn.
+    /// When the next token expires, or `u64::MAX` if none does. The shard reads it in each turn.
     next_end_ms: AtomicU64,
     attempts: Throttle,
 }
 
 #[derive(Debug, Default)]
 struct Current {
-    /// The shard has read what is stored.
+    /// The shard has loaded the stored tokens.
     is_loaded: bool,
     known: Known,
     /// Whether there is any token. Anonymous sessions share this flag, and end when it is set.
@@ -40,7 +40,7 @@ struct Current {
 }
 
 impl Tokens {
-    /// The tokens of a broker that has not read yet which ones are stored.
+    /// Creates the table, before the stored tokens are loaded.
     #[must_use]
     pub fn new(auth_token: Option<&str>, declared: Vec<Declared>) -> Tokens {
         Tokens {
@@ -52,7 +52,7 @@ impl Tokens {
         }
     }
 
-    /// Those of a broker that stores none.
+    /// Creates a loaded table without stored tokens.
     pub(crate) fn in_tests(auth_token: Option<&str>) -> Arc<Tokens> {
         let tokens = Tokens::new(auth_token, Vec::new());
         tokens.load(std::iter::empty());
@@ -76,7 +76,7 @@ impl Tokens {
         });
     }
 
-    /// Updates these tokens, after [`Tokens::load`]. `None`: the token is gone.
+    /// Updates these tokens, after [`Tokens::load`]. A value of `None` removes the token.
     pub(crate) fn update<'a>(
         &self,
         changed: impl IntoIterator<Item = (&'a str, Option<&'a [u8]>)>,
@@ -140,11 +140,11 @@ impl Tokens {
         end.map(|end| Duration::from_millis(end.saturating_sub(unix_ms())))
     }
 
-    /// Authenticates a secret. `None`: no token has it.
+    /// Authenticates a secret. Returns `None` if no token has it.
     ///
     /// # Errors
-    /// `unauthorized` for one that has ended, `starting` while it is not known which ones there
-    /// are.
+    /// `unauthorized` if the token has expired or was revoked, or `starting` until the stored
+    /// tokens are loaded.
     pub fn authenticate(&self, presented: &str) -> Result<Option<Principal>, wire::Error> {
         if self.admin.as_ref().is_some_and(|admin| admin.matches(presented)) {
             return Ok(Some(Principal::Admin));

@@ -6,8 +6,8 @@ use std::net::IpAddr;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Wrong tokens of one address that are refused at once. They may be typing errors, or services
-/// whose token has expired.
+/// The number of wrong tokens per address that are refused without a delay. They may be typing
+/// errors, or services whose token has expired.
 const FREE: u32 = 100;
 
 /// The delay that each further wrong token adds, and the longest delay.
@@ -32,7 +32,7 @@ impl Throttle {
         if known.len() >= ADDRESSES_MAX {
             known.retain(|_, (_, last)| now.duration_since(*last) < FORGOTTEN_AFTER);
             if known.len() >= ADDRESSES_MAX {
-                // So many addresses at once are an attack.
+                // This many addresses at once indicate an attack.
                 return SLOWEST;
             }
         }

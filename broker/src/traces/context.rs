@@ -3,7 +3,7 @@
 /// Name of the header.
 pub(crate) const TRACEPARENT: &str = "traceparent";
 
-/// A span somewhere, by which another one joins its trace.
+/// Identifies a remote span, through which another span joins its trace.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Context {
     pub(crate) trace_id: [u8; 16],
@@ -11,8 +11,8 @@ pub(crate) struct Context {
 }
 
 impl Context {
-    /// The context of a `traceparent` whose trace is recorded; `None` when it is not, or when the
-    /// text is none.
+    /// Parses a `traceparent` header. Returns `None` if it is invalid, or if its trace is not
+    /// sampled.
     pub(crate) fn sampled(traceparent: &str) -> Option<Context> {
         let mut parts = traceparent.trim().split('-');
         let version: [u8; 1] = lower_hex(parts.next()?)?;
@@ -45,7 +45,7 @@ mod tests {
             (context.trace_id[0], context.trace_id[15], context.span_id[1]),
             (0x4b, 0x36, 0xf0)
         );
-        // A later version may say more behind.
+        // A later version may append further fields.
         assert!(Context::sampled(&format!("01-{trace}-00f067aa0ba902b7-03-more")).is_some());
         for text in [
             format!("00-{trace}-00f067aa0ba902b7-00"),

@@ -7,6 +7,6 @@ pub struct Defect {
     pub offset: u64,
     /// What is wrong there.
     pub what: String,
-    /// The table that may have lost entries by it.
+    /// The table that may have lost entries because of it.
     pub(crate) table: Option<&'static str>,
 }

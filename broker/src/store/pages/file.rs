@@ -23,7 +23,7 @@ pub(crate) struct PageFile {
 }
 
 impl PageFile {
-    /// `None`: the file is missing or empty.
+    /// Opens the file and detects its page size. Returns `None` if it is missing or empty.
     pub(crate) fn open(path: &Path) -> io::Result<Option<PageFile>> {
         let file = match File::open(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -69,7 +69,7 @@ impl PageFile {
         ((HEAD - 1 + bytes) / self.page_bytes + 1) as u64
     }
 
-    /// So many bytes, or fewer where the file ends.
+    /// Reads `bytes` bytes at `offset`, or fewer at the end of the file.
     pub(super) fn read(&self, offset: u64, bytes: usize) -> io::Result<Vec<u8>> {
         let left = usize::try_from(self.bytes.saturating_sub(offset)).unwrap_or(usize::MAX);
         let mut out = vec![0; bytes.min(left)];
@@ -77,14 +77,15 @@ impl PageFile {
         Ok(out)
     }
 
-    /// A page. What lies behind the end of the file reads as zeros.
+    /// Reads a page. Bytes beyond the end of the file read as zeros.
     pub(super) fn page(&self, number: u64) -> io::Result<Vec<u8>> {
         let mut page = self.read(self.offset(number), self.page_bytes)?;
         page.resize(self.page_bytes, 0);
         Ok(page)
     }
 
-    /// How many pages the value has that begins on this page; `None`: no value begins there.
+    /// Returns the page count of the overflow value that begins at page `first`, or `None` if none
+    /// begins there.
     pub(super) fn value_pages(&self, first: u64) -> io::Result<Option<u64>> {
         let head = self.read(self.offset(first), HEAD)?;
         let begins = head.len() == HEAD

@@ -27,18 +27,18 @@ const DATA_VERSION: u32 = 1;
 /// The flags that change how LMDB reads a tree, and the one that says that its keys are numbers.
 const TREE_KINDS: u16 = 0x7f;
 const HAS_NUMBERS: u16 = 0x08;
-/// No tree is so deep.
+/// A depth that no real tree reaches.
 pub(super) const DEPTH_MAX: u16 = 32;
 
 /// A state of the store that its file holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Commit {
     pub(super) number: u64,
-    /// Where the list of tables begins.
+    /// The root page of the list of tables.
     pub(super) main: u64,
-    /// Where the tree of free pages begins; `None`: it is not known.
+    /// The root page of the tree of free pages, if it is known.
     pub(super) free: Option<u64>,
-    /// The last page that was ever given out.
+    /// The highest page that was ever allocated.
     pub(super) last: u64,
 }
 
@@ -51,7 +51,7 @@ impl Commit {
 pub(super) struct Tree {
     pub(super) root: u64,
     pub(super) entries: u64,
-    /// Its flags and counts are possible.
+    /// Its flags and counts are plausible.
     pub(super) is_whole: bool,
 }
 

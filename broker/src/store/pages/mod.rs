@@ -31,9 +31,9 @@ pub(super) fn check(path: &Path) -> io::Result<Option<Defect>> {
     Ok(Survey::of_whole(&file)?.err())
 }
 
-/// The ranges of bytes that LMDB may use again, in the order in which it does. Pages that the last
-/// commit has freed are not among them, because the commit before it uses them. Nobody may write to
-/// the file meanwhile.
+/// Returns the byte ranges that LMDB may reuse, in the order in which it will. Pages freed by the
+/// last commit are excluded, because the previous commit still uses them. Nobody may write to the
+/// file meanwhile.
 pub(super) fn free_ranges(path: &Path) -> io::Result<Vec<Range<u64>>> {
     let Some(file) = PageFile::open(path)? else { return Ok(Vec::new()) };
     let survey = Survey::of_whole(&file)?.map_err(|defect| {

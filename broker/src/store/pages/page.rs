@@ -17,7 +17,7 @@ const KEY_BYTES_MAX: usize = 511;
 const IS_BRANCH: u16 = 0x01;
 const IS_LEAF: u16 = 0x02;
 pub(super) const IS_OVERFLOW: u16 = 0x04;
-/// The flags that say what a page is.
+/// The mask of the flags that determine a page's type.
 pub(super) const KINDS: u16 = 0x2f;
 
 /// The value is on overflow pages.
@@ -33,16 +33,16 @@ pub(super) struct Page {
     pub(super) nodes: Vec<Node>,
 }
 
-/// A key on a page, and what belongs to it.
+/// An entry of a page: a key with its value or child page.
 #[derive(Clone, Copy)]
 pub(super) struct Node {
     pub(super) flags: u16,
     key: usize,
-    /// Of a leaf: where the value is on the page, or the number of its first own page.
+    /// In a leaf, the offset of the value, or of the number of its first overflow page.
     pub(super) value: usize,
-    /// Of a leaf: length of the value.
+    /// In a leaf, the length of the value.
     pub(super) size: usize,
-    /// Of a branch: the page below.
+    /// In a branch, the child page.
     pub(super) child: u64,
 }
 
@@ -74,7 +74,8 @@ impl Node {
 }
 
 impl Page {
-    /// Reads a page whose number is known; or says what is wrong with it.
+    /// Parses the page with this number. On failure, returns the bytes with a description of the
+    /// defect.
     pub(super) fn parse(bytes: Vec<u8>, number: u64) -> Result<Page, (Vec<u8>, &'static str)> {
         match look(&bytes, number) {
             Ok((is_branch, nodes)) if is_in_order(&bytes, is_branch, &nodes) => {
@@ -115,13 +116,13 @@ impl Page {
     }
 }
 
-/// [`IS_BRANCH`] or [`IS_LEAF`]; `None`: this is not the page of a tree with that number.
+/// Returns [`IS_BRANCH`] or [`IS_LEAF`], or `None` if this is not a tree page with that number.
 fn kind(page: &[u8], number: u64) -> Option<u16> {
     Some(u16_at(page, 10) & KINDS)
         .filter(|kind| u64_at(page, 0) == number && [IS_BRANCH, IS_LEAF].contains(kind))
 }
 
-/// Where the nodes are, as far as the page says.
+/// Returns the node offsets that the page lists, without checking them.
 fn places(page: &[u8]) -> Vec<usize> {
     let lower = usize::from(u16_at(page, 12)).min(page.len());
     page.get(HEAD..lower)
@@ -131,8 +132,8 @@ fn places(page: &[u8]) -> Vec<usize> {
         .collect()
 }
 
-/// Whether the page is a branch, and its nodes. They fill it without gaps, and none is listed
-/// twice.
+/// Parses the nodes of a page, and checks that they fill it without gaps or duplicates. Also
+/// returns whether the page is a branch.
 fn look(page: &[u8], number: u64) -> Result<(bool, Vec<Node>), &'static str> {
     let is_branch = kind(page, number).ok_or("a B-tree page cannot be read")? == IS_BRANCH;
     let lower = usize::from(u16_at(page, 12));
@@ -169,7 +170,8 @@ fn is_in_order(page: &[u8], is_branch: bool, nodes: &[Node]) -> bool {
         .all(|pair| follows(pair[0].key(page), pair[1].key(page)))
 }
 
-/// Keys of eight bytes may be those of the list of free pages, which are numbers.
+/// Returns whether `key` sorts after `former`. Eight-byte keys may belong to the list of free
+/// pages, which sorts them as numbers.
 fn follows(former: &[u8], key: &[u8]) -> bool {
     match (former.len(), key.len()) {
         (8, 8) => former < key || u64_at(former, 0) < u64_at(key, 0),

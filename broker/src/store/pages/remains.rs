@@ -17,7 +17,7 @@ use crate::store::environment::{MESSAGES, META, TABLES};
 /// Assigns entries to tables by their keys and checksums.
 #[derive(Clone, Copy)]
 pub(crate) struct Classifier {
-    /// The table of a key and its value. A value on pages of its own is not given.
+    /// Returns the table of a key and its value. Values on overflow pages are not passed.
     pub(crate) table: fn(&[u8], Option<&[u8]>) -> Option<&'static str>,
 }
 
@@ -74,7 +74,7 @@ impl Entry {
 impl PageFile {
     /// The value of an entry, as far as it is in the file.
     pub(crate) fn value(&self, entry: &Entry) -> io::Result<Vec<u8>> {
-        // No value is so long; a damaged length must not take the memory.
+        // No real value is this long. The limit keeps a damaged length from exhausting the memory.
         const BYTES_MAX: usize = 256 << 20;
         self.read(entry.offset, entry.bytes.min(BYTES_MAX))
     }
@@ -84,8 +84,8 @@ impl PageFile {
         Ok(meta::meta_pages(self)?.0)
     }
 
-    /// Scans the file for commits that no meta page names. Gives each with the entries on the root
-    /// page of its table `meta`.
+    /// Scans the file for commits that no meta page refers to. Passes each to `each`, with the
+    /// entries on the root page of its table `meta`.
     pub(crate) fn search(
         &self,
         each: &mut dyn FnMut(Commit, Vec<Entry>) -> io::Result<()>,
@@ -137,7 +137,8 @@ impl Remains {
         let mut survey = Survey::of(file, commit, Some(classifier))?;
         let harmed: BTreeSet<_> = survey.defects.iter().filter_map(|defect| defect.table).collect();
         let knows_free = commit.free.is_some() && !harmed.contains(FREE);
-        // Nothing can be said of a table that the list does not have. An older store lacks some.
+        // Without the list of tables, a missing table proves nothing. An older store lacks some
+        // tables.
         let has_list =
             !harmed.contains(LIST) && (!survey.tables.is_empty() || commit == Commit::NONE);
         let count =
@@ -218,7 +219,7 @@ impl Remains {
     }
 }
 
-/// Adds the entries of leaves that belong to no tree; says whether there were any.
+/// Adds the entries of leaves that belong to no tree, and returns whether there were any.
 fn adopt(
     survey: &mut Survey<'_>,
     classifier: Classifier,
@@ -260,7 +261,7 @@ fn adopt(
     Ok(!adopted.is_empty())
 }
 
-/// The entry as it was written, if one bit is wrong in the page number or the length of its value.
+/// Corrects an entry that has one flipped bit in the page number or the length of its value.
 fn mended(
     survey: &Survey<'_>,
     entry: &Entry,

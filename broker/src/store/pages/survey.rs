@@ -21,14 +21,14 @@ pub(super) const FREE: &str = "the list of free pages";
 /// The name of a table of a newer version.
 const UNKNOWN: &str = "an unknown table";
 
-/// Pages that LMDB may have given out, and neither written nor listed as free.
+/// The number of pages that LMDB may have allocated without writing them or listing them as free.
 const SLACK_PAGES: u64 = 1_024;
 
-/// The keys that belong below a page: from the first one on, and before the second one.
+/// The key range of a subtree: an inclusive start and an optional exclusive end.
 type Keys<'a> = (&'a [u8], Option<&'a [u8]>);
 const ALL_KEYS: Keys<'static> = (&[], None);
 
-/// What a look at the pages has found.
+/// The findings of a walk over the pages.
 pub(super) struct Survey<'a> {
     pub(super) file: &'a PageFile,
     commit: Commit,
@@ -142,7 +142,8 @@ impl<'a> Survey<'a> {
         Ok(())
     }
 
-    /// Takes a page for a tree; `None` when it has nothing for that tree.
+    /// Reads a page and assigns it to `tree`. Returns `None` if it is unusable, or belongs
+    /// elsewhere.
     fn page(&mut self, tree: &'static str, number: u64) -> io::Result<Option<Page>> {
         if !self.exists(Some(tree), number, 1) {
             return Ok(None);
@@ -197,7 +198,8 @@ impl<'a> Survey<'a> {
         self.tables.insert(table.unwrap_or(UNKNOWN), tree);
     }
 
-    /// An entry of a table. A value that is not there is no loss of the table: its key is known.
+    /// Processes an entry of a table. A missing value does not count as a loss of the table,
+    /// because its key is known.
     pub(super) fn entry(&mut self, table: &'static str, number: u64, page: &Page, node: &Node) {
         match node.flags {
             0 => {}
@@ -255,7 +257,8 @@ impl<'a> Survey<'a> {
         Ok(())
     }
 
-    /// Takes the pages of a value; gives the first one, if all are its own.
+    /// Marks the overflow pages of a value. Returns the first one, unless they are invalid or
+    /// already in use.
     fn take_value(&mut self, tree: Option<&'static str>, page: &Page, node: &Node) -> Option<u64> {
         let first = u64_at(&page.bytes, node.value);
         let count = self.file.pages_of(node.size);
@@ -263,7 +266,7 @@ impl<'a> Survey<'a> {
             return None;
         }
 
-        // A wrong place or length must not take pages away from the trees that are still to come.
+        // A wrong location or length must not claim pages of the trees that have yet to be walked.
         let is_there = self.classifier.is_none()
             || self.file.value_pages(first).is_ok_and(|pages| pages == Some(count));
         if !is_there {
@@ -309,7 +312,7 @@ impl<'a> Survey<'a> {
         word.is_some_and(|word| word & 1 << (number % 64) != 0)
     }
 
-    /// Marks a page; whether it was marked before.
+    /// Marks a page as used, and returns whether it already was.
     pub(super) fn mark(&mut self, number: u64) -> bool {
         let was_marked = self.is_marked(number);
         if let Some(word) =

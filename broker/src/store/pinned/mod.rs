@@ -18,13 +18,13 @@ use super::payloads::SpanReader;
 use super::removal::is_removed;
 use super::{Checkpoint, Location, MessageKey, Payloads, StoreError};
 
-/// The smallest message that may stay, in bytes. A location takes 24.
+/// The minimum size of a pinned message, in bytes. Its location takes 24 bytes in the store.
 pub(super) const LARGE_BYTES: u32 = 1 << 10;
 
-/// A segment is given back when fewer than one in this many of its bytes are left.
+/// A segment is unpinned when less than `1 / SPARSE` of its bytes are still in use.
 const SPARSE: u64 = 4;
 
-/// The key of the table `kept`: a segment, a queue and its numbering.
+/// The key of the table `kept`: a segment, a queue and a number space.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct PinKey {
     pub(super) segment: u32,
@@ -32,13 +32,13 @@ pub(super) struct PinKey {
     space: u8,
 }
 
-/// The messages that stay under such a key.
+/// The pinned messages under one [`PinKey`].
 #[derive(Debug, Clone, Copy)]
 struct PinnedRange {
     /// Number of the first message, and of the last one.
     first: u64,
     last: u64,
-    /// Bytes that are left.
+    /// The total size of the messages that have not been removed.
     bytes: u64,
 }
 
@@ -47,7 +47,7 @@ impl PinKey {
         PinKey { segment, queue: key.queue, space: key.space }
     }
 
-    /// Big-endian, so that what is in a segment stands together.
+    /// Encodes the key big-endian, so that the rows of a segment are adjacent.
     fn to_bytes(self) -> [u8; 9] {
         let mut bytes = [0; 9];
         bytes[..4].copy_from_slice(&self.segment.to_be_bytes());
@@ -98,8 +98,8 @@ pub(super) struct PinPlan {
 }
 
 impl PinPlan {
-    /// Chooses the segments: those that are kept anyway, and those of which large messages are at
-    /// least a half.
+    /// Chooses the segments to pin: those that are already pinned, and those that consist at least
+    /// half of large messages.
     pub(super) fn choose(
         checkpoint: &Checkpoint,
         kept: &BTreeMap<u32, u64>,
@@ -121,8 +121,8 @@ impl PinPlan {
         }
 
         let stays = |(segment, (bytes, start, end)): (u32, (u64, u64, u64))| {
-            // The one that the journal still writes to is judged by what there is, unless that is
-            // little.
+            // The open segment is judged by the part written so far, but as at least half a
+            // segment.
             let whole = u64::from(segment_bytes);
             let whole = if segment < open { whole } else { (end - start).max(whole / 2) };
             (kept.contains_key(&segment) || bytes * 2 >= whole).then_some(segment)
@@ -130,8 +130,8 @@ impl PinPlan {
         PinPlan { segments: found.into_iter().filter_map(stays).collect(), ..PinPlan::default() }
     }
 
-    /// Chooses all messages, for a disk that has no room for their copies. Later checkpoints can
-    /// then remove them and free the journal.
+    /// Pins all messages, for a disk without space for their copies. Later checkpoints can then
+    /// remove them and free the journal.
     pub(super) fn all(checkpoint: &Checkpoint) -> PinPlan {
         let locations = checkpoint
             .messages
@@ -145,12 +145,13 @@ impl PinPlan {
         }
     }
 
+    /// Returns whether the message at `location` stays in the journal.
     pub(super) fn has(&self, location: Location) -> bool {
         location.len >= (if self.has_small { 1 } else { LARGE_BYTES })
             && self.segments.contains(&location.segment)
     }
 
-    /// The others, with gaps for those that stay.
+    /// Returns the locations to copy, with gaps in place of the pinned ones.
     pub(super) fn others<'a>(&self, locations: &'a [Location]) -> Cow<'a, [Location]> {
         if self.segments.is_empty() {
             return locations.into();
@@ -161,7 +162,7 @@ impl PinPlan {
             .collect()
     }
 
-    /// Counts one that stays.
+    /// Counts a pinned message.
     pub(super) fn count(&mut self, key: MessageKey, location: Location) {
         let none = PinnedRange { first: key.number, last: key.number, bytes: 0 };
         let share = self.shares.entry(PinKey::of(location.segment, key)).or_insert(none);
@@ -171,7 +172,7 @@ impl PinPlan {
 }
 
 impl Environment {
-    /// The segments that messages stay in, each with the bytes that are left.
+    /// Returns the pinned segments, each with the bytes still in use.
     pub(super) fn kept_segments(&self, txn: &RoTxn<'_>) -> Result<BTreeMap<u32, u64>, StoreError> {
         let mut segments = BTreeMap::new();
         for (part, share) in self.shares(txn, 0..=u32::MAX)? {
@@ -180,7 +181,7 @@ impl Environment {
         Ok(segments)
     }
 
-    /// What stays in these segments.
+    /// Returns the pinned ranges in these segments.
     fn shares(
         &self,
         txn: &RoTxn<'_>,
@@ -202,6 +203,7 @@ impl Environment {
         rows.map(read).collect()
     }
 
+    /// Reads one pinned range.
     fn share(&self, txn: &RoTxn<'_>, part: PinKey) -> Result<Option<PinnedRange>, StoreError> {
         let key = part.to_bytes();
         let Some(sealed) = self.kept.get(txn, &key).map_err(|error| self.fail(error))? else {
@@ -211,6 +213,7 @@ impl Environment {
         share.map(Some).ok_or_else(|| StoreError::CorruptRow { table: "kept", key: key.to_vec() })
     }
 
+    /// Writes one pinned range.
     fn put_share(
         &self,
         txn: &mut RwTxn<'_>,
@@ -221,6 +224,7 @@ impl Environment {
             .map_err(|error| self.fail(error))
     }
 
+    /// Deletes one pinned range.
     fn forget_share(&self, txn: &mut RwTxn<'_>, part: PinKey) -> Result<(), StoreError> {
         self.kept.delete(txn, &part.to_bytes()).map(drop).map_err(|error| self.fail(error))
     }
@@ -259,7 +263,7 @@ impl Environment {
         Ok(())
     }
 
-    /// Forgets what stays of a queue that is dropped.
+    /// Deletes the pinned ranges of a dropped queue.
     pub(super) fn forget_queue(&self, txn: &mut RwTxn<'_>, queue: u32) -> Result<(), StoreError> {
         let shares = self.shares(txn, 0..=u32::MAX)?;
         shares
@@ -268,8 +272,8 @@ impl Environment {
             .try_for_each(|(part, _)| self.forget_share(txn, part))
     }
 
-    /// Copies what is left in closed segments that are hardly used, and forgets those in which
-    /// nothing is left. After a crash in between the next checkpoint goes on.
+    /// Unpins empty segments, and sparse closed ones after copying their remaining messages. If a
+    /// crash interrupts this, the next checkpoint continues.
     pub(super) fn give_back_sparse(
         &self,
         open: u32,
@@ -287,7 +291,7 @@ impl Environment {
         self.give_back(&sparse, payloads, chunk_bytes)
     }
 
-    /// Copies what is left in these segments into the store.
+    /// Copies the remaining messages of these segments into the store, and unpins the segments.
     pub(super) fn give_back(
         &self,
         segments: &[u32],
@@ -313,7 +317,7 @@ impl Environment {
         self.commit(txn)
     }
 
-    /// Copies what stays of a part. Returns the bytes.
+    /// Copies the messages of one pinned range into the store, and returns the bytes written.
     fn copy(
         &self,
         txn: &mut RwTxn<'_>,

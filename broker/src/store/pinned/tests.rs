@@ -45,7 +45,7 @@ impl Journal {
         self.0.lock().unwrap().last_key_value().map(|(number, _)| *number)
     }
 
-    /// Forgets what neither the store nor the next batch needs.
+    /// Deletes the segments that are neither pinned nor open.
     fn recycle(&self, kept: &BTreeSet<u32>) {
         let open = self.open_segment();
         self.0.lock().unwrap().retain(|number, _| Some(*number) == open || kept.contains(number));
@@ -86,7 +86,7 @@ fn run(journal: &Journal, first: MessageKey, sizes: &[usize]) -> MessageRange {
     MessageRange { first, locations: (first.number..).zip(sizes).map(append).collect() }
 }
 
-/// What a queue has.
+/// Reads all messages of a queue.
 fn read(store: &Store, journal: &Journal, queue: u32) -> BTreeMap<MessageKey, Vec<u8>> {
     let reader = store.reader().beside(journal.clone());
     let mut found = BTreeMap::new();
