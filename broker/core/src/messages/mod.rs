@@ -1,7 +1,8 @@
 //! The in-memory index of a queue's messages: size, time and properties, in chunks of 1,024
-//! sequences. Payloads are in the store.
+//! positions. Payloads are on disk.
 //!
-//! A plain backlog takes 1 to 8 bytes a message. `messages/chunk/mod.rs` has the columns.
+//! A backlog of plain messages takes 1 to 8 bytes per message. `chunk/mod.rs` has the columns.
+//! `find.rs` and `id_cache.rs` support searches.
 
 mod chunk;
 pub(crate) mod find;
@@ -19,17 +20,17 @@ use crate::messages::properties::Properties;
 
 use chunk::Chunk;
 
-/// Sequences in one chunk, which is one row of the store.
+/// The number of positions in a chunk, which is one row of the store.
 pub(crate) const CHUNK: u64 = 1_024;
 
-/// The live messages of one queue.
+/// The index of one queue's messages, not including delayed ones.
 #[derive(Debug, Clone, Default)]
 pub struct Messages {
-    /// Those that hold messages, in order, and the newest one.
+    /// The chunks that hold messages, in order, and the newest chunk even if it is empty.
     chunks: VecDeque<Chunk>,
     count: u64,
     bytes: u64,
-    /// No message from here on has a lane or a priority.
+    /// No message from this position on has a lane or a priority.
     plain_from: Seq,
     /// The memory of the full chunks.
     memory_bytes: usize,
@@ -40,11 +41,11 @@ pub struct Messages {
 /// The metadata of one message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Facts {
-    /// Payload and headers, in bytes.
+    /// The size of the payload and headers, in bytes.
     pub size: u32,
     /// Its key, expiry, lane and priority.
     pub properties: Properties,
-    /// Admission time; for what was delayed, when it fell due.
+    /// The time of admission, or for a delayed message the time when it became due.
     pub at: Millis,
 }
 
@@ -56,19 +57,19 @@ impl Facts {
     }
 }
 
-/// The number of a sequence's chunk, and its position there.
+/// Splits a sequence number into its chunk's number and its position in that chunk.
 pub(crate) fn split(seq: Seq) -> (u64, usize) {
     (seq / CHUNK, usize::try_from(seq % CHUNK).expect("below CHUNK"))
 }
 
 impl Messages {
-    /// How many messages are stored.
+    /// Returns the number of stored messages.
     #[must_use]
     pub fn count(&self) -> u64 {
         self.count
     }
 
-    /// Their bytes of payload and headers.
+    /// Returns their total bytes of payload and headers.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.bytes
@@ -84,20 +85,22 @@ impl Messages {
         self.bytes.min(self.largest.into())
     }
 
-    /// No stored message from here on has a lane or a priority. Those before it may have gone, so
-    /// the value may be lower after a start.
+    /// Returns a position from which no stored message has a lane or a priority. Removals do not
+    /// lower it, so it may be lower after a restart.
     #[must_use]
     #[inline]
     pub fn plain_from(&self) -> Seq {
         self.plain_from
     }
 
-    /// The sequence after the last one that it knows of, whether that still has a message or not.
+    /// Returns the position after the last one that the chunks cover, whether or not that still has
+    /// a message.
     pub(crate) fn end(&self) -> Seq {
         self.chunks.back().map_or(0, |chunk| chunk.number * CHUNK + chunk.length as u64)
     }
 
-    /// Where a chunk is, or where it would be.
+    /// Searches for a chunk like `binary_search`: returns its index, or else the index at which it
+    /// would be inserted.
     fn index(&self, number: u64) -> Result<usize, usize> {
         // Chunk numbers are mostly contiguous from one end, so the index can be computed.
         let (Some(first), Some(last)) = (self.chunks.front(), self.chunks.back()) else {
@@ -120,7 +123,7 @@ impl Messages {
         self.chunks.get(self.index(number).ok()?)
     }
 
-    /// The facts of a stored message.
+    /// Returns the metadata of a stored message.
     #[must_use]
     #[inline]
     pub fn get(&self, seq: Seq) -> Option<Facts> {
@@ -136,7 +139,7 @@ impl Messages {
         self.chunk(number).is_some_and(|chunk| chunk.present.has(at))
     }
 
-    /// The first stored sequence at or above `seq`.
+    /// Returns the first position at or above `seq` that has a message.
     #[must_use]
     pub fn next_at(&self, seq: Seq) -> Option<Seq> {
         let (number, at) = split(seq);
@@ -144,7 +147,8 @@ impl Messages {
         self.next_in(index, at)
     }
 
-    /// The first stored sequence from a place in a chunk on.
+    /// Returns the first position with a message, starting at offset `at` of the chunk at index
+    /// `first`.
     fn next_in(&self, first: usize, mut at: usize) -> Option<Seq> {
         for chunk in self.chunks.range(first.min(self.chunks.len())..) {
             if let Some(found) = chunk.present.next(at) {
@@ -155,10 +159,10 @@ impl Messages {
         None
     }
 
-    /// The first sequence whose message was admitted at `time` or later.
+    /// Returns the position of the first message that was admitted at `time` or later.
     #[must_use]
     pub fn first_since(&self, time: Millis) -> Option<Seq> {
-        // Chunks are in order of time, so whole chunks can be passed over by their last entry.
+        // Chunks are in order of time, so whole chunks can be skipped by their last time.
         let before = self.chunks.partition_point(|chunk| chunk.last_time() < time);
         let mut seq = self.next_in(before, 0)?;
         while self.get(seq)?.at < time {
@@ -167,8 +171,8 @@ impl Messages {
         Some(seq)
     }
 
-    /// The stored messages from `from` on that expire after `after` and at `now` at the latest, in
-    /// order.
+    /// Returns the stored messages from `from` on whose expiry is later than `after` and not later
+    /// than `now`, in order.
     pub fn expired(&self, from: Seq, after: Millis, now: Millis) -> impl Iterator<Item = Seq> {
         let first = self.index(from / CHUNK).unwrap_or_else(|next| next);
         let may_hold = move |chunk: &&Chunk| {
@@ -181,8 +185,8 @@ impl Messages {
         })
     }
 
-    /// Scans the newest chunk that has a part of `seqs`. `None`: there is none, or all its messages
-    /// were admitted before `since`.
+    /// Scans the newest chunk that overlaps `seqs`. Returns `None` if there is no such chunk, or if
+    /// all its messages were admitted before `since`.
     #[must_use]
     pub fn candidates(&self, seqs: Range<Seq>, since: Millis, probe: &Probe) -> Option<Candidates> {
         let number = self.newest_chunk(&seqs, since)?;
@@ -204,12 +208,12 @@ impl Messages {
         self.chunk(chunk).map(|chunk| chunk.present).unwrap_or_default()
     }
 
-    /// Whether a stored message has hashes for `find`. It looks at all chunks.
+    /// Whether any stored message has hashes for `find`. It scans all chunks.
     pub(crate) fn has_find_hashes(&self) -> bool {
         self.chunks.iter().any(Chunk::has_find_hashes)
     }
 
-    /// The lane of each stored message in `seqs` that has one.
+    /// Returns the lane of each stored message in `seqs` that has one.
     pub(crate) fn lanes(&self, seqs: Range<Seq>) -> impl Iterator<Item = u64> {
         let first = self.index(seqs.start / CHUNK).unwrap_or_else(|next| next);
         let end = seqs.end;
@@ -220,7 +224,8 @@ impl Messages {
             .map(|(_, lane)| lane)
     }
 
-    /// The earliest expiry after a time; may name one whose message is gone.
+    /// Returns the earliest expiry after a time. It may belong to a message that was already
+    /// removed.
     #[must_use]
     pub fn next_expiry(&self, after: Millis) -> Option<Millis> {
         let chunks = self.chunks.iter().filter_map(|chunk| match chunk.expiry_span? {
@@ -235,8 +240,8 @@ impl Messages {
         chunks.min()
     }
 
-    /// Gives each message the expiry that `change` makes of its time and its expiry. Returns the
-    /// numbers of the chunks that have changed.
+    /// Replaces each message's expiry with `change(arrival, expiry)`. Returns the numbers of the
+    /// changed chunks.
     pub(crate) fn change_expiries(
         &mut self,
         change: impl Fn(Millis, Millis) -> Millis,
@@ -247,8 +252,8 @@ impl Messages {
             .collect()
     }
 
-    /// Lets a message expire no sooner than `expires_at`, where 0 is never. Returns the number of
-    /// its chunk if that has changed.
+    /// Postpones a message's expiry to `expires_at`, where 0 means never. Returns the number of its
+    /// chunk if the expiry has changed.
     pub(crate) fn postpone_expiry(&mut self, seq: Seq, expires_at: Millis) -> Option<u64> {
         let before = self.get(seq)?.properties.expires_at;
         if before == 0 || (1..=before).contains(&expires_at) {
@@ -282,7 +287,7 @@ impl Messages {
         self.bytes += u64::from(facts.size);
     }
 
-    /// Takes a message out. Returns whether it was there.
+    /// Removes a message, and returns whether it was stored.
     pub(crate) fn remove(&mut self, seq: Seq) -> bool {
         let (number, at) = split(seq);
         let Ok(index) = self.index(number) else { return false };
@@ -294,14 +299,15 @@ impl Messages {
             self.memory_bytes -= chunk.counted_bytes;
             self.chunks.remove(index);
         } else if index > 0 && chunk.thin_if_sparse() {
-            // Messages mostly leave in order, so the first chunk is soon gone as a whole.
+            // The first chunk is not compacted: messages usually leave in order, so it is soon
+            // dropped whole.
             chunk.recount(&mut self.memory_bytes);
         }
         true
     }
 
-    /// Removes everything below `to`, and calls `gone` for each range. Whole chunks are dropped at
-    /// once.
+    /// Removes all messages below `to`, and calls `gone` for each removed range. Whole chunks are
+    /// dropped at once.
     pub(crate) fn remove_below(&mut self, to: Seq, mut gone: impl FnMut(Range<Seq>)) {
         while let Some(chunk) = self.chunks.front() {
             let first = chunk.number * CHUNK;
@@ -323,7 +329,7 @@ impl Messages {
         }
     }
 
-    /// The ranges of sequences without a message from `from` up to `end`, in order.
+    /// Returns the ranges of positions in `from..end` that have no message, in order.
     pub(crate) fn gaps(&self, from: Seq, end: Seq) -> Vec<Range<Seq>> {
         let mut gaps = Vec::new();
         let mut at = from;
@@ -353,7 +359,7 @@ impl Messages {
         self.chunk(number).expect("only live chunks are encoded").encode(out);
     }
 
-    /// Adds a chunk that was encoded; chunks come in ascending order.
+    /// Decodes a chunk's row and appends the chunk. Rows must be loaded in ascending order.
     pub(crate) fn decode_chunk(
         &mut self,
         number: u64,
@@ -554,7 +560,7 @@ mod tests {
         }
     }
 
-    /// Messages with every property, of which each changes at its own pace.
+    /// Builds messages with every property, each varying with its own period.
     fn with_everything(range: Range<Seq>) -> Messages {
         let mut messages = Messages::default();
         for seq in range {

@@ -32,19 +32,20 @@ pub(crate) struct Handled {
     /// A group may have acknowledged these messages: they were redriven for another group, or
     /// settled under an older release.
     pub(crate) possibly: IntervalSet,
-    /// The fingerprint in the row that this was loaded from.
+    /// The fingerprint of the row from which this value was loaded.
     fingerprint: u64,
 }
 
 impl Handled {
-    /// The safe assumption for a queue without a current row: any settlement may have been an ack.
+    /// Returns the safe assumption for a queue without a current row: any settlement may have been
+    /// an ack.
     pub(crate) fn assumed(queue: &Queue) -> Handled {
         let mut handled = Handled::default();
         handled.possibly.insert(queue.first_seq()..queue.partly_settled_end());
         handled
     }
 
-    /// Whether the groups are where they were when the loaded row was written.
+    /// Whether the groups' progress is unchanged since the loaded row was written.
     pub(crate) fn is_current(&self, queue: &Queue) -> bool {
         self.fingerprint == fingerprint(queue)
     }
@@ -97,7 +98,8 @@ impl Handled {
 }
 
 impl Queue {
-    /// Whether a message that one group has settled stays only because other groups wait for it.
+    /// Whether this is a queue with several groups, in which a message can be settled for one group
+    /// and still be stored.
     #[inline]
     pub(crate) fn is_shared(&self) -> bool {
         self.groups.len() > 1 && self.options.mode == Mode::Queue
@@ -108,7 +110,7 @@ impl Queue {
         self.first_seq() < self.partly_settled_end()
     }
 
-    /// All such messages are below this position.
+    /// Returns a position below which all partly settled messages lie.
     fn partly_settled_end(&self) -> Seq {
         if self.is_shared() {
             self.groups.values().map(Group::settled_end).max().unwrap_or(0)
@@ -136,7 +138,7 @@ fn fingerprint(queue: &Queue) -> u64 {
         .fold(queue.created_at, |hash, number| (hash ^ number).wrapping_mul(FNV_PRIME))
 }
 
-/// The pseudo hash of a queue's row.
+/// Returns the pseudo hash of a queue's row.
 pub(crate) fn pseudo_hash(queue: QueueId) -> [u8; 32] {
     let mut pseudo_hash = [0; 32];
     pseudo_hash[..12].copy_from_slice(&MARK);
@@ -144,7 +146,7 @@ pub(crate) fn pseudo_hash(queue: QueueId) -> [u8; 32] {
     pseudo_hash
 }
 
-/// The queue in a pseudo hash, or `None` for any other kind of row.
+/// Parses the queue id from a pseudo hash. Returns `None` for any other kind of row.
 pub(crate) fn parse_pseudo_hash(pseudo_hash: &[u8; 32]) -> Option<QueueId> {
     pseudo_hash.strip_prefix(&MARK)?.first_chunk().map(|id| QueueId(u32::from_be_bytes(*id)))
 }

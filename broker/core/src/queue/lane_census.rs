@@ -19,23 +19,23 @@ const LANES_PER_PASS: usize = 65_536;
 /// More lanes than fit into this many passes make each pass larger, which bounds the time.
 const PASSES_MAX: usize = 64;
 
-/// The numbers of one lane.
+/// The message counts of one lane.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct LaneCount {
     /// The hash of its name.
     pub lane: u64,
-    /// Messages that one of the groups has neither settled nor leased.
+    /// Messages that at least one of the groups has neither settled nor leased.
     pub waiting: u64,
     /// Leases of all the groups.
     pub in_flight: u64,
-    /// When the oldest waiting message came or fell due.
+    /// When the oldest waiting message arrived or became due.
     pub oldest_at: Option<Millis>,
     /// Its newest and its oldest message. Their stored forms have the lane's name.
     pub samples: [Seq; 2],
 }
 
 impl LaneCount {
-    /// Its place in a list: the largest lane first, then the one with the oldest message.
+    /// Returns its sort key: the largest lane first, then the lane with the oldest message.
     fn rank(&self) -> Rank {
         (Reverse(self.waiting + self.in_flight), self.samples[1], self.lane)
     }
@@ -43,19 +43,21 @@ impl LaneCount {
 
 type Rank = (Reverse<u64>, Seq, u64);
 
-/// A count that is under way.
+/// A count in progress.
 #[derive(Debug)]
 pub struct LaneCensus {
-    /// The positions that are still to be counted. Later messages are left out, so the count ends.
+    /// `next..end` are the positions still to be counted. Later messages are left out, so that the
+    /// count terminates.
     next: Seq,
     end: Seq,
     /// The current pass counts the lanes whose hash leaves this remainder when divided by `passes`.
     pass: u64,
     passes: u64,
     limit: usize,
-    /// These lanes are listed whatever their size is.
+    /// The lanes that are listed regardless of their size.
     wanted: BTreeSet<u64>,
-    /// A tree grows without moving all its entries in one step.
+    /// A tree rather than a hash table, because it grows without moving all its entries in one
+    /// step.
     counted: BTreeMap<u64, LaneCount>,
     largest: BTreeMap<Rank, LaneCount>,
     of_wanted: BTreeMap<Rank, LaneCount>,
@@ -82,8 +84,9 @@ impl LaneCensus {
         }
     }
 
-    /// Continues for about `work` look-ups. It counts for `groups`; without any, every message
-    /// waits. At the end it gives the lanes, the largest first, and the number of all lanes.
+    /// Continues the count for about `work` lookups. It counts for `groups`; if there are none,
+    /// every message is waiting. When it has finished, it returns the lanes, largest first, and the
+    /// total number of lanes.
     pub fn step(
         &mut self,
         queue: &Queue,

@@ -1,16 +1,16 @@
-//! Counts the messages in each lane of a queue, delayed ones included. `admit/mod.rs` compares that
-//! with the option `lane_max_messages`.
+//! Counts the messages in each lane of a queue, including delayed ones. `admit/mod.rs` compares the
+//! counts with the option `lane_max_messages`.
 //!
-//! Every queue counts, so that setting the option needs no scan. The counts follow from the stored
-//! messages, so no row has them.
+//! Every queue keeps these counts, so that setting the option needs no scan. They are derived from
+//! the stored messages, so they have no row.
 
 use crate::collections::partitioned_map::PartitionedMap;
 use crate::ids::Seq;
 use crate::messages::Messages;
 use crate::queue::Queue;
 
-/// The messages of named lanes, by the hash of the name. All other messages are in the unnamed
-/// lane, so plain messages cost nothing here.
+/// The number of messages in each named lane, by the hash of its name. All other messages are in
+/// the unnamed lane, so plain messages cost nothing here.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct LaneCounts {
     named: PartitionedMap<u64>,
@@ -18,7 +18,7 @@ pub(crate) struct LaneCounts {
 }
 
 impl LaneCounts {
-    /// The messages of a lane, if there are `all` messages in all lanes.
+    /// Returns the number of messages in a lane, given the total `all` over all lanes.
     pub(crate) fn of(&self, lane: u64, all: u64) -> u64 {
         if lane == 0 { all - self.sum } else { self.named.get(lane).copied().unwrap_or(0) }
     }
@@ -66,13 +66,13 @@ impl LaneCounts {
 }
 
 impl Queue {
-    /// The stored messages of a lane, by the hash of its name.
+    /// Returns the number of stored messages in a lane, given the hash of its name.
     pub(crate) fn stored_in_lane(&self, lane: u64) -> u64 {
         self.stored_lanes.of(lane, self.stored_messages())
     }
 
-    /// Subtracts the messages below `to`, which are about to leave. If fewer stay, as after a
-    /// purge, it counts those instead.
+    /// Subtracts the messages below `to`, which are about to be removed. If fewer messages remain,
+    /// as after a purge, it recounts those instead.
     pub(crate) fn uncount_lanes_below(&mut self, to: Seq) {
         if self.stored_lanes.sum == 0 {
             return;
@@ -84,7 +84,8 @@ impl Queue {
         }
     }
 
-    /// Counts the delayed messages, and the others from `from` on.
+    /// Recounts the lanes from the delayed messages, and the other messages from position `from`
+    /// on.
     pub(crate) fn count_lanes(&self, from: Seq) -> LaneCounts {
         let mut counts = LaneCounts::default();
         let delayed = self.delayed.iter().map(|(_, message)| message.properties.lane);

@@ -6,10 +6,10 @@
 
 use crate::queue::Queue;
 
-/// The leader's cache of message ids takes this much for each message.
+/// The memory per message of the leader's cache of message ids.
 const CACHED_ID_BYTES: u64 = 3;
 
-/// The record of a failed attempt takes this much.
+/// The memory of a failed message's retry state.
 const ATTEMPT_BYTES: u64 = 64;
 
 impl Queue {

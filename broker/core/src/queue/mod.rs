@@ -29,7 +29,7 @@ use crate::queue::schema::Schemas;
 
 const VERSION: u8 = 1;
 
-/// What the name of a queue's dead letter queue ends in.
+/// The suffix of the name of a queue's own dead letter queue.
 const DLQ_SUFFIX: &str = ".dlq";
 
 /// The invariant check recounts at most this many lanes. It runs at startup, where a second copy of
@@ -54,7 +54,7 @@ pub struct Queue {
     pub(crate) delayed: Delayed,
     pub(crate) relations: Relations,
     pub(crate) rosters: Rosters,
-    /// Each addition or removal of a message, delayed or not, must update it.
+    /// Every addition or removal of a message, delayed or not, must update these counts.
     pub(crate) stored_lanes: LaneCounts,
     pub(crate) groups: BTreeMap<GroupId, Group>,
     pub(crate) group_names: BTreeMap<String, GroupId>,
@@ -92,37 +92,37 @@ impl Queue {
         }
     }
 
-    /// The position that the next message gets.
+    /// Returns the position that the next message gets.
     #[must_use]
     pub fn next_seq(&self) -> Seq {
         self.next_seq
     }
 
-    /// The stored messages.
+    /// Returns the index of the stored messages.
     #[must_use]
     pub fn messages(&self) -> &Messages {
         &self.messages
     }
 
-    /// The delayed messages.
+    /// Returns the index of the delayed messages.
     #[must_use]
     pub fn delayed(&self) -> &Delayed {
         &self.delayed
     }
 
-    /// What binds its messages to others.
+    /// Returns the debounce and fan-in relations of its messages.
     #[must_use]
     pub fn relations(&self) -> &Relations {
         &self.relations
     }
 
-    /// The number that the next delayed message gets.
+    /// Returns the number that the next delayed message gets.
     #[must_use]
     pub fn next_delayed(&self) -> u64 {
         self.next_delayed
     }
 
-    /// Whether it has or had a message. A delayed one that was cancelled does not count.
+    /// Whether it has ever held a message. A cancelled delayed message does not count.
     #[must_use]
     pub fn has_held_messages(&self) -> bool {
         self.next_seq > 0 || self.delayed.count() > 0
@@ -134,45 +134,45 @@ impl Queue {
         self.name.ends_with(DLQ_SUFFIX)
     }
 
-    /// The name of the queue whose dead letters it holds.
+    /// Returns the name of the source queue, if this is its `.dlq`.
     #[must_use]
     pub fn source_name(&self) -> Option<&str> {
         self.name.strip_suffix(DLQ_SUFFIX)
     }
 
-    /// The name of the queue that holds its dead letters, unless it [names
-    /// one](crate::State::named_dead_letter_queue).
+    /// Returns the name of its `.dlq`, which holds its dead letters unless it [names another
+    /// queue](crate::State::named_dead_letter_queue).
     #[must_use]
     pub fn dlq_name(&self) -> String {
         format!("{}{DLQ_SUFFIX}", self.name)
     }
 
-    /// What happens to a message that has used up its deliveries. Dead letters never become dead
-    /// letters again.
+    /// Returns the effective `on_failure`. Dead letters are never dead-lettered again.
     #[must_use]
     pub fn on_failure(&self) -> OnFailure {
         if self.is_dlq() { OnFailure::RetryForever } else { self.options.on_failure }
     }
 
-    /// The groups by number.
+    /// Returns the groups by id.
     #[must_use]
     pub fn groups(&self) -> &BTreeMap<GroupId, Group> {
         &self.groups
     }
 
-    /// A group by name.
+    /// Looks up a group by name.
     #[must_use]
     pub fn group(&self, name: &str) -> Option<&Group> {
         self.groups.get(self.group_names.get(name)?)
     }
 
-    /// The contract.
+    /// Returns the versions of its contract.
     #[must_use]
     pub fn schemas(&self) -> &Schemas {
         &self.schemas
     }
 
-    /// The controls of a group, or without one those of the queue. `None`: there is no such group.
+    /// Returns the controls of a group, or those of the queue if `group` is `None`. Returns `None`
+    /// if the group does not exist.
     #[must_use]
     pub fn controls(&self, group: Option<GroupId>) -> Option<&Controls> {
         group.map_or(Some(&self.controls), |group| Some(&self.groups.get(&group)?.controls))
@@ -190,14 +190,14 @@ impl Queue {
         !self.dedup.is_empty()
     }
 
-    /// The idempotency key of a delayed message, by the message's id.
+    /// Returns the idempotency key of the delayed message with this id.
     #[must_use]
     pub fn key_of_delayed(&self, id: MessageId) -> Option<&str> {
         self.dedup.of_delayed(id)
     }
 
-    /// Those among messages, each with its position and its id, that are gone from the queue and
-    /// whose idempotency keys are remembered.
+    /// Returns the positions of those `messages` that have left the queue, but whose idempotency
+    /// keys are still remembered.
     #[must_use]
     pub fn remembered_among(&self, messages: &BTreeSet<(Seq, MessageId)>) -> Vec<Seq> {
         let Some((first, last)) = messages.first().zip(messages.last()) else { return Vec::new() };
@@ -209,8 +209,8 @@ impl Queue {
         found
     }
 
-    /// The position of the message that an idempotency key stands for, while the key is remembered;
-    /// none while the message is delayed.
+    /// Returns the position of the message with this idempotency key. Returns `None` if the key is
+    /// unknown or its message is still delayed.
     #[must_use]
     pub fn remembered(&self, key: &str) -> Option<Seq> {
         match RetryKey::parse(key) {
@@ -219,27 +219,28 @@ impl Queue {
         }
     }
 
-    /// The position of the first message in the queue; `next_seq` when it is empty.
+    /// Returns the position of the first stored message, or `next_seq` if the queue is empty.
     #[must_use]
     pub fn first_seq(&self) -> Seq {
         self.messages.next_at(0).unwrap_or(self.next_seq)
     }
 
-    /// Messages that a group has not settled; all of them are stored.
+    /// Returns a group's backlog: the number of messages that it has not settled. All of them are
+    /// stored.
     #[must_use]
     pub fn lag(&self, group: &Group) -> u64 {
         group.lag(self.next_seq)
     }
 
-    /// The name of the group that keeps the oldest message, if one does.
+    /// Returns the name of the group that is furthest behind, if any group has a backlog.
     #[must_use]
     pub fn holder(&self) -> Option<&str> {
         let behind = self.groups.values().filter(|group| group.floor < self.next_seq);
         behind.min_by_key(|group| group.floor).map(|group| group.name.as_str())
     }
 
-    /// Whether every group has settled a position, and the positions from there on that have the
-    /// same answer.
+    /// Returns whether every group has settled a position, and a range from there on with the same
+    /// answer.
     pub(crate) fn is_settled_by_all(&self, seq: Seq) -> (bool, Range<Seq>) {
         let mut end = Seq::MAX;
         for group in self.groups.values() {

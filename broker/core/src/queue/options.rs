@@ -51,95 +51,97 @@ stored_values! {
     Against, "compatibility base" { Last = 0, All = 1 }
 }
 
-/// Texts by name that a front end keeps with a queue. They mean nothing to the broker.
+/// Key-value pairs that a front end stores with a queue. The core does not interpret them.
 pub type Labels = BTreeMap<String, String>;
 
-/// Every option of a queue. Durations are milliseconds, sizes bytes; 0 means none where the field
-/// says so.
+/// All options of a queue. Durations are in milliseconds, and sizes in bytes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QueueOptions {
     /// Queue or stream.
     pub mode: Mode,
     /// How long a lease lasts.
     pub visibility_timeout_ms: u64,
-    /// Deliveries before failure handling.
+    /// The number of deliveries after which `on_failure` applies.
     pub max_deliveries: u32,
-    /// Failure handling.
+    /// What happens to a message that has used up its deliveries or was rejected.
     pub on_failure: OnFailure,
-    /// Delay after the first nack; doubles with each. 0: none.
+    /// The retry delay after the first nack, which doubles with each further one. 0 retries
+    /// immediately.
     pub retry_backoff_first_ms: u64,
-    /// What the delay grows to at most.
+    /// The maximum retry delay.
     pub retry_backoff_max_ms: u64,
-    /// Overrides the broker's mode.
+    /// Overrides the broker's schema mode.
     pub schema_mode: Option<SchemaMode>,
-    /// What a contract violation leads to.
+    /// What happens to a payload that violates the contract.
     pub on_invalid: OnInvalid,
-    /// The rule for new versions.
+    /// The compatibility rule for new contract versions.
     pub compatibility: Compatibility,
-    /// Stored messages, delayed ones included. 0: no limit (streams).
+    /// The maximum number of stored messages, including delayed ones, or 0 for no limit.
     pub max_messages: u64,
-    /// Stored bytes of payloads and headers.
+    /// The maximum stored bytes of payloads and headers.
     pub max_bytes: u64,
-    /// Streams: age after which messages go. 0: none.
+    /// For a stream, the age at which messages are deleted, or 0 for no limit.
     pub max_age_ms: u64,
-    /// What a publish beyond the limits leads to.
+    /// What happens to a publish into a full queue.
     pub on_full: OnFull,
     /// How long an idempotency key is remembered.
     pub dedup_window_ms: u64,
-    /// How many keys are remembered.
+    /// The maximum number of remembered idempotency keys.
     pub dedup_max_keys: u64,
-    /// Default ttl of messages. 0: none.
+    /// The default time to live of messages, or 0 for none.
     pub message_ttl_ms: u64,
-    /// What a passed ttl leads to.
+    /// What happens to an expired message.
     pub on_expiry: OnExpiry,
-    /// Default delay of messages. 0: none.
+    /// The default delay of messages, or 0 for none.
     pub delay_ms: u64,
-    /// Largest message: payload and headers.
+    /// The maximum size of a message's payload and headers.
     pub max_message_bytes: u32,
-    /// Groups without consumers for this long are removed. 0: never.
+    /// Groups without consumers for this long are deleted. 0 disables the expiry.
     pub group_expiry_ms: u64,
-    /// Intervals of settled messages above a group's floor before its dispatch pauses.
+    /// The number of settled intervals above a group's floor at which its deliveries pause.
     pub max_unsettled: u64,
-    /// The path of the contract's field that gives a message its lane. Empty: the publisher names
-    /// the lane.
+    /// The path of the contract field that determines a message's lane. If it is empty, the
+    /// publisher chooses the lane.
     pub lane_by: String,
-    /// Stored messages of one lane, delayed ones included. 0: no limit.
+    /// The maximum number of stored messages per lane, including delayed ones, or 0 for no limit.
     pub lane_max_messages: u64,
-    /// Leases of one group. 0: no limit.
+    /// The maximum number of leases per group, or 0 for no limit.
     pub max_in_flight: u64,
-    /// Deliveries to one group.
+    /// The delivery rate limit per group.
     pub rate: Option<Rate>,
-    /// Leases of one lane in one group. 0: no limit.
+    /// The maximum number of leases per lane and group, or 0 for no limit.
     pub lane_max_in_flight: u64,
-    /// Deliveries of one lane to one group.
+    /// The delivery rate limit per lane and group.
     pub lane_rate: Option<Rate>,
-    /// Deliveries to one group beyond its rate. 0: none.
+    /// The number of deliveries allowed beyond a group's rate limit.
     pub burst: u32,
-    /// Deliveries of one lane beyond its rate. 0: none.
+    /// The number of deliveries allowed beyond a lane's rate limit.
     pub lane_burst: u32,
-    /// What the contract's value rules do. Options that an older version has stored say `Off`.
+    /// How the contract's value rules are applied. Options that an older version stored load as
+    /// `Off`.
     pub rules: Rules,
     /// Whether a consumer may create its group.
     pub groups: Groups,
-    /// The queue that takes the dead letters. Empty: `<queue>.dlq` does.
+    /// The name of the dead letter queue. If it is empty, `<queue>.dlq` is used.
     pub dead_letter_queue: String,
-    /// What becomes of a new message that no group takes.
+    /// What happens to a new message that matches no group's filter.
     pub on_unmatched: OnUnmatched,
-    /// How long the [record](crate::record) of a finished message stays. 0: the queue keeps none.
+    /// How long the [record](crate::record) of a finished message is kept. 0 disables records.
     pub keep_finished_ms: u64,
-    /// Stored bytes of all records. 0: no limit.
+    /// The maximum stored bytes of all records, or 0 for no limit.
     pub keep_finished_bytes: u64,
-    /// The path of the contract's field by which a message is found. Empty: it is found by its
-    /// ordering key.
+    /// The path of the contract field by which messages are found. If it is empty, they are found
+    /// by their ordering key.
     pub find_by: String,
-    /// No client of the protocol sees them.
+    /// The queue's labels.
     pub labels: Labels,
-    /// The random key with which the shard signs [receipts](crate::dispatch::Receipt). No client
-    /// sees it. `None`: there were none yet.
+    /// The random key with which the shard signs [receipts](crate::dispatch::Receipt), or `None` if
+    /// it has issued none yet. It is never sent to clients.
     pub receipt_key: Option<[u8; 16]>,
 }
 
-/// The default of `dedup_max_keys`, which users write as `auto`. Unlike other values it yields to [`crate::KeyMemory`].
+/// The default of `dedup_max_keys`, which users write as `auto`. Unlike other values,
+/// [`crate::KeyMemory`] may raise it.
 pub(crate) const DEDUP_MAX_KEYS: u64 = 1_000_000;
 
 /// The default of `keep_finished_bytes`.
@@ -195,8 +197,8 @@ impl Default for QueueOptions {
 }
 
 impl QueueOptions {
-    /// The options of a dead letter queue: nothing expires, is dead-lettered again, or is refused.
-    /// Its limits only trigger a metric.
+    /// Returns the options of a dead letter queue: nothing expires, is dead-lettered again, or is
+    /// refused. Its limits only trigger a metric.
     #[must_use]
     pub fn for_dead_letters() -> QueueOptions {
         QueueOptions {
@@ -206,7 +208,7 @@ impl QueueOptions {
         }
     }
 
-    /// The oldest format that holds them.
+    /// Returns the oldest format that can store these options.
     #[must_use]
     pub fn format(&self) -> Format {
         format::needed(&self.fields())
@@ -215,8 +217,8 @@ impl QueueOptions {
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         let mode_at = out.len() + 1;
         format::put_fields(out, &self.fields());
-        // `warn` must not need a new format, so the mode gets a second byte that adds nothing to
-        // its value. See docs/adr/contracts/0052.
+        // `warn` must not need a new format, so it is stored as a redundant second byte in the
+        // mode's varint. See docs/adr/contracts/0052.
         if self.rules == Rules::Warn {
             out[mode_at] |= 0x80;
             out.insert(mode_at + 1, 0);
@@ -237,8 +239,8 @@ impl QueueOptions {
         }
     }
 
-    /// As they are stored, in this order. A new one goes before the length of `lane_by`, with the
-    /// format that brings it. That text follows.
+    /// Returns the numeric fields in stored order. The last is the length of `lane_by`, whose text
+    /// follows. Add a new field just before it, with the format that introduces it.
     fn fields(&self) -> Vec<Field> {
         let schema_mode = self.schema_mode.map_or(0, |mode| 1 + mode.number());
         let first = [
@@ -276,7 +278,7 @@ impl QueueOptions {
         );
         let groups = Field::since(Format::GROUPS, self.groups.number());
 
-        // What these count follows the text of `lane_by`.
+        // The values that these fields count are stored after the text of `lane_by`.
         let counts = [
             u64::from(!self.dead_letter_queue.is_empty()),
             u64::from(self.receipt_key.is_some()),
@@ -293,7 +295,7 @@ impl QueueOptions {
             [self.burst, self.lane_burst].map(|burst| Field::since(Format::V0_1_1, burst.into())),
         );
 
-        // The text of `find_by` stands last.
+        // The text of `find_by` is stored last.
         let later =
             later.chain([Field::since(Format::V0_1_1, u64::from(!self.find_by.is_empty()))]);
         first
@@ -306,7 +308,7 @@ impl QueueOptions {
     }
 
     pub(crate) fn decode(from: &mut Decoder<'_>) -> Result<QueueOptions, DecodeError> {
-        // An option of a later format is read only where that is there.
+        // An option of a later format is read only if the value has that format.
         let format = format::format(from, "queue options version")?;
         let mode_at = from.at();
         let first = QueueOptions {

@@ -9,7 +9,7 @@ use crate::ids::Millis;
 
 const VERSION: u8 = 1;
 
-/// The format of a schema record without a result type; 1 held texts.
+/// The format of a schema record without a result type. Format 1 held source texts inline.
 const RECORD_VERSION: u8 = 2;
 
 /// The format of a schema record whose second type is a result type.
@@ -18,34 +18,34 @@ const WITH_RESULT: u8 = 3;
 /// One immutable version of a contract.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SchemaRecord {
-    /// 1, 2, 3...
+    /// The version number, starting at 1.
     pub version: u32,
     /// Full name of the message type.
     pub message_type: String,
     /// Full name of the reply type, for CALL.
     pub reply_type: Option<String>,
-    /// Full name of the type of results. A version has at most one of the two.
+    /// Full name of the result type. A version has at most one of a reply type and a result type.
     pub result_type: Option<String>,
-    /// SHA-256 of the canonical form: same fingerprint, same version.
+    /// SHA-256 of the canonical form. Equal fingerprints mean the same version.
     pub fingerprint: [u8; 32],
-    /// The descriptor files by content, in dependency order.
+    /// The hashes of the descriptor files, in dependency order.
     pub files: Vec<[u8; 32]>,
-    /// Source files as path and text, when given; the texts by content, since versions and queues
-    /// share most of them.
+    /// The path and content hash of each source file, if sources were given. Texts are stored by
+    /// hash, because versions and queues share most of them.
     pub sources: Vec<(String, [u8; 32])>,
     /// When it was registered.
     pub registered_at: Millis,
-    /// By which client.
+    /// The client that registered it.
     pub registered_by: String,
 }
 
 impl SchemaRecord {
-    /// Everything that it refers to by content.
+    /// Returns the hashes of all files and source texts that it refers to.
     pub fn contents(&self) -> impl Iterator<Item = &[u8; 32]> {
         self.files.iter().chain(self.sources.iter().map(|(_, text)| text))
     }
 
-    /// The oldest format that holds it.
+    /// Returns the oldest format that can store it.
     #[must_use]
     pub fn format(&self) -> Format {
         if self.result_type.is_some() { Format::V0_1_1 } else { Format::FIRST }
@@ -116,24 +116,25 @@ pub struct Schemas {
     pub(crate) active: u32,
     /// Versions whose publishers are refused.
     pub(crate) retired: BTreeSet<u32>,
-    /// This many versions, the first ones, were deleted with a former contract.
+    /// The number of earlier versions that were deleted with a former contract.
     pub(crate) deleted: u32,
 }
 
 impl Schemas {
-    /// The versions, oldest first.
+    /// Returns the versions, oldest first.
     #[must_use]
     pub fn versions(&self) -> &[Arc<SchemaRecord>] {
         &self.versions
     }
 
-    /// A version by number.
+    /// Looks up a version by number.
     #[must_use]
     pub fn version(&self, number: u32) -> Option<&Arc<SchemaRecord>> {
         self.versions.get(self.position(number)?)
     }
 
-    /// Where a version is among the versions; the first after a deletion is not number 1.
+    /// Returns a version's index in `versions`. After a deletion, the first version is not number
+    /// 1.
     fn position(&self, number: u32) -> Option<usize> {
         usize::try_from(number.checked_sub(1)?.checked_sub(self.deleted)?).ok()
     }
@@ -144,19 +145,19 @@ impl Schemas {
         self.retired.contains(&number)
     }
 
-    /// The version of a fingerprint.
+    /// Looks up a version by fingerprint.
     #[must_use]
     pub fn by_fingerprint(&self, fingerprint: &[u8; 32]) -> Option<&Arc<SchemaRecord>> {
         self.versions.iter().find(|record| record.fingerprint == *fingerprint)
     }
 
-    /// The active version, if the queue has a contract.
+    /// Returns the active version, if the queue has a contract.
     #[must_use]
     pub fn active(&self) -> Option<&Arc<SchemaRecord>> {
         self.version(self.active)
     }
 
-    /// The number that the next version gets.
+    /// Returns the number that the next version gets.
     #[must_use]
     pub fn next_version(&self) -> u32 {
         self.deleted + self.count() + 1
@@ -173,7 +174,7 @@ impl Schemas {
         }
     }
 
-    /// Forgets all versions, but not how many there were.
+    /// Removes and returns all versions. Their numbers are not reused.
     pub(crate) fn delete(&mut self) -> Vec<Arc<SchemaRecord>> {
         self.deleted += self.count();
         self.active = 0;

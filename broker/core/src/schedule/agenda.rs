@@ -14,37 +14,37 @@ use crate::ids::{Millis, QueueId, Seq};
 use crate::options::Mode;
 use crate::state::State;
 
-/// How often refused schedules try again, in logical time.
+/// The interval at which refused schedules retry, in logical time.
 const RETRY_MS: Millis = 250;
 
-/// How many of them try at once. They take turns.
+/// The number of refused schedules that retry at once. They take turns.
 const RETRIES_AT_ONCE: usize = 50;
 
-/// What the leader knows of its schedules.
+/// The leader's volatile state of all schedules.
 #[derive(Debug, Clone, Default)]
 pub struct Agenda {
     slots: BTreeMap<Key, Slot>,
-    /// By the wall-clock time at which they are examined.
+    /// The schedules that wait for a wall-clock time.
     times: BTreeSet<(Millis, Key)>,
-    /// By their previous message.
+    /// The schedules that wait for their previous message to be settled.
     unsettled: BTreeMap<(QueueId, Seq), Key>,
-    /// In the order in which they were refused.
+    /// The schedules whose message was refused, in order of refusal.
     refused: BTreeMap<u64, Key>,
-    /// When the next of those try again, in logical time.
+    /// When the next refused schedules retry, in logical time.
     retry_at: Millis,
 }
 
 #[derive(Debug, Clone, Default)]
 struct Slot {
     set: WaitSet,
-    /// Why the schedule has last waited, since its last run.
+    /// The most recent reason why the schedule was blocked since its last run.
     waiting: Option<Blocker>,
 }
 
 /// The set in which a schedule waits.
 #[derive(Debug, Clone, Copy, Default)]
 enum WaitSet {
-    /// None: it is paused, or has no times.
+    /// It is in no set, because it is paused or has no further times.
     #[default]
     Nowhere,
     Time(Millis),
@@ -52,17 +52,17 @@ enum WaitSet {
     Refused(u64),
 }
 
-/// Why a time that is due is not published.
+/// The reason why a due run is not published.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Blocker {
     /// No group has settled the previous message, which has this position.
     Unsettled(Seq),
-    /// The queue has refused the message with these words.
+    /// The queue refused the message with this error.
     Refused(Box<str>),
 }
 
 impl Blocker {
-    /// Why times are missed meanwhile.
+    /// Returns the reason to record for the runs that are missed meanwhile.
     #[must_use]
     pub fn reason(&self) -> Reason {
         match self {
@@ -73,7 +73,7 @@ impl Blocker {
 }
 
 impl Agenda {
-    /// The agenda of a new leader. It examines each schedule first.
+    /// Creates the agenda of a new leader, with every schedule due for planning.
     #[must_use]
     pub fn new(state: &State) -> Agenda {
         let mut agenda = Agenda::default();
@@ -88,25 +88,25 @@ impl Agenda {
         self.slots.is_empty()
     }
 
-    /// The wall-clock time at which the next schedule is due.
+    /// Returns the wall-clock time at which the next schedule is due.
     #[must_use]
     pub fn next_time(&self) -> Option<Millis> {
         self.times.first().map(|(time, _)| *time)
     }
 
-    /// The logical time at which refused schedules try again.
+    /// Returns the logical time at which refused schedules retry.
     #[must_use]
     pub fn next_retry(&self) -> Option<Millis> {
         (!self.refused.is_empty()).then_some(self.retry_at)
     }
 
-    /// Why a schedule waits although it is due.
+    /// Returns the reason why a due schedule is blocked.
     #[must_use]
     pub fn waiting(&self, key: &Key) -> Option<&Blocker> {
         self.slots.get(key)?.waiting.as_ref()
     }
 
-    /// How many schedules a queue has, and how many of them wait although they are due.
+    /// Returns how many schedules a queue has, and how many of them are blocked.
     #[must_use]
     pub fn count(&self, queue: QueueId) -> (u64, u64) {
         of_queue(&self.slots, queue, "").fold((0, 0), |(all, waiting), (_, slot)| {
@@ -114,8 +114,8 @@ impl Agenda {
         })
     }
 
-    /// The refused schedules whose turn it is at the logical time `now`. For each, call
-    /// [`Agenda::look_at`] if its queue has room, and [`Agenda::refuse`] otherwise.
+    /// Returns the refused schedules that retry at the logical time `now`. For each, call
+    /// [`Agenda::look_at`] if its queue has capacity, and [`Agenda::refuse`] otherwise.
     pub fn retries(&mut self, now: Millis) -> Vec<Key> {
         if self.next_retry().is_none_or(|at| at > now) {
             return Vec::new();
@@ -132,9 +132,10 @@ impl Agenda {
         Some(key)
     }
 
-    /// The runs of a schedule that are due, at most `max`. The schedule then waits for what follows
-    /// them. If one of them is not proposed, call [`Agenda::refuse`] or [`Agenda::look_at`], and
-    /// leave out the others. `takes` says whether the filter of a group takes the schedule's
+    /// Returns up to `max` due runs of a schedule, and makes it wait for the following run.
+    ///
+    /// If a run is not proposed, skip the later ones, and call [`Agenda::refuse`] or
+    /// [`Agenda::look_at`]. `takes` returns whether a group's filter matches the schedule's
     /// message.
     pub fn plan(
         &mut self,
@@ -191,8 +192,8 @@ impl Agenda {
         runs
     }
 
-    /// The queue has refused a schedule's message with the words `why`. The schedule tries again
-    /// later.
+    /// Records that the queue refused a schedule's message with the error `why`. The schedule
+    /// retries later.
     pub fn refuse(&mut self, key: &Key, why: &str) {
         let turn = self.refused.last_key_value().map_or(0, |(last, _)| last + 1);
         self.put(key, WaitSet::Refused(turn)).waiting = Some(Blocker::Refused(why.into()));
@@ -203,7 +204,7 @@ impl Agenda {
         self.put(key, WaitSet::Time(0));
     }
 
-    /// Records a durable change.
+    /// Updates the agenda after an entry was applied.
     #[inline]
     pub fn applied(&mut self, state: &State, applied: &Applied) {
         if !self.is_empty() || matches!(applied, Applied::Schedule(_)) {
@@ -212,7 +213,7 @@ impl Agenda {
     }
 
     fn follow(&mut self, state: &State, applied: &Applied) {
-        // No `_` arm: a new change must say whether it can end a message.
+        // No `_` arm, so that each new variant must decide whether it can settle a message.
         match applied {
             Applied::Schedule(key) => match state.schedules().get(key) {
                 Some(schedule) if schedule.is_paused => {
@@ -232,7 +233,7 @@ impl Agenda {
             Applied::Removed { queue, seqs, .. } => self.wake_among(state, *queue, seqs),
             Applied::Moved { origin, .. } => match origin {
                 Origin::Scheduled(run) if run.after.is_some() => self.ran(&run.key),
-                // An operator's run is the previous message now.
+                // The operator's run is now the schedule's previous message.
                 Origin::Scheduled(run) => self.look_at(&run.key),
                 Origin::Failed { queue, seqs, .. } | Origin::Redriven { from: queue, seqs, .. } => {
                     self.wake_among(state, *queue, seqs)
@@ -258,7 +259,7 @@ impl Agenda {
         }
     }
 
-    /// A schedule has published a time.
+    /// Updates a schedule that has published a run.
     fn ran(&mut self, key: &Key) {
         let Some(slot) =
             self.slots.get_mut(key).filter(|slot| !matches!(slot.set, WaitSet::Refused(_)))
@@ -266,7 +267,7 @@ impl Agenda {
             return;
         };
         if let Some(Blocker::Refused(_)) = slot.waiting.take() {
-            // A queue has room again, so the others need not wait for their turns.
+            // A queue has capacity again, so other refused schedules need not wait for their turns.
             self.first_refused(2).iter().for_each(|key| self.look_at(key));
         }
         // If the schedule was planned while this run was being written, it waits for a message that
@@ -286,7 +287,7 @@ impl Agenda {
         }
     }
 
-    /// Makes the schedules due that have waited for one of these messages, if it may have ended.
+    /// Makes the schedules due that wait for one of these messages, if it may have been settled.
     fn wake(&mut self, state: &State, queue: QueueId, seqs: RangeInclusive<Seq>) {
         let waiting = self.unsettled.range((queue, *seqs.start())..=(queue, *seqs.end()));
         let keys: Vec<_> = waiting
@@ -320,8 +321,8 @@ impl Agenda {
     }
 }
 
-/// Whether a message is stored, and no group that takes it has settled it: the verdict of a filter
-/// is no finished run. A stream waits for no group.
+/// Whether a message is stored, and no matching group has settled it. Being filtered out does not
+/// finish a run. A stream never waits for a group.
 fn is_unsettled(
     state: &State,
     queue: QueueId,

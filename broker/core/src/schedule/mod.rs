@@ -18,7 +18,7 @@ use crate::stored::key_hash;
 
 pub use agenda::{Agenda, Blocker};
 
-/// With [`Missed::All`], the most times that are published late.
+/// The maximum number of missed runs that [`Missed::All`] publishes.
 pub const CATCH_UP_MAX: u64 = 1_000;
 
 /// The clocks of two nodes may differ by this much. A clock that is further behind a schedule's
@@ -28,13 +28,13 @@ const CLOCK_TOLERANCE_MS: Millis = 1_000;
 /// A schedule's queue and name.
 pub type Key = (QueueId, Arc<str>);
 
-/// The times of one schedule, in order.
+/// The scheduled times of one schedule, in order.
 pub trait Times {
-    /// How many times are later than `after` and not later than `through`.
+    /// Counts the times that are later than `after` and not later than `through`.
     fn count(&self, after: Millis, through: Millis) -> u64;
 
-    /// The first time that is later than `after`, once `skip` such times are passed over. `None`:
-    /// there is none.
+    /// Returns the first time after `after`, skipping `skip` such times, or `None` if there is
+    /// none.
     fn next(&self, after: Millis, skip: u64) -> Option<Millis>;
 }
 
@@ -47,18 +47,17 @@ pub enum Timing {
     Every(Millis),
 }
 
-/// What becomes of times that could not be published when they were due.
+/// The policy for runs that could not be published when they were due.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Missed {
-    /// One message goes for the newest time. It waits until a group has settled the previous
-    /// message.
+    /// Publish one message for the newest time, once a group has settled the previous message.
     Last,
-    /// One message goes for each time, at most for the newest [`CATCH_UP_MAX`].
+    /// Publish one message for each time, up to the newest [`CATCH_UP_MAX`].
     All,
 }
 
 impl Missed {
-    /// The word that users set it by.
+    /// Returns the value as users write it.
     #[must_use]
     pub fn word(self) -> &'static str {
         match self {
@@ -73,20 +72,20 @@ impl Missed {
 pub struct Template {
     /// The payload.
     pub payload: Arc<[u8]>,
-    /// Names and values.
+    /// The headers, as pairs of name and value.
     pub headers: Vec<(String, String)>,
-    /// Empty: none.
+    /// The ordering key, or an empty string.
     pub ordering_key: String,
-    /// Empty: the unnamed lane.
+    /// The lane's name, or an empty string for the unnamed lane.
     pub lane: String,
-    /// How urgent it is.
+    /// The priority.
     pub priority: Priority,
-    /// Its time to live, from its scheduled time. `None`: the queue's.
+    /// The time to live, counted from the scheduled time. `None` uses the queue's default.
     pub ttl_ms: Option<u64>,
 }
 
 impl Template {
-    /// The bytes of its payload and texts.
+    /// Returns the total size of its payload, headers, ordering key and lane.
     #[must_use]
     pub fn bytes(&self) -> usize {
         let headers: usize =
@@ -95,17 +94,19 @@ impl Template {
     }
 }
 
-/// A fixed delay of all times of one schedule. It spreads schedules that have the same times.
+/// A fixed delay of all runs of one schedule. It spreads out schedules that have the same times.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Jitter {
-    /// What users set. 0: there is no delay.
+    /// The configured maximum, or 0 for no delay.
     pub max_ms: u64,
-    /// The delay, which is below that. It is stored, so that no later version moves it.
+    /// The actual delay, which is below `max_ms`. It is stored, so that no later version changes
+    /// it.
     pub delay_ms: u64,
 }
 
 impl Jitter {
-    /// The jitter of the schedule with these names. It is the same on every broker.
+    /// Derives the jitter from the names of the queue and the schedule, so it is the same on every
+    /// broker.
     #[must_use]
     pub fn new(max_ms: u64, queue: &str, name: &str) -> Jitter {
         Jitter {
@@ -114,39 +115,39 @@ impl Jitter {
         }
     }
 
-    /// The newest time of its schedule that is due when the wall clock shows `wall`.
+    /// Returns the latest scheduled time that is due at the wall-clock time `wall`.
     #[must_use]
     pub fn due_through(self, wall: Millis) -> Millis {
         wall.saturating_sub(self.delay_ms)
     }
 
-    /// When a time of its schedule is due.
+    /// Returns when a scheduled time is due.
     #[must_use]
     pub fn due_at(self, time: Millis) -> Millis {
         time.saturating_add(self.delay_ms)
     }
 }
 
-/// What users set of a schedule. The core stores the expression and the zone as text, so a schedule
-/// loads whatever they mean.
+/// The user's definition of a schedule. The core stores the expression and the zone as text, so a
+/// schedule loads even if they cannot be parsed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Definition {
     /// When it runs.
     pub timing: Timing,
     /// The name of its time zone.
     pub zone: String,
-    /// What becomes of missed times.
+    /// The policy for missed runs.
     pub missed: Missed,
-    /// How long after each time it publishes.
+    /// The delay after each scheduled time.
     pub jitter: Jitter,
-    /// What it publishes.
+    /// The message to publish.
     pub message: Template,
     /// Whether an application manages it, so that `apply --prune` keeps it.
     pub is_from_code: bool,
 }
 
 impl Definition {
-    /// The oldest format that can store it.
+    /// Returns the oldest format that can store it.
     #[must_use]
     pub fn format(&self) -> Format {
         if self.is_from_code {
@@ -159,10 +160,10 @@ impl Definition {
     }
 }
 
-/// Why times were missed.
+/// The reason why runs were missed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reason {
-    /// No broker ran, or the clock was set forward.
+    /// The broker was down, or the clock was set forward.
     Down,
     /// The queue refused the message.
     Refused,
@@ -174,7 +175,7 @@ impl Reason {
     /// All reasons, in the order of their stored numbers.
     pub const ALL: [Reason; 3] = [Reason::Down, Reason::Refused, Reason::Unsettled];
 
-    /// Its name for programs.
+    /// Returns its stable name.
     #[must_use]
     pub fn word(self) -> &'static str {
         match self {
@@ -189,23 +190,23 @@ impl Reason {
 /// neither.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Run {
-    /// Which schedule.
+    /// The schedule.
     pub key: Key,
-    /// The schedule's last time, from which `missed` was counted. `None`: an operator asked for the
-    /// run, and it advances nothing.
+    /// The schedule's last time, from which `missed` was counted. It is `None` for a manual run,
+    /// which does not advance the schedule.
     pub after: Option<Millis>,
-    /// The time that it is for.
+    /// The scheduled time.
     pub time: Millis,
     /// When it is published.
     pub at: Millis,
-    /// The times between `after` and `time`, which get no message.
+    /// The number of scheduled times between `after` and `time`, which get no message.
     pub missed: u64,
-    /// Why they get none.
+    /// Why they were missed.
     pub reason: Reason,
 }
 
 impl Run {
-    /// The run that an operator asks for at the time `wall`.
+    /// Creates a manual run at the time `wall`.
     #[must_use]
     pub fn by_hand(key: Key, wall: Millis) -> Run {
         Run { key, after: None, time: wall, at: wall, missed: 0, reason: Reason::Down }
@@ -215,7 +216,7 @@ impl Run {
 /// The newest message of a schedule.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LastRun {
-    /// The time that it was for.
+    /// Its scheduled time.
     pub time: Millis,
     /// When it was published.
     pub at: Millis,
@@ -226,47 +227,47 @@ pub struct LastRun {
 /// The progress of a schedule.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Progress {
-    /// Its last time: each time up to this one is published, missed or dropped.
+    /// Its last time. Every scheduled time up to this one was published, missed or dropped.
     pub through: Millis,
     /// Its newest message.
     pub last_run: Option<LastRun>,
-    /// How many messages it has published.
+    /// The number of messages that it has published.
     pub runs: u64,
-    /// How many times it has missed, in the order of [`Reason::ALL`].
+    /// The number of missed runs for each reason, in the order of [`Reason::ALL`].
     pub missed: [u64; 3],
-    /// How many times a pause or new times have dropped.
+    /// The number of runs that were dropped by a pause or a change of times.
     pub dropped: u64,
 }
 
-/// A schedule resumes at a time, and drops the times before.
+/// Advances a schedule to a time, and drops the runs before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Skip {
-    /// Its last time from now on.
+    /// Its new last time.
     pub through: Millis,
-    /// How many times that drops.
+    /// The number of dropped runs.
     pub dropped: u64,
 }
 
-/// What an operator does to a schedule.
+/// An operator's change to a schedule.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Change {
     /// It is created or updated.
     Set {
-        /// What it is from now on.
+        /// The new definition.
         definition: Arc<Definition>,
-        /// Where it restarts. `None`: it continues.
+        /// Where it restarts, or `None` if it keeps its progress.
         begins: Option<Skip>,
     },
     /// It is paused.
     Pause,
     /// It is resumed.
     Resume(Skip),
-    /// It is deleted. Its messages stay.
+    /// It is deleted. Its messages are kept.
     Delete,
 }
 
 impl Change {
-    /// The change that creates a schedule at the time `wall`.
+    /// Returns the change that creates a schedule at the time `wall`.
     #[must_use]
     pub fn create(definition: Definition, wall: Millis) -> Change {
         Change::Set {
@@ -279,14 +280,13 @@ impl Change {
 /// A schedule.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Schedule {
-    /// What users have set.
+    /// The user's definition.
     pub definition: Arc<Definition>,
     /// When it was created, or restarted. An interval counts from here.
     pub start: Millis,
     /// Whether an operator has paused it.
     pub is_paused: bool,
-    /// How far it has come. This has a row of its own, so that a run does not write the message
-    /// again.
+    /// Its progress. This has a separate row, so that a run does not rewrite the message.
     pub progress: Progress,
 }
 
@@ -297,8 +297,8 @@ impl Schedule {
         self.progress.through > wall.saturating_add(CLOCK_TOLERANCE_MS)
     }
 
-    /// The change that gives it a definition. It restarts if its times change, or if the clock was
-    /// set back. `times` are those that it has now; `None`: they are not known.
+    /// Returns the change that replaces its definition. The schedule restarts if its times change,
+    /// or if the clock was set back. `times` are its current times, if they are known.
     #[must_use]
     pub fn update(
         &self,
@@ -317,7 +317,7 @@ impl Schedule {
         Change::Set { definition: Arc::new(definition), begins }
     }
 
-    /// The change that ends its pause.
+    /// Returns the change that resumes it.
     #[must_use]
     pub fn resume(&self, times: Option<&impl Times>, wall: Millis) -> Change {
         Change::Resume(self.skip(times, self.definition.jitter.due_through(wall)))
@@ -341,25 +341,25 @@ pub struct Schedules {
 }
 
 impl Schedules {
-    /// One schedule.
+    /// Looks up a schedule.
     #[must_use]
     pub fn get(&self, key: &Key) -> Option<&Schedule> {
         self.all.get(key)
     }
 
-    /// How many there are.
+    /// Returns the number of schedules.
     #[must_use]
     pub fn count(&self) -> usize {
         self.all.len()
     }
 
-    /// The bytes of all their messages.
+    /// Returns the total size of their messages.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// The schedules of a queue whose names are behind `after`, in the order of their names.
+    /// Returns a queue's schedules whose names sort after `after`, in order.
     pub fn of<'a>(
         &'a self,
         queue: QueueId,
@@ -376,7 +376,7 @@ impl Schedules {
         self.all.get_mut(key)
     }
 
-    /// Adds a schedule that is not there.
+    /// Adds a schedule, whose key must be new.
     pub(crate) fn insert(&mut self, key: Key, schedule: Schedule) {
         self.bytes += schedule.definition.message.bytes();
         self.all.insert(key, schedule);
@@ -395,7 +395,7 @@ impl Schedules {
     }
 }
 
-/// The values of a queue whose names are behind `after`.
+/// Returns a queue's entries whose names sort after `after`.
 fn of_queue<'a, T>(
     map: &'a BTreeMap<Key, T>,
     queue: QueueId,

@@ -1,5 +1,5 @@
-//! The encoding of schedules in entries and rows. They belong to format 4, those with a jitter to
-//! format 9, and those from code to format 10.
+//! The encoding of schedules in entries and rows. A schedule needs format 4, or format 9 if it has
+//! a jitter, or format 10 if an application manages it.
 
 use std::sync::Arc;
 
@@ -14,10 +14,10 @@ use crate::messages::properties::Priority;
 /// The version of both rows.
 const VERSION: u8 = 1;
 
-/// In the byte of the rule for missed times: a jitter follows.
+/// A flag in the byte of the policy for missed runs: a jitter follows.
 const HAS_JITTER: u8 = 0x80;
 
-/// In the same byte: an application manages the schedule.
+/// A flag in the same byte: an application manages the schedule.
 const FROM_CODE: u8 = 0x40;
 
 fn put_optional(out: &mut Vec<u8>, value: Option<u64>) {
@@ -193,7 +193,7 @@ impl Run {
 }
 
 impl Schedule {
-    /// Appends its row, which does not have its progress.
+    /// Appends its row. The progress is stored separately.
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         out.push(VERSION);
         put_varint(out, self.start);

@@ -6,8 +6,9 @@ use crate::entry::Applied;
 use crate::ids::{GroupId, Millis, QueueId};
 
 impl State {
-    /// Forgets the pauses that have ended at `now`, so that no row needs format 4 for them. It is
-    /// no entry, so only a stopped broker that runs alone may call it.
+    /// Deletes the pauses that have ended at `now`, so that no row needs format 4 for them. It
+    /// changes the state without an entry, so it may be called only on the data of a stopped single
+    /// broker.
     pub fn forget_ended_pauses(&mut self, now: Millis) {
         let mut changes = Vec::new();
         for queue in self.queues() {
@@ -18,7 +19,7 @@ impl State {
                     .extend(set.map(|controls| (queue.id, group, Control::Pause(controls.pause))));
             }
         }
-        // Each change forgets what has ended.
+        // Any change drops the expired pauses, so reapplying the current pause is enough.
         for (queue, group, unchanged) in changes {
             self.controlled(now, queue, group, unchanged);
         }

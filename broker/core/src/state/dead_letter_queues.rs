@@ -1,7 +1,7 @@
 //! Resolves a queue's dead letter queue: the one that the option `dead_letter_queue` names, or else
 //! `<queue>.dlq`.
 //!
-//! The option holds a name. While no queue has it, `<queue>.dlq` takes the dead letters, so none is
+//! While no queue has the configured name, `<queue>.dlq` receives the dead letters, so none is
 //! lost. `moves.rs` moves them.
 
 use std::collections::BTreeSet;
@@ -13,14 +13,14 @@ use crate::options::Mode;
 use crate::queue::Queue;
 
 impl State {
-    /// The queue that `source` names for its dead letters, if that exists. A stream takes none.
+    /// Returns the dead letter queue that `source` names, if it exists and is not a stream.
     #[must_use]
     pub fn named_dead_letter_queue(&self, source: &Queue) -> Option<&Queue> {
         self.queue_named(&source.options.dead_letter_queue)
             .filter(|target| target.options.mode == Mode::Queue)
     }
 
-    /// The queues that name `target` for their dead letters, in the order of their names.
+    /// Returns the queues that name `target` as their dead letter queue, sorted by name.
     pub fn dead_letter_sources<'a>(&'a self, target: &'a str) -> impl Iterator<Item = &'a Queue> {
         let listed = (!self.dead_letter_sources.is_empty())
             .then(|| self.dead_letter_sources.range((Arc::from(target), Arc::from(""))..));
@@ -31,7 +31,7 @@ impl State {
             .filter_map(|(_, source)| self.queue_named(source))
     }
 
-    /// Whether dead letters of `source` would come back to it if it named `target`.
+    /// Whether naming `target` as the dead letter queue of `source` would create a cycle.
     #[must_use]
     pub fn closes_circle(&self, source: &str, target: &str) -> bool {
         let next = |name: &&str| {
@@ -52,7 +52,7 @@ impl State {
         }
     }
 
-    /// Makes the list after the queues were loaded.
+    /// Rebuilds the index of dead letter sources after loading.
     pub(crate) fn list_dead_letter_sources(&mut self) {
         self.dead_letter_sources = self.all_dead_letter_sources();
     }

@@ -1,7 +1,7 @@
 //! Applies the entries that store, replace, cancel and release delayed messages.
 //!
 //! An entry names a delay key and not its message, because that message may be in a batch that is
-//! not applied yet. `admit/delay_keys.rs` predicts the result, so that the shard can answer.
+//! not applied yet. `admit/delay_keys.rs` predicts the result, so that the shard can reply.
 
 use super::{Dirty, Space, State};
 use crate::delayed::{DelayedKey, DelayedMessage};
@@ -12,8 +12,8 @@ use crate::options::QueueOptions;
 use crate::queue::Queue;
 
 impl State {
-    /// How many rows of delayed messages, relations and rosters the next checkpoint must write one by
-    /// one.
+    /// Counts the rows of delayed messages, relations and rosters that the next checkpoint must
+    /// write individually.
     #[must_use]
     pub fn unsaved_delayed(&self) -> usize {
         self.dirty.delayed.len() + self.dirty.relations.len() + self.dirty.members.len()
@@ -27,8 +27,8 @@ impl State {
         Applied::Nothing
     }
 
-    /// Removes all delayed messages at once, and returns how many. The caller removes all other
-    /// messages of the queue.
+    /// Removes all delayed messages at once, and returns their number. The caller must remove all
+    /// other messages of the queue.
     pub(super) fn drop_all_delayed(&mut self, id: QueueId) -> u64 {
         let queue = self.queues.get_mut(&id).expect("the caller has found it");
         let (Some(first), count) = (queue.delayed.first(), queue.delayed.count()) else { return 0 };
@@ -53,7 +53,8 @@ impl State {
         self.uses(Format::FLOW_CONTROL);
         let Some(queue) = self.queues.get_mut(&id) else { return Applied::Nothing };
         let key = match which {
-            // The client is told that the message is removed. So it goes, whatever the time is now.
+            // The client is told that the message was removed, so remove it even if it has become
+            // due since.
             Cancelled::ByDelayKey(delay_key) => queue.delayed.holder(&delay_key, 0),
             Cancelled::At(key) => Some(key),
         };
@@ -92,8 +93,8 @@ impl Queue {
         self.remove_delayed(key, dirty).then_some(key.number)
     }
 
-    /// Removes a delayed message, and returns whether it was there. Its idempotency key stays, so
-    /// that a late retry does not bring it back.
+    /// Removes a delayed message, and returns whether it existed. Its idempotency key is kept, so
+    /// that a late retry does not store it again.
     pub(super) fn remove_delayed(&mut self, key: DelayedKey, dirty: &mut Dirty) -> bool {
         let is_first = self.delayed.first() == Some(key);
         let Some(message) = self.delayed.remove(key) else { return false };

@@ -1,7 +1,7 @@
-//! Applies [`Finished`], the only entry that tells the state the outcome of a message in a group.
+//! Applies [`Finished`], the only entry that carries the outcome of a message in a group.
 //!
-//! The result is that of the plain entry for the same ending, so nothing else needs to know of this
-//! one. `records.rs` has the stream.
+//! It returns the same [`Applied`] as the plain entry for that outcome, so other code need not know
+//! about it. `records.rs` stores the records.
 
 use super::State;
 use crate::collections::interval::IntervalSet;
@@ -11,16 +11,16 @@ use crate::ids::{Millis, QueueId, Seq};
 use crate::record::Outcome;
 
 impl State {
-    /// Whether the end of a message must be written as [`Finished`], because something needs its
-    /// outcome.
+    /// Whether finishing a message must be written as [`Finished`], because a record or a fan-in
+    /// set needs its outcome.
     #[must_use]
     #[inline]
     pub fn needs_outcome(&self, queue: QueueId, seq: Seq) -> bool {
         self.queue(queue).is_some_and(|queue| queue.keeps_records() || queue.part_at(seq).is_some())
     }
 
-    /// The indexes of those messages that end if the entry is applied now. An earlier entry may
-    /// have settled or removed the others.
+    /// Returns the indexes of the messages that the entry would finish if it were applied now. An
+    /// earlier entry may have settled or removed the others.
     #[must_use]
     pub fn ending_now(&self, endings: &Endings) -> Vec<usize> {
         let Some(queue) = self.queue(endings.queue) else { return Vec::new() };
@@ -29,7 +29,7 @@ impl State {
             group => group.flatten(),
         };
 
-        // Positions mostly rise, and then none is there twice.
+        // Positions are usually ascending, and then cannot contain duplicates.
         let mut seen =
             (!endings.seqs.is_sorted_by(|seq, next| seq < next)).then(IntervalSet::default);
         let mut is_first = |seq: Seq| {
@@ -66,8 +66,8 @@ impl State {
         }
     }
 
-    /// Does all that depends on an outcome. It sees each ending once: `ending` has the indexes of
-    /// those messages of the entry that end now. They are still stored, and their group has not
+    /// Counts the finished parts and stores the records, once per message. `ending` has the indexes
+    /// of the entry's messages that finish now. They are still stored, and their group has not
     /// settled them yet.
     fn ended(&mut self, now: Millis, finished: &Finished, ending: &[usize]) {
         self.end_parts(&finished.endings, ending);

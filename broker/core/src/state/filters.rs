@@ -1,6 +1,6 @@
 //! Applies the entries that set a group's filter or settle the messages that it excludes.
 //!
-//! The state keeps the text of a filter and never reads it. The leader evaluates the messages
+//! The state stores the text of a filter and never interprets it. The leader evaluates the messages
 //! (`dispatch/select/filtering.rs`) and writes the result into an entry, so all nodes agree however
 //! their version interprets the text.
 
@@ -26,13 +26,13 @@ impl State {
         Applied::FilterSet(id, group)
     }
 
-    /// Unlike an ack, this does not show that a consumer has heard of the messages that retention
-    /// removed.
+    /// Settles messages that do not match a group's filter. Unlike an ack, this does not
+    /// acknowledge the gaps that retention has left.
     pub(super) fn filtered_out(&mut self, settle: Settle) -> Applied {
         let Some(mut settled) = self.settle_by_filter(&settle) else { return Applied::Nothing };
         let queue = &self.queues[&settle.queue];
-        // Filters run in the order of their groups. So the next group mostly shows that the
-        // messages stay, and the others need no check.
+        // Filters run in the order of their groups. So the next group usually still needs the
+        // messages, and the others need no check.
         if let Some((_, next)) =
             queue.groups.range((Bound::Excluded(settle.group), Bound::Unbounded)).next()
         {
@@ -47,8 +47,8 @@ impl State {
         Applied::FilteredOut(settle)
     }
 
-    /// The messages stay, even if all groups have settled them afterwards. One that an earlier
-    /// entry has taken away stays away.
+    /// Settles messages for one group, and reopens them for others. They are kept even if all
+    /// groups have then settled them. A message that an earlier entry removed is not restored.
     pub(super) fn rerouted(&mut self, Rerouted { from, mut to }: Rerouted) -> Applied {
         self.uses(Format::V0_1_1);
         let seqs = self.settle_by_filter(&from).unwrap_or_default();
@@ -66,7 +66,8 @@ impl State {
         Applied::Rerouted(Rerouted { from: Settle { seqs, ..from }, to })
     }
 
-    /// Gives the messages that the group had not settled before. `None`: the group is gone.
+    /// Settles messages that a filter has rejected. Returns the newly settled messages, or `None`
+    /// if the group was deleted.
     fn settle_by_filter(&mut self, settle: &Settle) -> Option<Vec<Seq>> {
         let group = self.queues.get_mut(&settle.queue)?.groups.get_mut(&settle.group)?;
         let mut settled = settle.seqs.clone();

@@ -1,7 +1,7 @@
-//! Stores the leases that have receipts or can be claimed, and notes where a message goes when its
-//! last lease with a receipt ends.
+//! Stores the leases that have receipts or can be claimed, and records where a message moves when
+//! its last lease with a receipt ends.
 //!
-//! A settlement or an ended attempt removes a lease. `stored_leases.rs` has the data.
+//! A settlement or an ended attempt removes a lease. `group/stored_leases.rs` has the data.
 
 use super::State;
 use crate::encoding::format::Format;
@@ -49,7 +49,7 @@ impl State {
         Applied::Released(queue, id, released)
     }
 
-    /// The stored leases of those messages of an entry that have used up their deliveries.
+    /// Returns the stored leases of the moving messages that have used up their deliveries.
     pub(super) fn last_leases(&self, origin: &Origin) -> Vec<LastLease> {
         let Origin::Failed { queue, group: Some(group), seqs } = origin else { return Vec::new() };
         let Some((queue, group)) =
@@ -70,7 +70,8 @@ impl State {
         seqs.iter().enumerate().filter_map(last).collect()
     }
 
-    /// Notes where those messages are now: the items `taken` have the positions from `first` on.
+    /// Records where the messages of `last` were moved. The items in `taken` have the positions
+    /// from `first` on in the queue `to`.
     pub(super) fn note_dead_lettered(
         &mut self,
         now: Millis,

@@ -1,8 +1,8 @@
-//! The durable state machine: queues, groups, contracts. It changes only by [`State::apply`].
+//! The durable state machine: queues, groups and contracts. It changes only by [`State::apply`].
 //!
-//! It knows no connections or files, and only the leases that have receipts. What changed since the
-//! last checkpoint is taken with [`State::take_changes`]. Messages that change their place (due,
-//! dead-lettered, redriven, purged) and groups that do are in `state/moves.rs`.
+//! It knows no connections or files, and only the leases that are stored. [`State::take_changes`]
+//! returns the changes since the last checkpoint. `moves.rs` applies the entries that move messages
+//! (due, dead letter, redrive, purge) or groups (seek).
 
 mod controls;
 mod dead_letter_queues;
@@ -51,7 +51,7 @@ use crate::queue::handled::Handled;
 use crate::queue::schema::{SchemaFile, SchemaRecord};
 use crate::schedule::{self, Schedules};
 
-/// Everything durable of one shard.
+/// The durable state of one shard.
 #[derive(Debug, Clone, Default)]
 pub struct State {
     pub(crate) clock: Millis,
@@ -71,12 +71,11 @@ pub struct State {
     pub(crate) schedules: Schedules,
     /// The messages that one group has handled while another group still waits for them.
     pub(crate) handled: BTreeMap<QueueId, Handled>,
-    /// When each queue's first delayed message falls due; follows from the queues.
+    /// The due time of each queue's first delayed message. It is derived from the queues.
     pub(crate) dues: BTreeSet<(Millis, QueueId)>,
-    /// The queues with a message whose parts have all ended; follows from the queues.
+    /// The queues with a message whose parts have all ended. It is derived from the queues.
     pub(crate) completed: BTreeSet<QueueId>,
-    /// The name of each named dead letter queue with that of a queue that names it; follows from
-    /// the queues.
+    /// Pairs of a named dead letter queue and a queue that names it. It is derived from the queues.
     dead_letter_sources: BTreeSet<(Arc<str>, Arc<str>)>,
     /// See [`State::with_secret`].
     secret: [u8; 16],
@@ -84,11 +83,11 @@ pub struct State {
     /// Used only while loading.
     pub(crate) packed_reader: PackedReader,
     dirty: Dirty,
-    /// Queues that were deleted, until somebody takes them.
+    /// Deleted queues that wait for [`State::take_deleted_queues`].
     deleted_queues: Vec<Queue>,
 }
 
-/// What the next checkpoint must write.
+/// The changes that the next checkpoint must write.
 #[derive(Debug, Clone, Default)]
 struct Dirty {
     /// See [`State::stage_rows`].
@@ -108,16 +107,16 @@ struct Dirty {
     files: BTreeSet<[u8; 32]>,
     /// The queues whose delayed messages have changed.
     delayed_queues: BTreeSet<QueueId>,
-    /// The changed messages of those among them that have no packed rows.
+    /// The changed delayed messages of queues without packed rows.
     delayed: BTreeSet<(QueueId, DelayedKey)>,
-    /// A queue's rows of delayed messages up to this one are gone. Messages that came since then
-    /// are in `delayed`.
+    /// For each queue, the key up to which all rows of delayed messages are deleted. Messages added
+    /// since then are in `delayed`.
     delayed_through: BTreeMap<QueueId, DelayedKey>,
     relations: BTreeSet<(QueueId, DelayedKey)>,
     members: BTreeSet<(QueueId, Slot)>,
     removed_rosters: Vec<(QueueId, u64)>,
     removed: BTreeMap<(QueueId, Space), IntervalSet>,
-    /// Removed messages that had a sequence. Their chunks have changed, too.
+    /// The removed messages that had a position. Their chunks have changed too.
     gone: RemovedSeqs,
     dropped: Vec<QueueId>,
     /// Queues whose row of handled messages is out of date although no group is dirty.
@@ -127,55 +126,56 @@ struct Dirty {
     format: bool,
 }
 
-/// The index by which a queue's payload is found.
+/// The numbering by which a queue's payload is looked up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Space {
-    /// By sequence.
+    /// By sequence number.
     Live,
     /// By [`DelayedKey::number`].
     Delayed,
 }
 
-/// What changed since the last call: the rows to write and the messages that are gone.
+/// The changes since the last checkpoint: the rows to write, and the messages to delete.
 #[derive(Debug, Default)]
 pub struct Changes {
-    /// Rows of the store.
+    /// The changed rows of the store.
     pub rows: Vec<RowChange>,
     /// Messages that were removed, by queue and numbering.
     pub removed: Vec<(QueueId, Space, Range<u64>)>,
-    /// Queues that are gone, with all that they held.
+    /// The queues that were deleted with all their data.
     pub dropped: Vec<QueueId>,
 }
 
 impl State {
-    /// The last recorded time.
+    /// Returns the last recorded time.
     #[must_use]
     pub fn clock(&self) -> Millis {
         self.clock
     }
 
-    /// The current epoch; 0 before the first start.
+    /// Returns the current epoch, or 0 before the first startup.
     #[must_use]
     pub fn epoch(&self) -> u64 {
         self.epoch
     }
 
-    /// The newest format from [`Format::FLOW_CONTROL`] on that an entry has used, or else the
-    /// first. All nodes of a cluster read it: their leader has asked them before that entry.
+    /// Returns the newest format that an entry has used, or [`Format::FIRST`] if that is older than
+    /// [`Format::FLOW_CONTROL`]. All nodes of a cluster can read it, because the leader checked
+    /// that before it wrote the entry.
     #[must_use]
     pub fn format(&self) -> Format {
         self.format
     }
 
-    /// Notes that something is stored in this format. Formats before [`Format::FLOW_CONTROL`] are
-    /// not noted.
+    /// Records that data is stored in this format. Formats before [`Format::FLOW_CONTROL`] are not
+    /// recorded.
     pub fn uses(&mut self, format: Format) {
         if format > self.format && format >= Format::FLOW_CONTROL {
             (self.format, self.dirty.format) = (format, true);
         }
     }
 
-    /// The same for the messages of an entry.
+    /// Records the format that the messages of an entry need.
     fn uses_items(&mut self, items: &[Item]) {
         if self.format < Format::FLOW_CONTROL
             && items
@@ -186,84 +186,85 @@ impl State {
         }
     }
 
-    /// Since which logical times the wall clock was how many milliseconds ahead; before the first
-    /// one it was not.
+    /// Returns each change of the wall clock's offset: its logical time, and how many milliseconds
+    /// the wall clock is ahead from then on. The initial offset is 0.
     #[must_use]
     pub fn wall_clock(&self) -> &[(Millis, i64)] {
         self.wall.steps()
     }
 
-    /// What was noted last of each client that was seen in the last month.
+    /// Returns the latest record of each client that was seen in the last month.
     pub fn clients_seen(&self) -> impl Iterator<Item = (&ClientKey, &[u8])> {
         self.seen_clients.iter()
     }
 
-    /// Since when clients are noted without a gap; `None`: they are not.
+    /// Returns since when clients have been tracked without a gap, or `None` if they are not
+    /// tracked.
     #[must_use]
     pub fn clients_watched_since(&self) -> Option<Millis> {
         self.seen_clients.since()
     }
 
-    /// What is kept of each token, by name.
+    /// Returns the name and the stored record of each token, sorted by name.
     pub fn tokens(&self) -> impl ExactSizeIterator<Item = (&Arc<str>, &[u8])> {
         self.tokens.iter().map(|(name, facts)| (name, &**facts))
     }
 
-    /// What is kept of one token.
+    /// Returns the stored record of a token.
     #[must_use]
     pub fn token(&self, name: &str) -> Option<&[u8]> {
         self.tokens.get(name).map(|facts| &**facts)
     }
 
-    /// The number that the next record of the audit trail gets.
+    /// Returns the number of the next audit record.
     #[must_use]
     pub fn next_audited(&self) -> u64 {
         self.audit.next()
     }
 
-    /// The records of the audit trail before a number, the newest first.
+    /// Returns the audit records before a number, newest first.
     pub fn audited_before(&self, number: u64) -> impl Iterator<Item = (u64, Audited, &[u8])> {
         self.audit.before(number)
     }
 
-    /// A queue by number.
+    /// Looks up a queue by id.
     #[must_use]
     #[inline]
     pub fn queue(&self, id: QueueId) -> Option<&Queue> {
         self.queues.get(&id)
     }
 
-    /// A queue by name.
+    /// Looks up a queue by name.
     #[must_use]
     pub fn queue_named(&self, name: &str) -> Option<&Queue> {
         self.queues.get(self.names.get(name)?)
     }
 
-    /// All queues in the order of their names.
+    /// Returns all queues, sorted by name.
     pub fn queues(&self) -> impl Iterator<Item = &Queue> {
         self.names.values().map(|id| &self.queues[id])
     }
 
-    /// Those behind a name, in the same order.
+    /// Returns the queues whose names sort after `name`, in order.
     pub fn queues_after(&self, name: &str) -> impl Iterator<Item = &Queue> {
         self.names
             .range::<str, _>((Bound::Excluded(name), Bound::Unbounded))
             .map(|(_, id)| &self.queues[id])
     }
 
-    /// How many queues there are.
+    /// Returns the number of queues.
     #[must_use]
     pub fn queue_count(&self) -> usize {
         self.names.len()
     }
 
-    /// When the next delayed message falls due.
+    /// Returns when the next delayed message is due.
     #[must_use]
     pub fn next_due(&self) -> Option<Millis> {
         if self.completed.is_empty() { self.dues.first().map(|(at, _)| *at) } else { Some(0) }
     }
 
-    /// The queues in which something is due at `now`.
+    /// Returns the queues that have a delayed message due at `now`.
     pub fn due_queues(&self, now: Millis) -> impl Iterator<Item = &Queue> {
         let by_time = self
             .dues
@@ -274,30 +275,30 @@ impl State {
         by_time.chain(&self.completed).map(|id| &self.queues[id])
     }
 
-    /// A descriptor file by content.
+    /// Looks up a descriptor file or source text by its hash.
     #[must_use]
     pub fn schema_file(&self, hash: &[u8; 32]) -> Option<&SchemaFile> {
         self.files.get(hash)
     }
 
-    /// The entry that creates a queue.
+    /// Returns the entry that creates a queue.
     #[must_use]
     pub fn create_queue(&self, name: &str, options: QueueOptions) -> Body {
         Body::QueueCreated { queue: QueueId(self.next_queue), name: name.to_owned(), options }
     }
 
-    /// The entry that creates a group which starts at `floor`.
+    /// Returns the entry that creates a group starting at `floor`.
     #[must_use]
     pub fn create_group(&self, queue: QueueId, name: &str, floor: Seq) -> Body {
         Body::GroupCreated { queue, group: GroupId(self.next_group), name: name.to_owned(), floor }
     }
 
-    /// Applies one durable entry. Same state and same entry give the same state, on every replica;
-    /// `now` travels in the entry.
+    /// Applies one durable entry, and returns its effect. The same state and entry produce the same
+    /// state on every replica, because the entry carries the time.
     ///
-    /// An earlier entry of the same batch may have changed what admission saw. An entry for a
-    /// deleted queue or group changes nothing. A name that is taken keeps its owner, and a number
-    /// that is taken becomes the next free one. `Applied` has the result.
+    /// An earlier entry of the same batch may have changed the state that admission saw. An entry
+    /// for a deleted queue or group changes nothing. Creating a name that exists returns the
+    /// existing queue or group, and an id that is taken is replaced by the next free one.
     pub fn apply(&mut self, entry: Entry) -> Applied {
         self.clock = self.clock.max(entry.now);
         let now = self.clock;
@@ -456,7 +457,7 @@ impl State {
             if is_new && alone && queue.stored_lanes.take(&mut queue.messages, seq) {
                 removal.push(seq, &mut self.dirty);
             }
-            // What has expired ends without a consumer.
+            // An expired message is settled without a consumer, so it acknowledges no gap.
             if is_new
                 && group.skipped() > 0
                 && queue.messages.get(seq).is_some_and(|facts| !facts.is_expired(now))
@@ -473,7 +474,7 @@ impl State {
         Applied::Settled(settle)
     }
 
-    /// Removes those of `seqs` that every group of the queue has settled.
+    /// Removes the messages in `seqs` that every group of the queue has settled.
     fn remove_settled(&mut self, id: QueueId, seqs: impl Iterator<Item = Seq>) {
         let queue = self.queues.get_mut(&id).expect("the caller has just used it");
         if queue.options.mode == Mode::Stream || queue.groups.is_empty() {
@@ -525,7 +526,7 @@ impl State {
         Applied::AttemptEnded(attempt)
     }
 
-    /// Raises the floor for retention, and records what each group has missed.
+    /// Raises the floor for retention, and records how many messages each group has missed.
     fn retained(&mut self, id: QueueId, to: Seq) -> Applied {
         let applied = self.floor(id, to);
         if let (Applied::Floored { to, skipped, .. }, Some(queue)) =
@@ -635,7 +636,7 @@ impl State {
         std::mem::take(&mut self.deleted_queues)
     }
 
-    /// Removes those of these files that no version refers to any more.
+    /// Removes those of these files that no contract version refers to any more.
     fn drop_orphans(&mut self, mut hashes: BTreeSet<[u8; 32]>) {
         for record in self.queues().flat_map(|queue| &queue.schemas.versions) {
             if hashes.is_empty() {
@@ -675,7 +676,7 @@ impl State {
             .controls
             .extend((gone.controls != Controls::default()).then_some((id, Some(group))));
 
-        // Only what all others have settled can go now.
+        // Only messages that all other groups have settled can be removed now.
         let end = queue
             .groups
             .values()
@@ -720,7 +721,7 @@ impl State {
     fn schema_retired(&mut self, id: QueueId, version: u32) -> Applied {
         let Some(queue) = self.queues.get_mut(&id) else { return Applied::Nothing };
         let schemas = &mut queue.schemas;
-        // An entry of the same batch may have made it active, or removed it.
+        // An earlier entry of the same batch may have activated or deleted the version.
         if schemas.active == version || schemas.version(version).is_none() {
             return Applied::Nothing;
         }
@@ -749,7 +750,7 @@ impl State {
         Applied::Schema(id)
     }
 
-    /// What changed since the last call, as rows of the store.
+    /// Takes the changes since the last call, encoded as rows for a checkpoint.
     pub fn take_changes(&mut self) -> Changes {
         let mut dirty = std::mem::take(&mut self.dirty);
         dirty.chunks.extend(dirty.gone.chunks());
@@ -841,11 +842,10 @@ impl State {
         Changes { rows, removed, dropped: dirty.dropped }
     }
 
-    /// The invariants of docs/contributing/architecture.md, as far as the durable state can see
-    /// them.
+    /// Checks the invariants of docs/contributing/architecture.md that concern the durable state.
     ///
     /// # Panics
-    /// When one does not hold.
+    /// Panics if an invariant does not hold.
     pub fn check_invariants(&self) {
         assert_eq!(
             self.queues_and_records().count(),
@@ -877,7 +877,8 @@ impl State {
         );
     }
 
-    /// The first delayed message of a queue may be another one than `before`.
+    /// Updates the due indexes after a queue's delayed messages have changed. `before` is its
+    /// previous first delayed message.
     fn reschedule_due(&mut self, id: QueueId, before: Option<DelayedKey>) {
         if self.completed.contains(&id)
             && self.queues.get(&id).is_none_or(|queue| queue.relations.complete().is_empty())
@@ -897,13 +898,13 @@ impl State {
     }
 }
 
-/// The earlier of two expiries, the second of which may be 0: never.
+/// Returns the earlier of two expiries. `other` may be 0, which means never.
 fn earlier(expiry: Option<Millis>, other: Millis) -> Option<Millis> {
     if other == 0 { expiry } else { Some(expiry.map_or(other, |expiry| expiry.min(other))) }
 }
 
 impl Queue {
-    /// Stores a message under the next sequence.
+    /// Appends a message to the queue, and returns its position.
     fn push(&mut self, now: Millis, item: &Item) -> Seq {
         let seq = self.next_seq;
         self.messages.push(seq, Facts { size: item.size, properties: item.properties, at: now });
@@ -912,8 +913,8 @@ impl Queue {
         seq
     }
 
-    /// Lets a group begin at `floor`. What others settled is gone; for this group it counts as
-    /// settled, so that whatever it has not settled is stored.
+    /// Starts a group at `floor`. Messages that were already removed count as settled for it, so
+    /// every unsettled message is stored.
     fn begin_group(&self, group: &mut Group, floor: Seq) {
         group.restart(floor.min(self.next_seq));
         group.raise_floor(self.messages.next_at(group.floor).unwrap_or(self.next_seq));
@@ -925,7 +926,7 @@ impl Queue {
 }
 
 impl Dirty {
-    /// Messages were added to a queue.
+    /// Marks the rows of a queue and of its new messages as changed.
     fn added(&mut self, id: QueueId, seqs: Range<Seq>) {
         self.queues.insert(id);
         if !seqs.is_empty() {
@@ -935,8 +936,8 @@ impl Dirty {
     }
 }
 
-/// Collects removed sequences into runs, so that the common case (acks in order) costs one
-/// insertion a batch.
+/// Collects removed positions into runs, so that the common case (acks in order) costs one
+/// insertion per batch.
 struct Removal {
     queue: QueueId,
     seqs: Range<Seq>,

@@ -1,8 +1,8 @@
 //! Applies the entries that move or remove messages (due, dead letter, redrive, purge), and those
 //! that move a group (seek, offset commit).
 //!
-//! A move is atomic: a message that has left its origin does not arrive. So a proposal that a
-//! purge, a group's deletion or a second redrive has overtaken neither loses nor duplicates a
+//! A move is atomic: a message that has already left its origin does not arrive. So a proposal that
+//! is overtaken by a purge, a group's deletion or a second redrive neither loses nor duplicates a
 //! message.
 
 use std::collections::BTreeSet;
@@ -82,7 +82,7 @@ impl State {
         }
     }
 
-    /// Where messages go; `<queue>.dlq` is created with the first of them.
+    /// Returns the destination queue of a move. `<queue>.dlq` is created on first use.
     fn destination(&mut self, now: Millis, origin: &Origin) -> QueueId {
         match origin {
             Origin::Due { queue, .. } | Origin::Redriven { to: queue, .. } => *queue,
@@ -90,7 +90,7 @@ impl State {
             Origin::Failed { queue, .. }
             | Origin::Invalid { queue, .. }
             | Origin::PartsFailed { queue, .. } => {
-                // A queue with a contract holds no payload that breaks it.
+                // A queue with a contract must not hold a payload that violates it.
                 let takes_it = |target: &&Queue| {
                     !matches!(origin, Origin::Invalid { .. }) || target.schemas.active().is_none()
                 };
@@ -227,8 +227,9 @@ impl State {
         }
     }
 
-    /// Forgets the idempotency keys of what is still there below `to` and about to go, so that it
-    /// can be published again; `delayed`: also those of delayed messages, which are gone.
+    /// Deletes the idempotency keys of the stored messages below `to`, which are about to be
+    /// removed, so that they can be published again. With `delayed` it also deletes the keys of all
+    /// delayed messages, which must be gone already.
     fn forget_keys(&mut self, id: QueueId, to: Seq, delayed: bool) {
         let queue = self.queues.get_mut(&id).expect("the caller has just used it");
         queue.dedup.forget_positions(queue.first_seq()..to, |seq| queue.messages.has(seq));
@@ -275,7 +276,7 @@ impl State {
         Applied::SettledThrough(id, group)
     }
 
-    /// Removes what all groups have settled below a floor that has just moved.
+    /// Removes the messages that all groups have settled, below a floor that has just moved.
     fn remove_settled_below(&mut self, id: QueueId, floor: Seq) {
         let Queue { options, messages, .. } = &self.queues[&id];
         if options.mode == Mode::Stream {

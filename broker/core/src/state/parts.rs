@@ -1,8 +1,8 @@
 //! Fan-in: links each part to the message that waits for it, preserves the link when the part
-//! moves, and records its completion. `relation.rs` defines the data.
+//! moves, and records its completion. `fan_in/relation.rs` defines the data.
 //!
-//! A set that is complete does not change its place. It is only listed as due, and the leader moves
-//! it like any other delayed message.
+//! A completed set keeps its key. It is only listed as due, and the leader moves its message like
+//! any other delayed message.
 
 use std::ops::Range;
 
@@ -17,13 +17,14 @@ use crate::queue::Queue;
 use crate::record::Outcome;
 
 impl State {
-    /// The set that a part belongs to, while its message waits.
+    /// Returns the set that a part belongs to, while the set's message is waiting.
     #[must_use]
     pub fn set_of(&self, part: &Part) -> Option<Set> {
         self.queue(part.queue)?.relations.get(part.waiting)?.set
     }
 
-    /// Gives a new message its relation. A part is bound to the message that holds its delay key now.
+    /// Stores the relation of a new message. A part is bound to the message that currently holds
+    /// its delay key.
     #[cold]
     pub(super) fn relation(
         &mut self,
@@ -77,8 +78,8 @@ impl State {
         }
     }
 
-    /// Tells the sets of the parts among messages that end. `ending` has the indexes of those
-    /// messages.
+    /// Counts the finishing messages that are parts toward their sets. `ending` has the indexes of
+    /// those messages.
     pub(super) fn end_parts(&mut self, endings: &Endings, ending: &[usize]) {
         let Some(queue) = self.queue(endings.queue).filter(|queue| !queue.relations.is_empty())
         else {
@@ -91,7 +92,8 @@ impl State {
         }
     }
 
-    /// Counts a part that `group` of `queue` has ended, if that group ends the parts of its set.
+    /// Records the outcome of a part, if `group` of `queue` is the group that finishes the parts of
+    /// its set.
     fn end_part(
         &mut self,
         part: &Part,
@@ -111,10 +113,12 @@ impl State {
         }
     }
 
-    /// For each message that is about to move, the part that it stays. Mostly it is empty.
+    /// Returns, for each message that is about to move, the part that it remains afterwards. The
+    /// list is usually empty.
     ///
-    /// A dead letter stays one only if the part has failed by it. Otherwise a redrive would let a
-    /// consumer end it who does other work: that of another group, or of a named dead letter queue.
+    /// A dead letter remains a part only if this failure counted for its set. Otherwise a redrive
+    /// would let an unrelated consumer finish the part: one of another group, or of a named dead
+    /// letter queue.
     pub(super) fn parts_among(&self, origin: &Origin) -> Vec<Option<Part>> {
         let (id, keys, seqs): (_, &[DelayedKey], &[Seq]) = match origin {
             Origin::Due { queue, keys } | Origin::PartsFailed { queue, keys } => (queue, keys, &[]),
@@ -138,7 +142,8 @@ impl State {
         places.map(|place| queue.relations.get(place)?.part.filter(stays)).collect()
     }
 
-    /// Binds the parts among the messages that have moved to `to`, from the position `first` on.
+    /// Updates the relations of the parts that have moved to the queue `to`, from position `first`
+    /// on.
     pub(super) fn move_parts(
         &mut self,
         origin: &Origin,
@@ -165,7 +170,7 @@ impl State {
             self.put_relation(to, place, &Relation { latest: 0, set: None, part: Some(part) });
             self.follow_member(&part, &set, to, place);
             if let Origin::PartsFailed { queue, .. } = origin {
-                // The last step of one set is a part of another one.
+                // The waiting message of one set can be a part of another set.
                 self.end_part(&part, *queue, None, false);
             }
         }
@@ -199,13 +204,13 @@ impl State {
         }
     }
 
-    /// The queues that have a complete set.
+    /// Returns the queues that have a completed set.
     pub(crate) fn all_completed(&self) -> impl Iterator<Item = QueueId> {
         self.queues().filter(|queue| !queue.relations.complete().is_empty()).map(|queue| queue.id)
     }
 
-    /// After a repair: drops the relations whose messages are lost, because a later message may get the
-    /// place of a lost one.
+    /// Drops the relations of messages that a repair has lost, because a later message may get the
+    /// same key.
     pub(super) fn repair_relations(&mut self) {
         let mut lost = Vec::new();
         for queue in self.queues() {
@@ -229,14 +234,15 @@ impl State {
 }
 
 impl Queue {
-    /// Whether a group ends the parts of a set. `None` stands for all groups.
+    /// Whether a group's settlement finishes the parts of a set. `None` stands for all groups.
     fn ends_parts(&self, group: Option<GroupId>, set: &Set) -> bool {
         group.is_none() || group == self.ending_group(set)
     }
 
-    /// The group that ends the parts of a set, if the queue has it.
+    /// Returns the group whose settlement finishes the parts of a set, if it exists.
     pub(super) fn ending_group(&self, set: &Set) -> Option<GroupId> {
-        // A group that was added later must not end the parts of a set that names none.
+        // A set that names no group uses the oldest, so that a group added later cannot finish its
+        // parts.
         if set.group.is_empty() {
             self.groups.keys().next()
         } else {
@@ -245,7 +251,7 @@ impl Queue {
         .copied()
     }
 
-    /// The part that ends with the message at a position.
+    /// Returns the part that the message at a position represents, unless it is a dead letter.
     #[inline]
     pub(super) fn part_at(&self, seq: Seq) -> Option<Part> {
         if self.relations.is_empty() {

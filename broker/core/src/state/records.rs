@@ -1,10 +1,9 @@
 //! The hidden stream that stores the [records](crate::record) of a queue.
 //!
-//! It is a [`Queue`] under the number [`QueueId::records`], so checkpoints, snapshots and backups
-//! store it like any other. It has no name by which a request could find it, and is never listed.
-//! It begins with the option `keep_finished` and ends with its queue. When the option is switched
-//! off, retention empties it (`dispatch/record_retention.rs`), and its sequence numbers are not
-//! reset.
+//! It is a [`Queue`] under the id [`QueueId::records`], so checkpoints, snapshots and backups store
+//! it like any other. Requests cannot find it by name, and it is never listed. It is created when
+//! `keep_finished` is set, and deleted with its queue. When the option is switched off, retention
+//! empties it (`dispatch/record_retention.rs`), and its sequence numbers are not reset.
 
 use super::State;
 use crate::entry::Item;
@@ -13,7 +12,7 @@ use crate::options::{Mode, QueueOptions};
 use crate::queue::Queue;
 
 impl Queue {
-    /// Whether it keeps a record of each message that ends.
+    /// Whether it keeps a record of each finished message.
     #[must_use]
     #[inline]
     pub fn keeps_records(&self) -> bool {
@@ -22,21 +21,20 @@ impl Queue {
 }
 
 impl State {
-    /// The stream of a queue's records, if the queue keeps them.
+    /// Returns the stream of a queue's records, if the queue keeps them.
     #[must_use]
     pub fn records(&self, queue: &Queue) -> Option<&Queue> {
         self.queue(queue.id.records()).filter(|_| queue.keeps_records())
     }
 
-    /// All that stores messages: each queue in the order of the names, and behind it the stream of
-    /// its records.
+    /// Returns all queues sorted by name, each followed by the stream of its records if it has one.
     pub fn queues_and_records(&self) -> impl Iterator<Item = &Queue> {
         self.queues().flat_map(|queue| [Some(queue), self.queue(queue.id.records())]).flatten()
     }
 
-    /// Deletes the streams of those queues that no longer keep records, so that no row needs format
-    /// 9 for them. It is no entry, so only a stopped broker that runs alone may call it. Returns
-    /// their numbers.
+    /// Deletes the streams of the queues that no longer keep records, so that no row needs format 9
+    /// for them, and returns their ids. It changes the state without an entry, so it may be called
+    /// only on the data of a stopped single broker.
     pub fn forget_unused_records(&mut self) -> Vec<QueueId> {
         let unused =
             self.queues().filter(|queue| !queue.keeps_records()).map(|queue| queue.id.records());
@@ -47,8 +45,8 @@ impl State {
         unused
     }
 
-    /// Gives the stream of a queue's records the limits that the queue's options say. It makes the
-    /// stream if the queue needs one.
+    /// Copies a queue's record limits to its stream of records, and creates the stream if the queue
+    /// needs one.
     pub(super) fn follow_record_options(&mut self, now: Millis, id: QueueId) {
         if self
             .queue(id)
@@ -58,7 +56,8 @@ impl State {
         }
     }
 
-    /// The same for a queue that exists, whether it needs the stream or not.
+    /// Creates or updates the stream of records of an existing queue, whether or not the queue
+    /// needs it.
     pub(super) fn make_records(&mut self, now: Millis, id: QueueId) {
         let owner = &self.queues[&id];
         let options = QueueOptions {
@@ -69,7 +68,7 @@ impl State {
             ..QueueOptions::default()
         };
 
-        // Only logs and reports of damage show it.
+        // This name appears only in logs and damage reports.
         let name = format!("{} (records)", owner.name).into();
         let id = id.records();
         let stream = self

@@ -14,15 +14,15 @@ use crate::messages::Facts;
 use crate::options::{Mode, QueueOptions};
 use crate::queue::Queue;
 
-/// How the name of a queue begins whose own name is lost.
+/// The name prefix of a queue whose own name is lost.
 const RECOVERED: &str = "recovered-";
 
-/// How long such a queue keeps its records: a year.
+/// How long a recovered queue keeps its records: a year.
 const RECOVERED_RECORDS_MS: u64 = 365 * 24 * 3_600_000;
 
 impl State {
-    /// Makes a queue named `recovered-N` for one whose own row is lost, unless the queue is there.
-    /// Load the other queues' own rows first.
+    /// Creates a queue named `recovered-N` in place of one whose own row is lost, unless the queue
+    /// exists. Load the other queues' own rows first.
     pub fn adopt_queue(&mut self, now: Millis, id: QueueId) {
         if self.queues.contains_key(&id) {
             return;
@@ -33,7 +33,7 @@ impl State {
 
         let name = self.free_name(id);
         self.names.insert(Arc::clone(&name), id);
-        // Its limits are not known, and it may hold more than the usual ones allow.
+        // Its limits are unknown, and it may hold more than the defaults allow.
         let mut options = QueueOptions { max_messages: 0, max_bytes: 0, ..QueueOptions::default() };
         if let Some(stream) = self.queue(id.records()) {
             (options.keep_finished_ms, options.keep_finished_bytes) =
@@ -45,12 +45,12 @@ impl State {
         self.dirty.queues.insert(id);
     }
 
-    /// Makes the stream of a queue's records, whose own row is lost.
+    /// Creates a queue's stream of records, whose own row is lost.
     fn adopt_records(&mut self, now: Millis, id: QueueId) {
         self.adopt_queue(now, id);
         let owner = self.queues.get_mut(&id).expect("it was just adopted");
         if owner.name.starts_with(RECOVERED) && !owner.keeps_records() {
-            // Its limits are lost too, and without the option its records would go.
+            // Its limits are lost too, and without the option its records would be deleted.
             (owner.options.keep_finished_ms, owner.options.keep_finished_bytes) =
                 (RECOVERED_RECORDS_MS, 0);
             self.dirty.queues.insert(id);
@@ -67,7 +67,7 @@ impl State {
         name.into()
     }
 
-    /// Loads stored messages that no row names, except those that all groups of a queue have
+    /// Adds stored messages that no row refers to, except those that all groups of a queue have
     /// settled. Call [`State::mend`] afterwards.
     pub fn adopt_messages(&mut self, id: QueueId, mut found: Vec<(Seq, Facts)>) {
         found.iter_mut().for_each(|(_, facts)| self.adopt_facts(id, facts));
@@ -87,10 +87,10 @@ impl State {
         }
     }
 
-    /// Loads stored delayed messages that no row names, each with its number and delay key.
+    /// Adds stored delayed messages that no row refers to, each with its number and delay key.
     ///
-    /// The key of a relation's row includes the due time, so a message with a relation continues to wait. The
-    /// others are due at once, and their numbers are returned.
+    /// The key of a relation's row includes the due time, so a message with a relation continues to
+    /// wait. The others are due at once, and their numbers are returned.
     pub fn adopt_delayed(&mut self, id: QueueId, found: Vec<(u64, Facts, String)>) -> Vec<u64> {
         let Some(queue) = self.queue(id) else { return Vec::new() };
         let related: BTreeMap<u64, DelayedKey> = queue
@@ -136,8 +136,8 @@ impl State {
         steps
     }
 
-    /// The stored form of a dead letter shows a lane and a priority, which its queue ignores.
-    /// Elsewhere they need their format.
+    /// Adjusts the metadata of a recovered message. A `.dlq` ignores the lane and priority in a
+    /// dead letter's stored form. In other queues they require their format.
     fn adopt_facts(&mut self, id: QueueId, facts: &mut Facts) {
         if self.queue(id).is_some_and(Queue::is_dlq) {
             facts.properties = facts.properties.of_dead_letter();
@@ -146,7 +146,7 @@ impl State {
         }
     }
 
-    /// Makes the rows that were loaded agree, in place of [`State::loaded`].
+    /// Makes the loaded rows consistent. A repair calls it instead of [`State::loaded`].
     pub fn mend(&mut self) {
         let mut ids: Vec<QueueId> = self.queues.keys().copied().collect();
         ids.sort_unstable();
@@ -204,7 +204,7 @@ impl Queue {
         self.next_seq = settled.fold(self.next_seq.max(self.messages.end()), Seq::max);
         self.next_delayed =
             self.delayed.iter().map(|(key, _)| key.number + 1).fold(self.next_delayed, u64::max);
-        // Whatever a group has not settled must be stored.
+        // Every message that a group has not settled must be stored.
         for group in self.groups.values_mut() {
             self.messages
                 .gaps(group.floor, self.next_seq)

@@ -1,8 +1,8 @@
 //! Keeps the rosters of open sets up to date, and derives the status of each part from them.
-//! `roster.rs` has the data.
+//! `fan_in/roster.rs` has the data.
 //!
-//! No removal updates a roster. A part counts as lost when its message is no longer where the
-//! roster expects it, whatever has removed it.
+//! Removals do not update a roster. A part counts as lost when its message is no longer where the
+//! roster expects it, whatever removed it.
 
 use std::collections::BTreeSet;
 
@@ -13,14 +13,14 @@ use crate::fan_in::roster::{Member, Slot};
 use crate::ids::QueueId;
 use crate::queue::Queue;
 
-/// What has become of a published part.
+/// The status of a published part.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum PartStatus {
-    /// Its group can still end it.
+    /// Its group can still settle it.
     Queued,
     Acknowledged,
     Failed,
-    /// It was removed or skipped without ending, for example by a purge.
+    /// It was removed or skipped without an outcome, for example by a purge.
     Lost,
 }
 
@@ -86,7 +86,7 @@ impl State {
         }
     }
 
-    /// After a repair: drops the rosters whose waiting messages are lost.
+    /// Drops the rosters whose waiting messages a repair has lost.
     pub(super) fn mend_rosters(&mut self) {
         for id in self.names.values() {
             let Some(queue) = self.queues.get_mut(id) else { continue };

@@ -17,7 +17,7 @@ impl Progress {
 }
 
 impl State {
-    /// The schedules of all queues.
+    /// Returns the schedules of all queues.
     #[must_use]
     pub fn schedules(&self) -> &Schedules {
         &self.schedules
@@ -25,7 +25,7 @@ impl State {
 
     /// Whether a run would store its message now. It does not if its time is not newer than the
     /// schedule's last time. Nor does it if the schedule has advanced since the run was planned,
-    /// because the run would count times again.
+    /// because missed runs would be counted twice.
     #[must_use]
     pub fn accepts_run(&self, run: &Run) -> bool {
         let is_next = |schedule: &Schedule, after| {
@@ -36,7 +36,7 @@ impl State {
             .is_some_and(|schedule| run.after.is_none_or(|after| is_next(schedule, after)))
     }
 
-    /// Advances the schedule of a run that it accepts. The caller stores the message next.
+    /// Advances the schedule of an accepted run. The caller must store the message next.
     pub(super) fn advance_schedule(&mut self, run: &Run) {
         let seq = self.queues[&run.key.0].next_seq;
         let progress = &mut self.schedules.get_mut(&run.key).expect("it accepts the run").progress;
@@ -80,7 +80,7 @@ impl State {
         Applied::Schedule(key)
     }
 
-    /// Loads one of a schedule's two rows. Progress means nothing if the schedule's own row is
+    /// Loads one of a schedule's two rows. The progress is ignored if the schedule's own row is
     /// lost.
     pub(crate) fn load_schedule(
         &mut self,
@@ -101,8 +101,8 @@ impl State {
         Ok(())
     }
 
-    /// A schedule whose progress is lost continues from the time of the other rows, so that it
-    /// publishes no time again.
+    /// Restarts the schedules whose progress is lost from the state's last recorded time, so that
+    /// they repeat no run.
     pub(super) fn mend_schedules(&mut self) {
         let wall = self
             .clock

@@ -7,7 +7,8 @@ use crate::entry::Applied;
 use crate::ids::{Millis, QueueId, Seq};
 
 impl State {
-    /// Dispatch need not hear of it: a sweep that finds nothing looks for the next expiry.
+    /// Extends the time to live of all unexpired messages. Dispatch need not be notified, because a
+    /// sweep that finds nothing schedules the next expiry.
     pub(super) fn ttl_extended(&mut self, now: Millis, id: QueueId, ttl_ms: u64) -> Applied {
         self.uses(Format::V0_1_1);
         let Some(queue) = self.queues.get_mut(&id) else { return Applied::Nothing };
@@ -24,7 +25,7 @@ impl State {
         Applied::Nothing
     }
 
-    /// The same for one message. The leader has checked that it had not expired.
+    /// Postpones the expiry of one message. The leader has checked that it had not expired.
     pub(super) fn expiry_postponed(
         &mut self,
         id: QueueId,
