@@ -1,8 +1,8 @@
-//! The modules of the broker import each other in one direction. This test reads the sources: `use`
-//! trees, paths in code, re-exports, and paths that leave a module by `super`.
+//! Checks that the broker's modules import each other in one direction. The test reads the sources:
+//! `use` trees, paths in code, re-exports, and paths that leave a module through `super`.
 //!
-//! An import that runs upwards says that something stands in the wrong module. Move it to the
-//! module that owns it; docs/contributing/architecture.md says who owns what.
+//! An upward import means that an item is in the wrong module. Move it to the module that owns it;
+//! docs/contributing/architecture.md lists their responsibilities.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -48,7 +48,7 @@ const FOR_FRONT_ENDS: [&str; 9] = [
     "problems",
 ];
 
-/// The order as the docs have it.
+/// Formats the layers as the architecture page shows them.
 fn order() -> String {
     LAYERS.map(|layer| layer.join(", ")).join(" -> ")
 }
@@ -309,7 +309,7 @@ impl Root {
         Root { reexports }
     }
 
-    /// The imports of a file that do not run downwards, in words.
+    /// Returns a description of each import in a file that does not point downwards.
     fn upwards(&self, file: &str, text: &str) -> Vec<String> {
         let module: Vec<_> = file
             .trim_end_matches(".rs")
@@ -347,7 +347,7 @@ fn layer(module: &str) -> Option<usize> {
     LAYERS.iter().position(|layer| layer.contains(&module))
 }
 
-/// Something of this crate that a source names.
+/// An item of this crate that a source file refers to.
 struct Import {
     line: usize,
     /// From the crate's root.
@@ -356,8 +356,8 @@ struct Import {
     name: String,
 }
 
-/// Everything of this crate that `text` names by a path from the root, or by one that may leave its
-/// module. `module` is the file's.
+/// Returns the items of this crate that `text` refers to by an absolute path, or by a path that may
+/// leave `module`, the file's own.
 fn imports(module: &[String], text: &str) -> Vec<Import> {
     let tokens = tokens(text);
     let mut reader = Reader { tokens: &tokens, at: 0, module: module.to_vec(), found: Vec::new() };
@@ -402,7 +402,7 @@ impl<'a> Reader<'a> {
         self.tokens.get(self.at + ahead).copied()
     }
 
-    /// Reads a path, or a tree of them behind `before`, and notes where each leads.
+    /// Parses a path or a `use` tree with the prefix `before`, and records each import.
     fn tree(&mut self, before: &[&'a str]) {
         let mut path = before.to_vec();
         let mut line = self.peek(0).map_or(0, |(line, _)| line);
@@ -444,8 +444,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The path from the crate's root; `None`: it is another crate's, or begins with a name that
-    /// something else has brought here.
+    /// Resolves a path from the crate's root. Returns `None` if it belongs to another crate, or
+    /// starts with an imported name.
     fn absolute(&self, path: &[&str]) -> Option<Vec<String>> {
         let (mut base, rest) = match path {
             ["crate" | "qwerq_broker", rest @ ..] => (Vec::new(), rest),
@@ -530,7 +530,7 @@ fn string(text: &str) -> usize {
     text.len()
 }
 
-/// Length of a raw string with all that belongs to it; `None`: it is none.
+/// Returns the length of a raw string literal, or `None` if `text` does not start with one.
 fn raw_string(text: &str) -> Option<usize> {
     let behind = text.trim_start_matches(['b', 'c']).strip_prefix('r')?;
     let quoted = behind.trim_start_matches('#');

@@ -1,9 +1,8 @@
-//! Kills a process that writes checkpoints, again and again at random moments, and looks at what is
-//! left.
+//! Repeatedly kills a process that writes checkpoints, at random moments, and checks the store that
+//! remains.
 //!
-//! The program runs itself as the writer. Whatever moment the kill hits, the next start must find
-//! exactly the state of one whole checkpoint: the last one that the writer reported, or the one
-//! after it.
+//! The program runs itself as the writer. After any kill, the next start must find exactly the
+//! state of one complete checkpoint: the last one that the writer reported, or the one after it.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead as _, BufReader, Write as _};
@@ -93,14 +92,14 @@ fn run_and_kill(mut writer: Command, dir: &Path, random: &mut StdRng) -> Option<
         last = Some(number(reports.next().expect("the writer goes on until it is killed")));
     }
 
-    // A moment of no particular length: the kill shall hit anything from opening to committing.
+    // Wait a random time, so that the kill can hit any step from opening to committing.
     std::thread::sleep(Duration::from_micros(random.random_range(0..20_000)));
     writer.kill().expect("it is ours");
     writer.wait().expect("it is ours");
     reports.map(number).last().or(last)
 }
 
-/// The writer: goes on after the last checkpoint, reports each one that is durable.
+/// Runs the writer: continues after the last checkpoint, and reports each durable one.
 fn write_for_ever(dir: &Path) {
     let store = open(dir);
     let mut round = store.applied().expect("`applied` is sound").index;
@@ -115,7 +114,7 @@ fn write_for_ever(dir: &Path) {
 }
 
 fn open(dir: &Path) -> Store {
-    // Small transactions: several a checkpoint, so that many kills fall between them.
+    // Use several small transactions per checkpoint, so that many kills fall between them.
     let options = StoreOptions { chunk_bytes: 48 * 1024, ..StoreOptions::default() };
     Store::open(dir, options).expect("a killed writer leaves a store that opens")
 }
@@ -131,8 +130,9 @@ impl Payloads for Segment {
     }
 }
 
-/// Round `n` adds to a lasting queue and to a passing one, removes most of what round `n - 2` added
-/// and the rest of what round `n - 5` did, drops a passing queue now and then, and rewrites rows.
+/// Builds the checkpoint of round `n`. It adds messages to a permanent and a temporary queue,
+/// removes most messages of round `n - 2` and the rest of round `n - 5`, sometimes drops a
+/// temporary queue, and rewrites rows.
 fn checkpoint(round: u64, segment: &mut Segment) -> Checkpoint {
     let mut checkpoint =
         Checkpoint { applied: Applied { term: 1, index: round, crc: 7 }, ..Checkpoint::default() };

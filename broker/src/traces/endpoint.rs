@@ -18,7 +18,7 @@ use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
-/// Where a collector takes traces unless the endpoint says otherwise.
+/// The default path at which a collector accepts traces.
 const PATH_DEFAULT: &str = "/v1/traces";
 
 /// The port of OTLP over HTTP.
@@ -27,10 +27,10 @@ const PORT_DEFAULT: u16 = 4318;
 /// How long the collector may take for one request.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The longest answer that is read.
+/// The maximum size of a response that is read.
 const ANSWER_BYTES_MAX: usize = 64 << 10;
 
-/// An address that takes spans. Its query may be the key of a collector, so it is never shown.
+/// The URL of a collector. Its query may contain an API key, so the query is never displayed.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Endpoint {
     authority: Authority,
@@ -94,7 +94,7 @@ impl std::fmt::Debug for Endpoint {
     }
 }
 
-/// Why a collector has taken none of a request's spans.
+/// The reason why a collector accepted none of a request's spans.
 #[derive(Debug)]
 pub(super) struct NotTaken {
     pub(super) why: String,
@@ -111,11 +111,11 @@ impl NotTaken {
 }
 
 impl Endpoint {
-    /// Sends one request's bytes, and gives the body of the answer. That is empty if it cannot be
-    /// read: the status has said enough.
+    /// Sends one request, and returns the response body. An unreadable body is returned as empty,
+    /// because the status already shows success.
     pub(super) async fn send(&self, body: Bytes) -> Result<Bytes, NotTaken> {
         let until = Instant::now() + TIMEOUT;
-        // The connection does the work of the request, and ends with this set.
+        // The connection task drives the request, and is aborted when this set is dropped.
         let mut connection = JoinSet::new();
         let asked = timeout_at(until, self.ask(body, &mut connection)).await;
         let answer = asked.map_err(|_| NotTaken::no_answer("no response"))??;
@@ -160,7 +160,7 @@ impl Endpoint {
     }
 }
 
-/// What `Retry-After` says: seconds, or a date.
+/// Parses `Retry-After`, which holds seconds or a date.
 fn wait(value: &str, now: Timestamp) -> Option<Duration> {
     if let Ok(seconds) = value.parse() {
         return Some(Duration::from_secs(seconds));

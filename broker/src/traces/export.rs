@@ -23,7 +23,7 @@ const PAUSE_MIN: Duration = Duration::from_millis(500);
 /// The longest pause that a collector can ask for.
 const PAUSE_MAX: Duration = Duration::from_secs(5 * 60);
 
-/// How often the log says the same about a collector.
+/// The minimum interval between identical warnings about the collector.
 const COMPLAIN_EVERY: Duration = Duration::from_secs(60);
 
 /// Characters of a collector's message that the log shows.
@@ -33,7 +33,7 @@ const REASON_CHARS_MAX: usize = 300;
 pub(super) struct Exporter {
     endpoint: Endpoint,
     metrics: Arc<Metrics>,
-    /// What the log has said lately, and when.
+    /// The recent warnings, and when they were logged.
     complaints: Vec<(&'static str, Instant)>,
 }
 
@@ -42,7 +42,7 @@ impl Exporter {
         Exporter { endpoint, metrics, complaints: Vec::new() }
     }
 
-    /// Sends a request with so many spans. Each of them ends up counted as exported or as dropped.
+    /// Sends a request with `spans` spans. Each of them is counted as either exported or dropped.
     pub(super) async fn export(&mut self, request: Bytes, spans: u64) {
         let began = Instant::now();
         let mut backoff = PAUSE_MIN;
@@ -69,7 +69,7 @@ impl Exporter {
         self.metrics.spans_exported.add(spans - dropped);
     }
 
-    /// How many spans a successful answer rejects.
+    /// Returns how many spans a successful response rejects.
     fn rejected(&mut self, answer: &[u8]) -> u64 {
         let partly = otlp::partial_success(answer);
         let rejected = u64::try_from(partly.rejected_spans).unwrap_or(0);

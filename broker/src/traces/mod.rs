@@ -29,10 +29,10 @@ use export::Exporter;
 use otlp::Epoch;
 pub(crate) use span::{Span, Work, new_id};
 
-/// Spans that may wait for the collector.
+/// The maximum number of spans that wait for the collector.
 const WAITING_MAX: usize = 16_384;
 
-/// Spans of one request.
+/// The maximum number of spans per request.
 const BATCH_MAX: usize = 1_024;
 
 /// How long a span waits for its batch to fill.
@@ -44,7 +44,7 @@ enum Sent {
     Flush(oneshot::Sender<()>),
 }
 
-/// Takes spans that have ended. Any thread may hold it.
+/// Accepts finished spans from any thread.
 #[derive(Debug)]
 pub struct Tracer {
     spans: mpsc::Sender<Sent>,
@@ -60,14 +60,14 @@ impl Tracer {
         Arc::new(Tracer { spans, metrics })
     }
 
-    /// Takes a span; it never waits.
+    /// Queues a finished span without blocking. If the queue is full, the span is dropped.
     pub(crate) fn ended(&self, span: Span) {
         if self.spans.try_send(Sent::Span(Box::new(span))).is_err() {
             self.metrics.spans_dropped.add(1);
         }
     }
 
-    /// Waits until what has ended so far is sent, but not for long.
+    /// Waits briefly for all queued spans to be sent.
     pub(crate) async fn flush(&self) {
         let (reply, sent) = oneshot::channel();
         let flushed = async {
@@ -101,8 +101,8 @@ async fn export(mut received: mpsc::Receiver<Sent>, endpoint: Endpoint, metrics:
     }
 }
 
-/// Collects spans until there are many, somebody wants them sent, or the first one has waited long
-/// enough; says whether more may come.
+/// Collects spans until the batch is full, a flush is requested, or the first span has waited long
+/// enough. Returns whether the channel is still open.
 async fn collect(
     received: &mut mpsc::Receiver<Sent>,
     spans: &mut Vec<Span>,

@@ -114,7 +114,7 @@ pub(super) struct PartialSuccess {
     pub(super) error_message: String,
 }
 
-/// What a collector says beside its success; nothing, if `body` is not OTLP.
+/// Decodes the partial success in a collector's response. It is empty if `body` is not OTLP.
 pub(super) fn partial_success(body: &[u8]) -> PartialSuccess {
     Response::decode(body).ok().and_then(|response| response.partial_success).unwrap_or_default()
 }

@@ -32,7 +32,8 @@ impl Work {
         }
     }
 
-    /// Whether the queue is part of the span's name; it is for what others asked for.
+    /// Returns whether the span's name includes the queue. It does for operations that involve a
+    /// client.
     pub(super) fn names_queue(self) -> bool {
         matches!(self, Work::Publish | Work::Deliver | Work::Ack)
     }
@@ -49,11 +50,11 @@ pub(crate) struct Span {
     pub(crate) started: Instant,
     pub(crate) ended: Instant,
     pub(crate) queue: Arc<str>,
-    /// 16 bytes, when there is a message.
+    /// The id of the message, if there is one.
     pub(crate) message: Option<[u8; 16]>,
-    /// 1 for the first delivery; 0: none.
+    /// The delivery attempt, starting at 1, or 0 if it does not apply.
     pub(crate) attempt: u32,
-    /// The error's stable name, when it went wrong.
+    /// The error's stable name, if the operation failed.
     pub(crate) error: Option<String>,
 }
 

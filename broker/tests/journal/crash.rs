@@ -35,7 +35,7 @@ fn what_was_acknowledged_survives_2000_seeded_crashes() {
 #[test]
 fn what_was_acknowledged_survives_a_crash_at_every_single_step() {
     for seed in 0..12 {
-        // One life without a failure says how many steps there are; then each of them fails once.
+        // One run without a failure counts the steps. Then each step fails once.
         let mut whole = Run::new(seed);
         whole.life(Some(u64::MAX));
         for step in 1..whole.disk.steps() + 2 {
@@ -47,7 +47,7 @@ fn what_was_acknowledged_survives_a_crash_at_every_single_step() {
     }
 }
 
-/// One simulated machine over several lives of its process.
+/// One simulated machine over several runs, or lives, of its process.
 struct Run {
     seed: u64,
     rng: Rng,
@@ -58,12 +58,13 @@ struct Run {
     life: u64,
     /// Where payloads above the checkpoint are, by index.
     places: BTreeMap<u64, Position>,
-    /// Payloads that the store has left in the journal.
+    /// The payloads that the store has pinned in the journal.
     staying: Vec<(Position, Vec<u8>)>,
     lost_power: bool,
 }
 
-/// What batches look like in a run: equal ones land exactly where those of a former life were.
+/// The shape of a run's batches. Batches of equal size land exactly where those of an earlier life
+/// were.
 #[derive(Clone, Copy, Debug)]
 struct Shape {
     payload_bytes: Option<usize>,
@@ -72,15 +73,15 @@ struct Shape {
     is_distinct: bool,
 }
 
-/// A batch that was written ahead.
+/// A pipelined batch that has not been acknowledged yet.
 struct UnderWay {
     sync: Option<PipelinedSync<SimFile>>,
     arrived: Option<PipelinedSyncDone>,
-    /// Records up to its end.
+    /// The number of records in the log up to its end.
     records: usize,
 }
 
-/// A segment that something keeps reading, and what it must keep showing.
+/// A held segment, and a payload that must stay readable in it.
 struct Held {
     hold: Hold<SimFile>,
     offset: u32,
@@ -156,12 +157,13 @@ impl Run {
             self.lost_power = true;
         } else {
             self.disk.kill();
-            // What a failed sync gave up is lost without a power loss.
+            // A failed sync loses data even without a power loss.
             self.lost_power |= sync_failed;
         }
     }
 
-    /// Recovers and compares; `None` when the failure came during that.
+    /// Recovers the journal and compares it with the model. Returns `None` if the armed failure
+    /// interrupted the recovery.
     fn start(&mut self) -> Option<Journal<SimFiles>> {
         let mut found = Vec::new();
         let mut places = BTreeMap::new();
@@ -246,7 +248,8 @@ impl Run {
         Ok(())
     }
 
-    /// Nobody is told that it is durable, but the next acknowledged batch must find it there.
+    /// Appends without a sync. The batch is not acknowledged, but the next acknowledged one must
+    /// make it durable too.
     fn append_deferred(&mut self, journal: &mut Journal<SimFiles>) -> Result<(), JournalError> {
         let (batch, entries, offsets) = self.batch(journal);
         let mut log = self.model.log().clone();
@@ -283,8 +286,7 @@ impl Run {
         Ok(())
     }
 
-    /// One of the syncs has run, whichever. What stands in a row from the oldest on is
-    /// acknowledged.
+    /// Runs a random pending sync, and acknowledges the oldest batches whose syncs are all done.
     fn arrive(
         &mut self,
         journal: &mut Journal<SimFiles>,
@@ -359,12 +361,12 @@ impl Run {
         &self.model.log()[at]
     }
 
-    /// The store takes in everything so far: synced first, then remembered, then recycled.
+    /// Checkpoints everything so far: syncs, records the checkpoint, and then recycles segments.
     fn checkpoint(&mut self, journal: &mut Journal<SimFiles>) -> Result<(), JournalError> {
         self.sync(journal)?;
         let applied = journal.last();
-        // The store's own commit may come long before the journal hears of it, or never be heard
-        // of.
+        // The store may commit long before the journal is notified, or the notification may never
+        // come.
         self.model.checkpoint = applied;
         let rng = &mut self.rng;
         let log = self.model.log();
@@ -400,7 +402,7 @@ impl Run {
         };
         let outcome = journal.add_spare(job.run());
         if outcome.is_err() && self.disk.sync_failed() {
-            // A spare that could not be made costs speed, nothing else.
+            // A failed spare only costs speed.
             self.disk.forgive_sync();
             return Ok(());
         }

@@ -1,10 +1,10 @@
-//! The journal against a disk that forgets: seeded crashes (`crash.rs`) and single damages
-//! (`recovery.rs`).
+//! Tests the journal on a simulated disk that loses unsynced data: seeded crashes (`crash.rs`) and
+//! specific kinds of damage (`recovery.rs`).
 //!
-//! `sim.rs` is the disk, `model.rs` what the journal must hold. A failure prints its seed, which
-//! repeats it.
+//! `sim.rs` is the disk, and `model.rs` defines what the journal must hold. A failure prints the
+//! seed that reproduces it.
 
-// All of it is test code, helpers included, and clippy is to know.
+// `cfg(test)` makes clippy treat the helpers as test code too.
 #[cfg(test)]
 mod crash;
 #[cfg(test)]

@@ -23,7 +23,7 @@ pub(crate) struct Model {
     states: Vec<Log>,
     /// Whether the last state is of an operation that has not returned.
     is_pending: bool,
-    /// What the checkpoint holds, durably.
+    /// The last record of the durable checkpoint.
     pub(crate) checkpoint: Applied,
 }
 
@@ -44,14 +44,14 @@ impl Model {
         usize::try_from(self.checkpoint.index).expect("a log is short")
     }
 
-    /// An operation is about to happen that would leave this.
+    /// Records that an operation is starting, which will result in `log`.
     pub(crate) fn attempt(&mut self, log: Log) {
         assert!(!self.is_pending);
         self.states.push(log);
         self.is_pending = true;
     }
 
-    /// It returned, which acknowledges it.
+    /// Records that the pending operation has returned, and whether it synced the log.
     pub(crate) fn done(&mut self, synced: bool) {
         self.is_pending = false;
         if synced {
@@ -59,24 +59,25 @@ impl Model {
         }
     }
 
-    /// A failure came while the log stood as it does.
+    /// Records that the current log is durable.
     pub(crate) fn synced(&mut self) {
         let last = self.states.len() - 1;
         self.states.drain(..last);
     }
 
-    /// What ends with so many records is durable.
+    /// Records that the log is durable up to a length of `records`.
     pub(crate) fn reached(&mut self, records: usize) {
         let durable =
             self.states.iter().position(|log| log.len() == records).expect("it was written");
         self.states.drain(..durable);
     }
 
-    /// Checks what a start found above the checkpoint; it is now the only state.
+    /// Checks that the records recovered after the checkpoint match an allowed state, which becomes
+    /// the only one.
     pub(crate) fn recovered(&mut self, found: &[Entry], lost_power: bool) {
         let oldest = match (lost_power, self.is_pending) {
             (true, _) => 0,
-            // A killed process loses nothing that returned.
+            // A killed process loses no operation that has returned.
             (false, true) => self.states.len().saturating_sub(2),
             (false, false) => self.states.len() - 1,
         };

@@ -1,4 +1,4 @@
-//! Single damages and odd starts, and what the journal makes of each.
+//! Tests how recovery handles specific kinds of damage, and unusual directories.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -63,7 +63,7 @@ fn flip(disk: &SimFiles, file: &str, byte: usize) {
     disk.damage(file, |bytes| bytes[byte] ^= 0x10);
 }
 
-/// More than one flipped bit, so that nobody can say what stood there.
+/// Flips two bits of a byte, which recovery cannot correct.
 fn spoil(disk: &SimFiles, file: &str, byte: usize) {
     disk.damage(file, |bytes| bytes[byte] ^= 0x11);
 }
@@ -97,7 +97,7 @@ fn a_batch_that_nothing_follows_is_a_torn_tail_wherever_it_is_torn() {
             };
             assert_eq!(replayed, expected, "byte {byte}");
 
-            // It is gone for good, and the place is used again.
+            // The torn batch is gone permanently, and its space is reused.
             let (mut journal, _) =
                 open(&disk, options(Durability::Fsync), Applied::default()).unwrap();
             append(&mut journal, &["d"]);
@@ -263,7 +263,8 @@ fn a_broken_batch_that_nobody_knew_to_be_synced_is_a_torn_tail_with_all_that_fol
         drop(journal);
         spoil(&disk, "0001.seg", broken as usize + 70);
         assert_eq!(again(&disk).unwrap(), ["a"]);
-        // What comes into its place is the same to the byte; what was behind it stays dead.
+        // The new batch is identical to the lost one, but the batch that followed it must not
+        // reappear.
         let (mut journal, _) = open(&disk, options(durability), Applied::default()).unwrap();
         append(&mut journal, &["b"]);
         drop(journal);
@@ -332,7 +333,7 @@ fn a_broken_segment_header_refuses_the_start() {
             flip(&disk, file, byte);
             let error = again(&disk).unwrap_err();
             match file {
-                // Without its beginning the journal begins too late.
+                // Without its first segment, the journal starts after the checkpoint.
                 "0001.seg" => assert!(matches!(error, JournalError::Behind { .. }), "{error}"),
                 _ => assert!(
                     matches!(&error, JournalError::Corrupt { file, offset: 0, .. } if file == "journal/0002.seg"),
@@ -378,7 +379,7 @@ fn records_of_a_segments_former_life_never_return() {
         append(journal, &payloads) as usize
     };
 
-    // Batches of one shape, so that a former record lies exactly where one that got torn was to be.
+    // Use batches of the same shape, so that an old record lies exactly where a torn one should be.
     let former = SimFiles::new(0);
     let base = write(&mut fresh(&former, Durability::Fsync), 1);
     let disk = SimFiles::new(0);

@@ -1,8 +1,8 @@
-//! A disk in memory that keeps, at a power loss, what was synced, and does what it likes with the
-//! rest: it drops, tears (at sectors or bytes), reorders and flips it. Deterministic for a seed.
+//! An in-memory disk. At a power loss it keeps what was synced, and randomly drops, tears (at
+//! sectors or bytes), reorders or flips the rest. It is deterministic for a seed.
 //!
-//! Every changing operation is a step; the crash can be armed at any of them, and may then have
-//! happened in part.
+//! Every modifying operation is a step. A crash can be armed at any step, which may then take
+//! partial effect.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -26,8 +26,8 @@ pub(crate) struct SimFile {
     disk: Arc<Mutex<Disk>>,
     inode: usize,
     life: u64,
-    /// Failures that this handle has told of, or that were told of before it was opened. Each
-    /// handle tells of each once, as on Linux.
+    /// The number of write failures that this handle has reported, or that happened before it was
+    /// opened. As on Linux, each handle reports each failure once.
     told: AtomicU64,
 }
 
@@ -43,7 +43,7 @@ struct Disk {
     sync_failed: bool,
     life: u64,
     steps: u64,
-    /// Most bytes that one sync has brought to the disk.
+    /// The largest number of bytes that one sync has written.
     synced_at_once: usize,
     /// The handle of each sync, by its address.
     synced_through: Vec<usize>,
@@ -59,20 +59,20 @@ struct Armed {
 pub(crate) enum Failure {
     /// The process ends there.
     Crash,
-    /// The first sync from there on fails; what it should have synced may never reach the disk,
-    /// though reads show it.
+    /// The first sync from that step on fails. Its data may never reach the disk, although reads
+    /// still return it.
     Sync,
 }
 
 #[derive(Default)]
 struct Inode {
-    /// What reads show.
+    /// The page cache, which reads return.
     cached: Vec<u8>,
-    /// What a power loss leaves for certain.
+    /// The content that is certain to survive a power loss.
     synced: Vec<u8>,
-    /// Written since, in order.
+    /// The writes since the last sync, in order.
     writes: Vec<(u64, Vec<u8>)>,
-    /// How often writes were given up.
+    /// The number of failed syncs.
     failures: u64,
 }
 
@@ -112,12 +112,12 @@ impl SimFiles {
         self.disk().steps
     }
 
-    /// Most bytes that one sync has brought to the disk since this was asked last.
+    /// Returns the largest number of bytes that one sync has written since the last call.
     pub(crate) fn synced_at_once(&self) -> usize {
         std::mem::take(&mut self.disk().synced_at_once)
     }
 
-    /// The handle of each sync since this was asked last.
+    /// Returns the handle of each sync since the last call.
     pub(crate) fn synced_through(&self) -> Vec<usize> {
         std::mem::take(&mut self.disk().synced_through)
     }
@@ -144,12 +144,13 @@ impl SimFiles {
         disk.restart();
     }
 
-    /// The process is killed: the system still has all that was written. Then it may start again.
+    /// Kills the process. The page cache keeps everything that was written, and the process may
+    /// start again.
     pub(crate) fn kill(&self) {
         self.disk().restart();
     }
 
-    /// Changes what is on the disk, synced, behind the journal's back.
+    /// Modifies a file directly on the disk, without the journal's knowledge.
     pub(crate) fn damage(&self, name: &str, change: impl FnOnce(&mut Vec<u8>)) {
         let mut disk = self.disk();
         let inode = disk.names[name];
@@ -167,7 +168,7 @@ impl SimFiles {
 }
 
 impl Disk {
-    /// Takes a step; `true` when it must not be completed because the process ends here.
+    /// Counts a step. Returns `true` if the process crashes during it.
     fn step(&mut self) -> io::Result<bool> {
         if self.is_down {
             return Err(down());
@@ -386,7 +387,7 @@ impl File for SimFile {
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         let mut disk = self.disk()?;
         if disk.step()? {
-            // A call that the process did not see return has written some of it.
+            // An interrupted write has written a part of its bytes.
             let part = disk.rng.below(bytes.len() + 1);
             disk.inodes[self.inode].write(offset, &bytes[..part]);
             return Err(down());
@@ -411,7 +412,7 @@ impl File for SimFile {
         if fails {
             disk.armed = None;
             disk.sync_failed = true;
-            // The system gives up on these writes, and shows them as if they had arrived.
+            // The kernel drops these writes, but the page cache still shows them.
             let shown = disk.inodes[self.inode].cached.clone();
             let Disk { inodes, rng, .. } = &mut *disk;
             inodes[self.inode].lose_power(rng);

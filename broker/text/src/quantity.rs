@@ -1,6 +1,6 @@
-//! Formats numbers, sizes and ages for `status` and the dashboard.
+//! Formats numbers, sizes and ages for the command line and the dashboard.
 
-/// `1,234,567`.
+/// Formats a number with thousands separators: `1,234,567`.
 #[must_use]
 pub fn count(number: u64) -> String {
     let digits = number.to_string();
@@ -14,13 +14,13 @@ pub fn count(number: u64) -> String {
     text
 }
 
-/// `1,234 messages`, `1 message`.
+/// Formats a number with its singular or plural noun: `1 message`, `1,234 messages`.
 #[must_use]
 pub fn counted(number: u64, one: &str, many: &str) -> String {
     format!("{} {}", count(number), if number == 1 { one } else { many })
 }
 
-/// `832 B`, `1.2 MiB`.
+/// Formats a size in binary units: `832 B`, `1.2 MiB`.
 #[must_use]
 pub fn bytes(number: u64) -> String {
     const UNITS: [&str; 5] = ["KiB", "MiB", "GiB", "TiB", "PiB"];
@@ -36,7 +36,7 @@ pub fn bytes(number: u64) -> String {
     format!("{}.{} {}", tenths / 10, tenths % 10, UNITS[unit])
 }
 
-/// A length of time in its largest whole unit: `36 min`.
+/// Formats a duration in its largest whole unit: `36 min`.
 #[must_use]
 pub fn age(ms: u64) -> String {
     let seconds = ms / 1_000;

@@ -4,20 +4,20 @@
 
 use jiff::Timestamp;
 
-/// `2026-12-01T11:48:03.250Z`. It always has three digits of a second, so that times sort as text.
+/// Formats a time as `2026-12-01T11:48:03.250Z`. It always has three fractional digits, so that
+/// times sort as text.
 pub fn format_ms(ms: u64) -> String {
     let time = i64::try_from(ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
     format!("{:.3}", time.unwrap_or(Timestamp::MAX))
 }
 
-/// The end of a pause for a sentence: `until 2026-12-01T11:48:03.250Z`, or without a time
-/// `until resumed`.
+/// Formats the end of a pause: `until 2026-12-01T11:48:03.250Z`, or `until resumed` without a time.
 pub fn until(ms: Option<u64>) -> String {
     format!("until {}", ms.map_or_else(|| "resumed".to_owned(), format_ms))
 }
 
-/// Reads `2026-12-01T11:48:03Z`, with a fraction and another offset than Z if there is one; the
-/// error is a sentence for the user. Beyond milliseconds a fraction is cut.
+/// Parses an RFC 3339 time such as `2026-12-01T11:48:03Z`, truncating it to milliseconds. The error
+/// is a message for the user.
 pub fn parse_ms(text: &str) -> Result<u64, String> {
     let time = text.parse::<Timestamp>().ok();
     time.and_then(|time| u64::try_from(time.as_millisecond()).ok()).ok_or_else(|| {
