@@ -113,7 +113,8 @@ impl MessageId {
         bytes[8..12].copy_from_slice(&queue.0.to_be_bytes());
         // Set the UUID version and variant, for clients that format the id as a UUID and validate
         // it.
-        (bytes[6], bytes[8]) = (0x40 | bytes[6] & 0x0f, 0x80 | bytes[8] & 0x3f);
+        bytes[6] = 0x40 | bytes[6] & 0x0f;
+        bytes[8] = 0x80 | bytes[8] & 0x3f;
         bytes[12..].copy_from_slice(&counter.to_be_bytes());
         MessageId(bytes)
     }

@@ -34,6 +34,7 @@ impl PendingDelayKeys {
         self.holders.contains_key(delay_key)
     }
 
+    /// Returns the relation of the message that holds a key after the batch, unless it is due.
     pub(super) fn holder_relation(&self, delay_key: &str, now: Millis) -> Option<Holder> {
         let (due, _) = (*self.holders.get(delay_key)?)?;
         self.relations.get(delay_key).filter(|_| due > now).cloned()

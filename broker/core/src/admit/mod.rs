@@ -98,6 +98,7 @@ enum LookupKey {
 }
 
 impl LookupKey {
+    /// Parses a retry key, or hashes a user's key with the queue's secret.
     fn new(queue: &Queue, text: &str) -> LookupKey {
         RetryKey::parse(text)
             .map_or_else(|| LookupKey::Own(queue.dedup.hash(text)), LookupKey::Retry)
@@ -148,7 +149,8 @@ impl Pending {
         let mut freed_bytes = 0;
         let mut add = |queues: &PendingQueues| {
             if let Some(pending) = queues.get(&queue.id) {
-                (messages, bytes) = (messages + pending.messages, bytes + pending.bytes);
+                messages = messages + pending.messages;
+                bytes = bytes + pending.bytes;
                 freed_messages += pending.delay_keys.freed_messages;
                 freed_bytes += pending.delay_keys.freed_bytes;
             }
@@ -320,10 +322,12 @@ impl Queue {
             || (max_bytes != 0 && self.stored_bytes() > max_bytes)
     }
 
+    /// Builds the rejection for a queue that has reached a limit.
     fn full(&self, limit: &'static str, value: u64, obstacle: Obstacle) -> Rejection {
         Rejection::QueueFull { queue: self.name.to_string(), limit, value, obstacle }
     }
 
+    /// Returns the reason why the queue cannot shrink, for the error message.
     fn obstacle(&self) -> Obstacle {
         match self.holder() {
             _ if self.options.mode == Mode::Stream => Obstacle::Stream,

@@ -79,6 +79,7 @@ pub enum Rejection {
     },
 }
 
+/// Names a lane for an error message.
 fn lane_in_words(lane: &str) -> String {
     if lane.is_empty() { "the unnamed lane".to_owned() } else { format!("lane `{lane}`") }
 }

@@ -61,6 +61,7 @@ struct Retry {
 }
 
 impl SetRetries {
+    /// Returns the retry state of a set, creating it if needed, and extends its lifetime.
     fn renew(&mut self, now: Millis, queue: QueueId, delay_key: &str) -> &mut Retry {
         let retry = self.retries.entry((queue, delay_key.into())).or_default();
         retry.until = now + KEPT_MS;

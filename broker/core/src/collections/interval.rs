@@ -147,7 +147,8 @@ mod tests {
     proptest::proptest! {
         #[test]
         fn agrees_with_a_plain_set(steps in proptest::collection::vec((0u64..60, 0u64..8, 0u8..5), 0..60)) {
-            let (mut set, mut plain) = (IntervalSet::default(), BTreeSet::new());
+            let mut set = IntervalSet::default();
+            let mut plain = BTreeSet::new();
             for (start, len, what) in steps {
                 match what {
                     0 => { set.remove_below(start); plain = plain.split_off(&start); }

@@ -108,7 +108,8 @@ mod tests {
     proptest::proptest! {
         #[test]
         fn agrees_with_a_plain_set(steps in proptest::collection::vec((0_usize..WORDS * 64, 0_usize..200, proptest::bool::ANY), 0..20)) {
-            let (mut presence, mut plain) = (Presence::default(), BTreeSet::new());
+            let mut presence = Presence::default();
+            let mut plain = BTreeSet::new();
             for (start, length, comes) in steps {
                 for at in start..(start + length).min(WORDS * 64) {
                     if comes {

@@ -330,8 +330,8 @@ impl Delayed {
             ..Properties::PLAIN
         };
         if !from.is_empty() {
-            (properties.lane, properties.priority) =
-                (u64::from_le_bytes(from.array()?), Priority::decode(from)?);
+            properties.lane = u64::from_le_bytes(from.array()?);
+            properties.priority = Priority::decode(from)?;
         }
 
         let delay_key = if from.is_empty() { "" } else { from.text()? };

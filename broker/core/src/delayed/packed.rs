@@ -207,7 +207,8 @@ mod tests {
         fn agrees_with_a_plain_map(
             steps in prop::collection::vec((prop_oneof![0..40_u64, any::<u64>()], prop_oneof![9 => 0..9_usize, 1 => 0..320_usize], 0..3_u8), 0..200),
         ) {
-            let (mut packed, mut plain) = (Packed::default(), BTreeMap::<DelayedKey, Vec<u8>>::new());
+            let mut packed = Packed::default();
+            let mut plain = BTreeMap::<DelayedKey, Vec<u8>>::new();
             for (number, (due, length, what)) in (0..).zip(steps) {
                 let key = DelayedKey { due, number };
                 let next = plain.range(key..).next().map(|(key, value)| (*key, value.clone()));

@@ -188,6 +188,7 @@ impl Dispatch {
         }
     }
 
+    /// Ends the leases of settled messages, releases their keys, and cancels their retries.
     fn settled(&mut self, state: &State, key: GroupKey, seqs: impl Iterator<Item = Seq>) {
         let Some(group) = state.queue(key.queue).and_then(|queue| queue.groups().get(&key.group))
         else {
@@ -222,6 +223,8 @@ impl Dispatch {
         }
     }
 
+    /// Ends the leases of failed deliveries, and requeues their messages or schedules their
+    /// retries.
     fn attempt_ended(&mut self, state: &State, now: Millis, attempt: &AttemptEnded) {
         let key = GroupKey { queue: attempt.queue, group: attempt.group };
         let Some(group) = state.queue(key.queue).and_then(|queue| queue.groups().get(&key.group))
@@ -271,6 +274,7 @@ impl Dispatch {
         }
     }
 
+    /// Ends one group's leases, retries and key locks below its new floor.
     fn floor_group(&mut self, state: &State, key: GroupKey, to: Seq) {
         let Some(group) = state.queue(key.queue).and_then(|queue| queue.groups().get(&key.group))
         else {
@@ -319,6 +323,7 @@ impl Dispatch {
         self.make_runnable(key);
     }
 
+    /// Counts messages that retention removed, so that each group's next delivery reports them.
     fn note_skipped(&mut self, queue: QueueId, skipped: &[(GroupId, u64)]) {
         for (group, count) in skipped {
             if let Some(live) = self.groups.get_mut(&GroupKey { queue, group: *group }) {
@@ -327,6 +332,7 @@ impl Dispatch {
         }
     }
 
+    /// Drops all state of a deleted group, and ends its subscriptions.
     fn drop_group(&mut self, key: GroupKey) {
         let Some(mut live) = self.groups.remove(&key) else { return };
         self.steps.retire(&mut live);

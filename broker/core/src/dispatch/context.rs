@@ -16,12 +16,14 @@ pub(crate) struct Context<'a> {
 }
 
 impl<'a> Context<'a> {
+    /// Looks up a group. Returns `None` if it or its queue was deleted.
     #[inline]
     pub(crate) fn of(state: &'a State, key: GroupKey, now: Millis) -> Option<Context<'a>> {
         let queue = state.queue(key.queue)?;
         Some(Context { queue, group: queue.groups().get(&key.group)?, now })
     }
 
+    /// Returns the effective settings of the group.
     #[inline]
     pub(crate) fn rules(self) -> Rules<'a> {
         self.queue.rules(self.group)

@@ -87,6 +87,7 @@ impl Sweeps {
         self.leaving.retain(|(of, seq)| *of != queue || *seq >= to);
     }
 
+    /// Drops all state of a deleted queue.
     pub(crate) fn forget(&mut self, queue: QueueId) {
         self.leaving.retain(|(of, _)| *of != queue);
         self.swept.remove(&queue);
@@ -104,6 +105,7 @@ impl Sweeps {
         }
     }
 
+    /// Returns when the next sweep is due.
     pub(crate) fn next_deadline(&self) -> Option<Millis> {
         if self.returned.is_empty() { self.by_time.first().map(|(at, _)| *at) } else { Some(0) }
     }
@@ -142,6 +144,7 @@ impl Dispatch {
         }
     }
 
+    /// Proposes the removal of a queue's newly expired messages, within `budget`.
     fn sweep(
         &mut self,
         queue: &Queue,
@@ -188,6 +191,7 @@ impl Dispatch {
         }
     }
 
+    /// Proposes to expire a message for one group, unless it is leased, settled or filtered out.
     fn expire_in_group(
         &mut self,
         queue: &Queue,
@@ -221,6 +225,7 @@ impl Dispatch {
     }
 }
 
+/// Returns the proposal that `on_expiry` requires for an expired message.
 fn expiry_of(queue: &Queue, group: Option<GroupKey>, seq: Seq, now: Millis) -> Proposal {
     let attempt = group.and_then(|key| queue.groups().get(&key.group)?.attempts().get(&seq));
     match (queue.options.on_expiry, group) {

@@ -112,10 +112,12 @@ pub(crate) struct GroupDispatch {
 }
 
 impl GroupDispatch {
+    /// Creates the state of a group that starts at `floor`.
     pub(crate) fn new(floor: Seq) -> GroupDispatch {
         GroupDispatch { cursor: floor, skipped_below: floor, ..GroupDispatch::default() }
     }
 
+    /// Adds a consumer to the offers, if it has credit.
     #[inline]
     pub(crate) fn offer(&mut self, key: SubscriptionKey, subscription: &Subscription) {
         if subscription.has_credit() {
@@ -123,11 +125,13 @@ impl GroupDispatch {
         }
     }
 
+    /// Removes a consumer from the offers. Call it before changing the consumer's load.
     #[inline]
     pub(crate) fn withdraw(&mut self, key: SubscriptionKey, subscription: &Subscription) {
         self.offers.remove((subscription.in_flight, subscription.last_lease, key));
     }
 
+    /// Returns the consumer with credit that holds the fewest leases.
     pub(crate) fn least_loaded(&self) -> Option<SubscriptionKey> {
         self.offers.first().map(|(.., key)| key)
     }
@@ -142,6 +146,7 @@ impl GroupDispatch {
         self.offers.first().filter(|(in_flight, ..)| *in_flight == 0).map(|(.., key)| key)
     }
 
+    /// Whether a consumer is among the offers.
     pub(crate) fn is_offered(&self, key: SubscriptionKey, subscription: &Subscription) -> bool {
         self.offers.contains((subscription.in_flight, subscription.last_lease, key))
     }
@@ -315,7 +320,9 @@ impl GroupDispatch {
             offers,
             ..GroupDispatch::new(floor)
         };
-        (self.is_new, self.last_consumer, self.settled) = (is_new, last_consumer, settled);
+        self.is_new = is_new;
+        self.last_consumer = last_consumer;
+        self.settled = settled;
     }
 
     /// Panics if the counts disagree. `leases` yields the lane of each of the group's leases.

@@ -35,6 +35,7 @@ impl GroupDispatch {
         })
     }
 
+    /// Counts the messages that wait in lanes or behind ordering keys.
     fn waiting(&self) -> u64 {
         self.lanes.waiting() as u64 + self.keys.waiting()
     }

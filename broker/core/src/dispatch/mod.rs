@@ -285,12 +285,15 @@ impl Dispatch {
         dispatch
     }
 
+    /// Builds a group's dispatch state from its durable state: retries, key locks and stored
+    /// leases.
     fn add_group(&mut self, context: Context<'_>, start: InitialRates) {
         let Context { queue, group, .. } = context;
         let key = GroupKey { queue: queue.id, group: group.id };
         let mut live = GroupDispatch::new(group.ack_floor());
-        (live.skipped, live.lanes.start, live.is_controlled) =
-            (group.skipped(), start, is_controlled(queue, group));
+        live.skipped = group.skipped();
+        live.lanes.start = start;
+        live.is_controlled = is_controlled(queue, group);
         for (seq, attempt) in group.attempts() {
             if let Some(facts) = queue.messages().get(*seq) {
                 let lane = live.lanes.find_or_add(facts.properties.lane, context);
@@ -354,6 +357,7 @@ impl Dispatch {
         self.readers.wake(queue);
     }
 
+    /// Leases a group's next message to its least loaded consumer that can take it.
     fn deliver_from(
         &mut self,
         state: &State,
@@ -393,6 +397,8 @@ impl Dispatch {
         self.groups.get(&key)
     }
 
+    /// Picks a group's next message and leases it to `to`. Another consumer gets it if the message
+    /// last failed on that connection.
     fn deliver_to(
         &mut self,
         context: Context<'_>,
@@ -507,6 +513,7 @@ impl Dispatch {
         others.into_iter().flatten().chain(self.filters.next_deadline()).min()
     }
 
+    /// Returns the keys of all groups of a queue.
     fn keys_of(&self, queue: QueueId) -> Vec<GroupKey> {
         let key = |group| GroupKey { queue, group };
         self.listed.range(key(GroupId(0))..=key(GroupId(u32::MAX))).copied().collect()
@@ -517,6 +524,7 @@ impl Dispatch {
         std::mem::take(&mut self.ended)
     }
 
+    /// Queues a group for a delivery attempt, and wakes its filter.
     fn make_runnable(&mut self, key: GroupKey) {
         let Some(live) = self.groups.get_mut(&key) else { return };
         if !live.queued {

@@ -85,18 +85,21 @@ impl Retention {
         }
     }
 
+    /// Sets the time of a queue's next age check.
     fn look_again_at(&mut self, queue: QueueId, at: Millis) {
         self.forget_age(queue);
         self.ages.insert((at, queue));
         self.age_of.insert(queue, at);
     }
 
+    /// Cancels a queue's age check.
     fn forget_age(&mut self, queue: QueueId) {
         if let Some(at) = self.age_of.remove(&queue) {
             self.ages.remove(&(at, queue));
         }
     }
 
+    /// Drops all state of a deleted queue.
     pub(crate) fn forget(&mut self, queue: QueueId) {
         self.due.remove(&queue);
         self.holding.remove(&queue);
@@ -108,12 +111,14 @@ impl Retention {
         self.changed.push(key);
     }
 
+    /// Cancels the idle timer of a group.
     pub(crate) fn forget_group(&mut self, key: GroupKey) {
         if let Some(at) = self.idle_of.remove(&key) {
             self.idle.remove(&(at, key));
         }
     }
 
+    /// Returns when the next check is due.
     pub(crate) fn next_deadline(&self) -> Option<Millis> {
         if !self.due.is_empty() || !self.changed.is_empty() {
             return Some(0);
@@ -130,14 +135,17 @@ fn is_used(live: &GroupDispatch) -> bool {
     live.consumers > 0 || !live.leased.is_empty()
 }
 
+/// Whether a full queue evicts its oldest messages instead of refusing new ones.
 fn makes_room(options: &QueueOptions) -> bool {
     options.on_full == OnFull::DropOldest
 }
 
+/// Whether a queue is over its limits and must evict messages.
 fn is_crowded(queue: &Queue) -> bool {
     makes_room(&queue.options) && queue.is_over_limits()
 }
 
+/// Returns the maximum age of messages. Only streams have one.
 fn max_age(options: &QueueOptions) -> Option<u64> {
     Some(options.max_age_ms).filter(|age| *age != 0 && options.mode == Mode::Stream)
 }
@@ -215,6 +223,7 @@ impl Dispatch {
         self.end_idle_groups(state, now, proposals);
     }
 
+    /// Proposes to delete the records that are too old or too many, or schedules the next check.
     fn look_at_records(&mut self, stream: &Queue, now: Millis, proposals: &mut Vec<Proposal>) {
         match record_retention::trim(stream, now, PER_LOOK_MAX as u64) {
             // The stream is checked again when this is applied.
@@ -224,6 +233,7 @@ impl Dispatch {
         }
     }
 
+    /// Proposes to remove a queue's surplus messages, or schedules the next check.
     fn look_at(&mut self, queue: &Queue, now: Millis, proposals: &mut Vec<Proposal>) {
         let Surplus { gone, leased, next } = self.surplus(queue, now);
         if leased.is_empty() {
@@ -255,6 +265,7 @@ impl Dispatch {
         }
     }
 
+    /// Finds the oldest messages that exceed a queue's limits or maximum age.
     fn surplus(&self, queue: &Queue, now: Millis) -> Surplus {
         let age = max_age(&queue.options);
         let outlives =
@@ -302,11 +313,13 @@ impl Dispatch {
         surplus
     }
 
+    /// Whether any group has leased a message.
     fn is_leased(&self, queue: &Queue, seq: Seq) -> bool {
         let keys = queue.groups().keys().map(|group| GroupKey { queue: queue.id, group: *group });
         keys.filter_map(|key| self.groups.get(&key)).any(|live| live.leased.contains_key(&seq))
     }
 
+    /// Updates the idle timers of changed groups, and proposes to delete the expired groups.
     fn end_idle_groups(&mut self, state: &State, now: Millis, proposals: &mut Vec<Proposal>) {
         for key in std::mem::take(&mut self.retention.changed) {
             self.retention.forget_group(key);

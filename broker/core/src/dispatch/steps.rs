@@ -66,6 +66,7 @@ impl Default for StepScheduler {
 }
 
 impl StepScheduler {
+    /// Returns an immediate deadline if work is left over, or else the next wake time.
     pub(crate) fn next_deadline(&self) -> Option<Millis> {
         if self.interrupted.is_empty()
             && self.releasing.is_empty()
@@ -130,6 +131,7 @@ impl StepScheduler {
         }
     }
 
+    /// Schedules a group that has used up its budget for the next step.
     pub(crate) fn interrupt(
         &mut self,
         key: GroupKey,
@@ -155,6 +157,7 @@ impl StepScheduler {
         }
     }
 
+    /// Cancels a group's wake timer.
     pub(crate) fn forget(&mut self, key: GroupKey, live: &GroupDispatch) {
         if let Some(at) = live.wakes_at {
             self.wakes.remove(&(at, key));

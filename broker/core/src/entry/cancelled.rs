@@ -13,6 +13,7 @@ pub enum Cancelled {
 }
 
 impl Cancelled {
+    /// Appends the delay key, or an empty text followed by the message's key.
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         match self {
             Cancelled::ByDelayKey(delay_key) => put_bytes(out, delay_key.as_bytes()),
@@ -24,6 +25,7 @@ impl Cancelled {
         }
     }
 
+    /// Decodes the output of [`Cancelled::encode`].
     pub(super) fn decode(from: &mut Decoder<'_>) -> Result<Cancelled, DecodeError> {
         Ok(match from.text()? {
             "" => Cancelled::At(DelayedKey { due: from.varint()?, number: from.varint()? }),

@@ -23,6 +23,7 @@ const VERSION: u8 = 1;
 /// [`Format::RECEIPTS`](crate::Format::RECEIPTS) have such deliveries.
 const ENDED_HAS_BEGINNING: u8 = 0x80;
 
+/// Appends the version and the time, with which every entry starts.
 pub(super) fn put_head(out: &mut Vec<u8>, now: Millis) {
     out.push(VERSION);
     put_varint(out, now);
@@ -39,6 +40,7 @@ pub(super) fn put_seqs(out: &mut Vec<u8>, seqs: &[Seq]) {
     }
 }
 
+/// Decodes the output of [`put_seqs`].
 pub(super) fn seqs(from: &mut Decoder<'_>) -> Result<Vec<Seq>, DecodeError> {
     let count = from.count("sequences")?;
     let mut seqs = Vec::with_capacity(count);
@@ -226,6 +228,7 @@ impl Entry {
 }
 
 impl Body {
+    /// Decodes the part of an entry that follows its version and time.
     fn decode(kind: EntryKind, from: &mut Decoder<'_>) -> Result<Body, DecodeError> {
         Ok(match kind {
             EntryKind::Epoch => Body::Epoch { epoch: from.varint()? },
@@ -358,14 +361,17 @@ fn file(hash: [u8; 32], bytes: Vec<u8>) -> Body {
     }
 }
 
+/// Decodes a queue id.
 pub(super) fn queue(from: &mut Decoder<'_>) -> Result<QueueId, DecodeError> {
     Ok(QueueId(from.u32("queue id")?))
 }
 
+/// Decodes a group id.
 pub(super) fn group(from: &mut Decoder<'_>) -> Result<GroupId, DecodeError> {
     Ok(GroupId(from.u32("group id")?))
 }
 
+/// Decodes the deliveries of an [`AttemptEnded`] entry.
 fn ended(from: &mut Decoder<'_>) -> Result<Vec<Ended>, DecodeError> {
     let count = from.count("attempts")?;
     (0..count)
@@ -395,6 +401,7 @@ fn ended(from: &mut Decoder<'_>) -> Result<Vec<Ended>, DecodeError> {
 }
 
 impl Settle {
+    /// Appends the queue, the group and the positions.
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         put_varint(out, u64::from(self.queue.0));
         put_varint(out, u64::from(self.group.0));
@@ -403,6 +410,7 @@ impl Settle {
 }
 
 impl Publish {
+    /// Decodes the queue and the items.
     fn decode(from: &mut Decoder<'_>) -> Result<Publish, DecodeError> {
         Ok(Publish { queue: queue(from)?, items: items(from)? })
     }

@@ -37,6 +37,7 @@ pub struct Finished {
 }
 
 impl Endings {
+    /// Appends the queue, the group, the outcome and the positions.
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         put_varint(out, u64::from(self.queue.0));
         put_optional_group(out, self.group);
@@ -70,6 +71,7 @@ impl Finished {
         self.records.get(at).filter(|record| !record.stored.is_empty())
     }
 
+    /// Decodes the entry, and checks that its items match its messages.
     pub(super) fn decode(from: &mut Decoder<'_>) -> Result<Finished, DecodeError> {
         let endings = Endings {
             queue: queue(from)?,

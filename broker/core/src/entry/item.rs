@@ -56,6 +56,7 @@ pub enum ItemKey {
 }
 
 impl ItemKey {
+    /// Classifies an idempotency key as a retry key or a user's own.
     fn new(text: impl AsRef<str> + Into<String>, id: MessageId) -> ItemKey {
         RetryKey::parse(text.as_ref()).map_or_else(
             || ItemKey::Own(Box::new((text.into(), id))),

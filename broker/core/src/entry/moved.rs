@@ -78,6 +78,7 @@ impl Origin {
         }
     }
 
+    /// Appends the variant's tag and its fields.
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         match self {
             Origin::Due { queue, keys } | Origin::PartsFailed { queue, keys } => {
@@ -114,6 +115,7 @@ impl Origin {
         }
     }
 
+    /// Decodes the output of [`Origin::encode`].
     fn decode(from: &mut Decoder<'_>) -> Result<Origin, DecodeError> {
         Ok(match from.byte()? {
             1 => Origin::Due { queue: queue(from)?, keys: delayed_keys(from)? },
@@ -136,15 +138,18 @@ impl Origin {
     }
 }
 
+/// Decodes a list of keys of delayed messages.
 fn delayed_keys(from: &mut Decoder<'_>) -> Result<Vec<DelayedKey>, DecodeError> {
     let count = from.count("delayed messages")?;
     (0..count).map(|_| Ok(DelayedKey { due: from.varint()?, number: from.varint()? })).collect()
 }
 
+/// Appends a group id plus one, or 0 for `None`.
 pub(super) fn put_optional_group(out: &mut Vec<u8>, group: Option<GroupId>) {
     put_varint(out, group.map_or(0, |group| u64::from(group.0) + 1));
 }
 
+/// Decodes the output of [`put_optional_group`].
 pub(super) fn optional_group(from: &mut Decoder<'_>) -> Result<Option<GroupId>, DecodeError> {
     let number = from.varint()?;
     let group = number.checked_sub(1).map(|group| u32::try_from(group).map(GroupId)).transpose();
@@ -152,6 +157,7 @@ pub(super) fn optional_group(from: &mut Decoder<'_>) -> Result<Option<GroupId>, 
 }
 
 impl Moved {
+    /// Decodes the entry, and checks that it has one item per message.
     pub(super) fn decode(from: &mut Decoder<'_>) -> Result<Moved, DecodeError> {
         let moved = Moved { origin: Origin::decode(from)?, items: items(from)? };
         if moved.items.len() != moved.origin.count() {

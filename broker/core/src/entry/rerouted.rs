@@ -17,12 +17,14 @@ pub struct Rerouted {
 }
 
 impl Rerouted {
+    /// Appends the settlement and the receiving groups.
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         self.from.encode(out);
         put_varint(out, self.to.len() as u64);
         self.to.iter().for_each(|group| put_varint(out, u64::from(group.0)));
     }
 
+    /// Decodes the output of [`Rerouted::encode`].
     pub(super) fn decode(bytes: &mut Decoder<'_>) -> Result<Rerouted, DecodeError> {
         let from = Settle { queue: queue(bytes)?, group: group(bytes)?, seqs: seqs(bytes)? };
         Ok(Rerouted {

@@ -73,14 +73,17 @@ impl FindHashes {
         }
     }
 
+    /// Decodes the content of the extension.
     pub(crate) fn decode(from: &mut Decoder<'_>) -> Result<FindHashes, DecodeError> {
         Ok(FindHashes(u64::from_le_bytes(from.array()?)))
     }
 
+    /// Returns the hashes as one number, for a column.
     pub(crate) fn number(self) -> u64 {
         self.0
     }
 
+    /// Reverses [`FindHashes::number`].
     pub(crate) fn from_number(number: u64) -> FindHashes {
         FindHashes(number)
     }
@@ -101,12 +104,14 @@ fn source_bits(source: &str) -> u64 {
     if source.is_empty() { 1 << 48 } else { (mix(key_hash(source)) & SOURCE).max(2 << 48) }
 }
 
+/// Returns the hash of an id, in its bits of [`FindHashes`].
 #[inline]
 fn id_bits(id: MessageId) -> u64 {
     let half = |at: usize| u64::from_le_bytes(id.0[at..at + 8].try_into().expect("eight bytes"));
     mix(mix(half(0)) ^ half(8)) & ID
 }
 
+/// Returns the hash of a value, in its bits of [`FindHashes`].
 fn value_bits(value: &str) -> u64 {
     mix(key_hash(value)) & VALUE
 }

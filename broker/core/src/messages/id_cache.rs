@@ -51,6 +51,7 @@ impl Default for Tags {
 }
 
 impl Tags {
+    /// Stores the tag of the message in a slot.
     #[inline]
     fn set(&mut self, slot: usize, hashes: FindHashes) {
         self.known.insert(slot);
@@ -59,6 +60,7 @@ impl Tags {
         self.filter[byte] |= mask;
     }
 
+    /// Whether the Bloom filter allows this tag to be present.
     fn may_contain(&self, wanted: u16) -> bool {
         let (byte, mask) = filter_bit(wanted);
         self.filter[byte] & mask != 0
@@ -199,10 +201,12 @@ impl IdCache {
     }
 }
 
+/// Returns the byte index and the bit mask of a tag in the Bloom filter.
 fn filter_bit(tag: u16) -> (usize, u8) {
     (usize::from(tag / 8) % FILTER_BYTES, 1 << (tag % 8))
 }
 
+/// Returns the slots of a chunk that have a message.
 fn live_slots(queue: &Queue, space: Space, chunk: u64) -> Presence {
     match space {
         Space::Live => queue.messages.live_slots(chunk),
@@ -210,6 +214,7 @@ fn live_slots(queue: &Queue, space: Space, chunk: u64) -> Presence {
     }
 }
 
+/// Returns the properties of a stored or delayed message.
 fn properties(queue: &Queue, space: Space, number: u64) -> Option<Properties> {
     Some(match space {
         Space::Live => queue.messages.get(number)?.properties,

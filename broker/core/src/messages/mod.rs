@@ -119,6 +119,7 @@ impl Messages {
         }
     }
 
+    /// Looks up a chunk by number.
     fn chunk(&self, number: u64) -> Option<&Chunk> {
         self.chunks.get(self.index(number).ok()?)
     }
@@ -265,6 +266,7 @@ impl Messages {
         Some(number)
     }
 
+    /// Appends a message, whose position must follow all others.
     pub(crate) fn push(&mut self, seq: Seq, facts: Facts) {
         debug_assert!(facts.size != u32::MAX, "a size is far below 4 GiB");
         let (number, at) = split(seq);
@@ -355,6 +357,7 @@ impl Messages {
         self.chunk(number).is_some_and(|chunk| chunk.live > 0)
     }
 
+    /// Appends the row of a chunk, which must exist.
     pub(crate) fn encode_chunk(&self, number: u64, out: &mut Vec<u8>) {
         self.chunk(number).expect("only live chunks are encoded").encode(out);
     }
@@ -383,6 +386,7 @@ impl Messages {
     }
 }
 
+/// Returns the total size of a chunk's messages.
 fn bytes_of(chunk: &Chunk) -> u64 {
     chunk.stored().map(|at| u64::from(chunk.size(at))).sum()
 }

@@ -32,6 +32,7 @@ impl Priority {
         self.0
     }
 
+    /// Decodes a priority from one byte.
     pub(crate) fn decode(from: &mut Decoder<'_>) -> Result<Priority, DecodeError> {
         let number = from.byte()?;
         Priority::new(u32::from(number))

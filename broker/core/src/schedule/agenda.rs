@@ -187,7 +187,8 @@ impl Agenda {
                 missed: skip,
                 reason,
             });
-            (after, skip) = (time, 0);
+            after = time;
+            skip = 0;
         }
         runs
     }

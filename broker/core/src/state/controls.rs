@@ -25,6 +25,7 @@ impl State {
         }
     }
 
+    /// Applies a change to the controls of a group, or of the queue if `group` is `None`.
     pub(super) fn controlled(
         &mut self,
         now: Millis,

@@ -42,10 +42,12 @@ impl State {
             .any(|name| name == source)
     }
 
+    /// Adds a queue to the index of sources, if it names a dead letter queue.
     pub(super) fn list_dead_letter_source(&mut self, id: QueueId) {
         self.dead_letter_sources.extend(self.queues.get(&id).and_then(listing));
     }
 
+    /// Removes a queue from the index of sources.
     pub(super) fn unlist_dead_letter_source(&mut self, id: QueueId) {
         if let Some(listed) = self.queues.get(&id).and_then(listing) {
             self.dead_letter_sources.remove(&listed);
@@ -57,11 +59,13 @@ impl State {
         self.dead_letter_sources = self.all_dead_letter_sources();
     }
 
+    /// Computes the index of sources from all queues.
     pub(super) fn all_dead_letter_sources(&self) -> BTreeSet<(Arc<str>, Arc<str>)> {
         self.queues().filter_map(listing).collect()
     }
 }
 
+/// Returns a queue's entry in the index of sources, if it names a dead letter queue.
 fn listing(source: &Queue) -> Option<(Arc<str>, Arc<str>)> {
     let target = source.options.dead_letter_queue.as_str();
     (!target.is_empty()).then(|| (target.into(), Arc::clone(&source.name)))

@@ -19,6 +19,7 @@ impl State {
         self.dirty.delayed.len() + self.dirty.relations.len() + self.dirty.members.len()
     }
 
+    /// Deletes the idempotency keys of the delayed messages with these ids.
     pub(super) fn delayed_keys_forgotten(&mut self, id: QueueId, ids: Vec<MessageId>) -> Applied {
         self.uses(Format::V0_1_1);
         let Some(queue) = self.queues.get_mut(&id) else { return Applied::Nothing };
@@ -41,14 +42,15 @@ impl State {
 
         // Their memory is freed like that of a deleted queue.
         let mut gone = Queue::new(id, queue.name.clone(), QueueOptions::default(), 0);
-        (gone.delayed, gone.stored_lanes) =
-            (std::mem::take(&mut queue.delayed), std::mem::take(&mut queue.stored_lanes));
+        gone.delayed = std::mem::take(&mut queue.delayed);
+        gone.stored_lanes = std::mem::take(&mut queue.stored_lanes);
         gone.next_delayed = count;
         self.deleted_queues.push(gone);
         self.reschedule_due(id, Some(first));
         count
     }
 
+    /// Removes a cancelled delayed message, if it is still there.
     pub(super) fn cancelled(&mut self, id: QueueId, which: Cancelled) -> Applied {
         self.uses(Format::FLOW_CONTROL);
         let Some(queue) = self.queues.get_mut(&id) else { return Applied::Nothing };

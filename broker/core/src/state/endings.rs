@@ -50,6 +50,7 @@ impl State {
             .collect()
     }
 
+    /// Stores the records and the outcomes of parts, then settles, moves or removes the messages.
     pub(super) fn finished(&mut self, now: Millis, finished: Finished) -> Applied {
         self.uses(Format::V0_1_1);
         let ending = self.ending_now(&finished.endings);

@@ -13,6 +13,7 @@ use crate::group::GroupFilter;
 use crate::ids::{GroupId, QueueId, Seq};
 
 impl State {
+    /// Sets a group's filter, or removes it if `expression` is empty.
     pub(super) fn filter_set(&mut self, id: QueueId, group: GroupId, expression: &str) -> Applied {
         let Some(found) = self.queues.get_mut(&id).and_then(|queue| queue.groups.get_mut(&group))
         else {

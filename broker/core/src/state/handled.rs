@@ -60,6 +60,7 @@ impl State {
         changed.into_iter().filter_map(|id| self.take_handled_row(*id)).collect()
     }
 
+    /// Returns the change to a queue's row of handled messages, if it needs one.
     fn take_handled_row(&mut self, id: QueueId) -> Option<RowChange> {
         let known = self.handled.remove(&id);
         let deletion = known.is_some().then(|| row::noted(&handled::pseudo_hash(id), None));

@@ -21,6 +21,7 @@ pub(super) struct KeyTotals {
 }
 
 impl KeyTotals {
+    /// Replaces a queue's share of the totals.
     pub(super) fn update(&mut self, id: QueueId, before: Usage, after: Usage) {
         self.keys = self.keys - before.keys + after.keys;
         self.bytes = self.bytes - before.bytes + after.bytes;

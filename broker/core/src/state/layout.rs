@@ -24,6 +24,7 @@ impl State {
         !self.packs_rows() && self.key_totals.keys.max(queue.delayed.count()) > max
     }
 
+    /// Appends the changed rows of idempotency keys, in the current layout.
     pub(super) fn take_key_rows(&mut self, dirty: &Dirty, rows: &mut Vec<RowChange>) {
         let packs_rows = self.packs_rows();
         for id in &dirty.dedup {
@@ -35,6 +36,7 @@ impl State {
         }
     }
 
+    /// Appends the changed rows of delayed messages, in the current layout.
     pub(super) fn take_delayed_rows(&mut self, dirty: &Dirty, rows: &mut Vec<RowChange>) {
         if self.packs_rows() {
             for id in &dirty.delayed_queues {

@@ -18,6 +18,7 @@ pub(super) struct LastLease {
 }
 
 impl State {
+    /// Stores the leases of unsettled messages in their group.
     pub(super) fn leased(
         &mut self,
         now: Millis,
@@ -38,6 +39,7 @@ impl State {
         Applied::Nothing
     }
 
+    /// Removes the released leases from a group, and stores the new claimable ones.
     pub(super) fn claimable(&mut self, now: Millis, claimable: Claimable) -> Applied {
         let Claimable { queue, group: id, stored, released } = claimable;
         self.uses(Format::V0_1_2);

@@ -171,7 +171,8 @@ impl State {
     /// recorded.
     pub fn uses(&mut self, format: Format) {
         if format > self.format && format >= Format::FLOW_CONTROL {
-            (self.format, self.dirty.format) = (format, true);
+            self.format = format;
+            self.dirty.format = true;
         }
     }
 
@@ -393,6 +394,7 @@ impl State {
         }
     }
 
+    /// Appends or delays each published message, and records its relation and idempotency key.
     fn publish(&mut self, now: Millis, publish: Publish) -> Applied {
         self.uses_items(&publish.items);
         let id = publish.queue;
@@ -446,6 +448,7 @@ impl State {
         Applied::Published { queue: id, first, count, first_delayed, expiry, replaced }
     }
 
+    /// Settles messages for a group, and removes those that all groups have now settled.
     fn settle(&mut self, now: Millis, settle: Settle) -> Applied {
         let Some(queue) = self.queues.get_mut(&settle.queue) else { return Applied::Nothing };
         let Some(group) = queue.groups.get_mut(&settle.group) else { return Applied::Nothing };
@@ -494,6 +497,7 @@ impl State {
         removal.flush(&mut self.dirty);
     }
 
+    /// Stores the attempt count and the retry time of each failed or snoozed message.
     fn attempt_ended(&mut self, now: Millis, attempt: AttemptEnded) -> Applied {
         let Some(queue) = self.queues.get_mut(&attempt.queue) else { return Applied::Nothing };
         let Some(group) = queue.groups.get_mut(&attempt.group) else { return Applied::Nothing };
@@ -543,6 +547,7 @@ impl State {
         applied
     }
 
+    /// Removes all messages below `to`, and settles them for all groups.
     fn floor(&mut self, id: QueueId, to: Seq) -> Applied {
         let Some(queue) = self.queues.get_mut(&id) else { return Applied::Nothing };
         let to = to.min(queue.next_seq);
@@ -570,6 +575,7 @@ impl State {
         }
     }
 
+    /// Creates a queue, unless its name is taken.
     fn queue_created(
         &mut self,
         now: Millis,
@@ -592,11 +598,13 @@ impl State {
         Applied::Queue(id)
     }
 
+    /// Adds a queue to the table, and sets the secret with which it hashes idempotency keys.
     pub(crate) fn insert_queue(&mut self, mut queue: Queue) {
         queue.dedup.secret = self.secret;
         self.queues.insert(queue.id, queue);
     }
 
+    /// Replaces a queue's options, and updates the indexes that depend on them.
     fn queue_updated(&mut self, now: Millis, id: QueueId, options: QueueOptions) -> Applied {
         self.uses(options.format());
         self.unlist_dead_letter_source(id);
@@ -608,6 +616,7 @@ impl State {
         Applied::Queue(id)
     }
 
+    /// Deletes a queue with its schedules, its records and the files that only it used.
     fn queue_deleted(&mut self, id: QueueId) -> Applied {
         self.unlist_dead_letter_source(id);
         let Some(queue) = self.queues.remove(&id) else { return Applied::Nothing };
@@ -653,6 +662,7 @@ impl State {
         }
     }
 
+    /// Creates a group that starts at `floor`, unless its name is taken.
     fn group_created(&mut self, id: QueueId, group: GroupId, name: String, floor: Seq) -> Applied {
         let Some(queue) = self.queues.get_mut(&id) else { return Applied::Nothing };
         if let Some(existing) = queue.group_names.get(&name) {
@@ -668,6 +678,7 @@ impl State {
         Applied::Group(id, group)
     }
 
+    /// Deletes a group, and removes the messages that only it still needed.
     fn group_deleted(&mut self, id: QueueId, group: GroupId) -> Applied {
         let Some(queue) = self.queues.get_mut(&id) else { return Applied::Nothing };
         let Some(gone) = queue.groups.remove(&group) else { return Applied::Nothing };
@@ -692,6 +703,7 @@ impl State {
         Applied::Group(id, group)
     }
 
+    /// Adds and activates a contract version. A known fingerprint activates the existing version.
     fn schema_version(&mut self, id: QueueId, mut record: SchemaRecord) -> Applied {
         self.uses(record.format());
         let Some(queue) = self.queues.get_mut(&id) else { return Applied::Nothing };
@@ -708,6 +720,7 @@ impl State {
         Applied::Schema(id)
     }
 
+    /// Activates a contract version, and ends its retirement.
     fn schema_active(&mut self, id: QueueId, version: u32) -> Applied {
         let Some(queue) = self.queues.get_mut(&id) else { return Applied::Nothing };
         queue.schemas.active = version;
@@ -718,6 +731,7 @@ impl State {
         Applied::Schema(id)
     }
 
+    /// Retires a contract version, unless it is the active one.
     fn schema_retired(&mut self, id: QueueId, version: u32) -> Applied {
         let Some(queue) = self.queues.get_mut(&id) else { return Applied::Nothing };
         let schemas = &mut queue.schemas;
@@ -730,6 +744,7 @@ impl State {
         Applied::Schema(id)
     }
 
+    /// Deletes all contract versions of a queue, and the files that only they used.
     fn schema_deleted(&mut self, id: QueueId) -> Applied {
         let Some(queue) = self.queues.get_mut(&id) else { return Applied::Nothing };
         let gone = queue.schemas.delete();
@@ -740,6 +755,7 @@ impl State {
         Applied::Schema(id)
     }
 
+    /// Replaces the files and sources of a contract version.
     fn schema_refreshed(&mut self, id: QueueId, record: SchemaRecord) -> Applied {
         let Some(queue) = self.queues.get_mut(&id) else { return Applied::Nothing };
         let Some(known) = queue.schemas.version(record.version) else { return Applied::Nothing };
@@ -944,10 +960,12 @@ struct Removal {
 }
 
 impl Removal {
+    /// Starts with an empty run.
     fn new(queue: QueueId) -> Removal {
         Removal { queue, seqs: 0..0 }
     }
 
+    /// Extends the current run, or flushes it and starts another.
     fn push(&mut self, seq: Seq, dirty: &mut Dirty) {
         if seq == self.seqs.end && !self.seqs.is_empty() {
             self.seqs.end += 1;
@@ -957,6 +975,7 @@ impl Removal {
         }
     }
 
+    /// Records the current run for the next checkpoint.
     fn flush(&mut self, dirty: &mut Dirty) {
         if !self.seqs.is_empty() {
             dirty.gone.insert(self.queue, std::mem::replace(&mut self.seqs, 0..0));

@@ -16,6 +16,7 @@ use crate::options::{Mode, QueueOptions};
 use crate::queue::Queue;
 
 impl State {
+    /// Removes messages from their origin, and appends them to their destination.
     pub(super) fn moved(&mut self, now: Millis, moved: Moved) -> Applied {
         let Moved { origin, items } = moved;
         if !self.can_arrive(&origin) {
@@ -128,6 +129,7 @@ impl State {
         }
     }
 
+    /// Removes delayed messages. Returns the indexes of those that were there.
     fn take_delayed(&mut self, id: QueueId, keys: &[DelayedKey]) -> Vec<usize> {
         let queue = self.queues.get_mut(&id).expect("the destination is this queue");
         let before = queue.delayed.first();
@@ -137,6 +139,7 @@ impl State {
         taken
     }
 
+    /// Settles messages for one group. Returns the indexes of those that it had not settled.
     fn take_of_group(&mut self, id: QueueId, group: GroupId, seqs: &[Seq]) -> Vec<usize> {
         let queue = self.queues.get_mut(&id).expect("its name was just looked up");
         let Some(group) = queue.groups.get_mut(&group) else { return Vec::new() };
@@ -171,6 +174,7 @@ impl State {
         taken
     }
 
+    /// Removes messages for all groups, and records how many each group of a stream has missed.
     pub(super) fn removed(&mut self, id: QueueId, seqs: Vec<Seq>) -> Applied {
         let Some(queue) = self.queues.get(&id) else { return Applied::Nothing };
         let missed = |group: &Group| -> Vec<Seq> {
@@ -197,6 +201,8 @@ impl State {
         }
     }
 
+    /// Removes the messages below `to` and the delayed ones below `delayed_to`, with their
+    /// idempotency keys.
     pub(super) fn purged(&mut self, id: QueueId, to: Seq, delayed_to: u64) -> Applied {
         let Some(queue) = self.queues.get(&id) else { return Applied::Nothing };
         let delayed = if to >= queue.next_seq
@@ -239,6 +245,7 @@ impl State {
         self.keys_changed(id);
     }
 
+    /// Deletes the idempotency keys of the messages at these positions.
     pub(super) fn keys_forgotten(&mut self, id: QueueId, seqs: Vec<Seq>) -> Applied {
         let Some(queue) = self.queues.get_mut(&id) else { return Applied::Nothing };
         let seqs: BTreeSet<_> = seqs.into_iter().collect();
@@ -249,6 +256,7 @@ impl State {
         Applied::Nothing
     }
 
+    /// Restarts a group at `to`, and removes the messages that no group needs any more.
     pub(super) fn sought(&mut self, id: QueueId, group: GroupId, to: Seq) -> Applied {
         let Some(queue) = self.queues.get_mut(&id) else { return Applied::Nothing };
         let Some(mut moving) = queue.groups.remove(&group) else { return Applied::Nothing };
@@ -263,6 +271,7 @@ impl State {
         Applied::Sought(id, group)
     }
 
+    /// Settles all messages up to and including `through` for a group.
     pub(super) fn settled_through(&mut self, id: QueueId, group: GroupId, through: Seq) -> Applied {
         self.note_handled_through(id, group, through);
         let Some(queue) = self.queues.get_mut(&id) else { return Applied::Nothing };

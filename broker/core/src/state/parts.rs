@@ -67,6 +67,7 @@ impl State {
         }
     }
 
+    /// Stores a relation unless it is empty, and updates the index of completed sets.
     fn put_relation(&mut self, id: QueueId, place: DelayedKey, relation: &Relation) {
         let Some(queue) = self.queues.get_mut(&id).filter(|_| !relation.is_none()) else { return };
         queue.relations.put(place, relation);

@@ -75,10 +75,12 @@ impl State {
             .queues
             .entry(id)
             .or_insert_with(|| Queue::new(id, "".into(), QueueOptions::default(), now));
-        (stream.name, stream.options) = (name, options);
+        stream.name = name;
+        stream.options = options;
         self.dirty.queues.insert(id);
     }
 
+    /// Deletes a queue's stream of records, if it has one.
     pub(super) fn delete_records(&mut self, id: QueueId) {
         if let Some(stream) = self.queues.remove(&id.records()) {
             self.dirty.dropped.push(stream.id);
@@ -105,6 +107,7 @@ impl State {
         self.dirty.added(stream.id, first..stream.next_seq);
     }
 
+    /// Checks that each stream of records has the limits of its queue.
     pub(super) fn check_records(&self) {
         for queue in self.queues() {
             let limits = self

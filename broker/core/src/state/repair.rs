@@ -36,8 +36,8 @@ impl State {
         // Its limits are unknown, and it may hold more than the defaults allow.
         let mut options = QueueOptions { max_messages: 0, max_bytes: 0, ..QueueOptions::default() };
         if let Some(stream) = self.queue(id.records()) {
-            (options.keep_finished_ms, options.keep_finished_bytes) =
-                (stream.options.max_age_ms, stream.options.max_bytes);
+            options.keep_finished_ms = stream.options.max_age_ms;
+            options.keep_finished_bytes = stream.options.max_bytes;
         }
 
         self.insert_queue(Queue::new(id, name, options, now));
@@ -51,14 +51,15 @@ impl State {
         let owner = self.queues.get_mut(&id).expect("it was just adopted");
         if owner.name.starts_with(RECOVERED) && !owner.keeps_records() {
             // Its limits are lost too, and without the option its records would be deleted.
-            (owner.options.keep_finished_ms, owner.options.keep_finished_bytes) =
-                (RECOVERED_RECORDS_MS, 0);
+            owner.options.keep_finished_ms = RECOVERED_RECORDS_MS;
+            owner.options.keep_finished_bytes = 0;
             self.dirty.queues.insert(id);
         }
         self.uses(Format::V0_1_1);
         self.make_records(now, id);
     }
 
+    /// Returns an unused name for a recovered queue.
     fn free_name(&self, id: QueueId) -> Arc<str> {
         let mut name = format!("{RECOVERED}{}", id.0);
         while self.names.contains_key(name.as_str()) {
@@ -191,6 +192,7 @@ impl State {
 }
 
 impl Queue {
+    /// Rebuilds the group names and counters, and settles the positions whose messages are lost.
     fn mend(&mut self) {
         self.group_names.clear();
         for group in self.groups.values_mut() {

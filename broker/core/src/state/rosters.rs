@@ -46,6 +46,7 @@ impl State {
         Some((member, status))
     }
 
+    /// Whether a part is still at its recorded location, and its group has not settled it.
     fn is_queued(&self, part: &Part, set: &Set, Member { queue, place, .. }: Member) -> bool {
         let Some(queue) = self.queue(queue) else { return false };
         // After a repair, another message may have this place.
@@ -59,6 +60,7 @@ impl State {
         is_delayed || (queue.messages.has(place.number) && !is_settled)
     }
 
+    /// Records a part in the roster of its set.
     pub(super) fn put_member(&mut self, part: &Part, member: Member) {
         let Some(queue) = self.queues.get_mut(&part.queue) else { return };
         let slot = Slot { set: part.waiting.number, index: part.index };

@@ -10,6 +10,7 @@ use crate::ids::QueueId;
 use crate::schedule::{Change, Key, LastRun, Progress, Run, Schedule, Schedules, Skip};
 
 impl Progress {
+    /// Advances the progress, and counts the dropped runs.
     fn skip(&mut self, skip: Skip) {
         self.through = skip.through;
         self.dropped += skip.dropped;
@@ -49,6 +50,7 @@ impl State {
         self.dirty.schedule_progress.insert(run.key.clone());
     }
 
+    /// Creates, updates, pauses, resumes or deletes a schedule.
     pub(super) fn schedule_changed(&mut self, key: Key, change: Change) -> Applied {
         let known = self.schedules.remove(&key);
         let changed = match (change, known) {

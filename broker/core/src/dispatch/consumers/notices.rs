@@ -77,7 +77,8 @@ impl Dispatch {
     pub fn follow_controls(&mut self, state: &State, now: Millis, key: SubscriptionKey) {
         let Some(subscription) = self.subscriptions.get_mut(&key) else { return };
         let rates = Context::of(state, subscription.group, now).and_then(rates_of);
-        (subscription.follows_controls, subscription.starts.are_reported) = (true, rates.is_some());
+        subscription.follows_controls = true;
+        subscription.starts.are_reported = rates.is_some();
         self.followers.entry(subscription.group).or_default().insert(key, rates);
     }
 
@@ -95,6 +96,7 @@ impl Dispatch {
         }
     }
 
+    /// Returns the subscriptions of a group that follow controls.
     pub(super) fn followers_of(&self, group: GroupKey) -> Vec<SubscriptionKey> {
         self.followers
             .get(&group)
@@ -116,6 +118,7 @@ impl Dispatch {
         .collect()
     }
 
+    /// Marks a lease as recalled, and queues the notice for its client.
     pub(super) fn want(&mut self, counter: u64, lease: &Lease) {
         self.leases.get_mut_and_next(counter).expect("the caller has found it").0.is_wanted = true;
         self.leases.notify(counter, lease, NoticeKind::Wanted);

@@ -16,18 +16,22 @@ pub(crate) struct Offers {
 }
 
 impl Offers {
+    /// Returns the offer of the least loaded consumer.
     pub(crate) fn first(&self) -> Option<Offer> {
         self.first
     }
 
+    /// Returns all offers, in order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = Offer> {
         self.first.into_iter().chain(self.others.iter().copied())
     }
 
+    /// Whether the set has this offer.
     pub(crate) fn contains(&self, offer: Offer) -> bool {
         self.first == Some(offer) || self.others.contains(&offer)
     }
 
+    /// Adds an offer, unless it is present.
     #[inline]
     pub(crate) fn insert(&mut self, offer: Offer) {
         match self.first {
@@ -36,6 +40,7 @@ impl Offers {
         }
     }
 
+    /// Removes an offer, if it is present.
     #[inline]
     pub(crate) fn remove(&mut self, offer: Offer) {
         if !self.others.is_empty() {
@@ -46,6 +51,7 @@ impl Offers {
     }
 
     // The tree operations stay out of line, so that the case of a single consumer can be inlined.
+    /// Adds an offer to a set whose first element is `first`.
     #[inline(never)]
     fn insert_among_several(&mut self, first: Offer, offer: Offer) {
         if offer != first {
@@ -54,6 +60,7 @@ impl Offers {
         }
     }
 
+    /// Removes an offer from a set with more than one element.
     #[inline(never)]
     fn remove_among_several(&mut self, offer: Offer) {
         if self.first == Some(offer) {
@@ -72,7 +79,8 @@ mod tests {
     proptest::proptest! {
         #[test]
         fn agrees_with_a_sorted_set(steps in proptest::collection::vec((0_u32..4, 0_u64..4, proptest::bool::ANY), 0..60)) {
-            let (mut offers, mut plain) = (Offers::default(), BTreeSet::new());
+            let mut offers = Offers::default();
+            let mut plain = BTreeSet::new();
             for (in_flight, number, comes) in steps {
                 let offer = (in_flight, number % 2, SubscriptionKey { session: SessionId(1), number });
                 if comes {

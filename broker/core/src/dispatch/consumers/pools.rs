@@ -46,10 +46,12 @@ struct Load {
 }
 
 impl Load {
+    /// Whether it holds fewer leases than it has handlers.
     fn has_free_slot(&self) -> bool {
         self.held < self.slots
     }
 
+    /// Whether it holds fewer leases than it has settled in the last `span_ms`.
     fn may_prefetch(&mut self, now: Millis, span_ms: Millis) -> bool {
         self.held < self.settled.within(now, span_ms)
     }
@@ -75,10 +77,12 @@ impl Pool {
         RECENT_MS + 2 * self.round_trip_ms.unwrap_or(0)
     }
 
+    /// Whether another message could start immediately.
     fn has_free_slot(&self) -> bool {
         self.demand < self.load.slots
     }
 
+    /// Whether the pool may receive another message, to run or to prefetch.
     fn has_room(&mut self, now: Millis) -> bool {
         self.has_free_slot() || self.load.may_prefetch(now, self.span_ms())
     }
@@ -152,11 +156,13 @@ impl Pools {
         self.members.remove(&serial);
     }
 
+    /// Looks up a member and its pool.
     fn get(&self, serial: u64) -> Option<(&Member, &Pool)> {
         let member = self.members.get(&serial)?;
         Some((member, &self.pools[&member.pool]))
     }
 
+    /// Looks up a member and its pool for modification.
     #[inline]
     fn get_mut(&mut self, serial: u64) -> Option<(&mut Member, &mut Pool)> {
         let member = self.members.get_mut(&serial)?;
@@ -283,6 +289,7 @@ impl Pools {
         None
     }
 
+    /// Adds settlements to the prefetch windows of a member and its pool.
     fn count_settlements(&mut self, serial: u64, granted_at: Millis, count: u32, now: Millis) {
         let Some((member, pool)) = self.get_mut(serial) else { return };
         let held_ms = now.saturating_sub(granted_at);

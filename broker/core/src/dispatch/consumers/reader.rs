@@ -69,6 +69,7 @@ pub(crate) struct Readers {
 }
 
 impl Reader {
+    /// Advances to the next message and charges its credit, if the payload is ready.
     fn read(
         &mut self,
         subscription: SubscriptionKey,
@@ -98,16 +99,19 @@ impl Reader {
         Some(Reading { subscription, queue: self.queue, seq, skipped })
     }
 
+    /// Whether it may receive another message.
     fn has_credit(&self) -> bool {
         !self.throttled && self.credit.messages > 0 && self.credit.bytes > 0
     }
 }
 
 impl Readers {
+    /// Whether a reader with this key is open.
     pub(crate) fn contains(&self, key: SubscriptionKey) -> bool {
         self.open.contains_key(&key)
     }
 
+    /// Describes all readers for operators.
     pub(crate) fn all(&self) -> impl Iterator<Item = Consumer> {
         self.open.iter().map(|(key, reader)| Consumer {
             subscription: *key,
@@ -121,6 +125,7 @@ impl Readers {
         })
     }
 
+    /// Opens a reader at position `next`.
     fn add(&mut self, key: SubscriptionKey, queue: QueueId, next: Seq, credit: Bounds) {
         let reader = Reader {
             queue,
@@ -145,6 +150,7 @@ impl Readers {
         true
     }
 
+    /// Closes a reader, and returns whether it was open.
     pub(crate) fn close(&mut self, key: SubscriptionKey) -> bool {
         let Some(reader) = self.open.remove(&key) else { return false };
         self.throttled.remove(&key);
@@ -161,6 +167,7 @@ impl Readers {
         true
     }
 
+    /// Closes all readers of a connection.
     pub(crate) fn close_session(&mut self, session: SessionId) {
         let first = SubscriptionKey { session, number: 0 };
         let last = SubscriptionKey { session, number: u64::MAX };
@@ -170,6 +177,7 @@ impl Readers {
         }
     }
 
+    /// Stops deliveries to the readers of a connection.
     pub(crate) fn throttle(&mut self, session: SessionId) {
         let first = SubscriptionKey { session, number: 0 };
         let last = SubscriptionKey { session, number: u64::MAX };
@@ -179,12 +187,14 @@ impl Readers {
         }
     }
 
+    /// Whether a connection has throttled readers.
     pub(crate) fn has_throttled(&self, session: SessionId) -> bool {
         let first = SubscriptionKey { session, number: 0 };
         !self.throttled.is_empty()
             && self.throttled.range(first..).next().is_some_and(|key| key.session == session)
     }
 
+    /// Resumes deliveries to the readers of a connection.
     pub(crate) fn unthrottle(&mut self, session: SessionId) {
         if self.throttled.is_empty() {
             return;
@@ -207,6 +217,7 @@ impl Readers {
         }
     }
 
+    /// Ends the readers of a deleted queue.
     pub(crate) fn drop_queue(&mut self, queue: QueueId) {
         for key in self.of_queue.get(&queue).cloned().unwrap_or_default() {
             self.close(key);
@@ -214,10 +225,12 @@ impl Readers {
         }
     }
 
+    /// Queues a reader for a turn, if it has credit.
     fn make_runnable(&mut self, key: SubscriptionKey) {
         make_runnable(&mut self.open, &mut self.runnable, key);
     }
 
+    /// Returns the next message for the reader whose turn it is.
     fn next(&mut self, state: &State, is_ready: IsReady<'_>) -> Option<Reading> {
         while let Some(&key) = self.runnable.front() {
             let reader = self.open.get_mut(&key).expect("runnable readers are open");
@@ -236,6 +249,7 @@ impl Readers {
         None
     }
 
+    /// Checks that every reader that could read is runnable.
     pub(crate) fn check_invariants(&self, state: &State) {
         for (key, reader) in &self.open {
             let queue = state.queue(reader.queue).expect("a reader's queue exists");
@@ -264,6 +278,7 @@ impl Readers {
     }
 }
 
+/// Like [`Readers::make_runnable`], for a caller that borrows other fields.
 fn make_runnable(
     open: &mut BTreeMap<SubscriptionKey, Reader>,
     runnable: &mut VecDeque<SubscriptionKey>,
@@ -305,7 +320,8 @@ impl Dispatch {
     /// because the reader does not want it.
     pub fn pass_over(&mut self, reading: &Reading) {
         if let Some(reader) = self.readers.open.get_mut(&reading.subscription) {
-            (reader.credit, reader.unreported) = (reader.credit_before, reading.skipped);
+            reader.credit = reader.credit_before;
+            reader.unreported = reading.skipped;
         }
     }
 

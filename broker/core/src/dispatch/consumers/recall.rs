@@ -71,6 +71,7 @@ impl Dispatch {
         peers.any(|peer| peer.in_flight < peer.concurrency && !peer.is_stalled)
     }
 
+    /// Marks a consumer as stalled after a recall, and skips it for a limited time.
     fn stall(&mut self, now: Millis, key: SubscriptionKey, recalled: usize) {
         self.forget_skip(key);
         let subscription = self.subscriptions.get_mut(&key).expect("the caller has found it");
@@ -81,7 +82,8 @@ impl Dispatch {
         let longest_ms =
             if recalled == subscription.in_flight as usize { EMPTY_SKIP_MS } else { u64::MAX };
         let until = now.saturating_add(subscription.visibility_timeout_ms.min(longest_ms));
-        (subscription.is_stalled, subscription.skipped_until) = (true, Some(until));
+        subscription.is_stalled = true;
+        subscription.skipped_until = Some(until);
         self.skips.insert((until, key));
         self.unreserve_consumer(key);
     }

@@ -99,6 +99,7 @@ pub(crate) struct Subscription {
 }
 
 impl Subscription {
+    /// Creates a subscription without leases.
     pub(crate) fn new(subscribe: &Subscribe) -> Subscription {
         Subscription {
             group: subscribe.group,
@@ -129,6 +130,7 @@ impl Subscription {
         }
     }
 
+    /// Creates the subscription of a pull.
     pub(crate) fn pull(subscribe: &Subscribe, holder: Holder, takes_batches: bool) -> Subscription {
         Subscription {
             pull: Some(Pull { holder, takes_batches, full: false }),
@@ -141,6 +143,7 @@ impl Subscription {
         self.pull.map_or(0, |_| self.bounds.messages.saturating_sub(self.in_flight + 1))
     }
 
+    /// Whether it may receive another message now.
     pub(crate) fn has_credit(&self) -> bool {
         let is_full =
             self.starts.window.is_full || self.window.as_ref().is_some_and(|window| window.is_full);
@@ -173,25 +176,30 @@ impl Subscription {
         self.pull.is_none() || self.in_flight == 0 || frame() <= self.bounds.bytes
     }
 
+    /// Whether its leases belong to no connection.
     pub(crate) fn is_detached(&self) -> bool {
         self.pull.is_some_and(|pull| pull.holder != Holder::Connection)
     }
 
+    /// Whether it is a pull whose leases have receipts.
     #[inline]
     pub(crate) fn has_receipts(&self) -> bool {
         self.pull.is_some_and(|pull| pull.holder == Holder::Receipt)
     }
 
+    /// Charges its credit for a new lease.
     pub(crate) fn lease(&mut self, bytes: u32) {
         self.in_flight += 1;
         self.bytes += u64::from(bytes);
     }
 
+    /// Returns the credit of an acknowledged lease, before the ack is durable.
     pub(crate) fn acknowledge(&mut self, bytes: u32) {
         self.acked += 1;
         self.acked_bytes += u64::from(bytes);
     }
 
+    /// Removes an ended lease from its counts.
     pub(crate) fn free(&mut self, lease: &Lease) {
         self.in_flight -= 1;
         self.bytes -= u64::from(lease.bytes);
@@ -219,13 +227,15 @@ impl Dispatch {
         Ok(())
     }
 
+    /// Assigns a serial to a subscription, and adds it to its group's consumers.
     pub(crate) fn open(&mut self, key: SubscriptionKey, mut subscription: Subscription) {
         let group = subscription.group;
         self.opened += 1;
         subscription.serial = self.opened;
         let live = self.groups.get_mut(&group).expect("the shell created the group");
         live.consumers += 1;
-        (live.idle_since, live.is_new) = (None, false);
+        live.idle_since = None;
+        live.is_new = false;
         // The shard does not let a new consumer or a pull wait for the disk.
         live.lanes.end_waits_for_disk();
         live.offer(key, &subscription);
@@ -268,6 +278,7 @@ impl Dispatch {
         true
     }
 
+    /// Removes a subscription from its group, and returns it. The caller handles its leases.
     pub(crate) fn close(&mut self, key: SubscriptionKey) -> Option<Subscription> {
         self.unreserve_consumer(key);
         self.forget_skip(key);

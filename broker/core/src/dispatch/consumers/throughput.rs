@@ -69,6 +69,7 @@ impl Throughput {
         worked_ms
     }
 
+    /// Returns the totals of the current and the previous period.
     pub(crate) fn recent(&self) -> Settlements {
         let current = self.current;
         let previous = self.previous;
@@ -94,6 +95,7 @@ pub(crate) struct GroupThroughput {
 }
 
 impl GroupThroughput {
+    /// Counts a settlement of a message that was leased at `granted_at`.
     #[inline]
     pub(crate) fn note(&mut self, granted_at: Millis, now: Millis, is_acked: bool) {
         let held_ms = now.saturating_sub(granted_at);
@@ -102,7 +104,8 @@ impl GroupThroughput {
         self.held_ms += held_ms;
         if is_acked {
             if now >= self.longest_since + LONGEST_KEPT_MS {
-                (self.longest_ms, self.longest_since) = ([0, self.longest_ms[0]], now);
+                self.longest_ms = [0, self.longest_ms[0]];
+                self.longest_since = now;
             }
             self.longest_ms[0] = self.longest_ms[0].max(held_ms);
         }

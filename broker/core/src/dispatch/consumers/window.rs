@@ -54,6 +54,7 @@ impl Window {
         self.sum
     }
 
+    /// Drops the events that are older than `span_ms`.
     fn forget_old(&mut self, now: Millis, span_ms: Millis) {
         while let Some(&(_, count)) = self.settled.front().filter(|(at, _)| at + span_ms <= now) {
             self.settled.pop_front();

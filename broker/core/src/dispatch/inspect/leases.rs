@@ -55,6 +55,7 @@ impl Dispatch {
         Ok((lease.group, lease.seq))
     }
 
+    /// Describes the lease with this counter.
     fn holding_of(&self, counter: u64) -> Option<Holding> {
         let lease = self.leases.get(counter)?;
         let waits = !lease.settling && lease.progress.since().is_none();

@@ -146,6 +146,7 @@ impl Dispatch {
         self.began_at
     }
 
+    /// Detects a handler that has made no progress for too long.
     fn hanging(&self, live: &GroupDispatch, now: Millis) -> Option<(SymptomKind, Millis)> {
         let running = live
             .leased
@@ -173,6 +174,7 @@ impl Dispatch {
 }
 
 impl GroupDispatch {
+    /// Detects a backlog that has had no consumer for too long.
     fn unattended(
         &self,
         Context { queue, group, now }: Context<'_>,
@@ -191,6 +193,7 @@ impl GroupDispatch {
         (since.max(oldest) + GRACE_MS <= now).then_some((kind, since))
     }
 
+    /// Detects ordering keys that are blocked by a failed message.
     fn blocked(&self, Context { queue, group, now }: Context<'_>) -> Option<(SymptomKind, Millis)> {
         if self.keys.is_empty() {
             return None;
@@ -260,6 +263,7 @@ impl GroupDispatch {
     }
 }
 
+/// Detects a message that has been failing for too long.
 fn failing(Context { group, now, .. }: Context<'_>) -> Option<(SymptomKind, Millis)> {
     let (seq, tried) = group
         .attempts()

@@ -141,6 +141,7 @@ impl Dispatch {
         Ok(())
     }
 
+    /// Moves a lease to the subscription `to`, or to its placeholder, and renews it.
     fn move_lease(&mut self, now: Millis, counter: u64, to: SubscriptionKey) {
         let lease = self.detach(counter);
         let group = lease.group;
@@ -189,6 +190,7 @@ impl Dispatch {
             .map(|found| found.serial)
     }
 
+    /// Creates a closed subscription that holds claimed leases, and returns its serial.
     fn add_placeholder(&mut self, key: SubscriptionKey, group: GroupKey) -> u64 {
         // It has no credit, and all of its leases count as started.
         let mut placeholder = Subscription::new(&Subscribe {

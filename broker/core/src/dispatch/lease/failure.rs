@@ -85,6 +85,7 @@ pub(crate) struct Failure<'a> {
 }
 
 impl Failure<'_> {
+    /// Returns the consumer's error text, or else a description of the cause.
     fn text(&self) -> String {
         let broker = match self.cause {
             Cause::Nack => "the consumer gave no reason",
@@ -188,6 +189,7 @@ impl Dispatch {
         Ok(fail_by(OnFailure::Dlq, state, self.hold(counter), Reason::Rejected, &failure))
     }
 
+    /// Returns the time of a lease's retry: after `delay_ms`, or else after the group's backoff.
     fn retry_at(&self, state: &State, now: Millis, counter: u64, delay_ms: Option<u64>) -> Millis {
         let lease = self.leases.get(counter).expect("the caller has checked it");
         let queue = state.queue(lease.group.queue).expect("a leased message's queue exists");
@@ -222,6 +224,7 @@ pub(super) fn first_receipt_at(lease: &Lease) -> Option<Millis> {
     (lease.holder == Holder::Receipt && lease.attempt == 1).then_some(lease.granted_at)
 }
 
+/// Returns the proposal that counts the attempt and schedules a retry.
 fn retry(lease: &Lease, failure: &Failure<'_>) -> Proposal {
     let began_at = first_receipt_at(lease).unwrap_or(0);
     let ended = Ended {
@@ -234,11 +237,13 @@ fn retry(lease: &Lease, failure: &Failure<'_>) -> Proposal {
     Proposal::AttemptEnded { group: lease.group, ended }
 }
 
+/// Returns the proposal that the queue's `on_failure` requires.
 fn fail(state: &State, lease: &Lease, reason: Reason, failure: &Failure<'_>) -> Proposal {
     let source = state.queue(lease.group.queue).expect("a leased message's queue exists");
     fail_by(source.on_failure(), state, lease, reason, failure)
 }
 
+/// Returns the proposal that retries, drops or dead-letters a message, according to `rule`.
 fn fail_by(
     rule: OnFailure,
     state: &State,

@@ -138,6 +138,7 @@ impl Dispatch {
         }
     }
 
+    /// Leases a suspect to a consumer, and reserves that consumer until the lease ends.
     fn isolate(
         &mut self,
         context: Context<'_>,
@@ -164,6 +165,7 @@ impl Dispatch {
         }
     }
 
+    /// Checks that suspects, reservations and their timers agree.
     pub(crate) fn check_isolations(&self, state: &State) {
         let mut keys: Vec<_> = self.groups.keys().copied().collect();
         keys.sort_unstable();

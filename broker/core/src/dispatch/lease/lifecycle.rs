@@ -208,6 +208,7 @@ impl Dispatch {
         self.lease(id).filter(|lease| lease.is_detached()).map(|lease| lease.group)
     }
 
+    /// Looks up a lease of the current epoch, and verifies its secret.
     fn lease(&self, id: LeaseId) -> Option<&Lease> {
         self.leases
             .get(id.counter)

@@ -45,6 +45,7 @@ impl Progress {
         is_unreported: false,
     };
 
+    /// Returns the progress of a message whose handler started at `since`.
     pub(crate) fn begun_at(since: Millis) -> Progress {
         Progress { since, ..Progress::WAITING }
     }
@@ -161,11 +162,13 @@ impl Dispatch {
             // An older client does not distinguish waiting from started leases.
             (Report::Nothing, false) if !lease.follows_controls => return,
             (_, true) => {
-                (progress.report, progress.since) = (Report::Waits, NEVER);
+                progress.report = Report::Waits;
+                progress.since = NEVER;
                 return;
             }
             (_, false) => {
-                (progress.report, progress.since) = (Report::Begun, progress.since.min(now))
+                progress.report = Report::Begun;
+                progress.since = progress.since.min(now);
             }
         }
 

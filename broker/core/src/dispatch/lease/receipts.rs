@@ -243,6 +243,7 @@ impl Dispatch {
         (Redeemed::Done, proposal)
     }
 
+    /// Returns the proposal that stores a lease's current deadline.
     fn new_deadline(&self, receipt: &Receipt, counter: u64) -> Proposal {
         let GroupKey { queue, group } = receipt.group;
         Proposal::Leased(Box::new(Leased {

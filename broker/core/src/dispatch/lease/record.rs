@@ -28,6 +28,7 @@ pub(crate) struct LeaseIds {
 }
 
 impl LeaseIds {
+    /// Creates the generator for an epoch.
     pub(crate) fn new(epoch: u64, secret: u64) -> LeaseIds {
         let mut hasher = DefaultHasher::new();
         hasher.write_u64(secret);
@@ -35,6 +36,7 @@ impl LeaseIds {
         LeaseIds { epoch, hasher }
     }
 
+    /// Returns the id of the lease with this counter.
     pub(super) fn id(&self, counter: u64) -> LeaseId {
         let mut hasher = self.hasher.clone();
         hasher.write_u64(counter);

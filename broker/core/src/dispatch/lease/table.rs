@@ -25,6 +25,7 @@ pub(crate) struct List {
 }
 
 impl List {
+    /// Whether the list has no leases.
     pub(crate) fn is_empty(self) -> bool {
         self.first == 0
     }
@@ -59,15 +60,18 @@ struct LeaseSlot {
 struct LeaseSlots(Vec<Option<LeaseSlot>>);
 
 impl LeaseSlots {
+    /// Returns the slot index for a lease number.
     fn index(&self, number: u64) -> usize {
         let last = self.0.len().saturating_sub(1) as u64;
         usize::try_from(number & last).expect("it is below the length")
     }
 
+    /// Looks up a lease's slot.
     fn get(&self, number: u64) -> Option<&LeaseSlot> {
         self.0.get(self.index(number))?.as_ref().filter(|slot| slot.number == number)
     }
 
+    /// Looks up a lease's slot for modification.
     fn get_mut(&mut self, number: u64) -> Option<&mut LeaseSlot> {
         let index = self.index(number);
         self.0.get_mut(index)?.as_mut().filter(|slot| slot.number == number)
@@ -101,6 +105,7 @@ impl LeaseSlots {
         }
     }
 
+    /// Returns the slots of a list, from first to last.
     fn of(&self, of: ListKind, list: List) -> impl Iterator<Item = &LeaseSlot> {
         std::iter::successors(self.get(list.first), move |slot| {
             self.get(slot.links[of as usize].after)
@@ -138,6 +143,7 @@ pub(crate) struct Leases {
 }
 
 impl Leases {
+    /// Creates an empty table.
     pub(crate) fn new(ids: LeaseIds) -> Leases {
         Leases {
             ids,
@@ -153,10 +159,12 @@ impl Leases {
         }
     }
 
+    /// Returns the number of leases.
     pub(crate) fn count(&self) -> usize {
         self.count
     }
 
+    /// Looks up a lease by number.
     pub(crate) fn get(&self, number: u64) -> Option<&Lease> {
         self.slots.get(number).map(|slot| &slot.lease)
     }
@@ -188,6 +196,7 @@ impl Leases {
         }
     }
 
+    /// Doubles the number of slots.
     #[cold]
     fn grow(&mut self) {
         let length = (self.slots.0.len() * 2).max(16);
@@ -266,6 +275,7 @@ impl Leases {
         self.slots.link(ListKind::Length, &mut timers.leases, number)
     }
 
+    /// Removes a lease from its timer list, unless it is settling and so has no timer.
     #[inline]
     fn stop_timer(&mut self, number: u64) {
         let Some(slot) = self.slots.get(number).filter(|slot| !slot.lease.settling) else { return };
@@ -321,6 +331,7 @@ impl Leases {
         self.slots.of(ListKind::Subscription, held).map(|slot| slot.number)
     }
 
+    /// Returns all leases with their numbers, in arbitrary order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (u64, &Lease)> {
         self.slots.0.iter().flatten().map(|slot| (slot.number, &slot.lease))
     }
@@ -394,7 +405,10 @@ mod tests {
         fn agrees_with_a_sorted_map(steps in proptest::collection::vec((0_u8..12, 0_u64..80, 0_usize..90), 0..400)) {
             let mut leases = Leases::new(LeaseIds::new(1, 1));
             // `plain` maps each lease to its deadline, unless it is settling.
-            let (mut plain, mut held, mut now, mut last) = (BTreeMap::<u64, Option<Millis>>::new(), List::default(), 0, 0);
+            let mut plain = BTreeMap::<u64, Option<Millis>>::new();
+            let mut held = List::default();
+            let mut now = 0;
+            let mut last = 0;
             for (step, length_ms, which) in steps {
                 let any = plain.keys().copied().nth(which % plain.len().max(1));
                 match (step, any) {

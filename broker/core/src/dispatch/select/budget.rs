@@ -18,12 +18,14 @@ pub(crate) struct StepBudget {
 }
 
 impl StepBudget {
+    /// Charges one unit of work, or fails if the budget is used up.
     #[inline]
     pub(crate) fn look(&mut self) -> Result<(), Interrupted> {
         self.looks = self.looks.checked_sub(1).ok_or(Interrupted)?;
         Ok(())
     }
 
+    /// Charges work that was already done.
     pub(crate) fn looked_at(&mut self, count: usize) {
         self.looks = self.looks.saturating_sub(count as u64);
     }

@@ -48,6 +48,7 @@ enum Source {
 }
 
 impl Picked {
+    /// Describes a message that was picked from `from`, and computes its attempt number.
     #[inline]
     fn new(context: Context<'_>, seq: Seq, facts: Facts, lane: Slot, from: Source) -> Picked {
         let ended = match from {

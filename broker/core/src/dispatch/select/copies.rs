@@ -26,6 +26,7 @@ struct CopySet {
 }
 
 impl Copies {
+    /// Returns the copies of a message's unique key, if it has any.
     #[inline]
     fn set_of(&mut self, seq: Seq) -> Option<&mut CopySet> {
         self.sets.get_mut(self.keys.get(&seq)?)

@@ -123,6 +123,7 @@ impl Filtering {
         }
     }
 
+    /// Queues the settlement of a non-matching message for the next tick.
     fn settle(&mut self, seq: Seq) {
         if let Entry::Vacant(vacant) = self.leaving.entry(seq) {
             vacant.insert(false);
@@ -163,6 +164,7 @@ pub(crate) struct Filters {
 }
 
 impl Filters {
+    /// Schedules a group's filter for evaluation, and its settlements for the next tick.
     pub(crate) fn wake(&mut self, key: GroupKey, filter: &Filtering) {
         self.waiting.insert(key);
         if !filter.unproposed.is_empty() {
@@ -170,10 +172,12 @@ impl Filters {
         }
     }
 
+    /// Returns an immediate deadline if settlements wait to be proposed.
     pub(crate) fn next_deadline(&self) -> Option<Millis> {
         (!self.proposing.is_empty()).then_some(0)
     }
 
+    /// Returns the next waiting group, in round-robin order.
     fn next_waiting(&self) -> Option<GroupKey> {
         let after_last = self
             .last
@@ -246,7 +250,8 @@ impl Dispatch {
                 Verdict::NotReady => break false,
                 Verdict::Later => break true,
             }
-            (filter.next, left) = (seq + 1, left - 1);
+            filter.next = seq + 1;
+            left = left - 1;
         };
         if filter.next > before {
             self.make_runnable(key);
@@ -326,14 +331,15 @@ impl Dispatch {
         let Some(live) = self.groups.get_mut(&key) else { return };
         match live.filter.as_mut().filter(|_| group.filter().is_some()) {
             Some(filter) => {
-                (filter.next, filter.begun_below) =
-                    (filter.next.min(to), filter.begun_below.max(live.cursor))
+                filter.next = filter.next.min(to);
+                filter.begun_below = filter.begun_below.max(live.cursor);
             }
             None => self.sweeps.again(queue.id),
         }
         self.make_runnable(key);
     }
 
+    /// Proposes the settlements that filters have queued since the last tick.
     pub(crate) fn propose_filtered(
         &mut self,
         state: &State,
@@ -361,6 +367,7 @@ impl Dispatch {
         }
     }
 
+    /// Checks that the state of each filter agrees with its group's leases and settlements.
     pub(crate) fn check_filters(&self, state: &State) {
         for key in &self.listed {
             let live = &self.groups[key];

@@ -24,10 +24,12 @@ fn split(seq: Seq) -> (u64, usize) {
 }
 
 impl HeldKeys {
+    /// Whether no message holds a key.
     pub(super) fn is_empty(&self) -> bool {
         self.blocks.is_empty()
     }
 
+    /// Returns the key that a message holds.
     pub(super) fn get(&self, seq: Seq) -> Option<u64> {
         let (block, index) = split(seq);
         Some(self.blocks.get(&block)?[index]).filter(|key| *key != 0)
@@ -39,11 +41,13 @@ impl HeldKeys {
         Some(block * BLOCK as u64 + keys.iter().position(|key| *key != 0)? as u64)
     }
 
+    /// Records that a message holds a key.
     pub(super) fn insert(&mut self, seq: Seq, key: u64) {
         let (block, index) = split(seq);
         self.blocks.entry(block).or_default()[index] = key;
     }
 
+    /// Removes and returns the key that a message holds.
     pub(super) fn remove(&mut self, seq: Seq) -> Option<u64> {
         let (block, index) = split(seq);
         let Entry::Occupied(mut keys) = self.blocks.entry(block) else { return None };

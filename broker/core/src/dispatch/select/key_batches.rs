@@ -119,6 +119,7 @@ impl GroupDispatch {
         self.batches.members.remove(&seq);
     }
 
+    /// Whether a message is leased or backing off.
     fn is_out(&self, seq: Seq) -> bool {
         self.leased.contains_key(&seq) || self.backing_off.contains_key(&seq)
     }

@@ -42,10 +42,12 @@ struct KeyLock {
 struct Waiter(PlaceInLine, Slot);
 
 impl Keys {
+    /// Whether no key is locked.
     pub(crate) fn is_empty(&self) -> bool {
         self.held.is_empty()
     }
 
+    /// Returns the number of messages that wait for any key.
     pub(crate) fn waiting(&self) -> u64 {
         self.waiting
     }
@@ -173,6 +175,7 @@ pub(crate) struct KeyBatches {
 }
 
 impl KeyBatches {
+    /// Whether no message belongs to a batch.
     #[inline]
     pub(crate) fn is_empty(&self) -> bool {
         self.members.is_empty() && self.parked.is_empty()
@@ -184,6 +187,7 @@ impl KeyBatches {
         !self.members.is_empty() && self.members.contains_key(&seq)
     }
 
+    /// Adds a message to the batch of its key.
     pub(crate) fn join(&mut self, key: u64, seq: Seq) {
         self.members.insert(seq, key);
         self.unpark(seq);

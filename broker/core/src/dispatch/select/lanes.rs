@@ -32,10 +32,12 @@ pub(crate) struct Slot(u32);
 impl Slot {
     pub(crate) const UNNAMED: Slot = Slot(0);
 
+    /// Returns the slot with this index.
     pub(crate) fn at(index: usize) -> Slot {
         Slot(u32::try_from(index).expect("more lanes do not fit into memory"))
     }
 
+    /// Returns the index of the slot.
     pub(crate) fn index(self) -> usize {
         self.0 as usize
     }
@@ -73,6 +75,7 @@ impl Lane {
         !self.is_stopped && limits::has_room(self.max_in_flight, self.in_flight.into())
     }
 
+    /// Returns the number of messages in both of its lines.
     fn waiting(&self) -> usize {
         self.new.len() + self.again.len()
     }
@@ -100,6 +103,7 @@ impl Lane {
         rest
     }
 
+    /// Whether the lane must stay allocated.
     fn is_needed(&self) -> bool {
         self.in_flight > 0
             || self.pins > 0
@@ -168,11 +172,13 @@ impl Default for Lanes {
 }
 
 impl Lanes {
+    /// Returns the lane in a slot.
     #[inline]
     pub(crate) fn get(&self, slot: Slot) -> &Lane {
         &self.all[slot.index()]
     }
 
+    /// Returns all lanes, including free slots.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Lane> {
         self.all.iter()
     }
@@ -192,6 +198,7 @@ impl Lanes {
         self.waiting
     }
 
+    /// Returns the position from which `max_unsettled` holds new messages back.
     pub(crate) fn horizon(&self) -> Seq {
         self.horizon
     }
@@ -315,6 +322,7 @@ impl Lanes {
         self.arrange(slot);
     }
 
+    /// Subtracts an ended lease from its lane, and updates the lane's rank.
     #[inline]
     pub(crate) fn lease_ended(&mut self, slot: Slot) {
         self.all[slot.index()].in_flight -= 1;
@@ -336,6 +344,7 @@ impl Lanes {
         }
     }
 
+    /// Does the work of [`Lanes::arrange`] for a group that uses lanes or priorities.
     fn arrange_among_others(&mut self, slot: Slot) {
         match self.get(slot).is_open().then(|| self.next_of(slot)).flatten() {
             Some(next) => {
@@ -353,6 +362,7 @@ impl Lanes {
         }
     }
 
+    /// Removes a lane from both heaps.
     fn end_turn(&mut self, slot: Slot) {
         self.turns.remove(slot);
         self.turns_by_deliveries.iter_mut().for_each(|turns| turns.remove(slot));
@@ -372,6 +382,7 @@ impl Lanes {
         true
     }
 
+    /// Returns the lanes that waited for the disk to the heap.
     pub(crate) fn end_waits_for_disk(&mut self) {
         self.first_awaited = None;
         while let Some(slot) = self.awaited.pop() {
@@ -382,7 +393,8 @@ impl Lanes {
 
     /// Schedules a review of all lanes, because limits or pauses may have changed.
     pub(crate) fn review_all(&mut self) {
-        (self.unreviewed, self.tidy_from) = (self.all.len(), PlaceInLine::default());
+        self.unreviewed = self.all.len();
+        self.tidy_from = PlaceInLine::default();
     }
 
     /// Updates the horizon, and begins a cleanup if the lines hold far more entries than the queue
@@ -395,7 +407,8 @@ impl Lanes {
         // Messages that expire in a paused lane, or behind a higher priority, would otherwise never
         // be removed.
         if self.may_hold_settled && self.waiting as u64 > 2 * stored + WASTE_KEPT as u64 {
-            (self.is_tidying, self.may_hold_settled) = (true, false);
+            self.is_tidying = true;
+            self.may_hold_settled = false;
             self.review_all();
         }
         if self.free.len() > WASTE_KEPT && self.slots.is_empty() {
@@ -431,8 +444,8 @@ impl Lanes {
                 let rest =
                     lane.tidy(self.tidy_from, |place| !context.group.is_settled(place.seq()));
                 self.waiting -= before - lane.waiting();
-                (self.tidy_from, looked_at) =
-                    (rest.unwrap_or_default(), before.min(TIDIED_AT_ONCE));
+                self.tidy_from = rest.unwrap_or_default();
+                looked_at = before.min(TIDIED_AT_ONCE);
                 if rest.is_some() {
                     return looked_at;
                 }
@@ -455,8 +468,9 @@ impl Lanes {
         let rules = context.rules();
         let limits = rules.lane_limits(lane.name);
         let opens_at = lane.meter.opens_at(limits, rules.lane_pause(lane.name), &self.start);
-        (lane.max_in_flight, lane.has_rate, lane.is_stopped) =
-            (limits.max_in_flight, limits.rate.is_some(), opens_at > context.now);
+        lane.max_in_flight = limits.max_in_flight;
+        lane.has_rate = limits.rate.is_some();
+        lane.is_stopped = opens_at > context.now;
         let timer = if lane.is_stopped && opens_at != NEVER {
             opens_at
         } else {
@@ -489,7 +503,9 @@ impl Lanes {
             }
         }
 
-        (self.turns, self.turns_by_deliveries, self.waiting) = (Turns::default(), None, 0);
+        self.turns = Turns::default();
+        self.turns_by_deliveries = None;
+        self.waiting = 0;
         self.review_all();
         former
     }

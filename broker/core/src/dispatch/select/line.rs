@@ -25,11 +25,13 @@ impl PlaceInLine {
     /// A place after all messages.
     pub(crate) const END: PlaceInLine = PlaceInLine(u64::MAX);
 
+    /// Packs a priority and a position into one number.
     pub(crate) fn new(priority: Priority, seq: Seq) -> PlaceInLine {
         debug_assert!(seq < 1 << SEQ_BITS, "no queue lives to get so many messages");
         PlaceInLine(u64::from(Priority::MAX.number() - priority.number()) << SEQ_BITS | seq)
     }
 
+    /// Returns the message's position.
     pub(crate) fn seq(self) -> Seq {
         self.0 & ((1 << SEQ_BITS) - 1)
     }
@@ -60,10 +62,12 @@ pub(crate) struct Line {
 }
 
 impl Line {
+    /// Returns the number of places.
     pub(crate) fn len(&self) -> usize {
         self.rising.len() + self.others.len()
     }
 
+    /// Whether the line has no places.
     pub(crate) fn is_empty(&self) -> bool {
         self.rising.is_empty() && self.others.is_empty()
     }
@@ -94,6 +98,7 @@ impl Line {
         Some(first)
     }
 
+    /// Whether the line has this place.
     pub(crate) fn contains(&self, place: PlaceInLine) -> bool {
         self.others.contains(&place) || self.rising.binary_search(&place).is_ok()
     }
@@ -159,11 +164,13 @@ impl Line {
             .copied()
     }
 
+    /// Returns the first of the places that arrived in order.
     #[inline]
     fn first_rising(&self) -> Option<&PlaceInLine> {
         self.firsts[..self.at_hand].last().or_else(|| self.rising.front())
     }
 
+    /// Releases memory if the line has become much shorter.
     fn shrink(&mut self) {
         if self.rising.capacity() > ROOM_KEPT.max(4 * self.rising.len()) {
             self.rising.shrink_to(ROOM_KEPT.max(2 * self.rising.len()));
@@ -171,6 +178,7 @@ impl Line {
     }
 }
 
+/// Returns the lower of two optional places.
 fn lower(one: Option<&PlaceInLine>, other: Option<&PlaceInLine>) -> Option<PlaceInLine> {
     match (one, other) {
         (Some(one), Some(other)) => Some(*one.min(other)),
@@ -185,7 +193,8 @@ mod tests {
     proptest::proptest! {
         #[test]
         fn agrees_with_a_sorted_set(steps in proptest::collection::vec((0_u32..10, 0_u64..20), 0..80)) {
-            let (mut line, mut plain) = (Line::default(), BTreeSet::new());
+            let mut line = Line::default();
+            let mut plain = BTreeSet::new();
             for (priority, seq) in steps {
                 let place = PlaceInLine::new(Priority::new(priority).unwrap(), seq);
                 if plain.insert(place) {

@@ -53,14 +53,17 @@ impl Gcra {
         gcra
     }
 
+    /// Converts milliseconds to the unit of `due`.
     fn time(&self, ms: Millis) -> u128 {
         u128::from(ms) * 100 * u128::from(self.rate.count)
     }
 
+    /// Returns the time between two deliveries.
     fn interval(&self) -> u128 {
         101 * u128::from(self.rate.span_ms)
     }
 
+    /// Returns how far a delivery may precede its theoretical time.
     fn tolerance(&self) -> u128 {
         u128::from(self.rate.span_ms) * u128::from(self.rate.count)
             + u128::from(self.burst) * self.interval()
@@ -77,6 +80,7 @@ impl Gcra {
         self.due.checked_sub(self.tolerance()).map_or(0, |earliest| self.after(earliest))
     }
 
+    /// Returns the time from which the next delivery is allowed.
     fn allows_at(&self) -> Millis {
         let most = u64::from(self.rate.count) + u64::from(self.burst);
         let full =
@@ -84,6 +88,7 @@ impl Gcra {
         full.map_or(0, |span| span.end).max(if self.saved > 0 { 0 } else { self.next_at() })
     }
 
+    /// Counts a delivery, and saves unused allowance for up to `room` further messages.
     fn count(&mut self, start: &InitialRates, now: Millis, room: u32) {
         let is_saved = now < self.next_at();
         let saved = if is_saved {
@@ -127,6 +132,7 @@ pub(crate) struct InitialRates {
 }
 
 impl InitialRates {
+    /// Records the rate limits that are in force for a group at the time `at`.
     pub(crate) fn new(queue: &Queue, group: &Group, at: Millis) -> InitialRates {
         let rates = all_limits(queue, group)
             .filter_map(|limits| limits.rate)

@@ -26,6 +26,7 @@ pub(crate) struct Moment {
 }
 
 impl Moment {
+    /// Returns the timestamp at which the message at `seq` arrived.
     fn arrival(seq: Seq) -> Moment {
         Moment { arrived: seq + 1, delivered: 0 }
     }
@@ -51,6 +52,7 @@ pub(crate) struct Next {
 }
 
 impl Next {
+    /// Returns the lane's rank. Messages in flight count only while consumers are scarce.
     #[inline]
     pub(crate) fn rank(&self, share: Share) -> Rank {
         const IN_FLIGHT: Rank = ((1 << 28) - 1) << 96;

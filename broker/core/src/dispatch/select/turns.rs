@@ -22,6 +22,7 @@ pub(crate) struct Turns {
 }
 
 impl Turns {
+    /// Whether the heap has no lanes.
     pub(crate) fn is_empty(&self) -> bool {
         self.slots.is_empty()
     }
@@ -51,6 +52,7 @@ impl Turns {
         }
     }
 
+    /// Removes a lane, if it is in the heap.
     #[inline]
     pub(crate) fn remove(&mut self, slot: Slot) {
         let Some(at) = self.indexes.get(slot.index()).copied().filter(|at| *at != ABSENT) else {
@@ -63,10 +65,12 @@ impl Turns {
         }
     }
 
+    /// Replaces the node at index `at`, and restores the heap order.
     fn replace(&mut self, at: usize, slot: Slot, rank: Rank) {
         if rank <= self.ranks[at] { self.rise(at, slot, rank) } else { self.sink(at, slot, rank) }
     }
 
+    /// Sifts a lane up from index `at`.
     fn rise(&mut self, mut at: usize, slot: Slot, rank: Rank) {
         while at > 0 {
             let parent = (at - 1) / CHILDREN;
@@ -79,6 +83,7 @@ impl Turns {
         self.put(at, slot, rank);
     }
 
+    /// Sifts a lane down from index `at`.
     fn sink(&mut self, mut at: usize, slot: Slot, rank: Rank) {
         loop {
             let first = at * CHILDREN + 1;
@@ -94,8 +99,10 @@ impl Turns {
         self.put(at, slot, rank);
     }
 
+    /// Stores a lane at index `at`, and records that index.
     fn put(&mut self, at: usize, slot: Slot, rank: Rank) {
-        (self.slots[at], self.ranks[at]) = (slot, rank);
+        self.slots[at] = slot;
+        self.ranks[at] = rank;
         self.indexes[slot.index()] = at;
     }
 }
@@ -109,7 +116,8 @@ mod tests {
     proptest::proptest! {
         #[test]
         fn the_lowest_rank_is_on_top(steps in proptest::collection::vec((0_usize..60, 0_u128..90, 0_u8..5), 0..400)) {
-            let (mut turns, mut plain) = (Turns::default(), BTreeMap::new());
+            let mut turns = Turns::default();
+            let mut plain = BTreeMap::new();
             for (index, rank, step) in steps {
                 let slot = if step == 0 { turns.first().map_or(Slot::at(index), |(slot, _)| slot) } else { Slot::at(index) };
                 if step < 2 {

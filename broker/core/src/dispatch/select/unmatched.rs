@@ -67,6 +67,7 @@ impl History {
         self.kept_delayed_below = queue.next_delayed();
     }
 
+    /// Drops the history of messages that were removed.
     fn forget_gone(&mut self, queue: &Queue) {
         // A single interval is not worth trimming.
         for set in [&mut self.kept, &mut self.handed_over].into_iter().filter(|set| set.len() > 1) {
@@ -76,6 +77,7 @@ impl History {
 }
 
 impl Routing {
+    /// Creates the history at startup. It protects all stored messages from being dropped.
     pub(crate) fn beginning_with(state: &State) -> Routing {
         let mut routing = Routing {
             queues: FxHashMap::default(),
@@ -106,6 +108,7 @@ impl Routing {
             || self.queues.get(&queue).is_some_and(|history| seq < history.inherited_below)
     }
 
+    /// Updates the history after an entry was applied.
     #[inline]
     pub(crate) fn applied(&mut self, state: &State, applied: &Applied) {
         match applied {

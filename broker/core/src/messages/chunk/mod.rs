@@ -197,6 +197,7 @@ impl Chunk {
         self.counted_bytes = bytes;
     }
 
+    /// Rebuilds the columns with only the slots of stored messages.
     fn thin(&mut self) {
         let kept: Vec<usize> = self.stored().map(|at| self.slot(at)).collect();
         self.positions =
@@ -222,14 +223,17 @@ impl Chunk {
         self.positions.partition_point(|position| usize::from(*position) <= at).saturating_sub(1)
     }
 
+    /// Returns the position of a slot.
     fn position(&self, slot: usize) -> usize {
         self.positions.get(slot).map_or(slot, |position| usize::from(*position))
     }
 
+    /// Returns the number of slots.
     fn slots(&self) -> usize {
         if self.positions.is_empty() { self.length } else { self.positions.len() }
     }
 
+    /// Returns the properties in a slot.
     #[inline]
     fn properties(&self, slot: usize) -> Properties {
         Properties {
@@ -241,6 +245,7 @@ impl Chunk {
         }
     }
 
+    /// Returns the admission time in a slot.
     fn time(&self, slot: usize) -> Millis {
         match self.times.get(slot) {
             // An older release did not store late times, so they may be missing.
@@ -266,6 +271,7 @@ impl Chunk {
         self.length += 1;
     }
 
+    /// Stores a message's lane and priority, unless they are the defaults.
     fn push_lane_and_priority(&mut self, at: usize, lane: u64, priority: Priority) {
         if lane != 0 {
             self.lanes.resize(at, 0);
@@ -277,6 +283,7 @@ impl Chunk {
         }
     }
 
+    /// Stores a message's find hashes, if it has any.
     #[inline]
     fn push_find(&mut self, at: usize, find: FindHashes) {
         if find.are_some() {
@@ -285,6 +292,7 @@ impl Chunk {
         }
     }
 
+    /// Compresses the columns once the chunk is full.
     fn narrow_if_full(&mut self) {
         if self.is_full() {
             self.sizes.finish();
@@ -309,6 +317,7 @@ impl Chunk {
         }
     }
 
+    /// Widens `expiry_span` to include an expiry.
     fn note_expiry(&mut self, expiry: Millis) {
         if expiry != 0 {
             let (earliest, latest) = self.expiry_span.unwrap_or((expiry, expiry));

@@ -21,6 +21,7 @@ use crate::messages::find::{self, FindHashes};
 use crate::messages::properties::{Priority, Properties};
 
 impl Chunk {
+    /// Appends the chunk's row.
     pub(in crate::messages) fn encode(&self, out: &mut Vec<u8>) {
         put_varint(out, self.length as u64);
         put_varint(out, self.base_time);
@@ -58,6 +59,7 @@ impl Chunk {
         }
     }
 
+    /// Decodes the row of the chunk with this number.
     pub(in crate::messages) fn decode(
         number: u64,
         from: &mut Decoder<'_>,
@@ -153,6 +155,7 @@ impl Chunk {
         })
     }
 
+    /// Appends the lanes and priorities of the stored messages, run-length encoded.
     fn encode_lanes_and_priorities(&self, out: &mut Vec<u8>) {
         let properties = self.stored().map(|at| self.properties(self.slot(at)));
         let pairs: Vec<_> =
@@ -165,6 +168,7 @@ impl Chunk {
         }
     }
 
+    /// Decodes the runs of lanes and priorities.
     fn decode_lanes_and_priorities(&mut self, from: &mut Decoder<'_>) -> Result<(), DecodeError> {
         let present = self.present;
         let mut stored = present.ranges().flatten().peekable();
