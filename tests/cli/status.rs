@@ -92,7 +92,7 @@ fn each_trouble_of_the_demo_has_its_queue_its_age_its_cause_and_a_remedy() {
             "stock",
             "stuck-keys",
             19,
-            &["sku-9017", "messages wait for it", "warehouse HAM has no bin"],
+            &["sku-9017", "messages are blocked behind it", "warehouse HAM has no bin"],
             "qwer-q message reject stock",
         ),
         (
@@ -232,7 +232,7 @@ fn a_delayed_message_does_not_wait_for_a_consumer() {
     run_ok(&broker, &words("publish reminders {}"));
     contains_all(
         &run_ok(&broker, &["status"]),
-        &["reminders has never had a consumer: 1 message waits for "],
+        &["reminders has never had a consumer: 1 message is waiting for "],
     );
 }
 

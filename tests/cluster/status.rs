@@ -18,7 +18,7 @@ fn status_comes_from_the_leader_or_reports_a_lost_majority() {
         &said,
         &[
             "orders has never had a consumer",
-            " of 3 nodes answer, node ",
+            " of 3 nodes reachable, leader is node ",
             "data: format 1, for release a5a4c78",
         ],
     );
@@ -38,6 +38,6 @@ fn status_comes_from_the_leader_or_reports_a_lost_majority() {
 
     contains_all(
         &stdout(&checked),
-        &["The cluster serves nobody", "next: qwer-q cluster status", "cluster: no node leads"],
+        &["The cluster is unavailable", "next: qwer-q cluster status", "cluster: no leader"],
     );
 }

@@ -249,7 +249,7 @@ fn explain_reports_dead_lettered_delayed_and_suspect_messages() {
         &mut raw,
         wire::PublishItem { delay_ms: Some(3_600_000), ..item(b"later", "") },
     ));
-    check(&broker, &["--id", &delayed], "delayed", &["in delay", " min"]);
+    check(&broker, &["--id", &delayed], "delayed", &["is delayed", " min"]);
 
     let suspect = id_of(&publish(&mut raw, item(b"suspect", "")));
     let consume = |subscription, prefetch| wire::Consume {
@@ -397,7 +397,7 @@ fn explain_reports_delayed_messages_for_an_idle_group() {
         &mut Raw::hello(broker.address),
         wire::PublishItem { delay_ms: Some(3_600_000), ..item(b"later", "") },
     );
-    let in_delay = "1 message is in delay, and the next one falls due in";
+    let in_delay = "1 message is delayed, and the next one is due in";
     check(&broker, &[], "no-group", &["has no group", in_delay]);
     assert!(broker.run(&["group", "create", "billing", "-q", QUEUE]).status.success());
     let (idle, _) = explain(&broker, &["-g", "billing"]);

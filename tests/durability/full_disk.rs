@@ -130,7 +130,11 @@ fn a_reject_on_a_full_disk_is_unconfirmed_and_does_not_block_its_consumer() {
     let (settled, mut next) = raw.settle(Opcode::Reject, &first, wire::Settle::default());
     assert_eq!(settled.refused[0].error.as_ref().map(|error| &*error.name), Some("storage-full"));
     assert_eq!(number(&next.pop().unwrap_or_else(|| raw.take_one())), 1);
-    assert!(status(&broker).contains("1 dead letter waits for disk space"), "{}", status(&broker));
+    assert!(
+        status(&broker).contains("1 dead letter is waiting for disk space"),
+        "{}",
+        status(&broker)
+    );
     disk.empty();
     let mut operator = Raw::hello(broker.address);
     until("the dead letter is written", || operator.dead_letters("orders").len() == 1);

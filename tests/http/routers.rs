@@ -61,7 +61,7 @@ fn status_merges_problems_with_one_cause_before_it_applies_the_limit() {
         &run_ok(&broker, &["status", "--count", "4"]),
         &[
             "4 problems: ",
-            "6 job types of photos have never had a consumer: 6 messages wait.",
+            "6 job types of photos have never had a consumer: 6 messages are waiting.",
             "2 job types of photos have 2 dead letters",
             "in: photos.job0, photos.job1\n",
             "not an image",

@@ -126,19 +126,20 @@ fn check_fields(fields: &[&str]) -> Result<(), String> {
     Err(match (first.as_str(), fields.len()) {
         (name, 1) if NICKNAMES.contains(&name) => return Ok(()),
         ("@reboot", _) => {
-            "a start of the broker is no time; publish the message when your service starts"
-                .to_owned()
+            "`@reboot` is not supported; publish the message when your service starts".to_owned()
         }
-        ("@every", _) => "give an interval instead, such as --every 30s".to_owned(),
+        ("@every", _) => {
+            "`@every` is not supported; use an interval, such as --every 30s".to_owned()
+        }
         (name, _) if name.starts_with('@') => {
-            format!("the names are {}, and each stands alone", NICKNAMES.join(", "))
+            format!("the supported shortcuts are {}, without further fields", NICKNAMES.join(", "))
         }
         (setting, _) if setting.contains("tz=") => {
-            "give the time zone by itself, such as --tz Europe/Berlin".to_owned()
+            "set the time zone separately, such as --tz Europe/Berlin".to_owned()
         }
         (_, 5) => return Ok(()),
         (_, count @ (6 | 7)) => format!(
-            "it has {count} fields, but no seconds or years are possible; write {FIELDS}, or use \
+            "it has {count} fields, but seconds and years are not supported; write {FIELDS}, or use \
              --every 30s"
         ),
         (_, count) => format!("it needs 5 fields and has {count}; write {FIELDS}"),
@@ -155,8 +156,7 @@ fn check_steps(fields: &[&str]) -> Result<(), String> {
         .any(|(field, max)| field.split(',').filter_map(step_of).any(|step| step > max))
     {
         true => {
-            Err("a step begins anew each hour, day, week, month or year, so it cannot be longer; \
-                     give an interval instead, such as --every 90m or --every 14d"
+            Err("a step cannot exceed the range of its field; use an interval instead, such as --every 90m or --every 14d"
                 .to_owned())
         }
         false => Ok(()),
@@ -179,8 +179,7 @@ fn cause(error: &str) -> String {
     let cause = error.split_once(": ").map_or(error, |(_, cause)| cause);
     match cause.trim_end_matches('.') {
         "Range out of bounds" => {
-            "a range must rise and stay within its field, so 22-2 is written as 22-23,0-2"
-                .to_owned()
+            "a range must be ascending and within its field; write 22-2 as 22-23,0-2".to_owned()
         }
         cause => cause.replace("CronPattern", "it").replace("Position", "the value"),
     }

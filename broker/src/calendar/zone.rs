@@ -19,7 +19,7 @@ pub(crate) fn find(name: &str) -> Result<TimeZone, String> {
         .and_then(|name| TimeZoneDatabase::bundled().get(name).ok());
     found
         .filter(|zone| !zone.is_unknown())
-        .ok_or_else(|| format!("the broker knows no time zone `{}`", excerpt(name)))
+        .ok_or_else(|| format!("unknown time zone `{}`", excerpt(name)))
 }
 
 /// Suggests a replacement for an unknown zone name, by comparing full names and city names.

@@ -93,7 +93,7 @@ impl<'a> Alert<'a> {
     /// Completes the title, and adds the cause and a remedy.
     fn explain(&self, report: &mut Report, worst: &wire::Trouble, router: Option<&str>) {
         let total: u64 = self.0.iter().map(Finding::messages).sum();
-        let waiting = counted(total, "message waits", "messages wait");
+        let waiting = counted(total, "message is waiting", "messages are waiting");
         let problem = self.worst().problem;
         report.text(" ").text(predicate(problem, total)).end_title(": ");
 
@@ -142,9 +142,9 @@ fn predicate(problem: Problem, messages: u64) -> String {
         Problem::Group(_, symptom) => match symptom.kind {
             SymptomKind::NoConsumer { .. } => "have no consumer",
             SymptomKind::Failing { .. } => "keep failing with the same error",
-            SymptomKind::BlockedKeys { .. } => "have keys stuck on the same error",
+            SymptomKind::BlockedKeys { .. } => "have ordering keys blocked by the same error",
             SymptomKind::AtLimit => "are held back by their limits",
-            SymptomKind::Hanging { .. } => "have handlers that hang",
+            SymptomKind::Hanging { .. } => "have hanging handlers",
             SymptomKind::Late => "are falling behind",
         },
         Problem::NoResponder => "have no responder",

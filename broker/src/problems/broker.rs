@@ -41,10 +41,14 @@ pub(crate) fn of_broker(
 /// Summarises the cluster's health in a few words.
 pub(crate) fn cluster_text(cluster: &ClusterStatus) -> String {
     if cluster.role != Role::Leader {
-        return "no node leads".to_owned();
+        return "no leader".to_owned();
     }
     let answering = cluster.members.iter().filter(|member| answers(cluster, member)).count();
-    format!("{answering} of {} nodes answer, node {} leads", cluster.members.len(), cluster.node_id)
+    format!(
+        "{answering} of {} nodes reachable, leader is node {}",
+        cluster.members.len(),
+        cluster.node_id
+    )
 }
 
 fn answers(cluster: &ClusterStatus, member: &Member) -> bool {
@@ -58,7 +62,7 @@ fn of_cluster(cluster: &ClusterStatus, now: u64) -> Vec<wire::Trouble> {
         || voters().filter(|member| answers(cluster, member)).count() <= voters().count() / 2
     {
         let mut report = Report::new("no-majority", "bad");
-        report.text("The cluster ").figure("serves nobody").end_title(": ");
+        report.text("The cluster ").figure("is unavailable").end_title(": ");
         report.text(format!(
             "node {} cannot reach a majority of the nodes. Start the others, and check their \
              network.",
@@ -74,7 +78,7 @@ fn of_cluster(cluster: &ClusterStatus, now: u64) -> Vec<wire::Trouble> {
         report
             .text(format!("Node {} at ", member.id))
             .name(&member.raft_address)
-            .text(" has not answered for ")
+            .text(" has been unreachable for ")
             .figure(age(silent_ms));
         report
             .end_title(". ")
@@ -130,8 +134,11 @@ fn of_disk(stats: &Stats) -> Option<wire::Trouble> {
     };
     report.text(text).end_title(": ").figure(bytes(free)).text(format!(" are free {place}. "));
     if stats.dead_letters_without_room > 0 {
-        let waiting =
-            counted(stats.dead_letters_without_room, "dead letter waits", "dead letters wait");
+        let waiting = counted(
+            stats.dead_letters_without_room,
+            "dead letter is waiting",
+            "dead letters are waiting",
+        );
         report
             .text("At least ")
             .figure(waiting)
@@ -140,7 +147,7 @@ fn of_disk(stats: &Stats) -> Option<wire::Trouble> {
     }
 
     if stats.has_delayed_without_room {
-        report.text("Delayed messages are due and wait for disk space. ");
+        report.text("Delayed messages are due and waiting for disk space. ");
     }
     let record_bytes: u64 = stats.queues.iter().map(|queue| queue.record_bytes).sum();
     if record_bytes > 0 {

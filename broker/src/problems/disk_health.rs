@@ -35,7 +35,7 @@ fn describe(disk: &DiskReport, node: Option<u64>, place: &str) -> Option<wire::T
     if disk.is_stalled {
         report = start("disk-stalled", "bad");
         report.text(" is stalled").end_title(": ");
-        report.text("a write does not finish. Check the disk and the kernel log.");
+        report.text("a write has not completed. Check the disk and the kernel log.");
     } else if let Some(file) = &disk.lost_file {
         report = start("data-file-lost", "bad");
         report.text(" has lost a data file").end_title(": ").name(file).detail("file", file);

@@ -114,8 +114,10 @@ impl Problem {
                 SymptomKind::NoConsumer { waiting } => {
                     format!("no consumer, {} waiting", count(waiting))
                 }
-                SymptomKind::Hanging { .. } => format!("handler hangs for {}", age(age_ms)),
-                SymptomKind::BlockedKeys { keys, .. } => counted(keys, "key stuck", "keys stuck"),
+                SymptomKind::Hanging { .. } => format!("handler hanging for {}", age(age_ms)),
+                SymptomKind::BlockedKeys { keys, .. } => {
+                    counted(keys, "blocked ordering key", "blocked ordering keys")
+                }
                 SymptomKind::Failing { .. } => format!("retrying for {}", age(age_ms)),
                 SymptomKind::Late => format!("backlog of {}", age(age_ms)),
                 SymptomKind::AtLimit => format!("at its limit, backlog of {}", age(age_ms)),
@@ -127,9 +129,9 @@ impl Problem {
             Problem::NeverConsumed(waiting) => {
                 format!("never consumed, {} waiting", count(waiting))
             }
-            Problem::StuckSets(sets) => counted(sets, "set of parts stuck", "sets of parts stuck"),
-            Problem::ScheduleWaits(ms) => format!("schedule waits for {}", age(ms)),
-            Problem::ClockSetBack(ms) => format!("schedule rests for {}", age(ms)),
+            Problem::StuckSets(sets) => counted(sets, "stuck fan-in set", "stuck fan-in sets"),
+            Problem::ScheduleWaits(ms) => format!("schedule overdue by {}", age(ms)),
+            Problem::ClockSetBack(ms) => format!("schedule suspended for {}", age(ms)),
         }
     }
 

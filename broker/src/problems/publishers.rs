@@ -119,7 +119,7 @@ pub(crate) fn describe_publishers(
     if let Problem::UnregisteredContract(_) = problem {
         report.text(
             "its contract is not registered, so consumers may misread them. Register it, \
-            or generate the client again.",
+            or regenerate the client.",
         );
     } else {
         if !row.message.contains(&row.field) {
@@ -135,7 +135,7 @@ pub(crate) fn describe_publishers(
         report.text(format!(" The client is at {}.", row.from)).detail("from", &row.from);
     }
     if now.saturating_sub(row.last_ms) >= 60_000 {
-        report.text(format!(" The last one came {} ago.", age(now - row.last_ms)));
+        report.text(format!(" Last seen {} ago.", age(now - row.last_ms)));
     }
 
     if !row.rule.is_empty() {
@@ -145,7 +145,7 @@ pub(crate) fn describe_publishers(
         rows(problem, queue, refusals, now).map(|row| row.count).sum::<u64>() - row.count;
     if others > 0 {
         report.text(format!(
-            " Other clients or errors add {}.",
+            " Other clients or errors account for another {}.",
             counted(others, "message", "messages")
         ));
     }

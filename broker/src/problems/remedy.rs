@@ -161,7 +161,7 @@ pub(crate) fn schedule(queue: &str, name: &str) -> wire::Remedy {
 
 /// Restarts all schedules that wait for a clock that was set back.
 pub(crate) fn update_schedules() -> wire::Remedy {
-    Line::new("schedule-update", "Begin anew").flag("--all").0
+    Line::new("schedule-update", "Restart the schedules").flag("--all").0
 }
 
 /// Returns the remedy for the obstacle of the message `seq`, which is in `lane`, or `None` if no

@@ -22,7 +22,9 @@ impl Skipped {
             .end_title(": ")
             .text(format!("the broker skipped {} (", self.subject))
             .error(&self.reason)
-            .text("). Update the file, or apply it by hand. The next start checks it again.")
+            .text(
+                "). Update the file, or apply it by hand. It is checked again at the next startup.",
+            )
             .detail("skipped", &self.subject)
             .remedy(remedy::help("apply", "How to apply the file"))
             .finish()

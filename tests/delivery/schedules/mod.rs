@@ -141,7 +141,7 @@ fn a_wrong_schedule_is_refused_with_the_reason_and_creates_no_queue() {
     for (flags, says) in [
         (&["--cron", "0 0 31 2 *"][..], "never comes"),
         (&["--cron", "0 0 3 * * *"], "6 fields"),
-        (&["--cron", "@reboot"], "start of the broker"),
+        (&["--cron", "@reboot"], "`@reboot` is not supported"),
         (&["--cron", "@daily", "--tz", "Europe/Berln"], "did you mean Europe/Berlin?"),
         (&["--every", "999ms"], "at least 1s"),
         (&["--every", "1h", "-H", "qwerq-missed=3"], "invalid-header"),

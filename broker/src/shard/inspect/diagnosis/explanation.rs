@@ -133,7 +133,7 @@ impl<'a> Explainer<'a> {
             let count = delayed.count();
             let messages = if count == 1 { "message is" } else { "messages are" };
             format!(
-                "; {count} {messages} in delay, and the next one falls due in {}",
+                "; {count} {messages} delayed, and the next one is due in {}",
                 duration(next.due.saturating_sub(self.now))
             )
         })
@@ -142,7 +142,7 @@ impl<'a> Explainer<'a> {
     pub(in crate::shard) fn delayed(&self, key: DelayedKey) -> wire::Explanation {
         let remaining_ms = key.due.saturating_sub(self.now);
         let text = format!(
-            "the message is in delay: it falls due in {}, and gets its position then",
+            "the message is delayed: it is due in {}, and gets its position then",
             duration(remaining_ms)
         );
         explanation(
@@ -205,7 +205,7 @@ impl<'a> Explainer<'a> {
     pub(in crate::shard) fn unknown(&self, group: &str, which: &str) -> wire::Explanation {
         let text = format!(
             "queue `{}` has no message {which}: it was settled by all groups, expired or purged, \
-             or never there",
+             or never existed",
             self.queue.name
         );
         explanation(group, Obstacle::NotFound.name(), text, Vec::new())
@@ -277,7 +277,7 @@ impl<'a> Explainer<'a> {
                 "message {seq} is settled for group `{group}`: acknowledged, dropped, expired or \
                  purged"
             ),
-            Obstacle::Expired => format!("message {seq} has expired and is being taken away"),
+            Obstacle::Expired => format!("message {seq} has expired and is being removed"),
             Obstacle::Leased { session, is_detached, attempt, remaining_ms, is_alone, waits } => {
                 let waits =
                     if *waits { "; it waits in that client, and has not begun" } else { "" };
@@ -293,8 +293,7 @@ impl<'a> Explainer<'a> {
             }
             Obstacle::Settling { attempt } => {
                 format!(
-                    "message {seq} is being settled: the end of attempt {attempt} is on its way \
-                     to the disk"
+                    "message {seq} is being settled: the end of attempt {attempt} is being written to disk"
                 )
             }
             Obstacle::BackingOff { remaining_ms, .. } if self.is_snoozed(group, seq, obstacle) => {
@@ -312,7 +311,7 @@ impl<'a> Explainer<'a> {
             }
             Obstacle::KeyBlocked { by, because } => {
                 format!(
-                    "message {seq} has its key blocked by message {by}: {}",
+                    "message {seq} has its ordering key blocked by message {by}: {}",
                     self.message_text(group, *by, because)
                 )
             }
@@ -339,8 +338,7 @@ impl<'a> Explainer<'a> {
             }
             Obstacle::SilentConsumers(consumers) => {
                 format!(
-                    "message {seq} is ready, and no consumer of group `{group}` was heard since \
-                     its lease expired: {}",
+                    "message {seq} is ready, and no consumer of group `{group}` has responded since its lease expired: {}",
                     consumers_text(consumers)
                 )
             }

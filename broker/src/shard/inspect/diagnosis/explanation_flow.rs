@@ -56,7 +56,7 @@ impl Explainer<'_> {
                 (
                     format!(
                         "{who} has {in_flight} in flight, and its limit is {limit}; `{command} \
-                         --max-in-flight N` sets another"
+                         --max-in-flight N` changes it"
                     ),
                     vec![
                         ("scope", scope.to_owned()),
@@ -72,7 +72,7 @@ impl Explainer<'_> {
                 (
                     format!(
                         "the rate {rate} of {who} allows the next delivery in {next}; `{command} \
-                         --rate RATE` sets another"
+                         --rate RATE` changes it"
                     ),
                     vec![
                         ("scope", scope.to_owned()),

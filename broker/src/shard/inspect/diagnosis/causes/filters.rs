@@ -17,12 +17,12 @@ impl View<'_> {
         report.since(self.clock.wall_at(dropped.first_at)).detail("unmatched", dropped.count);
         report.text(" has dropped ").figure(counted(dropped.count, "message", "messages"));
         report.end_title(": ").text(format!(
-            "the filter of no group matched. The last one came {} ago.",
+            "no group's filter matched. Last seen {} ago.",
             age(self.ago_ms(dropped.last_at))
         ));
         match queue.options.on_unmatched {
             OnUnmatched::Drop => report.remedy(remedy::keep_unmatched(&queue.name)),
-            OnUnmatched::Dlq => report.text(" It keeps such messages now."),
+            OnUnmatched::Dlq => report.text(" Such messages are now dead-lettered."),
         };
         report.remedy(remedy::filters(&queue.name));
     }
@@ -41,7 +41,7 @@ impl View<'_> {
                 .figure(counted(all.count, "message", "messages"));
             report
                 .end_title(". ")
-                .text("Their groups got them. Those filters are gone.")
+                .text("The messages were delivered, and those filters have since been removed.")
                 .remedy(remedy::filters(&queue.name));
             return;
         };
@@ -61,7 +61,7 @@ impl View<'_> {
             .map(|error| &error.message)
             .or(matcher.as_ref().and_then(|matcher| matcher.warnings().first()))
         {
-            report.text(" The cause may be this: ").error(why).text(".");
+            report.text(" Possible cause: ").error(why).text(".");
         }
         report.remedy(remedy::filters(&queue.name));
     }

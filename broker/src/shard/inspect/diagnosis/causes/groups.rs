@@ -43,21 +43,21 @@ impl Reader<'_> {
             }
             SymptomKind::BlockedKeys { seq, behind, keys } => {
                 report
-                    .text(" has its key ")
+                    .text(" has had ordering key ")
                     .name(&ordering_key)
-                    .text(" stuck for ")
+                    .text(" blocked for ")
                     .figure(age(age_ms))
                     .end_title(": ");
                 report.detail("key", &ordering_key).detail("behind", behind).detail("keys", keys);
                 self.view.failure(report, queue, group, seq);
                 report.text(format!(
-                    " {} for it.",
-                    counted(behind, "message waits", "messages wait")
+                    " {} behind it.",
+                    counted(behind, "message is blocked", "messages are blocked")
                 ));
                 if keys > 1 {
                     report.text(format!(
-                        " {} stuck too.",
-                        counted(keys - 1, "more key is", "more keys are")
+                        " {} also blocked.",
+                        counted(keys - 1, "other key is", "other keys are")
                     ));
                     report.remedy(remedy::messages("retrying", &queue.name, &group.name));
                 }
@@ -68,12 +68,15 @@ impl Reader<'_> {
                     .values()
                     .filter(|tried| tried.ended > 0 && !tried.snoozed)
                     .count() as u64;
-                report.text(" has retried a message for ").figure(age(age_ms)).end_title(": ");
+                report
+                    .text(" has been retrying a message for ")
+                    .figure(age(age_ms))
+                    .end_title(": ");
                 self.view.failure(report, queue, group, seq);
                 if failed > 1 {
                     report.text(format!(
-                        " {} failed too.",
-                        counted(failed - 1, "more message has", "more messages have")
+                        " {} also failed.",
+                        counted(failed - 1, "other message has", "other messages have")
                     ));
                     report.remedy(remedy::messages("retrying", &queue.name, &group.name));
                 }
@@ -131,8 +134,8 @@ impl View<'_> {
     ) {
         report.text(" has had no consumer for ").figure(age(age_ms)).end_title(": ").text(counted(
             waiting,
-            "message waits",
-            "messages wait",
+            "message is waiting",
+            "messages are waiting",
         ));
         let oldest = arrival(queue, group.ack_floor()).map(|oldest| age(self.ago_ms(oldest)));
         if let Some(oldest) = oldest.filter(|oldest| waiting > 1 && *oldest != age(age_ms)) {
@@ -147,7 +150,7 @@ impl View<'_> {
             Some((last, false)) => {
                 report.text(". The last consumer was ").client(last).text("; start it again.")
             }
-            None => report.text(". The broker knows of none so far; start one."),
+            None => report.text(". No previous consumer is known; start one."),
         };
         report
             .detail("waiting", waiting)
@@ -165,7 +168,7 @@ impl View<'_> {
     ) {
         let holding = self.dispatch.holding(GroupKey { queue: queue.id, group: group.id }, seq);
         report
-            .text(" has a handler that hangs")
+            .text(" has a hanging handler")
             .end_title(": ")
             .client(holding.map_or("", |holding| self.holder_name(&holding)));
         report.at(holding.map_or("", |holding| self.client_address(holding.session)));
@@ -180,13 +183,13 @@ impl View<'_> {
         if behind > 0 {
             report
                 .text(format!(
-                    " {} for it in that consumer.",
-                    counted(behind, "message waits", "messages wait")
+                    " {} behind it in that consumer.",
+                    counted(behind, "message is blocked", "messages are blocked")
                 ))
                 .detail("behind", behind);
         }
 
-        report.text(" Restart that consumer, or take the message from it.");
+        report.text(" Restart that consumer, or retry or reject the message.");
         report.detail("seq", seq);
         for verb in ["retry", "reject", "show"] {
             report.remedy(remedy::message(verb, &queue.name, &group.name, seq));
@@ -211,7 +214,7 @@ impl View<'_> {
             match (last.how.as_str(), last.error.as_str()) {
                 ("timeout", "") => report.text(", whose lease expired"),
                 ("disconnect", "") => report.text(", whose connection ended"),
-                (_, "") => report.text(", without a reason"),
+                (_, "") => report.text(", with no error message"),
                 (_, error) => report.text(" with ").quote(error),
             };
         }

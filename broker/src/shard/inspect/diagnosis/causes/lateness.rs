@@ -48,11 +48,11 @@ impl View<'_> {
 
         if self.dispatch.is_held_up_by_keys(key) {
             report
-                .text(" Its messages wait for their ordering keys, so more consumers do not help.");
+                .text(" Its messages are blocked by their ordering keys, so adding consumers will not help.");
         } else if has_trend && arrived > settled.count && !consumers.is_empty() {
             let needed = (arrived * consumers.len() as u64).div_ceil(settled.count);
             report
-                .text(format!(" It needs {} such consumers.", count(needed)))
+                .text(format!(" It needs {} consumers at this speed.", count(needed)))
                 .detail("consumers_needed", needed);
         }
 
@@ -81,8 +81,8 @@ impl View<'_> {
         }
 
         match slowest.settled.mean_worked_ms() {
-            _ if slowest.bounds.messages == 0 => report.text(" asks for no messages."),
-            _ if slowest.silent => report.text(" has let a lease expire, and does not answer."),
+            _ if slowest.bounds.messages == 0 => report.text(" is not requesting messages."),
+            _ if slowest.silent => report.text(" has let a lease expire, and is not responding."),
             None => report.text(" has settled no message yet."),
             Some(ms) => {
                 let at_once = match slowest.concurrency.min(slowest.bounds.messages) {
@@ -90,7 +90,7 @@ impl View<'_> {
                     many => count(many.into()),
                 };
                 report
-                    .text(format!(" takes {} a message, {at_once} at a time.", duration(ms)))
+                    .text(format!(" takes {} per message, {at_once} at a time.", duration(ms)))
                     .detail("handler_ms", ms)
             }
         };

@@ -93,7 +93,7 @@ impl View<'_> {
         if let Some(oldest) = oldest.filter(|_| waiting > 0) {
             report.end_title(": ").text(format!(
                 "{}, the oldest for {}",
-                counted(waiting, "message waits", "messages wait"),
+                counted(waiting, "message is waiting", "messages are waiting"),
                 age(self.ago_ms(oldest))
             ));
             report.since(self.clock.wall_at(oldest));
@@ -102,8 +102,8 @@ impl View<'_> {
         report.text(".");
         if let others @ 1.. = group.map_or(0, |_| groups.count() as u64) {
             report.text(format!(
-                " {} paused too.",
-                counted(others, "more group is", "more groups are")
+                " {} also paused.",
+                counted(others, "other group is", "other groups are")
             ));
         }
     }
@@ -150,7 +150,7 @@ impl View<'_> {
         report
             .text(" has never had a consumer")
             .end_title(": ")
-            .figure(counted(waiting, "message waits", "messages wait"))
+            .figure(counted(waiting, "message is waiting", "messages are waiting"))
             .detail("waiting", waiting);
         if let Some(oldest) = arrival(queue, 0) {
             report.text(format!(
@@ -174,7 +174,7 @@ impl View<'_> {
         match overdue_schedule(self.state, self.agenda, queue.id) {
             Some((due, key, schedule)) => {
                 report.end_title(": ").name(&key.1).text(format!(
-                    " waits, because {}.",
+                    " is waiting because {}.",
                     self.describe_schedule(key, schedule).cause_text
                 ));
                 report
@@ -194,24 +194,27 @@ impl View<'_> {
         let ahead = || schedules_ahead(self.state, queue.id, self.clock.wall());
         report
             .text(" has a schedule that ")
-            .figure(format!("rests for {}", age(ahead_ms)))
+            .figure(format!("is suspended for {}", age(ahead_ms)))
             .end_title(": ")
             .text("the clock was set back");
         if let Some((_, key)) = ahead().max_by_key(|(ahead_ms, _)| *ahead_ms) {
-            report.text(", and ").name(&key.1).text(" waits for it").detail("schedule", &key.1);
+            report
+                .text(", and ")
+                .name(&key.1)
+                .text(" is waiting for it to catch up")
+                .detail("schedule", &key.1);
         }
 
         report.text(".");
         if let others @ 1.. = (ahead().count() as u64).saturating_sub(1) {
             report.text(format!(
-                " {} too.",
-                counted(others, "more schedule rests", "more schedules rest")
+                " {} also suspended.",
+                counted(others, "other schedule is", "other schedules are")
             ));
         }
 
         report.text(
-            " If the clock is right now, let the schedules begin anew. They may then \
-            publish a time again.",
+            " If the clock is now correct, restart the schedules. They may then repeat a run.",
         );
         report.remedy(remedy::update_schedules()).remedy(remedy::of_queue(
             "schedule-list",
