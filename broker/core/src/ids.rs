@@ -192,7 +192,7 @@ mod tests {
         }
     }
     #[test]
-    fn no_id_comes_twice_within_a_millisecond() {
+    fn ids_of_one_millisecond_are_distinct() {
         let mut ids = MessageIds::of_shard(0);
         let given: Vec<_> = (0..1_000).map(|number| ids.next(5, QueueId(number % 2))).collect();
         let distinct: std::collections::BTreeSet<_> = given.iter().collect();

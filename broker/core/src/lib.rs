@@ -58,7 +58,7 @@ pub use ids::{
 pub use messages::find::{Candidates, FindHashes, Probe};
 pub use messages::id_cache::IdCache;
 pub use messages::properties::{Priority, Properties};
-pub use messages::{Facts, Messages};
+pub use messages::{MessageMeta, Messages};
 pub use queue::Queue;
 pub use queue::lane_census::{LaneCensus, LaneCount};
 pub use queue::options;

@@ -13,8 +13,8 @@ use prost::Message as _;
 use qwerq_core::record::Record;
 use qwerq_core::stored::key_hash;
 use qwerq_core::{
-    Body, DecodeError, DelayedKey, Facts, Format, Millis, Priority, Properties, QueueId, Space,
-    State,
+    Body, DecodeError, DelayedKey, Format, MessageMeta, Millis, Priority, Properties, QueueId,
+    Space, State,
 };
 use qwerq_proto::wire;
 
@@ -128,10 +128,10 @@ impl Examination {
             self.suspect_sets(self.state.final_steps());
         }
 
-        // `mend` settles messages that no row lists, so the messages of lost rows must be adopted
+        // `repair` settles messages that no row lists, so the messages of lost rows must be adopted
         // first.
         if !lacks_rows {
-            self.state.mend();
+            self.state.repair();
         }
 
         let has_adopted = self.adopt(&stored, lacks_rows).map_err(on(&store_dir))?;
@@ -262,7 +262,7 @@ impl Examination {
                 }
             }
         }
-        self.state.mend();
+        self.state.repair();
         Ok(has_found)
     }
 
@@ -331,7 +331,7 @@ fn gives_positions(key: &[u8]) -> bool {
 }
 
 /// Reconstructs a message's metadata from its stored form, which does not include the expiry time.
-fn facts_of(stored: &[u8]) -> Facts {
+fn facts_of(stored: &[u8]) -> MessageMeta {
     let message = wire::Delivered::decode(stored).unwrap_or_default();
     let headers =
         message.headers.iter().map(|header| header.name.len() + header.value.len()).sum::<usize>();
@@ -341,7 +341,7 @@ fn facts_of(stored: &[u8]) -> Facts {
     .unwrap_or(u32::MAX - 1);
     let at = if stored.is_empty() { now() } else { message.published_at_ms };
     let priority = message.priority.and_then(Priority::new).unwrap_or(Priority::DEFAULT);
-    Facts {
+    MessageMeta {
         size,
         properties: Properties {
             key: key_hash(&message.ordering_key),
@@ -354,8 +354,8 @@ fn facts_of(stored: &[u8]) -> Facts {
 }
 
 /// Like [`facts_of`], for the record of a finished message.
-fn facts_of_record(stored: &[u8]) -> Facts {
-    Facts {
+fn facts_of_record(stored: &[u8]) -> MessageMeta {
+    MessageMeta {
         size: u32::try_from(stored.len()).unwrap_or(u32::MAX - 1),
         properties: facts_of(stored).properties.of_record(),
         at: Record::decode(stored).map_or_else(|_| now(), |record| record.ended_at),

@@ -333,8 +333,10 @@ impl Shard {
             }
             Command::Closed { session, graceful } => self.closed(session, graceful),
             Command::Heartbeat(_) | Command::Mark(..) => {}
-            Command::Unheard(session) => self.leader.dispatch.stop_listening(session),
-            Command::Listening(session) => self.leader.dispatch.listen(self.clock.now(), session),
+            Command::Unheard(session) => self.leader.dispatch.suspend_lease_expiry(session),
+            Command::Listening(session) => {
+                self.leader.dispatch.resume_lease_expiry(self.clock.now(), session)
+            }
             Command::LargeReply(requester, operation, taken) => {
                 self.reply_when_room(requester, operation, taken)?
             }

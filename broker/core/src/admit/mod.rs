@@ -66,7 +66,7 @@ pub enum Admission {
 pub struct Pending {
     queues: PendingQueues,
     /// The batches that are being committed, oldest first.
-    under_way: VecDeque<PendingQueues>,
+    committing: VecDeque<PendingQueues>,
     /// The number of messages in the open batch, over all queues.
     pub messages: u64,
     /// The memory left for idempotency keys. The caller updates it before each publish.
@@ -119,25 +119,25 @@ impl Pending {
     /// Drops all batches. Call it when all of them have been applied.
     pub fn clear(&mut self) {
         self.queues.clear();
-        self.under_way.clear();
+        self.committing.clear();
         self.messages = 0;
     }
 
     /// Closes the open batch, whose commit now starts, and opens the next. Returns the number of
     /// messages in the closed batch.
-    pub fn depart(&mut self) -> u64 {
-        self.under_way.push_back(std::mem::take(&mut self.queues));
+    pub fn seal_batch(&mut self) -> u64 {
+        self.committing.push_back(std::mem::take(&mut self.queues));
         std::mem::take(&mut self.messages)
     }
 
     /// Drops the oldest closed batch. Call it when that batch has been applied.
-    pub fn arrived(&mut self) {
-        self.under_way.pop_front();
+    pub fn batch_applied(&mut self) {
+        self.committing.pop_front();
     }
 
     /// Returns a queue's share of each pending batch, oldest first.
     fn of(&self, queue: QueueId) -> impl DoubleEndedIterator<Item = &PendingQueue> {
-        self.under_way.iter().chain([&self.queues]).filter_map(move |queues| queues.get(&queue))
+        self.committing.iter().chain([&self.queues]).filter_map(move |queues| queues.get(&queue))
     }
 
     /// Returns the message count and bytes that a queue will have once all batches are applied.
@@ -149,13 +149,13 @@ impl Pending {
         let mut freed_bytes = 0;
         let mut add = |queues: &PendingQueues| {
             if let Some(pending) = queues.get(&queue.id) {
-                messages = messages + pending.messages;
-                bytes = bytes + pending.bytes;
+                messages += pending.messages;
+                bytes += pending.bytes;
                 freed_messages += pending.delay_keys.freed_messages;
                 freed_bytes += pending.delay_keys.freed_bytes;
             }
         };
-        for queues in &self.under_way {
+        for queues in &self.committing {
             add(queues);
         }
         add(&self.queues);
@@ -260,6 +260,20 @@ impl Queue {
             }
         }
 
+        self.check_lane_limit(pending, message, replaced)?;
+        self.check_capacity(pending, message, replaced)?;
+        Ok(Admission::New)
+    }
+
+    /// Checks `lane_max_messages`, counting the pending batches.
+    #[inline]
+    fn check_lane_limit(
+        &self,
+        pending: &Pending,
+        message: &NewMessage<'_>,
+        replaced: Option<DelayedMessage>,
+    ) -> Result<(), Rejection> {
+        let options = &self.options;
         if options.lane_max_messages != 0 {
             let lane = key_hash(message.lane);
             let coming: u64 =
@@ -277,6 +291,18 @@ impl Queue {
             }
         }
 
+        Ok(())
+    }
+
+    /// Checks `max_messages` and `max_bytes`, unless the queue evicts old messages when it is full.
+    #[inline]
+    fn check_capacity(
+        &self,
+        pending: &Pending,
+        message: &NewMessage<'_>,
+        replaced: Option<DelayedMessage>,
+    ) -> Result<(), Rejection> {
+        let options = &self.options;
         if options.on_full == OnFull::Reject
             && (options.max_messages != 0 || options.max_bytes != 0)
         {
@@ -296,7 +322,7 @@ impl Queue {
                 return Err(self.full("max_bytes", options.max_bytes, obstacle));
             }
         }
-        Ok(Admission::New)
+        Ok(())
     }
 
     /// Returns the number of stored messages, including delayed ones.
@@ -329,7 +355,7 @@ impl Queue {
 
     /// Returns the reason why the queue cannot shrink, for the error message.
     fn obstacle(&self) -> Obstacle {
-        match self.holder() {
+        match self.slowest_group() {
             _ if self.options.mode == Mode::Stream => Obstacle::Stream,
             Some(group) => Obstacle::Group(group.to_owned()),
             None => Obstacle::NoGroup,

@@ -259,7 +259,7 @@ impl Calls {
         let Some(&number) = self.open.get(&key) else { return false };
         let queue = self.change(number, |responder| {
             responder.bounds = bounds;
-            responder.heard();
+            responder.clear_late_calls();
         });
         self.fill(now, &queue);
         true
@@ -336,10 +336,10 @@ impl Calls {
     /// or belongs to another connection.
     pub fn reply(&mut self, now: Millis, session: SessionId, id: CallId) -> Option<Caller> {
         let Some(number) = self.responder_of(session, id).map(|responder| responder.number) else {
-            self.heard_late(now, session);
+            self.late_reply_arrived(now, session);
             return None;
         };
-        let call = self.end(id.counter, |responder, _| responder.heard());
+        let call = self.end(id.counter, |responder, _| responder.clear_late_calls());
         debug_assert!(matches!(call.stage, Stage::Handed { by, .. } if by == number));
         self.fill(now, &call.queue);
         Some(call.caller)
@@ -365,9 +365,9 @@ impl Calls {
         line.wait(id.counter, bytes);
         self.kept_bytes -= bytes;
         self.change(number, |responder| {
-            responder.give(id.counter, bytes);
+            responder.release(id.counter, bytes);
             responder.bounds.messages = 0;
-            responder.heard();
+            responder.clear_late_calls();
         });
         self.forget_if_done(number);
         self.fill(now, &queue);
@@ -476,7 +476,7 @@ impl Calls {
             Stage::Handed { by, ref kept } => {
                 self.kept_bytes -= if kept.is_some() { call.bytes } else { 0 };
                 self.change(by, |responder| {
-                    responder.give(counter, call.bytes);
+                    responder.release(counter, call.bytes);
                     note(responder, call.bytes);
                 });
                 self.forget_if_done(by);
@@ -532,14 +532,16 @@ impl Calls {
 
     /// Clears the late calls of a connection's responders, because a late reply shows that it is
     /// alive.
-    fn heard_late(&mut self, now: Millis, session: SessionId) {
+    fn late_reply_arrived(&mut self, now: Millis, session: SessionId) {
         let theirs = self.by_session.range((session, 0)..=(session, ResponderNumber::MAX));
         let late: Vec<_> = theirs
             .map(|(_, number)| *number)
             .filter(|number| self.responders[number].is_late())
             .collect();
-        let queues: Vec<_> =
-            late.into_iter().map(|number| self.change(number, Responder::heard)).collect();
+        let queues: Vec<_> = late
+            .into_iter()
+            .map(|number| self.change(number, Responder::clear_late_calls))
+            .collect();
         for queue in queues {
             self.fill(now, &queue);
         }

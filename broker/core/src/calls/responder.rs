@@ -99,7 +99,7 @@ impl Responder {
         self.last_call = counter;
     }
 
-    pub(super) fn give(&mut self, counter: u64, bytes: u64) {
+    pub(super) fn release(&mut self, counter: u64, bytes: u64) {
         if self.calls.remove(&counter) {
             self.bytes -= bytes;
         }
@@ -116,7 +116,7 @@ impl Responder {
     }
 
     /// Clears its late calls, because it has sent a reply or credit.
-    pub(super) fn heard(&mut self) {
+    pub(super) fn clear_late_calls(&mut self) {
         self.late = 0;
         self.late_bytes = 0;
     }

@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_column_takes_as_little_as_its_numbers_allow() {
+    fn finished_column_uses_the_narrowest_width() {
         let cases: [(&[u32], usize); 6] = [
             (&[7, 7, 7], 0),
             (&[0, 255], 1),

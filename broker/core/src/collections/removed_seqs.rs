@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sequences_that_leave_in_any_order_come_as_ranges() {
+    fn removals_in_any_order_merge_into_ranges() {
         let one = QueueId(1);
         let other = QueueId(2);
         let mut gone = RemovedSeqs::default();

@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_has_the_form_is_a_clients_key() {
+    fn only_well_formed_text_parses_as_a_retry_key() {
         assert_eq!(key(12, 3), RetryKey { client: *b"client-1", number: 12, open_from: 9 });
         for users_own in [
             "",
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_that_come_in_any_order_are_remembered_as_in_a_map() {
+    fn out_of_order_numbers_agree_with_a_plain_map() {
         let mut retries = Retries::default();
         let mut map = BTreeMap::new();
         let mut random = 1_u64;
@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn a_number_is_remembered_until_its_client_has_heard_of_it() {
+    fn number_is_remembered_until_its_client_has_the_reply() {
         let mut retries = Retries::default();
         for (number, back) in [(1, 0), (2, 1), (3, 2), (5, 2)] {
             retries.record(&key(number, back), 0, id(number), Some(number + 10));
@@ -316,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_that_is_silent_is_forgotten_and_no_client_takes_more_than_its_share() {
+    fn idle_client_is_evicted_and_numbers_per_client_are_bounded() {
         let mut retries = Retries::default();
         retries.record(&key(1, 0), 100, id(1), None);
         assert!(
@@ -336,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_brings_everything_back() {
+    fn client_row_round_trips() {
         let mut retries = Retries::default();
         retries.record(&key(7, 0), 50, id(7), None);
         retries.record(&key(9, 2), 60, id(9), Some(0));

@@ -354,7 +354,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_row_is_pinned_and_has_only_what_its_message_uses() {
+    fn row_is_pinned_and_omits_unused_fields() {
         let old = Properties { key: 1, expires_at: 9, ..Properties::PLAIN };
         let new = Properties { lane: 2, priority: Priority::MAX, ..old };
         let first_format = [&[5][..], &1_u64.to_le_bytes(), &[9]].concat();

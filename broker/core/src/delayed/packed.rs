@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn a_small_value_takes_few_bytes_in_whatever_order_it_comes() {
+    fn small_value_takes_at_most_16_bytes_in_any_insertion_order() {
         const COUNT: u64 = 20_000;
         let orders: [fn(u64) -> u64; 3] =
             [|number| number, |number| COUNT - number, |number| number * 7_919 % COUNT * 1_000];

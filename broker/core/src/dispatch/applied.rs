@@ -17,7 +17,9 @@ impl Dispatch {
         self.leases.applied_at = now;
         self.routing.applied(state, applied);
         match applied {
-            Applied::Published { queue, expiry, .. } => self.arrived(state, *queue, *expiry),
+            Applied::Published { queue, expiry, .. } => {
+                self.messages_arrived(state, *queue, *expiry)
+            }
             Applied::Settled(settle) | Applied::FilteredOut(settle) => {
                 let key = GroupKey { queue: settle.queue, group: settle.group };
                 self.settled(state, key, settle.seqs.iter().copied());
@@ -29,14 +31,14 @@ impl Dispatch {
                     GroupKey { queue: from.queue, group: from.group },
                     from.seqs.iter().copied(),
                 );
-                to.iter().for_each(|group| {
+                for group in to {
                     self.reopen(
                         state,
                         now,
                         GroupKey { queue: from.queue, group: *group },
                         &from.seqs,
-                    )
-                });
+                    );
+                }
                 self.end_handover(state, from.queue);
             }
             Applied::AttemptEnded(attempt) => self.attempt_ended(state, now, attempt),
@@ -44,8 +46,8 @@ impl Dispatch {
                 self.released(GroupKey { queue: *queue, group: *group }, seqs)
             }
             Applied::Moved { origin, to, expiry, .. } => {
-                self.left(state, origin);
-                self.arrived(state, *to, *expiry);
+                self.messages_left(state, origin);
+                self.messages_arrived(state, *to, *expiry);
             }
             Applied::Removed { queue, seqs, skipped } => {
                 self.removed(state, *queue, seqs);
@@ -67,10 +69,11 @@ impl Dispatch {
                 self.recall_prefetched(key);
             }
             // A filter may have another meaning under the new contract version.
-            Applied::Schema(queue) => self
-                .keys_of(*queue)
-                .into_iter()
-                .for_each(|key| self.filter_changed(state, now, key)),
+            Applied::Schema(queue) => {
+                for key in self.keys_of(*queue) {
+                    self.filter_changed(state, now, key);
+                }
+            }
             Applied::SettledThrough(queue, group) => {
                 let key = GroupKey { queue: *queue, group: *group };
                 if let Some(floor) = state
@@ -97,7 +100,7 @@ impl Dispatch {
                     }
                     Some(_) => {}
                 }
-                self.sweeps.again(*queue);
+                self.sweeps.restart(*queue);
                 self.end_handover(state, *queue);
             }
             Applied::Cancelled { .. }
@@ -109,7 +112,7 @@ impl Dispatch {
 
     /// Wakes the groups and readers of a queue that has new messages, and schedules expiry and
     /// retention.
-    fn arrived(&mut self, state: &State, id: QueueId, expiry: Option<Millis>) {
+    fn messages_arrived(&mut self, state: &State, id: QueueId, expiry: Option<Millis>) {
         let Some(queue) = state.queue(id) else { return };
         self.readers.wake(id);
         for group in queue.groups().keys() {
@@ -122,7 +125,7 @@ impl Dispatch {
     }
 
     /// Removes moved messages from the groups of their source queue.
-    fn left(&mut self, state: &State, origin: &Origin) {
+    fn messages_left(&mut self, state: &State, origin: &Origin) {
         if let Origin::Failed { queue, .. } = origin {
             self.retention.messages_ended(state, *queue);
         }
@@ -252,7 +255,7 @@ impl Dispatch {
                 continue;
             }
             if ended.not_before <= now {
-                live.bring_back(ended.seq);
+                live.requeue(ended.seq);
             } else {
                 live.backing_off.insert(ended.seq, ended.not_before);
                 self.retries.insert((ended.not_before, key, ended.seq));
@@ -300,9 +303,9 @@ impl Dispatch {
     /// Drops a group's leases, retries and key locks after a seek. Its consumers stay subscribed.
     fn sought(&mut self, state: &State, key: GroupKey) {
         let Some(live) = self.groups.get(&key) else { return };
-        live.backing_off.iter().for_each(|(seq, at)| {
+        for (seq, at) in &live.backing_off {
             self.retries.remove(&(*at, key, *seq));
-        });
+        }
         let mut gone: Vec<_> = live.leased.values().copied().collect();
         gone.sort_unstable();
         for counter in gone {
@@ -319,7 +322,7 @@ impl Dispatch {
         self.steps.retire(live);
         live.restart(floor);
         live.sought_after = (self.leases.ids.epoch, self.leases.newest());
-        self.sweeps.again(key.queue);
+        self.sweeps.restart(key.queue);
         self.make_runnable(key);
     }
 
@@ -339,9 +342,9 @@ impl Dispatch {
         self.listed.remove(&key);
         self.followers.remove(&key);
         self.steps.forget(key, &live);
-        live.backing_off.iter().for_each(|(seq, at)| {
+        for (seq, at) in &live.backing_off {
             self.retries.remove(&(*at, key, *seq));
-        });
+        }
         if let Some(Isolation::Reserved { until, .. }) = live.isolation {
             self.isolations.remove(&(until, key));
         }
@@ -363,8 +366,8 @@ impl Dispatch {
         if !live.leased.is_empty() {
             self.closed.retain(|_, subscription| subscription.group != key);
         }
-        live.leased.values().for_each(|counter| {
+        for counter in live.leased.values() {
             self.leases.remove(*counter);
-        });
+        }
     }
 }

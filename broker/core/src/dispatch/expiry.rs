@@ -56,17 +56,19 @@ impl Sweeps {
     }
 
     /// Suspends the sweeps that produce dead letters.
-    pub(crate) fn hold(&mut self) {
+    pub(crate) fn suspend(&mut self) {
         self.held.get_or_insert_default();
     }
 
     /// Resumes the suspended sweeps.
     pub(crate) fn resume(&mut self, now: Millis) {
-        self.held.take().into_iter().flatten().for_each(|queue| self.schedule(queue, now));
+        for queue in self.held.take().into_iter().flatten() {
+            self.schedule(queue, now);
+        }
     }
 
     /// Sweeps a queue again from the start, because its groups have changed.
-    pub(crate) fn again(&mut self, queue: QueueId) {
+    pub(crate) fn restart(&mut self, queue: QueueId) {
         if self.swept.contains_key(&queue) {
             self.parts.remove(&queue);
             self.schedule(queue, 0);
@@ -123,7 +125,7 @@ impl Dispatch {
         let count = self.sweeps.returned.len().min(PER_TICK_MAX);
         for (key, seq) in self.sweeps.returned.drain(..count).collect::<Vec<_>>() {
             let Some(queue) = state.queue(key.queue) else { continue };
-            if queue.messages().get(seq).is_some_and(|facts| facts.is_expired(now)) {
+            if queue.messages().get(seq).is_some_and(|meta| meta.is_expired(now)) {
                 self.expire_in_group(queue, key, seq, now, proposals);
             }
         }
@@ -167,7 +169,7 @@ impl Dispatch {
                 .keeps_records()
                 .then(|| queue.messages().get(seq))
                 .flatten()
-                .map_or(0, |facts| facts.size as usize);
+                .map_or(0, |meta| meta.size as usize);
             *budget =
                 budget.saturating_sub(queue.groups().len().max(1) * (1 + read / RECORDED_BYTES));
             if queue.groups().is_empty() && self.sweeps.leaving.insert((queue.id, seq)) {

@@ -31,6 +31,8 @@ const WAITERS_SKIPPED_MAX: u64 = 256;
 /// The number of keys that a purge releases at once. Later steps release the others.
 const RELEASED_AT_ONCE: u64 = 4_096;
 
+/// The volatile state of a group. Variables of this type are called `live`, to distinguish them
+/// from the durable [`Group`].
 #[derive(Debug, Default)]
 pub(crate) struct GroupDispatch {
     /// The first message that was not examined yet.
@@ -185,7 +187,7 @@ impl GroupDispatch {
     }
 
     /// Makes a previously delivered message available for redelivery.
-    pub(crate) fn bring_back(&mut self, seq: Seq) {
+    pub(crate) fn requeue(&mut self, seq: Seq) {
         if self.ready.insert(seq) {
             self.returned.push(seq);
         }
@@ -284,7 +286,9 @@ impl GroupDispatch {
         self.suspects = self.suspects.split_off(&to);
         self.leaving.retain(|seq| *seq >= to);
         self.batches.forget_below(to);
-        self.filter.iter_mut().for_each(|filter| filter.forget_below(to));
+        if let Some(filter) = &mut self.filter {
+            filter.forget_below(to);
+        }
         let void: Vec<_> = self.backing_off.extract_if(..to, |_, _| true).collect();
         for (_, lane) in self.tried.extract_if(..to, |_, _| true) {
             self.lanes.unpin(lane);

@@ -224,7 +224,7 @@ pub struct Dispatch {
     /// nothing until a frame arrives from their connection.
     silent: BTreeSet<SubscriptionKey>,
     /// Connections that the broker does not read from.
-    unheard: BTreeSet<SessionId>,
+    unread_sessions: BTreeSet<SessionId>,
     ended: Vec<SubscriptionKey>,
     steps: StepScheduler,
     filters: Filters,
@@ -262,7 +262,7 @@ impl Dispatch {
             followers: BTreeMap::new(),
             runnable: VecDeque::new(),
             silent: BTreeSet::new(),
-            unheard: BTreeSet::new(),
+            unread_sessions: BTreeSet::new(),
             ended: Vec::new(),
             steps: StepScheduler::default(),
             filters: Filters::default(),
@@ -295,11 +295,11 @@ impl Dispatch {
         live.lanes.start = start;
         live.is_controlled = is_controlled(queue, group);
         for (seq, attempt) in group.attempts() {
-            if let Some(facts) = queue.messages().get(*seq) {
-                let lane = live.lanes.find_or_add(facts.properties.lane, context);
+            if let Some(meta) = queue.messages().get(*seq) {
+                let lane = live.lanes.find_or_add(meta.properties.lane, context);
                 live.pin_lane(*seq, lane);
                 if queue.options.receipt_key.is_none() {
-                    live.keys.lock(facts.properties.key, *seq);
+                    live.keys.lock(meta.properties.key, *seq);
                 }
             }
             if !group.leases.has(*seq) {
@@ -408,7 +408,7 @@ impl Dispatch {
     ) -> Option<Delivery> {
         let live = self.groups.get_mut(&key)?;
         let subscription = self.subscriptions.get_mut(&to).expect("offered subscriptions are open");
-        if live.narrow(context, to, subscription)
+        if live.withdraw_if_window_full(context, to, subscription)
             || live.wait_for_slot(&mut self.leases.pools, context.now, to, subscription)
         {
             return None;
@@ -437,24 +437,37 @@ impl Dispatch {
     /// Runs the timers for lease timeouts, retries, message expiry and retention, and returns the
     /// resulting proposals. It also begins the [next step](Dispatch::next_step).
     pub fn tick(&mut self, state: &State, now: Millis) -> Vec<Proposal> {
-        while let Some(&(at, key, seq)) = self.retries.first().filter(|(at, ..)| *at <= now) {
-            self.retries.remove(&(at, key, seq));
-            if let Some(live) = self.groups.get_mut(&key) {
-                live.backing_off.remove(&seq);
-                live.bring_back(seq);
-                self.make_runnable(key);
-            }
-        }
-
+        self.requeue_due_retries(now);
         self.next_step();
         self.release_stale_keys(state, now);
         self.end_waits_for_limits(now);
         self.end_waits_for_idle(now);
         self.end_skips(now);
         let mut proposals = Vec::new();
+        self.expire_leases(state, now, &mut proposals);
+        self.propose_filtered(state, now, &mut proposals);
+        self.expire(state, now, &mut proposals);
+        self.apply_retention(state, now, &mut proposals);
+        proposals
+    }
+
+    /// Requeues the messages whose backoff has ended.
+    fn requeue_due_retries(&mut self, now: Millis) {
+        while let Some(&(at, key, seq)) = self.retries.first().filter(|(at, ..)| *at <= now) {
+            self.retries.remove(&(at, key, seq));
+            if let Some(live) = self.groups.get_mut(&key) {
+                live.backing_off.remove(&seq);
+                live.requeue(seq);
+                self.make_runnable(key);
+            }
+        }
+    }
+
+    /// Fails the deliveries whose leases have timed out, and throttles their consumers.
+    fn expire_leases(&mut self, state: &State, now: Millis, proposals: &mut Vec<Proposal>) {
         let horizon = self.grace.expiry_horizon(now);
         while let Some(counter) = self.leases.next_expired(horizon) {
-            if self.is_unheard(counter) {
+            if self.is_expiry_suspended(counter) {
                 self.renew(now, counter);
                 continue;
             }
@@ -465,7 +478,7 @@ impl Dispatch {
             let Lease { subscription: key, serial, visibility_timeout_ms, holder, .. } =
                 *self.leases.get(counter).expect("it has just run out");
             if holder == Holder::Unclaimed {
-                self.give_back(counter);
+                self.release_lease(counter);
                 continue;
             }
 
@@ -487,11 +500,6 @@ impl Dispatch {
                 self.unreserve_consumer(key);
             }
         }
-
-        self.propose_filtered(state, now, &mut proposals);
-        self.expire(state, now, &mut proposals);
-        self.apply_retention(state, now, &mut proposals);
-        proposals
     }
 
     /// Returns the next time at which [`Dispatch::tick`] has work.
@@ -546,7 +554,7 @@ impl Dispatch {
     /// not count.
     #[must_use]
     pub fn free_credit(&self) -> u64 {
-        let able = self.subscriptions.values().filter(|subscription| subscription.is_able());
+        let able = self.subscriptions.values().filter(|subscription| subscription.can_receive());
         able.map(|subscription| u64::from(subscription.bounds.messages - subscription.unacked()))
             .sum()
     }
@@ -586,7 +594,7 @@ impl Dispatch {
         self.groups
             .get(&GroupKey { queue: queue.id, group: group.id })?
             .oldest_waiting(queue, group)
-            .map(|facts| facts.at)
+            .map(|meta| meta.at)
     }
 
     /// Returns the messages that a group is likely to deliver next: the head of each open lane,

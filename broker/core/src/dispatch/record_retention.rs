@@ -50,7 +50,7 @@ pub(super) fn trim(stream: &Queue, now: Millis, count_max: u64) -> Trim {
         while bytes > stream.options.max_bytes - stream.options.max_bytes / FREED_PART
             && seq < end.min(stream.next_seq() - 1)
         {
-            bytes -= records.get(seq).map_or(0, |facts| u64::from(facts.size));
+            bytes -= records.get(seq).map_or(0, |meta| u64::from(meta.size));
             seq += 1;
         }
         to = to.max(seq);

@@ -16,14 +16,14 @@ use crate::dispatch::select::limits::NEVER;
 use crate::dispatch::{Dispatch, Ending, GroupKey, Proposal};
 use crate::entry::MESSAGES_PER_ENTRY_MAX;
 use crate::ids::{Millis, QueueId, Seq};
-use crate::messages::Facts;
+use crate::messages::MessageMeta;
 use crate::options::{Mode, OnFull, QueueOptions};
 use crate::queue::Queue;
 use crate::state::State;
 
 /// One check of a queue removes at most this many messages. The next check follows when their
 /// removal is applied.
-const PER_LOOK_MAX: usize = 10_000;
+const REMOVED_PER_CHECK_MAX: usize = 10_000;
 
 /// The schedule of the retention checks.
 #[derive(Debug, Default)]
@@ -49,7 +49,7 @@ impl Retention {
         let is_watched = self.age_of.contains_key(&queue.id) && !self.holding.contains(&queue.id);
         let is_due = match queue.id.is_records() {
             true => !is_watched || record_retention::is_over_limit(queue),
-            false => is_crowded(queue) || (max_age(&queue.options).is_some() && !is_watched),
+            false => must_evict(queue) || (max_age(&queue.options).is_some() && !is_watched),
         };
         if is_due {
             self.due.insert(queue.id);
@@ -86,7 +86,7 @@ impl Retention {
     }
 
     /// Sets the time of a queue's next age check.
-    fn look_again_at(&mut self, queue: QueueId, at: Millis) {
+    fn schedule_check(&mut self, queue: QueueId, at: Millis) {
         self.forget_age(queue);
         self.ages.insert((at, queue));
         self.age_of.insert(queue, at);
@@ -136,13 +136,13 @@ fn is_used(live: &GroupDispatch) -> bool {
 }
 
 /// Whether a full queue evicts its oldest messages instead of refusing new ones.
-fn makes_room(options: &QueueOptions) -> bool {
+fn drops_oldest(options: &QueueOptions) -> bool {
     options.on_full == OnFull::DropOldest
 }
 
 /// Whether a queue is over its limits and must evict messages.
-fn is_crowded(queue: &Queue) -> bool {
-    makes_room(&queue.options) && queue.is_over_limits()
+fn must_evict(queue: &Queue) -> bool {
+    drops_oldest(&queue.options) && queue.is_over_limits()
 }
 
 /// Returns the maximum age of messages. Only streams have one.
@@ -167,15 +167,15 @@ impl Held {
     }
 
     /// Subtracts one message.
-    pub fn lose(&mut self, facts: Facts) {
+    pub fn lose(&mut self, meta: MessageMeta) {
         self.messages = self.messages.saturating_sub(1);
-        self.bytes = self.bytes.saturating_sub(u64::from(facts.size));
+        self.bytes = self.bytes.saturating_sub(u64::from(meta.size));
     }
 
     /// Whether a queue with this usage and these options removes its oldest message, once that is
     /// not leased.
     #[must_use]
-    pub fn lets_go(self, options: &QueueOptions, oldest: Facts, now: Millis) -> bool {
+    pub fn evicts(self, options: &QueueOptions, oldest: MessageMeta, now: Millis) -> bool {
         (self.messages > 1 && self.exceeds(options, 1))
             || max_age(options).is_some_and(|age| oldest.at.saturating_add(age) <= now)
     }
@@ -184,7 +184,7 @@ impl Held {
     /// counts.
     fn exceeds(self, options: &QueueOptions, times: u64) -> bool {
         let over = |held: u64, max: u64| max != 0 && held > max.saturating_mul(times);
-        makes_room(options)
+        drops_oldest(options)
             && (over(self.messages, options.max_messages) || over(self.bytes, options.max_bytes))
     }
 }
@@ -195,7 +195,7 @@ struct Surplus {
     /// The messages to remove.
     gone: Vec<Seq>,
     /// The messages that stay only because they are leased.
-    leased: VecDeque<(Seq, Facts)>,
+    leased: VecDeque<(Seq, MessageMeta)>,
     /// When the next message reaches its maximum age.
     next: Option<Millis>,
 }
@@ -215,8 +215,8 @@ impl Dispatch {
         }
         for id in std::mem::take(&mut self.retention.due) {
             match state.queue(id) {
-                Some(stream) if id.is_records() => self.look_at_records(stream, now, proposals),
-                Some(queue) => self.look_at(queue, now, proposals),
+                Some(stream) if id.is_records() => self.trim_records(stream, now, proposals),
+                Some(queue) => self.trim_queue(queue, now, proposals),
                 None => {}
             }
         }
@@ -224,17 +224,17 @@ impl Dispatch {
     }
 
     /// Proposes to delete the records that are too old or too many, or schedules the next check.
-    fn look_at_records(&mut self, stream: &Queue, now: Millis, proposals: &mut Vec<Proposal>) {
-        match record_retention::trim(stream, now, PER_LOOK_MAX as u64) {
+    fn trim_records(&mut self, stream: &Queue, now: Millis, proposals: &mut Vec<Proposal>) {
+        match record_retention::trim(stream, now, REMOVED_PER_CHECK_MAX as u64) {
             // The stream is checked again when this is applied.
             Trim::Below(to) => proposals.push(Proposal::Floor { queue: stream.id, to }),
-            Trim::NotBefore(at) => self.retention.look_again_at(stream.id, at),
+            Trim::NotBefore(at) => self.retention.schedule_check(stream.id, at),
             Trim::Nothing => {}
         }
     }
 
     /// Proposes to remove a queue's surplus messages, or schedules the next check.
-    fn look_at(&mut self, queue: &Queue, now: Millis, proposals: &mut Vec<Proposal>) {
+    fn trim_queue(&mut self, queue: &Queue, now: Millis, proposals: &mut Vec<Proposal>) {
         let Surplus { gone, leased, next } = self.surplus(queue, now);
         if leased.is_empty() {
             self.retention.holding.remove(&queue.id);
@@ -244,7 +244,7 @@ impl Dispatch {
 
         if gone.is_empty() {
             if let Some(at) = next {
-                self.retention.look_again_at(queue.id, at);
+                self.retention.schedule_check(queue.id, at);
             }
             return;
         }
@@ -268,10 +268,11 @@ impl Dispatch {
     /// Finds the oldest messages that exceed a queue's limits or maximum age.
     fn surplus(&self, queue: &Queue, now: Millis) -> Surplus {
         let age = max_age(&queue.options);
-        let outlives =
-            |facts: Facts, times: u64| Some(facts.at.saturating_add(age?.saturating_mul(times)));
+        let outlives = |meta: MessageMeta, times: u64| {
+            Some(meta.at.saturating_add(age?.saturating_mul(times)))
+        };
         let is_older =
-            |facts: Facts, times: u64| outlives(facts, times).is_some_and(|until| until <= now);
+            |meta: MessageMeta, times: u64| outlives(meta, times).is_some_and(|until| until <= now);
         let mut surplus = Surplus::default();
 
         // `newer` is the usage from the examined message on, and `all` the usage after the
@@ -280,35 +281,35 @@ impl Dispatch {
         let mut all = Held::by(queue);
         let mut next = queue.messages().next_at(0);
         while let Some(seq) = next {
-            if surplus.gone.len() == PER_LOOK_MAX {
+            if surplus.gone.len() == REMOVED_PER_CHECK_MAX {
                 return surplus;
             }
-            let facts = queue.messages().get(seq).expect("it is listed");
+            let meta = queue.messages().get(seq).expect("it is listed");
             next = queue.messages().next_at(seq + 1);
-            let is_crowded_out = next.is_some() && newer.exceeds(&queue.options, 1);
-            if !is_crowded_out && !is_older(facts, 1) {
-                surplus.next = outlives(facts, 1);
+            let is_over_limit = next.is_some() && newer.exceeds(&queue.options, 1);
+            if !is_over_limit && !is_older(meta, 1) {
+                surplus.next = outlives(meta, 1);
                 break;
             }
 
-            newer.lose(facts);
-            if self.is_leased(queue, seq) && !is_older(facts, 2) {
-                surplus.leased.push_back((seq, facts));
+            newer.lose(meta);
+            if self.is_leased(queue, seq) && !is_older(meta, 2) {
+                surplus.leased.push_back((seq, meta));
             } else {
-                all.lose(facts);
+                all.lose(meta);
                 surplus.gone.push(seq);
             }
         }
 
         while all.exceeds(&queue.options, 2)
-            && let Some((seq, facts)) = surplus.leased.pop_front()
+            && let Some((seq, meta)) = surplus.leased.pop_front()
         {
-            all.lose(facts);
+            all.lose(meta);
             surplus.gone.push(seq);
         }
 
         surplus.gone.sort_unstable();
-        let oldest_leased = surplus.leased.front().and_then(|(_, facts)| outlives(*facts, 2));
+        let oldest_leased = surplus.leased.front().and_then(|(_, meta)| outlives(*meta, 2));
         surplus.next = surplus.next.into_iter().chain(oldest_leased).min();
         surplus
     }

@@ -17,7 +17,7 @@ use crate::state::State;
 
 /// The number of messages and lanes that all groups may examine in one step without delivering
 /// them. That takes a few milliseconds.
-const LOOKS_PER_STEP: u64 = 16_384;
+const WORK_PER_STEP: u64 = 16_384;
 
 /// The number of retired lanes that one step frees.
 const LANES_FREED_PER_STEP: usize = 16_384;
@@ -32,7 +32,7 @@ const CATCH_UP_MAX: u64 = 16;
 #[derive(Debug)]
 pub(crate) struct StepScheduler {
     number: u64,
-    looks: u64,
+    work: u64,
     /// See [`Dispatch::set_lookahead`].
     pub(crate) lookahead: Option<u64>,
     interrupted: BTreeSet<GroupKey>,
@@ -53,7 +53,7 @@ impl Default for StepScheduler {
     fn default() -> StepScheduler {
         StepScheduler {
             number: 1,
-            looks: LOOKS_PER_STEP,
+            work: WORK_PER_STEP,
             lookahead: None,
             interrupted: BTreeSet::new(),
             releasing: BTreeSet::new(),
@@ -100,10 +100,10 @@ impl StepScheduler {
         if live.step.number != self.number {
             let sorting = (self.resumed.max(self.interrupted.len() + 1) as u64).min(SHARES_MAX);
             let arrived = live.step.interrupted_at.map_or(0, |end| context.queue.next_seq() - end);
-            let looks = self.looks.div_ceil(sorting) + arrived.min(CATCH_UP_MAX * self.looks);
+            let work = self.work.div_ceil(sorting) + arrived.min(CATCH_UP_MAX * self.work);
             live.step = StepBudget {
                 number: self.number,
-                looks,
+                work,
                 lookahead: self.lookahead,
                 interrupted_at: None,
             };
@@ -126,7 +126,7 @@ impl StepScheduler {
         self.retired_lanes
             .extend(Some(live.lanes.restart()).filter(|lanes| lanes.len() > LANES_FREED_PER_STEP));
         let mut keys = std::mem::take(&mut live.keys);
-        if keys.free(LOOKS_PER_STEP) {
+        if keys.free(WORK_PER_STEP) {
             self.retired.push(keys);
         }
     }
@@ -168,8 +168,8 @@ impl StepScheduler {
 impl Dispatch {
     /// Sets how many messages a step may examine without delivering them, at least 1. Tests use it
     /// to shorten steps.
-    pub fn set_step(&mut self, looks: u64) {
-        self.steps.looks = looks.max(1);
+    pub fn set_step(&mut self, work: u64) {
+        self.steps.work = work.max(1);
     }
 
     /// Begins a step, and resumes the groups that the last step interrupted. [`Dispatch::tick`]
@@ -184,12 +184,12 @@ impl Dispatch {
 
     /// Releases as many stale keys as one step allows, and frees retired ones.
     pub(crate) fn release_stale_keys(&mut self, state: &State, now: Millis) {
-        self.steps.retired.pop_if(|keys| !keys.free(LOOKS_PER_STEP));
+        self.steps.retired.pop_if(|keys| !keys.free(WORK_PER_STEP));
         self.steps.retired_lanes.pop_if(|lanes| {
             lanes.truncate(lanes.len().saturating_sub(LANES_FREED_PER_STEP));
             lanes.is_empty()
         });
-        let mut budget = self.steps.looks;
+        let mut budget = self.steps.work;
         while budget > 0
             && let Some(key) = self.steps.releasing.pop_first()
         {

@@ -85,7 +85,7 @@ impl UniqueKeys {
         key: UniqueKey,
     ) -> Option<(MessageId, Seq)> {
         let (id, seq) = self.last(queue.id, key)?;
-        let is_alive = queue.messages().get(seq).is_some_and(|facts| !facts.is_expired(now));
+        let is_alive = queue.messages().get(seq).is_some_and(|meta| !meta.is_expired(now));
         (is_alive && !dispatch.has_begun(queue, seq) && !dispatch.is_leaving(queue, seq))
             .then_some((id, seq))
     }

@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_newer_version_had_to_write_is_refused_with_its_number() {
+    fn newer_format_is_refused_with_its_number() {
         let newer = [Format::NEWEST.0 + 1, 0];
         let refused = format(&mut Decoder::new(&newer), "queue options version").unwrap_err();
         assert_eq!(

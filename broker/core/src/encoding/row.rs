@@ -332,7 +332,7 @@ pub(crate) fn wall_clock(clock: &WallClock) -> RowChange {
 }
 
 /// Returns the change of a row that is stored as a descriptor file, under a pseudo hash.
-pub(crate) fn noted(pseudo_hash: &[u8; 32], value: Option<Vec<u8>>) -> RowChange {
+pub(crate) fn pseudo_file(pseudo_hash: &[u8; 32], value: Option<Vec<u8>>) -> RowChange {
     let key = [&[RowKind::File.byte()][..], pseudo_hash].concat();
     match value {
         Some(value) => RowChange::Put { key, value },

@@ -315,7 +315,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn varint_lengths() {
+    fn varint_len_matches_the_encoded_length() {
         for value in [0, 1, 127, 128, 16_383, 16_384, u64::from(u32::MAX), u64::MAX] {
             let mut out = Vec::new();
             varint(&mut out, value);

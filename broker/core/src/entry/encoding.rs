@@ -102,12 +102,16 @@ impl Entry {
                 put_varint(out, u64::from(group.0));
                 StoredLease::encode_all(stored.iter().copied(), Format::V0_1_2, out);
                 put_varint(out, released.len() as u64);
-                released.iter().for_each(|seq| put_varint(out, *seq));
+                for seq in released {
+                    put_varint(out, *seq);
+                }
             }
             Body::DelayedKeysForgotten { queue, ids } => {
                 put_varint(out, u64::from(queue.0));
                 put_varint(out, ids.len() as u64);
-                ids.iter().for_each(|id| out.extend_from_slice(&id.0));
+                for id in ids {
+                    out.extend_from_slice(&id.0);
+                }
             }
             Body::RowsPacked => {}
             Body::ExpiryPostponed { queue, seq, expires_at } => {
@@ -623,7 +627,7 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn any_bytes_decode_or_err(kind in 0u8..64, bytes in proptest::collection::vec(proptest::num::u8::ANY, 0..80)) {
+        fn decoding_arbitrary_bytes_never_panics(kind in 0u8..64, bytes in proptest::collection::vec(proptest::num::u8::ANY, 0..80)) {
             let _ = Entry::decode(kind, &bytes);
         }
     }

@@ -21,7 +21,9 @@ impl Rerouted {
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         self.from.encode(out);
         put_varint(out, self.to.len() as u64);
-        self.to.iter().for_each(|group| put_varint(out, u64::from(group.0)));
+        for group in &self.to {
+            put_varint(out, u64::from(group.0));
+        }
     }
 
     /// Decodes the output of [`Rerouted::encode`].

@@ -419,7 +419,7 @@ mod tests {
     }
 
     #[test]
-    fn bits_that_no_part_can_have_are_refused() {
+    fn invalid_outcome_bits_are_refused() {
         for (count, ended, is_valid) in [
             (0, &[0][..], true),
             (5, &[0, 2], true),

@@ -156,7 +156,7 @@ impl Group {
     }
 
     /// Clears the gaps before `seq`, which a consumer has acknowledged by settling `seq`.
-    pub(crate) fn hear_of_skipped(&mut self, seq: Seq) {
+    pub(crate) fn acknowledge_gaps(&mut self, seq: Seq) {
         if !self.skipped.is_empty() {
             self.skipped = self.skipped.split_off(&seq);
         }
@@ -339,7 +339,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn floor_follows_what_is_settled() {
+    fn floor_advances_over_contiguous_settlements() {
         let mut group = Group::new(GroupId(1), "g".to_owned(), 10);
         for (seq, floor) in
             [(12, 10), (10, 11), (11, 13), (15, 13), (14, 13), (13, 16), (13, 16), (3, 16)]
@@ -369,7 +369,7 @@ mod tests {
         assert_eq!(Group::decode(GroupId(1), &mut Decoder::new(&bytes)).unwrap(), group);
     }
     #[test]
-    fn what_was_skipped_counts_until_something_behind_it_is_settled() {
+    fn skipped_messages_count_until_a_later_message_is_settled() {
         let mut group = Group::new(GroupId(1), "g".to_owned(), 0);
         group.raise_floor(10);
         group.skip(10, 9);
@@ -386,7 +386,7 @@ mod tests {
         group.skip(1, 13);
         assert_eq!((group.skipped(), group.skipped.len()), (13, 2));
         group.settle(12);
-        group.hear_of_skipped(12);
+        group.acknowledge_gaps(12);
         assert_eq!(group.skipped(), 1, "13 went after 12 was delivered");
     }
 }

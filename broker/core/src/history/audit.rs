@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn records_come_back_from_their_rows_in_one_order() {
+    fn changes_and_refusals_share_one_order_and_round_trip() {
         let mut audit = Audit::default();
         for (what, record) in
             [(Audited::Change, b"a"), (Audited::Refusal, b"b"), (Audited::Change, b"c")]
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals_push_out_each_other_and_no_change() {
+    fn refusals_evict_only_other_refusals() {
         let mut audit = Audit::default();
         audit.add(1, Audited::Change, 0, b"kept".to_vec());
         for _ in 0..3 {
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_pushes_out_only_its_own_oldest_records() {
+    fn flooding_client_evicts_only_its_own_oldest_records() {
         let record = |texts: [&str; 3]| {
             let mut record = Vec::new();
             SHARED_BY.iter().zip(texts).for_each(|(field, text)| {
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_goes_when_it_is_old() {
+    fn change_record_is_deleted_after_400_days() {
         let mut audit = Audit::default();
         audit.add(DAY_MS, Audited::Change, 0, b"a".to_vec());
         audit.add(401 * DAY_MS, Audited::Change, 0, b"b".to_vec());

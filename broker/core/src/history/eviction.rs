@@ -36,8 +36,8 @@ impl State {
     ) -> BTreeMap<QueueId, OldestRecords> {
         let next_record = |stream: &Queue, from: Seq| {
             let seq = stream.messages().next_at(from)?;
-            let facts = stream.messages().get(seq)?;
-            Some(Reverse((facts.at, stream.id, seq, u64::from(facts.size))))
+            let meta = stream.messages().get(seq)?;
+            Some(Reverse((meta.at, stream.id, seq, u64::from(meta.size))))
         };
         let mut heads: BinaryHeap<_> =
             self.record_streams().filter_map(|stream| next_record(stream, 0)).collect();

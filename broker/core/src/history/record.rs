@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn the_facts_are_pinned() {
+    fn record_encoding_is_pinned() {
         let mut record = Vec::new();
         acked().encode(&[], &mut record);
         assert_eq!(record, [0xfa, 0x7f, 14, 1, 0, 0, 7, 9, 8, 1, 1, b'g', 1, b'c', 0, 0, 0]);
@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_and_a_cut_record_are_no_records() {
+    fn plain_message_and_truncated_record_fail_to_decode() {
         assert!(Record::decode(&message(b"p")).is_err());
         let mut record = Vec::new();
         acked().encode(&message(b"p"), &mut record);

@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_has_one_row_which_goes_when_it_is_not_seen_for_a_month() {
+    fn client_has_one_row_that_is_deleted_after_a_month_unseen() {
         let mut seen_clients = SeenClients::default();
         seen_clients.saw(5 * DAY_MS, [1; 16], b"a".to_vec());
         seen_clients.saw(5 * DAY_MS, [2; 16], b"b".to_vec());
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn an_epoch_in_which_nobody_noted_clients_begins_anew() {
+    fn tracking_restarts_after_an_untracked_epoch() {
         let mut seen_clients = SeenClients::default();
         for (now, epoch, since) in [(10, 3, 10), (20, 4, 10), (25, 4, 10), (30, 6, 30), (40, 7, 30)]
         {
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn an_epoch_after_a_week_without_clients_begins_anew() {
+    fn tracking_restarts_after_a_week_without_clients() {
         let mut seen_clients = SeenClients::default();
         seen_clients.watched(DAY_MS, 1);
         seen_clients.saw(40 * DAY_MS, [1; 16], b"a".to_vec());

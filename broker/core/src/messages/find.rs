@@ -202,7 +202,7 @@ pub struct Candidates {
 mod tests {
     use super::*;
     use crate::QueueId;
-    use crate::messages::{Facts, Messages};
+    use crate::messages::{MessageMeta, Messages};
 
     fn id(seq: Seq) -> MessageId {
         MessageId::ulid(1_800_000_000_000 + seq / 100, 0, QueueId(1), u32::try_from(seq).unwrap())
@@ -218,7 +218,7 @@ mod tests {
             });
             messages.push(
                 seq,
-                Facts {
+                MessageMeta {
                     size: 1,
                     properties: Properties {
                         key: key_hash(&seq.to_string()),
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn among_many_messages_only_the_one_is_a_candidate() {
+    fn only_the_matching_message_is_a_candidate() {
         let messages = messages(20_000, |_| Some("order_id"));
         for seq in [0, 1_023, 1_024, 4_711, 19_999] {
             assert_eq!(scan(&messages, &Probe::for_id(id(seq)), 0), [seq]);

@@ -81,7 +81,9 @@ impl Tags {
         for (group, tags) in self.tags.as_chunks::<LANES>().0.iter().enumerate() {
             if tags.iter().fold(false, |found, tag| found | (*tag == wanted)) {
                 let matches = (0..LANES).filter(|at| tags[*at] == wanted);
-                matches.for_each(|at| slots.insert(group * LANES + at));
+                for at in matches {
+                    slots.insert(group * LANES + at);
+                }
             }
         }
         slots

@@ -40,7 +40,7 @@ pub struct Messages {
 
 /// The metadata of one message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Facts {
+pub struct MessageMeta {
     /// The size of the payload and headers, in bytes.
     pub size: u32,
     /// Its key, expiry, lane and priority.
@@ -49,7 +49,7 @@ pub struct Facts {
     pub at: Millis,
 }
 
-impl Facts {
+impl MessageMeta {
     /// Whether its time to live has passed.
     #[must_use]
     pub fn is_expired(&self, now: Millis) -> bool {
@@ -127,7 +127,7 @@ impl Messages {
     /// Returns the metadata of a stored message.
     #[must_use]
     #[inline]
-    pub fn get(&self, seq: Seq) -> Option<Facts> {
+    pub fn get(&self, seq: Seq) -> Option<MessageMeta> {
         let (number, at) = split(seq);
         self.chunk(number)?.get(at)
     }
@@ -267,26 +267,26 @@ impl Messages {
     }
 
     /// Appends a message, whose position must follow all others.
-    pub(crate) fn push(&mut self, seq: Seq, facts: Facts) {
-        debug_assert!(facts.size != u32::MAX, "a size is far below 4 GiB");
+    pub(crate) fn push(&mut self, seq: Seq, meta: MessageMeta) {
+        debug_assert!(meta.size != u32::MAX, "a size is far below 4 GiB");
         let (number, at) = split(seq);
         if self.chunks.back().is_none_or(|chunk| chunk.number != number) {
-            self.chunks.push_back(Chunk::new(number, facts.at));
+            self.chunks.push_back(Chunk::new(number, meta.at));
         }
 
         let chunk = self.chunks.back_mut().expect("just pushed");
-        chunk.push(at, facts);
+        chunk.push(at, meta);
         if chunk.is_full() {
             chunk.thin_if_sparse();
             chunk.recount(&mut self.memory_bytes);
         }
 
-        if facts.properties.has_lane_or_priority() {
+        if meta.properties.has_lane_or_priority() {
             self.plain_from = seq + 1;
         }
-        self.largest = if self.count == 0 { facts.size } else { self.largest.max(facts.size) };
+        self.largest = if self.count == 0 { meta.size } else { self.largest.max(meta.size) };
         self.count += 1;
-        self.bytes += u64::from(facts.size);
+        self.bytes += u64::from(meta.size);
     }
 
     /// Removes a message, and returns whether it was stored.
@@ -323,7 +323,9 @@ impl Messages {
             self.bytes -= bytes_of(&chunk);
             self.memory_bytes -= chunk.counted_bytes;
             self.count -= chunk.live as u64;
-            chunk.ranges().for_each(&mut gone);
+            for range in chunk.ranges() {
+                gone(range);
+            }
         }
         while let Some(seq) = self.next_at(0).filter(|seq| *seq < to) {
             self.remove(seq);
@@ -404,7 +406,7 @@ mod tests {
             let expires_at = if seq % 3 == 0 { 9_000 + seq } else { 0 };
             messages.push(
                 seq,
-                Facts {
+                MessageMeta {
                     size,
                     properties: Properties { key, expires_at, ..Properties::PLAIN },
                     at: 1_000 + seq / 10,
@@ -415,7 +417,7 @@ mod tests {
     }
 
     #[test]
-    fn chunks_leave_from_the_front_and_survive_encoding() {
+    fn partly_removed_chunks_can_be_searched_and_round_trip() {
         let mut messages = filled(100..5_000);
         for seq in (100..3_000).chain(3_500..3_600) {
             assert!(messages.remove(seq));
@@ -450,7 +452,7 @@ mod tests {
     fn a_stored_chunk_is_pinned() {
         let mut messages = Messages::default();
         for (seq, size, at) in [(1, 5, 1_000), (2, 300, 1_003), (3, 0, 1_003)] {
-            messages.push(seq, Facts { size, properties: Properties::PLAIN, at });
+            messages.push(seq, MessageMeta { size, properties: Properties::PLAIN, at });
         }
         messages.remove(2);
         let mut bytes = Vec::new();
@@ -465,13 +467,13 @@ mod tests {
     }
 
     #[test]
-    fn a_message_that_comes_long_after_its_neighbours_keeps_its_time() {
+    fn message_months_after_its_neighbours_keeps_its_time() {
         const DAY: Millis = 24 * 60 * 60 * 1_000;
         let mut messages = Messages::default();
         (0..200).for_each(|day| {
             messages.push(
                 day,
-                Facts {
+                MessageMeta {
                     size: 1,
                     properties: Properties { key: day % 2, ..Properties::PLAIN },
                     at: day * DAY,
@@ -483,7 +485,8 @@ mod tests {
         let mut copy = Messages::default();
         copy.decode_chunk(0, &mut Decoder::new(&bytes)).unwrap();
         for messages in [&mut messages, &mut copy] {
-            messages.push(200, Facts { size: 1, properties: Properties::PLAIN, at: 200 * DAY });
+            messages
+                .push(200, MessageMeta { size: 1, properties: Properties::PLAIN, at: 200 * DAY });
             assert!((0..=200).all(|day| messages.get(day).unwrap().at == day * DAY
                 && messages.first_since(day * DAY) == Some(day)));
         }
@@ -504,7 +507,7 @@ mod tests {
     }
 
     #[test]
-    fn what_goes_together_goes_as_if_it_went_one_by_one() {
+    fn bulk_removal_matches_removal_one_by_one() {
         let whole = filled(100..9_000);
         let holes = |seq: &Seq| seq % 1_000 > 900 || (3_000..5_500).contains(seq);
         for to in [0, 100, 101, 1_024, 3_500, 5_000, 8_999, 9_000] {
@@ -535,7 +538,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_that_stays_keeps_no_chunk_but_its_own() {
+    fn empty_chunks_are_freed_behind_a_remaining_message() {
         let mut messages = filled(0..20_000);
         for seq in (0..20_000).filter(|seq| *seq != 5 && *seq != 19_999) {
             messages.remove(seq);
@@ -548,7 +551,7 @@ mod tests {
     }
 
     #[test]
-    fn a_chunk_that_went_hides_no_time_after_loading() {
+    fn search_by_time_skips_removed_chunks_after_loading() {
         let mut messages = filled(0..5_000);
         for seq in 1_000..3_100 {
             messages.remove(seq);
@@ -578,7 +581,11 @@ mod tests {
             };
             messages.push(
                 seq,
-                Facts { size: u32::try_from(seq % 300).unwrap(), properties, at: 1_000 + seq / 10 },
+                MessageMeta {
+                    size: u32::try_from(seq % 300).unwrap(),
+                    properties,
+                    at: 1_000 + seq / 10,
+                },
             );
         }
         messages
@@ -611,7 +618,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_keep_their_facts_however_few_of_their_chunk_are_left() {
+    fn messages_keep_their_metadata_when_their_chunk_is_thinned() {
         const END: Seq = 4_500;
         let whole = with_everything(100..END);
         let mut messages = whole.clone();
@@ -628,27 +635,27 @@ mod tests {
                 );
                 assert_eq!(
                     messages.bytes(),
-                    left.iter().map(|(_, facts)| u64::from(facts.size)).sum::<u64>()
+                    left.iter().map(|(_, meta)| u64::from(meta.size)).sum::<u64>()
                 );
 
                 let expired =
-                    left.iter().filter(|(_, facts)| facts.is_expired(20_000)).map(|(seq, _)| *seq);
+                    left.iter().filter(|(_, meta)| meta.is_expired(20_000)).map(|(seq, _)| *seq);
                 assert!(messages.expired(0, 0, 20_000).eq(expired), "one in {step}");
                 for time in 990..1_460 {
                     assert_eq!(
                         messages.first_since(time),
-                        left.iter().find(|(_, facts)| facts.at >= time).map(|(seq, _)| *seq)
+                        left.iter().find(|(_, meta)| meta.at >= time).map(|(seq, _)| *seq)
                     );
                 }
-                assert!(left.iter().all(|(seq, facts)| *seq < messages.plain_from()
-                    || !facts.properties.has_lane_or_priority()));
+                assert!(left.iter().all(|(seq, meta)| *seq < messages.plain_from()
+                    || !meta.properties.has_lane_or_priority()));
             }
         }
     }
 
     #[test]
-    fn a_message_that_waits_keeps_no_memory_of_its_neighbours() {
-        let facts = Facts {
+    fn sparse_chunk_frees_the_memory_of_removed_messages() {
+        let meta = MessageMeta {
             size: 1,
             properties: Properties {
                 key: 1,
@@ -664,7 +671,7 @@ mod tests {
             let mut messages = Messages::default();
             for seq in 0..20 * CHUNK + lag {
                 if seq < 20 * CHUNK {
-                    messages.push(seq, facts);
+                    messages.push(seq, meta);
                 }
                 if let Some(gone) = seq.checked_sub(lag).filter(|seq| seq % CHUNK != CHUNK - 1) {
                     messages.remove(gone);
@@ -690,12 +697,12 @@ mod tests {
             (0, Priority::DEFAULT, 0),
         ] {
             let mut messages = Messages::default();
-            let facts = Facts {
+            let meta = MessageMeta {
                 size: 1,
                 properties: Properties { lane, priority, ..Properties::PLAIN },
                 at: 0,
             };
-            (700..2 * CHUNK).for_each(|seq| messages.push(seq, facts));
+            (700..2 * CHUNK).for_each(|seq| messages.push(seq, meta));
             assert_eq!(
                 [property_bytes(&messages), property_bytes(&reloaded(&messages))],
                 [bytes * 2_048; 2]
@@ -710,10 +717,10 @@ mod tests {
         for (seq, lane, priority) in
             [(0, 0, Priority::DEFAULT), (1, 7, Priority::MAX), (2, 7, Priority::MAX)]
         {
-            plain.push(seq, Facts { size: 1, properties: Properties::PLAIN, at: 0 });
+            plain.push(seq, MessageMeta { size: 1, properties: Properties::PLAIN, at: 0 });
             messages.push(
                 seq,
-                Facts {
+                MessageMeta {
                     size: 1,
                     properties: Properties { lane, priority, ..Properties::PLAIN },
                     at: 0,

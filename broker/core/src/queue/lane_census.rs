@@ -116,7 +116,7 @@ impl LaneCensus {
     }
 
     fn is_in_pass(&self, queue: &Queue, seq: Seq) -> bool {
-        let lane = || queue.messages().get(seq).map(|facts| facts.properties.lane);
+        let lane = || queue.messages().get(seq).map(|meta| meta.properties.lane);
         self.passes == 1 || lane().is_some_and(|lane| lane % self.passes == self.pass)
     }
 
@@ -129,8 +129,8 @@ impl LaneCensus {
             leases += u64::from(is_leased);
         }
 
-        let Some(facts) = queue.messages().get(seq).filter(|_| waits || leases > 0) else { return };
-        let lane = facts.properties.lane;
+        let Some(meta) = queue.messages().get(seq).filter(|_| waits || leases > 0) else { return };
+        let lane = meta.properties.lane;
         let count = self.counted.entry(lane).or_insert(LaneCount {
             lane,
             samples: [seq; 2],
@@ -138,7 +138,7 @@ impl LaneCensus {
         });
         count.waiting += u64::from(waits);
         count.in_flight += leases;
-        count.oldest_at = count.oldest_at.or(waits.then_some(facts.at));
+        count.oldest_at = count.oldest_at.or(waits.then_some(meta.at));
         count.samples[0] = seq;
     }
 

@@ -57,9 +57,9 @@ impl LaneCounts {
     #[inline]
     pub(crate) fn take(&mut self, messages: &mut Messages, seq: Seq) -> bool {
         if self.sum > 0
-            && let Some(facts) = messages.get(seq)
+            && let Some(meta) = messages.get(seq)
         {
-            self.remove(facts.properties.lane);
+            self.remove(meta.properties.lane);
         }
         messages.remove(seq)
     }

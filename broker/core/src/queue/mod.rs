@@ -234,7 +234,7 @@ impl Queue {
 
     /// Returns the name of the group that is furthest behind, if any group has a backlog.
     #[must_use]
-    pub fn holder(&self) -> Option<&str> {
+    pub fn slowest_group(&self) -> Option<&str> {
         let behind = self.groups.values().filter(|group| group.floor < self.next_seq);
         behind.min_by_key(|group| group.floor).map(|group| group.name.as_str())
     }

@@ -425,7 +425,7 @@ mod tests {
     }
 
     #[test]
-    fn each_option_of_flow_control_needs_its_format_and_comes_back() {
+    fn flow_control_options_need_format_4_and_round_trip() {
         let plain = QueueOptions::default;
         let rate = Some(Rate { count: 3, span_ms: 10_000 });
         for options in [
@@ -470,7 +470,7 @@ mod tests {
     }
 
     #[test]
-    fn declared_groups_need_format_6_and_come_back_with_the_options_of_other_formats() {
+    fn declared_groups_need_format_6_and_round_trip_with_other_options() {
         for (rules, lane_by) in
             [(Rules::Off, ""), (Rules::Warn, "customer"), (Rules::Enforce, "customer")]
         {
@@ -490,7 +490,7 @@ mod tests {
     }
 
     #[test]
-    fn a_dead_letter_queue_labels_and_a_receipt_key_need_format_8_and_come_back() {
+    fn dead_letter_queue_labels_and_receipt_key_need_format_8_and_round_trip() {
         let plain = || QueueOptions { lane_by: "customer".to_owned(), ..QueueOptions::default() };
         let labels = Labels::from([
             ("team".to_owned(), "shop".to_owned()),
@@ -517,7 +517,7 @@ mod tests {
     }
 
     #[test]
-    fn keeping_unmatched_messages_needs_format_9_and_comes_back() {
+    fn on_unmatched_dlq_needs_format_9_and_round_trips() {
         let lane_by = "customer".to_owned();
         let dead_letter_queue = "failed".to_owned();
         let options = QueueOptions {

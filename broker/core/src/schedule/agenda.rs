@@ -77,7 +77,9 @@ impl Agenda {
     #[must_use]
     pub fn new(state: &State) -> Agenda {
         let mut agenda = Agenda::default();
-        state.schedules().all.keys().for_each(|key| agenda.look_at(key));
+        for key in state.schedules().all.keys() {
+            agenda.make_due(key);
+        }
         agenda
     }
 
@@ -115,7 +117,7 @@ impl Agenda {
     }
 
     /// Returns the refused schedules that retry at the logical time `now`. For each, call
-    /// [`Agenda::look_at`] if its queue has capacity, and [`Agenda::refuse`] otherwise.
+    /// [`Agenda::make_due`] if its queue has capacity, and [`Agenda::refuse`] otherwise.
     pub fn retries(&mut self, now: Millis) -> Vec<Key> {
         if self.next_retry().is_none_or(|at| at > now) {
             return Vec::new();
@@ -135,7 +137,7 @@ impl Agenda {
     /// Returns up to `max` due runs of a schedule, and makes it wait for the following run.
     ///
     /// If a run is not proposed, skip the later ones, and call [`Agenda::refuse`] or
-    /// [`Agenda::look_at`]. `takes` returns whether a group's filter matches the schedule's
+    /// [`Agenda::make_due`]. `takes` returns whether a group's filter matches the schedule's
     /// message.
     pub fn plan(
         &mut self,
@@ -201,7 +203,7 @@ impl Agenda {
     }
 
     /// Makes a schedule due, so that it is planned again.
-    pub fn look_at(&mut self, key: &Key) {
+    pub fn make_due(&mut self, key: &Key) {
         self.put(key, WaitSet::Time(0));
     }
 
@@ -220,13 +222,15 @@ impl Agenda {
                 Some(schedule) if schedule.is_paused => {
                     self.put(key, WaitSet::Nowhere).waiting = None
                 }
-                Some(_) => self.look_at(key),
+                Some(_) => self.make_due(key),
                 None => self.forget(key),
             },
             Applied::Queue(queue) if state.queue(*queue).is_none() => {
                 let keys: Vec<_> =
                     of_queue(&self.slots, *queue, "").map(|(key, _)| key.clone()).collect();
-                keys.iter().for_each(|key| self.forget(key));
+                for key in &keys {
+                    self.forget(key);
+                }
             }
             Applied::Settled(settle) | Applied::FilteredOut(settle) => {
                 self.wake_among(state, settle.queue, &settle.seqs)
@@ -235,7 +239,7 @@ impl Agenda {
             Applied::Moved { origin, .. } => match origin {
                 Origin::Scheduled(run) if run.after.is_some() => self.ran(&run.key),
                 // The operator's run is now the schedule's previous message.
-                Origin::Scheduled(run) => self.look_at(&run.key),
+                Origin::Scheduled(run) => self.make_due(&run.key),
                 Origin::Failed { queue, seqs, .. } | Origin::Redriven { from: queue, seqs, .. } => {
                     self.wake_among(state, *queue, seqs)
                 }
@@ -269,12 +273,14 @@ impl Agenda {
         };
         if let Some(Blocker::Refused(_)) = slot.waiting.take() {
             // A queue has capacity again, so other refused schedules need not wait for their turns.
-            self.first_refused(2).iter().for_each(|key| self.look_at(key));
+            for key in &self.first_refused(2) {
+                self.make_due(key);
+            }
         }
         // If the schedule was planned while this run was being written, it waits for a message that
         // is no longer the previous one.
         if self.slots.get(key).is_some_and(|slot| matches!(slot.set, WaitSet::Unsettled(_))) {
-            self.look_at(key);
+            self.make_due(key);
         }
     }
 
@@ -284,7 +290,9 @@ impl Agenda {
 
     fn wake_among(&mut self, state: &State, queue: QueueId, seqs: &[Seq]) {
         if self.unsettled.range((queue, 0)..=(queue, Seq::MAX)).next().is_some() {
-            seqs.iter().for_each(|seq| self.wake(state, queue, *seq..=*seq));
+            for seq in seqs {
+                self.wake(state, queue, *seq..=*seq);
+            }
         }
     }
 
@@ -295,7 +303,9 @@ impl Agenda {
             .filter(|((_, seq), _)| !is_unsettled(state, queue, *seq, |_| true))
             .map(|(_, key)| key.clone())
             .collect();
-        keys.iter().for_each(|key| self.look_at(key));
+        for key in &keys {
+            self.make_due(key);
+        }
     }
 
     fn forget(&mut self, key: &Key) {

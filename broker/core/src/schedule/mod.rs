@@ -208,7 +208,7 @@ pub struct Run {
 impl Run {
     /// Creates a manual run at the time `wall`.
     #[must_use]
-    pub fn by_hand(key: Key, wall: Millis) -> Run {
+    pub fn manual(key: Key, wall: Millis) -> Run {
         Run { key, after: None, time: wall, at: wall, missed: 0, reason: Reason::Down }
     }
 }

@@ -33,7 +33,7 @@ impl State {
 
     /// Whether naming `target` as the dead letter queue of `source` would create a cycle.
     #[must_use]
-    pub fn closes_circle(&self, source: &str, target: &str) -> bool {
+    pub fn creates_dead_letter_cycle(&self, source: &str, target: &str) -> bool {
         let next = |name: &&str| {
             self.queue_named(name).map(|queue| queue.options.dead_letter_queue.as_str())
         };

@@ -23,7 +23,9 @@ impl State {
     pub(super) fn delayed_keys_forgotten(&mut self, id: QueueId, ids: Vec<MessageId>) -> Applied {
         self.uses(Format::V0_1_1);
         let Some(queue) = self.queues.get_mut(&id) else { return Applied::Nothing };
-        ids.into_iter().for_each(|id| queue.dedup.forget_delayed(Some(id)));
+        for id in ids {
+            queue.dedup.forget_delayed(Some(id));
+        }
         self.keys_changed(id);
         Applied::Nothing
     }

@@ -58,10 +58,9 @@ impl State {
         for id in &to {
             let group = queue.groups.get_mut(id).expect("just found");
             let reopened = seqs.iter().filter(|seq| group.unsettle(**seq)).count() as u64;
-            group
-                .filter
-                .iter_mut()
-                .for_each(|filter| filter.filtered = filter.filtered.saturating_sub(reopened));
+            if let Some(filter) = &mut group.filter {
+                filter.filtered = filter.filtered.saturating_sub(reopened);
+            }
             self.dirty.groups.insert((from.queue, *id));
         }
         Applied::Rerouted(Rerouted { from: Settle { seqs, ..from }, to })

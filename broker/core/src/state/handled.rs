@@ -63,7 +63,7 @@ impl State {
     /// Returns the change to a queue's row of handled messages, if it needs one.
     fn take_handled_row(&mut self, id: QueueId) -> Option<RowChange> {
         let known = self.handled.remove(&id);
-        let deletion = known.is_some().then(|| row::noted(&handled::pseudo_hash(id), None));
+        let deletion = known.is_some().then(|| row::pseudo_file(&handled::pseudo_hash(id), None));
         let Some(queue) = self.queues.get(&id) else { return deletion };
 
         let mut handled = known.unwrap_or_default();
@@ -75,7 +75,7 @@ impl State {
 
         let value = handled.encode(queue);
         self.handled.insert(id, handled);
-        Some(row::noted(&handled::pseudo_hash(id), Some(value)))
+        Some(row::pseudo_file(&handled::pseudo_hash(id), Some(value)))
     }
 
     /// After loading, replaces the rows that an older release or a repair has left stale or

@@ -45,7 +45,9 @@ impl State {
         self.uses(Format::V0_1_2);
         if let Some(group) = self.queues.get_mut(&queue).and_then(|queue| queue.groups.get_mut(&id))
         {
-            released.iter().for_each(|seq| group.leases.end(*seq));
+            for seq in &released {
+                group.leases.end(*seq);
+            }
         }
         self.leased(now, Leased { queue, group: id, leases: stored });
         Applied::Released(queue, id, released)

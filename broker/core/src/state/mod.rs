@@ -44,7 +44,7 @@ use crate::history::audit::{Audit, Audited};
 use crate::history::seen_clients::{ClientKey, SeenClients};
 use crate::history::wall_clock::WallClock;
 use crate::ids::{GroupId, Millis, QueueId, Seq};
-use crate::messages::{CHUNK, Facts};
+use crate::messages::{CHUNK, MessageMeta};
 use crate::options::{Mode, QueueOptions};
 use crate::queue::Queue;
 use crate::queue::handled::Handled;
@@ -421,7 +421,7 @@ impl State {
                     due: item.due,
                     number: seq.unwrap_or_else(|| queue.next_delayed - 1),
                 };
-                self.relation(now, id, place, relation);
+                self.add_relation(now, id, place, relation);
                 queue = self.queues.get_mut(&id).expect("it was just used");
             }
 
@@ -463,9 +463,9 @@ impl State {
             // An expired message is settled without a consumer, so it acknowledges no gap.
             if is_new
                 && group.skipped() > 0
-                && queue.messages.get(seq).is_some_and(|facts| !facts.is_expired(now))
+                && queue.messages.get(seq).is_some_and(|meta| !meta.is_expired(now))
             {
-                group.hear_of_skipped(seq);
+                group.acknowledge_gaps(seq);
             }
         }
 
@@ -779,7 +779,7 @@ impl State {
                 .take_rows()
                 .into_iter()
                 .chain(self.audit.take_rows())
-                .map(|(pseudo_hash, row)| row::noted(&pseudo_hash, row)),
+                .map(|(pseudo_hash, row)| row::pseudo_file(&pseudo_hash, row)),
         );
         rows.extend(self.take_handled_rows(&dirty));
         rows.extend(dirty.dropped.iter().map(|id| row::dropped(*id)));
@@ -923,7 +923,8 @@ impl Queue {
     /// Appends a message to the queue, and returns its position.
     fn push(&mut self, now: Millis, item: &Item) -> Seq {
         let seq = self.next_seq;
-        self.messages.push(seq, Facts { size: item.size, properties: item.properties, at: now });
+        self.messages
+            .push(seq, MessageMeta { size: item.size, properties: item.properties, at: now });
         self.stored_lanes.add(item.properties.lane);
         self.next_seq += 1;
         seq
@@ -934,10 +935,9 @@ impl Queue {
     fn begin_group(&self, group: &mut Group, floor: Seq) {
         group.restart(floor.min(self.next_seq));
         group.raise_floor(self.messages.next_at(group.floor).unwrap_or(self.next_seq));
-        self.messages
-            .gaps(group.floor, self.next_seq)
-            .into_iter()
-            .for_each(|gap| group.settled.insert(gap));
+        for gap in self.messages.gaps(group.floor, self.next_seq) {
+            group.settled.insert(gap);
+        }
     }
 }
 

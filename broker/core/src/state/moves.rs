@@ -191,7 +191,9 @@ impl State {
         let groups = &mut self.queues.get_mut(&id).expect("looked up above").groups;
         for (group, seqs) in &missed {
             let group = groups.get_mut(group).expect("just listed");
-            seqs.iter().for_each(|seq| group.skip(1, *seq));
+            for seq in seqs {
+                group.skip(1, *seq);
+            }
         }
 
         Applied::Removed {
@@ -278,7 +280,7 @@ impl State {
         let Some(settling) = queue.groups.get_mut(&group) else { return Applied::Nothing };
         let to = through.saturating_add(1).min(queue.next_seq);
         settling.raise_floor(to);
-        settling.hear_of_skipped(Seq::MAX);
+        settling.acknowledge_gaps(Seq::MAX);
         let floor = settling.floor;
         self.dirty.groups.insert((id, group));
         self.remove_settled_below(id, floor);

@@ -26,7 +26,7 @@ impl State {
     /// Stores the relation of a new message. A part is bound to the message that currently holds
     /// its delay key.
     #[cold]
-    pub(super) fn relation(
+    pub(super) fn add_relation(
         &mut self,
         now: Millis,
         id: QueueId,
@@ -201,7 +201,9 @@ impl State {
                     .zip(related.last())
                     .map(|(first, last)| row::relations_between(*id, *first, *last)),
             );
-            related.into_iter().for_each(|place| _ = queue.relations.remove(place));
+            for place in related {
+                queue.relations.remove(place);
+            }
         }
     }
 

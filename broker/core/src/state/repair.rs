@@ -10,7 +10,7 @@ use super::State;
 use crate::delayed::{DelayedKey, DelayedMessage};
 use crate::encoding::format::Format;
 use crate::ids::{Millis, QueueId, Seq};
-use crate::messages::Facts;
+use crate::messages::MessageMeta;
 use crate::options::{Mode, QueueOptions};
 use crate::queue::Queue;
 
@@ -69,9 +69,11 @@ impl State {
     }
 
     /// Adds stored messages that no row refers to, except those that all groups of a queue have
-    /// settled. Call [`State::mend`] afterwards.
-    pub fn adopt_messages(&mut self, id: QueueId, mut found: Vec<(Seq, Facts)>) {
-        found.iter_mut().for_each(|(_, facts)| self.adopt_facts(id, facts));
+    /// settled. Call [`State::repair`] afterwards.
+    pub fn adopt_messages(&mut self, id: QueueId, mut found: Vec<(Seq, MessageMeta)>) {
+        for (_, meta) in &mut found {
+            self.adopt_meta(id, meta);
+        }
         let Some(queue) = self.queues.get_mut(&id) else { return };
         if queue.options.mode == Mode::Queue && !queue.groups.is_empty() {
             found.retain(|(seq, _)| !queue.groups.values().all(|group| group.is_settled(*seq)));
@@ -82,8 +84,8 @@ impl State {
         found.extend(seqs.filter_map(|seq| Some((seq, known.get(seq)?))));
         found.sort_by_key(|(seq, _)| *seq);
         found.dedup_by_key(|(seq, _)| *seq);
-        for (seq, facts) in found {
-            queue.messages.push(seq, facts);
+        for (seq, meta) in found {
+            queue.messages.push(seq, meta);
             self.dirty.added(id, seq..seq + 1);
         }
     }
@@ -92,7 +94,11 @@ impl State {
     ///
     /// The key of a relation's row includes the due time, so a message with a relation continues to
     /// wait. The others are due at once, and their numbers are returned.
-    pub fn adopt_delayed(&mut self, id: QueueId, found: Vec<(u64, Facts, String)>) -> Vec<u64> {
+    pub fn adopt_delayed(
+        &mut self,
+        id: QueueId,
+        found: Vec<(u64, MessageMeta, String)>,
+    ) -> Vec<u64> {
         let Some(queue) = self.queue(id) else { return Vec::new() };
         let related: BTreeMap<u64, DelayedKey> = queue
             .relations
@@ -101,19 +107,19 @@ impl State {
             .collect();
 
         let mut due_at_once = Vec::new();
-        for (number, mut facts, delay_key) in found {
-            self.adopt_facts(id, &mut facts);
+        for (number, mut meta, delay_key) in found {
+            self.adopt_meta(id, &mut meta);
             let queue = self.queues.get_mut(&id).expect("it was just found");
             let (key, delay_key) = if let Some(key) = related.get(&number) {
                 (*key, delay_key.as_str())
             } else {
                 due_at_once.push(number);
-                (DelayedKey { due: facts.at.max(1), number }, "")
+                (DelayedKey { due: meta.at.max(1), number }, "")
             };
 
             let set_bytes = queue.relations.set(key).map_or(0, |set| set.tally().bytes());
-            let size = facts.size.saturating_add(set_bytes);
-            let message = DelayedMessage { size, properties: facts.properties };
+            let size = meta.size.saturating_add(set_bytes);
+            let message = DelayedMessage { size, properties: meta.properties };
             queue.delayed.insert(key, message, delay_key);
             self.dirty.delayed.insert((id, key));
         }
@@ -121,7 +127,7 @@ impl State {
     }
 
     /// Returns the queue and number of each delayed message that a part or a roster refers to. Call
-    /// it before [`State::mend`], which drops the rosters of lost sets.
+    /// it before [`State::repair`], which drops the rosters of lost sets.
     #[must_use]
     pub fn final_steps(&self) -> BTreeSet<(QueueId, u64)> {
         let mut steps = BTreeSet::new();
@@ -139,21 +145,21 @@ impl State {
 
     /// Adjusts the metadata of a recovered message. A `.dlq` ignores the lane and priority in a
     /// dead letter's stored form. In other queues they require their format.
-    fn adopt_facts(&mut self, id: QueueId, facts: &mut Facts) {
+    fn adopt_meta(&mut self, id: QueueId, meta: &mut MessageMeta) {
         if self.queue(id).is_some_and(Queue::is_dlq) {
-            facts.properties = facts.properties.of_dead_letter();
-        } else if facts.properties.has_lane_or_priority() {
+            meta.properties = meta.properties.of_dead_letter();
+        } else if meta.properties.has_lane_or_priority() {
             self.uses(Format::FLOW_CONTROL);
         }
     }
 
     /// Makes the loaded rows consistent. A repair calls it instead of [`State::loaded`].
-    pub fn mend(&mut self) {
+    pub fn repair(&mut self) {
         let mut ids: Vec<QueueId> = self.queues.keys().copied().collect();
         ids.sort_unstable();
         let streams = ids.split_off(ids.partition_point(|id| !id.is_records()));
         for id in streams {
-            self.queues.get_mut(&id).expect("it was just listed").mend();
+            self.queues.get_mut(&id).expect("it was just listed").repair();
             if !self.queues.contains_key(&id.owner()) {
                 self.adopt_queue(self.clock, id.owner());
                 ids.push(id.owner());
@@ -169,7 +175,7 @@ impl State {
             }
 
             let queue = self.queues.get_mut(&id).expect("it was just listed");
-            queue.mend();
+            queue.repair();
             // Surviving tombstones must not hide a message that is adopted or published later.
             queue.delayed.discard_packed_rows();
             self.dirty.delayed_queues.insert(id);
@@ -184,16 +190,16 @@ impl State {
             self.follow_record_options(self.clock, id);
         }
 
-        self.mend_schedules();
+        self.repair_schedules();
         self.repair_relations();
-        self.mend_rosters();
+        self.repair_rosters();
         self.loaded();
     }
 }
 
 impl Queue {
     /// Rebuilds the group names and counters, and settles the positions whose messages are lost.
-    fn mend(&mut self) {
+    fn repair(&mut self) {
         self.group_names.clear();
         for group in self.groups.values_mut() {
             while self.group_names.contains_key(&group.name) {
@@ -208,10 +214,9 @@ impl Queue {
             self.delayed.iter().map(|(key, _)| key.number + 1).fold(self.next_delayed, u64::max);
         // Every message that a group has not settled must be stored.
         for group in self.groups.values_mut() {
-            self.messages
-                .gaps(group.floor, self.next_seq)
-                .into_iter()
-                .for_each(|gap| group.settled.insert(gap));
+            for gap in self.messages.gaps(group.floor, self.next_seq) {
+                group.settled.insert(gap);
+            }
             group.raise_floor(group.next_unsettled(group.floor));
             group.attempts.retain(|seq, _| self.messages.get(*seq).is_some());
             group.leases.running.retain(|seq, _| self.messages.has(*seq));
@@ -252,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn whichever_row_is_lost_the_records_stay_with_their_queue() {
+    fn repair_keeps_records_with_their_queue_whichever_row_is_lost() {
         let mut whole = State::default();
         whole.apply(Entry {
             now: 5,
@@ -278,7 +283,7 @@ mod tests {
             left.iter().for_each(|(key, value)| state.load(key, value).unwrap());
             state.adopt_queue(5, ORDERS.records());
             state.load(&records.0, &records.1).unwrap();
-            state.mend();
+            state.repair();
             let stream = state.records(state.queue(ORDERS).unwrap()).unwrap();
             assert_eq!(
                 (state.queue_count(), stream.messages().count(), stream.next_seq()),
@@ -293,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn whichever_row_is_lost_a_group_gets_all_that_is_left_and_all_that_comes_later() {
+    fn repaired_group_receives_surviving_and_new_messages_whichever_row_is_lost() {
         let mut whole = State::default();
         whole.apply(Entry { now: 5, body: whole.create_queue("orders", QueueOptions::default()) });
         whole.apply(Entry { now: 5, body: whole.create_group(ORDERS, "billing", 0) });
@@ -311,7 +316,7 @@ mod tests {
                 state.load(key, value).unwrap();
             }
 
-            state.mend();
+            state.repair();
             publish(&mut state, 5);
             let queue = state.queue(ORDERS).unwrap();
             assert_eq!(queue.next_seq(), 2_505, "without {lost:?}");

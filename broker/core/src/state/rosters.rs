@@ -89,7 +89,7 @@ impl State {
     }
 
     /// Drops the rosters whose waiting messages a repair has lost.
-    pub(super) fn mend_rosters(&mut self) {
+    pub(super) fn repair_rosters(&mut self) {
         for id in self.names.values() {
             let Some(queue) = self.queues.get_mut(id) else { continue };
             let waiting: BTreeSet<_> = queue

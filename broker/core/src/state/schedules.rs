@@ -105,7 +105,7 @@ impl State {
 
     /// Restarts the schedules whose progress is lost from the state's last recorded time, so that
     /// they repeat no run.
-    pub(super) fn mend_schedules(&mut self) {
+    pub(super) fn repair_schedules(&mut self) {
         let wall = self
             .clock
             .saturating_add_signed(self.wall.steps().last().map_or(0, |(_, ahead)| *ahead));

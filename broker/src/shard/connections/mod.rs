@@ -166,7 +166,7 @@ impl Shard {
         if self.leader.dispatch.is_throttled(session)
             && self.sessions.get(session).is_none_or(|session| session.outbox.has_read())
         {
-            self.leader.dispatch.heard(session);
+            self.leader.dispatch.unthrottle(session);
         }
     }
 }

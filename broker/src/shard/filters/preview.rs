@@ -161,7 +161,7 @@ impl Shard {
         while let Some(seq) = queue.messages().next_at(cursor.next).filter(|seq| *seq < cursor.end)
         {
             let facts = queue.messages().get(seq).expect("a stored message has facts");
-            if options.as_ref().is_some_and(|options| cursor.held.lets_go(options, facts, now)) {
+            if options.as_ref().is_some_and(|options| cursor.held.evicts(options, facts, now)) {
                 effect.removed += 1;
                 for group in queue.groups().values().filter(|group| !group.is_settled(seq)) {
                     losses.entry(&group.name).or_default().removed += 1;

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use qwerq_core::dispatch::UniqueKey;
 use qwerq_core::entry::{ItemHead, Origin};
 use qwerq_core::{
-    Body, Facts, Format, MessageId, Millis, Priority, Properties, QueueId, Seq, stored,
+    Body, Format, MessageId, MessageMeta, Millis, Priority, Properties, QueueId, Seq, stored,
 };
 use qwerq_proto::wire::PublishItem;
 
@@ -147,7 +147,7 @@ impl Shard {
 
     /// Returns the stored message that holds a unique key. Admission found it unexpired, so the
     /// time that has passed since then is ignored.
-    fn original(&self, queue: QueueId, key: UniqueKey) -> Option<(MessageId, Seq, Facts)> {
+    fn original(&self, queue: QueueId, key: UniqueKey) -> Option<(MessageId, Seq, MessageMeta)> {
         let queue = self.state.queue(queue)?;
         let (id, seq) = self.leader.unique.keys.waiting(&self.leader.dispatch, queue, 0, key)?;
         Some((id, seq, queue.messages().get(seq)?))

@@ -56,11 +56,11 @@ impl Shard {
         for key in self.leader.agenda.retries(now) {
             // Value rules can make each try slow. The loop below keeps to the time of a turn.
             if runtime::since(began) >= TURN_TIME {
-                self.leader.agenda.look_at(&key);
+                self.leader.agenda.make_due(&key);
                 continue;
             }
-            match self.admit_run(&Run::by_hand(key.clone(), wall)) {
-                Ok(_) => self.leader.agenda.look_at(&key),
+            match self.admit_run(&Run::manual(key.clone(), wall)) {
+                Ok(_) => self.leader.agenda.make_due(&key),
                 Err(error) => self.refuse_run(&key, &error),
             }
         }
@@ -77,7 +77,7 @@ impl Shard {
                     || self.log.bytes() >= bytes_max
                     || !self.log.has_room(SCHEDULED_BYTES_MAX)
                 {
-                    return self.leader.agenda.look_at(&key);
+                    return self.leader.agenda.make_due(&key);
                 }
                 if let Err(error) = self.publish_run(run) {
                     self.refuse_run(&key, &error);

@@ -23,7 +23,7 @@ pub(crate) fn is_controlled(queue: &Queue, group: &Group) -> bool {
 impl GroupDispatch {
     /// Withdraws a consumer's offer if its window is full. Returns whether it is full.
     #[inline]
-    pub(crate) fn narrow(
+    pub(crate) fn withdraw_if_window_full(
         &mut self,
         context: Context<'_>,
         key: SubscriptionKey,
@@ -64,7 +64,9 @@ impl Dispatch {
         for (key, subscription) in
             self.subscriptions.iter_mut().filter(|(_, subscription)| subscription.group == group)
         {
-            subscription.window.iter_mut().for_each(|window| window.open(None));
+            if let Some(window) = &mut subscription.window {
+                window.open(None);
+            }
             live.offer(*key, subscription);
         }
     }

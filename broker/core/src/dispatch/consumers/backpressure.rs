@@ -12,7 +12,7 @@ fn all_of(session: SessionId) -> std::ops::RangeInclusive<SubscriptionKey> {
 }
 
 impl Dispatch {
-    /// Stops deliveries to a connection that does not read them, until [`Dispatch::heard`].
+    /// Stops deliveries to a connection that does not read them, until [`Dispatch::unthrottle`].
     pub fn throttle(&mut self, session: SessionId) {
         let keys: Vec<_> = self.subscriptions.range(all_of(session)).map(|(key, _)| *key).collect();
         for key in keys {
@@ -35,15 +35,15 @@ impl Dispatch {
     }
 
     /// Records that the broker has stopped reading from a connection. Its leases are renewed
-    /// instead of expiring, until [`Dispatch::listen`].
-    pub fn stop_listening(&mut self, session: SessionId) {
-        self.unheard.insert(session);
+    /// instead of expiring, until [`Dispatch::resume_lease_expiry`].
+    pub fn suspend_lease_expiry(&mut self, session: SessionId) {
+        self.unread_sessions.insert(session);
     }
 
     /// Records that the broker reads from a connection again, and renews its leases so that the
     /// client has time to extend them.
-    pub fn listen(&mut self, now: Millis, session: SessionId) {
-        if !self.unheard.remove(&session) {
+    pub fn resume_lease_expiry(&mut self, now: Millis, session: SessionId) {
+        if !self.unread_sessions.remove(&session) {
             return;
         }
         let open = self.subscriptions.range(all_of(session)).map(|(_, subscription)| subscription);
@@ -60,13 +60,13 @@ impl Dispatch {
     }
 
     /// Whether a lease belongs to a connection that the broker is not reading from.
-    pub(crate) fn is_unheard(&self, counter: u64) -> bool {
-        !self.unheard.is_empty()
+    pub(crate) fn is_expiry_suspended(&self, counter: u64) -> bool {
+        !self.unread_sessions.is_empty()
             && self
                 .leases
                 .get(counter)
                 .and_then(Lease::owner)
-                .is_some_and(|owner| self.unheard.contains(&owner))
+                .is_some_and(|owner| self.unread_sessions.contains(&owner))
     }
 
     /// Whether the lease with this [counter](crate::dispatch::LeaseId::counter) is active and not

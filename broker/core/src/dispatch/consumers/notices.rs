@@ -113,14 +113,15 @@ impl Dispatch {
             .of(self.subscriptions[&key].leases)
             .filter_map(|counter| Some((counter, *self.leases.get(counter)?)));
         held.filter(|(_, lease)| {
-            !lease.settling && !lease.is_wanted && !lease.progress.is_certain()
+            !lease.settling && !lease.is_recalled && !lease.progress.is_certain()
         })
         .collect()
     }
 
     /// Marks a lease as recalled, and queues the notice for its client.
-    pub(super) fn want(&mut self, counter: u64, lease: &Lease) {
-        self.leases.get_mut_and_next(counter).expect("the caller has found it").0.is_wanted = true;
+    pub(super) fn request_recall(&mut self, counter: u64, lease: &Lease) {
+        self.leases.get_mut_and_next(counter).expect("the caller has found it").0.is_recalled =
+            true;
         self.leases.notify(counter, lease, NoticeKind::Wanted);
     }
 
@@ -148,11 +149,8 @@ impl Dispatch {
                 .expect("a subscription's group exists")
                 .offer(key, subscription);
             for (counter, lease) in self.recallable(key) {
-                let lane = context
-                    .queue
-                    .messages()
-                    .get(lease.seq)
-                    .map_or(0, |facts| facts.properties.lane);
+                let lane =
+                    context.queue.messages().get(lease.seq).map_or(0, |meta| meta.properties.lane);
                 let live = &self.groups[&group];
                 let of_group = rules.limits();
                 let of_lane = rules.lane_limits(lane);
@@ -161,7 +159,7 @@ impl Dispatch {
                     || is_over(of_lane.max_in_flight, live.lanes.get(lease.lane).in_flight.into())
                     || (has_other_rates && of_group.rate.or(of_lane.rate).is_some())
                 {
-                    self.want(counter, &lease);
+                    self.request_recall(counter, &lease);
                 }
             }
         }
@@ -170,7 +168,9 @@ impl Dispatch {
     /// Recalls all prefetched messages of a group, for a new filter or a drain.
     pub(crate) fn recall_prefetched(&mut self, group: GroupKey) {
         for key in self.followers_of(group) {
-            self.recallable(key).iter().for_each(|(counter, lease)| self.want(*counter, lease));
+            for (counter, lease) in self.recallable(key) {
+                self.request_recall(counter, &lease);
+            }
         }
     }
 
@@ -210,7 +210,9 @@ impl Dispatch {
                     .recallable(key)
                     .into_iter()
                     .filter(|(_, lease)| lease.priority < urgent.priority);
-                lower.for_each(|(counter, lease)| self.want(counter, &lease));
+                for (counter, lease) in lower {
+                    self.request_recall(counter, &lease);
+                }
             }
         }
         Some(())

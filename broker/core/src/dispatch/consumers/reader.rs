@@ -92,7 +92,7 @@ impl Reader {
             0
         };
         self.credit_before = self.credit;
-        let size = queue.messages().get(seq).map_or(0, |facts| facts.size);
+        let size = queue.messages().get(seq).map_or(0, |meta| meta.size);
         self.next = seq + 1;
         self.credit.messages -= 1;
         self.credit.bytes = self.credit.bytes.saturating_sub(u64::from(size));

@@ -47,7 +47,7 @@ impl Dispatch {
             (peer.is_pooled || peer.has_free_handler())
                 && !peer.has_receipts()
                 && peer.has_room(picked.bytes)
-                && !live.narrow(context, *key, peer)
+                && !live.withdraw_if_window_full(context, *key, peer)
                 && !live.wait_for_slot(&mut self.leases.pools, context.now, *key, peer)
         });
 
@@ -119,7 +119,7 @@ impl Dispatch {
 
         let recalled = &overdue[overdue.len() / 2..];
         for (counter, lease) in recalled {
-            self.want(*counter, lease);
+            self.request_recall(*counter, lease);
             let live = self.groups.get_mut(&group).expect("a subscription's group exists");
             live.avoided.insert(lease.seq, key.session);
             if !has_surplus {

@@ -147,16 +147,16 @@ impl Subscription {
     pub(crate) fn has_credit(&self) -> bool {
         let is_full =
             self.starts.window.is_full || self.window.as_ref().is_some_and(|window| window.is_full);
-        !self.reserved && !self.is_skipped() && self.is_able() && !is_full && !self.awaits_slot
+        !self.reserved && !self.is_skipped() && self.can_receive() && !is_full && !self.awaits_slot
     }
 
     /// Whether it could receive a message if it had no leases.
-    pub(crate) fn is_able_when_idle(&self) -> bool {
+    pub(crate) fn can_receive_when_idle(&self) -> bool {
         !self.silent && self.bounds.messages > 0 && self.bounds.bytes > 0
     }
 
     /// Whether it has credit, or would have if it were not reserved.
-    pub(crate) fn is_able(&self) -> bool {
+    pub(crate) fn can_receive(&self) -> bool {
         let is_below_bounds = self.unacked() < self.bounds.messages
             && self.bytes - self.acked_bytes < self.bounds.bytes;
         !self.silent && is_below_bounds && self.pull.is_none_or(|pull| !pull.full)
@@ -255,7 +255,7 @@ impl Dispatch {
         live.withdraw(key, subscription);
         subscription.bounds = bounds;
         live.offer(key, subscription);
-        if !subscription.is_able_when_idle() {
+        if !subscription.can_receive_when_idle() {
             self.unreserve_consumer(key);
         }
         self.make_runnable(group);
@@ -270,7 +270,7 @@ impl Dispatch {
         };
         if !keep_leases {
             for counter in self.leases.of(subscription.leases).collect::<Vec<_>>() {
-                self.give_back(counter);
+                self.release_lease(counter);
             }
         } else if !subscription.leases.is_empty() {
             self.closed.insert((key, subscription.serial), subscription);
@@ -312,7 +312,7 @@ impl Dispatch {
         let first = SubscriptionKey { session, number: 0 };
         let last = SubscriptionKey { session, number: u64::MAX };
         self.readers.close_session(session);
-        self.unheard.remove(&session);
+        self.unread_sessions.remove(&session);
         let open: Vec<_> = self.subscriptions.range(first..=last).map(|(key, _)| *key).collect();
         let mut gone: Vec<_> = open.into_iter().filter_map(|key| self.close(key)).collect();
         let closed: Vec<_> =
@@ -339,7 +339,7 @@ impl Dispatch {
                         Failure { cause: Cause::Disconnected, now, not_before: now, error: "" };
                     proposals.push(self.end_attempt(state, counter, &failure));
                 } else {
-                    self.give_back(counter);
+                    self.release_lease(counter);
                 }
             }
         }
@@ -347,7 +347,7 @@ impl Dispatch {
     }
 
     /// Resumes deliveries to a connection's throttled subscriptions. Call it when a frame arrives.
-    pub fn heard(&mut self, session: SessionId) {
+    pub fn unthrottle(&mut self, session: SessionId) {
         self.readers.unthrottle(session);
         if self.silent.is_empty() {
             return;

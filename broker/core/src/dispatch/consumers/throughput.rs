@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_wait_in_a_prefetch_is_not_the_time_of_the_handler() {
+    fn handler_time_excludes_the_wait_in_the_prefetch() {
         let mut throughput = Throughput::default();
         (1..=10).for_each(|n| _ = throughput.note(1_000, 1_000 + n * 350, 1));
         assert_eq!(
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn the_figures_follow_a_consumer_that_becomes_slow() {
+    fn recent_handler_time_follows_a_consumer_that_slows_down() {
         let mut throughput = Throughput::default();
         (1..=100_000).for_each(|now| _ = throughput.note(now - 1, now, 4));
         assert_eq!(throughput.recent().mean_worked_ms(), Some(4));

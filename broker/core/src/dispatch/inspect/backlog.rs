@@ -6,7 +6,7 @@
 use crate::dispatch::group_dispatch::GroupDispatch;
 use crate::group::Group;
 use crate::ids::Seq;
-use crate::messages::Facts;
+use crate::messages::MessageMeta;
 use crate::queue::Queue;
 
 /// Returns the messages from position `from` on that a group has not settled, in order.
@@ -42,7 +42,7 @@ impl GroupDispatch {
 
     /// Whether a message waits for another one of its ordering key.
     pub(crate) fn waits_for_key(&self, queue: &Queue, seq: Seq) -> bool {
-        let key = queue.messages().get(seq).map_or(0, |facts| facts.properties.key);
+        let key = queue.messages().get(seq).map_or(0, |meta| meta.properties.key);
         self.keys.holder(key).is_some_and(|holder| holder != seq)
     }
 
@@ -50,16 +50,16 @@ impl GroupDispatch {
     /// from a sample, and only while a message is backing off. Otherwise the cursor passes those
     /// messages soon.
     pub(crate) fn waiting_for_keys(&self, queue: &Queue, group: &Group) -> u64 {
-        const LOOKED_AT_MAX: usize = 1_000;
+        const EXAMINED_MAX: usize = 1_000;
         let aside = (self.keys.waiting() - self.out_in_batches()).min(queue.lag(group));
         if self.keys.is_empty() || self.backing_off.is_empty() {
             return aside;
         }
 
-        let mut looked_at = 0;
+        let mut examined = 0;
         let mut waiting = 0;
-        for seq in self.fresh(queue, group).take(LOOKED_AT_MAX) {
-            looked_at += 1;
+        for seq in self.fresh(queue, group).take(EXAMINED_MAX) {
+            examined += 1;
             waiting += u64::from(self.waits_for_key(queue, seq));
         }
 
@@ -69,7 +69,7 @@ impl GroupDispatch {
             + self.returned.len()
             + self.lanes.waiting();
         let fresh = queue.lag(group).saturating_sub(passed as u64 + aside);
-        aside + if looked_at < LOOKED_AT_MAX as u64 { waiting } else { waiting * fresh / looked_at }
+        aside + if examined < EXAMINED_MAX as u64 { waiting } else { waiting * fresh / examined }
     }
 
     /// Counts the ordering keys whose next message waits for a delivered one. A key that only waits
@@ -88,7 +88,7 @@ impl GroupDispatch {
     }
 
     /// Returns the oldest message that is neither leased nor backing off.
-    pub(crate) fn oldest_waiting(&self, queue: &Queue, group: &Group) -> Option<Facts> {
+    pub(crate) fn oldest_waiting(&self, queue: &Queue, group: &Group) -> Option<MessageMeta> {
         let is_any_aside =
             self.lanes.waiting() > 0 || self.keys.waiting() > 0 || !self.reopened.is_empty();
         let from = self.delivered_below.get().max(if is_any_aside { 0 } else { self.cursor });

@@ -11,7 +11,7 @@ use crate::ids::{Millis, Seq};
 use crate::state::State;
 
 /// The maximum number of messages that a search for an ordering key examines. It reads only memory.
-const LOOKED_AT_MAX: usize = 1_000_000;
+const EXAMINED_MAX: usize = 1_000_000;
 
 /// The explanation for a key or a group: its first relevant message, and what blocks it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -36,7 +36,7 @@ impl Dispatch {
             return Obstacle::Settled;
         }
 
-        let Some(facts) = queue.messages().get(seq) else { return Obstacle::NotFound };
+        let Some(meta) = queue.messages().get(seq) else { return Obstacle::NotFound };
         if let Some(counter) = live.leased.get(&seq) {
             return self.explain_lease(now, *counter);
         }
@@ -44,7 +44,7 @@ impl Dispatch {
         {
             return obstacle;
         }
-        if facts.is_expired(now) {
+        if meta.is_expired(now) {
             return Obstacle::Expired;
         }
 
@@ -54,7 +54,7 @@ impl Dispatch {
         }
         if let Some(holder) = live
             .keys
-            .holder(facts.properties.key)
+            .holder(meta.properties.key)
             .filter(|holder| *holder != seq && !group.is_settled(*holder))
             .or_else(|| live.copies.blocker(seq))
         {
@@ -64,7 +64,7 @@ impl Dispatch {
             };
         }
 
-        if let Some(obstacle) = live.explain_limits(context, facts.properties.lane) {
+        if let Some(obstacle) = live.explain_limits(context, meta.properties.lane) {
             return obstacle;
         }
         let waits_alone = live.suspects.contains_key(&seq)
@@ -84,7 +84,7 @@ impl Dispatch {
             },
             None => match self.explain_consumers(key) {
                 Some(busy @ Obstacle::NoCredit(_)) if !waits_alone => {
-                    live.explain_turn(context, facts.properties).unwrap_or(busy)
+                    live.explain_turn(context, meta.properties).unwrap_or(busy)
                 }
                 other => other.unwrap_or(Obstacle::Ready),
             },
@@ -102,9 +102,9 @@ impl Dispatch {
         };
 
         let fresh = || {
-            let mut fresh = live.fresh(queue, group).take(LOOKED_AT_MAX);
+            let mut fresh = live.fresh(queue, group).take(EXAMINED_MAX);
             fresh.find(|seq| {
-                queue.messages().get(*seq).is_some_and(|facts| facts.properties.key == hash)
+                queue.messages().get(*seq).is_some_and(|meta| meta.properties.key == hash)
             })
         };
         let Some(seq) =
@@ -129,9 +129,7 @@ impl Dispatch {
         }
         // A message that waits for its ordering key cannot be the next delivery.
         let fresh = || {
-            live.fresh(queue, group)
-                .take(LOOKED_AT_MAX)
-                .find(|seq| !live.waits_for_key(queue, *seq))
+            live.fresh(queue, group).take(EXAMINED_MAX).find(|seq| !live.waits_for_key(queue, *seq))
         };
         let next = live
             .next_in_lanes(context)
@@ -139,7 +137,7 @@ impl Dispatch {
             .or_else(fresh)
             .or(live.suspects.keys().next().copied());
         let seq = next.unwrap_or_else(|| group.ack_floor());
-        let lane = queue.messages().get(seq).map_or(0, |facts| facts.properties.lane);
+        let lane = queue.messages().get(seq).map_or(0, |meta| meta.properties.lane);
         let next = next.filter(|seq| {
             live.filter.as_ref().is_none_or(|filter| filter.explain(context, *seq).is_none())
         });

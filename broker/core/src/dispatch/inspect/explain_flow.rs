@@ -5,7 +5,7 @@ use crate::controls::{Limits, Pause};
 use crate::dispatch::context::Context;
 use crate::dispatch::group_dispatch::GroupDispatch;
 use crate::dispatch::inspect::obstacle::{Obstacle, Scope};
-use crate::dispatch::select::eligibility::is_spent;
+use crate::dispatch::select::eligibility::is_settled_or_expired;
 use crate::dispatch::select::lanes::Slot;
 use crate::dispatch::select::limits::has_room;
 use crate::dispatch::select::line::PlaceInLine;
@@ -73,7 +73,9 @@ impl GroupDispatch {
         let own = self.lanes.next_of(slot)?.rank(share);
         let others = self.lanes.turns.slots().iter().filter_map(|other| self.lanes.next_of(*other));
         let ahead = others
-            .filter(|next| next.rank(share) < own && !is_spent(context, next.place.seq()))
+            .filter(|next| {
+                next.rank(share) < own && !is_settled_or_expired(context, next.place.seq())
+            })
             .count() as u64;
         (ahead > 0).then(|| Obstacle::OtherLanes {
             ahead,
@@ -90,7 +92,9 @@ impl GroupDispatch {
         let end = PlaceInLine::new(priority, 0);
         let lanes = self.lanes.turns.slots().iter().map(|slot| self.lanes.get(*slot));
         let sorted = lanes
-            .flat_map(move |lane| lane.new.before(end).chain(lane.again.range(..end).copied()))
+            .flat_map(move |lane| {
+                lane.new.before(end).chain(lane.redeliveries.range(..end).copied())
+            })
             .map(PlaceInLine::seq);
         let is_sorted = self.cursor >= context.queue.messages().plain_from();
         let is_plain_ahead =
@@ -103,20 +107,20 @@ impl GroupDispatch {
         let plain = plain.filter(move |seq| {
             !self.waits_for_key(context.queue, *seq) && !self.was_delivered(*seq)
         });
-        sorted.chain(plain).filter(move |seq| !is_spent(context, *seq))
+        sorted.chain(plain).filter(move |seq| !is_settled_or_expired(context, *seq))
     }
 
     /// Returns the next message of the lane whose turn it is, or else the oldest message that a
     /// lane holds back.
     pub(crate) fn next_in_lanes(&self, context: Context<'_>) -> Option<Seq> {
-        let is_alive = |seq: &Seq| !is_spent(context, *seq);
+        let is_alive = |seq: &Seq| !is_settled_or_expired(context, *seq);
         let first = self
             .lanes
             .first(self.lanes.share(context))
             .and_then(|(slot, _)| self.lanes.next_of(slot))
             .map(|next| next.place.seq());
         let heads = self.lanes.iter().flat_map(|lane| {
-            lane.new.first_below(Seq::MAX).into_iter().chain(lane.again.first().copied())
+            lane.new.first_below(Seq::MAX).into_iter().chain(lane.redeliveries.first().copied())
         });
         first.filter(is_alive).or_else(|| heads.map(PlaceInLine::seq).filter(is_alive).min())
     }

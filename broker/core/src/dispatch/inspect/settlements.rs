@@ -29,7 +29,7 @@ impl Dispatch {
         // applies.
         let is_plain = |seq: &Seq| {
             live.leased.contains_key(seq)
-                && messages.get(*seq).is_some_and(|facts| facts.properties.key == 0)
+                && messages.get(*seq).is_some_and(|meta| meta.properties.key == 0)
         };
         let is_limited = live.is_controlled
             || messages.plain_from() > 0

@@ -28,7 +28,7 @@ pub const LATE_MS: Millis = 60_000;
 const FAILING_MS: Millis = 10 * 60_000;
 
 /// The maximum number of failed messages, and of new messages, that one check of a group examines.
-const LOOKED_AT_MAX: usize = 1_000;
+const EXAMINED_MAX: usize = 1_000;
 
 /// A problem that was detected in a group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -198,12 +198,12 @@ impl GroupDispatch {
         if self.keys.is_empty() {
             return None;
         }
-        let key_of = |seq: Seq| queue.messages().get(seq).map_or(0, |facts| facts.properties.key);
+        let key_of = |seq: Seq| queue.messages().get(seq).map_or(0, |meta| meta.properties.key);
         // A long backoff counts from its beginning, because its end is known.
         let failed = group
             .attempts()
             .iter()
-            .take(LOOKED_AT_MAX)
+            .take(EXAMINED_MAX)
             .filter(|(_, tried)| tried.not_before.max(now) >= tried.first_at + GRACE_MS);
         let failed = failed.filter(|(_, tried)| tried.ended > 0 && !tried.snoozed);
         let failed: Vec<_> = failed
@@ -217,7 +217,7 @@ impl GroupDispatch {
         let mut behind: FxHashMap<u64, u64> =
             failed.iter().map(|(_, key, _)| (*key, self.keys.waiting_for(*key))).collect();
         for seq in
-            self.fresh(queue, group).take(LOOKED_AT_MAX).filter(|seq| !self.was_delivered(*seq))
+            self.fresh(queue, group).take(EXAMINED_MAX).filter(|seq| !self.was_delivered(*seq))
         {
             behind.entry(key_of(seq)).and_modify(|count| *count += 1);
         }
@@ -243,7 +243,7 @@ impl GroupDispatch {
         let new = if without_blocked {
             let free = || {
                 self.fresh(queue, group)
-                    .take(LOOKED_AT_MAX)
+                    .take(EXAMINED_MAX)
                     .find(|seq| !self.waits_for_key(queue, *seq))
             };
             self.next_in_lanes(context).or_else(free).filter(|seq| !self.was_delivered(*seq))
@@ -252,7 +252,7 @@ impl GroupDispatch {
         };
         let since = |seq: &Seq| match group.attempts().get(seq) {
             Some(tried) => Some(tried.not_before),
-            None => queue.messages().get(*seq).map(|facts| facts.at),
+            None => queue.messages().get(*seq).map(|meta| meta.at),
         };
         new.iter()
             .chain(self.ready.first())
@@ -268,7 +268,7 @@ fn failing(Context { group, now, .. }: Context<'_>) -> Option<(SymptomKind, Mill
     let (seq, tried) = group
         .attempts()
         .iter()
-        .take(LOOKED_AT_MAX)
+        .take(EXAMINED_MAX)
         .find(|(_, tried)| tried.ended > 0 && !tried.snoozed)?;
     (tried.ended > 1 && tried.first_at + FAILING_MS <= now)
         .then_some((SymptomKind::Failing { seq: *seq }, tried.first_at))

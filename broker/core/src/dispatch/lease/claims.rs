@@ -217,7 +217,7 @@ impl Dispatch {
     /// waits for the commit.
     pub(super) fn release_stored(&mut self, counter: u64) {
         self.await_claim(self.leases.applied_at, counter);
-        self.leases.hold(counter);
+        self.leases.mark_settling(counter);
         self.leases.claims.releasing.push(counter);
     }
 

@@ -134,7 +134,7 @@ impl Dispatch {
     ) -> Result<Proposal, Rejection> {
         let counter = self.check(session, id)?;
         let not_before = self.retry_at(state, now, counter, delay_ms);
-        let Lease { group, seq, attempt, .. } = *self.hold(counter);
+        let Lease { group, seq, attempt, .. } = *self.mark_settling(counter);
         Ok(Proposal::AttemptEnded {
             group,
             ended: Ended {
@@ -161,7 +161,7 @@ impl Dispatch {
     ) -> Result<Proposal, Rejection> {
         let counter = self.check(session, id)?;
         let not_before = self.retry_at(state, now, counter, None);
-        let lease = self.hold(counter);
+        let lease = self.mark_settling(counter);
         Ok(fail(
             state,
             lease,
@@ -186,7 +186,7 @@ impl Dispatch {
     ) -> Result<Proposal, Rejection> {
         let counter = self.check(session, id)?;
         let failure = Failure { cause: Cause::Nack, now, not_before: now, error };
-        Ok(fail_by(OnFailure::Dlq, state, self.hold(counter), Reason::Rejected, &failure))
+        Ok(fail_by(OnFailure::Dlq, state, self.mark_settling(counter), Reason::Rejected, &failure))
     }
 
     /// Returns the time of a lease's retry: after `delay_ms`, or else after the group's backoff.
@@ -207,7 +207,7 @@ impl Dispatch {
         counter: u64,
         failure: &Failure<'_>,
     ) -> Proposal {
-        let lease = self.hold(counter);
+        let lease = self.mark_settling(counter);
         let queue = state.queue(lease.group.queue).expect("a leased message's queue exists");
         let max_deliveries = queue.rules(&queue.groups()[&lease.group.group]).max_deliveries();
         if lease.attempt >= max_deliveries {

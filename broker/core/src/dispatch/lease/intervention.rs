@@ -109,7 +109,7 @@ impl Dispatch {
                 Intervention::Drop => NoticeKind::Dropped,
             };
             self.leases.notify(counter, &lease, kind);
-            self.take_away(counter);
+            self.revoke(counter);
         }
         Ok(proposal)
     }
@@ -118,8 +118,8 @@ impl Dispatch {
     ///
     /// Its consumer would often be the least loaded one afterwards. So it is throttled if another
     /// consumer has credit, which then receives the message or the next one of its key.
-    fn take_away(&mut self, counter: u64) {
-        let Lease { group, subscription: key, serial, .. } = *self.hold(counter);
+    fn revoke(&mut self, counter: u64) {
+        let Lease { group, subscription: key, serial, .. } = *self.mark_settling(counter);
         let live = self.groups.get_mut(&group).expect("the leases of a group end with it");
         let has_peer = live.offered().any(|peer| peer != key);
         if let Some(subscription) =

@@ -72,7 +72,7 @@ impl Dispatch {
             Some(Isolation::Running { .. }) => None,
             Some(Isolation::Reserved { consumer, until, .. }) => {
                 let reserved = &self.subscriptions[&consumer];
-                if reserved.in_flight == 0 || (until <= now && reserved.is_able()) {
+                if reserved.in_flight == 0 || (until <= now && reserved.can_receive()) {
                     return Some(consumer);
                 }
                 live.least_loaded().filter(|_| until <= now)
@@ -187,7 +187,7 @@ impl Dispatch {
                     let reserved = self
                         .subscriptions
                         .get(&consumer)
-                        .is_some_and(|subscription| subscription.is_able_when_idle());
+                        .is_some_and(|subscription| subscription.can_receive_when_idle());
                     assert!(reserved, "{consumer:?} of {key:?} is reserved, open and not paused");
                 }
                 Some(Isolation::Running { counter }) => {

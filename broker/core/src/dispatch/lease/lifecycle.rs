@@ -49,7 +49,7 @@ impl Leases {
             priority: picked.priority,
             progress: subscription.begin(counter, now),
             follows_controls: subscription.follows_controls,
-            is_wanted: false,
+            is_recalled: false,
         };
         if subscription.follows_controls {
             live.lowest_leased = Some(
@@ -163,7 +163,7 @@ impl Dispatch {
     /// Returns [`Rejection::StaleLease`] unless `session` may settle the lease.
     pub fn ack(&mut self, session: SessionId, id: LeaseId) -> Result<Proposal, Rejection> {
         let counter = self.check(session, id)?;
-        let lease = self.leases.hold(counter).expect("just checked");
+        let lease = self.leases.mark_settling(counter).expect("just checked");
         lease.is_acked = true;
         let Lease { group, seq, subscription: key, serial, bytes, .. } = *lease;
         if let Some(subscription) = self
@@ -191,7 +191,7 @@ impl Dispatch {
     /// Returns [`Rejection::StaleLease`] unless `session` may settle the lease.
     pub fn release(&mut self, session: SessionId, id: LeaseId) -> Result<(), Rejection> {
         let counter = self.check(session, id)?;
-        self.give_back(counter);
+        self.release_lease(counter);
         Ok(())
     }
 
@@ -266,13 +266,13 @@ impl Dispatch {
     }
 
     /// Marks a lease as settling until its proposal is applied.
-    pub(crate) fn hold(&mut self, counter: u64) -> &Lease {
-        self.leases.hold(counter).expect("only known leases are held")
+    pub(crate) fn mark_settling(&mut self, counter: u64) -> &Lease {
+        self.leases.mark_settling(counter).expect("only known leases are held")
     }
 
     /// Releases a lease without counting an attempt. Its message is ready at once, unless the lease
     /// is stored.
-    pub(crate) fn give_back(&mut self, counter: u64) {
+    pub(crate) fn release_lease(&mut self, counter: u64) {
         match self.leases.get(counter).filter(|lease| !lease.settling) {
             Some(lease) if lease.claiming == Claiming::Stored => self.release_stored(counter),
             Some(_) => self.make_ready(counter),
@@ -284,7 +284,7 @@ impl Dispatch {
     pub(super) fn make_ready(&mut self, counter: u64) {
         let lease = self.free(counter);
         if let Some(live) = self.groups.get_mut(&lease.group) {
-            live.bring_back(lease.seq);
+            live.requeue(lease.seq);
             self.sweeps.returned(lease.group, lease.seq);
             self.make_runnable(lease.group);
         }

@@ -12,7 +12,7 @@ impl Dispatch {
     /// Records that a proposed dead letter will be written later. With `ends_lease`, its consumer
     /// gets the credit back now.
     pub fn postpone(&mut self, dead_letter: &DeadLetter, ends_lease: bool) {
-        self.sweeps.hold();
+        self.sweeps.suspend();
         let Some(key) =
             dead_letter.settling_group().map(|group| GroupKey { queue: dead_letter.queue, group })
         else {

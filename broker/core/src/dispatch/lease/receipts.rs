@@ -13,7 +13,7 @@ use crate::dispatch::lease::failure::Failure;
 use crate::dispatch::lease::table::Leases;
 use crate::dispatch::select::budget::Interrupted;
 use crate::dispatch::select::choice::Picked;
-use crate::dispatch::select::eligibility::is_spent;
+use crate::dispatch::select::eligibility::is_settled_or_expired;
 use crate::dispatch::select::line::PlaceInLine;
 use crate::dispatch::{Delivery, Dispatch, Ending, GroupKey, IsReady, Proposal};
 use crate::entry::{Cause, Ended, Leased};
@@ -21,7 +21,7 @@ use crate::ids::{Millis, QueueId, Seq};
 use crate::state::State;
 
 /// A round of retries restarts after skipping this many settled or expired messages.
-const SPENT_SKIPPED_MAX: usize = 64;
+const SKIPPED_PER_ROUND_MAX: usize = 64;
 
 /// Identifies one delivery.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -105,7 +105,7 @@ impl Dispatch {
         };
 
         let is_stored =
-            queue.messages().get(receipt.seq).is_some_and(|facts| facts.at == receipt.arrived_at);
+            queue.messages().get(receipt.seq).is_some_and(|meta| meta.at == receipt.arrived_at);
         if !is_stored || group.is_settled(receipt.seq) || live.leaving.contains(&receipt.seq) {
             return if self.dead_letter_of(state, receipt).is_some() {
                 Standing::DeadLettered
@@ -158,7 +158,7 @@ impl Dispatch {
             .queue(moved.queue)
             .filter(|_| (moved.lease, moved.arrived_at) == (receipt.lease, receipt.arrived_at))?;
         let is_there =
-            queue.messages().get(moved.seq).is_some_and(|facts| facts.at == moved.moved_at);
+            queue.messages().get(moved.seq).is_some_and(|meta| meta.at == moved.moved_at);
         let is_held = queue
             .groups()
             .keys()
@@ -199,7 +199,7 @@ impl Dispatch {
             }
             (Standing::Superseded | Standing::Failing, _) => return (Redeemed::Superseded, None),
             (Standing::Leased, Redemption::Settle) => {
-                self.leases.hold(counter).expect("it runs").is_acked = true;
+                self.leases.mark_settling(counter).expect("it runs").is_acked = true;
                 Some(settle)
             }
             (Standing::Leased, Redemption::Hide { for_ms: 0 })
@@ -320,16 +320,17 @@ impl GroupDispatch {
     /// would starve the later retries.
     fn next_in_round(&mut self, context: Context<'_>, picked: Picked) -> Picked {
         let Some(oldest) = picked.retry() else { return picked };
-        let again = &self.lanes.get(picked.lane).again;
+        let redeliveries = &self.lanes.get(picked.lane).redeliveries;
         let round = self.rounds.entry(picked.lane).or_insert((oldest, oldest));
-        let left = again
+        let left = redeliveries
             .range((Bound::Excluded(round.0), Bound::Included(round.1)))
-            .take(SPENT_SKIPPED_MAX);
+            .take(SKIPPED_PER_ROUND_MAX);
         let next = left
             .take_while(|place| place.level() == oldest.level())
-            .find(|place| !is_spent(context, place.seq()));
-        *round =
-            next.map_or((oldest, again.last().copied().unwrap_or(oldest)), |next| (*next, round.1));
+            .find(|place| !is_settled_or_expired(context, place.seq()));
+        *round = next.map_or((oldest, redeliveries.last().copied().unwrap_or(oldest)), |next| {
+            (*next, round.1)
+        });
         Picked::for_retry(context, round.0, picked.lane)
     }
 }

@@ -120,7 +120,7 @@ pub(crate) struct Lease {
     /// Its client receives notices.
     pub(crate) follows_controls: bool,
     /// A notice has recalled it.
-    pub(crate) is_wanted: bool,
+    pub(crate) is_recalled: bool,
 }
 
 impl Lease {

@@ -66,9 +66,9 @@ impl Leases {
     pub(crate) fn restore(&mut self, context: Context<'_>, live: &mut GroupDispatch) {
         let Context { queue, group, now } = context;
         for (&seq, stored) in &group.leases.running {
-            let Some(facts) = queue.messages().get(seq) else { continue };
+            let Some(meta) = queue.messages().get(seq) else { continue };
             let counter = self.next_number();
-            let lane = live.lanes.find_or_add(facts.properties.lane, context);
+            let lane = live.lanes.find_or_add(meta.properties.lane, context);
             // A duration of 0 would count as a nack, but this lease must time out.
             let left_ms = stored.deadline.saturating_sub(now).max(1);
             let lease = Lease {
@@ -84,14 +84,14 @@ impl Leases {
                 granted_at: stored.granted_at,
                 deadline: now.saturating_add(left_ms),
                 attempt: stored.attempt,
-                bytes: facts.size,
+                bytes: meta.size,
                 settling: false,
                 is_acked: false,
                 has_returned_credit: false,
-                priority: facts.properties.priority,
+                priority: meta.properties.priority,
                 progress: Progress::begun_at(stored.granted_at),
                 follows_controls: false,
-                is_wanted: false,
+                is_recalled: false,
             };
             match stored.claim {
                 None => self.insert(counter, lease, &mut List::default()),
@@ -107,7 +107,7 @@ impl Leases {
                     live.restored.insert(seq);
 
                     // With a receipt key, `restore_keys` locks the ordering keys.
-                    let key = facts.properties.key;
+                    let key = meta.properties.key;
                     if queue.options.receipt_key.is_none() && live.keys.holder(key).is_none() {
                         live.keys.lock(key, seq);
                     }

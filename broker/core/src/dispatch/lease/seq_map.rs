@@ -48,7 +48,7 @@ mod tests {
     }
 
     #[test]
-    fn neighbours_stay_together_and_no_stride_piles_up() {
+    fn adjacent_positions_get_adjacent_buckets_and_strides_spread_out() {
         assert!((8_000..8_007).all(|seq| place(seq + 1) == place(seq) + 1));
         for stride in [1, 7, 8, 1_000, 1_024, 1 << 16, 1 << 32] {
             let blocks: BTreeSet<_> =

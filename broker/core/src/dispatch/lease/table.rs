@@ -240,7 +240,7 @@ impl Leases {
     }
 
     /// Marks a lease as settling, and stops its timer.
-    pub(crate) fn hold(&mut self, number: u64) -> Option<&mut Lease> {
+    pub(crate) fn mark_settling(&mut self, number: u64) -> Option<&mut Lease> {
         self.stop_timer(number);
         let lease = &mut self.slots.get_mut(number)?.lease;
         if !lease.settling {
@@ -396,7 +396,7 @@ mod tests {
             priority: crate::messages::properties::Priority::DEFAULT,
             progress: crate::dispatch::lease::progress::Progress::WAITING,
             follows_controls: false,
-            is_wanted: false,
+            is_recalled: false,
         }
     }
 
@@ -413,7 +413,7 @@ mod tests {
                 let any = plain.keys().copied().nth(which % plain.len().max(1));
                 match (step, any) {
                     (0, Some(number)) => {
-                        leases.hold(number);
+                        leases.mark_settling(number);
                         plain.insert(number, None);
                     }
                     (1, Some(number)) if plain[&number].is_some() => {
@@ -431,7 +431,7 @@ mod tests {
                         while let Some(number) = leases.next_expired(now) {
                             let first = plain.values().flatten().min().copied();
                             assert_eq!((plain[&number], first.is_some_and(|first| first <= now)), (first, true));
-                            leases.hold(number);
+                            leases.mark_settling(number);
                             plain.insert(number, None);
                         }
                         assert!(plain.values().flatten().all(|deadline| *deadline > now));

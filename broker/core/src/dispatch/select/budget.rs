@@ -10,7 +10,7 @@ pub(crate) struct Interrupted;
 #[derive(Debug, Default)]
 pub(crate) struct StepBudget {
     pub(crate) number: u64,
-    pub(crate) looks: u64,
+    pub(crate) work: u64,
     /// The bytes that the group's tracked messages may take; see `dispatch/memory.rs`.
     pub(crate) lookahead: Option<u64>,
     /// The end of the queue when the group was interrupted.
@@ -20,13 +20,13 @@ pub(crate) struct StepBudget {
 impl StepBudget {
     /// Charges one unit of work, or fails if the budget is used up.
     #[inline]
-    pub(crate) fn look(&mut self) -> Result<(), Interrupted> {
-        self.looks = self.looks.checked_sub(1).ok_or(Interrupted)?;
+    pub(crate) fn charge_one(&mut self) -> Result<(), Interrupted> {
+        self.work = self.work.checked_sub(1).ok_or(Interrupted)?;
         Ok(())
     }
 
     /// Charges work that was already done.
-    pub(crate) fn looked_at(&mut self, count: usize) {
-        self.looks = self.looks.saturating_sub(count as u64);
+    pub(crate) fn charge(&mut self, count: usize) {
+        self.work = self.work.saturating_sub(count as u64);
     }
 }

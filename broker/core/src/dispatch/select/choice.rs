@@ -12,12 +12,12 @@ use crate::dispatch::context::Context;
 use crate::dispatch::group_dispatch::GroupDispatch;
 use crate::dispatch::lease::table::Leases;
 use crate::dispatch::select::budget::Interrupted;
-use crate::dispatch::select::eligibility::is_spent;
+use crate::dispatch::select::eligibility::is_settled_or_expired;
 use crate::dispatch::select::lanes::Slot;
 use crate::dispatch::select::line::PlaceInLine;
 use crate::dispatch::select::rank::{Next, Rank, Share};
 use crate::ids::{Millis, Seq};
-use crate::messages::Facts;
+use crate::messages::MessageMeta;
 use crate::messages::properties::Priority;
 
 /// A message that was chosen for delivery, with the data that its lease needs.
@@ -41,7 +41,7 @@ enum Source {
     /// At the cursor, with this ordering key.
     Cursor(u64),
     New(PlaceInLine),
-    Again(PlaceInLine),
+    Redelivery(PlaceInLine),
     Suspects,
     /// It waits for this ordering key.
     Batch(u64),
@@ -50,42 +50,47 @@ enum Source {
 impl Picked {
     /// Describes a message that was picked from `from`, and computes its attempt number.
     #[inline]
-    fn new(context: Context<'_>, seq: Seq, facts: Facts, lane: Slot, from: Source) -> Picked {
+    fn new(context: Context<'_>, seq: Seq, meta: MessageMeta, lane: Slot, from: Source) -> Picked {
         let ended = match from {
             Source::Cursor(_) | Source::New(_) => 0,
-            Source::Again(_) | Source::Suspects | Source::Batch(_) => {
+            Source::Redelivery(_) | Source::Suspects | Source::Batch(_) => {
                 context.group.attempts().get(&seq).map_or(0, |attempt| attempt.ended)
             }
         };
         Picked {
             seq,
-            bytes: facts.size,
+            bytes: meta.size,
             attempt: ended + 1,
-            at: facts.at,
+            at: meta.at,
             lane,
-            priority: facts.properties.priority,
+            priority: meta.properties.priority,
             from,
         }
     }
 
     /// Picks a retry from this lane. The message must be neither settled nor expired.
     pub(crate) fn for_retry(context: Context<'_>, place: PlaceInLine, lane: Slot) -> Picked {
-        let facts = context
+        let meta = context
             .queue
             .messages()
             .get(place.seq())
             .expect("what a group has not settled is stored");
-        Picked::new(context, place.seq(), facts, lane, Source::Again(place))
+        Picked::new(context, place.seq(), meta, lane, Source::Redelivery(place))
     }
 
     /// Returns its place among the retries of its lane, if it is a retry.
     pub(crate) fn retry(&self) -> Option<PlaceInLine> {
-        if let Source::Again(place) = self.from { Some(place) } else { None }
+        if let Source::Redelivery(place) = self.from { Some(place) } else { None }
     }
 
     /// Picks a message that joins the batch of its ordering key.
-    pub(crate) fn for_batch(context: Context<'_>, seq: Seq, facts: Facts, lane: Slot) -> Picked {
-        Picked::new(context, seq, facts, lane, Source::Batch(facts.properties.key))
+    pub(crate) fn for_batch(
+        context: Context<'_>,
+        seq: Seq,
+        meta: MessageMeta,
+        lane: Slot,
+    ) -> Picked {
+        Picked::new(context, seq, meta, lane, Source::Batch(meta.properties.key))
     }
 }
 
@@ -108,7 +113,7 @@ impl GroupDispatch {
                 Some(copy) if self.copies.blocker(copy.seq).is_some() => self.park_copy(&copy),
                 _ => return Ok(picked),
             }
-            self.step.look()?;
+            self.step.charge_one()?;
         }
     }
 
@@ -124,8 +129,8 @@ impl GroupDispatch {
             self.sort_next_plain(context)?;
             let share = self.lanes.share(context);
             let Some((slot, rank)) = self.lanes.first(share) else { return Ok(None) };
-            let Some((next, facts)) = self.confirm(context, slot, rank, share) else {
-                self.step.look()?;
+            let Some((next, meta)) = self.confirm(context, slot, rank, share) else {
+                self.step.charge_one()?;
                 continue;
             };
 
@@ -136,9 +141,12 @@ impl GroupDispatch {
             }
 
             if is_ready(context.queue.id, next.place.seq()) {
-                let from =
-                    if next.is_again { Source::Again(next.place) } else { Source::New(next.place) };
-                return Ok(Some(Picked::new(context, next.place.seq(), facts, slot, from)));
+                let from = if next.is_redelivery {
+                    Source::Redelivery(next.place)
+                } else {
+                    Source::New(next.place)
+                };
+                return Ok(Some(Picked::new(context, next.place.seq(), meta, slot, from)));
             }
 
             if !self.lanes.wait_for_disk(slot, next.place) {
@@ -155,8 +163,8 @@ impl GroupDispatch {
         }
 
         let found = found.filter(|(seq, _)| is_ready(context.queue.id, *seq));
-        Ok(found.map(|(seq, facts)| {
-            Picked::new(context, seq, facts, Slot::UNNAMED, Source::Cursor(facts.properties.key))
+        Ok(found.map(|(seq, meta)| {
+            Picked::new(context, seq, meta, Slot::UNNAMED, Source::Cursor(meta.properties.key))
         }))
     }
 
@@ -168,25 +176,25 @@ impl GroupDispatch {
         slot: Slot,
         rank: Rank,
         share: Share,
-    ) -> Option<(Next, Facts)> {
+    ) -> Option<(Next, MessageMeta)> {
         if let Some(next) = self.lanes.next_of(slot).filter(|next| next.rank(share) == rank) {
             let may_be_settled = self.lanes.may_hold_settled;
             let alive = |place: PlaceInLine| {
-                let facts = context
+                let meta = context
                     .queue
                     .messages()
                     .get(place.seq())
-                    .filter(|facts| !facts.is_expired(context.now));
-                facts.filter(|_| !may_be_settled || !context.group.is_settled(place.seq()))
+                    .filter(|meta| !meta.is_expired(context.now));
+                meta.filter(|_| !may_be_settled || !context.group.is_settled(place.seq()))
             };
-            let (spent, is_again) = match alive(next.place) {
-                Some(facts) if next.oldest == next.place || alive(next.oldest).is_some() => {
-                    return Some((next, facts));
+            let (spent, is_redelivery) = match alive(next.place) {
+                Some(meta) if next.oldest == next.place || alive(next.oldest).is_some() => {
+                    return Some((next, meta));
                 }
-                Some(_) => (next.oldest, !next.is_again),
-                None => (next.place, next.is_again),
+                Some(_) => (next.oldest, !next.is_redelivery),
+                None => (next.place, next.is_redelivery),
             };
-            self.lanes.take(slot, spent, is_again);
+            self.lanes.take(slot, spent, is_redelivery);
         }
         self.lanes.arrange(slot);
         None
@@ -196,7 +204,7 @@ impl GroupDispatch {
     pub(crate) fn pick_suspect(&self, context: Context<'_>) -> Option<Picked> {
         let (seq, suspect) = self.suspects.iter().find(|(seq, suspect)| {
             self.lanes.get(suspect.lane).is_open()
-                && !is_spent(context, **seq)
+                && !is_settled_or_expired(context, **seq)
                 && self.copies.blocker(**seq).is_none()
         })?;
         Some(Picked::new(
@@ -215,10 +223,10 @@ impl GroupDispatch {
         if room > 0 {
             self.lanes.start.note_batch(context.now);
         }
-        let is_again = self.remove_picked(picked);
+        let is_redelivery = self.remove_picked(picked);
         self.copies.lease(picked.seq);
         let in_flight = self.lanes.get(picked.lane).in_flight;
-        self.lanes.delivered(picked.lane, is_again, room, context);
+        self.lanes.delivered(picked.lane, is_redelivery, room, context);
         let limits = context.rules().limits();
         if let Some(rate) = limits.rate {
             self.meter.count(limits, &self.lanes.start, context.now, room);
@@ -249,7 +257,7 @@ impl GroupDispatch {
                 self.lanes.take(picked.lane, place, false);
                 Some(false)
             }
-            Source::Again(place) => {
+            Source::Redelivery(place) => {
                 self.lanes.take(picked.lane, place, true);
                 self.ready.remove(&picked.seq);
                 Some(true)

@@ -79,7 +79,7 @@ impl GroupDispatch {
             && let Some(next) = set.parked.pop_first()
             && !self.was_delivered(next)
         {
-            self.bring_back(next);
+            self.requeue(next);
         }
     }
 

@@ -12,7 +12,7 @@ use crate::dispatch::select::limits::{self, NEVER};
 use crate::dispatch::select::line::PlaceInLine;
 use crate::dispatch::select::suspects::{Suspect, is_suspect};
 use crate::ids::{Millis, Seq};
-use crate::messages::Facts;
+use crate::messages::MessageMeta;
 use crate::messages::properties::Priority;
 
 impl GroupDispatch {
@@ -35,46 +35,47 @@ impl GroupDispatch {
     pub(crate) fn sort(&mut self, context: Context<'_>) -> Result<(), Interrupted> {
         let messages = context.queue.messages();
         while self.keys.has_stale() {
-            self.step.look()?;
-            self.step.looks = self.release_stale_keys(context.group, self.step.looks + 1);
+            self.step.charge_one()?;
+            self.step.work = self.release_stale_keys(context.group, self.step.work + 1);
         }
 
         self.lanes.follow(horizon(context), messages.count());
         while self.lanes.need_review(context.now) {
-            self.step.look()?;
-            self.step.looked_at(self.lanes.review_next(context));
+            self.step.charge_one()?;
+            self.step.charge(self.lanes.review_next(context));
         }
 
         while let Some(&seq) = self.returned.last() {
-            self.step.look()?;
+            self.step.charge_one()?;
             self.returned.pop();
             self.sort_returned(context, seq);
         }
 
         while let Some(&seq) = self.reopened.first() {
-            self.step.look()?;
+            self.step.charge_one()?;
             self.reopened.pop_first();
             self.sort_reopened(context, seq);
         }
 
         while self.cursor < messages.plain_from()
-            && let Some((seq, facts)) = self.next_free(context, messages.plain_from())?
+            && let Some((seq, meta)) = self.next_free(context, messages.plain_from())?
         {
-            self.step.look()?;
-            self.sort_new(context, seq, facts);
+            self.step.charge_one()?;
+            self.sort_new(context, seq, meta);
         }
         if self.lanes.are_idle() { Ok(()) } else { self.sort_next_plain(context) }
     }
 
     /// Puts a message that was delivered before into its lane, or among the suspects.
     fn sort_returned(&mut self, context: Context<'_>, seq: Seq) {
-        let Some(facts) = context.queue.messages().get(seq).filter(|_| !is_spent(context, seq))
+        let Some(meta) =
+            context.queue.messages().get(seq).filter(|_| !is_settled_or_expired(context, seq))
         else {
             return;
         };
-        let slot = self.lanes.find_or_add(facts.properties.lane, context);
-        let place = PlaceInLine::new(facts.properties.priority, seq);
-        if !self.batches.is_empty() && self.park(facts.properties.key, seq) {
+        let slot = self.lanes.find_or_add(meta.properties.lane, context);
+        let place = PlaceInLine::new(meta.properties.priority, seq);
+        if !self.batches.is_empty() && self.park(meta.properties.key, seq) {
             self.pin_lane(seq, slot);
             self.lanes.take(slot, place, true);
             self.lanes.arrange(slot);
@@ -85,23 +86,23 @@ impl GroupDispatch {
             self.lanes.take(slot, place, true);
             self.lanes.arrange(slot);
         } else {
-            self.lanes.add_again(slot, place);
+            self.lanes.add_redelivery(slot, place);
         }
     }
 
     /// Puts the message at the cursor into its lane.
-    fn sort_new(&mut self, context: Context<'_>, seq: Seq, facts: Facts) {
+    fn sort_new(&mut self, context: Context<'_>, seq: Seq, meta: MessageMeta) {
         self.cursor = seq + 1;
-        self.keys.lock(facts.properties.key, seq);
-        let slot = self.lanes.find_or_add(facts.properties.lane, context);
-        self.lanes.add_new(slot, PlaceInLine::new(facts.properties.priority, seq));
+        self.keys.lock(meta.properties.key, seq);
+        let slot = self.lanes.find_or_add(meta.properties.lane, context);
+        self.lanes.add_new(slot, PlaceInLine::new(meta.properties.priority, seq));
     }
 
     /// Sorts up to `count` messages from the cursor on, within the step's budget.
     pub(crate) fn sort_ahead(&mut self, context: Context<'_>, count: u64) {
         let end = context.queue.next_seq().min(context.group.next_unsettled(self.cursor) + count);
-        while let Ok(Some((seq, facts))) = self.next_free(context, end) {
-            self.sort_new(context, seq, facts);
+        while let Ok(Some((seq, meta))) = self.next_free(context, end) {
+            self.sort_new(context, seq, meta);
         }
     }
 
@@ -112,9 +113,9 @@ impl GroupDispatch {
         let first = self.lanes.get(Slot::UNNAMED).new.first_below(self.lanes.horizon());
         if self.cursor < context.queue.next_seq()
             && first.is_none_or(|first| first > PlaceInLine::new(Priority::DEFAULT, self.cursor))
-            && let Some((seq, facts)) = self.next_plain(context)?
+            && let Some((seq, meta)) = self.next_plain(context)?
         {
-            self.sort_new(context, seq, facts);
+            self.sort_new(context, seq, meta);
         }
         Ok(())
     }
@@ -125,7 +126,7 @@ impl GroupDispatch {
     pub(crate) fn next_plain(
         &mut self,
         context: Context<'_>,
-    ) -> Result<Option<(Seq, Facts)>, Interrupted> {
+    ) -> Result<Option<(Seq, MessageMeta)>, Interrupted> {
         if !self.lanes.get(Slot::UNNAMED).is_open() {
             return Ok(None);
         }
@@ -139,7 +140,7 @@ impl GroupDispatch {
         &mut self,
         context: Context<'_>,
         end: Seq,
-    ) -> Result<Option<(Seq, Facts)>, Interrupted> {
+    ) -> Result<Option<(Seq, MessageMeta)>, Interrupted> {
         let Context { queue, group, now } = context;
         let end = self.filter.as_ref().map_or(end, |filter| end.min(filter.next));
         loop {
@@ -150,31 +151,31 @@ impl GroupDispatch {
             }
 
             if self.filter.as_ref().is_some_and(|filter| !filter.has_passed(seq)) {
-                self.step.look()?;
+                self.step.charge_one()?;
                 self.cursor = seq + 1;
                 continue;
             }
 
-            let facts = queue.messages().get(seq).expect("what a group has not settled is stored");
+            let meta = queue.messages().get(seq).expect("what a group has not settled is stored");
             // After a rebuild the cursor passes messages that wait for their retry. Their timers
             // requeue them.
             let is_new = (group.attempts().is_empty() || !group.attempts().contains_key(&seq))
                 && !group.leases.has(seq)
                 && (self.restored.is_empty() || !self.restored.contains(&seq))
                 && !self.batches.has(seq);
-            let is_wanted = is_new && !facts.is_expired(now);
-            if is_wanted && self.keys.holder(facts.properties.key).is_none() {
-                return Ok(Some((seq, facts)));
+            let is_wanted = is_new && !meta.is_expired(now);
+            if is_wanted && self.keys.holder(meta.properties.key).is_none() {
+                return Ok(Some((seq, meta)));
             }
 
-            self.step.look()?;
+            self.step.charge_one()?;
             self.cursor = seq + 1;
             if is_wanted {
-                let slot = self.lanes.find_or_add(facts.properties.lane, context);
+                let slot = self.lanes.find_or_add(meta.properties.lane, context);
                 self.lanes.pin(slot);
                 self.keys.wait(
-                    facts.properties.key,
-                    PlaceInLine::new(facts.properties.priority, seq),
+                    meta.properties.key,
+                    PlaceInLine::new(meta.properties.priority, seq),
                     slot,
                 );
             }
@@ -193,6 +194,6 @@ pub(crate) fn horizon(Context { queue, group, .. }: Context<'_>) -> Seq {
 }
 
 /// Whether a message is settled or expired. The expiry sweep removes an expired one.
-pub(crate) fn is_spent(Context { queue, group, now }: Context<'_>, seq: Seq) -> bool {
-    group.is_settled(seq) || queue.messages().get(seq).is_some_and(|facts| facts.is_expired(now))
+pub(crate) fn is_settled_or_expired(Context { queue, group, now }: Context<'_>, seq: Seq) -> bool {
+    group.is_settled(seq) || queue.messages().get(seq).is_some_and(|meta| meta.is_expired(now))
 }

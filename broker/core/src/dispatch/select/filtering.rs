@@ -238,7 +238,7 @@ impl Dispatch {
 
             match if left == 0 { Verdict::Later } else { judge(seq) } {
                 Verdict::Deliver
-                    if queue.messages().get(seq).is_some_and(|facts| facts.is_expired(now)) =>
+                    if queue.messages().get(seq).is_some_and(|meta| meta.is_expired(now)) =>
                 {
                     self.sweeps.returned(key, seq)
                 }
@@ -251,7 +251,7 @@ impl Dispatch {
                 Verdict::Later => break true,
             }
             filter.next = seq + 1;
-            left = left - 1;
+            left -= 1;
         };
         if filter.next > before {
             self.make_runnable(key);
@@ -320,7 +320,7 @@ impl Dispatch {
         filter.next = if group.filter().is_some() { group.ack_floor() } else { Seq::MAX };
         if group.filter().is_none() {
             // Expiry sweeps have skipped the messages that the filter had not evaluated.
-            self.sweeps.again(queue.id);
+            self.sweeps.restart(queue.id);
         }
         self.make_runnable(key);
     }
@@ -334,7 +334,7 @@ impl Dispatch {
                 filter.next = filter.next.min(to);
                 filter.begun_below = filter.begun_below.max(live.cursor);
             }
-            None => self.sweeps.again(queue.id),
+            None => self.sweeps.restart(queue.id),
         }
         self.make_runnable(key);
     }
@@ -360,8 +360,9 @@ impl Dispatch {
             });
             seqs.sort_unstable();
             if let Some(context) = Context::of(state, key, now) {
-                seqs.chunks(MESSAGES_PER_ENTRY_MAX)
-                    .for_each(|seqs| self.propose_for_rejected(state, context, seqs, proposals));
+                for seqs in seqs.chunks(MESSAGES_PER_ENTRY_MAX) {
+                    self.propose_for_rejected(state, context, seqs, proposals);
+                }
             }
             self.end_handover(state, key.queue);
         }

@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_behaves_as_an_ordered_map() {
+    fn agrees_with_an_ordered_map() {
         let mut held = HeldKeys::default();
         let mut model = BTreeMap::new();
         for step in 1..5_000_u64 {

@@ -82,7 +82,7 @@ impl GroupDispatch {
             .behind(key)
             .take(KEY_BATCH_MAX - 1)
             .find(|(seq, _)| *seq > last && !group.is_settled(*seq))?;
-        let facts = queue.messages().get(seq).filter(|facts| !facts.is_expired(now))?;
+        let meta = queue.messages().get(seq).filter(|meta| !meta.is_expired(now))?;
         let is_free = if self.batches.has(seq) {
             self.batches.parked.contains(&seq)
         } else {
@@ -91,7 +91,7 @@ impl GroupDispatch {
         let can_go = is_free
             && self.lanes.get(lane).is_open()
             && self.filter.as_ref().is_none_or(|filter| filter.has_passed(seq));
-        can_go.then(|| Picked::for_batch(context, seq, facts, lane))
+        can_go.then(|| Picked::for_batch(context, seq, meta, lane))
     }
 
     /// Parks a requeued message if an earlier message of its batch holds the key. Returns whether
@@ -109,7 +109,7 @@ impl GroupDispatch {
     /// Makes a parked message deliverable again.
     pub(crate) fn resume(&mut self, seq: Seq) {
         if self.batches.unpark(seq) {
-            self.bring_back(seq);
+            self.requeue(seq);
         }
     }
 
@@ -145,7 +145,7 @@ impl GroupDispatch {
             queue
                 .messages()
                 .get(seq)
-                .map(|facts| facts.properties)
+                .map(|meta| meta.properties)
                 .filter(|properties| properties.key != 0)
         };
         let tried: BTreeSet<Seq> =
@@ -179,7 +179,7 @@ impl GroupDispatch {
 
             self.batches.join(properties.key, seq);
             if !tried.contains(&seq) {
-                self.bring_back(seq);
+                self.requeue(seq);
             }
         }
     }

@@ -111,9 +111,9 @@ impl Keys {
 
     /// Frees up to `count` locks of a table that is no longer used. Returns whether any are left.
     pub(crate) fn free(&mut self, count: u64) -> bool {
-        (0..count)
-            .map_while(|_| self.held.remove(self.held.first()?))
-            .for_each(|key| self.locks.remove(key));
+        for key in (0..count).map_while(|_| self.held.remove(self.held.first()?)) {
+            self.locks.remove(key);
+        }
         !self.held.is_empty()
     }
 

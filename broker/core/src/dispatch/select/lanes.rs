@@ -50,7 +50,7 @@ pub(crate) struct Lane {
     /// Messages that were never delivered, and hold their ordering key.
     pub(crate) new: Line,
     /// Messages that wait for redelivery.
-    pub(crate) again: BTreeSet<PlaceInLine>,
+    pub(crate) redeliveries: BTreeSet<PlaceInLine>,
     pub(crate) in_flight: u32,
     /// The number of its messages outside the lines, which keep the lane allocated. They wait for
     /// their key, their retry or their isolation.
@@ -77,7 +77,7 @@ impl Lane {
 
     /// Returns the number of messages in both of its lines.
     fn waiting(&self) -> usize {
-        self.new.len() + self.again.len()
+        self.new.len() + self.redeliveries.len()
     }
 
     /// Removes the messages that fail `stays`, from `from` on and within [`TIDIED_AT_ONCE`].
@@ -88,7 +88,7 @@ impl Lane {
         stays: impl Fn(&PlaceInLine) -> bool,
     ) -> Option<PlaceInLine> {
         let rest = self
-            .again
+            .redeliveries
             .range(from..)
             .nth(TIDIED_AT_ONCE)
             .copied()
@@ -97,8 +97,10 @@ impl Lane {
             .min();
         let slice = from..rest.unwrap_or(PlaceInLine::END);
         let gone: Vec<_> =
-            self.again.range(slice.clone()).filter(|place| !stays(place)).copied().collect();
-        gone.iter().for_each(|place| _ = self.again.remove(place));
+            self.redeliveries.range(slice.clone()).filter(|place| !stays(place)).copied().collect();
+        for place in &gone {
+            self.redeliveries.remove(place);
+        }
         self.new.retain(slice, stays);
         rest
     }
@@ -108,7 +110,7 @@ impl Lane {
         self.in_flight > 0
             || self.pins > 0
             || !self.new.is_empty()
-            || !self.again.is_empty()
+            || !self.redeliveries.is_empty()
             || self.timer.is_some()
             || self.is_awaited
     }
@@ -257,18 +259,18 @@ impl Lanes {
     }
 
     /// Adds a message for redelivery, unless its lane already has it.
-    pub(crate) fn add_again(&mut self, slot: Slot, place: PlaceInLine) {
-        self.waiting += usize::from(self.all[slot.index()].again.insert(place));
+    pub(crate) fn add_redelivery(&mut self, slot: Slot, place: PlaceInLine) {
+        self.waiting += usize::from(self.all[slot.index()].redeliveries.insert(place));
         self.arrange(slot);
     }
 
     /// Removes a message from its lane's lines. [`Lanes::arrange`] or [`Lanes::delivered`] must
     /// follow.
-    pub(crate) fn take(&mut self, slot: Slot, place: PlaceInLine, is_again: bool) {
+    pub(crate) fn take(&mut self, slot: Slot, place: PlaceInLine, is_redelivery: bool) {
         let lane = &mut self.all[slot.index()];
-        if !is_again {
+        if !is_redelivery {
             lane.new.remove(place);
-        } else if !lane.again.remove(&place) {
+        } else if !lane.redeliveries.remove(&place) {
             return;
         }
         self.waiting -= 1;
@@ -289,13 +291,13 @@ impl Lanes {
         }
     }
 
-    /// Counts a delivery. `is_again` is `None` if it bypassed the lane's order. `room` is the
+    /// Counts a delivery. `is_redelivery` is `None` if it bypassed the lane's order. `room` is the
     /// number of further messages that its fetch can take.
     #[inline]
     pub(crate) fn delivered(
         &mut self,
         slot: Slot,
-        is_again: Option<bool>,
+        is_redelivery: Option<bool>,
         room: u32,
         context: Context<'_>,
     ) {
@@ -303,7 +305,7 @@ impl Lanes {
         let lane = &mut self.all[slot.index()];
         lane.last_delivery = self.last_delivery;
         lane.in_flight += 1;
-        lane.redelivered_last = is_again.unwrap_or(lane.redelivered_last);
+        lane.redelivered_last = is_redelivery.unwrap_or(lane.redelivered_last);
         if lane.has_rate {
             lane.meter.count(
                 context.rules().lane_limits(lane.name),
@@ -349,9 +351,9 @@ impl Lanes {
         match self.get(slot).is_open().then(|| self.next_of(slot)).flatten() {
             Some(next) => {
                 self.turns.set(slot, next.rank(Share::Consumers));
-                self.turns_by_deliveries
-                    .iter_mut()
-                    .for_each(|turns| turns.set(slot, next.rank(Share::Deliveries)));
+                if let Some(turns) = &mut self.turns_by_deliveries {
+                    turns.set(slot, next.rank(Share::Deliveries));
+                }
             }
             None => self.end_turn(slot),
         }
@@ -365,7 +367,9 @@ impl Lanes {
     /// Removes a lane from both heaps.
     fn end_turn(&mut self, slot: Slot) {
         self.turns.remove(slot);
-        self.turns_by_deliveries.iter_mut().for_each(|turns| turns.remove(slot));
+        if let Some(turns) = &mut self.turns_by_deliveries {
+            turns.remove(slot);
+        }
     }
 
     /// Removes a lane from the heap until [`Lanes::end_waits_for_disk`], or until it changes.
@@ -432,7 +436,7 @@ impl Lanes {
         if context.rules().limits().rate.is_some() != self.turns_by_deliveries.is_some() {
             self.turns_by_deliveries = self.turns_by_deliveries.is_none().then(Turns::default);
         }
-        let mut looked_at = 0;
+        let mut examined = 0;
         let slot = if self.unreviewed == 0 {
             let (_, slot) = self.timers.pop_first().expect("the caller has seen it");
             self.all[slot.index()].timer = None;
@@ -445,9 +449,9 @@ impl Lanes {
                     lane.tidy(self.tidy_from, |place| !context.group.is_settled(place.seq()));
                 self.waiting -= before - lane.waiting();
                 self.tidy_from = rest.unwrap_or_default();
-                looked_at = before.min(TIDIED_AT_ONCE);
+                examined = before.min(TIDIED_AT_ONCE);
                 if rest.is_some() {
-                    return looked_at;
+                    return examined;
                 }
                 self.is_tidying = self.unreviewed > 1;
             }
@@ -458,7 +462,7 @@ impl Lanes {
             self.read_rules(slot, context);
             self.arrange(slot);
         }
-        looked_at
+        examined
     }
 
     /// Refreshes a lane's limits, and sets a timer for when it opens or its rate limit has
@@ -514,7 +518,9 @@ impl Lanes {
     /// other messages that keep lanes allocated.
     pub(crate) fn check_invariants(&self, leases: impl Iterator<Item = Slot>, pins: u64) {
         let mut in_flight = vec![0; self.all.len()];
-        leases.for_each(|slot| in_flight[slot.index()] += 1);
+        for slot in leases {
+            in_flight[slot.index()] += 1;
+        }
         assert!(
             self.iter().map(|lane| lane.in_flight).eq(in_flight),
             "each lane counts its leases"

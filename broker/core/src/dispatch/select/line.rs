@@ -12,10 +12,10 @@ use crate::messages::properties::Priority;
 const SEQ_BITS: u32 = 60;
 
 /// The capacity below which a line is not shrunk.
-const ROOM_KEPT: usize = 64;
+const CAPACITY_MIN: usize = 64;
 
 /// A line caches this many of its first places.
-const AT_HAND: usize = 4;
+const CACHED_PLACES: usize = 4;
 
 /// The priority and the position of a message. The lower place goes first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, PartialOrd, Ord)]
@@ -54,9 +54,9 @@ pub(crate) struct Line {
     /// An upper bound of `rising`. With many lanes, reading its last element would miss the CPU
     /// cache.
     last: PlaceInLine,
-    /// A reversed copy of its first `at_hand` places, for the same reason.
-    firsts: [PlaceInLine; AT_HAND],
-    at_hand: usize,
+    /// A reversed copy of its first `cached` places, for the same reason.
+    firsts: [PlaceInLine; CACHED_PLACES],
+    cached: usize,
     /// The places that arrived out of order.
     others: BTreeSet<PlaceInLine>,
 }
@@ -107,18 +107,16 @@ impl Line {
     pub(crate) fn remove(&mut self, place: PlaceInLine) {
         if self.first_rising() == Some(&place) {
             self.rising.pop_front();
-            self.at_hand = self.at_hand.saturating_sub(1);
+            self.cached = self.cached.saturating_sub(1);
         } else if !self.others.remove(&place) {
             self.rising.remove(self.rising.binary_search(&place).expect("the line has the place"));
-            self.at_hand = 0;
+            self.cached = 0;
         }
-        if self.at_hand == 0 {
-            self.at_hand = self.rising.len().min(AT_HAND);
-            self.firsts[..self.at_hand]
-                .iter_mut()
-                .rev()
-                .zip(&self.rising)
-                .for_each(|(copy, place)| *copy = *place);
+        if self.cached == 0 {
+            self.cached = self.rising.len().min(CACHED_PLACES);
+            for (copy, place) in self.firsts[..self.cached].iter_mut().rev().zip(&self.rising) {
+                *copy = *place;
+            }
         }
         self.shrink();
     }
@@ -148,10 +146,12 @@ impl Line {
             }
         }
         self.rising.drain(kept..end);
-        self.at_hand = 0;
+        self.cached = 0;
         let gone: Vec<_> =
             self.others.range(slice).filter(|place| !stays(place)).copied().collect();
-        gone.iter().for_each(|place| _ = self.others.remove(place));
+        for place in &gone {
+            self.others.remove(place);
+        }
         self.shrink();
     }
 
@@ -167,13 +167,13 @@ impl Line {
     /// Returns the first of the places that arrived in order.
     #[inline]
     fn first_rising(&self) -> Option<&PlaceInLine> {
-        self.firsts[..self.at_hand].last().or_else(|| self.rising.front())
+        self.firsts[..self.cached].last().or_else(|| self.rising.front())
     }
 
     /// Releases memory if the line has become much shorter.
     fn shrink(&mut self) {
-        if self.rising.capacity() > ROOM_KEPT.max(4 * self.rising.len()) {
-            self.rising.shrink_to(ROOM_KEPT.max(2 * self.rising.len()));
+        if self.rising.capacity() > CAPACITY_MIN.max(4 * self.rising.len()) {
+            self.rising.shrink_to(CAPACITY_MIN.max(2 * self.rising.len()));
         }
     }
 }

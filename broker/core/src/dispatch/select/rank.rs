@@ -45,7 +45,7 @@ impl Moment {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Next {
     pub(crate) place: PlaceInLine,
-    pub(crate) is_again: bool,
+    pub(crate) is_redelivery: bool,
     /// The oldest message of that priority. The lane has had work since it arrived.
     pub(crate) oldest: PlaceInLine,
     rank: Rank,
@@ -67,13 +67,13 @@ impl Next {
 #[inline]
 pub(crate) fn next_of(lane: &Lane, horizon: Seq) -> Option<Next> {
     let new = lane.new.first_below(horizon);
-    let again = lane.again.first().copied();
-    let (place, oldest) = match (new, again) {
-        (Some(new), Some(again)) if new.level() == again.level() => {
-            (if lane.redelivered_last { new } else { again }, new.min(again))
+    let retry = lane.redeliveries.first().copied();
+    let (place, oldest) = match (new, retry) {
+        (Some(new), Some(retry)) if new.level() == retry.level() => {
+            (if lane.redelivered_last { new } else { retry }, new.min(retry))
         }
-        (Some(new), Some(again)) => (new.min(again), new.min(again)),
-        _ => new.or(again).map(|only| (only, only))?,
+        (Some(new), Some(retry)) => (new.min(retry), new.min(retry)),
+        _ => new.or(retry).map(|only| (only, only))?,
     };
     let since = lane.last_delivery.max(Moment::arrival(oldest.seq()));
     let in_flight = lane.in_flight.min((1 << 28) - 1);
@@ -81,5 +81,5 @@ pub(crate) fn next_of(lane: &Lane, horizon: Seq) -> Option<Next> {
         | Rank::from(in_flight) << 96
         | Rank::from(since.arrived) << 32
         | Rank::from(since.delivered);
-    Some(Next { place, is_again: again == Some(place), oldest, rank })
+    Some(Next { place, is_redelivery: retry == Some(place), oldest, rank })
 }

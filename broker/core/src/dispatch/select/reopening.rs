@@ -5,7 +5,7 @@
 
 use crate::dispatch::context::Context;
 use crate::dispatch::group_dispatch::GroupDispatch;
-use crate::dispatch::select::eligibility::is_spent;
+use crate::dispatch::select::eligibility::is_settled_or_expired;
 use crate::dispatch::select::line::PlaceInLine;
 use crate::dispatch::{Dispatch, GroupKey};
 use crate::ids::{Millis, Seq};
@@ -31,18 +31,19 @@ impl GroupDispatch {
     /// Puts a reopened message into its lane, or behind its ordering key. Either may still contain
     /// it from before it was settled.
     pub(crate) fn sort_reopened(&mut self, context: Context<'_>, seq: Seq) {
-        let Some(facts) = context.queue.messages().get(seq).filter(|_| !is_spent(context, seq))
+        let Some(meta) =
+            context.queue.messages().get(seq).filter(|_| !is_settled_or_expired(context, seq))
         else {
             return;
         };
-        let key = facts.properties.key;
-        let place = PlaceInLine::new(facts.properties.priority, seq);
+        let key = meta.properties.key;
+        let place = PlaceInLine::new(meta.properties.priority, seq);
         let holder = self.keys.holder(key);
         if holder == Some(seq) {
             return;
         }
 
-        let slot = self.lanes.find_or_add(facts.properties.lane, context);
+        let slot = self.lanes.find_or_add(meta.properties.lane, context);
         self.lanes.pin(slot);
         self.lanes.take(slot, place, true);
         if self.lanes.get(slot).new.contains(place) {

@@ -120,10 +120,11 @@ impl Routing {
                     handover.proposed = handover.proposed.saturating_sub(1);
                 }
             }
-            Applied::Schema(queue) => state
-                .queue(*queue)
-                .into_iter()
-                .for_each(|queue| self.note(queue, |history| history.keep_all(queue))),
+            Applied::Schema(queue) => {
+                if let Some(queue) = state.queue(*queue) {
+                    self.note(queue, |history| history.keep_all(queue));
+                }
+            }
             Applied::Queue(queue) if state.queue(*queue).is_none() => {
                 self.queues.remove(queue);
                 self.handovers.remove(queue);
@@ -266,11 +267,11 @@ impl Dispatch {
         let mut rerouted = BTreeMap::<Vec<GroupId>, Vec<Seq>>::new();
         let mut elsewhere = Vec::new();
         for seq in self.without_group(state, context, seqs) {
-            let takers = self.takers(state, context, seq);
+            let former_filter_groups = self.former_filter_groups(state, context, seq);
             let history = self.routing.queues.get(&queue.id);
             let is_kept = history.is_some_and(|history| history.kept.contains(seq));
-            if self.routing.may_reroute && (!takers.is_empty() || queue.is_dlq()) {
-                rerouted.entry(takers).or_default().push(seq);
+            if self.routing.may_reroute && (!former_filter_groups.is_empty() || queue.is_dlq()) {
+                rerouted.entry(former_filter_groups).or_default().push(seq);
             } else if !queue.is_dlq() && (is_kept || queue.options.on_unmatched == OnUnmatched::Dlq)
             {
                 proposals.push(Proposal::DeadLetter(Box::new(unmatched_dead_letter(
@@ -331,7 +332,7 @@ impl Dispatch {
     }
 
     /// Returns the other groups whose former filter may have settled this message.
-    fn takers(
+    fn former_filter_groups(
         &self,
         state: &State,
         Context { queue, group, .. }: Context<'_>,

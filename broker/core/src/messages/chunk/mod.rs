@@ -8,7 +8,7 @@ mod stored;
 
 use std::ops::Range;
 
-use super::{CHUNK, Facts};
+use super::{CHUNK, MessageMeta};
 use crate::collections::column::Column;
 use crate::collections::presence::Presence;
 use crate::ids::{Millis, Seq};
@@ -68,9 +68,9 @@ impl Chunk {
 
     /// Returns the metadata of the message at a position.
     #[inline]
-    pub(super) fn get(&self, at: usize) -> Option<Facts> {
+    pub(super) fn get(&self, at: usize) -> Option<MessageMeta> {
         let slot = self.present.has(at).then(|| self.slot(at))?;
-        Some(Facts {
+        Some(MessageMeta {
             size: self.sizes.get(slot),
             properties: self.properties(slot),
             at: self.time(slot),
@@ -141,15 +141,15 @@ impl Chunk {
     }
 
     /// Appends a message at position `at`.
-    pub(super) fn push(&mut self, at: usize, facts: Facts) {
+    pub(super) fn push(&mut self, at: usize, meta: MessageMeta) {
         // After a purge the queue may begin in the middle of a chunk.
         while self.length < at {
             self.push_position(None, 0);
         }
         debug_assert_eq!(self.length, at, "sequences are given without gaps");
-        let time = self.note_time(facts.at);
-        self.push_position(Some(facts.size), time);
-        let Properties { key, expires_at, lane, priority, find } = facts.properties;
+        let time = self.note_time(meta.at);
+        self.push_position(Some(meta.size), time);
+        let Properties { key, expires_at, lane, priority, find } = meta.properties;
         self.push_find(at, find);
         self.push_lane_and_priority(at, lane, priority);
         if key != 0 || !self.keys.is_empty() {
@@ -298,9 +298,9 @@ impl Chunk {
             self.sizes.finish();
             self.times.finish();
             self.priorities.shrink_to_fit();
-            [&mut self.keys, &mut self.lanes, &mut self.expiries, &mut self.finds]
-                .into_iter()
-                .for_each(Vec::shrink_to_fit);
+            for column in [&mut self.keys, &mut self.lanes, &mut self.expiries, &mut self.finds] {
+                column.shrink_to_fit();
+            }
         }
     }
 

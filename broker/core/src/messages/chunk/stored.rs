@@ -45,12 +45,14 @@ impl Chunk {
 
         let expiries = self.positions_of(&self.expiries);
         put_varint(out, expiries as u64);
-        self.by_position(&self.expiries, expiries).for_each(|expiry| put_varint(out, expiry));
+        for expiry in self.by_position(&self.expiries, expiries) {
+            put_varint(out, expiry);
+        }
         if self.has_find_hashes() {
             out.extend_from_slice(&[extension::MARK, find::EXTENSION]);
-            self.stored().for_each(|at| {
-                out.extend_from_slice(&self.properties(self.slot(at)).find.number().to_le_bytes())
-            });
+            for at in self.stored() {
+                out.extend_from_slice(&self.properties(self.slot(at)).find.number().to_le_bytes());
+            }
             out.push(extension::MARK);
         }
 

@@ -252,10 +252,10 @@ impl Scenario {
                 self.seen.push(format!("held {} s", (self.now - holding.since) / 1_000));
             }
             ["symptoms"] => self.seen.push(self.symptoms()),
-            ["heard"] => self.dispatch.heard(SessionId(self.sessions)),
+            ["heard"] => self.dispatch.unthrottle(SessionId(self.sessions)),
             ["pause"] => self.dispatch.throttle(SessionId(self.sessions)),
-            ["unheard"] => self.dispatch.stop_listening(SessionId(self.sessions)),
-            ["listen"] => self.dispatch.listen(self.now, SessionId(self.sessions)),
+            ["unheard"] => self.dispatch.suspend_lease_expiry(SessionId(self.sessions)),
+            ["listen"] => self.dispatch.resume_lease_expiry(self.now, SessionId(self.sessions)),
             ["close"] => self.disconnect(true),
             ["drop"] => self.disconnect(false),
             ["queue", name] => self.commit(self.state.create_queue(name, QueueOptions::default())),

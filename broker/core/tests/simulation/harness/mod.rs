@@ -53,7 +53,7 @@ pub(crate) trait Scenario {
     /// Sends the open batch to the disk, so that the next one begins before it is durable.
     fn depart(&mut self) {
         let (_, log) = self.state_and_log();
-        log.pending.depart();
+        log.pending.seal_batch();
         log.under_way.push_back(take(&mut log.batch));
         self.after_departure();
     }
@@ -63,7 +63,7 @@ pub(crate) trait Scenario {
         let (_, log) = self.state_and_log();
         let Some(batch) = log.under_way.pop_front() else { return };
         self.apply_batch(batch);
-        self.state_and_log().1.pending.arrived();
+        self.state_and_log().1.pending.batch_applied();
     }
 
     /// Makes all entries durable, and applies them.

@@ -156,7 +156,7 @@ impl World {
             if self.refusing.contains(&key.0) {
                 self.agenda.refuse(&key, "it is still full")
             } else {
-                self.agenda.look_at(&key)
+                self.agenda.make_due(&key)
             }
         }
 
@@ -174,7 +174,7 @@ impl World {
                 self.check_plan(&schedule, &run);
                 if self.dice.one_in(200) {
                     // The batch is full.
-                    self.agenda.look_at(&key);
+                    self.agenda.make_due(&key);
                     return true;
                 }
                 if self.refusing.contains(&key.0) {
@@ -355,7 +355,7 @@ impl World {
             }
             3 => Change::Pause,
             4 => {
-                self.propose(&Origin::Scheduled(Box::new(Run::by_hand(key, wall))));
+                self.propose(&Origin::Scheduled(Box::new(Run::manual(key, wall))));
                 return self.commit();
             }
             _ => return,

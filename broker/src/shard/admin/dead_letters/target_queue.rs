@@ -38,7 +38,7 @@ impl<'a> Planner<'a> {
             );
         }
 
-        if self.view.state.closes_circle(name, target) {
+        if self.view.state.creates_dead_letter_cycle(name, target) {
             return refused(
                 "its dead letters would come back to it in a circle; name another queue".to_owned(),
             );

@@ -175,7 +175,7 @@ impl Committer<'_> {
     ) -> Handled<wire::ScheduleInfo> {
         self.commit()?;
         let (key, _) = self.view().schedule_of(&request.queue, &request.name)?;
-        self.push_run(Run::by_hand(key.clone(), self.clock().wall()))?;
+        self.push_run(Run::manual(key.clone(), self.clock().wall()))?;
         let position = self.state().queue(key.0).expect("a schedule has its queue").next_seq();
         self.commit_with_record(Action::ScheduleRun, &key, vec![value("position", "", position)])?;
         Ok(self.view().current_schedule(&key))

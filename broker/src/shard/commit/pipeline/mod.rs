@@ -414,7 +414,7 @@ impl Shard {
             self.sync_in_background(sync)?;
             (Target::Disk { appended, synced: None }, entries)
         };
-        let messages = self.leader.pending.depart();
+        let messages = self.leader.pending.seal_batch();
         let replies = std::mem::take(&mut self.leader.replies);
         let acks = self.traces.take_acks();
         let moves_due = entries.iter().any(Logged::moves_due);
@@ -505,7 +505,7 @@ impl Shard {
         self.leader.pipeline.arrived += 1;
         self.leader.pipeline.took(runtime::since(started));
         self.traces.arrived(started, acks);
-        self.leader.pending.arrived();
+        self.leader.pending.batch_applied();
         self.wrote(started, Committed { appended, entries }, messages);
         for reply in &replies {
             if let Some(session) = self.sessions.get_mut(reply.session()) {

@@ -75,7 +75,7 @@ impl World {
     pub(super) fn hear(&mut self) {
         let session = self.any_session();
         trace!(self, "heard {session:?}");
-        self.dispatch.heard(session);
+        self.dispatch.unthrottle(session);
         self.model.heard(session);
         self.covered.heard += 1;
     }
