@@ -275,17 +275,20 @@ fn cli_rest_dashboard_and_metrics_follow_changes_to_the_cluster() {
         page.text(),
         &[
             &format!("href=\"http://{leader_http}/cluster\""),
-            "This node follows",
+            "This node is a follower",
             "aria-current=\"page\">Cluster",
         ],
     );
     let page = html(follower, "/");
     assert_eq!(page.status, 503);
 
-    contains_all(page.text(), &["Another node leads", &format!("href=\"http://{leader_http}/\"")]);
+    contains_all(
+        page.text(),
+        &["This node is not the leader", &format!("href=\"http://{leader_http}/\"")],
+    );
     let page = html(leader, "/cluster");
     assert!(
-        !page.text().contains("This node follows")
+        !page.text().contains("This node is a follower")
             && page.text().contains("<strong>leader</strong>"),
         "{}",
         page.text()

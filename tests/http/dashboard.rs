@@ -57,7 +57,7 @@ fn a_healthy_broker_shows_no_alerts() {
     let broker = Broker::start(&[]);
     run_ok(&broker, &["queue", "create", "orders"]);
     let (_, page) = broker.get("/");
-    assert!(page.contains(">All is well</h1>") && !page.contains("data-severity"), "{page}");
+    assert!(page.contains(">No problems</h1>") && !page.contains("data-severity"), "{page}");
 }
 
 #[test]
@@ -162,5 +162,7 @@ fn each_message_is_counted_listed_and_found_in_its_state() {
         [vec!["ben", "chen", "dara"], vec!["emil"], vec!["ada"]]
     );
     assert_eq!([shown("/messages?text=chen%40"), shown("/messages?from=3")], [["chen"], ["dara"]]);
-    assert!(broker.get("/queues/refunds?about=seq&which=1").1.contains("Why does it not move?"));
+    assert!(
+        broker.get("/queues/refunds?about=seq&which=1").1.contains("Why are messages waiting?")
+    );
 }

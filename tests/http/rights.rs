@@ -674,7 +674,7 @@ fn pages_offer_only_the_actions_that_the_token_permits() {
 
     let blind = token(&broker, "blind", &[("publish", "invoices.*")]);
     assert!(
-        offers(&blind, "/", "Your token may look at no queue")
+        offers(&blind, "/", "your token may not view any")
             && !offers(&blind, "/", "href=\"/audit\"")
     );
     assert!(offers(ADMIN, "/", "href=\"/audit\""));

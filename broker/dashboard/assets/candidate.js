@@ -18,7 +18,7 @@ async function judge(form, verb, command) {
   const { message_type, reply_type, result_type, path, text } = Object.fromEntries(new FormData(form));
   const output = form.querySelector("output");
   const buttons = [...form.querySelectorAll("button")];
-  if (verb === "register" && !(await confirmed(queue, "This becomes the queue's active contract, if it keeps the rule. Type the queue's name to go on:", command))) return;
+  if (verb === "register" && !(await confirmed(queue, "This becomes the queue's active contract, if it passes the compatibility check. Type the queue's name to confirm:", command))) return;
   buttons.forEach((button) => (button.disabled = true));
   try {
     const body = { message_type, root: path, files: { ...(await imports(queue)), [path]: text } };
@@ -52,8 +52,8 @@ async function imports(queue) {
 /** Shows a verdict, with one line per finding. */
 function show(output, verdict, sentence) {
   output.dataset.kind = verdict.allowed ? "good" : "bad";
-  const what = verdict.existed ? `version ${verdict.version}, which is known` : `version ${verdict.version}, a new one`;
-  const allowed = `It keeps the rule ${verdict.compatibility}. It would be ${what}.`;
+  const what = verdict.existed ? `version ${verdict.version}, which is already registered` : `version ${verdict.version}, a new version`;
+  const allowed = `It satisfies the rule ${verdict.compatibility}. It would be ${what}.`;
   const head = document.createElement("p");
   write(head, sentence ?? (verdict.allowed ? allowed : `A registration would be refused: it breaks the rule ${verdict.compatibility}.`));
   const list = document.createElement("ul");

@@ -10,7 +10,7 @@ export async function confirmed(name, text, command) {
   const check = (typed) => {
     if (typed !== name) throw new Error(typed === "" ? `Type ${name} first.` : `That is not ${name}.`);
   };
-  return (await asked({ text, action: "Do it", command: () => command, label: "Type ", name, check, isDestructive: true })) !== null;
+  return (await asked({ text, action: "Confirm", command: () => command, label: "Type ", name, check, isDestructive: true })) !== null;
 }
 
 /** Asks for confirmation, and returns whether it was given. `action` is the button's label. */
@@ -20,7 +20,7 @@ export async function agreed(text, action, command, isDestructive) {
 
 /** Asks for a rate limit, such as `10/s`. Returns an empty string for no limit, or null if cancelled. */
 export function agreedRate(text, action, command) {
-  const label = "At most so many, such as 10/s or 100/m. Leave it empty to send all at once.";
+  const label = "Rate limit, such as 10/s or 100/m. Leave it empty to send all at once.";
   return asked({ text, action, command: (rate) => withRate(command, rate), label, check: (typed) => typed === "" || units.rate(typed) });
 }
 

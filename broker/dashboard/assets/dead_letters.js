@@ -103,11 +103,11 @@ async function meant(verb, scope, count, command) {
   if (verb === "redrive" && scope !== "all") return "";
   const letters = count === "1" ? "one dead letter" : `${count} dead letters`;
   if (verb === "purge") {
-    return (await confirmed(page().dataset.queue, `This removes ${letters} for good. Type the queue's name to go on:`, command)) ? "" : null;
+    return (await confirmed(page().dataset.queue, `This removes ${letters} permanently. Type the queue's name to confirm:`, command)) ? "" : null;
   }
   const { to, all_groups } = target();
-  const where = to ? `They go to ${to}.` : all_groups ? "Every group gets them." : "They go back to the groups that gave them up.";
-  return agreedRate(`This has ${letters} consumed again. ${where}`, `Redrive ${count}`, command);
+  const where = to ? `They go to ${to}.` : all_groups ? "Every group gets them." : "They go back to the groups in which they failed.";
+  return agreedRate(`This redelivers ${letters}. ${where}`, `Redrive ${count}`, command);
 }
 
 /** Returns the edited payload, as JSON, text or base64. */

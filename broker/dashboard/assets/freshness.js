@@ -80,10 +80,10 @@ function show() {
   if (place.textContent !== text) place.textContent = text;
   if (place.dataset.state === state) return;
   // Notify screen readers when the state changes, not every second.
-  const said = { live: "The figures are live", lost: "The figures are no longer live", loaded: "" }[state];
+  const said = { live: "The metrics are live", lost: "The metrics are no longer live", loaded: "" }[state];
   document.getElementById("live-said").textContent = said;
   place.dataset.state = state;
-  place.title = state === "live" ? "What this page shows is current" : "How old the data is that this page shows";
+  place.title = state === "live" ? "The data on this page is current" : "The age of the data on this page";
 }
 
 /** Formats an age. Keep in sync with quantity.rs. */

@@ -197,7 +197,7 @@ function readField(field) {
       for (const item of items) {
         const key = item.querySelector(":scope > .key");
         const name = String(readValue(key) ?? emptyItem(key));
-        if (Object.hasOwn(map, name)) throw new Unfit(controlOf(key), `the key ${JSON.stringify(name)} stands here twice`);
+        if (Object.hasOwn(map, name)) throw new Unfit(controlOf(key), `the key ${JSON.stringify(name)} appears twice`);
         const value = item.querySelector(":scope > .value");
         Object.defineProperty(map, name, { value: readValue(value) ?? emptyItem(value), enumerable: true });
       }

@@ -70,7 +70,7 @@ class Publishing {
   #body() {
     if (this.#usesForm) {
       const read = this.#form.read();
-      if (read.error) this.#say("One field cannot be sent as it is.", "bad");
+      if (read.error) this.#say("A field has an invalid value.", "bad");
       return read.value;
     }
     this.#json.removeAttribute("aria-invalid");
@@ -101,7 +101,7 @@ class Publishing {
     if (content === undefined) return;
     this.#showCommand(content);
     await this.#validated(content);
-    this.#say(this.#form ? "The contract accepts it. Nothing was sent." : "There is no contract to check it by. Nothing was sent.");
+    this.#say(this.#form ? "The contract accepts it. Nothing was sent." : "There is no contract to check it against. Nothing was sent.");
   }
 
   async #publish() {

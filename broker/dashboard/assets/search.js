@@ -47,7 +47,7 @@ async function goOn(place) {
 async function part(place, signal) {
   const page = await fetched(place.dataset.next, { signal });
   const found = page?.querySelector(`[data-list="${place.dataset.list}"]`);
-  if (!page) throw new Error("the broker does not answer as before");
+  if (!page) throw new Error("the broker returned an error");
   // An action has replaced the page meanwhile.
   if (!place.isConnected) return;
   list(place).append(...(list(place, page)?.children ?? []));
@@ -68,7 +68,7 @@ function tell(place) {
   const progress = place.querySelector("progress");
   [progress.max, progress.value] = [Math.max(total, 1), place.dataset.next === "" ? Math.max(total, 1) : lookedAt];
   const messages = total === 1 ? "message" : "messages";
-  const words = `${whole.format(count(place))} found, ${whole.format(lookedAt)} of ${whole.format(total)} ${messages} looked at`;
+  const words = `${whole.format(count(place))} found, ${whole.format(lookedAt)} of ${whole.format(total)} ${messages} scanned`;
   place.querySelector("[data-words]").textContent = words;
   const warning = place.querySelector("[data-warning]");
   warning.hidden = place.dataset.unevaluated === "0";

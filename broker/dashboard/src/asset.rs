@@ -44,8 +44,8 @@ assets! {
     get, path = "/assets/{file}", tag = "dashboard", security(()), params(("file" = String, Path, description = "Name of the file")),
     responses(
         (status = 200, description = "The file", content((String = "text/css"), (String = "text/javascript"), (String = "image/svg+xml"))),
-        (status = 304, description = "It is the same as before"),
-        (status = 404, description = "There is none of that name", body = String, content_type = "text/plain"),
+        (status = 304, description = "The cached copy is current"),
+        (status = 404, description = "There is no such file", body = String, content_type = "text/plain"),
     )
 )]
 pub(super) async fn asset(Path(file): Path<String>, headers: HeaderMap) -> Response {

@@ -95,8 +95,8 @@ struct MessagePage {
     get, path = "/queues/{queue}/message", tag = "dashboard", params(("queue" = String, Path, description = "Name of the queue"), Which),
     responses(
         (status = 200, description = "The page", body = String, content_type = "text/html"),
-        (status = 400, description = "A page that says that the query is wrong", body = String, content_type = "text/html"),
-        (status = 404, description = "A page that says that there is no such queue", body = String, content_type = "text/html"),
+        (status = 400, description = "An error page for an invalid query", body = String, content_type = "text/html"),
+        (status = 404, description = "An error page: there is no such queue", body = String, content_type = "text/html"),
     )
 )]
 pub(super) async fn message(

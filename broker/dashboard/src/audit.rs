@@ -81,7 +81,7 @@ fn row(record: wire::AuditRecord) -> Row {
     let changed =
         record.values.iter().map(|value| match (value.before.as_str(), value.after.as_str()) {
             ("", after) => format!("{}: {after}", value.name),
-            (before, "") => format!("{}: {before}, gone", value.name),
+            (before, "") => format!("{}: {before}, removed", value.name),
             (before, after) => format!("{}: {before} → {after}", value.name),
         });
     let parts =

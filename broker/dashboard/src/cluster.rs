@@ -43,7 +43,7 @@ struct ClusterPage {
     get, path = "/cluster", tag = "dashboard",
     responses(
         (status = 200, description = "The page", body = String, content_type = "text/html"),
-        (status = 404, description = "The broker runs alone", body = String, content_type = "text/html")
+        (status = 404, description = "The broker is not in a cluster", body = String, content_type = "text/html")
     )
 )]
 pub(super) async fn cluster(visit: Visit) -> Result<Response, ErrorPage> {
@@ -53,8 +53,8 @@ pub(super) async fn cluster(visit: Visit) -> Result<Response, ErrorPage> {
     Ok(page(&ClusterPage {
         frame: visit.frame("Cluster", Section::Cluster),
         summary: match status.leader {
-            Some(leader) => format!("node {leader} leads, term {}", count(status.term)),
-            None => format!("nobody leads, term {}", count(status.term)),
+            Some(leader) => format!("leader: node {leader}, term {}", count(status.term)),
+            None => format!("no leader, term {}", count(status.term)),
         },
         warning: warning(&status),
         leader_dashboard: leader_dashboard(&status, visit.look()),
@@ -108,7 +108,7 @@ fn facts(status: &ClusterStatus) -> Vec<(&'static str, String)> {
         ("Committed", count(status.committed_index)),
         ("Applied", count(status.applied_index)),
         ("In the store", count(status.snapshot_index)),
-        ("Dropped from the log", count(status.purged_index)),
+        ("Purged from the log", count(status.purged_index)),
     ]
 }
 

@@ -82,7 +82,7 @@ struct ContractPage {
     get, path = "/queues/{queue}/contract", tag = "dashboard", params(("queue" = String, Path, description = "Name of the queue"), Shown),
     responses(
         (status = 200, description = "The page", body = String, content_type = "text/html"),
-        (status = 404, description = "A page that says that there is no such queue or version", body = String, content_type = "text/html"),
+        (status = 404, description = "An error page: there is no such queue or version", body = String, content_type = "text/html"),
     )
 )]
 pub(super) async fn contract(

@@ -65,7 +65,7 @@ pub(super) async fn contracts(
     let list = visit.ask(op::SchemaList, &wire::SchemaList::default()).await?;
     let mut versions = list.versions;
     versions.sort_by(|a, b| (&a.message_type, &a.queue).cmp(&(&b.message_type, &b.queue)));
-    let summary = counted(versions.len() as u64, "queue has one", "queues have one");
+    let summary = counted(versions.len() as u64, "queue with a contract", "queues with a contract");
     let (versions, pager) = pager::numbered(versions, shown.page.parse().unwrap_or(1), |number| {
         format!("/contracts?page={number}")
     });

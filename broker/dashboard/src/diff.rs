@@ -65,8 +65,8 @@ struct DiffPage {
     params(("queue" = String, Path, description = "Name of the queue"), Pair),
     responses(
         (status = 200, description = "The page", body = String, content_type = "text/html"),
-        (status = 404, description = "A page that says that there is no such queue or version", body = String, content_type = "text/html"),
-        (status = 500, description = "A page that says that a version cannot be read", body = String, content_type = "text/html"),
+        (status = 404, description = "An error page: there is no such queue or version", body = String, content_type = "text/html"),
+        (status = 500, description = "An error page: a version cannot be read", body = String, content_type = "text/html"),
     )
 )]
 pub(super) async fn diff(
@@ -153,7 +153,7 @@ fn finding(change: &Change) -> FindingView {
         rule: change.rule.id().to_owned(),
         path: change.path.clone(),
         change: change_words.join(" → "),
-        breaks: if sides.is_empty() { "nobody for sure".to_owned() } else { sides.join(", ") },
+        breaks: if sides.is_empty() { "no known readers".to_owned() } else { sides.join(", ") },
     }
 }
 

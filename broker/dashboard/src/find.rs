@@ -83,7 +83,7 @@ struct FindPage {
     get, path = "/search", tag = "dashboard", params(Sought),
     responses(
         (status = 200, description = "The page", body = String, content_type = "text/html"),
-        (status = 400, description = "A page that says that the query is wrong", body = String, content_type = "text/html"),
+        (status = 400, description = "An error page for an invalid query", body = String, content_type = "text/html"),
     )
 )]
 pub(super) async fn find(

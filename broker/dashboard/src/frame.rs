@@ -203,14 +203,14 @@ impl ErrorPage {
     /// Renders the page with `status` instead of the error code's usual status.
     pub(super) fn with_status(self, status: StatusCode) -> Response {
         let title = match status {
-            StatusCode::NOT_FOUND => "Not here",
+            StatusCode::NOT_FOUND => "Not found",
             StatusCode::SERVICE_UNAVAILABLE
                 if self.error.known_code() == Some(ErrorCode::NotLeader) =>
             {
-                "Another node leads"
+                "This node is not the leader"
             }
-            StatusCode::SERVICE_UNAVAILABLE => "Not now",
-            _ => "That did not work",
+            StatusCode::SERVICE_UNAVAILABLE => "Temporarily unavailable",
+            _ => "Request failed",
         };
         let frame = self.look.frame(title, Section::Nowhere);
         let elsewhere = self

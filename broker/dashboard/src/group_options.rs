@@ -38,7 +38,7 @@ struct GroupOptionsPage {
     get, path = "/queues/{queue}/group-options", tag = "dashboard", params(("queue" = String, Path, description = "Name of the queue"), Which),
     responses(
         (status = 200, description = "The page", body = String, content_type = "text/html"),
-        (status = 404, description = "A page that says that there is no such queue or group", body = String, content_type = "text/html"),
+        (status = 404, description = "An error page: there is no such queue or group", body = String, content_type = "text/html"),
     )
 )]
 pub(super) async fn group_options(

@@ -75,8 +75,8 @@ struct GroupsPage {
     get, path = "/queues/{queue}/consumers", tag = "dashboard", params(("queue" = String, Path, description = "Name of the queue"), Question),
     responses(
         (status = 200, description = "The page", body = String, content_type = "text/html"),
-        (status = 400, description = "A page that says that the query is wrong", body = String, content_type = "text/html"),
-        (status = 404, description = "A page that says that there is no such queue", body = String, content_type = "text/html"),
+        (status = 400, description = "An error page for an invalid query", body = String, content_type = "text/html"),
+        (status = 404, description = "An error page: there is no such queue", body = String, content_type = "text/html"),
     )
 )]
 pub(super) async fn groups(
@@ -184,7 +184,7 @@ fn of_calls(responders: Option<u64>) -> ExplanationView {
     match responders.unwrap_or(0) {
         0 => ExplanationView {
             cause: "no-responder".to_owned(),
-            text: "Nobody answers calls: they are refused until a client serves the queue."
+            text: "No responder is connected. Calls are refused until a client serves the queue."
                 .to_owned(),
         },
         responders => ExplanationView {

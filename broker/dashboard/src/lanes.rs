@@ -58,8 +58,8 @@ struct LanesPage {
     get, path = "/queues/{queue}/lanes", tag = "dashboard", params(("queue" = String, Path, description = "Name of the queue"), Whose),
     responses(
         (status = 200, description = "The page", body = String, content_type = "text/html"),
-        (status = 400, description = "A page that says that the query is wrong", body = String, content_type = "text/html"),
-        (status = 404, description = "A page that says that there is no such queue or group", body = String, content_type = "text/html"),
+        (status = 400, description = "An error page for an invalid query", body = String, content_type = "text/html"),
+        (status = 404, description = "An error page: there is no such queue or group", body = String, content_type = "text/html"),
     )
 )]
 pub(super) async fn lanes(

@@ -122,7 +122,7 @@ fn view(message: wire::Delivered, readable: Option<&Readable>) -> MessageView {
                 "accepted without one, shown by the active version {}",
                 active.version.version
             ),
-            (version, None) => format!("version {version}, which is gone"),
+            (version, None) => format!("version {version}, which no longer exists"),
             (version, Some(readable)) => {
                 format!("{}, version {version}", readable.version.contract.message_type())
             }
@@ -194,7 +194,7 @@ fn body(payload: &[u8], stated: u32, readable: Option<&Readable>) -> Body {
     let Some(message) = &readable.message else {
         return raw(
             None,
-            Some("Its contract keeps the bytes, but has no JSON form here.".to_owned()),
+            Some("The payload is valid, but its contract has no JSON form.".to_owned()),
         );
     };
 

@@ -49,7 +49,7 @@ struct OptionsPage {
     get, path = "/queues/{queue}/options", tag = "dashboard", params(("queue" = String, Path, description = "Name of the queue")),
     responses(
         (status = 200, description = "The page", body = String, content_type = "text/html"),
-        (status = 404, description = "A page that says that there is no such queue", body = String, content_type = "text/html"),
+        (status = 404, description = "An error page: there is no such queue", body = String, content_type = "text/html"),
     )
 )]
 pub(super) async fn options(

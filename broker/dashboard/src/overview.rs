@@ -127,7 +127,7 @@ pub(super) async fn overview(
     let (found, pager) = pager::numbered(found, shown.page.parse().unwrap_or(1), link);
     let entries = queue_table::entries(&mut visit, found).await;
     let sorts = [
-        ("trouble", "Trouble first"),
+        ("trouble", "Problems first"),
         ("name", "By name"),
         ("wait", "By oldest wait"),
         ("backlog", "By backlog"),

@@ -146,8 +146,8 @@ impl QueuePage<'_> {
     get, path = "/queues/{queue}", tag = "dashboard", params(("queue" = String, Path, description = "Name of the queue"), Shown),
     responses(
         (status = 200, description = "The page", body = String, content_type = "text/html"),
-        (status = 400, description = "A page that says that the query is wrong", body = String, content_type = "text/html"),
-        (status = 404, description = "A page that says that there is no such queue", body = String, content_type = "text/html"),
+        (status = 400, description = "An error page for an invalid query", body = String, content_type = "text/html"),
+        (status = 404, description = "An error page: there is no such queue", body = String, content_type = "text/html"),
     )
 )]
 pub(super) async fn queue(
@@ -172,8 +172,8 @@ pub(super) async fn queue(
     params(("queue" = String, Path, description = "Name of the queue"), Shown),
     responses(
         (status = 200, description = "The page", body = String, content_type = "text/html"),
-        (status = 400, description = "A page that says that the query is wrong", body = String, content_type = "text/html"),
-        (status = 404, description = "A page that says that there is no such queue", body = String, content_type = "text/html"),
+        (status = 400, description = "An error page for an invalid query", body = String, content_type = "text/html"),
+        (status = 404, description = "An error page: there is no such queue", body = String, content_type = "text/html"),
     )
 )]
 pub(super) async fn stored(
@@ -189,8 +189,8 @@ pub(super) async fn stored(
     get, path = "/queues/{queue}/delayed", tag = "dashboard", params(("queue" = String, Path, description = "Name of the queue"), Shown),
     responses(
         (status = 200, description = "The page", body = String, content_type = "text/html"),
-        (status = 400, description = "A page that says that the query is wrong", body = String, content_type = "text/html"),
-        (status = 404, description = "A page that says that there is no such queue", body = String, content_type = "text/html"),
+        (status = 400, description = "An error page for an invalid query", body = String, content_type = "text/html"),
+        (status = 404, description = "An error page: there is no such queue", body = String, content_type = "text/html"),
     )
 )]
 pub(super) async fn delayed(
@@ -206,9 +206,8 @@ pub(super) async fn delayed(
     get, path = "/queues/{queue}/dead-letters", tag = "dashboard", params(("queue" = String, Path, description = "Name of the queue"), Shown),
     responses(
         (status = 200, description = "The page", body = String, content_type = "text/html"),
-        (status = 400, description = "A page that says that the query is wrong, or that this \
-            queue cannot have dead letters", body = String, content_type = "text/html"),
-        (status = 404, description = "A page that says that there is no such queue", body = String, content_type = "text/html"),
+        (status = 400, description = "An error page for an invalid query, or a queue that cannot have dead letters", body = String, content_type = "text/html"),
+        (status = 404, description = "An error page: there is no such queue", body = String, content_type = "text/html"),
     )
 )]
 pub(super) async fn dead_letters(

@@ -73,8 +73,8 @@ struct SchedulesPage {
     params(("queue" = String, Path, description = "Name of the queue"), SchedulesPart),
     responses(
         (status = 200, description = "The page", body = String, content_type = "text/html"),
-        (status = 400, description = "A page that says that the query is wrong", body = String, content_type = "text/html"),
-        (status = 404, description = "A page that says that there is no such queue", body = String, content_type = "text/html"),
+        (status = 400, description = "An error page for an invalid query", body = String, content_type = "text/html"),
+        (status = 404, description = "An error page: there is no such queue", body = String, content_type = "text/html"),
     )
 )]
 pub(super) async fn schedules(
@@ -163,7 +163,7 @@ fn facts(info: &wire::ScheduleInfo) -> Vec<(&'static str, String)> {
         .map(|ttl| ("Time to live", duration::format_ms(ttl)));
     let jitter = (info.jitter_ms > 0).then(|| ("Jitter", duration::format_ms(info.jitter_ms)));
     next.chain(jitter)
-        .chain([("After missed times", info.missed.clone())])
+        .chain([("After missed runs", info.missed.clone())])
         .chain(counts.map(|(name, times)| (name, count(times))))
         .chain(ttl)
         .collect()

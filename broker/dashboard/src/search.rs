@@ -68,7 +68,7 @@ impl Progress {
         // Messages may have been added or removed since they were counted.
         let total = if next.is_empty() { looked_at } else { total.max(looked_at) };
         let words = format!(
-            "{} found, {} of {} looked at",
+            "{} found, {} of {} scanned",
             count(found as u64),
             count(looked_at),
             counted(total, "message", "messages")

@@ -47,7 +47,7 @@ fn durability(config: &Config) -> GroupView {
         Durability::Fsync => (
             "fsync",
             "A publish is acknowledged when it is synced to the disk. Neither a kill \
-                nor a power loss takes it away."
+                nor a power loss can lose it."
                 .to_owned(),
         ),
         Durability::Interval(every) => (
@@ -80,8 +80,8 @@ fn durability(config: &Config) -> GroupView {
 
 fn access(config: &Config, is_open: bool) -> GroupView {
     let text = match (is_open, config.bind.is_loopback()) {
-        (false, _) => "Every port asks for a token.".to_owned(),
-        (true, true) => "There is no token; only this machine reaches the broker.".to_owned(),
+        (false, _) => "Every port requires a token.".to_owned(),
+        (true, true) => "There is no token; only this machine can reach the broker.".to_owned(),
         (true, false) => "There is no token, and the broker is open to the network: everybody who \
             reaches it can do everything."
             .to_owned(),
@@ -97,13 +97,13 @@ fn access(config: &Config, is_open: bool) -> GroupView {
         fact("allowed-hosts", list(&config.allowed_hosts)),
         fact("allowed-origins", list(&config.allowed_origins)),
     ];
-    GroupView { title: "Who may come in", text, facts }
+    GroupView { title: "Access", text, facts }
 }
 
 fn limits(config: &Config) -> GroupView {
     let facts = vec![
         fact("unanswered publishes of a connection", count(u64::from(PUBLISH_WINDOW_REQUESTS))),
-        fact("their bytes", bytes(u64::from(PUBLISH_WINDOW_BYTES))),
+        fact("size of unanswered publishes", bytes(u64::from(PUBLISH_WINDOW_BYTES))),
         fact("largest frame", bytes(u64::from(qwerq_proto::MAX_FRAME_BYTES))),
         fact("heartbeat", duration::format(HEARTBEAT)),
         fact("http-connections", count(config.http_connections as u64)),

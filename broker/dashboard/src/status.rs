@@ -78,24 +78,19 @@ impl StatusView {
                 queues: trouble.queues,
             }
         };
-        let all = counted(status.queues, "queue or stream", "queues and streams");
-        let summary = match status.queues.saturating_sub(status.troubled_queues) {
-            _ if status.total == 0 => format!("{all}, no trouble"),
-            well => format!("{all}, {} {} well", count(well), if well == 1 { "is" } else { "are" }),
-        };
         StatusView {
             machine: machine(&status),
             total: status.total,
-            summary,
+            summary: summary(&status),
             troubles: status.troubles.into_iter().map(row).collect(),
         }
     }
 
     pub(super) fn headline(&self) -> String {
         if self.total == 0 {
-            "All is well".to_owned()
+            "No problems".to_owned()
         } else {
-            counted(self.total, "thing needs you", "things need you")
+            counted(self.total, "problem", "problems")
         }
     }
 
@@ -127,6 +122,17 @@ fn split(mut title: Vec<wire::Phrase>) -> (Vec<wire::Phrase>, Vec<wire::Phrase>)
         letter.make_ascii_uppercase();
     }
     (title, cause)
+}
+
+/// Counts the queues and streams that need attention, and the healthy ones.
+fn summary(status: &wire::StatusResponse) -> String {
+    let healthy = status.queues.saturating_sub(status.troubled_queues);
+    if status.troubled_queues == 0 {
+        return format!("{} healthy", counted(healthy, "queue", "queues"));
+    }
+
+    let affected = counted(status.troubled_queues, "queue needs", "queues need");
+    format!("{affected} attention, {} healthy", count(healthy))
 }
 
 fn machine(status: &wire::StatusResponse) -> Vec<Dated> {
@@ -216,8 +222,8 @@ fn action(
                 "/dlq/redrive",
                 body,
                 format!(
-                    "This sends these dead letters of {queue} back to the groups that gave them \
-                     up."
+                    "This sends these dead letters of {queue} back to the groups in which they \
+                     failed."
                 ),
                 "",
             )

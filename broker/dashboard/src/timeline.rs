@@ -54,7 +54,7 @@ pub(super) async fn view(
     let mut message = contracts.view(visit, tracked.message.unwrap_or_default()).await;
     if tracked.payload_left_out {
         let size = quantity::bytes(tracked.payload_bytes);
-        let words = format!("(the record has no room for its payload of {size})");
+        let words = format!("(the payload of {size} is too large for the record)");
         message = MessageView {
             size,
             glimpse: words.clone(),

@@ -81,10 +81,10 @@ async function visit(t, path, options = {}) {
 /** Types the name into the question whether one is sure. */
 async function confirm(page, name) {
   const dialog = page.getByRole("dialog");
-  await dialog.getByRole("button", { name: "Do it" }).click();
+  await dialog.getByRole("button", { name: "Confirm" }).click();
   await dialog.getByText(`Type ${name} first.`).waitFor();
   await dialog.getByRole("textbox").fill(name);
-  await dialog.getByRole("button", { name: "Do it" }).click();
+  await dialog.getByRole("button", { name: "Confirm" }).click();
 }
 
 const notice = (page, text) => page.locator("#notices").getByText(text).waitFor();
@@ -402,7 +402,7 @@ test("messages are found by position, key and text, and shown by their contract"
   for (const part of [SCRIPT, IMAGE, "</pre></textarea>", "shop.v1.Order, version 1"]) assert.ok(text.includes(part), `${part} in ${text}`);
   assert.ok((await page.locator(".entry").first().innerText()).includes("A-57"));
   await search(page, "key:customer-3");
-  await page.getByText(/^9 found, (\d+) of \1 messages looked at$/).waitFor();
+  await page.getByText(/^9 found, (\d+) of \1 messages scanned$/).waitFor();
   const found = await page.locator(".entry .seq").allInnerTexts();
   assert.deepEqual(found, ["59", "52", "45", "38", "31", "24", "17", "10", "3"], "the newest come first");
   // As the page shows it; the payload itself is protobuf.
@@ -420,7 +420,7 @@ test("a search goes back to the oldest message, and can be stopped and continued
   for (let start = 0; start < 16_000; start += 4_000) await publish("long", batch(start));
   const { page } = await visit(t, "/queues/long/messages");
   await search(page, "first");
-  await page.getByText("3 found, 16,000 of 16,000 messages looked at").waitFor();
+  await page.getByText("3 found, 16,000 of 16,000 messages scanned").waitFor();
   assert.deepEqual(await page.locator(".entry .seq").allInnerTexts(), ["2", "1", "0"]);
   assert.equal(await page.getByRole("link", { name: "Search further" }).isVisible(), false);
   // What it asks for next does not come until the test lets it.
@@ -437,7 +437,7 @@ test("a search goes back to the oldest message, and can be stopped and continued
   assert.match(await page.locator("[data-words]").innerText(), /^0 found, 5,000 of 16,000 /);
   pass();
   await further.click();
-  await page.getByText("3 found, 16,000 of 16,000 messages looked at").waitFor();
+  await page.getByText("3 found, 16,000 of 16,000 messages scanned").waitFor();
 });
 
 test("Live stands only over current data, and otherwise how old it is", async (t) => {
@@ -497,7 +497,7 @@ test("a queue that can be called says whether somebody answers, and one that ref
   assert.equal(await troubles("refusing"), "2 refused in 10 min");
   assert.equal(await troubles("unheard"), "never consumed, 1 waiting");
   await page.goto("/queues/pricing.quote/consumers");
-  assert.match(await page.locator("#explained").innerText(), /Nobody answers calls/);
+  assert.match(await page.locator("#explained").innerText(), /No responder is connected/);
 });
 
 test("a payload that breaks its contract is shown with the field", async (t) => {
@@ -528,10 +528,10 @@ test("a delayed message is cancelled, and the page says if it was gone already",
     await page.locator("#confirm [data-go]").click();
   };
   await cancelFirst();
-  await notice(page, "The message is cancelled. Nobody gets it.");
+  await notice(page, "The message was cancelled and will not be delivered.");
   assert.deepEqual(await api("POST", "/queues/reminders/delayed/cancel", { delay_key: "b" }), { removed: true });
   await cancelFirst();
-  await notice(page, "The message was not cancelled: it is due already, or it is gone.");
+  await notice(page, "The message was not cancelled: it is already due, or no longer exists.");
   assert.equal(await page.locator(".entry").count(), 0);
 });
 
@@ -564,7 +564,7 @@ test("dead letters are redriven edited, one, some and all, and purged by name", 
   await page.getByRole("button", { name: "Redrive 2 selected" }).click();
   await notice(page, "Redriven: 2.");
   await page.locator(".entry").first().locator("summary").click();
-  await page.locator(".entry").first().getByRole("button", { name: "Redrive as it is" }).click();
+  await page.locator(".entry").first().getByRole("button", { name: "Redrive unchanged" }).click();
   await notice(page, "Redriven: 1.");
   await boxes.nth(0).check();
   await page.getByRole("button", { name: "Purge 1 selected" }).click();
@@ -573,10 +573,10 @@ test("dead letters are redriven edited, one, some and all, and purged by name", 
   await page.getByRole("button", { name: "Purge 1 selected" }).click();
   await confirm(page, "letters");
   await notice(page, "Purged: 1.");
-  await page.getByText("Where to").click();
+  await page.getByText("Destination").click();
   await page.getByLabel("To another queue").fill("orders.dlq");
   await page.getByRole("button", { name: "Redrive all of them" }).click();
-  await page.getByRole("dialog").getByText("This has 3 dead letters consumed again. They go to orders.dlq.").waitFor();
+  await page.getByRole("dialog").getByText("This redelivers 3 dead letters. They go to orders.dlq.").waitFor();
   await page.getByRole("button", { name: "Cancel" }).click();
   assert.equal(await page.locator(".entry").count(), 3, "all of them are redriven only when that is meant");
   await page.getByRole("button", { name: "Redrive all of them" }).click();
@@ -598,18 +598,18 @@ test("a contract is checked by pasting it, registered, compared, rolled back and
   await typed("contract");
   const { page } = await visit(t, "/queues/contract/contract", { refusals: [409] });
   assert.ok((await page.locator("pre").first().innerText()).includes(SCRIPT));
-  const text = page.getByLabel(/^Text of the .proto/);
+  const text = page.getByLabel(/^Source of the .proto/);
   await text.fill(PROTO.replace("int64 total_cents = 2;", ""));
   await page.getByRole("button", { name: "Check", exact: true }).click();
   await page.getByText("A registration would be refused").waitFor();
   assert.match(await page.locator("#candidate output").innerText(), /field-number-not-reserved/);
   await text.fill(PROTO.replace("string id = 1;", "string id = 1; string note = 20;"));
   await page.getByRole("button", { name: "Check", exact: true }).click();
-  await page.getByText("It would be version 2, a new one.").waitFor();
+  await page.getByText("It would be version 2, a new version.").waitFor();
   await page.getByRole("button", { name: "Register" }).click();
   await confirm(page, "contract");
   await notice(page, "Version 2 is active.");
-  await page.getByRole("button", { name: "Show the difference" }).click();
+  await page.getByRole("button", { name: "Show differences" }).click();
   await page.waitForURL("**/contract/diff?from=1&to=2");
   assert.match(await page.locator(".diff .added").innerText(), /note = 20/);
   await page.getByRole("link", { name: "All versions" }).click();
@@ -625,7 +625,7 @@ test("a contract is checked by pasting it, registered, compared, rolled back and
   await notice(page, "is retired.");
   await page.getByRole("button", { name: "Delete the contract" }).click();
   await confirm(page, "contract");
-  await notice(page, "The contract is gone.");
+  await notice(page, "The contract was deleted.");
 });
 
 test("a queue is made, changed, emptied and deleted", async (t) => {
@@ -646,7 +646,7 @@ test("a queue is made, changed, emptied and deleted", async (t) => {
   await page.locator("[name=max_deliveries]").fill("9");
   await page.locator("[name=max_bytes]").fill("64MiB");
   await page.getByRole("button", { name: "Save changes" }).click();
-  await notice(page, "The options are changed.");
+  await notice(page, "The options were saved.");
   const { options } = await api("GET", "/queues/made.here");
   assert.deepEqual([options.max_deliveries, options.max_bytes, options.visibility_timeout_ms], [9, 64 * 1024 * 1024, 90_000]);
   await publish("made.here", [{ payload_text: "1" }, { payload_text: "2" }]);
@@ -673,14 +673,14 @@ test("a schedule is created, paused, resumed, run, changed and deleted", async (
   await page.getByRole("button", { name: "Create schedule" }).click();
   await notice(page, "The schedule leap is ready.");
   await page.getByText("-02-29 03:00:00+01:00").waitFor();
-  for (const [button, said] of [["Pause", "leap is paused."], ["Resume", "leap goes on."], ["Run now", "leap has published its message."]]) {
+  for (const [button, said] of [["Pause", "leap is paused."], ["Resume", "leap was resumed."], ["Run now", "leap published its message."]]) {
     await page.getByRole("button", { name: button }).click();
     await notice(page, said);
   }
   const { messages } = await api("GET", "/queues/reports/messages");
   assert.deepEqual(messages.map((message) => message.body), [{ totalCents: "9007199254740993" }]);
   await page.getByRole("link", { name: "leap" }).click();
-  await page.getByText("What you leave empty stays").waitFor();
+  await page.getByText("Empty fields keep their current values").waitFor();
   await page.getByLabel(/^Cron expression/).fill("0 4 29 2 *");
   await page.getByRole("button", { name: "Save changes" }).click();
   await notice(page, "The schedule leap is updated.");
@@ -706,7 +706,7 @@ test("a group of a stream is moved and removed", async (t) => {
   await page.getByRole("button", { name: "Delete the group readers" }).click();
   await page.getByText("Messages that it has not settled: 2.").waitFor();
   await confirm(page, "readers");
-  await notice(page, "The group is gone.");
+  await notice(page, "The group was deleted.");
   await page.goto("/queues/log/messages?from=7");
   assert.equal(await page.locator(".entry").count(), 2);
 });
@@ -718,7 +718,7 @@ test("a queue, a group and a lane are paused and resumed, and a group is limited
   const { page } = await visit(t, "/queues/held/consumers");
   const press = (name) => page.getByRole("button", { name }).click();
   const offers = (name) => page.getByRole("button", { name }).waitFor();
-  await page.getByLabel("Length of the pause of the group crm").fill("1h");
+  await page.getByLabel("Pause duration for the group crm").fill("1h");
   await press("Pause the group crm");
   await page.locator("#controls").getByText(/^paused until/).waitFor();
   await press("Pause the queue");
@@ -740,7 +740,7 @@ test("a queue, a group and a lane are paused and resumed, and a group is limited
     await leads(page, () => page.getByRole("link", { name: "Edit the limits of the group crm" }).click());
     await page.locator("[name=max_in_flight]").fill(value);
     await press("Save changes");
-    await notice(page, "The options are changed.");
+    await notice(page, "The options were saved.");
     assert.deepEqual((await api("GET", "/queues/held/groups/crm")).own_options, own);
   }
 });
@@ -814,7 +814,7 @@ test("the search box goes on through large queues and delayed messages", async (
   for (let times = 0; times < 2; times++) await publish("haystack", Array.from({ length: 3_000 }, () => ({ payload_text: "x" })));
   await publish("zzz.later", { payload_text: "x", ordering_key: "needle", delay_ms: 86_400_000 });
   const { page } = await visit(t, "/search?q=needle");
-  await page.getByText(/^2 found, (\S+) of \1 messages looked at$/).waitFor();
+  await page.getByText(/^2 found, (\S+) of \1 messages scanned$/).waitFor();
   assert.deepEqual(await page.locator(".hit .queue").allInnerTexts(), ["haystack", "zzz.later"]);
 });
 
@@ -830,7 +830,7 @@ test("messages and dead letters are filtered in the words of their contract", as
   assert.match(await page.locator("#mistake p").innerText(), /total_cents/);
   assert.deepEqual(await axeViolations(page), []);
   await ask("6 / total_cents < 2");
-  await page.getByText("2 found, 6 of 6 messages looked at").waitFor();
+  await page.getByText("2 found, 6 of 6 messages scanned").waitFor();
   await page.getByText("Not evaluated, so not shown: 1.").waitFor();
   await page.goto("/queues/asked/dead-letters");
   await ask("total_cents >= 4");

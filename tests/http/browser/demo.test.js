@@ -20,7 +20,7 @@ const get = async (path) => (await fetch(`${broker.origin}/api/v1${path}`)).json
 
 test("the first page gives each trouble a title, its beginning, its cause and one button, and shows queues too", async (t) => {
   const page = await visit(t, "/", { timezoneId: "Asia/Kolkata", width: 1440, height: 900 });
-  assert.equal(await page.getByRole("heading", { level: 1 }).innerText(), "6 things need you");
+  assert.equal(await page.getByRole("heading", { level: 1 }).innerText(), "6 problems");
   for (const [queue, causes] of [
     ["payments", ["old-till", "amount_cents"]],
     ["stock", ["sku-9017", "warehouse HAM has no bin"]],
@@ -137,7 +137,7 @@ test("a failed refund is found by its customer and redriven", async (t) => {
   assert.ok((await row.locator("summary").innerText()).includes('"customer":"fatima"'));
   for (const text of await page.locator(".entry summary").allInnerTexts()) assert.match(text, /fatima/);
   await row.locator("summary").click();
-  await row.getByRole("button", { name: "Redrive as it is" }).click();
+  await row.getByRole("button", { name: "Redrive unchanged" }).click();
   await notice(page, "Redriven: 1.");
   assert.deepEqual(await letters(), others);
 });
@@ -194,5 +194,5 @@ test("the remedies end the blocked key and the dead letters", async (t) => {
   await trouble(page, "refunds").waitFor({ state: "detached" });
   await page.locator("[data-queue=refunds] [data-live=backlog]").getByText("0", { exact: true }).waitFor();
   await page.reload();
-  assert.equal(await page.getByRole("heading", { level: 1 }).innerText(), "4 things need you");
+  assert.equal(await page.getByRole("heading", { level: 1 }).innerText(), "4 problems");
 });
