@@ -23,14 +23,14 @@ use qwerq_web::server::Peer;
 use super::login::{Logins, end_with_login};
 use super::problem::Problem;
 
-/// What pages of allowed origins may send and read. A test compares the headers with those of the
-/// OpenAPI document.
+/// The methods and headers that CORS allows. A test compares the headers with those of the OpenAPI
+/// document.
 const CORS_METHODS: &str = "GET, POST, PUT, PATCH, DELETE";
 const CORS_REQUEST_HEADERS: &str = "authorization, content-type, accept, qwerq-message";
 const CORS_RESPONSE_HEADERS: &str =
     "location, retry-after, qwerq-message, qwerq-dropped, qwerq-removed";
 
-/// How long a browser may remember the answer to a preflight, in seconds.
+/// How long a browser may cache a preflight response, in seconds.
 const CORS_MAX_AGE_S: &str = "600";
 
 /// The access rules of the port.
@@ -39,15 +39,15 @@ pub(crate) struct Access {
     broker: Broker,
     /// Lower case, without ports.
     allowed_hosts: Vec<String>,
-    /// Lower case, without a slash at the end.
+    /// Lower case, without a trailing slash.
     allowed_origins: Vec<String>,
     logins: Logins,
 }
 
 impl Access {
-    /// `allowed_hosts` are names without ports, in any case; they matter only without a token.
-    /// `allowed_origins` are those of other sites whose pages may use this port, such as
-    /// `https://app.example`.
+    /// Creates the rules. `allowed_hosts` are case-insensitive names without ports, and matter only
+    /// if the broker has no tokens. `allowed_origins` are the other sites whose pages may use this
+    /// port, such as `https://app.example`.
     pub(crate) fn new(
         broker: Broker,
         allowed_hosts: &[String],
@@ -67,13 +67,13 @@ impl Access {
         self.broker.tokens()
     }
 
-    /// The logins of browsers.
+    /// The browser sessions.
     pub(crate) fn logins(&self) -> &Logins {
         &self.logins
     }
 
-    /// Finds the owner of a request's token. If the broker has tokens, a request without one is
-    /// refused. A valid cookie does not make up for a wrong Authorization header.
+    /// Returns the owner of a request's token. If the broker has tokens, a request without one is
+    /// refused. A valid cookie does not override a wrong Authorization header.
     fn check_token(&self, request: &Request) -> Result<Principal, Problem> {
         let headers = request.headers();
         let known = match headers.contains_key(header::AUTHORIZATION) {
@@ -91,7 +91,7 @@ impl Access {
         })
     }
 
-    /// If the broker has no tokens, anyone may ask, but only under an allowed host name.
+    /// If the broker has no tokens, checks that the request uses an allowed host name.
     fn check_name(&self, request: &Request) -> Result<(), Problem> {
         if self.tokens().are_none() { self.check_host(request) } else { Ok(()) }
     }
@@ -127,13 +127,13 @@ impl Access {
         authority.zip(host).is_some_and(|(authority, host)| authority.eq_ignore_ascii_case(host))
     }
 
-    /// Whether `--allowed-origins` names it.
+    /// Returns whether `--allowed-origins` lists the origin.
     fn allows(&self, origin: &HeaderValue) -> bool {
         let Ok(origin) = origin.to_str() else { return false };
         self.allowed_origins.iter().any(|allowed| origin.eq_ignore_ascii_case(allowed))
     }
 
-    /// The request's Origin, when it is another site's that may use this port.
+    /// Returns the request's Origin if `--allowed-origins` lists it.
     fn allowed_origin(&self, request: &Request) -> Option<HeaderValue> {
         request.headers().get(header::ORIGIN).filter(|origin| self.allows(origin)).cloned()
     }
@@ -150,7 +150,7 @@ impl Access {
         }
     }
 
-    /// Whether `host`, as a Host header has it, is an address, localhost or an allowed name.
+    /// Returns whether a Host header value is an IP address, localhost or an allowed name.
     fn is_allowed_host(&self, host: &str) -> bool {
         let Ok(authority) = host.parse::<Authority>() else {
             return false;
@@ -213,11 +213,11 @@ pub(crate) async fn guard(
     guarded(&access, request, next, checks).await
 }
 
-/// The checks of a group of routes. Those that look for a token return its owner.
+/// The access checks for a group of routes. Checks that authenticate a token return its owner.
 type Checks = fn(&Access, &Request) -> Result<Option<Principal>, Problem>;
 
-/// Runs `checks`. A node of a cluster refuses a request with a token only after it has learned the
-/// newest tokens.
+/// Runs `checks`. A cluster node fetches the latest tokens before it refuses a request that has
+/// one.
 async fn authorize(access: &Access, request: &mut Request, checks: Checks) -> Result<(), Problem> {
     let mut decided = checks(access, request);
     let is_unknown_token = |problem: &Problem| {
@@ -276,8 +276,8 @@ fn token_sender(request: &Request) -> Option<IpAddr> {
     peer.map(|peer| peer.address.ip())
 }
 
-/// Makes the response to a refused request. A 401 says how to authenticate, and is delayed if the
-/// address has presented many wrong tokens.
+/// Builds the response to a refused request. A 401 includes `WWW-Authenticate`, and is delayed if
+/// the address has presented many wrong tokens.
 async fn refused(access: &Access, address: Option<IpAddr>, problem: Problem) -> Response {
     if problem.code() == ErrorCode::Unauthorized.name() {
         access.tokens().refuse(address).await;
@@ -339,7 +339,7 @@ pub(crate) fn add_security_headers(headers: &mut HeaderMap) {
     }
 }
 
-/// The token of the request's only Authorization header.
+/// Returns the bearer token, if the request has exactly one Authorization header.
 fn bearer(headers: &HeaderMap) -> Option<&str> {
     let mut values = headers.get_all(header::AUTHORIZATION).iter();
     let (value, None) = (values.next()?, values.next()) else {

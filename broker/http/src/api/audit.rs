@@ -18,19 +18,19 @@ pub(super) fn routes() -> OpenApiRouter<HttpState> {
     OpenApiRouter::new().routes(routes!(list))
 }
 
-/// Which records, and how many.
+/// Filters and pagination for the audit trail.
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct AuditQuery {
-    /// Only of this queue.
+    /// Only records about this queue.
     queue: Option<String>,
-    /// Only of what happened at or after this time.
+    /// Only events at or after this time.
     #[param(format = DateTime)]
     since: Option<String>,
     /// Only records before this number.
     before: Option<u64>,
-    /// The size of the page: 100 by default, and at most 1,000.
+    /// The page size: 100 by default, and at most 1,000.
     #[param(minimum = 1, maximum = 1000)]
     limit: Option<usize>,
 }
@@ -39,11 +39,11 @@ pub(crate) struct AuditQuery {
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct AuditPage {
     records: Vec<AuditRecord>,
-    /// There may be more: request the next page with `before` set to this.
+    /// If set, there may be more. Pass it as `before` to get the next page.
     next: Option<u64>,
 }
 
-/// List who has changed what, and who was refused
+/// List the audit trail of changes and refused requests
 #[utoipa::path(
     get, path = "/api/v1/audit", tag = "operation", params(AuditQuery),
     responses((status = 200, description = "Records, the newest first", body = AuditPage))

@@ -22,7 +22,7 @@ use crate::HttpState;
 use crate::extract::Session;
 use crate::problem::Problem;
 
-/// The route waits for a checkpoint.
+/// The backup route, which waits for a checkpoint.
 pub(super) fn long_poll_routes() -> OpenApiRouter<HttpState> {
     OpenApiRouter::new().routes(routes!(backup))
 }
@@ -37,7 +37,7 @@ pub(crate) async fn backup(Session(mut session): Session) -> Result<Response, Pr
     let (sender, parts) = mpsc::channel(1);
     tokio::spawn(async move {
         if let Err(error) = send(session, first, &sender).await {
-            // The client may have left.
+            // The client may have disconnected.
             let _ = sender.send(Err(io::Error::other(error.message))).await;
         }
     });
@@ -48,7 +48,7 @@ pub(crate) async fn backup(Session(mut session): Session) -> Result<Response, Pr
     Ok((headers, Body::new(Parts(parts))).into_response())
 }
 
-/// Passes the parts on until the backup is whole or the client has left.
+/// Streams the parts until the backup is complete or the client disconnects.
 async fn send(
     mut session: LocalSession,
     mut part: wire::BackupPart,
@@ -57,13 +57,13 @@ async fn send(
     let mut offset = 0;
     loop {
         offset += part.data.len() as u64;
-        // There is room again when the connection has taken the part.
+        // The channel has capacity again once the connection has taken the part.
         if body.send(Ok(part.data)).await.is_err() || body.reserve().await.is_err() {
             return Ok(());
         }
         let next = session.ask(op::Backup, &wire::Backup { offset, stored: part.last }).await;
         if part.last {
-            // The file is whole, even if the broker could not record that.
+            // The file is complete, even if the broker could not record that.
             return Ok(());
         }
         part = next?;

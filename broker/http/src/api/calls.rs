@@ -27,23 +27,23 @@ use super::new_headers::NewHeaders;
 use super::new_message::payload;
 use super::refusals::record_refusals;
 
-/// Longest time that a caller can wait over HTTP.
+/// Maximum timeout of a call over HTTP.
 pub(crate) const TIMEOUT_MS_MAX: u64 = 300_000;
 
-/// The timeout of a call that does not set one.
+/// Default timeout of a call.
 const TIMEOUT_MS: u64 = 30_000;
 
-/// The route of calls, which waits for a reply.
+/// The call route, which waits for a reply.
 pub(super) fn long_poll_routes() -> OpenApiRouter<HttpState> {
     OpenApiRouter::new().routes(routes!(call))
 }
 
-/// A request. One of `body`, `payload_text` and `payload_base64` is its payload; with none of them
-/// it is empty.
+/// A call's request. The payload is one of `body`, `payload_text` and `payload_base64`, or empty if
+/// none is set.
 #[derive(Debug, Default, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct CallRequest {
-    /// The request in protobuf's JSON, by the queue's contract.
+    /// The request as protobuf JSON, encoded with the queue's contract.
     #[schema(value_type = Option<Value>)]
     body: Option<Box<RawValue>>,
     /// The payload, as text.
@@ -64,12 +64,12 @@ struct ReplyHead {
     schema_version: Option<u32>,
 }
 
-/// Call
+/// Call a responder
 ///
-/// The request goes to exactly one responder, and the answer is its reply. With Content-Type
-/// application/x-protobuf or application/octet-stream the body is the request's payload, and the
-/// header `qwerq-message` may hold the rest as the same JSON; with such an Accept the answer is the
-/// reply's payload.
+/// Sends the request to exactly one responder, and returns its reply. With Content-Type
+/// application/x-protobuf or application/octet-stream, the body is the raw payload, and the header
+/// `qwerq-message` may hold the other fields as JSON. With such an Accept header, the response body
+/// is the reply's raw payload.
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/call", tag = "calls",
     params(
@@ -93,7 +93,7 @@ pub(crate) async fn call(
     request_headers: HeaderMap,
     body: Result<RawBody, Problem>,
 ) -> Result<Response, Problem> {
-    // What is refused here never reaches the broker, so it is recorded here.
+    // A request that is refused here never reaches the broker, so record the refusal here.
     let refused = |session: &LocalSession, problem: &Problem, sent: &[u8]| {
         record_refusals(session, Right::Call, &queue, [(problem, sent)])
     };
@@ -167,7 +167,7 @@ pub(crate) async fn call(
         .into_response())
 }
 
-/// An error that the responder itself has returned as the result of the call.
+/// Converts an error that the responder returned as the result of the call.
 fn failed(queue: &str, error: wire::Error) -> Problem {
     let problem = Problem::from(error).detail("queue", queue).detail("side", "responder");
     problem.with_status(axum::http::StatusCode::FAILED_DEPENDENCY)

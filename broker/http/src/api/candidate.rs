@@ -25,20 +25,20 @@ pub(crate) struct Candidate {
     /// .proto text by file name, imports included; protobuf's own files are built in.
     #[schema(example = json!({"order.proto": "syntax = \"proto3\"; message Order { string id = 1; }"}))]
     files: BTreeMap<String, String>,
-    /// Which file holds the message type; not needed for one file.
+    /// The file that defines the message type. Optional if there is only one file.
     root: Option<String>,
     /// A google.protobuf.FileDescriptorSet with all imports, in base64.
     descriptor_set_base64: Option<String>,
-    /// Full name of the message type; not needed where the file has one message.
+    /// Full name of the message type. Optional if the file defines only one message.
     #[schema(example = "Order")]
     message_type: Option<String>,
-    /// Full name of the type of replies, for a queue that can be called.
+    /// Full name of the reply type, for a queue that accepts calls.
     reply_type: Option<String>,
-    /// Full name of the type of the results in acks. Not together with `reply_type`.
+    /// Full name of the result type that acks carry. Cannot be combined with `reply_type`.
     result_type: Option<String>,
-    /// Register although it breaks the compatibility rule.
+    /// Register the contract even if it breaks the compatibility rule.
     force: bool,
-    /// `known-clients`: refuse only what breaks a client that the broker knows.
+    /// With `known-clients`, only changes that break a client known to the broker are refused.
     compatibility_for: String,
     /// `off`, `warn` or `enforce`: sets the queue's option `rules` in the same step.
     rules: String,
@@ -49,25 +49,25 @@ pub(crate) struct Candidate {
 #[into_params(parameter_in = Query)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct CandidateQuery {
-    /// Of a body that is a descriptor set: full name of the message type.
+    /// With a raw descriptor set: full name of the message type.
     message_type: Option<String>,
-    /// Of a body that is a descriptor set: full name of the type of replies.
+    /// With a raw descriptor set: full name of the reply type.
     reply_type: Option<String>,
-    /// Of a body that is a descriptor set: full name of the type of the results in acks.
+    /// With a raw descriptor set: full name of the result type that acks carry.
     result_type: Option<String>,
-    /// Of a body that is a descriptor set: register although it breaks the compatibility rule.
+    /// With a raw descriptor set: register it even if it breaks the compatibility rule.
     force: bool,
-    /// Of a body that is a descriptor set: `known-clients` refuses only what breaks a client that
-    /// the broker knows.
+    /// With a raw descriptor set: `known-clients` refuses only changes that break a client known to
+    /// the broker.
     compatibility_for: String,
-    /// Of a body that is a descriptor set: `off`, `warn` or `enforce` sets the queue's option
-    /// `rules` in the same step.
+    /// With a raw descriptor set: `off`, `warn` or `enforce` sets the queue's option `rules` in the
+    /// same step.
     rules: String,
 }
 
 impl CandidateQuery {
-    /// Refuses a parameter that has had no effect on `register`. Beside a JSON body, the query may
-    /// only repeat the body.
+    /// Refuses a query parameter that had no effect on `register`. With a JSON body, the query may
+    /// only repeat the body's values.
     fn check_applied(&self, register: &wire::SchemaRegister) -> Result<(), Problem> {
         let differs = |given: Option<&String>, applied: &str| {
             given.is_some_and(|given| !given.is_empty() && given != applied)
@@ -111,7 +111,7 @@ impl FromRequest<HttpState> for ProposedContract {
         let caller = caller(&parts)?;
         let RawBody(body) = RawBody::from_request(Request::from_parts(parts, body), state).await?;
 
-        // The broker compiles nothing for a caller without the right.
+        // Check the permission first, so that unauthorised callers cannot run the compiler.
         state.broker.demand(
             &caller,
             if is_check { "contract.check" } else { "contract.register" },
@@ -180,7 +180,7 @@ async fn read(
     }
 }
 
-/// A service, each rpc of which becomes the contract of a queue: `files`, or
+/// A service whose rpcs each become the contract of a queue. Set `files` or
 /// `descriptor_set_base64`.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -194,14 +194,14 @@ pub(crate) struct ServiceCandidate {
         Question { string sku = 1; } message Quote { int64 cents = 1; } service Pricing { rpc \
         GetQuote (Question) returns (Quote); }"}))]
     files: BTreeMap<String, String>,
-    /// Which file holds the service; not needed for one file.
+    /// The file that defines the service. Optional if there is only one file.
     root: Option<String>,
     /// A google.protobuf.FileDescriptorSet with all imports, in base64.
     descriptor_set_base64: Option<String>,
-    /// What the queues' names begin with, instead of the service's name: `GetQuote` of
-    /// `shop.Pricing` goes to `pricing.get_quote`.
+    /// The prefix of the queue names. It defaults to the service's name, so `GetQuote` of
+    /// `shop.Pricing` uses `pricing.get_quote`.
     queue: Option<String>,
-    /// Register although it breaks the compatibility rule.
+    /// Register the contracts even if they break the compatibility rule.
     #[serde(default)]
     force: bool,
     /// `off`, `warn` or `enforce`: sets the option `rules` of each queue.
@@ -210,8 +210,8 @@ pub(crate) struct ServiceCandidate {
 }
 
 impl ServiceCandidate {
-    /// Returns one registration for each rpc, and warnings. Each has a copy of the sources, so they
-    /// are made one at a time.
+    /// Returns one registration per rpc, and warnings. Each registration copies the sources, so
+    /// they are built lazily.
     pub(crate) async fn registrations(
         self,
         proto_text: &Arc<dyn ProtoText>,
@@ -242,7 +242,7 @@ impl ServiceCandidate {
     }
 }
 
-/// Reads from a request body where its types are defined.
+/// Extracts the type definitions from a request body: .proto files or a descriptor set.
 fn definition(
     files: BTreeMap<String, String>,
     root: Option<String>,
@@ -283,7 +283,7 @@ async fn compiling<T: Send + 'static>(
     let proto_text = Arc::clone(proto_text);
     let lock = COMPILER.lock().await;
     let compile = move || {
-        // The lock is held until the compiler ends, even if the client has left.
+        // Hold the lock until the compiler finishes, even if the client disconnects.
         let _lock = lock;
         work(&*proto_text)
     };

@@ -26,11 +26,11 @@ pub(super) fn routes() -> OpenApiRouter<HttpState> {
 #[derive(Debug, Serialize, ToSchema)]
 #[allow(missing_docs, reason = "a comment on a field becomes part of the OpenAPI document")]
 pub struct Consumer {
-    /// Number of its connection; `/api/v1/connections` has the same.
+    /// The id of its connection, as in `/api/v1/connections`.
     pub session: u64,
     /// The name of the client.
     pub client: String,
-    /// Its number on that connection; a fetch that waits has none.
+    /// Its subscription number on that connection. Null for a waiting fetch.
     pub subscription: Option<u32>,
     pub queue: String,
     /// Null for a reader without a group, and for a responder.
@@ -38,20 +38,21 @@ pub struct Consumer {
     /// `consume`, `fetch`, `read` or `serve`.
     #[schema(example = "consume")]
     pub role: &'static str,
-    /// Messages that it may hold; of a reader, what is left of its last grant.
+    /// Maximum number of messages that it may hold. For a reader, its remaining credit.
     pub prefetch: u32,
     pub prefetch_bytes: u64,
-    /// Messages that it works on at once; not known of readers and responders.
+    /// The number of messages that it handles concurrently. Null for readers and responders.
     pub concurrency: Option<u32>,
     /// Messages, or calls, that it holds.
     pub in_flight: u64,
-    /// A lease of it expired, so it gets nothing until its connection sends a frame.
+    /// Whether one of its leases expired. If so, it gets no messages until its connection sends a
+    /// frame.
     pub silent: bool,
-    /// The mean time from delivery to settlement of its recent messages. None before its first
+    /// The mean time from delivery to settlement of its recent messages. Null before its first
     /// settlement.
     pub settlement_ms: Option<u64>,
-    /// The same without the wait in its prefetch: the estimated time of its handler for one
-    /// message.
+    /// The estimated handler time per message: `settlement_ms` without the wait in the prefetch
+    /// buffer.
     pub handler_ms: Option<u64>,
 }
 
@@ -86,12 +87,12 @@ pub(crate) struct Consumers {
     consumers: Vec<Consumer>,
 }
 
-/// Which consumers.
+/// Filters for the list of consumers.
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct ConsumersQuery {
-    /// Only of this queue.
+    /// Only consumers of this queue.
     queue: Option<String>,
 }
 
@@ -105,7 +106,7 @@ pub(crate) async fn consumers(
     Extension(caller): Extension<Arc<Caller>>,
     Query(query): Query<ConsumersQuery>,
 ) -> Result<Json<Consumers>, Problem> {
-    // Only the leader has consumers, so the empty list of another node would mislead.
+    // Only the leader has consumers, so a follower's empty list would be misleading.
     if let Some(status) = state.broker.cluster_status().filter(|status| status.role != Role::Leader)
     {
         return Err(status.not_leader().into());
@@ -159,7 +160,7 @@ pub async fn all(
 #[derive(Debug, Serialize, ToSchema)]
 #[allow(missing_docs, reason = "a comment on a field becomes part of the OpenAPI document")]
 pub struct Connection {
-    /// Its number in this process.
+    /// The connection's id, which is unique within this broker process.
     pub session: u64,
     /// The address and port of the client.
     #[schema(example = "127.0.0.1:53412")]
@@ -168,7 +169,7 @@ pub struct Connection {
     pub client: String,
     #[schema(format = DateTime)]
     pub connected_at: String,
-    /// Its subscriptions, fetches and responders.
+    /// The number of its subscriptions, fetches and responders.
     pub consumers: usize,
     /// Messages and calls that it holds.
     pub in_flight: u64,
@@ -182,7 +183,7 @@ pub(crate) struct Connections {
 
 /// List connections
 ///
-/// HTTP connections are not listed. Needs the right `admin`.
+/// HTTP connections are not listed. Requires the `admin` permission.
 #[utoipa::path(
     get, path = "/api/v1/connections", tag = "operation",
     responses((status = 200, description = "Connections, oldest first", body = Connections))
@@ -195,10 +196,11 @@ pub(crate) async fn connections(
     Ok(Json(Connections { connections: connected(&state, &caller, &consumers)? }))
 }
 
-/// Connections, oldest first. `consumers` are those of all queues.
+/// Returns the connections, oldest first. `consumers` must cover all queues.
 ///
 /// # Errors
-/// `forbidden` unless the caller is an admin, because the list shows the clients of all queues.
+/// Returns `forbidden` unless the caller is an admin, because the list shows the clients of all
+/// queues.
 pub fn connected(
     state: &HttpState,
     caller: &Caller,

@@ -24,7 +24,7 @@ pub(super) fn routes() -> OpenApiRouter<HttpState> {
     OpenApiRouter::new().routes(routes!(status))
 }
 
-/// The routes that wait until a node has caught up or leads.
+/// The routes that wait until a node has caught up or has become the leader.
 pub(super) fn long_poll_routes() -> OpenApiRouter<HttpState> {
     OpenApiRouter::new().routes(routes!(add)).routes(routes!(remove)).routes(routes!(transfer))
 }
@@ -33,10 +33,10 @@ pub(super) fn long_poll_routes() -> OpenApiRouter<HttpState> {
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct NewMember {
-    /// The number that it was started with.
+    /// The id that the node was started with.
     #[schema(example = 4, minimum = 1)]
     id: u64,
-    /// Where it listens for other nodes.
+    /// The address on which it listens for other nodes.
     #[schema(example = "10.0.0.4:9878")]
     raft_address: String,
 }
@@ -45,7 +45,7 @@ pub(crate) struct NewMember {
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Transfer {
-    /// The node's number.
+    /// The node id.
     #[schema(example = 2, minimum = 1)]
     id: u64,
 }
@@ -80,7 +80,7 @@ pub(crate) async fn add(
     .await
 }
 
-/// Remove a node, whether it runs or not
+/// Remove a node, whether or not it is running
 #[utoipa::path(
     delete, path = "/api/v1/cluster/members/{id}", tag = "operation", params(("id" = u64, Path, description = "The node's number", minimum = 1)),
     responses((status = 204, description = "It is removed"))
@@ -118,7 +118,8 @@ async fn apply_change(
     caller: &Arc<Caller>,
     change: Change,
 ) -> Result<StatusCode, Problem> {
-    // A missing right is reported first, and then a missing cluster, with its own status.
+    // Report a missing permission first. Only then report that there is no cluster, which has its
+    // own status.
     if caller.principal.is_admin() {
         status_of(state)?;
     }

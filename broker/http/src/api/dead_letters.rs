@@ -29,11 +29,11 @@ use super::new_message;
 use super::peek::{STEPS_MAX, time};
 use super::searched;
 
-/// How long one request redrives at a rate. It stays below the timeouts of this server and of usual
-/// proxies.
+/// Maximum duration of one rate-limited redrive request. It is below the timeouts of this server
+/// and of common proxies.
 const PACED_TIME_MAX: Duration = Duration::from_secs(25);
 
-/// A search takes no further step when its response has so many payload bytes.
+/// A search stops once its response holds this many payload bytes.
 const SEARCHED_BYTES: usize = 1 << 20;
 
 pub(super) fn routes() -> OpenApiRouter<HttpState> {
@@ -44,19 +44,19 @@ pub(super) fn routes() -> OpenApiRouter<HttpState> {
         .routes(routes!(purge))
 }
 
-/// Which dead letters, and how many.
+/// Filters and pagination for a list of dead letters.
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct LettersQuery {
-    /// Only of this group.
+    /// Only dead letters of this group.
     group: Option<String>,
-    /// Only the message of this id.
+    /// Only the message with this id.
     id: Option<String>,
     /// Only for this reason: `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`,
     /// `unmatched` or `parts-failed`.
     reason: Option<String>,
-    /// Only those with this kind of error, as `by-error` gives it. `<*>` stands for any number or
+    /// Only those with this kind of error, as returned by `by-error`. `<*>` matches any number or
     /// id.
     error: Option<String>,
     /// Only those whose payload matches this CEL expression.
@@ -69,26 +69,26 @@ pub(crate) struct LettersQuery {
     /// Only those that became dead letters before this time.
     #[param(format = DateTime)]
     until: Option<String>,
-    /// From this position in the dead letter queue on.
+    /// Start at this position in the dead letter queue.
     from_seq: u64,
-    /// The size of the page: 100 by default, and at most 1,000.
+    /// The page size: 100 by default, and at most 1,000.
     #[param(minimum = 1, maximum = 1000)]
     limit: Option<usize>,
 }
 
-/// Which dead letters; all of them unless something narrows the choice.
+/// A selection of dead letters. Without any filter, it selects all of them.
 #[derive(Debug, Default, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct LetterChoice {
-    /// Only of this group.
+    /// Only dead letters of this group.
     group: Option<String>,
-    /// Only the messages of these ids.
+    /// Only the messages with these ids.
     ids: Option<Vec<String>>,
     /// Only for this reason: `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`,
     /// `unmatched` or `parts-failed`.
     #[schema(example = "max-deliveries")]
     reason: Option<String>,
-    /// Only those with this kind of error, as `by-error` gives it. `<*>` stands for any number or
+    /// Only those with this kind of error, as returned by `by-error`. `<*>` matches any number or
     /// id.
     error: Option<String>,
     /// Only those whose payload matches this CEL expression.
@@ -100,7 +100,7 @@ pub(crate) struct LetterChoice {
     /// Only those that became dead letters before this time.
     #[schema(format = DateTime)]
     until: Option<String>,
-    /// At most this number, the oldest ones.
+    /// At most this many, oldest first.
     max: Option<u32>,
 }
 
@@ -108,9 +108,9 @@ pub(crate) struct LetterChoice {
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct LetterPage {
     letters: Vec<Letter>,
-    /// There may be more: request the next page with `from_seq` set to this.
+    /// If set, there may be more. Pass it as `from_seq` to get the next page.
     next: Option<u64>,
-    /// Only with `where`.
+    /// Search statistics. Present only if the request has `where`.
     #[serde(skip_serializing_if = "Option::is_none")]
     searched: Option<Searched>,
 }
@@ -153,8 +153,8 @@ pub(crate) async fn list(
         page.messages.extend(step.messages);
         page.next_seq = step.next_seq;
 
-        // A step of a search may find little, so the handler takes the next one. It does the same
-        // when a list reaches `QUEUE.dlq`.
+        // One step of a search may find few matches, so continue with the next. Also continue when
+        // a list moves on to `QUEUE.dlq`.
         let continues = searched.is_some() || step.next_seq == Some(OWN_DLQ_BASE);
         let Some(next) = step
             .next_seq
@@ -181,17 +181,17 @@ pub(crate) async fn list(
     Ok(Json(LetterPage { letters, next: page.next_seq.or(after_last), searched }))
 }
 
-/// Which dead letters to count.
+/// Filters for the dead letters to count.
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct KindsQuery {
-    /// Only of this group.
+    /// Only dead letters of this group.
     group: Option<String>,
     /// Only for this reason: `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`,
     /// `unmatched` or `parts-failed`.
     reason: Option<String>,
-    /// Only those with this kind of error, as `by-error` gives it. `<*>` stands for any number or
+    /// Only those with this kind of error, as returned by `by-error`. `<*>` matches any number or
     /// id.
     error: Option<String>,
     /// Only those whose payload matches this CEL expression.
@@ -206,14 +206,14 @@ pub(crate) struct KindsQuery {
     until: Option<String>,
 }
 
-/// Dead letters by their error.
+/// Dead letters, grouped by error.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct LetterKinds {
     /// At most 1,000 kinds, the most frequent first.
     kinds: Vec<LetterKind>,
     /// How many dead letters have other kinds.
     others: u64,
-    /// Only with `where`.
+    /// Search statistics. Present only if the request has `where`.
     #[serde(skip_serializing_if = "Option::is_none")]
     searched: Option<Searched>,
 }
@@ -252,19 +252,19 @@ pub(crate) async fn by_error(
     }))
 }
 
-/// Which dead letters to redrive, and their target.
+/// The dead letters to redrive, and their target.
 #[derive(Debug, Default, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct RedriveRequest {
-    /// Only of this group.
+    /// Only dead letters of this group.
     group: Option<String>,
-    /// Only the messages of these ids.
+    /// Only the messages with these ids.
     ids: Option<Vec<String>>,
     /// Only for this reason: `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`,
     /// `unmatched` or `parts-failed`.
     #[schema(example = "max-deliveries")]
     reason: Option<String>,
-    /// Only those with this kind of error, as `by-error` gives it. `<*>` stands for any number or
+    /// Only those with this kind of error, as returned by `by-error`. `<*>` matches any number or
     /// id.
     error: Option<String>,
     /// Only those whose payload matches this CEL expression.
@@ -276,37 +276,36 @@ pub(crate) struct RedriveRequest {
     /// Only those that became dead letters before this time.
     #[schema(format = DateTime)]
     until: Option<String>,
-    /// At most this number, the oldest ones.
+    /// At most this many, oldest first.
     max: Option<u32>,
-    /// To this queue instead of the one that they come from.
+    /// Send them to this queue instead of their source queue.
     to: Option<String>,
-    /// Publish them anew, for every group, instead of to the group in which they failed.
+    /// Republish them to every group, instead of only the group in which they failed.
     all_groups: bool,
-    /// No faster than this. The request then ends after 25 s at most, with a `next` if dead letters
-    /// are left. Not with `ids`.
+    /// A rate limit. The request then returns after at most 25 s, with `next` set if dead letters
+    /// remain. Cannot be combined with `ids`.
     #[schema(example = "10/s")]
     rate: Option<String>,
-    /// With `rate`: the `next` of the response before.
+    /// With `rate`: the `next` cursor of the previous response.
     after: Option<String>,
-    /// In place of the payload of one message, named by its id: a message in protobuf's JSON, by
-    /// the contract of the queue that it goes to.
+    /// A replacement payload for a single message selected by id. It is protobuf JSON, encoded with
+    /// the target queue's contract.
     #[schema(value_type = Option<Value>)]
     body: Option<Box<RawValue>>,
-    /// In place of the payload of one message, as text.
+    /// A replacement payload for a single message, as text.
     payload_text: Option<String>,
-    /// In place of the payload of one message, in base64.
+    /// A replacement payload for a single message, in base64.
     payload_base64: Option<String>,
 }
 
 impl RedriveRequest {
-    /// The payload that replaces that of the dead letters. `typed` is the contract of the queue
-    /// that they go to.
+    /// Returns the replacement payload, if any. `typed` is the contract of the target queue.
     fn payload(&self, typed: Option<&Typed>) -> Result<Option<Bytes>, Problem> {
         let RedriveRequest { body, payload_text: text, payload_base64: base64, .. } = self;
         new_message::payload(body.as_deref(), text.as_deref(), base64.as_deref(), typed)
     }
 
-    /// The rate, and the positions in the dead letter queue that are left to redrive at it.
+    /// Returns the rate limit, if any, and the range of positions that remain to be redriven.
     fn pace(&self) -> Result<Option<(Pace, Range<u64>)>, Problem> {
         let invalid = |text: &str| Problem::new(ErrorCode::InvalidArgument, text);
         let Some(rate) = &self.rate else {
@@ -339,8 +338,8 @@ impl RedriveRequest {
 
 /// Redrive dead letters
 ///
-/// They go back to the group in which they failed, and their attempts start again. An empty object
-/// means all of them. A single dead letter can get a new payload.
+/// Each returns to the group in which it failed, with its attempt count reset. An empty object
+/// selects all of them. A single dead letter can be given a new payload.
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/dlq/redrive", tag = "dead letters",
     params(("queue" = String, Path, description = "The queue that they come from")), request_body = RedriveRequest,
@@ -410,8 +409,8 @@ pub(crate) async fn redrive(
 
 /// Purge dead letters
 ///
-/// An empty object means all of them. If the queue has a named dead letter queue, those in
-/// `QUEUE.dlq` stay, unless `ids` or the path names them.
+/// An empty object selects all of them. If the queue has a named dead letter queue, those in
+/// `QUEUE.dlq` are kept, unless `ids` or the path names them.
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/dlq/purge", tag = "dead letters",
     params(("queue" = String, Path, description = "The queue that they come from")), request_body = LetterChoice,
@@ -455,7 +454,7 @@ async fn kept_in_own_dlq(session: &mut LocalSession, queue: &str) -> Option<u64>
 }
 
 impl LetterChoice {
-    /// One request for all, or one for each id.
+    /// Returns one request per id, or a single request if no ids are given.
     fn into_wire(self, queue: String) -> Result<impl Iterator<Item = wire::DeadLetters>, Problem> {
         let common = wire::DeadLetters {
             queue,
@@ -475,12 +474,12 @@ impl LetterChoice {
         // A second request for the same id would find the message again if it has failed meanwhile.
         let mut seen = HashSet::new();
         ids.retain(|id| seen.insert(id.to_vec()));
-        // One at a time, because each has a copy of the other fields.
+        // Built lazily, because each request copies the other fields.
         Ok(ids.into_iter().map(move |id| wire::DeadLetters { id, ..common.clone() }))
     }
 }
 
-/// How many dead letters may still be taken. `None`: there is no limit.
+/// How many more dead letters `max` allows, or `None` if there is no limit.
 struct Remaining(Option<u64>);
 
 impl Remaining {
@@ -488,9 +487,9 @@ impl Remaining {
         Remaining(choice.max.map(u64::from))
     }
 
-    /// Sets the limit of the next request. Returns false if nothing may be taken any more.
+    /// Sets the limit of the next request. Returns false if the limit has been reached.
     fn limit(&self, letters: &mut wire::DeadLetters) -> bool {
-        // On the wire 0 is no bound.
+        // On the wire, 0 means unlimited.
         letters.max = self.0.map_or(0, |left| u32::try_from(left).unwrap_or(u32::MAX));
         self.0 != Some(0)
     }
@@ -500,8 +499,8 @@ impl Remaining {
     }
 }
 
-/// The name by which the broker finds the dead letters. `QUEUE.dlq` means the same as `QUEUE`,
-/// unless that names a dead letter queue.
+/// Returns the name under which the broker looks up the dead letters. `QUEUE.dlq` is equivalent to
+/// `QUEUE`, unless `QUEUE` has a named dead letter queue.
 async fn lookup_name(session: &LocalSession, queue: String) -> String {
     let Some(source) = queue.strip_suffix(name::DLQ_SUFFIX) else { return queue };
     let view = if session.caller().principal.knows(source) {
@@ -516,7 +515,7 @@ async fn lookup_name(session: &LocalSession, queue: String) -> String {
     }
 }
 
-/// The queue in which the broker looks first for the dead letters of this name.
+/// Returns the queue in which the broker looks first for the dead letters of `queue`.
 async fn dead_letter_queue(session: &LocalSession, queue: &str) -> String {
     let view = session.broker().queue(queue).await;
     if let Some(named) =
@@ -528,7 +527,7 @@ async fn dead_letter_queue(session: &LocalSession, queue: &str) -> String {
     format!("{}{}", source(queue.to_owned()), name::DLQ_SUFFIX)
 }
 
-/// The queue that the dead letters come from. The client may also name its dead letter queue.
+/// Returns the source queue, given either its name or `QUEUE.dlq`.
 fn source(queue: String) -> String {
     queue.strip_suffix(name::DLQ_SUFFIX).map(str::to_owned).unwrap_or(queue)
 }

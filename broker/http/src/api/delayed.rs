@@ -23,25 +23,25 @@ pub(super) fn routes() -> OpenApiRouter<HttpState> {
         .routes(routes!(release_set))
 }
 
-/// Which delayed messages.
+/// Filters and pagination for delayed messages.
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct DelayedQuery {
-    /// The `next` of the page before.
+    /// The `next` cursor of the previous page.
     after: Option<String>,
     /// Only the message with this delay key.
     delay_key: Option<String>,
-    /// The size of the page: 20 by default, and at most 1,000.
+    /// The page size: 20 by default, and at most 1,000.
     #[param(minimum = 1, maximum = 1000)]
     limit: Option<usize>,
 }
 
-/// Delayed messages, in the order in which they fall due.
+/// Delayed messages, ordered by due time.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct DelayedPage {
     messages: Vec<DelayedMessage>,
-    /// There are more: request the next page with `after` set to this.
+    /// If set, there are more. Pass it as `after` to get the next page.
     next: Option<String>,
 }
 
@@ -83,13 +83,13 @@ pub(crate) async fn list_delayed(
     Ok(Json(DelayedPage { messages, next: non_empty(page.next) }))
 }
 
-/// The message to cancel. Give one of both.
+/// The message to cancel. Set either `delay_key` or `id`.
 #[derive(Debug, Default, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Cancel {
     #[schema(example = "order-17")]
     delay_key: Option<String>,
-    /// The broker searches for it, so a delay key is faster.
+    /// The message id. The broker has to scan for it, so a delay key is faster.
     id: Option<String>,
 }
 

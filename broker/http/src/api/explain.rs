@@ -18,19 +18,19 @@ pub(super) fn routes() -> OpenApiRouter<HttpState> {
     OpenApiRouter::new().routes(routes!(explain))
 }
 
-/// What to explain: a message by its id or position, an ordering key, or, without any of them, what
-/// the groups wait for.
+/// The subject to explain: a message, by id or position, or an ordering key. Without one, the
+/// response explains what each group is waiting for.
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct ExplainQuery {
     /// Only for this group.
     group: Option<String>,
-    /// The message of this id.
+    /// The message with this id.
     id: Option<String>,
     /// The message at this position.
     seq: Option<u64>,
-    /// The next message of this ordering key.
+    /// The next message with this ordering key.
     key: Option<String>,
 }
 

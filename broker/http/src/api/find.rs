@@ -17,10 +17,10 @@ use crate::problem::Problem;
 
 use super::message::{decode_tracked, parse_id};
 
-/// The most queues in which one request looks.
+/// Maximum number of queues that one request searches.
 const QUEUES_MAX: u32 = 1_000;
 
-/// A request looks in no further queue when it has found so many messages, or so many bytes of
+/// A request searches no further queues once it has found this many messages, or this many bytes of
 /// payloads and results.
 const FOUND_MAX: usize = 1_000;
 const FOUND_BYTES_MAX: usize = 8 << 20;
@@ -29,33 +29,32 @@ pub(super) fn routes() -> OpenApiRouter<HttpState> {
     OpenApiRouter::new().routes(routes!(find_messages)).routes(routes!(message_status))
 }
 
-/// What to look for.
+/// The search parameters.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct FindQuery {
-    /// The id of a message, the whole value of the field that a queue names in `find_by`, or else
-    /// an ordering key.
+    /// A message id, the exact value of a queue's `find_by` field, or else an ordering key.
     #[param(example = "4711", min_length = 1, max_length = 1024)]
     value: String,
-    /// Only in this queue. Default: all that the token may look at.
+    /// Search only this queue. Defaults to all queues that the token may view.
     queue: Option<String>,
-    /// The `next` of the page before.
+    /// The `next` cursor of the previous page.
     after: Option<String>,
-    /// The most messages of each queue, the newest ones: 100 by default, and at most 1,000.
+    /// Maximum number of messages per queue, keeping the newest: 100 by default, and at most 1,000.
     #[param(minimum = 1, maximum = 1000)]
     limit: Option<usize>,
 }
 
-/// What was found.
+/// The results of a search.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct FoundMessages {
-    /// One for each message and group, the oldest publish first.
+    /// One entry per message and group, oldest first.
     messages: Vec<TrackedMessage>,
-    /// Sentences for people. If nothing was found, they say how far back the records reach, or how
-    /// to switch them on.
+    /// Human-readable notes. If nothing was found, they explain how far back the records reach, or
+    /// how to enable them.
     notes: Vec<String>,
-    /// There are more queues: request the next page with `after` set to this.
+    /// If set, there are more queues. Pass it as `after` to get the next page.
     next: Option<String>,
 }
 
@@ -92,7 +91,7 @@ pub(crate) async fn find_messages(
     let mut findings = Findings::default();
     let mut bytes = 0;
     for (at, queue) in queues.iter().enumerate() {
-        // A queue sorts before its dead letter queue, so an earlier page may have had it.
+        // A queue sorts before its dead letter queue, so it may have been on an earlier page.
         if !Findings::searches(&queue.name, |source| {
             *source <= *after || queues.iter().any(|listed| listed.name == source)
         }) {
@@ -109,7 +108,7 @@ pub(crate) async fn find_messages(
                 bytes += found.messages.iter().map(size).sum::<usize>();
                 findings.add(queue, found);
             }
-            // It was deleted meanwhile.
+            // The queue was deleted in the meantime.
             Err(error) if error.known_code() == Some(ErrorCode::QueueNotFound) => {}
             Err(error) => return Err(error.into()),
         }
@@ -127,7 +126,7 @@ fn size(tracked: &wire::Tracked) -> usize {
     tracked.message.as_ref().map_or(0, |message| message.payload.len()) + tracked.result().len()
 }
 
-/// Whose status.
+/// The group whose view of the message is returned.
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default, deny_unknown_fields)]
@@ -139,8 +138,9 @@ pub(crate) struct MessageStatusQuery {
 
 /// Get the status of a message
 ///
-/// Its state, attempt and progress, and its result or error. Of several messages with the id, the
-/// newest counts. A token with only the right `publish` gets no result and no error.
+/// Returns its state, attempt and progress, and its result or error. If several messages have the
+/// id, it describes the newest. A token with only the `publish` permission gets no result and no
+/// error.
 #[utoipa::path(
     get, path = "/api/v1/queues/{queue}/messages/{message}/status", tag = "messages",
     params(

@@ -21,12 +21,12 @@ pub(super) fn routes() -> OpenApiRouter<HttpState> {
     OpenApiRouter::new().routes(routes!(list_finished)).routes(routes!(purge_finished))
 }
 
-/// Which finished messages.
+/// Filters and pagination for finished messages.
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct FinishedQuery {
-    /// Only those that this group has ended.
+    /// Only those that ended in this group.
     group: Option<String>,
     /// `acknowledged`, `dead-lettered`, `dropped` or `expired`.
     #[param(pattern = "^(acknowledged|dead-lettered|dropped|expired)?$")]
@@ -41,9 +41,9 @@ pub(crate) struct FinishedQuery {
     /// Only those that ended before this time.
     #[param(format = DateTime)]
     until: Option<String>,
-    /// The `next` of the page before.
+    /// The `next` cursor of the previous page.
     before: Option<u64>,
-    /// The size of the page: 20 by default, and at most 1,000.
+    /// The page size: 20 by default, and at most 1,000.
     #[param(minimum = 1, maximum = 1000)]
     limit: Option<usize>,
 }
@@ -52,13 +52,13 @@ pub(crate) struct FinishedQuery {
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct FinishedPage {
     messages: Vec<TrackedMessage>,
-    /// There may be more: request the next page with `before` set to this. A page may be short or
-    /// empty and still have a next.
+    /// If set, there may be more, even if this page is short or empty. Pass it as `before` to get
+    /// the next page.
     next: Option<u64>,
-    /// All records of the queue. Null: it keeps none; its option `keep_finished_ms` switches them
-    /// on.
+    /// A summary of all of the queue's records. Null if it keeps none; its option
+    /// `keep_finished_ms` enables them.
     records: Option<Records>,
-    /// Only with `where`.
+    /// Search statistics. Present only if the request has `where`.
     #[serde(skip_serializing_if = "Option::is_none")]
     searched: Option<Searched>,
 }
@@ -87,7 +87,8 @@ pub(crate) async fn list_finished(
     };
     let mut page = FinishedPage { messages: Vec::new(), next: None, records: None, searched: None };
 
-    // A reply bounds the bytes of a page, so the first one with a record ends it.
+    // Stop at the first reply that has a record, so that the size limit of a reply also bounds the
+    // page.
     for _ in 0..STEPS_MAX {
         let step = session.ask(op::RecordList, &list).await?;
         for record in &step.records {
@@ -106,8 +107,8 @@ pub(crate) async fn list_finished(
 
 /// Erase the records of all finished messages
 ///
-/// With their results. The queue's other messages stay, and it keeps new records as before. To
-/// erase only some records, send `finished` to `/messages/purge`.
+/// Their results are erased too. Other messages are unaffected, and the queue continues to keep new
+/// records. To erase only some records, send `finished` to `/messages/purge`.
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/finished/purge", tag = "messages", params(("queue" = String, Path, description = "Its name")),
     request_body = Nothing,

@@ -26,7 +26,7 @@ pub(super) fn routes() -> OpenApiRouter<HttpState> {
         .routes(routes!(drop_message))
 }
 
-/// Which messages of a group.
+/// Filters and pagination for a group's messages.
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default, deny_unknown_fields)]
@@ -34,9 +34,9 @@ pub(crate) struct StatesQuery {
     /// `in-flight`, `retrying` or `snoozed`. Default: all three.
     #[param(pattern = "^(in-flight|retrying|snoozed)?$")]
     state: Option<String>,
-    /// The `next` of the page before.
+    /// The `next` cursor of the previous page.
     after: Option<String>,
-    /// The size of the page: 100 by default, and at most 1,000.
+    /// The page size: 100 by default, and at most 1,000.
     #[param(minimum = 1, maximum = 1000)]
     limit: Option<usize>,
 }
@@ -64,11 +64,11 @@ impl MessagePath {
     }
 }
 
-/// Messages of a group, in the order of their positions.
+/// Messages of a group, ordered by position.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct MessageStates {
     messages: Vec<MessageState>,
-    /// There are more: request the next page with `after` set to this.
+    /// If set, there are more. Pass it as `after` to get the next page.
     next: Option<String>,
 }
 
@@ -127,7 +127,8 @@ pub(crate) async fn show_message(
 
 /// Retry a message now
 ///
-/// A running attempt ends and counts. The message stays the first one of its ordering key.
+/// A running attempt is ended and counts as an attempt. The message stays first in line for its
+/// ordering key.
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/groups/{group}/messages/{seq}/retry", tag = "groups", params(MessagePath),
     request_body = Nothing, responses((status = 204, description = "Its next attempt is due"))
@@ -145,14 +146,15 @@ pub(crate) async fn retry_message(
 #[derive(Debug, Default, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct RejectReason {
-    /// The error of the dead letter.
+    /// The error text to store in the dead letter.
     #[schema(example = "the customer was deleted")]
     reason: Option<String>,
 }
 
 /// Reject a message: make it a dead letter
 ///
-/// For this group only, and whatever the queue's `on_failure` is. The body may be empty.
+/// It affects only this group, and applies regardless of the queue's `on_failure`. The body may be
+/// empty.
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/groups/{group}/messages/{seq}/reject", tag = "groups", params(MessagePath),
     request_body = RejectReason, responses((status = 204, description = "It is a dead letter"))
@@ -175,7 +177,8 @@ pub(crate) async fn reject_message(
 
 /// Drop a message: settle it without handling it
 ///
-/// For this group only. Nothing can bring it back once all groups of a queue have settled it.
+/// It affects only this group. Once all groups of a queue have settled a message, it cannot be
+/// recovered.
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/groups/{group}/messages/{seq}/drop", tag = "groups", params(MessagePath),
     request_body = Nothing, responses((status = 204, description = "It is settled"))

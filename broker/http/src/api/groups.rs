@@ -42,17 +42,18 @@ pub(crate) struct SeekTo {
     from: String,
 }
 
-/// Where a new group begins.
+/// The settings of a new group.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct NewGroup {
-    /// `beginning` (the default), `end`, `offset=N` or `time=2026-12-01T11:48:03Z`.
+    /// The start position: `beginning` (the default), `end`, `offset=N` or
+    /// `time=2026-12-01T11:48:03Z`.
     #[schema(example = "beginning")]
     from: Option<String>,
-    /// Its own options, which hold from its first delivery on.
+    /// The group's option overrides, which apply from its first delivery.
     options: Option<GroupOptions>,
-    /// It gets only messages whose payload matches this CEL expression. The others are settled for
-    /// it.
+    /// A CEL expression. The group receives only messages whose payload matches it, and the others
+    /// are settled for it.
     #[serde(rename = "where")]
     #[schema(example = "customer.region == \"EU\"")]
     filter: Option<String>,
@@ -62,7 +63,7 @@ pub(crate) struct NewGroup {
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Commit {
-    /// Everything up to and including this offset.
+    /// Settle all messages up to and including this offset.
     offset: u64,
 }
 
@@ -116,7 +117,8 @@ pub(crate) async fn info(
 
 /// Create a group
 ///
-/// The first consumer also creates its group. A group that is created earlier misses no message.
+/// A group is also created by its first consumer. Creating it in advance ensures that it misses no
+/// messages.
 #[utoipa::path(
     put, path = "/api/v1/queues/{queue}/groups/{group}", tag = "groups",
     params(("queue" = String, Path, description = "The queue"), ("group" = String, Path, description = "Its name")),
@@ -159,9 +161,9 @@ pub(crate) async fn create(
     group_of(&mut session, queue, &group).await.map(|Json(group)| Json(Group { notes, ..group }))
 }
 
-/// Change the own options or the filter of a group
+/// Change a group's option overrides or filter
 ///
-/// Those that are left out stay. `inherit` returns an option to the queue's value.
+/// Omitted options are unchanged. `inherit` resets an option to the queue's value.
 #[utoipa::path(
     patch, path = "/api/v1/queues/{queue}/groups/{group}", tag = "groups",
     params(("queue" = String, Path, description = "The queue"), ("group" = String, Path, description = "Its name")),
@@ -212,8 +214,8 @@ pub(crate) async fn delete(
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct PreviewQuery {
-    /// A seek to `beginning`, `end`, `offset=N` or `time=2026-12-01T11:48:03Z`. Without it: the
-    /// deletion of the group.
+    /// A seek to `beginning`, `end`, `offset=N` or `time=2026-12-01T11:48:03Z`. Without it or
+    /// `where`, the deletion of the group is previewed.
     #[param(example = "end")]
     from: Option<String>,
     /// A new filter, instead of a seek. `dropped` counts the group's messages that it does not
@@ -222,9 +224,9 @@ pub(crate) struct PreviewQuery {
     filter: Option<String>,
 }
 
-/// Count what a seek, a new filter or the deletion of a group would do
+/// Preview a seek, a new filter or the deletion of a group
 ///
-/// It changes nothing.
+/// Returns the numbers of affected messages, without changing anything.
 #[utoipa::path(
     get, path = "/api/v1/queues/{queue}/groups/{group}/preview", tag = "groups",
     params(("queue" = String, Path, description = "The queue"), ("group" = String, Path, description = "Its name"), PreviewQuery),
@@ -309,7 +311,7 @@ pub(crate) async fn commit(
     Path((queue, group)): Path<(String, String)>,
     JsonBody(commit): JsonBody<Commit>,
 ) -> Result<Json<Group>, Problem> {
-    // The response shows the group, so the right to look is checked before anything changes.
+    // The response includes the group, so check the `look` permission before changing anything.
     session.demand(Opcode::CommitOffset, Right::Look, &queue)?;
     let request =
         wire::CommitOffset { queue: queue.clone(), group: group.clone(), offset: commit.offset };

@@ -22,15 +22,15 @@ pub(super) fn routes() -> OpenApiRouter<HttpState> {
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct HistoryQuery {
-    /// At most a week; the default is an hour. Up to an hour a step has 10 seconds, and otherwise
-    /// 10 minutes.
+    /// The time range: one hour by default, and at most a week. Steps are 10 seconds long for
+    /// ranges up to an hour, and 10 minutes otherwise.
     #[param(maximum = 604800000)]
     span_ms: Option<u64>,
 }
 
-/// The history of the broker
+/// Get the history of the broker
 ///
-/// The sums of all queues that the token may look at, without dead letter queues.
+/// Returns totals over all queues that the token may view, excluding dead letter queues.
 #[utoipa::path(
     get, path = "/api/v1/history", tag = "operation", params(HistoryQuery),
     responses((status = 200, description = "Steps and marks", body = History))
@@ -42,10 +42,10 @@ pub(crate) async fn history(
     ask(&mut session, String::new(), &query).await
 }
 
-/// The history of a queue
+/// Get the history of a queue
 ///
-/// The broker keeps one for up to 500 queues, the troubled and the busiest first. For other queues
-/// there are no steps.
+/// The broker keeps a history for up to 500 queues, preferring those with problems and the busiest.
+/// Other queues have no steps.
 #[utoipa::path(
     get, path = "/api/v1/queues/{queue}/history", tag = "queues", params(("queue" = String, Path, description = "Its name"), HistoryQuery),
     responses((status = 200, description = "Steps and marks", body = History))

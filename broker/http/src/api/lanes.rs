@@ -31,21 +31,21 @@ pub(crate) struct Lanes {
     lanes: Vec<Lane>,
     /// How many lanes have messages, an exception or a pause.
     total: u64,
-    /// The group that the figures are of: the requested one, or the queue's only group; null: all
-    /// groups.
+    /// The group that the counts apply to: the requested one, or the queue's only group. Null for
+    /// all groups.
     group: Option<String>,
-    /// Sentences for people about settings that the lanes do not show.
+    /// Human-readable notes about settings that the list does not show.
     notes: Vec<String>,
 }
 
-/// Which lanes.
+/// Filters for the list of lanes.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct LaneQuery {
-    /// Count for this group. Without it: for all groups.
+    /// Count only this group's messages. Defaults to all groups.
     group: Option<String>,
-    /// How many of the largest lanes; 20 by default, and at most 1,000.
+    /// How many of the largest lanes to return: 20 by default, and at most 1,000.
     #[param(minimum = 1, maximum = 1000)]
     limit: Option<usize>,
 }
@@ -75,10 +75,10 @@ pub(crate) async fn list(
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct LaneUpdate {
-    /// Empty: the unnamed lane.
+    /// The name of the lane, or an empty string for the unnamed lane.
     #[schema(example = "acme")]
     lane: String,
-    /// Only for this group. Without it: for all groups.
+    /// Apply only to this group. Defaults to all groups.
     group: Option<String>,
     options: LaneOptions,
 }
@@ -87,21 +87,21 @@ pub(crate) struct LaneUpdate {
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct LanePause {
-    /// Empty: the unnamed lane.
+    /// The name of the lane, or an empty string for the unnamed lane.
     #[schema(example = "acme")]
     lane: String,
-    /// Only for this group. Without it: for all groups.
+    /// Apply only to this group. Defaults to all groups.
     group: Option<String>,
-    /// Without it the pause lasts until somebody resumes.
+    /// The duration of the pause. If omitted, it lasts until it is resumed.
     #[schema(minimum = 1, example = 3_600_000)]
     for_ms: Option<u64>,
 }
 
-/// The lane whose pause ends.
+/// The lane to resume.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct LaneResume {
-    /// Empty: the unnamed lane.
+    /// The name of the lane, or an empty string for the unnamed lane.
     #[schema(example = "acme")]
     lane: String,
     /// The group that the pause was set for.
@@ -116,7 +116,7 @@ fn target(queue: String, group: Option<String>, lane: String) -> Result<Target, 
     })
 }
 
-/// Give a lane other limits than all lanes have
+/// Override the limits of one lane
 #[utoipa::path(
     patch, path = "/api/v1/queues/{queue}/lanes", tag = "lanes", params(("queue" = String, Path, description = "The queue")),
     request_body = LaneUpdate,

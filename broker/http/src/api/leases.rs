@@ -26,7 +26,7 @@ use super::message::{self, ResponseFormat, decode_all};
 use super::result::NewResult;
 use super::start_at;
 
-/// Longest wait of a fetch.
+/// Maximum wait time of a fetch.
 const WAIT_MS_MAX: u64 = 60_000;
 
 pub(super) fn routes() -> OpenApiRouter<HttpState> {
@@ -43,23 +43,23 @@ pub(super) fn long_poll_routes() -> OpenApiRouter<HttpState> {
     OpenApiRouter::new().routes(routes!(fetch))
 }
 
-/// What to fetch.
+/// The parameters of a fetch.
 #[derive(Debug, Default, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct FetchRequest {
-    /// The consumer group; `default` on a queue. A new one is created, unless the queue's option
-    /// `groups` is `declared`.
+    /// The consumer group, which defaults to `default` on a queue. It is created if it does not
+    /// exist, unless the queue's option `groups` is `declared`.
     group: String,
-    /// The most messages to return. Default: 1.
+    /// Maximum number of messages to return. Default: 1.
     #[schema(minimum = 1, maximum = 1000)]
     max: Option<u32>,
-    /// How long to wait for the first one: 0 by default, and at most 60 s.
+    /// How long to wait for the first message: 0 by default, and at most 60 s.
     #[schema(maximum = 60000)]
     wait_ms: u64,
     /// How long the leases last. Default: the queue's visibility timeout.
     visibility_timeout_ms: u64,
-    /// Where a new group begins: `beginning`, `end`, `offset=N` or `time=2026-12-01T11:48:03Z`.
-    /// Without effect on one that exists.
+    /// The start position of a new group: `beginning`, `end`, `offset=N` or
+    /// `time=2026-12-01T11:48:03Z`. Ignored if the group exists.
     #[schema(example = "beginning")]
     from: Option<String>,
 }
@@ -73,9 +73,9 @@ pub(crate) struct FetchAnswer {
 
 /// Fetch messages
 ///
-/// Each comes with a lease, which `ack`, `nack`, `reject` or `release` settles, and `extend`
-/// renews. With Accept application/x-protobuf or application/octet-stream: one payload as it is,
-/// the rest in the header `qwerq-message`.
+/// Each message has a lease, which `ack`, `nack`, `reject` or `release` settles, and `extend`
+/// renews. With Accept application/x-protobuf or application/octet-stream, the response is one raw
+/// payload, with the other fields in the header `qwerq-message`.
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/fetch", tag = "messages",
     params(("queue" = String, Path, description = "Its name; created if it does not exist")), request_body = FetchRequest,
@@ -143,7 +143,7 @@ pub(crate) trait Settlement {
 pub(crate) struct AckRequest {
     /// The `lease_id` of each fetched message.
     lease_ids: Vec<String>,
-    /// Only in an ack of exactly one lease: the result, which the record of the message keeps.
+    /// A result to store in the message's record. Allowed only in an ack of exactly one lease.
     result: Option<NewResult>,
 }
 
@@ -159,16 +159,16 @@ impl Settlement for (Vec<String>, wire::Settle) {
 pub(crate) struct NackRequest {
     /// The `lease_id` of each fetched message.
     lease_ids: Vec<String>,
-    /// Deliver again after so long, instead of the queue's retry_backoff; 0 is at once.
+    /// The delay before redelivery, overriding the queue's retry_backoff. 0 redelivers immediately.
     delay_ms: Option<u64>,
-    /// The error. A dead letter keeps it.
+    /// The error text. It is stored if the message becomes a dead letter.
     #[serde(default)]
     reason: String,
-    /// Where the handler failed; the dead letter has the first 4 KiB in the header `qwerq-stack`.
+    /// The handler's stack trace. A dead letter keeps the first 4 KiB in the header `qwerq-stack`.
     #[serde(default)]
     stack: String,
-    /// Count no attempt: the message has not failed, and only comes later. `delay_ms` is then 365
-    /// days at most.
+    /// Postpone the message without counting a failed attempt. `delay_ms` can then be at most 365
+    /// days.
     #[serde(default)]
     snooze: bool,
 }
@@ -186,10 +186,11 @@ impl Settlement for NackRequest {
 pub(crate) struct RejectRequest {
     /// The `lease_id` of each fetched message.
     lease_ids: Vec<String>,
-    /// The error. The dead letter keeps it.
+    /// The error text to store in the dead letter.
     #[serde(default)]
     reason: String,
-    /// Where the handler failed; the dead letter has the first 4 KiB in the header `qwerq-stack`.
+    /// The handler's stack trace. The dead letter keeps the first 4 KiB in the header
+    /// `qwerq-stack`.
     #[serde(default)]
     stack: String,
 }
@@ -209,7 +210,7 @@ impl Settlement for RejectRequest {
 pub(crate) struct ExtendRequest {
     /// The `lease_id` of each fetched message.
     lease_ids: Vec<String>,
-    /// How long they last from now. Default: their first duration.
+    /// The new lease duration, counted from now. Defaults to the original duration.
     #[serde(default)]
     visibility_timeout_ms: u64,
 }
@@ -230,7 +231,7 @@ impl Settlement for ExtendRequest {
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct SettleAnswer {
     settled: u32,
-    /// Those that were stale.
+    /// The leases that were stale.
     refused: Vec<RefusedLease>,
 }
 
@@ -243,9 +244,9 @@ pub(crate) struct RefusedLease {
 
 /// Acknowledge messages
 ///
-/// The group has settled them durably when the response arrives. When all leases are refused, the
-/// answer is the first one's problem. A result that breaks the contract, or is too large, makes a
-/// dead letter: a retry would do the work again.
+/// The settlement is durable when the response arrives. If all leases are refused, the response is
+/// the first one's error. A result that breaks the contract or is too large makes the message a
+/// dead letter, because a retry would repeat the work.
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/ack", tag = "messages", params(("queue" = String, Path, description = "Its name")),
     request_body = AckRequest,
@@ -272,8 +273,8 @@ pub(crate) async fn ack(
                 (settle.result, settle.contract) =
                     (Some(bytes), typed.map(|typed| typed.fingerprint()).unwrap_or_default())
             }
-            // The broker never sees this JSON. With a reason it treats the result as it does wrong
-            // bytes.
+            // The broker never sees this JSON. Setting a reason makes it treat the result like
+            // invalid bytes.
             Err(problem) if problem.code() == ErrorCode::SchemaViolation.name() => {
                 (settle.result, settle.reason) = (Some(Bytes::new()), problem.to_wire().message);
             }
@@ -285,8 +286,8 @@ pub(crate) async fn ack(
 
 /// Nack messages, so that they are retried
 ///
-/// They are delivered again after the queue's retry_backoff, and count an attempt unless `snooze`
-/// is set.
+/// They are redelivered after the queue's retry_backoff. The attempt counts as failed unless
+/// `snooze` is set.
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/nack", tag = "messages", params(("queue" = String, Path, description = "Its name")),
     request_body = NackRequest,
@@ -298,7 +299,7 @@ pub(crate) async fn nack(leases: Leases<NackRequest>) -> Result<Json<SettleAnswe
 
 /// Reject messages
 ///
-/// They go to failure handling at once: to the dead letters, where the queue keeps them.
+/// They are not retried, and become dead letters if the queue keeps those.
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/reject", tag = "messages", params(("queue" = String, Path, description = "Its name")),
     request_body = RejectRequest,
@@ -310,7 +311,7 @@ pub(crate) async fn reject(leases: Leases<RejectRequest>) -> Result<Json<SettleA
 
 /// Release messages, as if they had not been fetched
 ///
-/// They count no attempt.
+/// The delivery does not count as an attempt.
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/release", tag = "messages", params(("queue" = String, Path, description = "Its name")),
     request_body = AckRequest,
@@ -366,7 +367,7 @@ impl<R: Settlement> Leases<R> {
     ) -> Result<Json<SettleAnswer>, Problem> {
         let Leases { mut session, queue, request } = self;
         session.demand_consume(O::OPCODE, &queue)?;
-        // A queue that does not exist is reported only to callers who may look at it.
+        // Report a missing queue only to callers with the `look` permission.
         if session.caller().principal.may(Right::Look, &queue) {
             session.ask(op::QueueInfo, &wire::QueueName { name: queue.clone() }).await?;
         }
@@ -409,7 +410,7 @@ pub(super) fn of_another_queue(queue: &str) -> wire::Error {
     ErrorCode::StaleLease.with(format!("the lease does not belong to queue `{queue}`"))
 }
 
-/// `field` is where the body has it.
+/// Parses a lease id. `field` names the body field for the error.
 pub(super) fn lease_id(text: &str, field: &str) -> Result<Bytes, Problem> {
     hex::decode(text).map(Bytes::from).map_err(|_| {
         let text = &*excerpt(text);

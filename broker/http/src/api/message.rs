@@ -17,7 +17,7 @@ use crate::problem::Problem;
 /// The header that carries the other fields of a message when the body is its raw payload.
 pub(crate) const MESSAGE_HEADER: &str = "qwerq-message";
 
-/// Converts messages, each by the contract version that accepted it.
+/// Converts messages, decoding each with the contract version that accepted it.
 pub(crate) async fn decode_all(
     session: &mut LocalSession,
     contracts: &TypeCache,
@@ -61,7 +61,7 @@ pub(crate) async fn decode_tracked(
 pub(crate) enum ResponseFormat {
     /// JSON.
     Json,
-    /// The payload of one message, as it is.
+    /// The raw payload of one message.
     Raw,
 }
 
@@ -90,7 +90,7 @@ impl ResponseFormat {
 }
 
 /// Responds with the raw payload of the first message, and its other fields in the header
-/// `qwerq-message`. Without a message it is 204.
+/// `qwerq-message`. Responds with 204 if there is no message.
 pub(crate) fn raw(queue: &str, delivered: &[wire::Delivered]) -> Result<Response, Problem> {
     let Some(first) = delivered.first() else {
         return Ok(StatusCode::NO_CONTENT.into_response());
@@ -112,7 +112,7 @@ pub(crate) fn content_type(schema_version: u32) -> HeaderValue {
     })
 }
 
-/// JSON for a header: what is not ASCII is escaped.
+/// Serialises a value as JSON for a header, escaping non-ASCII characters.
 pub(crate) fn message_header(value: &impl Serialize) -> Result<HeaderValue, Problem> {
     let text = serde_json::to_string(value).expect("maps with text for keys");
     let mut escaped = String::with_capacity(text.len());

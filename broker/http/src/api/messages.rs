@@ -26,8 +26,8 @@ use super::peek::{PeekFilter, PeekResult, peek};
 use super::refusals::record_refusals;
 use super::searched;
 
-/// If more messages of an array cannot be read, the request is refused as a whole, because each
-/// problem takes much more room than its cause.
+/// If an array has more invalid messages than this, the whole request is refused, because each
+/// error takes far more memory than the input that caused it.
 const UNREADABLE_MAX: usize = 10_000;
 
 pub(super) fn routes() -> OpenApiRouter<HttpState> {
@@ -54,9 +54,9 @@ pub(crate) enum NewMessages {
     reason = "its schema describes the answer, whose status depends on which it is"
 )]
 pub(crate) enum PublishAnswer {
-    /// To one message.
+    /// The result for a single message.
     One(Published),
-    /// To an array.
+    /// The results for an array.
     Many(PublishedMany),
 }
 
@@ -65,13 +65,12 @@ pub(crate) enum PublishAnswer {
 pub(crate) struct PublishedMany {
     published: usize,
     refused: usize,
-    /// In the order of the array.
+    /// One result per message, in the order of the array.
     results: Vec<PublishResult>,
 }
 
 impl IntoResponse for PublishedMany {
-    /// If no message of an array was stored and all have the same status, the response has that
-    /// status.
+    /// If no message was stored, the status is the one that all errors share, or else 400.
     fn into_response(self) -> Response {
         let mut statuses = self.results.iter().filter_map(|result| match result {
             PublishResult::Published(_) => None,
@@ -90,32 +89,32 @@ impl IntoResponse for PublishedMany {
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(untagged)]
 pub(crate) enum PublishResult {
-    /// It is stored.
+    /// The message was stored.
     Published(Published),
-    /// It was refused.
+    /// The message was refused.
     Refused {
         /// The cause.
         error: ProblemBody,
     },
 }
 
-/// How to publish.
+/// The options of a publish.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct PublishQuery {
-    /// Of an array: all of them or none.
+    /// For an array, store either all messages or none.
     #[serde(default)]
     atomic: bool,
 }
 
-/// Publish
+/// Publish messages
 ///
-/// One message, or an array of them, in JSON; answered when it is durable. A message of an array
-/// that is refused does not hold up the others, unless the query says `atomic`. When all of them
-/// are refused, the status is theirs, and the body is that of a 200. With Content-Type
-/// application/x-protobuf or application/octet-stream the body is the payload of one message, and
-/// the header `qwerq-message` may hold the rest as the same JSON.
+/// Takes one message, or an array of them, in JSON, and responds once they are durable. A refused
+/// message does not affect the rest of an array, unless `atomic` is set. If all are refused, the
+/// response has their error status, but the same body as a 200. With Content-Type
+/// application/x-protobuf or application/octet-stream, the body is the raw payload of one message,
+/// and the header `qwerq-message` may hold the other fields as JSON.
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/messages", tag = "messages",
     params(
@@ -137,7 +136,7 @@ pub(crate) async fn publish(
     headers: HeaderMap,
     body: Result<RawBody, Problem>,
 ) -> Result<Response, Problem> {
-    // What is refused here never reaches the broker, so it is recorded here.
+    // A message that is refused here never reaches the broker, so record the refusal here.
     let refused = |session: &LocalSession, problem: &Problem, sent: &[u8]| {
         record_refusals(session, Right::Publish, &queue, [(problem, sent)])
     };
@@ -322,10 +321,10 @@ fn published(result: wire::PublishResult, durability: &'static str) -> Result<Pu
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct MessagePage {
     messages: Vec<Message>,
-    /// There may be more: request the next page with `from_seq` set to this. A page of a search may
-    /// be empty and still have a next.
+    /// If set, there may be more, even if this page of a search is empty. Pass it as `from_seq` to
+    /// get the next page.
     next: Option<u64>,
-    /// Only with `where`.
+    /// Search statistics. Present only if the request has `where`.
     #[serde(skip_serializing_if = "Option::is_none")]
     searched: Option<Searched>,
 }
@@ -342,24 +341,24 @@ impl MessagePage {
     }
 }
 
-/// Which stored messages.
+/// Filters and pagination for stored messages.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct PeekQuery {
-    /// From this position on. Default: the oldest message.
+    /// Start at this position. Defaults to the oldest message.
     #[serde(default)]
     from_seq: u64,
-    /// The size of the page: 20 by default, and at most 1,000.
+    /// The page size: 20 by default, and at most 1,000.
     #[param(minimum = 1, maximum = 1000)]
     limit: Option<usize>,
     /// Only messages whose payload matches this CEL expression.
     #[serde(rename = "where")]
     #[param(rename = "where", example = "total_cents > 10000")]
     filter: Option<String>,
-    /// Only the message of this id.
+    /// Only the message with this id.
     id: Option<String>,
-    /// Only messages of this ordering key.
+    /// Only messages with this ordering key.
     ordering_key: Option<String>,
     /// Only messages with this header: `name`, or `name=value`.
     header: Option<String>,
@@ -373,8 +372,8 @@ pub(crate) struct PeekQuery {
 
 /// Peek at stored messages
 ///
-/// Nothing is leased. With Accept application/x-protobuf or application/octet-stream: the payload
-/// of the first one, as it is, the rest in the header `qwerq-message`.
+/// Nothing is leased. With Accept application/x-protobuf or application/octet-stream, the response
+/// is the raw payload of the first message, with the other fields in the header `qwerq-message`.
 #[utoipa::path(
     get, path = "/api/v1/queues/{queue}/messages", tag = "messages",
     params(("queue" = String, Path, description = "Its name"), PeekQuery),
@@ -404,7 +403,7 @@ pub(crate) async fn look(
     };
     let mut found = peek(&mut session, from.clone(), limit, &filter).await?;
 
-    // A raw response cannot say where a search goes on.
+    // A raw response cannot carry a cursor, so continue the search here.
     while let Some(from_seq) = found.next.filter(|_| {
         format == ResponseFormat::Raw && found.messages.is_empty() && found.searched.is_some()
     }) {

@@ -12,7 +12,7 @@ use serde::ser::{Serialize, Serializer};
 pub(crate) struct NewHeaders(Vec<wire::Header>);
 
 impl NewHeaders {
-    /// In the order of their names.
+    /// Returns the headers, sorted by name.
     pub(crate) fn into_wire(mut self) -> Vec<wire::Header> {
         self.0.sort_by(|a, b| a.name.cmp(&b.name));
         self.0

@@ -22,8 +22,8 @@ use super::new_headers::NewHeaders;
 #[derive(Debug, Default, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct NewMessage {
-    /// The message in protobuf's JSON, by the queue's contract. On a queue without one the JSON
-    /// itself is the payload.
+    /// The message as protobuf JSON, encoded with the queue's contract. If the queue has no
+    /// contract, the JSON text itself is the payload.
     #[schema(value_type = Option<Value>)]
     body: Option<Box<RawValue>>,
     /// The payload, as text.
@@ -33,41 +33,43 @@ pub(crate) struct NewMessage {
     payload_base64: Option<String>,
     #[schema(value_type = BTreeMap<String, String>)]
     headers: NewHeaders,
-    /// At most one message of a key is in flight per group, in order.
+    /// Messages with the same key are delivered in order, with at most one in flight per group.
     #[schema(example = "customer-7")]
     ordering_key: Option<String>,
-    /// A repeat within the queue's `dedup_window` is not stored again.
+    /// A message that repeats this key within the queue's `dedup_window` is not stored again.
     #[schema(example = "order-4711")]
     idempotency_key: Option<String>,
-    /// Its lane, such as a tenant: lanes take turns. At most 128 bytes. The queue's `lane_by`
+    /// The lane, such as a tenant. Lanes take turns. At most 128 bytes. The queue's `lane_by`
     /// overrides it.
     #[schema(example = "acme")]
     lane: Option<String>,
-    /// 0 to 9; a higher priority goes first. The default is 4.
+    /// The priority, from 0 to 9. Higher priorities are delivered first. The default is 4.
     #[schema(maximum = 9, example = 9)]
     #[serde(deserialize_with = "priority")]
     priority: Option<u32>,
-    /// Names a delayed message, and replaces the one that has this name. At most 256 bytes.
+    /// A key for a delayed message. It replaces any delayed message with the same key. At most 256
+    /// bytes.
     delay_key: Option<String>,
     /// Deliver it after this number of milliseconds.
     delay_ms: Option<u64>,
     /// Deliver it at this time.
     #[schema(format = DateTime)]
     deliver_at: Option<String>,
-    /// With a `delay_key`: it is due after so many milliseconds at the latest. Messages that
-    /// replace it inherit that time.
+    /// With a `delay_key`: the maximum delay, in milliseconds. Messages that replace this one
+    /// inherit the resulting deadline.
     max_delay_ms: Option<u64>,
-    /// It is a duplicate while a message with this key waits and no group has begun it. At most
-    /// 1,024 bytes.
+    /// The message is a duplicate while another one with this key is waiting and no group has
+    /// started it. At most 1,024 bytes.
     unique_key: Option<String>,
-    /// It waits for parts. It needs a `delay_key`, and its delay is the deadline.
+    /// Makes this a fan-in message that waits for parts. It needs a `delay_key`, and its delay is
+    /// the deadline.
     parts: Option<NewParts>,
-    /// It is a part that another message waits for. The token needs the right `publish` for that
-    /// queue too.
+    /// Makes this a part of a fan-in message. The token also needs the `publish` permission for
+    /// that message's queue.
     part: Option<NewPart>,
-    /// It expires so many milliseconds after it is due.
+    /// The message expires this many milliseconds after it is due.
     ttl_ms: Option<u64>,
-    /// An id of the publisher's own, written as a ULID.
+    /// A message id chosen by the publisher, written as a ULID.
     #[schema(example = "01KBCS6XTW0000000000000001")]
     id: Option<String>,
 }
@@ -76,10 +78,11 @@ pub(crate) struct NewMessage {
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct NewParts {
-    /// How many there are.
+    /// The number of parts.
     #[schema(maximum = 100_000, example = 100)]
     count: u32,
-    /// The group that ends a part. The default is the oldest group of the part's queue.
+    /// The consumer group whose settlement ends a part. The default is the oldest group of the
+    /// part's queue.
     group: Option<String>,
     /// Deliver the message only if all parts are acknowledged, and otherwise make it a dead letter.
     /// The default is false.
@@ -90,14 +93,14 @@ pub(crate) struct NewParts {
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct NewPart {
-    /// Its queue. The default is that of the part.
+    /// The queue of the waiting message. The default is the part's own queue.
     queue: Option<String>,
     /// Its delay key.
     delay_key: String,
-    /// Which of its parts this is, from 0.
+    /// The zero-based index of the part in its set.
     index: u32,
-    /// Its id. If that message no longer waits, the part is stored as `late`; without the id it is
-    /// refused.
+    /// The id of the waiting message. If that message is no longer waiting, the part is stored as
+    /// `late`. Without the id, such a part is refused.
     id: Option<String>,
 }
 
@@ -113,7 +116,7 @@ impl NewPart {
     }
 }
 
-/// An item of a PUBLISH, and how its JSON breaks the contract, if it does.
+/// A PUBLISH item, and the contract violation in its JSON, if any.
 pub(crate) struct Converted {
     pub(crate) item: wire::PublishItem,
     pub(crate) violation: Option<wire::Error>,
@@ -125,7 +128,7 @@ impl From<wire::PublishItem> for Converted {
     }
 }
 
-/// Reads a number. The broker checks its range.
+/// Parses a priority. The broker checks its range.
 fn priority<'de, D: Deserializer<'de>>(value: D) -> Result<Option<u32>, D::Error> {
     Option::deserialize(value).map_err(|_| {
         D::Error::custom("priority must be a whole number from 0 to 9, where 9 is the highest")
@@ -166,8 +169,9 @@ impl NewMessage {
         self.item_with(payload)
     }
 
-    /// The same for a queue that keeps invalid messages as dead letters. A `body` that breaks the
-    /// contract is the payload as it is, and comes with its violation.
+    /// Like [`NewMessage::into_item`], for a queue that keeps invalid messages as dead letters. A
+    /// `body` that breaks the contract becomes the payload unchanged, and is returned with its
+    /// violation.
     pub(crate) fn into_item_or_invalid(self, typed: Option<&Typed>) -> Result<Converted, Problem> {
         match (
             payload(
@@ -220,7 +224,7 @@ impl NewMessage {
     }
 }
 
-/// The payload from whichever of the three fields is set. `None`: no field is set.
+/// Returns the payload from whichever of the three fields is set, or `None` if none is.
 pub(crate) fn payload(
     body: Option<&RawValue>,
     text: Option<&str>,

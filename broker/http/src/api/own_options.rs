@@ -1,7 +1,7 @@
-//! Parses JSON updates to the option overrides of a group or lane. Each field takes what the same
-//! field of a queue's options takes, or `inherit`.
+//! Parses JSON updates to the option overrides of a group or lane. Each field accepts the same
+//! values as the queue option of that name, or `inherit`.
 //!
-//! The table of [`qwerq_proto::queue_option`] says which options these are.
+//! The table in [`qwerq_proto::queue_option`] defines which options can be overridden.
 
 use std::borrow::Cow;
 use std::fmt;

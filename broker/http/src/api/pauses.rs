@@ -24,7 +24,7 @@ pub(super) fn routes() -> OpenApiRouter<HttpState> {
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct PauseFor {
-    /// Without it the pause lasts until somebody resumes.
+    /// The duration of the pause. If omitted, it lasts until it is resumed.
     #[schema(minimum = 1, example = 3_600_000)]
     for_ms: Option<u64>,
 }
@@ -32,16 +32,16 @@ pub(crate) struct PauseFor {
 /// The state after a change of a queue, a group or a lane.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Controlled {
-    /// Its own pause; null: it has none.
+    /// The target's own pause, or null if it has none.
     pause: Option<Pause>,
-    /// Sentences for people. After a resume they name other pauses that still stop its deliveries.
+    /// Human-readable notes. After a resume, they list other pauses that still block delivery.
     pub(super) notes: Vec<String>,
 }
 
-/// What a CONTROL changes.
+/// The queue, group or lane that a CONTROL request changes.
 pub(super) struct Target {
     pub(super) queue: String,
-    /// Empty: all groups.
+    /// The group, or an empty string for all groups.
     pub(super) group: String,
     pub(super) lane: Option<String>,
 }
@@ -68,7 +68,7 @@ pub(super) async fn control(
     Ok(Json(Controlled { pause: reply.pause.map(Pause::from), notes: reply.notes }))
 }
 
-/// Refuses an empty name, which the protocol would take for all groups.
+/// Refuses an empty group name, which means all groups in the protocol.
 pub(super) fn one_group(name: String) -> Result<String, Problem> {
     match name.is_empty() {
         true => Err(Problem::new(
@@ -81,7 +81,8 @@ pub(super) fn one_group(name: String) -> Result<String, Problem> {
 
 /// Pause a queue
 ///
-/// No group gets messages. Publishes and leases go on. It replaces an earlier pause of the queue.
+/// Delivery to all groups stops. Publishes and existing leases are unaffected. This replaces any
+/// earlier pause of the queue.
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/pause", tag = "queues", params(("queue" = String, Path, description = "Its name")),
     request_body = PauseFor,
@@ -97,7 +98,7 @@ pub(crate) async fn pause_queue(
 
 /// Resume a queue
 ///
-/// Groups and lanes keep their own pauses. A queue that is not paused is no error.
+/// Groups and lanes keep their own pauses. Resuming a queue that is not paused succeeds.
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/resume", tag = "queues", params(("queue" = String, Path, description = "Its name")),
     request_body = Nothing,
@@ -113,7 +114,8 @@ pub(crate) async fn resume_queue(
 
 /// Pause a group
 ///
-/// It gets no messages, and its leases go on. It replaces an earlier pause of the group.
+/// Delivery to the group stops. Existing leases are unaffected. This replaces any earlier pause of
+/// the group.
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/groups/{group}/pause", tag = "groups",
     params(("queue" = String, Path, description = "The queue"), ("group" = String, Path, description = "Its name")),
@@ -131,7 +133,7 @@ pub(crate) async fn pause_group(
 
 /// Resume a group
 ///
-/// A group that is not paused is no error.
+/// Resuming a group that is not paused succeeds.
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/groups/{group}/resume", tag = "groups",
     params(("queue" = String, Path, description = "The queue"), ("group" = String, Path, description = "Its name")),

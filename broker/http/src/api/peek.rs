@@ -1,5 +1,6 @@
-//! Browsing stored messages page by page, by id, key, header or time. The shard applies `where`,
-//! and this module the rest. One request scans a limited number of messages.
+//! Browses stored messages page by page, filtered by id, key, header or time. The shard applies
+//! `where`, and this module applies the other filters. One request scans a limited number of
+//! messages.
 
 use bytes::Bytes;
 use qwerq_broker::front_end::LocalSession;
@@ -15,13 +16,13 @@ use super::message::parse_id;
 /// The default number of messages in a response.
 const PAGE: usize = 20;
 
-/// The most messages in a response.
+/// Maximum number of messages in a response.
 const PAGE_MAX: usize = 1_000;
 
-/// The most messages that one request scans. Then the response says where to continue.
+/// Maximum number of messages that one request scans before it returns a cursor.
 const SCANNED_MAX: usize = 20_000;
 
-/// The most steps of a search with `where` in one request. Each takes a few milliseconds of the
+/// Maximum number of steps of a `where` search in one request. Each takes a few milliseconds on the
 /// shard.
 pub(super) const STEPS_MAX: usize = 100;
 
@@ -31,12 +32,12 @@ const PAGE_BYTES: usize = 8 << 20;
 /// Messages that one PEEK asks for when there is a filter.
 const SEARCH_PAGE: u32 = 500;
 
-/// What messages must have.
+/// The criteria that messages must match.
 #[derive(Debug, Default)]
 pub(crate) struct PeekFilter {
     id: Option<Bytes>,
     ordering_key: Option<String>,
-    /// Name, and value if one is wanted.
+    /// A header name, and optionally its required value.
     header: Option<(String, Option<String>)>,
     since_ms: Option<u64>,
     until_ms: Option<u64>,
@@ -46,7 +47,7 @@ pub(crate) struct PeekFilter {
 #[derive(Debug)]
 pub(crate) struct PeekResult {
     pub(crate) messages: Vec<wire::Delivered>,
-    /// Where to go on, unless the end was reached.
+    /// The position at which to continue, or `None` at the end.
     pub(crate) next: Option<u64>,
     pub(crate) searched: Option<Searched>,
 }

@@ -17,24 +17,24 @@ pub(super) fn routes() -> OpenApiRouter<HttpState> {
     OpenApiRouter::new().routes(routes!(report_progress))
 }
 
-/// A report of progress.
+/// A progress report.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ProgressRequest {
     /// The `lease_id` of the fetched message.
     lease_id: String,
-    /// 0 to 100. More counts as 100.
+    /// The percentage completed, from 0 to 100. Higher values count as 100.
     #[schema(example = 40)]
     percent: u32,
-    /// What the handler does now. The broker keeps 256 bytes of it.
+    /// A description of the handler's current step. The broker keeps 256 bytes of it.
     #[serde(default)]
     text: String,
 }
 
 /// Report progress
 ///
-/// The status of the message has the last report until the lease ends. A report is not stored, and
-/// renews no lease.
+/// The message's status shows the latest report until the lease ends. A report is not persisted,
+/// and does not extend the lease.
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/progress", tag = "messages", params(("queue" = String, Path, description = "Its name")),
     request_body = ProgressRequest,
