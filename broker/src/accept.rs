@@ -60,12 +60,12 @@ impl Descriptors {
 pub struct Acceptor<'a> {
     listener: &'a TcpListener,
     /// The kind of peers, for the log.
-    who: &'static str,
+    peers: &'static str,
     /// The pool that limits the number of connections, if there is a limit.
     descriptors: Option<Descriptors>,
     /// The length and the end of the current backoff, after a failed `accept`.
     backoff: Option<(Duration, Instant)>,
-    said: Option<Instant>,
+    last_warning: Option<Instant>,
 }
 
 /// An accepted connection.
@@ -84,10 +84,10 @@ impl Acceptor<'_> {
     /// `descriptors`, the number of connections is unlimited.
     pub fn new<'a>(
         listener: &'a TcpListener,
-        who: &'static str,
+        peers: &'static str,
         descriptors: Option<Descriptors>,
     ) -> Acceptor<'a> {
-        Acceptor { listener, who, descriptors, backoff: None, said: None }
+        Acceptor { listener, peers, descriptors, backoff: None, last_warning: None }
     }
 
     /// Waits for the next connection. This method is cancel safe.
@@ -98,7 +98,7 @@ impl Acceptor<'_> {
                 Some(Descriptors(free)) => match Arc::clone(&free).try_acquire_owned() {
                     Ok(descriptor) => Some(descriptor),
                     Err(_) => {
-                        self.say(
+                        self.warn(
                             "all file descriptors for connections are in use; further \
                             connections wait (ulimit -n)",
                         );
@@ -120,16 +120,16 @@ impl Acceptor<'_> {
                     let backoff =
                         self.backoff.map_or(BACKOFF[0], |(last, _)| (last * 2).min(BACKOFF[1]));
                     self.backoff = Some((backoff, Instant::now() + backoff));
-                    self.say(&error.to_string());
+                    self.warn(&error.to_string());
                 }
             }
         }
     }
 
-    fn say(&mut self, why: &str) {
-        if self.said.is_none_or(|at| at.elapsed() >= WARN_INTERVAL) {
-            self.said = Some(Instant::now());
-            tracing::warn!(why, "{} cannot connect for now", self.who);
+    fn warn(&mut self, why: &str) {
+        if self.last_warning.is_none_or(|at| at.elapsed() >= WARN_INTERVAL) {
+            self.last_warning = Some(Instant::now());
+            tracing::warn!(why, "{} cannot connect for now", self.peers);
         }
     }
 }

@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn two_flipped_bits_are_no_single_one() {
+    fn two_flipped_bits_are_not_mistaken_for_one() {
         let data = [7; 300];
         for (first, second) in [(0, 1), (5, 2_000), (1_000, 1_001), (3, 2_399)] {
             let mut damaged = data;

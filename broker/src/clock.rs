@@ -18,7 +18,7 @@ pub(crate) const STEP_MS: u64 = 100;
 
 /// A wait does not count the time that the machine sleeps, so the shard reads the logical clock at
 /// least this often.
-const LOOK_AGAIN: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The source of a new leader's logical time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -108,7 +108,7 @@ impl Clock {
 
     /// How long to wait for a logical time before reading the clock again.
     pub(crate) fn until(&self, at: Millis) -> Duration {
-        Duration::from_millis(at.saturating_sub(self.now())).min(LOOK_AGAIN)
+        Duration::from_millis(at.saturating_sub(self.now())).min(POLL_INTERVAL)
     }
 
     /// Advances logical time immediately, as if the wall clock had been set back by the same
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn a_step_of_the_wall_clock_changes_what_users_see_and_nothing_else() {
+    fn a_wall_clock_step_does_not_change_logical_time() {
         let mut clock = Clock::starting(0, &[], 10 * HOUR);
         let first = 10 * HOUR + 10;
         let later = 10 * HOUR + 15;
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_is_set_back_hides_nothing() {
+    fn times_still_convert_after_the_wall_clock_is_set_back() {
         let set = 10 * HOUR;
         let now = 10 * HOUR + 500;
         let clock = Clock::starting(now, &[(set, -HOUR.cast_signed())], now - HOUR + 5);
@@ -208,6 +208,6 @@ mod tests {
         let mut clock = Clock::starting(10 * HOUR, &[], 9 * HOUR);
         assert_eq!(clock.base, 10 * HOUR + 1);
         assert_eq!(clock.follow(clock.base, 9 * HOUR), Some(-HOUR.cast_signed() - 1));
-        assert!(clock.until(u64::MAX) <= LOOK_AGAIN);
+        assert!(clock.until(u64::MAX) <= POLL_INTERVAL);
     }
 }

@@ -24,7 +24,7 @@ use crate::replay::locations::Locations;
 use crate::replay::{CLUSTER_KINDS, check_store_exists, load, replay};
 use crate::store::{
     Checkpoint, FILE, NoJournal, Replacement, RowChange, Store, StoreError, StoreOptions,
-    has_nothing,
+    is_missing_or_empty,
 };
 
 pub use crate::store::CompactionProgress;
@@ -78,7 +78,7 @@ pub fn compact(
     }
     Replacement::settle(data_dir)?;
     check_store_exists(data_dir)?;
-    if has_nothing(&data_dir.join("store").join(FILE)) {
+    if is_missing_or_empty(&data_dir.join("store").join(FILE)) {
         return Err(CompactionError::NoData(data_dir.to_owned()));
     }
 
@@ -91,7 +91,7 @@ pub fn compact(
         Some((journal, format)) => store
             .compact(data_dir, JournalPayloads(journal.reader()), false, on_step)
             .map(|()| Some(format.0))?,
-        None if store.kept_segments()?.is_empty() => {
+        None if store.pinned_segments()?.is_empty() => {
             store.compact(data_dir, NoJournal, true, on_step).map(|()| None)?
         }
         None => {
@@ -115,7 +115,7 @@ fn open_journal(
     let id = u128::from_be_bytes(store.store_id());
     let options = journal::Options {
         has_begun: store.has_journal()?,
-        kept: store.kept_segments()?,
+        kept: store.pinned_segments()?,
         ..journal::Options::new(id)
     };
     Ok(Journal::open(files, options, store.applied()?, replay)?)

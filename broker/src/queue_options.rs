@@ -114,10 +114,11 @@ pub fn merged(
     let word = |error: UnknownWord| ErrorCode::InvalidArgument.with(error.to_string());
     read(&mut options, given).map_err(word)?;
     if is_new && options.mode == Mode::Stream {
-        (options.lane_max_messages, options.lane_max_in_flight) =
-            (given.lane_max_messages(), given.lane_max_in_flight());
+        options.lane_max_messages = given.lane_max_messages();
+        options.lane_max_in_flight = given.lane_max_in_flight();
         options.keep_finished_ms = given.keep_finished_ms();
-        (options.lane_rate, options.lane_burst) = (None, given.lane_burst());
+        options.lane_rate = None;
+        options.lane_burst = given.lane_burst();
         options.max_messages = given.max_messages.unwrap_or(0);
         if given.on_full.is_none() {
             options.on_full = OnFull::DropOldest;

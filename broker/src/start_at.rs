@@ -28,7 +28,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_form_is_read_and_others_are_refused() {
+    fn valid_start_positions_are_parsed_and_others_are_refused() {
         for (text, at) in [
             ("beginning", At::Beginning(true)),
             ("end", At::End(true)),

@@ -175,7 +175,7 @@ fn the_hash_of_an_empty_secret_is_refused() {
     let folder = tempfile::tempdir().expect("a folder");
     let settings = folder.path().join("qwerq.toml");
     for nothing in ["", "\n"] {
-        let hash = qwerq_broker::token::hash_to_words(&qwerq_broker::token::hash_of(nothing));
+        let hash = qwerq_broker::token::format_hash(&qwerq_broker::token::hash_of(nothing));
         std::fs::write(
             &settings,
             format!("port = 0\n[[token]]\nname = 'ops'\nhash = '{hash}'\nadmin = true\n"),

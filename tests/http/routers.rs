@@ -98,7 +98,7 @@ fn a_stopped_worker_is_one_problem_for_all_its_queues() {
         Raw::hello(broker.address).consume(queue, "workers", 1);
     }
 
-    let merged = "3 queues have no consumer: 3 messages wait. The last consumer was test;";
+    let merged = "3 queues have no consumer: 3 messages are waiting. The last consumer was test;";
     until("the worker has been gone for 30 s", || run_ok(&broker, &["status"]).contains(merged));
     assert_eq!(broker.get("/").1.matches("data-severity").count(), 1);
 }

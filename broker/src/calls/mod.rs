@@ -102,7 +102,7 @@ impl Calls {
     pub fn closed(&self, session: SessionId, graceful: bool) {
         self.with_state(|state, now| {
             state.machine.disconnect(now, session);
-            self.tell(state, graceful.then_some(session));
+            self.send_events(state, graceful.then_some(session));
             state.outboxes.remove(&session);
         });
     }
@@ -140,7 +140,7 @@ impl Calls {
                 schema_version,
                 ..wire::Call::default()
             };
-            self.take(caller, &queue, &contract, timeout_ms, request.encode_to_vec())
+            self.start_call(caller, &queue, &contract, timeout_ms, request.encode_to_vec())
         });
         if let Err(error) = taken {
             self.metrics.called(answer::outcome_of_refusal(&error));
@@ -149,7 +149,8 @@ impl Calls {
         }
     }
 
-    fn take(
+    /// Passes a validated call to the state machine, and schedules its deadline.
+    fn start_call(
         &self,
         caller: Caller,
         queue: &str,
@@ -175,7 +176,7 @@ impl Calls {
                 .call(now, NewCall { caller, queue, deadline, request })
                 .map_err(|not_taken| answer::not_taken(queue, not_taken))?;
             self.metrics.calls_in_flight.inc();
-            self.tell(state, None);
+            self.send_events(state, None);
             if state.alarm.is_none_or(|alarm| deadline < alarm) {
                 self.earlier.notify_one();
             }
@@ -204,7 +205,7 @@ impl Calls {
         if is_not_started(&response) {
             let taken = self.with_state(|state, now| {
                 let taken = state.machine.give_back(now, session, id);
-                self.tell(state, None);
+                self.send_events(state, None);
                 taken
             });
             if taken {
@@ -243,7 +244,9 @@ impl Calls {
             if let (Some(caller), Some((verdict, queue))) = (caller, verdict) {
                 self.metrics.calls_in_flight.dec();
                 match verdict {
-                    Ok(schema_version) => self.pass_on(state, caller, response, schema_version),
+                    Ok(schema_version) => {
+                        self.forward_reply(state, caller, response, schema_version)
+                    }
                     Err(error) => {
                         self.metrics.called(CallOutcome::InvalidReply);
                         self.metrics.checked(&queue, &error);
@@ -256,7 +259,7 @@ impl Calls {
                     }
                 }
             }
-            self.tell(state, None);
+            self.send_events(state, None);
         });
     }
 
@@ -271,7 +274,7 @@ impl Calls {
         state.put(session, |out| encode_frame(out, Opcode::Error, request_id, error));
     }
 
-    fn pass_on(
+    fn forward_reply(
         &self,
         state: &mut State,
         caller: Caller,
@@ -294,7 +297,7 @@ impl Calls {
         self.with_state(|state, now| {
             let cancelled =
                 state.machine.cancel(now, Caller { session, request_id: cancel.request_id });
-            self.tell(state, None);
+            self.send_events(state, None);
             cancelled
         })
     }
@@ -326,7 +329,7 @@ impl Calls {
                     .machine
                     .serve(now, key, &serve)
                     .expect("the shard checked that the number is free");
-                self.tell(state, None);
+                self.send_events(state, None);
             }
         });
     }
@@ -345,7 +348,7 @@ impl Calls {
     pub fn credit(&self, key: SubscriptionKey, bounds: Bounds) -> bool {
         self.with_state(|state, now| {
             let known = state.machine.credit(now, key, bounds);
-            self.tell(state, None);
+            self.send_events(state, None);
             known
         })
     }
@@ -354,17 +357,17 @@ impl Calls {
     pub fn unsubscribe(&self, key: SubscriptionKey, keep_calls: bool) -> bool {
         self.with_state(|state, _| {
             let known = state.machine.unsubscribe(key, keep_calls);
-            self.tell(state, None);
+            self.send_events(state, None);
             known
         })
     }
 
     /// Ends calls at their deadlines, for as long as it is polled.
-    pub async fn keep_time(&self) {
+    pub async fn run_timers(&self) {
         loop {
             let next = self.with_state(|state, now| {
                 state.machine.expire(now);
-                self.tell(state, None);
+                self.send_events(state, None);
                 state.alarm = state.machine.next_deadline();
                 state.alarm
             });
@@ -382,7 +385,7 @@ impl Calls {
 
     /// Sends the frames for the state machine's pending events. Calls made by the session `drained`
     /// fail with `draining`.
-    fn tell(&self, state: &mut State, drained: Option<SessionId>) {
+    fn send_events(&self, state: &mut State, drained: Option<SessionId>) {
         while let Some(event) = state.machine.next_event() {
             match event {
                 Event::Handed { to, call, request, remaining_ms } => {

@@ -68,7 +68,7 @@ async fn next_error(outbox: &Outbox, request_id: u32) -> wire::Error {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_request_reaches_the_responder_whole_and_its_reply_the_caller() {
+async fn request_and_reply_are_forwarded_unchanged() {
     let scene = scene();
     scene.calls.call(CALLER, 9, Sender::default(), ask(1_500));
     let call = next_call(&scene.responder).await;
@@ -95,10 +95,10 @@ async fn a_request_reaches_the_responder_whole_and_its_reply_the_caller() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn calls_end_at_their_deadlines_without_traffic_and_thirty_seconds_are_the_default() {
+async fn idle_calls_time_out_at_their_deadline_or_after_thirty_seconds() {
     let scene = scene();
     let calls = Arc::clone(&scene.calls);
-    let clockwork = tokio::spawn(async move { calls.keep_time().await });
+    let call_timers = tokio::spawn(async move { calls.run_timers().await });
     let started = Instant::now();
     scene.calls.call(CALLER, 1, Sender::default(), ask(0));
     assert_eq!(next_call(&scene.responder).await.timeout_ms, 30_000);
@@ -109,11 +109,11 @@ async fn calls_end_at_their_deadlines_without_traffic_and_thirty_seconds_are_the
         assert_eq!((error.name.as_str(), error.details["handed"].as_str()), ("timeout", "true"));
         assert_eq!(started.elapsed().as_millis(), at_ms);
     }
-    clockwork.abort();
+    call_timers.abort();
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_broker_that_stops_takes_no_calls_and_ends_those_that_it_cuts_off() {
+async fn shutdown_fails_new_and_interrupted_calls_with_draining() {
     let scene = scene();
     scene.calls.call(CALLER, 1, Sender::default(), ask(0));
     next_call(&scene.responder).await;
@@ -126,8 +126,7 @@ async fn a_broker_that_stops_takes_no_calls_and_ends_those_that_it_cuts_off() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_call_that_was_not_begun_comes_whole_to_another_responder_also_from_clients_that_say_so_in_words()
- {
+async fn unstarted_call_moves_to_another_responder_also_for_old_clients() {
     let scene = scene();
     let old = |code: ErrorCode, words: &str| wire::CallResponse {
         error: Some(code.with(words)),
@@ -168,7 +167,7 @@ async fn a_call_that_was_not_begun_comes_whole_to_another_responder_also_from_cl
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_cannot_be_given_back_fails_in_words_that_no_responder_uses() {
+async fn unstarted_call_that_cannot_be_reassigned_fails_with_responder_lost() {
     let scene = scene();
     let large = wire::Call { payload: vec![0; 1 << 20].into(), headers: Vec::new(), ..ask(0) };
     // Send more than the state machine retains, so that the last call cannot be reassigned.

@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_connection_is_told_once_for_each_thing_that_it_does() {
+    fn repeated_uses_of_a_queue_are_recorded_once() {
         let mut uses = Uses::default();
         for contract in [[7; 32], [7; 32], [8; 32]] {
             uses.used(SessionId(1), "pricing", false, &contract);
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn one_connection_is_remembered_with_so_many_queues_only() {
+    fn recorded_queues_per_connection_are_limited() {
         let mut uses = Uses::default();
         (0..QUEUES_MAX + 5)
             .for_each(|number| uses.used(SessionId(1), &format!("q{number}"), false, b""));

@@ -93,7 +93,7 @@ impl Examination {
         let open = |commit| StoreSalvage::open(&store_dir, commit).map_err(on(&store_dir));
         let usual = commits.next().unwrap_or(Commit::NONE);
         let first = Examination::at(data_dir, usual, open(usual)?, Known::default())?;
-        if first.worth().is_whole() {
+        if first.score().is_whole() {
             return Ok(first);
         }
 
@@ -114,10 +114,10 @@ impl Examination {
                 continue;
             }
             let other = Examination::at(data_dir, commit, store, known)?;
-            if other.worth().beats(best.worth()) {
+            if other.score().beats(best.score()) {
                 passed_over.get_or_insert(std::mem::replace(&mut best, other).report.findings);
             }
-            if best.worth().is_whole() {
+            if best.score().is_whole() {
                 break;
             }
         }
@@ -164,7 +164,7 @@ impl Examination {
         Ok(examination)
     }
 
-    fn worth(&self) -> Score {
+    fn score(&self) -> Score {
         let losses = self.report.findings.iter().filter(|finding| finding.lost.is_some()).count();
         Score {
             is_inventory_lost: self.is_inventory_lost,

@@ -118,9 +118,13 @@ impl Examination {
 
         match (refusal, journal.flaws()) {
             // The messages pinned in that segment are reported individually.
-            (Some(refusal @ (JournalError::KeptGone { .. } | JournalError::Cut { .. })), []) => {
-                self.find(whole(refusal.defect(), None))
-            }
+            (
+                Some(
+                    refusal
+                    @ (JournalError::PinnedSegmentMissing { .. } | JournalError::Cut { .. }),
+                ),
+                [],
+            ) => self.find(whole(refusal.defect(), None)),
             // The readable records are consistent, but startup expects more or different ones.
             (Some(refusal), []) => {
                 self.progress.begin_gap();
@@ -325,7 +329,7 @@ impl Examination {
         }
 
         let body =
-            if self.progress.only_adds { what_it_adds(body, &self.state) } else { Some(body) };
+            if self.progress.only_adds { additions_of(body, &self.state) } else { Some(body) };
         let Some(body) = body else {
             self.progress.passed_over += 1;
             return;
@@ -366,7 +370,7 @@ impl Examination {
 }
 
 /// The part of an entry that is safe to apply after a gap.
-fn what_it_adds(body: Body, state: &State) -> Option<Body> {
+fn additions_of(body: Body, state: &State) -> Option<Body> {
     match body {
         Body::Moved(Moved { origin, items }) => Some(match origin {
             Origin::Due { queue, .. } | Origin::Redriven { to: queue, .. } => {

@@ -96,7 +96,7 @@ impl Broker {
         let caller = Arc::clone(caller);
         // A task of its own writes the audit record even if the client leaves.
         let changed =
-            tokio::spawn(async move { cluster::carry_out(&shared, caller, change).await }).await;
+            tokio::spawn(async move { cluster::apply_change(&shared, caller, change).await }).await;
         changed.unwrap_or_else(|_| {
             Err(ErrorCode::Internal.with("the change was interrupted; see `qwer-q cluster status`"))
         })

@@ -161,8 +161,9 @@ impl LocalSession {
             bytes as u64 + items as u64 * ITEM_MEMORY_BYTES,
         );
         let mut command = PublishCommand::new(requester, publish, Some(place), Instant::now());
-        (command.may_create, command.violations) = (false, violations);
-        requests::hand_over(shared, &self.client, command).await;
+        command.may_create = false;
+        command.violations = violations;
+        requests::submit_publish(shared, &self.client, command).await;
         let ack: wire::PublishAck =
             decode_answer(Opcode::Publish, self.answer(Opcode::Publish).await?.payload)?;
         let refusal = ack.results.first().and_then(|result| result.error.as_ref());

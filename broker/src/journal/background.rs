@@ -20,7 +20,7 @@ const LATE_PIECE_BYTES: u32 = 2 << 20;
 const PAUSE_MAX: Duration = Duration::from_millis(10);
 
 /// How often a pause checks the journal's growth.
-const LOOK: Duration = Duration::from_millis(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// The kinds of background writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,14 +38,14 @@ pub struct Background {
     grown: AtomicU64,
     /// The journal is closed, so no throttling is needed.
     is_over: AtomicBool,
-    under_way: [AtomicBool; 2],
+    in_progress: [AtomicBool; 2],
 }
 
 impl Background {
     /// Begins a job of `bytes` bytes, which should finish before the journal has grown by
     /// `due_after` bytes.
     pub fn begin(self: &Arc<Background>, work: BackgroundWork, bytes: u64, due_after: u64) -> Pace {
-        self.under_way[work as usize].store(true, Ordering::Relaxed);
+        self.in_progress[work as usize].store(true, Ordering::Relaxed);
         let began_at = self.grown.load(Ordering::Relaxed);
         Pace {
             background: Arc::clone(self),
@@ -60,7 +60,7 @@ impl Background {
 
     /// Returns whether work of this kind is in progress.
     pub(super) fn has(&self, work: BackgroundWork) -> bool {
-        self.under_way[work as usize].load(Ordering::Relaxed)
+        self.in_progress[work as usize].load(Ordering::Relaxed)
     }
 
     /// Records that `bytes` were appended to the journal.
@@ -103,7 +103,7 @@ impl Pace {
         self.paused_at = self.written;
         let began = Instant::now();
         while self.is_ahead() && began.elapsed() < PAUSE_MAX {
-            thread::sleep(LOOK);
+            thread::sleep(POLL_INTERVAL);
         }
     }
 
@@ -127,7 +127,7 @@ impl Pace {
 
 impl Drop for Pace {
     fn drop(&mut self) {
-        self.background.under_way[self.work as usize].store(false, Ordering::Relaxed);
+        self.background.in_progress[self.work as usize].store(false, Ordering::Relaxed);
     }
 }
 
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn pauses_follow_bytes_and_not_writes() {
+    fn small_writes_pause_only_after_a_whole_piece() {
         let mut pace =
             Arc::new(Background::default()).begin(BackgroundWork::Checkpoint, 1 << 30, 1 << 30);
         (0..PIECE_BYTES / 128 - 1).for_each(|_| pace.wrote(128));

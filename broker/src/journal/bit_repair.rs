@@ -115,7 +115,9 @@ pub(super) fn rest(batch: &[u8], from: usize, last_crc: u32) -> Option<IntactTai
             }
             bytes_left = bytes_left.checked_sub(next.end - start)?;
             let Some(next) = record::parse(batch, start, previous) else { break };
-            (start, previous, records) = (next.end, next.crc, records + 1);
+            start = next.end;
+            previous = next.crc;
+            records = records + 1;
         }
 
         if records > 0 && previous == last_crc {

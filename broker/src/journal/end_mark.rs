@@ -59,7 +59,7 @@ impl<H: File> EndMark<H> {
     }
 
     /// Reads the mark without creating the file.
-    pub(super) fn look<F: Files<File = H>>(
+    pub(super) fn read_existing<F: Files<File = H>>(
         files: &F,
         store_id: u128,
     ) -> std::io::Result<Option<End>> {

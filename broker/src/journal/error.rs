@@ -102,7 +102,7 @@ pub enum JournalError {
     },
     /// A pinned segment is missing.
     #[error("{directory} has no segment {segment}, which holds stored messages. {NEXT}")]
-    KeptGone {
+    PinnedSegmentMissing {
         /// Path of the journal.
         directory: String,
         /// Number of the segment.
@@ -205,7 +205,7 @@ impl JournalError {
             | JournalError::EndsEarly { .. }
             | JournalError::Gone { .. }
             | JournalError::Missing { .. }
-            | JournalError::KeptGone { .. }
+            | JournalError::PinnedSegmentMissing { .. }
             | JournalError::Misplaced { .. }
             | JournalError::Foreign { .. }
             | JournalError::Behind { .. } => true,

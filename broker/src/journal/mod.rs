@@ -64,7 +64,7 @@ use end_mark::{End, EndMark};
 use pinned::PinnedSegments;
 use reader::Shared;
 use segment::{HEADER_END, LiveSegment, Segment, SegmentHeader, Slot};
-pub(crate) use segment::{has_segments, is_its_file};
+pub(crate) use segment::{has_segments, is_journal_file};
 use slow::{CommitTimes, SlowCommits};
 use sync::{Handles, Unsynced};
 
@@ -112,7 +112,7 @@ pub struct Journal<F: Files> {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LastShutdown {
     /// Whether it was closed cleanly, or `None` if there is no end mark.
-    pub in_order: Option<bool>,
+    pub was_clean: Option<bool>,
     /// Recovery has corrected one bit of the last write.
     pub mended: bool,
     /// The unreadable bytes after its end. They were never acknowledged, unless the disk has
@@ -225,10 +225,10 @@ impl<F: Files> Journal<F> {
     pub fn append(&mut self, batch: Batch) -> Result<Appended, JournalError> {
         self.shared.healthy()?;
         assert!(self.ahead.is_empty(), "what was written ahead arrives first");
-        let mut took = self.make_room(&batch)?;
+        let mut took = self.ensure_segment_space(&batch)?;
         let bytes = batch.len();
         let sync = self.options.durability == Durability::Fsync;
-        let appended = self.poisoning(|journal| journal.write(batch, sync, &mut took))?;
+        let appended = self.poison_on_error(|journal| journal.write(batch, sync, &mut took))?;
         self.slow.note(took, bytes, &self.background);
         Ok(appended)
     }
@@ -240,8 +240,8 @@ impl<F: Files> Journal<F> {
     /// As [`Journal::append`].
     pub fn append_deferred(&mut self, batch: Batch) -> Result<Appended, JournalError> {
         assert!(self.ahead.is_empty(), "what was written ahead arrives first");
-        let mut took = self.make_room(&batch)?;
-        let appended = self.poisoning(|journal| journal.write(batch, false, &mut took))?;
+        let mut took = self.ensure_segment_space(&batch)?;
+        let appended = self.poison_on_error(|journal| journal.write(batch, false, &mut took))?;
         if self.options.durability == Durability::Fsync {
             self.deferred = self.number;
         }
@@ -253,24 +253,24 @@ impl<F: Files> Journal<F> {
     pub fn sync_deferred(&mut self) -> Result<(), JournalError> {
         if self.deferred > self.synced && self.ahead.is_empty() {
             self.shared.healthy()?;
-            self.poisoning(Self::sync_current)?;
+            self.poison_on_error(Self::sync_current)?;
         }
         Ok(())
     }
 
     /// Writes a batch, and returns its sync for any thread to run. Several such syncs may overlap.
-    /// The batch is durable once [`Journal::arrived`] has been called for it and for all earlier
+    /// The batch is durable once [`Journal::complete_sync`] has been called for it and for all earlier
     /// ones.
     ///
     /// # Panics
     /// Panics if the batch is empty or its last record was not ended.
-    pub fn append_ahead(
+    pub fn append_pipelined(
         &mut self,
         batch: Batch,
     ) -> Result<(Appended, PipelinedSync<F::File>), JournalError> {
-        let mut took = self.make_room(&batch)?;
+        let mut took = self.ensure_segment_space(&batch)?;
         let bytes = batch.len();
-        let (appended, file) = self.poisoning(|journal| {
+        let (appended, file) = self.poison_on_error(|journal| {
             // Open the handle before the write, because only such a handle reports that the write
             // failed.
             let file = journal.current.slot.reopen(&journal.files)?;
@@ -295,7 +295,7 @@ impl<F: Files> Journal<F> {
     ///
     /// # Panics
     /// Panics if an earlier batch is still pending, because recovery would find neither of them.
-    pub fn arrived(&mut self, arrived: PipelinedSyncDone) {
+    pub fn complete_sync(&mut self, arrived: PipelinedSyncDone) {
         let PipelinedSyncDone { synced, took, bytes } = arrived;
         assert_eq!(
             self.ahead.pop_front(),
@@ -307,7 +307,7 @@ impl<F: Files> Journal<F> {
     }
 
     /// Begins a new segment if the batch does not fit into the current one.
-    fn make_room(&mut self, batch: &Batch) -> Result<CommitTimes, JournalError> {
+    fn ensure_segment_space(&mut self, batch: &Batch) -> Result<CommitTimes, JournalError> {
         self.shared.healthy()?;
         assert!(!batch.is_empty(), "an empty batch is not appended");
         let bytes = batch.len();
@@ -322,7 +322,7 @@ impl<F: Files> Journal<F> {
             let end = self.last;
             // A pipelined sync covers only its own segment, so sync deferred writes first.
             self.sync_deferred()?;
-            self.poisoning(|journal| journal.begin_segment(end, false))?;
+            self.poison_on_error(|journal| journal.begin_segment(end, false))?;
             took.segment = began.elapsed();
         }
         Ok(took)
@@ -374,7 +374,7 @@ impl<F: Files> Journal<F> {
     pub fn close(&mut self) -> Result<(), JournalError> {
         self.background.end();
         self.shared.healthy()?;
-        self.poisoning(Self::sync_current)?;
+        self.poison_on_error(Self::sync_current)?;
         self.mark(true);
         if let Some(Err(error)) = self.mark.as_ref().map(EndMark::sync) {
             tracing::warn!(%error, "cannot write the journal's end mark; the next startup will \
@@ -384,7 +384,7 @@ impl<F: Files> Journal<F> {
     }
 
     /// Returns how the journal was last shut down.
-    pub fn found(&self) -> &LastShutdown {
+    pub fn last_shutdown(&self) -> &LastShutdown {
         &self.found
     }
 
@@ -545,7 +545,7 @@ impl<F: Files> Journal<F> {
     }
 
     /// Deletes the spare segments, to free space on a nearly full disk.
-    pub fn give_back_spares(&mut self) {
+    pub fn delete_spares(&mut self) {
         for slot in self.spares.drain(..) {
             // If this fails, the next startup finds the file and uses it as a spare.
             let _ = self.files.remove(&slot.name);
@@ -560,7 +560,7 @@ impl<F: Files> Journal<F> {
             return Ok(());
         }
         let before = self.reader().applied(index - 1)?;
-        self.poisoning(|journal| {
+        self.poison_on_error(|journal| {
             for live in journal.shared.live_mut().iter_mut() {
                 live.cut(index);
             }
@@ -573,7 +573,7 @@ impl<F: Files> Journal<F> {
     /// the store.
     pub fn restart_after(&mut self, last: Applied) -> Result<(), JournalError> {
         self.shared.healthy()?;
-        self.poisoning(|journal| {
+        self.poison_on_error(|journal| {
             journal.begin_segment(last, true)?;
             journal.sync_current()
         })?;
@@ -670,7 +670,7 @@ impl<F: Files> Journal<F> {
     }
 
     /// Runs an I/O operation, and poisons the journal if it fails.
-    fn poisoning<T>(
+    fn poison_on_error<T>(
         &mut self,
         run: impl FnOnce(&mut Self) -> Result<T, JournalError>,
     ) -> Result<T, JournalError> {

@@ -17,7 +17,7 @@ use super::slow::CommitTimes;
 use super::sync::Synced;
 
 /// One sync of one batch. Run it on any thread but the journal's, then hand the outcome to
-/// [`Journal::arrived`](super::Journal::arrived).
+/// [`Journal::complete_sync`](super::Journal::complete_sync).
 pub struct PipelinedSync<H> {
     pub(super) shared: Arc<Shared<H>>,
     /// Keeps the segment from being reused meanwhile.
@@ -82,8 +82,8 @@ mod tests {
                 batch.buffer().extend_from_slice(PAYLOAD);
                 batch.end_record();
 
-                let (appended, sync) = journal.append_ahead(batch).unwrap();
-                journal.arrived(sync.run().unwrap());
+                let (appended, sync) = journal.append_pipelined(batch).unwrap();
+                journal.complete_sync(sync.run().unwrap());
                 positions.push(appended.position(offset));
             }
 

@@ -62,13 +62,13 @@ pub(super) fn recover<F: Files>(
     let wanted = after.index + 1;
     let wanted = options.keep_from.map_or(wanted, |keep| keep.min(wanted));
     let found = find(files, options, wanted)?;
-    let mark = EndMark::look(files, options.store_id)
+    let mark = EndMark::read_existing(files, options.store_id)
         .map_err(|error| io_error(&files.display("end"), "read", error))?;
     if found.headed.is_empty() {
         return create(files, options, after, found, mark);
     }
 
-    refuse_gone(files, options, &found)?;
+    refuse_missing_pinned(files, options, &found)?;
     let begins = |(header, _): &HeadedSegment<_>| header.first_index() <= wanted;
     let Some(start) = found.headed.iter().rposition(begins) else {
         let first = found.headed[0].0.first_index();
@@ -97,8 +97,8 @@ pub(super) fn recover<F: Files>(
         return Err(behind(files, after, state));
     }
 
-    let in_order = mark.map(|mark| mark.closed && mark.number == walk.number);
-    let ending = LastShutdown { in_order, mended: false, unread: read_torn_tail(options, &walk)? };
+    let was_clean = mark.map(|mark| mark.closed && mark.number == walk.number);
+    let ending = LastShutdown { was_clean, mended: false, unread: read_torn_tail(options, &walk)? };
     if let Some(unread) = &ending.unread {
         let tail = walk.live.back().expect("something is behind its end");
         tail.segment.slot.write(unread.offset, &[0; BATCH_HEADER])?;
@@ -151,7 +151,7 @@ fn find<F: Files>(
                 refuse_truncated(&header, &slot)?;
                 kept.push(header);
                 if let Some(twin) = found.kept.insert(header.segment, PinnedFile::of(&slot)) {
-                    return Err(twins(&slot.path, twin.path(), header.segment));
+                    return Err(duplicate_segment(&slot.path, twin.path(), header.segment));
                 }
             }
             Some(header) => {
@@ -186,14 +186,14 @@ fn find<F: Files>(
         let one = &pair[0].1;
         let twin = &pair[1].1;
         if one.number == twin.number {
-            return Err(twins(&one.slot.path, &twin.slot.path, one.number));
+            return Err(duplicate_segment(&one.slot.path, &twin.slot.path, one.number));
         }
     }
     Ok(found)
 }
 
 /// Builds the error for two files that claim the same segment number.
-fn twins(file: &str, twin: &str, segment: u32) -> JournalError {
+fn duplicate_segment(file: &str, twin: &str, segment: u32) -> JournalError {
     JournalError::Misplaced {
         file: file.to_owned(),
         defect: format!("{twin} claims segment {segment} as well"),
@@ -201,7 +201,7 @@ fn twins(file: &str, twin: &str, segment: u32) -> JournalError {
 }
 
 /// Fails if a pinned segment is missing.
-fn refuse_gone<F: Files>(
+fn refuse_missing_pinned<F: Files>(
     files: &F,
     options: &Options,
     found: &Found<F::File>,
@@ -211,9 +211,10 @@ fn refuse_gone<F: Files>(
             || found.headed.iter().any(|(header, _)| header.segment == *number)
     };
     match options.kept.iter().find(|number| !is_there(number)) {
-        Some(segment) => {
-            Err(JournalError::KeptGone { directory: files.display(""), segment: *segment })
-        }
+        Some(segment) => Err(JournalError::PinnedSegmentMissing {
+            directory: files.display(""),
+            segment: *segment,
+        }),
         None => Ok(()),
     }
 }

@@ -169,7 +169,7 @@ impl<F: Files> Salvage<F> {
         known: u64,
         each: &mut dyn FnMut(Salvaged<'_>),
     ) -> Result<(), JournalError> {
-        let mark = EndMark::look(&self.files, self.store_id)
+        let mark = EndMark::read_existing(&self.files, self.store_id)
             .map_err(|error| io_error(&self.files.display("end"), "read", error))?;
         let segments = std::mem::take(&mut self.segments);
         let start = segments
@@ -292,7 +292,8 @@ impl<F: Files> Salvage<F> {
                 format!("nothing can be read up to byte {place}"),
                 lost,
             );
-            (offset, walk.number) = (place, batch.number - 1);
+            offset = place;
+            walk.number = batch.number - 1;
         }
     }
 
@@ -324,7 +325,9 @@ impl<F: Files> Salvage<F> {
                 self.flaw(slot, place, "a part of a batch cannot be read".to_owned(), lost);
                 walk.missing += lost;
                 let Some(rest) = rest else { break };
-                (at, last.crc, index) = (rest.start, rest.previous, end + 1 - rest.records);
+                at = rest.start;
+                last.crc = rest.previous;
+                index = end + 1 - rest.records;
                 continue;
             };
 
@@ -369,7 +372,8 @@ impl<F: Files> Salvage<F> {
                     missing: std::mem::take(&mut walk.missing),
                 });
             }
-            (at, index) = (raw.end, index + 1);
+            at = raw.end;
+            index = index + 1;
         }
 
         walk.number = header.number;

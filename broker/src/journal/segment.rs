@@ -145,7 +145,7 @@ fn is_segment(name: &OsStr) -> bool {
 }
 
 /// Returns whether `name` is the name of a journal file.
-pub(crate) fn is_its_file(name: &OsStr) -> bool {
+pub(crate) fn is_journal_file(name: &OsStr) -> bool {
     is_segment(name) || name == super::end_mark::NAME
 }
 
@@ -330,7 +330,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_names_of_slots_are_slots() {
+    fn only_canonical_segment_file_names_are_parsed() {
         let id = Slot::<()>::id_of;
         assert_eq!(id("0003.seg"), Some(3));
         assert_eq!(id("12345.seg"), Some(12_345));

@@ -72,7 +72,8 @@ pub(super) fn at_end<H: File>(
     let mut crc = expected.previous.crc;
     while let Some(raw) = record::parse(&bytes, at, crc) {
         records.push((raw.kind, bytes[raw.start..raw.end].to_vec()));
-        (at, crc) = (raw.end, raw.crc);
+        at = raw.end;
+        crc = raw.crc;
     }
 
     let end = if whole.is_some() { length } else { length.min(read) };

@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn violations_are_counted_by_queue_and_no_more_queues_than_fit() {
+    fn violations_beyond_the_queue_limit_share_one_count() {
         let violations = Violations::default();
         violations.add("orders", &ErrorCode::SchemaViolation.with("bad"));
         violations.add("orders", &ErrorCode::QueueFull.with("not the contract's doing"));

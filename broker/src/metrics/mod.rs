@@ -219,7 +219,7 @@ impl Metrics {
 
     /// Like [`Metrics::new`], sharing the logger's counter of dropped lines.
     #[must_use]
-    pub fn beside(log_lines_dropped: Arc<AtomicU64>) -> Metrics {
+    pub fn with_log_counter(log_lines_dropped: Arc<AtomicU64>) -> Metrics {
         Metrics { log_lines_dropped, ..Metrics::default() }
     }
 

@@ -122,10 +122,12 @@ impl Stats {
             return;
         }
         let sum = |of: fn(&QueueStats) -> u64| self.queues.iter().map(of).sum();
-        (self.in_flight, self.consumers) =
-            (sum(|queue| queue.in_flight), sum(|queue| queue.consumers));
-        (self.groups, self.lag) = (sum(|queue| queue.group_count), sum(|queue| queue.lag));
-        (self.credit, self.are_some_hidden) = (0, true);
+        self.in_flight = sum(|queue| queue.in_flight);
+        self.consumers = sum(|queue| queue.consumers);
+        self.groups = sum(|queue| queue.group_count);
+        self.lag = sum(|queue| queue.lag);
+        self.credit = 0;
+        self.are_some_hidden = true;
     }
 }
 

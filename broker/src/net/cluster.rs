@@ -29,14 +29,14 @@ pub(super) fn change(
     let shared = Arc::clone(shared);
     let caller = Arc::clone(caller);
     tokio::spawn(async move {
-        let done = carry_out(&shared, caller, change).await.map(|()| wire::Done::default());
+        let done = apply_change(&shared, caller, change).await.map(|()| wire::Done::default());
         reply(&shared, op::ClusterChange, requester, &done);
     });
 }
 
 /// Applies a change, and records it or its refusal in the audit trail. The future must run to
 /// completion, because the change continues even if it is dropped.
-pub(crate) async fn carry_out(
+pub(crate) async fn apply_change(
     shared: &Shared,
     caller: Arc<Caller>,
     change: wire::ClusterChange,

@@ -70,7 +70,9 @@ pub(super) async fn serve(
     match &shared.tls {
         None => serve_plain(socket, &shared, stop, &peer.to_string()).await,
         // Boxed, so that the future of a plain connection stays small.
-        Some(tls) => Box::pin(serve_either(socket, tls, &shared, stop, &peer.to_string())).await,
+        Some(tls) => {
+            Box::pin(serve_tls_or_plain(socket, tls, &shared, stop, &peer.to_string())).await
+        }
     }
     drop((connection, descriptor));
 }
@@ -97,7 +99,7 @@ async fn serve_plain(
 }
 
 /// Serves a TLS client, or a plain one if TLS is optional.
-async fn serve_either(
+async fn serve_tls_or_plain(
     socket: TcpStream,
     tls: &Tls,
     shared: &Arc<Shared>,
@@ -429,7 +431,7 @@ impl Unhandled {
 /// A large frame that is being read.
 struct PartialFrame {
     /// The memory that is reserved for the whole frame.
-    room: MemoryPermit,
+    reserved: MemoryPermit,
     /// When the frame last made progress, and how many bytes had arrived by then.
     moved: (Instant, usize),
 }
@@ -453,11 +455,11 @@ impl Reader<'_> {
                 .decode(&mut buffer)
                 .map_err(|error| Disconnect::protocol(frame_error(&error)))?
             {
-                let room = self.partial.take().map(|partial| partial.room);
-                was_large |= room.is_some();
+                let reserved = self.partial.take().map(|partial| partial.reserved);
+                was_large |= reserved.is_some();
                 let needs_mark = self.unhandled.sent(&frame);
                 let handled =
-                    requests::handle(self.shared, &self.client, frame, room, now.into_std());
+                    requests::handle(self.shared, &self.client, frame, reserved, now.into_std());
                 self.pause_reading(handled).await?.map_err(Disconnect::protocol)?;
                 if needs_mark {
                     self.let_shard_catch_up().await?;
@@ -480,8 +482,9 @@ impl Reader<'_> {
                 && buffer.len() as u64 >= PROGRESS_BYTES
             {
                 let whole = (buffer.len() + missing) as u64;
-                let room = self.pause_reading(self.shared.budget.requests.take(whole)).await?;
-                self.partial = Some(PartialFrame { room, moved: (Instant::now(), buffer.len()) });
+                let reserved = self.pause_reading(self.shared.budget.requests.take(whole)).await?;
+                self.partial =
+                    Some(PartialFrame { reserved, moved: (Instant::now(), buffer.len()) });
             }
 
             buffer.reserve(if self.partial.is_some() {
@@ -491,7 +494,7 @@ impl Reader<'_> {
             });
             let drain_end = draining;
             let read = async {
-                let read = read_on(source, &mut buffer, &mut self.partial, &self.shared.budget);
+                let read = read_more(source, &mut buffer, &mut self.partial, &self.shared.budget);
                 match drain_end {
                     Some(until) => timeout_at(until, read).await.ok(),
                     None => running_time::timeout(SILENCE, read).await,
@@ -599,7 +602,7 @@ fn frame_error(error: &FrameError) -> wire::Error {
 }
 
 /// Reads more bytes. It fails if a large frame stalls while others wait for its memory.
-async fn read_on(
+async fn read_more(
     source: &mut impl Source,
     buffer: &mut BytesMut,
     partial: &mut Option<PartialFrame>,
@@ -638,16 +641,17 @@ impl Writer {
         let mut heartbeat = Vec::new();
         encode_frame(&mut heartbeat, Opcode::Heartbeat, None, &wire::Heartbeat {});
         let mut spare = Vec::new();
-        let mut said = Instant::now();
+        let mut last_sent = Instant::now();
         loop {
             let taken =
-                timeout_at(said + HEARTBEAT, self.outbox.take(std::mem::take(&mut spare))).await;
+                timeout_at(last_sent + HEARTBEAT, self.outbox.take(std::mem::take(&mut spare)))
+                    .await;
             let (frames, wrote) = match taken {
                 Ok(Some(frames)) => (frames, true),
                 Ok(None) => break,
                 Err(_) => {
-                    if let Err(later) = self.outbox.begin_own(said) {
-                        said = later;
+                    if let Err(later) = self.outbox.begin_heartbeat(last_sent) {
+                        last_sent = later;
                         continue;
                     }
                     self.outbox.shrink();
@@ -662,7 +666,7 @@ impl Writer {
 
             // A pong of the transport does not count as a heartbeat.
             if !frames.is_empty() {
-                said = Instant::now();
+                last_sent = Instant::now();
             }
             if frames.capacity() <= KEEP_BYTES {
                 spare = frames;
@@ -683,11 +687,11 @@ impl Writer {
         loop {
             if let Ok(written) = timeout(CHECK_INTERVAL, self.outbox.fenced(write.as_mut())).await {
                 if !taken {
-                    self.outbox.end_own();
+                    self.outbox.end_heartbeat();
                 }
                 return written.unwrap_or_else(|| Err(io::ErrorKind::ConnectionAborted.into()));
             }
-            if self.outbox.is_in_the_way() {
+            if self.outbox.should_disconnect() {
                 tracing::warn!(
                     session = self.session.0,
                     "a client is not reading and other connections need the memory; closing its \
@@ -738,7 +742,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_broker_shows_signs_of_life_and_silence_of_two_heartbeats_ends_the_connection() {
+    async fn a_silent_client_gets_heartbeats_and_is_disconnected_after_two_intervals() {
         let (shared, inbox) = shared();
         let (mut client, server) = tokio::io::duplex(1 << 16);
         let (read, write) = tokio::io::split(server);
@@ -791,7 +795,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_client_that_stays_when_the_broker_stops_is_told_and_ended_when_its_time_is_up() {
+    async fn shutdown_sends_goaway_and_closes_the_connection_at_the_deadline() {
         let (shared, inbox) = shared();
         let (mut client, server) = tokio::io::duplex(1 << 16);
         let (read, write) = tokio::io::split(server);
@@ -830,7 +834,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn whoever_says_nothing_is_told_so_after_five_seconds() {
+    async fn a_client_without_hello_times_out_after_five_seconds() {
         let (shared, inbox) = shared();
         let (mut client, server) = tokio::io::duplex(1 << 16);
         let (read, write) = tokio::io::split(server);
@@ -919,7 +923,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_publish_that_finds_no_room_waits_and_its_connection_is_not_taken_for_dead() {
+    async fn a_publish_waiting_for_memory_does_not_time_out_its_connection() {
         let (shared, inbox) = shared();
         let (mut client, _) = greeted(&shared).await;
         let others = shared.budget.requests.take(1 << 40).await;
@@ -959,7 +963,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_frame_that_does_not_come_gives_its_room_to_others() {
+    async fn a_stalled_frame_releases_its_memory_to_other_connections() {
         let (shared, _inbox) = shared();
         let (mut client, mut buffer) = greeted(&shared).await;
         let mut frame = Vec::new();
@@ -978,7 +982,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_client_that_does_not_read_is_ended_when_others_need_the_memory() {
+    async fn a_client_that_does_not_read_is_disconnected_when_memory_is_short() {
         let (shared, inbox) = shared();
         let (mut client, _) = greeted(&shared).await;
         let Ok(Command::Opened { outbox, .. }) = inbox.recv() else {

@@ -282,10 +282,10 @@ async fn serve(
 ) {
     let mut connections = JoinSet::new();
     let for_connections = stop.clone();
-    let mut entrance = Acceptor::new(&listener, "clients", Some(shared.descriptors.clone()));
+    let mut acceptor = Acceptor::new(&listener, "clients", Some(shared.descriptors.clone()));
     let until = loop {
         tokio::select! {
-            accepted = entrance.next() => {
+            accepted = acceptor.next() => {
                 connections.spawn(connection::serve(accepted, Arc::clone(&shared), for_connections.clone()));
             },
             Some(_) = connections.join_next(), if !connections.is_empty() => {}

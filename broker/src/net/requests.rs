@@ -181,7 +181,7 @@ impl Incoming<'_> {
     }
 }
 
-/// Handles one frame. `room` is the memory reserved for a large frame. Waits while there is no
+/// Handles one frame. `reserved` is the memory reserved for a large frame. Waits while there is no
 /// memory for a publish or for a large reply.
 ///
 /// # Errors
@@ -191,11 +191,11 @@ pub(crate) async fn handle(
     shared: &Arc<Shared>,
     client: &Client,
     frame: Frame,
-    room: Option<MemoryPermit>,
+    reserved: Option<MemoryPermit>,
     received: Instant,
 ) -> Result<(), wire::Error> {
     let place = (client.session, frame.request_id);
-    match carry_out(shared, client, frame, room, received).await {
+    match dispatch(shared, client, frame, reserved, received).await {
         Ok(()) => Ok(()),
         Err(Refused::Connection(error)) => Err(error),
         Err(Refused::Request(error)) => {
@@ -206,11 +206,11 @@ pub(crate) async fn handle(
 }
 
 /// Identifies the request in a frame, checks its size limits, and passes it to its handler.
-async fn carry_out(
+async fn dispatch(
     shared: &Arc<Shared>,
     client: &Client,
     frame: Frame,
-    room: Option<MemoryPermit>,
+    reserved: Option<MemoryPermit>,
     received: Instant,
 ) -> Result<(), Refused> {
     let opcode = Opcode::from_u8(frame.opcode).ok_or_else(|| unknown_opcode(frame.opcode))?;
@@ -226,7 +226,7 @@ async fn carry_out(
 
     let request = Request::of(opcode, payload).ok_or_else(|| not_a_request(opcode))?;
     let incoming = Incoming { shared, client, opcode, request_id: frame.request_id };
-    route(incoming, request, room, received).await
+    route(incoming, request, reserved, received).await
 }
 
 #[cold]
@@ -245,7 +245,7 @@ fn not_a_request(opcode: Opcode) -> Refused {
 async fn route(
     incoming: Incoming<'_>,
     request: Request,
-    room: Option<MemoryPermit>,
+    reserved: Option<MemoryPermit>,
     received: Instant,
 ) -> Result<(), Refused> {
     let Incoming { shared, client, opcode, .. } = incoming;
@@ -253,7 +253,7 @@ async fn route(
 
     // No `_` arm: a new row of the table must get a handler.
     match request {
-        Request::Publish(request) => publish(shared, incoming, request, room, received).await?,
+        Request::Publish(request) => publish(shared, incoming, request, reserved, received).await?,
         Request::Heartbeat(_) => shared.send(Command::Heartbeat(session)),
         Request::Ack(request)
         | Request::Nack(request)
@@ -438,7 +438,7 @@ async fn publish(
     shared: &Shared,
     incoming: Incoming<'_>,
     request: Encoded<wire::Publish>,
-    room: Option<MemoryPermit>,
+    reserved: Option<MemoryPermit>,
     received: Instant,
 ) -> Result<(), Refused> {
     let bytes = request.payload.len() as u64;
@@ -452,14 +452,14 @@ async fn publish(
     let memory = bytes + items as u64 * ITEM_MEMORY_BYTES + headers as u64 * ENTRY_MEMORY_BYTES;
     // The results and the reply take about as much again as the decoded items.
     shared.budget.check_headroom(2 * (memory - bytes)).map_err(Refused::Request)?;
-    match room {
-        Some(room) => place.keep(room, memory),
-        None => place.take_room(&shared.budget.requests, memory).await,
+    match reserved {
+        Some(reserved) => place.keep(reserved, memory),
+        None => place.reserve_memory(&shared.budget.requests, memory).await,
     }
 
     let (requester, publish) =
         incoming.permit(publish::decode(request.payload, items), request.claim)?;
-    hand_over(
+    submit_publish(
         shared,
         incoming.client,
         PublishCommand::new(requester, publish, Some(place), received),
@@ -470,7 +470,11 @@ async fn publish(
 
 /// Validates the payloads of a publish, and sends it to the shard.
 #[inline]
-pub(crate) async fn hand_over(shared: &Shared, client: &Client, mut command: Box<PublishCommand>) {
+pub(crate) async fn submit_publish(
+    shared: &Shared,
+    client: &Client,
+    mut command: Box<PublishCommand>,
+) {
     if shared.tracer.is_some() {
         command.traced = traced(&command.publish.items);
     }
@@ -493,7 +497,7 @@ pub(crate) async fn hand_over(shared: &Shared, client: &Client, mut command: Box
 
     // Take the permit after validation, so that slow rules do not hold it while others wait.
     if let Some(place) = &mut command.place {
-        place.take_turn(&shared.budget.at_shard).await;
+        place.wait_for_inbox(&shared.budget.at_shard).await;
     }
     shared.send(Command::Publish(command));
 }

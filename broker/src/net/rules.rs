@@ -55,15 +55,15 @@ pub(super) async fn check(
     let began = Instant::now();
     let holds_memory = command.place.as_ref().is_some_and(|place| !place.is_in_allowance());
     let mut now = began;
-    let mut gives_way = false;
+    let mut skips_rules = false;
     let mut error_bytes = 0;
     command.rules.enforced_by = contract.enforced().cloned();
     for (at, item) in command.publish.items.iter().enumerate() {
         let own = command.item_versions.get(at).and_then(|number| contract.version(*number));
         let version = own.map_or(version, |own| &**own);
-        gives_way = gives_way
+        skips_rules = skips_rules
             || (holds_memory && now - began >= STALL_TIMEOUT && budget.has_waiting_request());
-        let checked = match gives_way {
+        let checked = match skips_rules {
             false => offload(version.contract.fingerprint(), &item.payload, || {
                 contract.check(version, Side::Message, &item.payload, unknown, now_ms).map_err(
                     |error| {

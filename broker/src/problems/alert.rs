@@ -74,7 +74,7 @@ impl<'a> Alert<'a> {
         let router = self.worst().queue.router().filter(has_all);
 
         let mut report = Report::new(&worst.kind, &worst.severity);
-        report.figure(count(queues.len() as u64)).detail("queues", queues.len());
+        report.highlight(count(queues.len() as u64)).detail("queues", queues.len());
         match router {
             Some(router) => report.text(" job types of ").router(router),
             None => report.text(" queues"),

@@ -62,7 +62,7 @@ fn of_cluster(cluster: &ClusterStatus, now: u64) -> Vec<wire::Trouble> {
         || voters().filter(|member| answers(cluster, member)).count() <= voters().count() / 2
     {
         let mut report = Report::new("no-majority", "bad");
-        report.text("The cluster ").figure("is unavailable").end_title(": ");
+        report.text("The cluster ").highlight("is unavailable").end_title(": ");
         report.text(format!(
             "node {} cannot reach a majority of the nodes. Start the others, and check their \
              network.",
@@ -79,7 +79,7 @@ fn of_cluster(cluster: &ClusterStatus, now: u64) -> Vec<wire::Trouble> {
             .text(format!("Node {} at ", member.id))
             .name(&member.raft_address)
             .text(" has been unreachable for ")
-            .figure(age(silent_ms));
+            .highlight(age(silent_ms));
         report
             .end_title(". ")
             .text("Start it, or remove it from the cluster.")
@@ -95,7 +95,7 @@ fn of_cluster(cluster: &ClusterStatus, now: u64) -> Vec<wire::Trouble> {
             .end_title(": ")
             .text("its disk needs ");
         report
-            .figure(bytes(member.missing_bytes))
+            .highlight(bytes(member.missing_bytes))
             .text(" more space. Enlarge the disk, or purge messages.");
         report
             .detail("node", member.id)
@@ -132,7 +132,7 @@ fn of_disk(stats: &Stats) -> Option<wire::Trouble> {
     } else {
         (stats.disk_free_bytes, "on its disk")
     };
-    report.text(text).end_title(": ").figure(bytes(free)).text(format!(" are free {place}. "));
+    report.text(text).end_title(": ").highlight(bytes(free)).text(format!(" are free {place}. "));
     if stats.dead_letters_without_room > 0 {
         let waiting = counted(
             stats.dead_letters_without_room,
@@ -141,7 +141,7 @@ fn of_disk(stats: &Stats) -> Option<wire::Trouble> {
         );
         report
             .text("At least ")
-            .figure(waiting)
+            .highlight(waiting)
             .text(" for disk space. ")
             .detail("dead_letters_waiting", stats.dead_letters_without_room);
     }
@@ -151,7 +151,7 @@ fn of_disk(stats: &Stats) -> Option<wire::Trouble> {
     }
     let record_bytes: u64 = stats.queues.iter().map(|queue| queue.record_bytes).sum();
     if record_bytes > 0 {
-        report.text("Records of finished messages take at least ").figure(bytes(record_bytes));
+        report.text("Records of finished messages take at least ").highlight(bytes(record_bytes));
         report.text("; a purge with --finished erases them. ").detail("record_bytes", record_bytes);
     }
 
@@ -173,7 +173,7 @@ fn of_evicted_records(stats: &Stats) -> Option<wire::Trouble> {
     let mut report = Report::new("records-evicted", "warn");
     report
         .text("The broker has evicted ")
-        .figure(counted(evicted, "record", "records"))
+        .highlight(counted(evicted, "record", "records"))
         .text(" of finished messages")
         .end_title(": ");
     report.text(
@@ -197,8 +197,8 @@ fn of_certificate(peers: &str, (from, until): (u64, u64), now: u64) -> Option<wi
         Report::new("certificate-expires", if until < now + DAY_MS { "bad" } else { "warn" });
     report.text(format!("The broker's certificate for {peers} "));
     match until.checked_sub(now) {
-        Some(left) => report.text("expires in ").figure(age(left)).since(since),
-        None => report.text("expired ").figure(age(now - until)).text(" ago").since(until),
+        Some(left) => report.text("expires in ").highlight(age(left)).since(since),
+        None => report.text("expired ").highlight(age(now - until)).text(" ago").since(until),
     };
     report
         .end_title(". ")
@@ -213,7 +213,7 @@ mod tests {
     use crate::problems::sentence;
 
     #[test]
-    fn a_certificate_is_a_trouble_near_the_end_of_its_life() {
+    fn a_certificate_is_reported_shortly_before_it_expires() {
         const HOUR_MS: u64 = DAY_MS / 24;
         for (life, left, severity) in [
             (90 * DAY_MS, 15 * DAY_MS, None),
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_may_restart_and_a_majority_must_answer() {
+    fn unreachable_nodes_are_reported_after_the_grace_period_or_without_a_majority() {
         let member = |(id, silent_ms)| Member {
             id,
             raft_address: format!("node{id}:9878"),
@@ -286,18 +286,18 @@ mod tests {
     }
 
     #[test]
-    fn the_disk_is_a_warning_before_the_broker_refuses() {
+    fn a_nearly_full_disk_is_a_warning_and_a_full_one_is_bad() {
         let stats =
             Stats { disk_free_bytes: 1 << 20, store_bytes_max: 1 << 40, ..Stats::default() };
         assert_eq!(of_disk(&stats), None);
         let near =
-            of_disk(&Stats { storage_nearly_full: true, ..stats.clone() }).expect("a trouble");
+            of_disk(&Stats { storage_nearly_full: true, ..stats.clone() }).expect("a problem");
         assert!(
             near.severity == "warn" && sentence(&near).contains("1.0 MiB are free on its disk"),
             "{near:?}"
         );
         assert_eq!(
-            of_disk(&Stats { storage_full: true, ..stats }).expect("a trouble").severity,
+            of_disk(&Stats { storage_full: true, ..stats }).expect("a problem").severity,
             "bad"
         );
     }

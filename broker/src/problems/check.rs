@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn a_queue_that_works_has_no_trouble() {
+    fn a_healthy_queue_has_no_problems() {
         let calm = [
             queue(),
             QueueStats::default(),
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn each_trouble_is_seen() {
+    fn each_condition_in_the_statistics_yields_its_problem() {
         let late = Symptom { kind: SymptomKind::Late, since: 0, age_ms: LATE_MS };
         for (queue, problem) in [
             (
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn worse_troubles_come_first_and_no_warning_before_what_is_bad() {
+    fn problems_are_ranked_worst_first_with_warnings_last() {
         let stuck = of_group(SymptomKind::BlockedKeys { seq: 0, behind: 1, keys: 2 }, 0);
         let unattended = of_group(SymptomKind::NoConsumer { waiting: 900 }, 0);
         let worst_first = [

@@ -22,7 +22,7 @@ pub(super) fn of_clocks(cluster: &ClusterStatus) -> impl Iterator<Item = wire::T
         let direction = if skew_ms > 0 { "ahead of" } else { "behind" };
         let mut report = Report::new("clock-skew", "warn");
         report.text(format!("The clock of node {} at ", member.id)).name(&member.raft_address);
-        report.text(" is ").figure(age(rounded_ms));
+        report.text(" is ").highlight(age(rounded_ms));
         report.text(format!(" {direction} the other nodes")).end_title(". ");
         report.text(
             "Schedules and timestamps follow that clock while the node leads. Synchronize the \

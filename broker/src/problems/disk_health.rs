@@ -49,7 +49,7 @@ fn describe(disk: &DiskReport, node: Option<u64>, place: &str) -> Option<wire::T
         let sync_ms = disk.sync.unwrap_or_default().as_millis();
         report = start("disk-slow", "warn");
         report.text(" is slow").end_title(": ").text("a sync takes ");
-        report.figure(format!("{sync_ms} ms")).detail("sync_ms", sync_ms);
+        report.highlight(format!("{sync_ms} ms")).detail("sync_ms", sync_ms);
         report.text(". Check the disk, its I/O quota, and other programs that use it.");
     } else {
         return None;

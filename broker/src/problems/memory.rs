@@ -23,7 +23,7 @@ pub(super) fn of_memory(stats: &Stats) -> Option<wire::Trouble> {
         return None;
     }
 
-    report.end_title(": ").text("it uses ").figure(bytes(used));
+    report.end_title(": ").text("it uses ").highlight(bytes(used));
     report.text(format!(" of {}. ", bytes(limit)));
     report.detail("used_bytes", used).detail("limit_bytes", limit);
 

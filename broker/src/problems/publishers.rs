@@ -104,7 +104,7 @@ pub(crate) fn describe_publishers(
     };
     report
         .text(verb)
-        .figure(counted(row.count, "message", "messages"))
+        .highlight(counted(row.count, "message", "messages"))
         .text(" from ")
         .client(&row.client);
     report
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn the_outcome_of_a_refusal_decides_its_trouble() {
+    fn the_outcome_of_a_refusal_determines_the_kind_of_problem() {
         for (code, outcome, problem) in [
             (ErrorCode::ContractUnknown, Outcome::Refused, Problem::Refused(3)),
             (ErrorCode::ContractUnknown, Outcome::Accepted, Problem::UnregisteredContract(7)),

@@ -110,8 +110,8 @@ impl Report {
         self.phrase(punctuation, "title-end")
     }
 
-    pub(crate) fn figure(&mut self, figure: impl AsRef<str>) -> &mut Report {
-        self.phrase(figure.as_ref(), "figure")
+    pub(crate) fn highlight(&mut self, value: impl AsRef<str>) -> &mut Report {
+        self.phrase(value.as_ref(), "figure")
     }
 
     pub(crate) fn detail(&mut self, name: &str, value: impl ToString) -> &mut Report {

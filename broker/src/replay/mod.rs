@@ -27,7 +27,7 @@ pub(crate) const CLUSTER_KINDS: u8 = 64;
 /// lost, and must not be replaced by an empty one.
 pub(crate) fn check_store_exists(data_dir: &Path) -> Result<(), StoreError> {
     let path = data_dir.join("store").join(store::FILE);
-    if journal::has_segments(&data_dir.join("journal")) && store::has_nothing(&path) {
+    if journal::has_segments(&data_dir.join("journal")) && store::is_missing_or_empty(&path) {
         Err(StoreError::Gone { path })
     } else {
         Ok(())

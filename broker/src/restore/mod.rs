@@ -139,7 +139,7 @@ impl Restore {
             Err(error) => return Err(error.into()),
         }
         let lock = store::lock(&data_dir.join("store"))?;
-        let has_store = !store::has_nothing(&data_dir.join("store").join(store::FILE));
+        let has_store = !store::is_missing_or_empty(&data_dir.join("store").join(store::FILE));
         if has_store || has_segments(&data_dir.join("journal")) || cluster::has_node_files(data_dir)
         {
             return Err(RestoreError::Occupied(data_dir.to_owned()));
@@ -365,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn any_cut_and_any_changed_byte_is_refused_with_a_place() {
+    fn a_truncated_or_modified_backup_is_refused_with_the_offset() {
         let file = file();
         assert_eq!(checked(&file).unwrap().file_bytes, file.len() as u64);
         for at in 1..file.len() {

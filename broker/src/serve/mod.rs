@@ -183,7 +183,7 @@ async fn serve_until_stopped(
     mut stop: Boxed<'_, ()>,
 ) -> Result<(), ServeError> {
     let config = Arc::new(config);
-    let metrics = Arc::new(Metrics::beside(Arc::clone(&config.log_lines_dropped)));
+    let metrics = Arc::new(Metrics::with_log_counter(Arc::clone(&config.log_lines_dropped)));
     let registry = Arc::new(Registry::new());
     let policies = Arc::new(Policies::new(config.schema_mode));
     let max_message_bytes = config.queue_defaults.max_message_bytes;
@@ -307,9 +307,9 @@ async fn serve_until_stopped(
     let thread = std::thread::Builder::new().name("shard".to_owned()).spawn(run);
     let thread = thread.map_err(|_| ServeError::Lost { what: "shard thread" })?;
 
-    let clockwork = {
+    let call_timers = {
         let calls = Arc::clone(&calls);
-        tokio::spawn(async move { calls.keep_time().await })
+        tokio::spawn(async move { calls.run_timers().await })
     };
     for tls in [tls, tls_of_nodes].into_iter().flatten() {
         tokio::spawn(tls.keep_current());
@@ -344,7 +344,7 @@ async fn serve_until_stopped(
     }
     reserve.stop_waiting();
     shared.lifecycle.advance_to(Phase::Draining);
-    let told = Instant::now();
+    let signalled_at = Instant::now();
     let finish_jobs = if cluster.is_some() { FINISH_JOBS_IN_CLUSTER } else { FINISH_JOBS };
     tokio::select! {
         outcome = &mut shard_ended => return Err(failed(&config, outcome)),
@@ -360,7 +360,7 @@ async fn serve_until_stopped(
     tracing::info!("stopping: no longer accepting connections; finishing requests in progress");
     calls.drain();
     let goaway = Instant::now();
-    let until = (told + DRAIN).max(goaway + DRAIN_MIN);
+    let until = (signalled_at + DRAIN).max(goaway + DRAIN_MIN);
     stop_sender.send_replace(Some(until));
     if let Some(connections) = connections {
         tokio::select! {
@@ -369,7 +369,7 @@ async fn serve_until_stopped(
         }
     }
 
-    clockwork.abort();
+    call_timers.abort();
     // The shard holds a sender itself, so this arrives.
     let _ = commands.send(Command::Stop);
     let mut outcome = shard_ended.await;

@@ -17,7 +17,7 @@ use crate::headroom::Headroom;
 use crate::limits::AT_SHARD_BYTES;
 
 /// How often `until_not_full` polls.
-const LOOK_AGAIN: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The memory pools of a broker.
 #[derive(Debug)]
@@ -152,7 +152,7 @@ impl Pool {
     pub(crate) async fn until_not_full(&self) {
         // This is rare, so it polls.
         while self.is_full() {
-            sleep(LOOK_AGAIN).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -202,7 +202,7 @@ impl MemoryPermit {
     /// the waiters may wait for this permit.
     pub async fn take_more(&mut self, bytes: u64) {
         while self.pool.used.load(Ordering::SeqCst) > self.pool.limit.max(signed(self.bytes)) {
-            sleep(LOOK_AGAIN).await;
+            sleep(POLL_INTERVAL).await;
         }
         self.grow_to(self.bytes + bytes);
     }
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn who_finds_no_room_waits_in_line_until_there_is_some() {
+    fn requests_wait_for_memory_in_fifo_order() {
         let pool = Arc::new(Pool::new(100));
         let first = now(pin!(pool.take(60))).expect("there is room");
         let mut large = pin!(pool.take(80));
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_larger_than_the_pool_gets_all_of_it() {
+    fn a_request_larger_than_the_pool_takes_all_of_it() {
         let pool = Arc::new(Pool::new(100));
         let mut room = now(pin!(pool.take(300))).expect("nobody else is there");
         assert!(now(pin!(pool.take(1))).is_none());
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn who_leaves_the_line_holds_nobody_up() {
+    fn a_cancelled_waiter_does_not_block_later_requests() {
         let pool = Arc::new(Pool::new(100));
         let first = now(pin!(pool.take(100))).expect("there is room");
         {

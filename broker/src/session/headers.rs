@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn headers_keep_the_rules() {
+    fn invalid_headers_are_refused_with_the_reason() {
         assert!(check_headers(&headers_of(&[("traceparent", "00-a-b-01"), ("a", "")])).is_ok());
         let large = "x".repeat(HEADER_BYTES_MAX);
         let many: Vec<_> = (0..=HEADERS_MAX).map(|_| ("a", "b")).collect();

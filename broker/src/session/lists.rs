@@ -173,7 +173,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn entries_are_counted_without_decoding_them_and_unknown_fields_hide_none() {
+    fn list_entries_are_counted_correctly_despite_unknown_fields() {
         let headers = vec![wire::Header::default(); 3];
         let item = wire::PublishItem {
             payload: vec![7; 200].into(),

@@ -61,7 +61,7 @@ struct Inner {
     /// The end of the last released frame, on the same scale as `written`.
     released: u64,
     /// The writer is sending a frame of its own, such as a heartbeat.
-    writes_own: bool,
+    is_writing_heartbeat: bool,
     /// When the writer last made progress, and how much it had written then.
     moved: (Instant, u64),
     /// The value of `written` at which the shard wants to be notified.
@@ -89,11 +89,11 @@ impl Inner {
         (self.buffer.len() + self.held.len() + self.taken) as u64
     }
 
-    /// Whether the writer has had frames to write, and has made no progress for `patience`.
-    fn is_stalled(&self, patience: Duration) -> bool {
-        (self.taken > 0 || self.writes_own)
+    /// Whether the writer has had frames to write, and has made no progress for `limit`.
+    fn is_stalled(&self, limit: Duration) -> bool {
+        (self.taken > 0 || self.is_writing_heartbeat)
             && self.unread() > 0
-            && self.moved.0.elapsed() >= patience
+            && self.moved.0.elapsed() >= limit
     }
 }
 
@@ -104,7 +104,7 @@ impl Outbox {
             buffer: Vec::new(),
             held: Vec::new(),
             taken: 0,
-            writes_own: false,
+            is_writing_heartbeat: false,
             appended: 0,
             written: 0,
             released: 0,
@@ -177,7 +177,7 @@ impl Outbox {
     /// long time can pass between a release and a write, if the process is paused or the client
     /// reads slowly. Returns `None` if the frames must never be sent.
     pub(crate) async fn fenced<W: Future>(&self, mut write: Pin<&mut W>) -> Option<W::Output> {
-        const LOOK_AGAIN: Duration = Duration::from_millis(20);
+        const POLL_INTERVAL: Duration = Duration::from_millis(20);
         loop {
             let done = poll_fn(|context| {
                 if self.may_write() {
@@ -191,7 +191,7 @@ impl Outbox {
                 return done;
             }
             // The leader lease may be renewed. If it is not, the shard closes the outbox.
-            tokio::time::sleep(LOOK_AGAIN).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -291,7 +291,7 @@ impl Outbox {
 
     /// Returns whether a reply of `bytes` bytes may be built now: the client has read the previous
     /// ones, and there is memory for more.
-    pub(crate) fn takes_answer(&self, bytes: u64) -> bool {
+    pub(crate) fn can_build_reply(&self, bytes: u64) -> bool {
         let inner = self.lock();
         let unread = inner.unread();
         // HTTP combines several replies. It holds the memory of one until it has the next, so it
@@ -320,14 +320,14 @@ impl Outbox {
         }
     }
 
-    /// Whether the writer has made no progress for `patience`.
-    pub(crate) fn is_stalled(&self, patience: Duration) -> bool {
-        self.lock().is_stalled(patience)
+    /// Whether the writer has made no progress for `limit`.
+    pub(crate) fn is_stalled(&self, limit: Duration) -> bool {
+        self.lock().is_stalled(limit)
     }
 
     /// Returns whether the connection should be closed, because its client does not read and others
     /// need the memory.
-    pub(crate) fn is_in_the_way(&self) -> bool {
+    pub(crate) fn should_disconnect(&self) -> bool {
         let inner = self.lock();
         inner.given_up
             || (self.pool.is_full()
@@ -340,22 +340,22 @@ impl Outbox {
     /// # Errors
     /// Returns the time of a later direct write. That write may have ended in the middle of a
     /// frame, and no heartbeat is due yet.
-    pub(crate) fn begin_own(&self, since: Instant) -> Result<(), Instant> {
+    pub(crate) fn begin_heartbeat(&self, since: Instant) -> Result<(), Instant> {
         let mut inner = self.lock();
         if let Some(later) =
             inner.wrote_directly.take().filter(|at| *at >= since || !inner.buffer.is_empty())
         {
             return Err(later);
         }
-        inner.writes_own = true;
+        inner.is_writing_heartbeat = true;
         inner.moved = (Instant::now(), inner.written);
         Ok(())
     }
 
     /// Frees the socket after a heartbeat.
-    pub(crate) fn end_own(&self) {
+    pub(crate) fn end_heartbeat(&self) {
         let mut inner = self.lock();
-        inner.writes_own = false;
+        inner.is_writing_heartbeat = false;
         inner.moved = (Instant::now(), inner.written);
     }
 
@@ -372,7 +372,7 @@ impl Outbox {
         let is_in_allowance = inner.memory() <= ALLOWANCE_BYTES && inner.awaited.is_none();
         if is_in_allowance
             && inner.taken == 0
-            && !inner.writes_own
+            && !inner.is_writing_heartbeat
             && !inner.buffer.is_empty()
             && let Some(socket) = inner.direct.as_ref().and_then(Weak::upgrade)
         {
@@ -471,7 +471,8 @@ impl Outbox {
 impl Inner {
     /// Closes the outbox, and discards the frames that the writer has not taken.
     fn give_up(&mut self) {
-        (self.buffer, self.held) = (Vec::new(), Vec::new());
+        self.buffer = Vec::new();
+        self.held = Vec::new();
         self.written = self.appended - self.taken as u64;
         self.closed = true;
         self.given_up = true;
@@ -534,14 +535,17 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_writer_gets_what_a_direct_write_leaves_and_nothing_overtakes_it() {
+    async fn the_writer_sends_the_rest_of_a_partial_direct_write_first() {
         let (outbox, socket) = direct();
         for (text, waiting) in [("one", 0), ("second", 2)] {
             outbox.append(put(text));
             outbox.send_now();
             assert_eq!(outbox.waiting_bytes(), waiting);
         }
-        assert!(outbox.begin_own(Instant::now()).is_err(), "no heartbeat in the middle of a frame");
+        assert!(
+            outbox.begin_heartbeat(Instant::now()).is_err(),
+            "no heartbeat in the middle of a frame"
+        );
         assert_eq!(outbox.take(Vec::new()).await.unwrap(), b"nd");
         outbox.append(put("3"));
         outbox.send_now();
@@ -552,10 +556,10 @@ mod tests {
     #[tokio::test]
     async fn nothing_is_written_directly_in_the_middle_of_a_heartbeat() {
         let (outbox, socket) = direct();
-        outbox.begin_own(Instant::now()).unwrap();
+        outbox.begin_heartbeat(Instant::now()).unwrap();
         outbox.append(put("one"));
         outbox.send_now();
-        outbox.end_own();
+        outbox.end_heartbeat();
         assert_eq!(outbox.take(Vec::new()).await.unwrap(), b"one");
         assert!(socket.0.lock().unwrap().is_empty());
     }
@@ -588,7 +592,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_deposed_leader_says_so_only_if_its_released_frames_have_left() {
+    async fn a_closed_fence_allows_writes_only_after_all_released_frames_are_sent() {
         for (written, outcome) in [(2, None), (3, Some(()))] {
             let (outbox, _) = at_the_fence().await;
             outbox.wrote(written);
@@ -599,7 +603,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_held_leaves_when_it_is_released_or_never() {
+    async fn held_frames_are_sent_only_after_a_release() {
         let outbox = Outbox::default();
         outbox.hold(put("old"));
         assert_eq!(outbox.append(put("call")), 7, "both are unread");

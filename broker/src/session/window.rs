@@ -31,8 +31,8 @@ impl Window {
             window: Arc::clone(self),
             bytes,
             in_allowance: 0,
-            room: None,
-            turn: None,
+            reserved: None,
+            inbox_permit: None,
         };
         let fits = requests == 0 || (requests < requests_max && before + bytes <= bytes_max);
         fits.then_some(place)
@@ -45,43 +45,43 @@ pub struct PublishPermit {
     window: Arc<Window>,
     bytes: u64,
     in_allowance: u64,
-    room: Option<MemoryPermit>,
+    reserved: Option<MemoryPermit>,
     /// Its share of the shard's inbox.
-    turn: Option<MemoryPermit>,
+    inbox_permit: Option<MemoryPermit>,
 }
 
 impl PublishPermit {
     /// Waits until the shard's inbox has room for the publish, unless it fits into the allowance.
-    pub(crate) async fn take_turn(&mut self, at_shard: &Arc<Pool>) {
+    pub(crate) async fn wait_for_inbox(&mut self, at_shard: &Arc<Pool>) {
         if !self.is_in_allowance() {
-            self.turn = Some(at_shard.take(self.bytes).await);
+            self.inbox_permit = Some(at_shard.take(self.bytes).await);
         }
     }
 
     /// Whether the publish fits into its connection's allowance.
     pub(crate) fn is_in_allowance(&self) -> bool {
-        self.room.is_none()
+        self.reserved.is_none()
     }
 
     /// Keeps the permit of the publish's frame, and grows it to `memory` bytes. A small publish
     /// needs none.
-    pub(crate) fn keep(&mut self, mut room: MemoryPermit, memory: u64) {
+    pub(crate) fn keep(&mut self, mut reserved: MemoryPermit, memory: u64) {
         if memory <= ALLOWANCE_BYTES {
             return;
         }
-        room.grow_to(memory);
-        self.room = Some(room);
+        reserved.grow_to(memory);
+        self.reserved = Some(reserved);
     }
 
     /// Reserves memory for the publish. It waits for the pool, unless the publish fits into the
     /// allowance.
-    pub(crate) async fn take_room(&mut self, pool: &Arc<Pool>, memory: u64) {
+    pub(crate) async fn reserve_memory(&mut self, pool: &Arc<Pool>, memory: u64) {
         let before = self.window.in_allowance.fetch_add(memory, Ordering::AcqRel);
         if before + memory <= ALLOWANCE_BYTES {
             self.in_allowance = memory;
         } else {
             self.window.in_allowance.fetch_sub(memory, Ordering::AcqRel);
-            self.room = Some(pool.take(memory).await);
+            self.reserved = Some(pool.take(memory).await);
         }
     }
 }

@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn another_failure_is_told_at_once() {
+    fn other_errors_are_returned_without_a_retry() {
         let mut tries = 0;
         let opened: heed::Result<()> = largest(1 << 40, |_| {
             tries += 1;

@@ -142,7 +142,7 @@ impl BlockBuilder {
             return Some(0);
         }
         let next = self.first.number + u64::from(self.count);
-        let follows = self.first.is_beside(key) && key.number >= next;
+        let follows = self.first.is_same_space(key) && key.number >= next;
         follows.then(|| key.number - next).filter(|gap| *gap <= GAP_MAX)
     }
 
@@ -221,7 +221,8 @@ impl<'a> Block<'a> {
             Some(*count)
         };
         let count = u32::from_le_bytes(count.ok_or_else(corrupt)?);
-        let (count, has_locations) = (count & !HAS_LOCATIONS, count & HAS_LOCATIONS != 0);
+        let has_locations = count & HAS_LOCATIONS != 0;
+        let count = count & !HAS_LOCATIONS;
         let table_bytes = usize::try_from(count).ok().and_then(|count| count.checked_mul(ENTRY));
         let (table, payloads) =
             table_bytes.and_then(|bytes| rest.split_at_checked(bytes)).ok_or_else(corrupt)?;
@@ -262,7 +263,7 @@ impl<'a> Block<'a> {
 
     /// Whether it has an entry for that key, which may be a gap.
     pub(super) fn covers(&self, key: MessageKey) -> bool {
-        self.first.is_beside(key) && self.index(key.number).is_some()
+        self.first.is_same_space(key) && self.index(key.number).is_some()
     }
 
     /// Numbers that the block covers, gaps included.
@@ -303,7 +304,7 @@ impl<'a> Block<'a> {
             return Ok(None);
         };
         let key = self.first.at(number);
-        let payload = self.sound(index).ok_or(StoreError::CorruptMessage(key))?;
+        let payload = self.verified(index).ok_or(StoreError::CorruptMessage(key))?;
         if matches!(payload, Cow::Owned(_)) {
             tracing::warn!(stored = %key, "corrected a flipped bit in a message in the store. \
                 Check the disk");
@@ -314,7 +315,7 @@ impl<'a> Block<'a> {
     /// Verifies the entry at `index`, which is empty for a gap. The result is borrowed if it passes
     /// its checksum, a copy if one flipped bit was corrected, and `None` if it is damaged beyond
     /// repair.
-    pub(super) fn sound(&self, index: u32) -> Option<Cow<'a, [u8]>> {
+    pub(super) fn verified(&self, index: u32) -> Option<Cow<'a, [u8]>> {
         let key = self.first.at(self.first.number + u64::from(index));
         let (start, end, stored) = self.entry(index);
         let part = |(start, end): (u32, u32)| self.payloads.get(start as usize..end as usize);
@@ -391,7 +392,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_come_back_and_gaps_stay_empty() {
+    fn a_block_returns_its_messages_and_none_for_gaps() {
         let value = sample();
         let block = Block::parse(key(10), &value).unwrap();
         assert_eq!((block.count(), block.end()), (5, 15));
@@ -424,7 +425,7 @@ mod tests {
     }
 
     #[test]
-    fn a_block_closes_when_full_or_far() {
+    fn a_message_does_not_fit_a_full_block_or_after_a_long_gap() {
         let mut builder = BlockBuilder::new();
         assert!(builder.fits(key(5), 10 * BLOCK_BYTES), "a large message has its own block");
         builder.push(key(5), b"five");

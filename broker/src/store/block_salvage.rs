@@ -35,7 +35,7 @@ pub(super) fn read_block(
     let Some(block) = parse(first, value) else { return false };
     for index in 0..block.count() {
         let key = block.first().at(block.first().number + u64::from(index));
-        let sound = block.sound(index);
+        let sound = block.verified(index);
         let (payload, damaged) = match &sound {
             Some(payload) if payload.is_empty() => continue,
             Some(Cow::Borrowed(payload)) => (*payload, None),

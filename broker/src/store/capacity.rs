@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn either_limit_makes_room_low() {
+    fn capacity_is_low_if_the_map_or_the_disk_is_nearly_full() {
         const GIB: u64 = 1024 * 1024 * 1024;
         let ample = Capacity {
             map_used: GIB,

@@ -95,21 +95,21 @@ pub(super) fn write(
     }
 
     checkpoint.messages.sort_unstable_by_key(|run| run.first);
-    let staying = match is_full {
+    let pins = match is_full {
         true => PinPlan::all(checkpoint),
         false => PinPlan::choose(
             checkpoint,
-            &environment.kept_segments(&txn)?,
+            &environment.pinned_segments(&txn)?,
             environment.segment_bytes,
         ),
     };
-    let mut adder = BlockWriter::new(environment, chunk_bytes, staying);
+    let mut adder = BlockWriter::new(environment, chunk_bytes, pins);
     txn = adder.add(txn, &checkpoint.messages, payloads)?;
-    let BlockWriter { mut done, staying, .. } = adder;
+    let BlockWriter { mut done, pins, .. } = adder;
 
-    environment.keep(&mut txn, staying)?;
+    environment.record_pins(&mut txn, pins)?;
     let removed = Removal::new(environment, &mut txn).remove(&mut checkpoint.removed)?;
-    environment.take_off(&mut txn, removed)?;
+    environment.subtract_removed(&mut txn, removed)?;
     for queue in &checkpoint.dropped_queues {
         drop_queue(environment, &mut txn, *queue)?;
     }
@@ -121,7 +121,7 @@ pub(super) fn write(
     environment.put_applied(&mut txn, checkpoint.applied)?;
     environment.put_oldest_format(&mut txn)?;
     environment.commit(txn)?;
-    match environment.give_back_sparse(
+    match environment.unpin_sparse(
         checkpoint.open_segment.unwrap_or_default(),
         payloads,
         chunk_bytes,
@@ -139,7 +139,7 @@ pub(super) fn write(
 
     done.applied = checkpoint.applied;
     let txn = environment.read()?;
-    done.kept = environment.kept_segments(&txn)?.into_keys().collect();
+    done.kept = environment.pinned_segments(&txn)?.into_keys().collect();
     drop(txn);
     done.commits += 1;
     done.duration = start.elapsed();
@@ -169,23 +169,15 @@ struct BlockWriter<'a> {
     /// The key ranges written in the open transaction, each as its first key and last number.
     pending: Vec<(MessageKey, u64)>,
     block: BlockBuilder,
-    staying: PinPlan,
+    pins: PinPlan,
     done: Checkpointed,
 }
 
 impl<'a> BlockWriter<'a> {
-    fn new(environment: &'a Environment, chunk_bytes: usize, staying: PinPlan) -> Self {
+    fn new(environment: &'a Environment, chunk_bytes: usize, pins: PinPlan) -> Self {
         let block = BlockBuilder::new();
         let done = Checkpointed::default();
-        Self {
-            environment,
-            chunk_bytes,
-            pending_bytes: 0,
-            pending: Vec::new(),
-            block,
-            staying,
-            done,
-        }
+        Self { environment, chunk_bytes, pending_bytes: 0, pending: Vec::new(), block, pins, done }
     }
 
     /// Writes the messages of `runs`, committing as needed. Returns the transaction that is still
@@ -199,14 +191,14 @@ impl<'a> BlockWriter<'a> {
         let mut reader = SpanReader::new(payloads);
         for run in runs {
             let mut key = run.first;
-            let copied = self.staying.others(&run.locations);
+            let copied = self.pins.others(&run.locations);
             for (at, location) in run.locations.iter().enumerate() {
-                if self.staying.has(*location) {
+                if self.pins.has(*location) {
                     if !self.block.fits_location(key) {
                         txn = self.close_block(txn, payloads)?;
                     }
                     self.block.push_location(key, *location);
-                    self.staying.count(key, *location);
+                    self.pins.count(key, *location);
                     self.done.messages += 1;
                 } else if location.len > 0 {
                     let payload = reader.read(&copied[at..])?;
@@ -239,7 +231,7 @@ impl<'a> BlockWriter<'a> {
         let first = self.block.first();
         let last = self.block.last();
         match self.pending.last_mut() {
-            Some((start, end)) if start.is_beside(first) => *end = last,
+            Some((start, end)) if start.is_same_space(first) => *end = last,
             _ => self.pending.push((first, last)),
         }
 

@@ -27,7 +27,7 @@ const FULL_DISK_RETRY: Duration = Duration::from_secs(1);
 
 /// How often the free pages are checked between checkpoints. Other programs may fill the disk, or a
 /// snapshot may end.
-const FREE_PAGES_LOOK: Duration = Duration::from_secs(2);
+const FREE_PAGES_INTERVAL: Duration = Duration::from_secs(2);
 
 struct Job {
     checkpoint: Checkpoint,
@@ -209,9 +209,9 @@ fn next_job(inbox: &Receiver<Job>, store: &Store, free_pages: &mut FreePages) ->
             }
             matches!(next, Err(RecvTimeoutError::Timeout))
         };
-        free_pages.give_back(store, &mut is_idle_for);
+        free_pages.release(store, &mut is_idle_for);
         store.reserve.refill();
-        if !is_idle_for(FREE_PAGES_LOOK) {
+        if !is_idle_for(FREE_PAGES_INTERVAL) {
             return next.ok();
         }
     }

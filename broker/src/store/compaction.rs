@@ -40,7 +40,8 @@ const STEP_BYTES: u64 = 4 << 20;
 impl Store {
     /// Estimates the size of a copy, which includes the messages pinned in the journal.
     fn copy_bytes(&self) -> Result<u64, StoreError> {
-        let kept: u64 = self.environment.kept_segments(&*self.environment.read()?)?.values().sum();
+        let kept: u64 =
+            self.environment.pinned_segments(&*self.environment.read()?)?.values().sum();
         Ok(self.room()?.map_used + kept)
     }
 
@@ -83,7 +84,7 @@ impl Store {
             return Err(StoreError::Full { path: self.dir().to_owned(), detail });
         }
 
-        let snapshot = self.snapshot()?.beside(journal);
+        let snapshot = self.snapshot()?.with_journal(journal);
         let replacement = Replacement::begin(data_dir, Purpose::Rebuild)?;
         on_step(CompactionProgress::Begun(copy));
         let mut builder = Builder::begin(&replacement.store_dir())?;

@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_second_holder_is_refused_by_name_until_the_first_ends() {
+    fn a_locked_directory_is_refused_with_the_holders_pid() {
         let dir = tempfile::tempdir().unwrap();
         let first = DirLock::take(dir.path()).unwrap();
         let refusal = DirLock::take(dir.path()).unwrap_err().to_string();

@@ -320,7 +320,7 @@ impl Environment {
 
 /// Returns whether LMDB's file is missing or empty. A copy to a full disk or a power loss can leave
 /// an empty file.
-pub(crate) fn has_nothing(file: &Path) -> bool {
+pub(crate) fn is_missing_or_empty(file: &Path) -> bool {
     std::fs::metadata(file).map_or(true, |file| file.len() == 0)
 }
 

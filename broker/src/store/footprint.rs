@@ -29,7 +29,7 @@ impl Footprint {
             let step = key
                 .number
                 .checked_sub(last.number)
-                .filter(|step| last.is_beside(key) && *step <= GAP_MAX + 1)?;
+                .filter(|step| last.is_same_space(key) && *step <= GAP_MAX + 1)?;
             let grown = bytes + usize::try_from(step).ok()? * ENTRY + length;
             (grown <= BLOCK_BYTES || is_wasteful(bytes)).then_some(grown)
         });

@@ -24,7 +24,7 @@ const CUSHION_BYTES: u64 = 8 << 20;
 const HOLE_BYTES_MAX: u64 = 16 << 20;
 
 /// How many times to check for a moment without readers, and the pause between checks.
-const LOOKS: (usize, Duration) = (200, Duration::from_millis(1));
+const READER_POLLS: (usize, Duration) = (200, Duration::from_millis(1));
 
 /// The state kept between two checks of the free pages.
 #[derive(Default)]
@@ -38,11 +38,7 @@ impl FreePages {
     /// Releases free pages if the store is mostly empty, or the disk is nearly full. `is_idle_for`
     /// waits for the given time, and returns whether the thread has nothing else to do. A failure
     /// only costs disk space, so it is just logged.
-    pub(super) fn give_back(
-        &mut self,
-        store: &Store,
-        is_idle_for: &mut dyn FnMut(Duration) -> bool,
-    ) {
+    pub(super) fn release(&mut self, store: &Store, is_idle_for: &mut dyn FnMut(Duration) -> bool) {
         let environment = &*store.environment;
         // The shard also measures the capacity, and stops if that fails.
         let Ok(room) = Capacity::measure(environment) else { return };
@@ -95,8 +91,8 @@ fn punch(
     is_idle_for: &mut dyn FnMut(Duration) -> bool,
 ) -> Result<bool, StoreError> {
     let mut has_no_readers = || {
-        (0..LOOKS.0)
-            .take_while(|_| is_idle_for(LOOKS.1))
+        (0..READER_POLLS.0)
+            .take_while(|_| is_idle_for(READER_POLLS.1))
             .any(|_| environment.view.close(|| environment.readers.are_none()))
     };
     if !has_no_readers() {
@@ -121,7 +117,8 @@ fn punch(
     let mut cushion = CUSHION_BYTES;
     for mut free in pages::free_ranges(&path).map_err(fail)? {
         let spared = cushion.min(free.end - free.start);
-        (free.start, cushion) = (free.start + spared, cushion - spared);
+        free.start = free.start + spared;
+        cushion = cushion - spared;
         while !free.is_empty() {
             let end = free.end.min(free.start + HOLE_BYTES_MAX);
             punch_hole(&file, free.start..end).map_err(fail)?;
@@ -165,7 +162,7 @@ mod tests {
         store.checkpoint(Checkpoint { removed, ..Checkpoint::default() }, &NoJournal).unwrap();
 
         let mut free_pages = FreePages::default();
-        free_pages.give_back(&store, &mut |_| true);
+        free_pages.release(&store, &mut |_| true);
         let mut sound = 0;
         let read = snapshot.read(|piece| {
             sound += u64::from(matches!(piece, Piece::Message(..)));
@@ -174,7 +171,7 @@ mod tests {
         assert_eq!((read.unwrap(), sound), ((), MESSAGES));
 
         drop(snapshot);
-        free_pages.give_back(&store, &mut |_| true);
+        free_pages.release(&store, &mut |_| true);
         assert!(
             allocated(&store.environment) < 32 << 20,
             "{} bytes",

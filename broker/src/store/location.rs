@@ -65,7 +65,7 @@ impl Location {
     /// Verifies the bytes that were read from this location, correcting one flipped bit. Returns
     /// `None` if they are damaged beyond repair.
     #[must_use]
-    pub fn sound(self, read: &[u8]) -> Option<Cow<'_, [u8]>> {
+    pub fn verified(self, read: &[u8]) -> Option<Cow<'_, [u8]>> {
         let crc = crc32c::crc32c(read);
         if crc == self.crc {
             return Some(read.into());

@@ -53,7 +53,7 @@ impl MessageKey {
     }
 
     /// Returns whether both keys have the same queue and number space.
-    pub(super) fn is_beside(self, other: Self) -> bool {
+    pub(super) fn is_same_space(self, other: Self) -> bool {
         (self.queue, self.space) == (other.queue, other.space)
     }
 }

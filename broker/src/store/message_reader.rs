@@ -62,7 +62,7 @@ impl MessageReader {
         let step = self
             .last
             .replace(key)
-            .filter(|last| last.is_beside(key))
+            .filter(|last| last.is_same_space(key))
             .and_then(|last| key.number.checked_sub(last.number));
         self.in_order = match step {
             Some(0) => self.in_order,
@@ -83,7 +83,7 @@ impl MessageReader {
                 .chain(block.locations_from(key.number + 1).take(ahead))
                 .collect();
             let mut reader = SpanReader::resume(journal, std::mem::take(span));
-            let read = each(&reader.read_sound(key, &upcoming)?);
+            let read = each(&reader.read_verified(key, &upcoming)?);
             *span = reader.into_span();
             Ok(Some(read))
         };

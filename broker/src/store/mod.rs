@@ -57,7 +57,7 @@ pub use self::checkpoint::{Checkpoint, Checkpointed, MessageRange, RemovedRange}
 pub use self::checkpointer::{CheckpointPending, Checkpointer, WhenDone};
 pub use self::chunk::{BrokenChunk, Chunk};
 pub use self::compaction::CompactionProgress;
-pub(crate) use self::environment::{FILE, NODE_ROW, has_nothing};
+pub(crate) use self::environment::{FILE, NODE_ROW, is_missing_or_empty};
 pub use self::error::StoreError;
 pub use self::footprint::Footprint;
 pub use self::location::Location;
@@ -231,18 +231,18 @@ impl Store {
     ///
     /// # Errors
     /// When a row fails its checksum, or LMDB fails.
-    pub fn kept_segments(&self) -> Result<BTreeSet<u32>, StoreError> {
+    pub fn pinned_segments(&self) -> Result<BTreeSet<u32>, StoreError> {
         let txn = self.environment.read()?;
-        Ok(self.environment.kept_segments(&txn)?.into_keys().collect())
+        Ok(self.environment.pinned_segments(&txn)?.into_keys().collect())
     }
 
     /// Copies all pinned messages into the store, so that the journal can be discarded.
     ///
     /// # Errors
     /// When a message cannot be read, when space runs out, or when LMDB fails.
-    pub fn copy_kept(&self, payloads: &dyn Payloads) -> Result<(), StoreError> {
-        let segments: Vec<u32> = self.kept_segments()?.into_iter().collect();
-        self.environment.give_back(&segments, payloads, self.chunk_bytes)
+    pub fn copy_pinned(&self, payloads: &dyn Payloads) -> Result<(), StoreError> {
+        let segments: Vec<u32> = self.pinned_segments()?.into_iter().collect();
+        self.environment.unpin(&segments, payloads, self.chunk_bytes)
     }
 
     /// Passes all rows to `each`, in key order.
@@ -291,7 +291,7 @@ impl Store {
     }
 
     /// A reader for other threads. It does not find messages that stay in the journal, see
-    /// [`StoreReader::beside`].
+    /// [`StoreReader::with_journal`].
     #[must_use]
     pub fn reader(&self) -> StoreReader {
         StoreReader::new(Arc::clone(&self.environment))

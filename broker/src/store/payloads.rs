@@ -91,7 +91,7 @@ impl<'a> SpanReader<'a> {
     }
 
     /// Like [`SpanReader::read`], but verifies the checksum and corrects one flipped bit.
-    pub(super) fn read_sound(
+    pub(super) fn read_verified(
         &mut self,
         key: MessageKey,
         upcoming: &[Location],
@@ -102,7 +102,7 @@ impl<'a> SpanReader<'a> {
         }
         // The error may be transient, so it reads once more.
         self.span.location = Location::GAP;
-        wanted.sound(self.read(upcoming)?).ok_or(StoreError::CorruptMessage(key))
+        wanted.verified(self.read(upcoming)?).ok_or(StoreError::CorruptMessage(key))
     }
 }
 

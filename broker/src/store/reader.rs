@@ -38,7 +38,7 @@ impl StoreReader {
 
     /// Attaches the journal, from which pinned messages are read.
     #[must_use]
-    pub fn beside(self, journal: impl Payloads + Send + Sync + 'static) -> StoreReader {
+    pub fn with_journal(self, journal: impl Payloads + Send + Sync + 'static) -> StoreReader {
         StoreReader { journal: Arc::new(journal), ..self }
     }
 
@@ -115,8 +115,9 @@ impl StoreReader {
                 .filter(|block| block.first().number <= far)
         {
             if !block.has_locations() {
-                (start, next, bytes) =
-                    (start.min(block.first().number), block.end(), bytes + block.touch());
+                start = start.min(block.first().number);
+                next = block.end();
+                bytes = bytes + block.touch();
                 continue;
             }
 

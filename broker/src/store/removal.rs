@@ -66,8 +66,8 @@ impl<'a, 'txn> Removal<'a, 'txn> {
                 let block = match self.block_at(key) {
                     // Its messages are unknown, so the block stays until its queue is dropped.
                     Err(StoreError::CorruptBlock(_)) => {
-                        match self.environment.block_behind(self.txn, key)? {
-                            Some(next) if next.is_beside(key) => {
+                        match self.environment.next_block_key(self.txn, key)? {
+                            Some(next) if next.is_same_space(key) => {
                                 key = next;
                                 continue;
                             }
@@ -100,7 +100,7 @@ impl<'a, 'txn> Removal<'a, 'txn> {
     fn block_at(&mut self, key: MessageKey) -> Result<Option<&mut OpenBlock>, StoreError> {
         let is_open = self.open.as_ref().is_some_and(|block| {
             // Ranges are sorted, so an open block that starts after `key` is the next one.
-            block.first.is_beside(key) && key.number < block.end
+            block.first.is_same_space(key) && key.number < block.end
         });
         if !is_open {
             self.close()?;
@@ -202,7 +202,7 @@ impl RemovedMap {
         // A flipped bit can make a message look like a gap.
         let is_gap = |index: &u32| {
             block.len_at(*index) == 0
-                && block.sound(*index).is_none_or(|payload| payload.is_empty())
+                && block.verified(*index).is_none_or(|payload| payload.is_empty())
         };
         for index in (0..block.count()).filter(is_gap) {
             map.set_index(index);
@@ -252,15 +252,17 @@ impl Environment {
         let fail = |error| self.fail(error);
         let bytes = key.to_bytes();
         let before = self.messages.get_lower_than_or_equal_to(txn, &bytes).map_err(fail)?;
-        if let Some(block) = parse_beside(key, before)?.filter(|block| key.number < block.end()) {
+        if let Some(block) =
+            parse_in_same_space(key, before)?.filter(|block| key.number < block.end())
+        {
             return Ok(Some(block));
         }
         let behind = self.messages.get_greater_than(txn, &bytes).map_err(fail)?;
-        parse_beside(key, behind)
+        parse_in_same_space(key, behind)
     }
 
     /// Returns the key of the next block, in any number space.
-    pub(super) fn block_behind(
+    pub(super) fn next_block_key(
         &self,
         txn: &heed::RoTxn<'_>,
         key: MessageKey,
@@ -287,7 +289,7 @@ impl Environment {
 }
 
 /// Parses a block that a lookup found, if it is in the same number space as `key`.
-fn parse_beside<'txn>(
+fn parse_in_same_space<'txn>(
     key: MessageKey,
     found: Option<(&'txn [u8], &'txn [u8])>,
 ) -> Result<Option<Block<'txn>>, StoreError> {
@@ -296,5 +298,5 @@ fn parse_beside<'txn>(
     };
     let corrupt = || StoreError::CorruptRow { table: "messages", key: first.to_vec() };
     let first = MessageKey::from_bytes(first).ok_or_else(corrupt)?;
-    first.is_beside(key).then(|| Block::parse(first, value)).transpose()
+    first.is_same_space(key).then(|| Block::parse(first, value)).transpose()
 }

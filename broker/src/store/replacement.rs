@@ -14,7 +14,7 @@ use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::{Path, PathBuf};
 
 use super::dir_lock::{DirLock, denied};
-use super::{FILE, Store, StoreError, has_nothing};
+use super::{FILE, Store, StoreError, is_missing_or_empty};
 use crate::files::DiskFiles;
 use crate::journal::{self, Journal};
 
@@ -70,7 +70,7 @@ impl Replacement {
                 continue;
             }
             let _lock = DirLock::take(&data_dir.join("store"))?;
-            let has_store = |dir: &Path| !has_nothing(&dir.join("store").join(FILE));
+            let has_store = |dir: &Path| !is_missing_or_empty(&dir.join("store").join(FILE));
             // An older version may have used a store that is still in its place.
             if folder.join(COMPLETE).exists() && !(has_store(data_dir) && has_store(&folder)) {
                 switch(data_dir, &folder)
@@ -237,7 +237,7 @@ fn move_journal(from: &Path, to: &Path) -> io::Result<()> {
         fs::read_dir(from)?.map(|file| Ok(file?.file_name())).collect::<io::Result<Vec<_>>>()?;
     names
         .iter()
-        .filter(|name| journal::is_its_file(name))
+        .filter(|name| journal::is_journal_file(name))
         .try_for_each(|name| fs::rename(from.join(name), to.join(name)))?;
     sync(to).and_then(|()| sync(from))
 }
@@ -371,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn a_restore_that_has_not_ended_is_refused_until_another_one_has() {
+    fn an_unfinished_restore_blocks_startup_until_one_completes() {
         let home = tempfile::tempdir().unwrap();
         let (replacement, store) = build(home.path(), Purpose::Restore, b"first");
         drop((store, replacement));

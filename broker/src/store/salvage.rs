@@ -472,7 +472,7 @@ mod tests {
     use crate::store::{Builder, Checkpoint, NoJournal, RemovedRange};
 
     #[test]
-    fn a_long_list_of_free_pages_is_no_damage_whichever_commit_has_freed_them() {
+    fn a_long_free_page_list_is_not_mistaken_for_damage() {
         let home = tempfile::tempdir().unwrap();
         let dir = home.path().join("store");
         free_many_pages(&dir);

@@ -33,7 +33,7 @@ impl Snapshot {
     /// Attaches the journal, from which pinned messages are read. The journal must keep their
     /// segments meanwhile.
     #[must_use]
-    pub fn beside(self, journal: impl Payloads + Send + Sync + 'static) -> Snapshot {
+    pub fn with_journal(self, journal: impl Payloads + Send + Sync + 'static) -> Snapshot {
         Snapshot { journal: Box::new(journal), ..self }
     }
 
@@ -48,7 +48,7 @@ impl Snapshot {
     /// Estimates the size of a store that is built from this snapshot.
     pub(crate) fn store_bytes(&self) -> Result<u64, StoreError> {
         Ok(self.environment.used_bytes(&self.txn)?
-            + self.environment.kept_segments(&self.txn)?.values().sum::<u64>())
+            + self.environment.pinned_segments(&self.txn)?.values().sum::<u64>())
     }
 
     /// The value of one row.
@@ -161,12 +161,12 @@ impl Snapshot {
 
         keys.into_iter()
             .enumerate()
-            .try_for_each(|(at, key)| read_kept(key, &locations[at..], journal, each))
+            .try_for_each(|(at, key)| read_pinned(key, &locations[at..], journal, each))
     }
 }
 
 /// Passes the pinned message at the first of the `upcoming` locations to `each`.
-fn read_kept<E: From<StoreError>>(
+fn read_pinned<E: From<StoreError>>(
     key: MessageKey,
     upcoming: &[Location],
     journal: &mut SpanReader<'_>,
@@ -177,7 +177,7 @@ fn read_kept<E: From<StoreError>>(
         return each(Piece::Damaged(key, &[]));
     }
     let payload = journal.read(upcoming)?;
-    match place.sound(payload) {
+    match place.verified(payload) {
         Some(payload) => each(Piece::Message(key, &payload)),
         None => each(Piece::Damaged(key, payload)),
     }

@@ -307,7 +307,7 @@ fn a_checkpoint_rewrites_a_bounded_part_of_a_backlog_that_is_sparse_everywhere()
 }
 
 #[test]
-fn the_format_of_flow_control_stays_until_a_copy_without_its_row() {
+fn the_flow_control_format_is_lowered_only_by_a_copy_without_its_row() {
     use qwerq_core::Format;
     let dir = tempfile::tempdir().unwrap();
     let store = open(&dir.path().join("noted"));
@@ -357,7 +357,7 @@ fn a_reader_and_a_snapshot_work_while_checkpoints_run() {
 }
 
 #[test]
-fn a_checkpoint_that_ends_early_leaves_nothing() {
+fn a_failed_checkpoint_leaves_no_messages_behind() {
     /// Fails at the second segment.
     struct Broken(Segment);
     impl Payloads for Broken {
@@ -448,7 +448,7 @@ fn a_flipped_byte_is_detected_and_named() {
 }
 
 #[test]
-fn what_was_damaged_before_a_checkpoint_is_damaged_after_it() {
+fn a_checkpoint_does_not_hide_damage_from_the_journal() {
     let dir = tempfile::tempdir().unwrap();
     let mut segment = Segment::default();
     let store = open(dir.path());
@@ -549,7 +549,7 @@ fn a_full_map_is_named_and_the_store_stays_usable() {
 }
 
 #[test]
-fn the_checkpointer_takes_one_at_a_time_and_reports() {
+fn the_checkpointer_refuses_a_second_waiting_checkpoint() {
     use std::sync::{Arc, Mutex, mpsc};
     /// A journal whose reads block until the test releases them.
     struct Gate(Segment, Mutex<mpsc::Receiver<()>>);
@@ -645,7 +645,7 @@ fn a_checkpoint_that_is_abandoned_leaves_nothing_behind() {
 }
 
 #[test]
-fn any_sequence_of_checkpoints_gives_what_a_map_gives() {
+fn random_checkpoints_match_an_in_memory_model() {
     use rand::rngs::StdRng;
     use rand::{RngExt as _, SeedableRng as _};
     for seed in 0..10 {

@@ -69,22 +69,23 @@ impl Peers {
 pub struct Tls {
     config: TlsConfig,
     peers: Peers,
-    shown: ArcSwap<Shown>,
+    credentials: ArcSwap<Credentials>,
     metrics: Arc<Metrics>,
 }
 
 #[derive(Debug)]
-struct Shown {
+struct Credentials {
     identity: Identity,
     server: Arc<ServerConfig>,
     nodes: Option<Nodes>,
 }
 
-impl Shown {
+impl Credentials {
     /// Returns whether this certificate's validity is currently at least as good as that of the one
     /// in use.
-    fn may_replace(&self, used: &Shown) -> bool {
-        let severity = |shown: &Shown| shown.identity.lapse().map(|lapse| lapse.severity());
+    fn may_replace(&self, used: &Credentials) -> bool {
+        let severity =
+            |credentials: &Credentials| credentials.identity.lapse().map(|lapse| lapse.severity());
         severity(self) <= severity(used)
     }
 }
@@ -111,8 +112,8 @@ impl Tls {
         peers: Peers,
         metrics: Arc<Metrics>,
     ) -> Result<Arc<Tls>, FileError> {
-        let shown = ArcSwap::from_pointee(read(&config, peers)?);
-        let tls = Tls { config, peers, shown, metrics };
+        let credentials = ArcSwap::from_pointee(read(&config, peers)?);
+        let tls = Tls { config, peers, credentials, metrics };
         tls.announce();
         Ok(Arc::new(tls))
     }
@@ -125,7 +126,7 @@ impl Tls {
     /// Returns the hash of the current certificate.
     pub(crate) fn fingerprint(&self) -> Fingerprint {
         pinned::fingerprint(
-            self.shown
+            self.credentials
                 .load()
                 .identity
                 .chain()
@@ -140,12 +141,12 @@ impl Tls {
         socket: S,
         until: Instant,
     ) -> io::Result<TlsStream<S>> {
-        let acceptor = TlsAcceptor::from(Arc::clone(&self.shown.load().server));
-        let shaken = match timeout_at(until, acceptor.accept(socket)).await {
-            Ok(shaken) => shaken,
+        let acceptor = TlsAcceptor::from(Arc::clone(&self.credentials.load().server));
+        let handshake = match timeout_at(until, acceptor.accept(socket)).await {
+            Ok(handshake) => handshake,
             Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "the TLS handshake timed out")),
         };
-        shaken.inspect_err(|_| self.metrics.tls_handshakes_failed.add(1))
+        handshake.inspect_err(|_| self.metrics.tls_handshakes_failed.add(1))
     }
 
     /// Runs the client's handshake with the node at `address`.
@@ -155,7 +156,7 @@ impl Tls {
         socket: TcpStream,
     ) -> io::Result<tokio_rustls::client::TlsStream<TcpStream>> {
         let client = self
-            .shown
+            .credentials
             .load()
             .nodes
             .as_ref()
@@ -166,7 +167,7 @@ impl Tls {
 
     /// Checks the certificate of a node that has connected to this one.
     pub(crate) fn check(&self, stream: &TlsStream<TcpStream>) -> Result<(), CertificateRefused> {
-        match self.shown.load().nodes.as_ref().and_then(|nodes| nodes.admission.as_ref()) {
+        match self.credentials.load().nodes.as_ref().and_then(|nodes| nodes.admission.as_ref()) {
             Some(admission) => admission.check(stream.get_ref().1.peer_certificates()),
             None => Ok(()),
         }
@@ -196,10 +197,10 @@ impl Tls {
                 waiting = self.read_again();
             }
 
-            if let Some(shown) =
-                waiting.take_if(|shown: &mut Shown| shown.may_replace(&self.shown.load()))
-            {
-                self.shown.store(Arc::new(shown));
+            if let Some(credentials) = waiting.take_if(|credentials: &mut Credentials| {
+                credentials.may_replace(&self.credentials.load())
+            }) {
+                self.credentials.store(Arc::new(credentials));
                 self.announce();
             }
         }
@@ -216,28 +217,28 @@ impl Tls {
     }
 
     /// Reloads the files, and logs an error if they cannot be used now.
-    fn read_again(&self) -> Option<Shown> {
-        let shown = read(&self.config, self.peers);
-        let error = match &shown {
-            Ok(shown) if shown.may_replace(&self.shown.load()) => None,
-            Ok(shown) => shown
+    fn read_again(&self) -> Option<Credentials> {
+        let credentials = read(&self.config, self.peers);
+        let error = match &credentials {
+            Ok(credentials) if credentials.may_replace(&self.credentials.load()) => None,
+            Ok(credentials) => credentials
                 .identity
                 .lapse()
-                .map(|lapse| shown.identity.unusable(format_args!("it {lapse}"))),
+                .map(|lapse| credentials.identity.unusable(format_args!("it {lapse}"))),
             Err(error) => Some(error.clone()),
         };
         if let Some(error) = error {
             self.metrics.tls_reloads_failed.add(1);
             tracing::error!(%error, "the new certificate cannot be used; the old one stays in use");
         }
-        shown.ok()
+        credentials.ok()
     }
 
     /// Logs the certificate in use, updates its metrics, and warns if clients will refuse it.
     fn announce(&self) {
-        let shown = self.shown.load();
+        let credentials = self.credentials.load();
         let file = self.config.certificate.display();
-        let identity = &shown.identity;
+        let identity = &credentials.identity;
         let valid_until = identity
             .facts
             .as_ref()
@@ -300,10 +301,10 @@ pub(crate) async fn is_spoken_by_node(socket: &TcpStream, until: Instant) -> io:
     timeout_at(until, peeked).await?
 }
 
-fn read(config: &TlsConfig, peers: Peers) -> Result<Shown, FileError> {
+fn read(config: &TlsConfig, peers: Peers) -> Result<Credentials, FileError> {
     let identity = Identity::read(&config.certificate, &config.key)?;
     if peers == Peers::Clients {
-        return Ok(Shown { server: identity.server(false)?, nodes: None, identity });
+        return Ok(Credentials { server: identity.server(false)?, nodes: None, identity });
     }
     let trust = config.ca.as_deref().map_or_else(Trust::system, Trust::file)?;
     let admission = config.ca.is_some().then(|| trust.admission()).transpose()?;
@@ -318,5 +319,5 @@ fn read(config: &TlsConfig, peers: Peers) -> Result<Shown, FileError> {
         identity.unusable(format_args!("other nodes would refuse it: {refused}"))
     })?;
     let nodes = Nodes { client: trust.client(Some(&identity))?, admission };
-    Ok(Shown { server: identity.server(config.ca.is_some())?, nodes: Some(nodes), identity })
+    Ok(Credentials { server: identity.server(config.ca.is_some())?, nodes: Some(nodes), identity })
 }

@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pattern_has_stars_for_any_characters() {
+    fn a_star_in_a_pattern_matches_any_characters() {
         for (pattern, names, others) in [
             ("orders", &["orders"][..], &["order", "orders.eu", ""][..]),
             ("orders.*", &["orders.eu", "orders.eu.west"], &["orders", "my.orders.eu"]),
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn a_right_is_for_the_queues_of_its_pattern_and_dead_letters_are_their_queues() {
+    fn a_grant_covers_matching_queues_and_their_dead_letters() {
         let grants = Grants::parse(&[
             right("publish", "orders.*"),
             right("look", "orders.eu"),
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_right_is_refused_with_its_reason() {
+    fn invalid_permissions_are_refused_with_the_reason() {
         for (given, says) in [
             (vec![], "no permissions"),
             (vec![right("read", "orders")], "`read`; expected one of publish, consume"),

@@ -23,5 +23,5 @@ pub use grant::Grants;
 pub use principal::Principal;
 pub use record::Record;
 pub use right::Right;
-pub use secret::{Token, hash_in_words, hash_of, hash_to_words, new_secret};
+pub use secret::{Token, format_hash, hash_of, new_secret, parse_hash};
 pub use table::Tokens;

@@ -108,7 +108,7 @@ impl Record {
 
     /// Returns whether it is an unexpired admin token.
     #[must_use]
-    pub fn is_admins(&self) -> bool {
+    pub fn is_valid_admin(&self) -> bool {
         let is_valid = self.expires_at_ms().is_none_or(|end| end > unix_ms());
         is_valid && self.rights.iter().any(|right| right.right == Right::Admin.name())
     }
@@ -117,7 +117,7 @@ impl Record {
     #[must_use]
     pub fn outlasts(&self, other: &Record) -> bool {
         let end = |record: &Record| record.expires_at_ms().unwrap_or(u64::MAX);
-        self.is_admins() && end(self) >= end(other)
+        self.is_valid_admin() && end(self) >= end(other)
     }
 
     /// The token for TOKEN_LIST.
@@ -190,8 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_that_was_rotated_is_valid_for_as_long_as_at_first_and_has_its_former_secret_for_a_while()
-     {
+    fn rotation_renews_the_lifetime_and_keeps_the_former_secret_temporarily() {
         let record = Record {
             created_at_ms: 5,
             ..Record::create(&create("billing"), "admin".to_owned()).expect("a token")
@@ -230,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_logs_say_of_others_and_short_hashes_are_refused() {
+    fn reserved_names_and_short_hashes_are_refused() {
         for name in ["admin", "anybody", "settings", "", "my token"] {
             assert!(Record::create(&create(name), String::new()).is_err(), "{name}");
         }
@@ -257,8 +256,8 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_read_lets_nobody_in() {
+    fn an_unreadable_token_accepts_no_secret() {
         let record = Record::read(&[0xff; 9]);
-        assert!(record.secret_hash.is_empty() && !record.is_admins());
+        assert!(record.secret_hash.is_empty() && !record.is_valid_admin());
     }
 }

@@ -61,13 +61,13 @@ const SHA256: &str = "sha256:";
 
 /// Formats a hash for the settings file: `sha256:` and 64 hexadecimal digits.
 #[must_use]
-pub fn hash_to_words(hash: &[u8; 32]) -> String {
+pub fn format_hash(hash: &[u8; 32]) -> String {
     format!("{SHA256}{}", hex::encode(hash))
 }
 
 /// Parses a hash from the settings file.
 #[must_use]
-pub fn hash_in_words(words: &str) -> Option<[u8; 32]> {
+pub fn parse_hash(words: &str) -> Option<[u8; 32]> {
     hex::FromHex::from_hex(words.trim().strip_prefix(SHA256)?).ok()
 }
 
@@ -84,7 +84,7 @@ mod tests {
     #[test]
     fn a_hash_is_read_as_it_was_written() {
         let hash = hash_of("s3cret");
-        assert_eq!(hash_in_words(&hash_to_words(&hash)), Some(hash));
+        assert_eq!(parse_hash(&format_hash(&hash)), Some(hash));
         let zeros = "0".repeat(64);
         for wrong in [
             String::new(),
@@ -92,7 +92,7 @@ mod tests {
             "sha256:00".to_owned(),
             format!("sha256:{}", zeros.replace("00", "+0")),
         ] {
-            assert_eq!(hash_in_words(&wrong), None, "{wrong}");
+            assert_eq!(parse_hash(&wrong), None, "{wrong}");
         }
     }
 

@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_came_in_without_a_token_is_out_when_there_is_one() {
+    fn anonymous_sessions_end_when_the_first_token_is_created() {
         let tokens = Tokens::new(None, Vec::new());
         assert_eq!(
             tokens.authenticate("").expect_err("nothing is known").known_code(),
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_goes_on_while_it_is_the_same_and_ends_when_it_is_gone_or_another() {
+    fn a_reload_revokes_only_removed_or_changed_tokens() {
         let tokens = Tokens::new(Some("the admin's"), Vec::new());
         load(
             &tokens,
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_came_in_by_a_secret_stays_while_a_rotation_keeps_it() {
+    fn a_session_stays_valid_until_its_rotated_secret_expires() {
         let tokens = Tokens::new(None, Vec::new());
         let record = Record::read(&stored("first", "orders"));
         load(&tokens, &[("billing", record.encode_to_vec())]);
@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn one_token_changes_without_the_others_and_a_shared_secret_has_the_rights_of_one() {
+    fn a_shared_secret_authenticates_as_the_first_token_by_name() {
         let tokens = Tokens::new(None, Vec::new());
         load(&tokens, &[("shop", stored("shared", "carts")), ("mail", stored("own", "mails"))]);
         let authenticate = |secret: &str| {
@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_whose_time_is_over_says_so() {
+    fn an_expired_token_is_refused_as_expired() {
         let tokens = Tokens::new(None, Vec::new());
         let record =
             Record { created_at_ms: 1, valid_ms: 5, ..Record::read(&stored("secret", "orders")) };

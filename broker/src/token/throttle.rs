@@ -41,7 +41,8 @@ impl Throttle {
         if now.duration_since(*last) >= FORGOTTEN_AFTER {
             *count = 0;
         }
-        (*count, *last) = (count.saturating_add(1), now);
+        *count = count.saturating_add(1);
+        *last = now;
 
         // Only the 1st, 10th, 100th and so on are logged, so that an attacker cannot fill the log.
         if count.ilog10() != (*count - 1).checked_ilog10().unwrap_or(u32::MAX) {
@@ -62,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whoever_goes_on_with_wrong_tokens_waits_longer_and_others_do_not() {
+    fn repeated_wrong_tokens_delay_only_their_own_address() {
         let attempts = Throttle::default();
         let now = Instant::now();
         let one = Ipv4Addr::new(10, 0, 0, 1).into();

@@ -38,7 +38,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_recorded_trace_is_joined() {
+    fn only_a_valid_sampled_traceparent_is_accepted() {
         let trace = "4bf92f3577b34da6a3ce929d0e0e4736";
         let context = Context::sampled(&format!("00-{trace}-00f067aa0ba902b7-01")).unwrap();
         assert_eq!(

@@ -173,7 +173,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_endpoint_is_http_and_has_a_path_of_its_own() {
+    fn an_endpoint_must_be_http_and_gets_a_default_port_and_path() {
         for (text, shown) in [
             ("http://localhost:4318", "http://localhost:4318/v1/traces"),
             ("http://collector", "http://collector:4318/v1/traces"),

@@ -24,7 +24,7 @@ const PAUSE_MIN: Duration = Duration::from_millis(500);
 const PAUSE_MAX: Duration = Duration::from_secs(5 * 60);
 
 /// The minimum interval between identical warnings about the collector.
-const COMPLAIN_EVERY: Duration = Duration::from_secs(60);
+const WARN_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Characters of a collector's message that the log shows.
 const REASON_CHARS_MAX: usize = 300;
@@ -34,12 +34,12 @@ pub(super) struct Exporter {
     endpoint: Endpoint,
     metrics: Arc<Metrics>,
     /// The recent warnings, and when they were logged.
-    complaints: Vec<(&'static str, Instant)>,
+    warnings: Vec<(&'static str, Instant)>,
 }
 
 impl Exporter {
     pub(super) fn new(endpoint: Endpoint, metrics: Arc<Metrics>) -> Exporter {
-        Exporter { endpoint, metrics, complaints: Vec::new() }
+        Exporter { endpoint, metrics, warnings: Vec::new() }
     }
 
     /// Sends a request with `spans` spans. Each of them is counted as either exported or dropped.
@@ -50,14 +50,14 @@ impl Exporter {
             match self.endpoint.send(request.clone()).await {
                 Ok(answer) => break self.rejected(&answer).min(spans),
                 Err(refusal) if refusal.may_retry && began.elapsed() < RETRY_FOR => {
-                    self.complain("the collector did not accept the spans; retrying", &refusal.why);
+                    self.warn("the collector did not accept the spans; retrying", &refusal.why);
                     let pause = refusal.retry_after.unwrap_or(backoff).clamp(PAUSE_MIN, PAUSE_MAX);
                     // Jitter keeps brokers from retrying at the same moment.
                     sleep(pause.mul_f64(1.0 + rand::random::<f64>() / 5.0)).await;
                     backoff *= 2;
                 }
                 Err(refusal) => {
-                    self.complain(
+                    self.warn(
                         "the collector did not accept the spans; dropping them",
                         &refusal.why,
                     );
@@ -74,20 +74,17 @@ impl Exporter {
         let partly = otlp::partial_success(answer);
         let rejected = u64::try_from(partly.rejected_spans).unwrap_or(0);
         if rejected > 0 {
-            self.complain(
-                "the collector rejected some spans; dropping them",
-                &partly.error_message,
-            );
+            self.warn("the collector rejected some spans; dropping them", &partly.error_message);
         } else if !partly.error_message.is_empty() {
-            self.complain("the collector accepted the spans with a warning", &partly.error_message);
+            self.warn("the collector accepted the spans with a warning", &partly.error_message);
         }
         rejected
     }
 
-    fn complain(&mut self, what: &'static str, why: &str) {
-        self.complaints.retain(|(_, at)| at.elapsed() < COMPLAIN_EVERY);
-        if self.complaints.iter().all(|(said, _)| *said != what) {
-            self.complaints.push((what, Instant::now()));
+    fn warn(&mut self, what: &'static str, why: &str) {
+        self.warnings.retain(|(_, at)| at.elapsed() < WARN_INTERVAL);
+        if self.warnings.iter().all(|(logged, _)| *logged != what) {
+            self.warnings.push((what, Instant::now()));
             let error: String = why.chars().take(REASON_CHARS_MAX).collect();
             tracing::warn!(endpoint = %self.endpoint, %error, "{what}");
         }

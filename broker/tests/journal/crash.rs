@@ -59,7 +59,7 @@ struct Run {
     /// Where payloads above the checkpoint are, by index.
     places: BTreeMap<u64, Position>,
     /// The payloads that the store has pinned in the journal.
-    staying: Vec<(Position, Vec<u8>)>,
+    pinned: Vec<(Position, Vec<u8>)>,
     lost_power: bool,
 }
 
@@ -74,7 +74,7 @@ struct Shape {
 }
 
 /// A pipelined batch that has not been acknowledged yet.
-struct UnderWay {
+struct PendingBatch {
     sync: Option<PipelinedSync<SimFile>>,
     arrived: Option<PipelinedSyncDone>,
     /// The number of records in the log up to its end.
@@ -132,7 +132,7 @@ impl Run {
             model: Model::new(),
             life: 0,
             places: BTreeMap::new(),
-            staying: Vec::new(),
+            pinned: Vec::new(),
             lost_power: false,
         }
     }
@@ -190,7 +190,7 @@ impl Run {
                 self.lost_power = false;
                 assert_eq!(journal.last().index, self.model.last_index());
                 self.places = places;
-                if let Err(error) = self.compare_staying(&journal) {
+                if let Err(error) = self.compare_pinned(&journal) {
                     assert!(self.failed(), "what stays in the journal is gone: {error}");
                     return None;
                 }
@@ -212,7 +212,7 @@ impl Run {
         let mut ahead = VecDeque::new();
         for _ in 0..OPERATIONS_PER_LIFE {
             let outcome = match self.rng.below(100) {
-                0..30 => self.append_ahead(journal, &mut ahead),
+                0..30 => self.append_pipelined(journal, &mut ahead),
                 30..45 => self.arrive(journal, &mut ahead),
                 45..53 => self.spare(journal),
                 53..57 => self.hold(journal, &mut held),
@@ -261,10 +261,10 @@ impl Run {
         Ok(())
     }
 
-    fn append_ahead(
+    fn append_pipelined(
         &mut self,
         journal: &mut Journal<SimFiles>,
-        ahead: &mut VecDeque<UnderWay>,
+        ahead: &mut VecDeque<PendingBatch>,
     ) -> Result<(), JournalError> {
         if self.options.durability != Durability::Fsync {
             return self.append(journal);
@@ -273,12 +273,12 @@ impl Run {
         let mut log = self.model.log().clone();
         log.extend(entries);
         self.model.attempt(log);
-        let (appended, sync) = journal.append_ahead(batch)?;
+        let (appended, sync) = journal.append_pipelined(batch)?;
         self.model.done(false);
         assert!(!appended.synced);
 
         self.note_places(&appended, &offsets);
-        ahead.push_back(UnderWay {
+        ahead.push_back(PendingBatch {
             sync: Some(sync),
             arrived: None,
             records: self.model.log().len(),
@@ -290,7 +290,7 @@ impl Run {
     fn arrive(
         &mut self,
         journal: &mut Journal<SimFiles>,
-        ahead: &mut VecDeque<UnderWay>,
+        ahead: &mut VecDeque<PendingBatch>,
     ) -> Result<(), JournalError> {
         let mut running: Vec<_> = ahead.iter_mut().filter(|batch| batch.sync.is_some()).collect();
         if running.is_empty() {
@@ -300,7 +300,7 @@ impl Run {
         let batch = &mut running[any];
         batch.arrived = Some(batch.sync.take().expect("it runs").run()?);
         while let Some(arrived) = ahead.front_mut().and_then(|oldest| oldest.arrived.take()) {
-            journal.arrived(arrived);
+            journal.complete_sync(arrived);
             self.model.reached(ahead.pop_front().expect("just seen").records);
         }
         Ok(())
@@ -309,7 +309,7 @@ impl Run {
     fn arrive_all(
         &mut self,
         journal: &mut Journal<SimFiles>,
-        ahead: &mut VecDeque<UnderWay>,
+        ahead: &mut VecDeque<PendingBatch>,
     ) -> Result<(), JournalError> {
         while !ahead.is_empty() {
             self.arrive(journal, ahead)?;
@@ -370,15 +370,15 @@ impl Run {
         self.model.checkpoint = applied;
         let rng = &mut self.rng;
         let log = self.model.log();
-        self.staying.retain(|_| rng.percent(80));
+        self.pinned.retain(|_| rng.percent(80));
         for (index, position) in &self.places {
             let payload = &log[usize::try_from(index - 1).unwrap()].payload;
             if rng.percent(10) {
-                self.staying.push((*position, payload.clone()));
+                self.pinned.push((*position, payload.clone()));
             }
         }
 
-        self.options.kept = self.staying.iter().map(|(position, _)| position.segment).collect();
+        self.options.kept = self.pinned.iter().map(|(position, _)| position.segment).collect();
         if self.rng.percent(80) {
             journal.recycle_through(applied.index, &self.options.kept);
         }
@@ -442,9 +442,9 @@ impl Run {
         Ok(())
     }
 
-    fn compare_staying(&self, journal: &Journal<SimFiles>) -> Result<(), JournalError> {
+    fn compare_pinned(&self, journal: &Journal<SimFiles>) -> Result<(), JournalError> {
         let reader = journal.reader();
-        self.staying.iter().try_for_each(|(position, payload)| {
+        self.pinned.iter().try_for_each(|(position, payload)| {
             assert_eq!(
                 reader.read(*position, payload.len())?,
                 *payload,
@@ -456,7 +456,7 @@ impl Run {
 
     /// Reads everything that must be readable: by index, by position, and through holds.
     fn compare(&mut self, journal: &Journal<SimFiles>, held: &[Held]) -> Result<(), JournalError> {
-        self.compare_staying(journal)?;
+        self.compare_pinned(journal)?;
         let reader = journal.reader();
         let mut index = self.model.checkpoint.index + 1;
         let mut outcome = Ok(());

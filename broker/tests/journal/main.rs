@@ -12,7 +12,6 @@ mod model;
 #[cfg(test)]
 mod recovery;
 #[cfg(test)]
-#[cfg(test)]
 mod sim;
 
 use qwerq_test_support::rng;

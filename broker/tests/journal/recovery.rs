@@ -39,7 +39,7 @@ fn fresh(disk: &SimFiles, durability: Durability) -> Journal<SimFiles> {
     journal
 }
 
-fn again(disk: &SimFiles) -> Result<Vec<String>, JournalError> {
+fn reopen(disk: &SimFiles) -> Result<Vec<String>, JournalError> {
     let opened = open(disk, options(Durability::Fsync), Applied::default())?;
     Ok(opened.1)
 }
@@ -64,12 +64,12 @@ fn flip(disk: &SimFiles, file: &str, byte: usize) {
 }
 
 /// Flips two bits of a byte, which recovery cannot correct.
-fn spoil(disk: &SimFiles, file: &str, byte: usize) {
+fn corrupt(disk: &SimFiles, file: &str, byte: usize) {
     disk.damage(file, |bytes| bytes[byte] ^= 0x11);
 }
 
 #[test]
-fn a_batch_that_nothing_follows_is_a_torn_tail_wherever_it_is_torn() {
+fn a_damaged_last_batch_is_dropped_as_a_torn_tail() {
     let written = SimFiles::new(0);
     let mut journal = fresh(&written, Durability::Fsync);
     append(&mut journal, &["a", "b"]);
@@ -87,7 +87,7 @@ fn a_batch_that_nothing_follows_is_a_torn_tail_wherever_it_is_torn() {
                     false => bytes[byte] ^= 0x11,
                 }
             });
-            let replayed = again(&disk).unwrap();
+            let replayed = reopen(&disk).unwrap();
 
             // Cutting zeros off changes nothing.
             let is_whole = disk.contents("0001.seg")[second..end] == contents[second..end];
@@ -102,13 +102,13 @@ fn a_batch_that_nothing_follows_is_a_torn_tail_wherever_it_is_torn() {
                 open(&disk, options(Durability::Fsync), Applied::default()).unwrap();
             append(&mut journal, &["d"]);
             drop(journal);
-            assert_eq!(again(&disk).unwrap().last().unwrap(), "d");
+            assert_eq!(reopen(&disk).unwrap().last().unwrap(), "d");
         }
     }
 }
 
 #[test]
-fn one_flipped_bit_of_the_last_batch_is_put_right() {
+fn one_flipped_bit_in_the_last_batch_is_corrected() {
     let written = SimFiles::new(0);
     let mut journal = fresh(&written, Durability::Fsync);
     append(&mut journal, &["a", "b"]);
@@ -126,14 +126,14 @@ fn one_flipped_bit_of_the_last_batch_is_put_right() {
         let (journal, replayed) =
             open(&disk, options(Durability::Fsync), Applied::default()).unwrap();
         assert_eq!(replayed, ["a", "b", "c", "some more bytes"], "bit {bit}");
-        assert!(journal.found().mended);
+        assert!(journal.last_shutdown().mended);
         drop(journal);
         assert!(disk.contents("0001.seg") == contents, "bit {bit} is right on the disk, too");
     }
 }
 
 #[test]
-fn what_cannot_be_read_behind_the_end_is_told() {
+fn a_torn_tail_is_reported_once() {
     let disk = SimFiles::new(0);
     let mut journal = fresh(&disk, Durability::Fsync);
     append(&mut journal, &["a"]);
@@ -150,9 +150,9 @@ fn what_cannot_be_read_behind_the_end_is_told() {
         let (journal, replayed) =
             open(&disk, options(Durability::Fsync), Applied::default()).unwrap();
         assert_eq!(replayed, ["a"]);
-        assert_eq!(journal.found().in_order, Some(false));
+        assert_eq!(journal.last_shutdown().was_clean, Some(false));
 
-        let unread = journal.found().unread.as_ref().unwrap();
+        let unread = journal.last_shutdown().unread.as_ref().unwrap();
         assert_eq!(
             (unread.file.as_str(), unread.offset),
             ("journal/0001.seg", last),
@@ -166,7 +166,11 @@ fn what_cannot_be_read_behind_the_end_is_told() {
 
         drop(journal);
         assert_eq!(
-            open(&disk, options(Durability::Fsync), Applied::default()).unwrap().0.found().unread,
+            open(&disk, options(Durability::Fsync), Applied::default())
+                .unwrap()
+                .0
+                .last_shutdown()
+                .unread,
             None,
             "it is told once"
         );
@@ -175,7 +179,7 @@ fn what_cannot_be_read_behind_the_end_is_told() {
 }
 
 #[test]
-fn a_journal_that_was_closed_does_not_end_earlier_the_next_time() {
+fn a_damaged_last_batch_after_a_clean_close_is_refused() {
     let disk = SimFiles::new(0);
     let mut journal = fresh(&disk, Durability::Interval);
     append(&mut journal, &["a"]);
@@ -183,12 +187,15 @@ fn a_journal_that_was_closed_does_not_end_earlier_the_next_time() {
     journal.close().unwrap();
     drop(journal);
     let (mut journal, _) = open(&disk, options(Durability::Fsync), Applied::default()).unwrap();
-    assert_eq!((journal.found().in_order, &journal.found().unread), (Some(true), &None));
+    assert_eq!(
+        (journal.last_shutdown().was_clean, &journal.last_shutdown().unread),
+        (Some(true), &None)
+    );
 
     journal.close().unwrap();
     drop(journal);
-    spoil(&disk, "0001.seg", last as usize + 90);
-    let error = again(&disk).unwrap_err();
+    corrupt(&disk, "0001.seg", last as usize + 90);
+    let error = reopen(&disk).unwrap_err();
     let JournalError::EndsEarly { file, offset, kept, reached, .. } = &error else {
         panic!("{error}")
     };
@@ -197,7 +204,7 @@ fn a_journal_that_was_closed_does_not_end_earlier_the_next_time() {
 }
 
 #[test]
-fn a_file_that_was_cut_short_refuses_the_start() {
+fn a_truncated_segment_is_refused() {
     let disk = SimFiles::new(0);
     let mut journal = fresh(&disk, Durability::Fsync);
     let filler = "x".repeat(1_500);
@@ -211,7 +218,7 @@ fn a_file_that_was_cut_short_refuses_the_start() {
         assert_eq!(whole.len(), 4_096, "{file}");
         for length in [4_095, 2_000, 512, 0] {
             disk.damage(file, |bytes| bytes.truncate(length));
-            let error = again(&disk).unwrap_err();
+            let error = reopen(&disk).unwrap_err();
             assert!(error.is_damage(), "{file}, {length} bytes: {error}");
             if length >= HEADER {
                 assert!(
@@ -222,11 +229,11 @@ fn a_file_that_was_cut_short_refuses_the_start() {
             disk.damage(file, |bytes| bytes.clone_from(&whole));
         }
     }
-    assert_eq!(again(&disk).unwrap().len(), 5);
+    assert_eq!(reopen(&disk).unwrap().len(), 5);
 }
 
 #[test]
-fn a_broken_batch_that_was_synced_before_a_later_one_refuses_the_start_and_says_where() {
+fn a_damaged_synced_batch_is_refused_with_its_offset() {
     let disk = SimFiles::new(0);
     let mut journal = fresh(&disk, Durability::Fsync);
     append(&mut journal, &["a"]);
@@ -237,7 +244,7 @@ fn a_broken_batch_that_was_synced_before_a_later_one_refuses_the_start_and_says_
     for byte in broken..later {
         flip(&disk, "0001.seg", byte as usize);
         let before = disk.contents("0001.seg");
-        let error = again(&disk).unwrap_err();
+        let error = reopen(&disk).unwrap_err();
         let text = error.to_string();
         let JournalError::Corrupt { file, offset, proof_offset, kept, .. } = error else {
             panic!("{text}");
@@ -249,11 +256,11 @@ fn a_broken_batch_that_was_synced_before_a_later_one_refuses_the_start_and_says_
         flip(&disk, "0001.seg", byte as usize);
     }
     assert_eq!(disk.contents("0001.seg"), whole);
-    assert_eq!(again(&disk).unwrap(), ["a", "b", "c"]);
+    assert_eq!(reopen(&disk).unwrap(), ["a", "b", "c"]);
 }
 
 #[test]
-fn a_broken_batch_that_nobody_knew_to_be_synced_is_a_torn_tail_with_all_that_follows() {
+fn a_damaged_unsynced_batch_is_dropped_with_all_later_ones() {
     for durability in [Durability::Interval, Durability::None] {
         let disk = SimFiles::new(0);
         let mut journal = fresh(&disk, durability);
@@ -261,14 +268,14 @@ fn a_broken_batch_that_nobody_knew_to_be_synced_is_a_torn_tail_with_all_that_fol
         let broken = append(&mut journal, &["b"]);
         append(&mut journal, &["c"]);
         drop(journal);
-        spoil(&disk, "0001.seg", broken as usize + 70);
-        assert_eq!(again(&disk).unwrap(), ["a"]);
+        corrupt(&disk, "0001.seg", broken as usize + 70);
+        assert_eq!(reopen(&disk).unwrap(), ["a"]);
         // The new batch is identical to the lost one, but the batch that followed it must not
         // reappear.
         let (mut journal, _) = open(&disk, options(durability), Applied::default()).unwrap();
         append(&mut journal, &["b"]);
         drop(journal);
-        assert_eq!(again(&disk).unwrap(), ["a", "b"]);
+        assert_eq!(reopen(&disk).unwrap(), ["a", "b"]);
     }
 }
 
@@ -292,7 +299,7 @@ fn the_timer_the_checkpoint_and_the_stop_sync_through_handles_of_their_own() {
 }
 
 #[test]
-fn each_syncer_hears_of_a_failed_write_that_another_handle_has_reported() {
+fn each_syncer_sees_a_write_failure_that_another_handle_has_reported() {
     for syncer in [Syncer::Timer, Syncer::Checkpoint] {
         let disk = SimFiles::new(0);
         let mut journal = fresh(&disk, Durability::Interval);
@@ -304,7 +311,7 @@ fn each_syncer_hears_of_a_failed_write_that_another_handle_has_reported() {
 }
 
 #[test]
-fn a_sync_between_makes_the_same_damage_corruption() {
+fn damage_before_an_interval_sync_is_refused_as_corruption() {
     let disk = SimFiles::new(0);
     let mut journal = fresh(&disk, Durability::Interval);
     let broken = append(&mut journal, &["a"]);
@@ -315,11 +322,11 @@ fn a_sync_between_makes_the_same_damage_corruption() {
     append(&mut journal, &["b"]);
     drop(journal);
     flip(&disk, "0001.seg", broken as usize);
-    assert!(matches!(again(&disk), Err(JournalError::Corrupt { offset: 512, .. })));
+    assert!(matches!(reopen(&disk), Err(JournalError::Corrupt { offset: 512, .. })));
 }
 
 #[test]
-fn a_broken_segment_header_refuses_the_start() {
+fn a_damaged_segment_header_is_refused() {
     let disk = SimFiles::new(0);
     let mut journal = fresh(&disk, Durability::Fsync);
     let filler = "x".repeat(1_500);
@@ -331,7 +338,7 @@ fn a_broken_segment_header_refuses_the_start() {
     for file in ["0001.seg", "0002.seg"] {
         for byte in 0..HEADER {
             flip(&disk, file, byte);
-            let error = again(&disk).unwrap_err();
+            let error = reopen(&disk).unwrap_err();
             match file {
                 // Without its first segment, the journal starts after the checkpoint.
                 "0001.seg" => assert!(matches!(error, JournalError::Behind { .. }), "{error}"),
@@ -343,7 +350,7 @@ fn a_broken_segment_header_refuses_the_start() {
             flip(&disk, file, byte);
         }
     }
-    assert_eq!(again(&disk).unwrap().len(), 3);
+    assert_eq!(reopen(&disk).unwrap().len(), 3);
 }
 
 #[test]
@@ -356,12 +363,12 @@ fn no_flipped_bit_ever_yields_a_wrong_record() {
 
     drop(journal);
     let contents = disk.contents("0001.seg");
-    let all = again(&disk).unwrap();
+    let all = reopen(&disk).unwrap();
     for bit in 0..1_200 * 8 {
         let mut damaged = contents.clone();
         damaged[bit / 8] ^= 1 << (bit % 8);
         disk.damage("0001.seg", |bytes| bytes.clone_from(&damaged));
-        match again(&disk) {
+        match reopen(&disk) {
             Ok(replayed) => assert!(all.starts_with(&replayed), "bit {bit}: {replayed:?}"),
             Err(error) => {
                 assert!(matches!(error, JournalError::Corrupt { .. }), "bit {bit}: {error}")
@@ -371,7 +378,7 @@ fn no_flipped_bit_ever_yields_a_wrong_record() {
 }
 
 #[test]
-fn records_of_a_segments_former_life_never_return() {
+fn stale_records_in_a_reused_segment_are_not_replayed() {
     const RECORD: usize = 17 + "life 0 record 0".len();
     let write = |journal: &mut Journal<SimFiles>, life: u32| {
         let payloads: Vec<_> = (0..4).map(|at| format!("life {life} record {at}")).collect();
@@ -390,14 +397,14 @@ fn records_of_a_segments_former_life_never_return() {
         let stale = former.contents("0001.seg");
         let whole = disk.contents("0001.seg");
         disk.damage("0001.seg", |bytes| bytes[from..to].copy_from_slice(&stale[from..to]));
-        assert_eq!(again(&disk).unwrap(), [""; 0]);
+        assert_eq!(reopen(&disk).unwrap(), [""; 0]);
         disk.damage("0001.seg", |bytes| bytes.clone_from(&whole));
     }
-    assert_eq!(again(&disk).unwrap().len(), 4);
+    assert_eq!(reopen(&disk).unwrap().len(), 4);
 }
 
 #[test]
-fn a_copy_of_the_journal_in_a_payload_is_no_batch() {
+fn a_batch_header_inside_a_payload_is_not_mistaken_for_a_batch() {
     let disk = SimFiles::new(0);
     let mut journal = fresh(&disk, Durability::Fsync);
     append(&mut journal, &["a"]);
@@ -410,8 +417,8 @@ fn a_copy_of_the_journal_in_a_payload_is_no_batch() {
     holder.end_record();
     let place = journal.append(holder).unwrap().base as usize;
     drop(journal);
-    spoil(&disk, "0001.seg", place);
-    assert_eq!(again(&disk).unwrap(), ["a", "b", "c"]);
+    corrupt(&disk, "0001.seg", place);
+    assert_eq!(reopen(&disk).unwrap(), ["a", "b", "c"]);
 }
 
 #[test]
@@ -483,7 +490,7 @@ fn a_batch_larger_than_a_segment_is_refused_and_does_no_harm() {
     assert!(matches!(refused, Err(JournalError::TooLarge { .. })));
     append(&mut journal, &["after"]);
     drop(journal);
-    assert_eq!(again(&disk).unwrap(), [&largest, "after"]);
+    assert_eq!(reopen(&disk).unwrap(), [&largest, "after"]);
 }
 
 #[test]
@@ -554,7 +561,7 @@ fn a_restart_after_a_snapshot_forgets_everything_and_survives_a_power_loss() {
 }
 
 #[test]
-fn a_sync_that_failed_is_not_taken_for_done_by_the_next_start() {
+fn records_recovered_after_a_failed_sync_survive_a_power_loss() {
     for seed in 0..50 {
         let disk = SimFiles::new(seed);
         let mut journal = fresh(&disk, Durability::Fsync);
@@ -563,9 +570,9 @@ fn a_sync_that_failed_is_not_taken_for_done_by_the_next_start() {
         let failed = journal.append(batch(&["b"]));
         assert!(matches!(failed, Err(JournalError::Io { .. })));
         disk.kill();
-        let seen = again(&disk).unwrap();
+        let seen = reopen(&disk).unwrap();
         disk.power_loss();
-        assert_eq!(again(&disk).unwrap(), seen, "what a start has shown stays");
+        assert_eq!(reopen(&disk).unwrap(), seen, "what a start has shown stays");
     }
 }
 
@@ -606,7 +613,7 @@ fn where_batches_are_large_the_next_segment_is_not_written_in_advance() {
 }
 
 #[test]
-fn segments_with_stored_messages_are_kept_until_the_store_says_otherwise() {
+fn pinned_segments_are_not_reused_until_they_are_unpinned() {
     let disk = SimFiles::new(0);
     let mut journal = fresh(&disk, Durability::Fsync);
     let payload = |number: usize| format!("{number:01500}");
@@ -641,14 +648,14 @@ fn segments_with_stored_messages_are_kept_until_the_store_says_otherwise() {
     drop(journal);
     let refused = open(&disk, of(&kept), checkpoint).map(|_| ()).unwrap_err();
     assert!(
-        matches!(refused, JournalError::KeptGone { segment, .. } if segment == positions[0].segment),
+        matches!(refused, JournalError::PinnedSegmentMissing { segment, .. } if segment == positions[0].segment),
         "{refused}"
     );
     open(&disk, of(&later), checkpoint).unwrap();
 }
 
 #[test]
-fn a_log_that_is_needed_from_before_the_checkpoint_runs_through_kept_segments() {
+fn records_before_the_checkpoint_are_readable_from_pinned_segments() {
     let disk = SimFiles::new(0);
     let mut journal = fresh(&disk, Durability::Fsync);
     let payload = |number: usize| format!("{number:01500}");

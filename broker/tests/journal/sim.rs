@@ -28,7 +28,7 @@ pub(crate) struct SimFile {
     life: u64,
     /// The number of write failures that this handle has reported, or that happened before it was
     /// opened. As on Linux, each handle reports each failure once.
-    told: AtomicU64,
+    reported_failures: AtomicU64,
 }
 
 struct Disk {
@@ -326,8 +326,8 @@ impl Files for SimFiles {
             return Err(down());
         }
         let inode = *disk.names.get(name).ok_or(io::ErrorKind::NotFound)?;
-        let told = AtomicU64::new(disk.inodes[inode].failures);
-        Ok(SimFile { disk: Arc::clone(&self.disk), inode, life: disk.life, told })
+        let reported_failures = AtomicU64::new(disk.inodes[inode].failures);
+        Ok(SimFile { disk: Arc::clone(&self.disk), inode, life: disk.life, reported_failures })
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
@@ -400,7 +400,7 @@ impl File for SimFile {
         let mut disk = self.disk()?;
         disk.synced_through.push(std::ptr::from_ref(self).addr());
         let failures = disk.inodes[self.inode].failures;
-        if self.told.swap(failures, Ordering::Relaxed) < failures {
+        if self.reported_failures.swap(failures, Ordering::Relaxed) < failures {
             return Err(io::Error::other("simulated I/O error"));
         }
 
@@ -418,7 +418,7 @@ impl File for SimFile {
             inodes[self.inode].lose_power(rng);
             inodes[self.inode].cached = shown;
             inodes[self.inode].failures += 1;
-            self.told.fetch_add(1, Ordering::Relaxed);
+            self.reported_failures.fetch_add(1, Ordering::Relaxed);
             return Err(io::Error::other("simulated I/O error"));
         }
 

@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_read_easily() {
+    fn numbers_get_thousands_separators() {
         for (number, text) in [
             (0, "0"),
             (999, "999"),

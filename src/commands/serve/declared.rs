@@ -4,7 +4,7 @@
 //! An error names the line and the key. It quotes no value but a name or a queue, because people
 //! write the secret here by mistake.
 
-use qwerq_broker::token::{Declared, Right, hash_in_words};
+use qwerq_broker::token::{Declared, Right, parse_hash};
 use qwerq_proto::wire::TokenRight;
 use qwerq_text::timestamp;
 use toml::Spanned;
@@ -83,9 +83,8 @@ fn declared(start: usize, table: &DeTable<'_>, settings: &[String]) -> Result<De
             ("hash", _) => {
                 let why = "its hash is not what `qwer-q token hash` prints: `sha256:` and 64 \
                     hexadecimal digits";
-                hash = Some(
-                    value.as_str().and_then(hash_in_words).ok_or_else(|| (at, why.to_owned()))?,
-                );
+                hash =
+                    Some(value.as_str().and_then(parse_hash).ok_or_else(|| (at, why.to_owned()))?);
             }
             ("expires", _) => {
                 let time = value

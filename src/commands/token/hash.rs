@@ -39,7 +39,7 @@ pub(super) fn run(args: HashArgs) -> Result<(), Failure> {
     }
 
     let secret = token::new_secret(&args.name);
-    let hash = token::hash_to_words(&token::hash_of(secret.expose()));
+    let hash = token::format_hash(&token::hash_of(secret.expose()));
     let mut output = Output::stdout();
     if args.json {
         output.json(&json!({ "name": args.name, "secret": secret.expose(), "hash": hash }))?;

@@ -178,7 +178,7 @@ impl Recovery {
             DiskFiles::open(&path).map_err(|source| RecoveryError::Io { path, source })?;
         let mut options = journal::Options::new(u128::from_be_bytes(store.store_id()));
         options.keep_from = hard_state.kept_from();
-        options.kept = store.kept_segments()?;
+        options.kept = store.pinned_segments()?;
         applied_state.last = applied_state.last.max(hard_state.purged);
         let journal = Journal::open(journal_files, options, store.applied()?, &mut |found| {
             applied_state.follow(&found)?;

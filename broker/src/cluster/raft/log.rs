@@ -775,7 +775,7 @@ impl<F: Files> Writer<F> {
 
     fn ask_for_spare(&mut self) {
         if self.shared.is_low.load(Ordering::Relaxed) {
-            return self.journal.give_back_spares();
+            return self.journal.delete_spares();
         }
         let Some(job) = self.journal.wants_spare() else { return };
         let back = self.back.clone();

@@ -48,7 +48,7 @@ fn snapshot(
     store: &Store,
     journal: impl Payloads + Send + Sync + 'static,
 ) -> Result<Snapshot, StoreError> {
-    let view = store.snapshot()?.beside(journal);
+    let view = store.snapshot()?.with_journal(journal);
     let applied_state = AppliedState::of_snapshot(&view)?.unwrap_or_default();
     let snapshot_id = applied_state.last.map(|last| last.to_string()).unwrap_or_default();
     let meta = SnapshotMeta {

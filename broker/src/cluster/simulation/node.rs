@@ -174,7 +174,7 @@ impl Node {
         let mut options = journal::Options::new(u128::from(self.id));
         options.segment_bytes = SEGMENT_BYTES;
         options.keep_from = hard_state.kept_from();
-        options.kept = store.kept_segments().unwrap();
+        options.kept = store.pinned_segments().unwrap();
 
         // A journal that has been written to records its own beginning.
         let written = !self.journal.list().unwrap().is_empty();
@@ -212,7 +212,7 @@ impl Node {
             opened => opened,
         };
         let (store, journal, last) = opened.unwrap();
-        if !store.kept_segments().unwrap().is_empty() {
+        if !store.pinned_segments().unwrap().is_empty() {
             self.net.ledger.count(|covered| &mut covered.starts_with_kept);
         }
 

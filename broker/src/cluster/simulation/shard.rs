@@ -249,7 +249,9 @@ pub(super) fn checkpoint(
     let sent = || {
         let mut bytes = Vec::new();
         snapshot::each_chunk(
-            &SnapshotData(store.snapshot().unwrap().beside(JournalPayloads(payloads.0.clone()))),
+            &SnapshotData(
+                store.snapshot().unwrap().with_journal(JournalPayloads(payloads.0.clone())),
+            ),
             |chunk| {
                 bytes.extend(chunk.expect("the store can be read"));
                 true

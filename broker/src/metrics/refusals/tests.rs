@@ -19,7 +19,7 @@ fn note(refusals: &Refusals, (queue, exists): (&str, bool), client: &str, path: 
 const ORDERS: (&str, bool) = ("orders", true);
 
 #[test]
-fn a_field_has_no_indexes_and_no_keys() {
+fn indexes_and_map_keys_are_stripped_from_field_paths() {
     for (path, field) in [
         ("", ""),
         ("id", "id"),
@@ -85,7 +85,7 @@ fn many_names_or_many_fields_do_not_push_out_another_client() {
 }
 
 #[test]
-fn queues_and_rows_are_bounded_and_names_of_no_queue_push_out_no_queue() {
+fn tables_are_bounded_and_unknown_names_do_not_evict_existing_queues() {
     let refusals = Refusals::default();
     note(&refusals, ("early", false), "shop", "id", 0);
     note(&refusals, ("early", true), "shop", "id", 1);

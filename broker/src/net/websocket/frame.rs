@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn headers_come_in_all_lengths_and_not_before_they_are_whole() {
+    fn headers_of_every_length_are_parsed_only_when_complete() {
         for length in [0, 125, 126, 65_535, 65_536, 1 << 40] {
             let mut bytes = header_of(BINARY, length);
             bytes[1] |= MASKED;
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_client_may_send_is_refused() {
+    fn invalid_frame_headers_are_refused() {
         for (bytes, says) in [
             (&[0xc2, 0x80, 0, 0, 0, 0][..], "reserved"),
             (&[0x82, 0x00], "masked"),
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mask_is_taken_off_wherever_a_payload_was_cut() {
+    fn a_payload_is_unmasked_correctly_at_any_split() {
         let mask = [0x11, 0x22, 0x33, 0x44];
         let plain: Vec<u8> = (0..100).collect();
         let masked: Vec<u8> =

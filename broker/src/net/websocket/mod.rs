@@ -408,7 +408,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn frames_arrive_however_their_message_is_cut() {
+    async fn fragmented_messages_yield_the_same_frames() {
         let frames = [frame_of(3), frame_of(0), frame_of(300)].concat();
         let whole = masked(0x82, &frames);
         let parts = [
@@ -437,7 +437,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_breaks_the_rules_is_refused_after_what_came_before_it() {
+    async fn frames_before_a_violation_are_delivered_before_the_error() {
         let good = frame_of(2);
         let half = &frame_of(9)[..8];
         for (bytes, says) in [

@@ -33,7 +33,7 @@ impl Committer<'_> {
 
     pub(in crate::shard) fn token_revoke(&mut self, name: &str) -> Handled<wire::Done> {
         let record = self.planner().changeable(name)?;
-        if record.is_admins() && !self.planner().has_other_admin(name, &record) {
+        if record.is_valid_admin() && !self.planner().has_other_admin(name, &record) {
             let text = format!(
                 "`{name}` is the last admin token that is valid for so long, and without one \
                  nobody can manage tokens; create another one first, or start the broker with \
@@ -84,7 +84,7 @@ impl Planner<'_> {
             )));
         }
 
-        if self.view.parts.tokens.are_none() && !record.is_admins() {
+        if self.view.parts.tokens.are_none() && !record.is_valid_admin() {
             return Err(ErrorCode::InvalidArgument.with(
                 "the first token must be an admin token, because from then on the broker refuses \
                  everybody without one; or start the broker with --auth-token",

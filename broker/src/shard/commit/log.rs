@@ -407,7 +407,7 @@ impl Log {
         now: Millis,
     ) -> Result<(Committed, AheadOnDisk), JournalError> {
         let (batch, entries) = self.take_records(now).expect("the batch is not empty");
-        let (appended, sync) = self.own_journal().append_ahead(batch)?;
+        let (appended, sync) = self.own_journal().append_pipelined(batch)?;
         Ok((Committed { appended, entries }, sync))
     }
 

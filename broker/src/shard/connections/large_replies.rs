@@ -137,7 +137,7 @@ impl Shard {
     fn has_room(&self, request: &Request) -> bool {
         self.sessions
             .get(request.requester.session)
-            .is_none_or(|session| session.outbox.takes_answer(request.bytes))
+            .is_none_or(|session| session.outbox.can_build_reply(request.bytes))
     }
 
     /// Builds a reply. If it turns out not to fit, it is dropped and built again later.

@@ -55,7 +55,7 @@ impl Member {
             payloads: Payloads::new(
                 Locations::default(),
                 journal.clone(),
-                store.reader().beside(JournalPayloads(journal)),
+                store.reader().with_journal(JournalPayloads(journal)),
             ),
             store,
             checkpoints,

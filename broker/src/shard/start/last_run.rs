@@ -10,7 +10,7 @@ use crate::replay::CLUSTER_KINDS;
 
 /// Tells the log how the journal ended.
 pub(super) fn report(ending: &LastShutdown) {
-    if ending.in_order == Some(false) {
+    if ending.was_clean == Some(false) {
         tracing::info!("the broker was not stopped in order; recovering all acknowledged writes");
     }
     if ending.mended {

@@ -220,7 +220,7 @@ impl Shard {
         member: Option<(&Node, HardState)>,
     ) -> Result<Shard, StartError> {
         let Recovered { store, state, journal, locations, bytes, last } = found;
-        let stored = store.reader().beside(JournalPayloads(journal.reader()));
+        let stored = store.reader().with_journal(JournalPayloads(journal.reader()));
         let payloads =
             Payloads::new(locations, journal.reader(), stored).with_prefetch(parts.back.clone());
         let checkpointer = Checkpointer::start(
@@ -341,7 +341,7 @@ fn open(parts: &Parts, opening: OpenAs<'_>) -> Result<Recovered, StartError> {
     options.has_begun = store.has_journal()?;
     options.slow_commits = Arc::clone(&parts.metrics.journal_slow_commits);
     options.keep_from = member.and_then(HardState::kept_from);
-    options.kept = store.kept_segments()?;
+    options.kept = store.pinned_segments()?;
     let after = store.applied()?;
     let mut locations = Locations::default();
     let mut bytes = 0;
@@ -358,7 +358,7 @@ fn open(parts: &Parts, opening: OpenAs<'_>) -> Result<Recovered, StartError> {
         store.note_journal()?;
     }
 
-    last_run::report(journal.found());
+    last_run::report(journal.last_shutdown());
     let store = Arc::new(compact_if_mostly_empty(parts, store, store_options, &journal)?);
     parts.reserve.refill();
     parts.metrics.disk.expect_same_file(config.data_dir.join("store").join(store::FILE));
@@ -400,7 +400,7 @@ fn begin_cluster(parts: &Parts, node: &Node) -> Result<HardState, StartError> {
     let mut checkpoint = checkpoint_of(&mut state, &mut locations, applied);
     checkpoint.rows.push(node.first_mark(applied).row());
     // The log begins in a segment of its own, and the older ones are reused.
-    store.copy_kept(&JournalPayloads(journal.reader()))?;
+    store.copy_pinned(&JournalPayloads(journal.reader()))?;
     store.checkpoint(checkpoint, &JournalPayloads(journal.reader()))?;
     journal.restart_after(applied)?;
     journal.close()?;

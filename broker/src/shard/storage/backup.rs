@@ -213,7 +213,7 @@ impl Shard {
         let snapshot = self
             .store
             .snapshot()
-            .map(|snapshot| snapshot.beside(self.payloads.journal()))
+            .map(|snapshot| snapshot.with_journal(self.payloads.journal()))
             .map_err(|error| error.to_string());
         let thread = &mut self.leader.backups.thread;
         match snapshot.and_then(|snapshot| {

@@ -298,7 +298,7 @@ impl Shard {
             if self.leader.eviction.is_active()
                 && let Some(journal) = self.log.journal()
             {
-                journal.give_back_spares();
+                journal.delete_spares();
             }
 
             let room = self.store.room()?;
@@ -314,7 +314,7 @@ impl Shard {
                 self.in_cluster.as_ref().map_or(own, |in_cluster| in_cluster.link.shortage(own));
             let low = shortage.stops(Write::Publish);
             if low && let Some(journal) = self.log.journal() {
-                journal.give_back_spares();
+                journal.delete_spares();
             }
 
             self.space.note(room, shortage);
@@ -525,7 +525,7 @@ mod tests {
         }
 
         stepped.checkpoint();
-        assert_eq!(stepped.shard.store.kept_segments().expect("a store").len(), 2);
+        assert_eq!(stepped.shard.store.pinned_segments().expect("a store").len(), 2);
         find(&mut stepped.shard);
         drop(stepped);
 
@@ -537,7 +537,7 @@ mod tests {
         ));
         stepped.turn();
         stepped.checkpoint();
-        assert!(stepped.shard.store.kept_segments().expect("a store").is_empty());
+        assert!(stepped.shard.store.pinned_segments().expect("a store").is_empty());
     }
 
     #[tokio::test]

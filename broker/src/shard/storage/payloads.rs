@@ -176,7 +176,7 @@ impl Payloads {
         let damage = match read()
             .and_then(|bytes| if location.is_of(&bytes) { Ok(bytes) } else { read() })
         {
-            Ok(bytes) => match location.sound(&bytes) {
+            Ok(bytes) => match location.verified(&bytes) {
                 Some(stored) => return Ok(Some(each(&stored))),
                 None => {
                     Damage { what: "it fails its checksum in the journal".to_owned(), rest: bytes }

@@ -34,7 +34,8 @@ impl PageFile {
         for size in PAGE_BYTES {
             let votes = file.votes_for(size)?;
             if votes >= most {
-                (most, file.page_bytes) = (votes, size as usize);
+                most = votes;
+                file.page_bytes = size as usize;
             }
         }
         Ok((file.bytes > 0).then_some(file))
@@ -100,7 +101,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_size_of_a_page_is_found_without_one_head_or_both() {
+    fn the_page_size_is_detected_despite_wiped_meta_pages() {
         let home = tempfile::tempdir().unwrap();
         for size in PAGE_BYTES {
             for wiped in [0, 1, 2] {

@@ -77,7 +77,7 @@ impl Page {
     /// Parses the page with this number. On failure, returns the bytes with a description of the
     /// defect.
     pub(super) fn parse(bytes: Vec<u8>, number: u64) -> Result<Page, (Vec<u8>, &'static str)> {
-        match look(&bytes, number) {
+        match parse_nodes(&bytes, number) {
             Ok((is_branch, nodes)) if is_in_order(&bytes, is_branch, &nodes) => {
                 Ok(Page { bytes, is_branch, nodes })
             }
@@ -89,7 +89,7 @@ impl Page {
     /// Salvages a corrupt page: all of it if one bit was wrong, or else the readable nodes. Keys
     /// are corrected later, by the checksum of their value.
     pub(super) fn salvage(mut bytes: Vec<u8>, number: u64) -> Option<Page> {
-        if let Ok((is_branch, nodes)) = look(&bytes, number) {
+        if let Ok((is_branch, nodes)) = parse_nodes(&bytes, number) {
             return Some(Page { bytes, is_branch, nodes });
         }
         let places = places(&bytes);
@@ -97,7 +97,7 @@ impl Page {
         let suspects: BTreeSet<usize> = (0..HEAD + 2 * places.len()).chain(meta_pages).collect();
         for (at, bit) in suspects.into_iter().flat_map(|at| (0..8).map(move |bit| (at, bit))) {
             bytes[at] ^= 1 << bit;
-            if let Some((is_branch, nodes)) = look(&bytes, number)
+            if let Some((is_branch, nodes)) = parse_nodes(&bytes, number)
                 .ok()
                 .filter(|(is_branch, nodes)| is_in_order(&bytes, *is_branch, nodes))
             {
@@ -134,7 +134,7 @@ fn places(page: &[u8]) -> Vec<usize> {
 
 /// Parses the nodes of a page, and checks that they fill it without gaps or duplicates. Also
 /// returns whether the page is a branch.
-fn look(page: &[u8], number: u64) -> Result<(bool, Vec<Node>), &'static str> {
+fn parse_nodes(page: &[u8], number: u64) -> Result<(bool, Vec<Node>), &'static str> {
     let is_branch = kind(page, number).ok_or("a B-tree page cannot be read")? == IS_BRANCH;
     let lower = usize::from(u16_at(page, 12));
     let upper = usize::from(u16_at(page, 14));

@@ -173,16 +173,19 @@ impl PinPlan {
 
 impl Environment {
     /// Returns the pinned segments, each with the bytes still in use.
-    pub(super) fn kept_segments(&self, txn: &RoTxn<'_>) -> Result<BTreeMap<u32, u64>, StoreError> {
+    pub(super) fn pinned_segments(
+        &self,
+        txn: &RoTxn<'_>,
+    ) -> Result<BTreeMap<u32, u64>, StoreError> {
         let mut segments = BTreeMap::new();
-        for (part, share) in self.shares(txn, 0..=u32::MAX)? {
+        for (part, share) in self.pinned_ranges(txn, 0..=u32::MAX)? {
             *segments.entry(part.segment).or_default() += share.bytes;
         }
         Ok(segments)
     }
 
     /// Returns the pinned ranges in these segments.
-    fn shares(
+    fn pinned_ranges(
         &self,
         txn: &RoTxn<'_>,
         segments: std::ops::RangeInclusive<u32>,
@@ -204,7 +207,11 @@ impl Environment {
     }
 
     /// Reads one pinned range.
-    fn share(&self, txn: &RoTxn<'_>, part: PinKey) -> Result<Option<PinnedRange>, StoreError> {
+    fn pinned_range(
+        &self,
+        txn: &RoTxn<'_>,
+        part: PinKey,
+    ) -> Result<Option<PinnedRange>, StoreError> {
         let key = part.to_bytes();
         let Some(sealed) = self.kept.get(txn, &key).map_err(|error| self.fail(error))? else {
             return Ok(None);
@@ -214,7 +221,7 @@ impl Environment {
     }
 
     /// Writes one pinned range.
-    fn put_share(
+    fn put_pinned_range(
         &self,
         txn: &mut RwTxn<'_>,
         part: PinKey,
@@ -225,14 +232,14 @@ impl Environment {
     }
 
     /// Deletes one pinned range.
-    fn forget_share(&self, txn: &mut RwTxn<'_>, part: PinKey) -> Result<(), StoreError> {
+    fn delete_pinned_range(&self, txn: &mut RwTxn<'_>, part: PinKey) -> Result<(), StoreError> {
         self.kept.delete(txn, &part.to_bytes()).map(drop).map_err(|error| self.fail(error))
     }
 
     /// Records what a checkpoint has left in the journal.
-    pub(super) fn keep(&self, txn: &mut RwTxn<'_>, staying: PinPlan) -> Result<(), StoreError> {
-        for (part, added) in staying.shares {
-            let share = match self.share(txn, part)? {
+    pub(super) fn record_pins(&self, txn: &mut RwTxn<'_>, pins: PinPlan) -> Result<(), StoreError> {
+        for (part, added) in pins.shares {
+            let share = match self.pinned_range(txn, part)? {
                 Some(PinnedRange { first, last, bytes }) => PinnedRange {
                     first: first.min(added.first),
                     last: last.max(added.last),
@@ -240,20 +247,20 @@ impl Environment {
                 },
                 None => added,
             };
-            self.put_share(txn, part, share)?;
+            self.put_pinned_range(txn, part, share)?;
         }
         Ok(())
     }
 
     /// Subtracts the bytes of removed messages.
-    pub(super) fn take_off(
+    pub(super) fn subtract_removed(
         &self,
         txn: &mut RwTxn<'_>,
         removed: BTreeMap<PinKey, u64>,
     ) -> Result<(), StoreError> {
         for (part, bytes) in removed {
-            if let Some(share) = self.share(txn, part)? {
-                self.put_share(
+            if let Some(share) = self.pinned_range(txn, part)? {
+                self.put_pinned_range(
                     txn,
                     part,
                     PinnedRange { bytes: share.bytes.saturating_sub(bytes), ..share },
@@ -265,34 +272,34 @@ impl Environment {
 
     /// Deletes the pinned ranges of a dropped queue.
     pub(super) fn forget_queue(&self, txn: &mut RwTxn<'_>, queue: u32) -> Result<(), StoreError> {
-        let shares = self.shares(txn, 0..=u32::MAX)?;
+        let shares = self.pinned_ranges(txn, 0..=u32::MAX)?;
         shares
             .into_iter()
             .filter(|(part, _)| part.queue == queue)
-            .try_for_each(|(part, _)| self.forget_share(txn, part))
+            .try_for_each(|(part, _)| self.delete_pinned_range(txn, part))
     }
 
     /// Unpins empty segments, and sparse closed ones after copying their remaining messages. If a
     /// crash interrupts this, the next checkpoint continues.
-    pub(super) fn give_back_sparse(
+    pub(super) fn unpin_sparse(
         &self,
         open: u32,
         payloads: &dyn Payloads,
         chunk_bytes: usize,
     ) -> Result<(), StoreError> {
         let txn = self.read()?;
-        let kept = self.kept_segments(&txn)?;
+        let kept = self.pinned_segments(&txn)?;
         drop(txn);
         let is_sparse = |(segment, left): &(u32, u64)| {
             *left == 0 || *segment < open && *left * SPARSE < u64::from(self.segment_bytes)
         };
         let sparse: Vec<u32> =
             kept.into_iter().filter(is_sparse).map(|(segment, _)| segment).collect();
-        self.give_back(&sparse, payloads, chunk_bytes)
+        self.unpin(&sparse, payloads, chunk_bytes)
     }
 
     /// Copies the remaining messages of these segments into the store, and unpins the segments.
-    pub(super) fn give_back(
+    pub(super) fn unpin(
         &self,
         segments: &[u32],
         payloads: &dyn Payloads,
@@ -304,13 +311,14 @@ impl Environment {
         let mut txn = self.write()?;
         let mut copied = 0;
         for segment in segments {
-            for (part, share) in self.shares(&txn, *segment..=*segment)? {
+            for (part, share) in self.pinned_ranges(&txn, *segment..=*segment)? {
                 if copied >= payloads.at_once(chunk_bytes) {
                     self.commit(txn)?;
-                    (txn, copied) = (self.write()?, 0);
+                    txn = self.write()?;
+                    copied = 0;
                 }
                 copied += self.copy(&mut txn, part, share, payloads)?;
-                self.forget_share(&mut txn, part)?;
+                self.delete_pinned_range(&mut txn, part)?;
             }
         }
         self.put_oldest_format(&mut txn)?;
@@ -330,8 +338,8 @@ impl Environment {
         while key.number <= share.last {
             let block = match self.block_from(txn, key) {
                 // The block's head is unreadable.
-                Err(StoreError::CorruptBlock(_)) => match self.block_behind(txn, key)? {
-                    Some(next) if next.is_beside(key) => {
+                Err(StoreError::CorruptBlock(_)) => match self.next_block_key(txn, key)? {
+                    Some(next) if next.is_same_space(key) => {
                         key = next;
                         continue;
                     }
@@ -389,7 +397,7 @@ fn copied_blocks(
             blocks.push(std::mem::replace(&mut builder, BlockBuilder::new()));
         }
 
-        match payload.map(|read| location.sound(read).ok_or(read)) {
+        match payload.map(|read| location.verified(read).ok_or(read)) {
             None => builder.push_location(key, location),
             Some(Ok(payload)) => builder.push(key, &payload),
             Some(Err(rest)) => {

@@ -88,10 +88,10 @@ fn run(journal: &Journal, first: MessageKey, sizes: &[usize]) -> MessageRange {
 
 /// Reads all messages of a queue.
 fn read(store: &Store, journal: &Journal, queue: u32) -> BTreeMap<MessageKey, Vec<u8>> {
-    let reader = store.reader().beside(journal.clone());
+    let reader = store.reader().with_journal(journal.clone());
     let mut found = BTreeMap::new();
     let mut in_order = crate::store::MessageReader::new(reader.clone());
-    let read = store.snapshot().unwrap().beside(journal.clone()).read(|piece| {
+    let read = store.snapshot().unwrap().with_journal(journal.clone()).read(|piece| {
         if let crate::store::Piece::Message(key, bytes) = piece
             && key.queue == queue
         {
@@ -108,7 +108,7 @@ fn read(store: &Store, journal: &Journal, queue: u32) -> BTreeMap<MessageKey, Ve
 }
 
 #[test]
-fn large_messages_are_found_whatever_is_removed_and_their_segments_are_given_back() {
+fn pinned_messages_stay_readable_and_sparse_segments_are_unpinned() {
     let mut stayed = 0;
     for seed in 0..20 {
         let mut random = StdRng::seed_from_u64(seed);
@@ -162,7 +162,7 @@ fn large_messages_are_found_whatever_is_removed_and_their_segments_are_given_bac
                 store = Store::open(dir.path(), OPTIONS).unwrap();
             }
 
-            assert_eq!(store.kept_segments().unwrap(), done.kept);
+            assert_eq!(store.pinned_segments().unwrap(), done.kept);
             for queue in 0..3 {
                 let expected = model
                     .iter()
@@ -189,8 +189,8 @@ fn large_messages_are_found_whatever_is_removed_and_their_segments_are_given_bac
             stayed += done.kept.len();
         }
 
-        store.copy_kept(&journal).unwrap();
-        assert!(store.kept_segments().unwrap().is_empty());
+        store.copy_pinned(&journal).unwrap();
+        assert!(store.pinned_segments().unwrap().is_empty());
         journal.recycle(&BTreeSet::new());
         for queue in 0..3 {
             let expected = model
@@ -221,7 +221,7 @@ fn a_damaged_message_in_the_journal_is_named_and_the_others_are_read() {
     assert_eq!(store.checkpoint(checkpoint, &journal).unwrap().kept.len(), 1);
 
     journal.flip(damaged);
-    let reader = store.reader().beside(journal.clone());
+    let reader = store.reader().with_journal(journal.clone());
     for number in 0..12 {
         match reader.read(key(1, number)) {
             Err(StoreError::CorruptMessage(found)) => assert_eq!((number, found), (4, key(1, 4))),
@@ -230,7 +230,7 @@ fn a_damaged_message_in_the_journal_is_named_and_the_others_are_read() {
     }
 
     assert_eq!(reader.remains(key(1, 4)).unwrap().len(), 5_000);
-    store.copy_kept(&journal).unwrap();
+    store.copy_pinned(&journal).unwrap();
     assert!(
         matches!(reader.read(key(1, 4)), Err(StoreError::CorruptMessage(_))),
         "it does not get a checksum that matches"
@@ -277,7 +277,7 @@ fn a_node_has_a_format_of_its_own_only_while_messages_stay_in_its_journal() {
 }
 
 #[test]
-fn the_format_is_the_first_ones_while_nothing_stays_in_the_journal() {
+fn the_format_is_raised_only_while_messages_are_pinned() {
     let dir = tempfile::tempdir().unwrap();
     let journal = Journal::default();
     let store = Store::open(dir.path(), OPTIONS).unwrap();

@@ -483,7 +483,7 @@ impl Shard {
         let Target::Disk { appended, synced: Some(arrived) } = target else {
             unreachable!("its sync has ended")
         };
-        self.log.journal().expect("a single broker has its journal").arrived(arrived);
+        self.log.journal().expect("a single broker has its journal").complete_sync(arrived);
         self.arrive(appended, batch)
     }
 

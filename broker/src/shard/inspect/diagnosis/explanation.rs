@@ -110,14 +110,14 @@ impl<'a> Explainer<'a> {
             told.details.insert("where".to_owned(), filter);
         }
 
-        let figures = [
+        let counts = [
             ("lag", lag),
             ("in_flight", stats.in_flight),
             ("backing_off", stats.backing_off),
             ("blocked_keys", stats.blocked_keys),
             ("consumers", stats.consumers.into()),
         ];
-        told.details.extend(figures.map(|(name, value)| (name.to_owned(), value.to_string())));
+        told.details.extend(counts.map(|(name, value)| (name.to_owned(), value.to_string())));
         told
     }
 

@@ -132,7 +132,7 @@ impl View<'_> {
         if self
             .sessions
             .get(requester.session)
-            .is_none_or(|session| session.outbox.takes_answer(bytes))
+            .is_none_or(|session| session.outbox.can_build_reply(bytes))
         {
             return reply::frame(requester, opcode, reply);
         }

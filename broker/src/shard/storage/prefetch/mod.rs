@@ -461,7 +461,7 @@ mod tests {
             let queue = stepped.shard.state.queue_named("old").expect("it was made").id;
             let (back, outcomes) = channel();
             let prefetch = Prefetch::new(
-                stepped.shard.store.reader().beside(stepped.shard.payloads.journal()),
+                stepped.shard.store.reader().with_journal(stepped.shard.payloads.journal()),
                 back,
             );
             Backlog { queue, prefetch, outcomes, _shard: stepped, _data: data }

@@ -15,7 +15,7 @@ impl View<'_> {
     pub(super) fn unmatched(&self, report: &mut Report, queue: &Queue) {
         let dropped = self.queue_stats(queue, true).activity.unmatched_dropped;
         report.since(self.clock.wall_at(dropped.first_at)).detail("unmatched", dropped.count);
-        report.text(" has dropped ").figure(counted(dropped.count, "message", "messages"));
+        report.text(" has dropped ").highlight(counted(dropped.count, "message", "messages"));
         report.end_title(": ").text(format!(
             "no group's filter matched. Last seen {} ago.",
             age(self.ago_ms(dropped.last_at))
@@ -38,7 +38,7 @@ impl View<'_> {
         let Some(((count, error), group)) = worst else {
             report
                 .text(" had filters that could not evaluate ")
-                .figure(counted(all.count, "message", "messages"));
+                .highlight(counted(all.count, "message", "messages"));
             report
                 .end_title(". ")
                 .text("The messages were delivered, and those filters have since been removed.")
@@ -50,7 +50,7 @@ impl View<'_> {
             .in_group(&group.name, true)
             .text(" gets messages that its filter cannot evaluate")
             .end_title(": ");
-        report.figure(counted(count, "message", "messages")).text(" so far.");
+        report.highlight(counted(count, "message", "messages")).text(" so far.");
         let matcher = error
             .is_none()
             .then(|| {

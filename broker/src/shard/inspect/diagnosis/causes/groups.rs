@@ -46,7 +46,7 @@ impl Reader<'_> {
                     .text(" has had ordering key ")
                     .name(&ordering_key)
                     .text(" blocked for ")
-                    .figure(age(age_ms))
+                    .highlight(age(age_ms))
                     .end_title(": ");
                 report.detail("key", &ordering_key).detail("behind", behind).detail("keys", keys);
                 self.view.failure(report, queue, group, seq);
@@ -70,7 +70,7 @@ impl Reader<'_> {
                     .count() as u64;
                 report
                     .text(" has been retrying a message for ")
-                    .figure(age(age_ms))
+                    .highlight(age(age_ms))
                     .end_title(": ");
                 self.view.failure(report, queue, group, seq);
                 if failed > 1 {
@@ -85,7 +85,7 @@ impl Reader<'_> {
             SymptomKind::AtLimit => {
                 let obstacle = head.map_or(Obstacle::Ready, |head| head.obstacle);
                 at_limit(
-                    report.text(" has a backlog of ").figure(age(age_ms)).end_title(": "),
+                    report.text(" has a backlog of ").highlight(age(age_ms)).end_title(": "),
                     queue,
                     group,
                     obstacle,
@@ -132,11 +132,11 @@ impl View<'_> {
         waiting: u64,
         age_ms: u64,
     ) {
-        report.text(" has had no consumer for ").figure(age(age_ms)).end_title(": ").text(counted(
-            waiting,
-            "message is waiting",
-            "messages are waiting",
-        ));
+        report
+            .text(" has had no consumer for ")
+            .highlight(age(age_ms))
+            .end_title(": ")
+            .text(counted(waiting, "message is waiting", "messages are waiting"));
         let oldest = arrival(queue, group.ack_floor()).map(|oldest| age(self.ago_ms(oldest)));
         if let Some(oldest) = oldest.filter(|oldest| waiting > 1 && *oldest != age(age_ms)) {
             report.text(format!(", the oldest for {oldest}"));
@@ -177,7 +177,7 @@ impl View<'_> {
             report.text(" of key ").name(key).detail("key", key);
         }
 
-        report.text(" for ").figure(age(age_ms)).text(", and keeps extending its lease.");
+        report.text(" for ").highlight(age(age_ms)).text(", and keeps extending its lease.");
         let behind =
             self.dispatch.waiting_behind(GroupKey { queue: queue.id, group: group.id }, seq);
         if behind > 0 {

@@ -19,7 +19,10 @@ impl View<'_> {
 
         // The broker does not know how many of the new messages match a group's filter.
         let has_trend = settled.count > 0 && group.filter().is_none();
-        report.text(" has a backlog of ").figure(age(age_ms)).detail("waiting", queue.lag(group));
+        report
+            .text(" has a backlog of ")
+            .highlight(age(age_ms))
+            .detail("waiting", queue.lag(group));
         if has_trend && arrived != settled.count {
             let trend = if arrived > settled.count { "grows" } else { "shrinks" };
             report.text(format!(

@@ -73,12 +73,12 @@ impl Reader<'_> {
             let problem = head.and_then(|head| {
                 of_group.iter().find(|problem| explains(**problem, head)).or_else(|| other(head))
             });
-            let mut has_trouble = false;
+            let mut has_problem = false;
             if let Some(problem) = problem.filter(|_| causes < CAUSES_MAX) {
                 causes += 1;
                 if let Some(cause) = self.cause(id, *problem)? {
                     add(explanation, &cause, true);
-                    has_trouble = true;
+                    has_problem = true;
                 }
             }
 
@@ -93,13 +93,13 @@ impl Reader<'_> {
                     );
                 }
                 if at < CAUSES_MAX {
-                    add(explanation, cause, !has_trouble);
+                    add(explanation, cause, !has_problem);
                 }
             }
 
             if let Some(cause) = of_sets.as_ref().filter(|_| at < CAUSES_MAX) {
                 let is_idle = explanation.next.is_none() || explanation.cause == "no-group";
-                add(explanation, cause, is_idle && !has_trouble && of_publishers.is_none());
+                add(explanation, cause, is_idle && !has_problem && of_publishers.is_none());
             }
         }
         Ok(())

@@ -42,7 +42,7 @@ impl View<'_> {
             Some((client, left)) => {
                 report
                     .text(" has had no responder for ")
-                    .figure(age(self.ago_ms(left)))
+                    .highlight(age(self.ago_ms(left)))
                     .end_title(": ");
                 report
                     .text("its calls fail. The last responder was ")
@@ -52,7 +52,7 @@ impl View<'_> {
             }
             None => report
                 .text(" has ")
-                .figure("no responder")
+                .highlight("no responder")
                 .end_title(": ")
                 .text("its calls fail. Start one."),
         };
@@ -84,7 +84,7 @@ impl View<'_> {
                 (queue.usual_rules().pause(), waiting, arrival(queue, floor))
             }
         };
-        report.text(" is ").figure("paused");
+        report.text(" is ").highlight("paused");
         if pause != Pause::UNTIL_RESUMED {
             report.text(format!(" for another {}", age(pause.0.saturating_sub(now))));
         }
@@ -109,7 +109,7 @@ impl View<'_> {
     }
 
     pub(super) fn near_full(&self, report: &mut Report, queue: &Queue, percent: u64) {
-        report.text(" is ").figure(if percent >= 100 {
+        report.text(" is ").highlight(if percent >= 100 {
             "full".to_owned()
         } else {
             format!("{percent}% full")
@@ -150,7 +150,7 @@ impl View<'_> {
         report
             .text(" has never had a consumer")
             .end_title(": ")
-            .figure(counted(waiting, "message is waiting", "messages are waiting"))
+            .highlight(counted(waiting, "message is waiting", "messages are waiting"))
             .detail("waiting", waiting);
         if let Some(oldest) = arrival(queue, 0) {
             report.text(format!(
@@ -170,7 +170,7 @@ impl View<'_> {
     }
 
     pub(super) fn schedule_waits(&self, report: &mut Report, queue: &Queue, overdue_ms: u64) {
-        report.text(" has a schedule that is ").figure(format!("{} overdue", age(overdue_ms)));
+        report.text(" has a schedule that is ").highlight(format!("{} overdue", age(overdue_ms)));
         match overdue_schedule(self.state, self.agenda, queue.id) {
             Some((due, key, schedule)) => {
                 report.end_title(": ").name(&key.1).text(format!(
@@ -194,7 +194,7 @@ impl View<'_> {
         let ahead = || schedules_ahead(self.state, queue.id, self.clock.wall());
         report
             .text(" has a schedule that ")
-            .figure(format!("is suspended for {}", age(ahead_ms)))
+            .highlight(format!("is suspended for {}", age(ahead_ms)))
             .end_title(": ")
             .text("the clock was set back");
         if let Some((_, key)) = ahead().max_by_key(|(ahead_ms, _)| *ahead_ms) {
@@ -242,7 +242,7 @@ impl Reader<'_> {
         };
         report
             .text(" has ")
-            .figure(counted(stored, "dead letter", "dead letters"))
+            .highlight(counted(stored, "dead letter", "dead letters"))
             .detail("dead_letters", stored);
         let queue = self.view.affected_queue(id);
         let dlq = self

@@ -13,7 +13,7 @@ impl View<'_> {
     pub(super) fn sets_are_stuck(&self, report: &mut Report, queue: &Queue, sets: u64) {
         report
             .text(" has ")
-            .figure(counted(sets, "set", "sets"))
+            .highlight(counted(sets, "set", "sets"))
             .text(" of parts that cannot complete")
             .detail("sets", sets);
         if let Some((waiting, missing)) = self.stuck_sets.of(queue).next() {
