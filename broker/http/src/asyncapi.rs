@@ -20,7 +20,7 @@ use super::HttpState;
 use super::extract::{Query, Session};
 use super::problem::Problem;
 
-/// Which queues.
+/// Filters for the queues in the document.
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default, deny_unknown_fields)]
@@ -63,14 +63,14 @@ pub(crate) async fn asyncapi_json(
     Ok(Json(document.finish(&format!("{host}:{}", state.broker.config().port))))
 }
 
-/// The name under which the client has reached this port. A target with a host counts before the
-/// Host header (RFC 9112, 3.2.2).
+/// Returns the host that the client used to reach this port. A host in the request target takes
+/// precedence over the Host header (RFC 9112, 3.2.2).
 fn authority(target: &Uri, headers: &HeaderMap) -> Option<Authority> {
     target.authority().cloned().or_else(|| headers.get(header::HOST)?.to_str().ok()?.parse().ok())
 }
 
-/// Every queue whose name contains `search`. It asks page by page, so that the shard is never busy
-/// for long.
+/// Returns every queue whose name contains `search`. It fetches them in pages, so that the shard is
+/// never busy for long.
 async fn listed(
     session: &mut LocalSession,
     search: String,

@@ -20,10 +20,11 @@ pub use crate::router_totals::RouterTotals;
 
 use crate::HttpState;
 
-/// The response of a middleware, when it is ready.
+/// The future that a middleware returns.
 pub type PendingResponse = Pin<Box<dyn Future<Output = Response> + Send>>;
 
-/// What the dashboard adds to the HTTP port. Its routes bring their part of the OpenAPI document.
+/// The routes and middleware that the dashboard adds to the HTTP port. The routes include their
+/// OpenAPI descriptions.
 #[derive(Debug, Clone, Copy)]
 pub struct Dashboard {
     /// The pages that need the token or a login. There must be at least one.

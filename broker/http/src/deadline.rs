@@ -14,7 +14,7 @@ use qwerq_web::deadline::{Overdue, within};
 
 use super::problem::Problem;
 
-/// Middleware that gives a request `limit`, its body included.
+/// Middleware that applies a timeout to a request, including reading its body.
 pub(crate) async fn with_timeout(
     State(limit): State<Duration>,
     request: Request,

@@ -1,7 +1,6 @@
-//! Records HTTP requests in the audit trail that were refused because of their token or their
-//! origin.
+//! Audits HTTP requests that were refused because of their token or their origin.
 //!
-//! It does not record a missing permission: the broker does that where it checks the permission,
+//! Missing permissions are not recorded here. The broker records those where it checks them,
 //! because it knows the action there.
 
 use std::net::SocketAddr;
@@ -13,7 +12,7 @@ use qwerq_proto::{ErrorCode, wire};
 
 /// Records the request from `peer` if `response` denies it access.
 pub(crate) fn record(broker: &Broker, peer: Option<SocketAddr>, response: &Response) {
-    // The login page stands in for the problem, and does not have its error.
+    // The sign-in page replaces the problem response, and does not carry its error.
     let of_page = (response.status() == StatusCode::UNAUTHORIZED)
         .then(|| ErrorCode::Unauthorized.with(ErrorCode::Unauthorized.summary()));
     if let Some(error) = response.extensions().get::<wire::Error>().or(of_page.as_ref()) {

@@ -23,18 +23,18 @@ use super::HttpState;
 use super::json_text;
 use super::problem::Problem;
 
-/// What a body is, as its Content-Type says.
+/// The kind of a body, according to its Content-Type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum BodyKind {
     /// `application/json`.
     Json,
-    /// `application/x-protobuf`, `application/protobuf` or `application/octet-stream`: a payload as
-    /// it is.
+    /// A raw payload: `application/x-protobuf`, `application/protobuf` or
+    /// `application/octet-stream`.
     Raw,
 }
 
 impl BodyKind {
-    /// `None`: there is no Content-Type, or one that this port does not take.
+    /// Returns `None` if the Content-Type is missing or unsupported.
     pub(crate) fn of(headers: &HeaderMap) -> Option<BodyKind> {
         let mut values = headers.get_all(header::CONTENT_TYPE).iter();
         let (value, None) = (values.next()?, values.next()) else {
@@ -125,7 +125,7 @@ impl<S: Send + Sync> FromRequest<S> for NoBody {
     }
 }
 
-/// A body as it is: JSON whose lists are within their limits, or a payload.
+/// An unparsed body: a raw payload, or JSON whose entry counts are within the limits.
 ///
 /// Middleware that has read the body leaves it in the request's extensions, so that its memory is
 /// reserved only once.
@@ -159,19 +159,19 @@ impl<S: Send + Sync> FromRequest<S> for RawBody {
     }
 }
 
-/// Reads a JSON object whose keys are known.
+/// Parses a body that must be a JSON object.
 pub(crate) fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Problem> {
     parse_text(json_text::text(bytes)?)
 }
 
-/// The same for an element of an array.
+/// Like [`parse`], for an element of an array.
 pub(crate) fn parse_element<T: DeserializeOwned>(element: &RawValue) -> Result<T, Problem> {
     parse_text(element.get())
 }
 
 fn parse_text<T: DeserializeOwned>(text: &str) -> Result<T, Problem> {
     let refused = |why: String| Problem::new(ErrorCode::InvalidArgument, why);
-    // serde would take an array of the values as well.
+    // serde would also accept an array of the field values.
     let given = match text.as_bytes().first() {
         None => Some("is empty"),
         Some(b'[') => Some("is an array"),
@@ -186,7 +186,7 @@ fn parse_text<T: DeserializeOwned>(text: &str) -> Result<T, Problem> {
     serde_json::from_str(text).map_err(|error| refused(format!("invalid request body: {error}")))
 }
 
-/// Reads one JSON object, or finds the elements of an array.
+/// Parses a single JSON object, or splits an array into its unparsed elements.
 pub(crate) fn parse_one_or_many<T: DeserializeOwned>(
     bytes: &[u8],
 ) -> Result<OneOrMany<'_, T>, Problem> {
@@ -205,11 +205,11 @@ pub(crate) fn parse_one_or_many<T: DeserializeOwned>(
 pub(crate) enum OneOrMany<'a, T> {
     /// An object.
     One(T),
-    /// An array. [`parse_element`] reads each element by itself.
+    /// An array, whose elements [`parse_element`] parses individually.
     Many(Vec<&'a RawValue>),
 }
 
-/// The number of items in a response: the requested one within its bounds, or the default.
+/// Validates a requested page size, or returns the default.
 pub(crate) fn limit(given: Option<usize>, default: usize, max: usize) -> Result<usize, Problem> {
     match given {
         None => Ok(default),
@@ -221,13 +221,13 @@ pub(crate) fn limit(given: Option<usize>, default: usize, max: usize) -> Result<
     }
 }
 
-/// The refusal of a Content-Type.
+/// Returns the error for an unsupported Content-Type.
 fn content_type(what: &str) -> Problem {
     Problem::new(ErrorCode::Unsupported, format!("{what}; set the Content-Type header"))
         .with_status(StatusCode::UNSUPPORTED_MEDIA_TYPE)
 }
 
-/// A session with the broker for the time of the request.
+/// A broker session that lasts for one request.
 #[derive(Debug)]
 pub(crate) struct Session(pub(crate) LocalSession);
 
@@ -239,7 +239,7 @@ impl FromRequestParts<HttpState> for Session {
     }
 }
 
-/// Who has sent a request, as the access check has found.
+/// Returns the caller that the access check authenticated.
 pub fn caller(parts: &Parts) -> Result<Arc<Caller>, Problem> {
     let caller = parts.extensions.get::<Arc<Caller>>().cloned();
     caller.ok_or_else(|| Problem::new(ErrorCode::Internal, "the request has no caller identity"))

@@ -34,8 +34,8 @@ fn leave_out_defaults(schema: &mut Value) {
     }
 }
 
-/// openapi-python-client gives a class and its property one variable when they have one name, such
-/// as `Groups.groups`. A title names the class.
+/// openapi-python-client uses the same variable for a class and a property with the same name, such
+/// as `Groups.groups`. A title gives the class another name.
 fn add_class_title(name: &str, schema: &mut Value) {
     let has_own_name = schema
         .get("properties")

@@ -1,13 +1,13 @@
-//! Accepts JSON as tools and editors send it. A byte order mark is skipped. Text in another
-//! encoding than UTF-8 is refused, and the error names the encoding.
+//! Accepts JSON as tools and editors send it. A byte order mark is skipped. Any encoding other than
+//! UTF-8 is refused, with an error that names it.
 //!
-//! This module does not parse JSON. `extract.rs` does.
+//! This module does not parse JSON; `extract.rs` does.
 
 use qwerq_proto::ErrorCode;
 
 use super::problem::Problem;
 
-/// The JSON in `bytes`, without a byte order mark and the blanks around it.
+/// Returns the JSON in `bytes`, without a byte order mark or surrounding whitespace.
 pub(crate) fn text(bytes: &[u8]) -> Result<&str, Problem> {
     let refused = |why: String| Problem::new(ErrorCode::InvalidArgument, why);
     if let Some(encoding) = wide_encoding(bytes) {

@@ -58,7 +58,7 @@ use deadline::with_timeout;
 use problem::Problem;
 use proto_text::ProtoText;
 
-/// How long a request may take, its body included, unless it is a long poll.
+/// Timeout of a request, including reading its body, unless it is a long poll.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The front end that serves HTTP on `port`. `proto_text` compiles contracts that are uploaded as
@@ -73,7 +73,7 @@ pub fn front_end(port: u16, proto_text: Arc<dyn ProtoText>, dashboard: Dashboard
     }
 }
 
-/// What all routes share. Cheap to clone.
+/// State shared by all routes. Cheap to clone.
 #[derive(Clone)]
 pub struct HttpState {
     leaders: Arc<metrics::Leaders>,
@@ -112,7 +112,7 @@ impl HttpState {
         !self.access.tokens().are_none()
     }
 
-    /// The types of the contracts that requests have used.
+    /// Returns the cache of contract types.
     pub fn contracts(&self) -> &TypeCache {
         &self.contracts
     }
@@ -122,8 +122,8 @@ impl HttpState {
     }
 }
 
-/// Builds the routes at once, and returns the task that serves them. Building takes some MB, which
-/// the broker gives back to the system when it is ready.
+/// Builds the routes immediately, and returns the task that serves them. Building takes a few MB,
+/// which the broker returns to the operating system once it is ready.
 fn serve(port: Port, broker: Broker, proto_text: Arc<dyn ProtoText>, dashboard: Dashboard) -> Task {
     let connections_max = broker.config().http_connections;
     let (router, _) = router(HttpState::new(broker, proto_text, dashboard));
@@ -139,8 +139,8 @@ fn serve(port: Port, broker: Broker, proto_text: Arc<dyn ProtoText>, dashboard: 
     ))
 }
 
-/// Builds the router and the OpenAPI document. The routes are in four groups, by who may ask:
-/// anyone; scrapers with the token; clients that are about to present the token; and the rest.
+/// Builds the router and the OpenAPI document. The routes form four groups, by who may call them:
+/// anyone; scrapers with a token; clients that are about to present a token; and all others.
 /// Browsers can be tricked into sending requests, so the last group also checks Host and Origin.
 fn router(state: HttpState) -> (Router, OpenApi) {
     let mut document = openapi::head();
@@ -181,23 +181,23 @@ fn router(state: HttpState) -> (Router, OpenApi) {
     (all, document)
 }
 
-/// For anyone.
+/// Routes that anyone may call.
 fn probes() -> OpenApiRouter<HttpState> {
     OpenApiRouter::new().routes(routes!(healthz)).routes(routes!(readyz))
 }
 
-/// For clients with the token, under any host name.
+/// Routes for clients with a token, under any host name.
 fn scraped() -> OpenApiRouter<HttpState> {
     OpenApiRouter::new().routes(routes!(scrape))
 }
 
-/// For clients that are about to present the token: the login, and WebSockets that send HELLO.
+/// Routes for clients that are about to present a token: the login, and WebSockets that send HELLO.
 fn open(dashboard: Dashboard) -> OpenApiRouter<HttpState> {
     let login = OpenApiRouter::new().routes(routes!(login::login)).routes(routes!(login::logout));
     login.merge((dashboard.open)()).route("/ws", any(ws::protocol))
 }
 
-/// For clients with the token or a login, in addition to `api/`.
+/// Routes for clients with a token or a login, in addition to those in `api/`.
 fn guarded() -> OpenApiRouter<HttpState> {
     OpenApiRouter::new().routes(routes!(openapi::openapi_json))
 }
@@ -213,11 +213,11 @@ async fn healthz() -> &'static str {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 struct ReadyQuery {
-    /// In a cluster, only the leader is ready.
+    /// In a cluster, report ready only on the leader.
     leader: bool,
 }
 
-/// Readiness probe: the broker takes requests, or knows the leader of its cluster
+/// Readiness probe: the broker accepts requests, or knows the leader of its cluster
 #[utoipa::path(
     get, path = "/readyz", tag = "operation", security(()), params(ReadyQuery),
     responses(
@@ -290,7 +290,7 @@ mod tests {
 
     use super::*;
 
-    /// A served broker whose parts the test holds.
+    /// An HTTP server in front of a stub broker that the test controls.
     struct Served {
         address: std::net::SocketAddr,
         stand_in: StandIn,
@@ -331,7 +331,7 @@ mod tests {
     }
 
     impl Served {
-        /// Sends a GET with these header lines and returns the status and the whole answer.
+        /// Sends a GET with these header lines, and returns the status and the whole response.
         async fn get(&self, path: &str, headers: &str) -> (u16, String) {
             let mut stream = TcpStream::connect(self.address).await.unwrap();
             let request = format!("GET {path} HTTP/1.1\r\nConnection: close\r\n{headers}\r\n");
@@ -405,7 +405,7 @@ mod tests {
             ("Host: localhost\r\nHost: evil.example\r\n", 403),
             ("Host: \r\n", 403),
             ("", 403),
-            // Without a token to check, a token changes nothing.
+            // If the broker has no tokens, sending one makes no difference.
             ("Host: evil.example\r\nAuthorization: Bearer t\r\n", 403),
         ] {
             assert_eq!(served.get(PAGE, host).await.0, status, "{host:?}");

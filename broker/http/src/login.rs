@@ -1,9 +1,9 @@
 //! Browser login sessions. A browser sends the token once, and gets a cookie that scripts cannot
 //! read.
 //!
-//! A login is a random id, and this process keeps its digest. A restart ends all logins. Clients
-//! that send the token with each request need no login. Long polls and WebSockets end with their
-//! login: see [`end_with_login`].
+//! A login is a random id, whose digest this process keeps in memory, so a restart ends all logins.
+//! Clients that send the token with each request need no login. Long polls and WebSockets end with
+//! their login: see [`end_with_login`].
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -36,14 +36,14 @@ pub(crate) const COOKIE: &str = "qwerq_login";
 /// How long a login lasts.
 const LIFETIME: Duration = Duration::from_secs(12 * 60 * 60);
 
-/// The most logins at a time. Beyond that, the token with the most logins loses its oldest one.
+/// Maximum number of logins. Beyond that, the token with the most logins loses its oldest one.
 const LOGINS_MAX: usize = 1_024;
 
 /// The active logins.
 #[derive(Debug, Default)]
 pub(crate) struct Logins {
-    /// By the digest of the id. So the time of a look-up does not reveal how much of an id was
-    /// right.
+    /// Keyed by the digest of the id, so that lookup timing does not reveal how much of an id was
+    /// correct.
     known: Mutex<HashMap<[u8; 32], LoginState>>,
 }
 
@@ -62,7 +62,7 @@ impl LoginState {
     }
 }
 
-/// The end of the login that a request came with, as an extension of the request.
+/// A request extension that signals when the request's login ends.
 #[derive(Debug, Clone)]
 pub(crate) struct LoginEnd {
     until: Instant,
@@ -70,7 +70,7 @@ pub(crate) struct LoginEnd {
 }
 
 impl LoginEnd {
-    /// Completes at the logout, or when the time of the login is over.
+    /// Completes when the user logs out or the login expires.
     pub(crate) async fn reached(mut self) {
         let _either = timeout_at(self.until.into(), self.alive.changed()).await;
     }
@@ -109,12 +109,12 @@ impl Logins {
         id
     }
 
-    /// The owner of the login cookie of a request. A login ends with its token.
+    /// Returns the owner of a request's login cookie. A login is valid only as long as its token.
     pub(crate) fn authenticate(&self, headers: &HeaderMap) -> Option<Principal> {
         self.find(headers, |login| login.principal.clone())
     }
 
-    /// Reads the valid login of a request.
+    /// Applies `read` to the request's login, if it has a valid one.
     fn find<T>(&self, headers: &HeaderMap, read: impl Fn(&LoginState) -> T) -> Option<T> {
         let known = self.lock();
         cookies(headers)
@@ -139,7 +139,7 @@ fn digest(id: &str) -> [u8; 32] {
     Sha256::digest(id).into()
 }
 
-/// Every value that our cookie has in a request.
+/// Returns every value of the login cookie in a request.
 fn cookies(headers: &HeaderMap) -> impl Iterator<Item = &str> {
     let lines = headers.get_all(header::COOKIE).iter().filter_map(|value| value.to_str().ok());
     lines
@@ -147,9 +147,9 @@ fn cookies(headers: &HeaderMap) -> impl Iterator<Item = &str> {
         .filter_map(|pair| pair.trim().strip_prefix(COOKIE)?.strip_prefix('='))
 }
 
-/// Runs a request after the access check. A request that came with a login, such as a fetch that
-/// waits, ends when the login ends. A WebSocket outlives its request, so it gets the [`LoginEnd`]
-/// and must watch it itself.
+/// Runs a request after the access check. A request that was authenticated by a login, such as a
+/// waiting fetch, is cancelled when the login ends. A WebSocket outlives its request, so it gets
+/// the [`LoginEnd`] and must watch it itself.
 pub(crate) async fn end_with_login(access: &Access, mut request: Request, next: Next) -> Response {
     let needs_token = request
         .extensions()
@@ -213,8 +213,8 @@ pub(crate) async fn login(
     match access.tokens().authenticate(&login.token)? {
         Some(Principal::Anonymous(_)) => Ok(StatusCode::NO_CONTENT.into_response()),
         Some(principal) => {
-            // The browser forgets the cookie that it had, so no logout could end that login any
-            // more.
+            // The new cookie replaces the old one, so end the old login now: no logout could reach
+            // it later.
             access.logins().end(&headers);
             let is_encrypted = peer.is_some_and(|Extension(peer)| peer.is_encrypted);
             Ok(with_cookie(&access.logins().begin(principal), LIFETIME, is_encrypted))
@@ -242,7 +242,8 @@ pub(crate) async fn logout(
     with_cookie("", Duration::ZERO, false)
 }
 
-/// `is_secure`: the browser never sends it without encryption.
+/// Builds a response that sets the login cookie. With `is_secure`, the browser sends it only over
+/// TLS.
 fn with_cookie(id: &str, lifetime: Duration, is_secure: bool) -> Response {
     let secure = if is_secure { "; Secure" } else { "" };
     let cookie = format!(

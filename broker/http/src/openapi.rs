@@ -1,5 +1,5 @@
-//! The OpenAPI document, generated from the routes. Each handler describes its own success. This
-//! module adds what all of them have in common.
+//! The OpenAPI document, generated from the routes. Each handler describes its own success
+//! responses, and this module adds the parts that they share.
 
 use std::sync::OnceLock;
 
@@ -19,7 +19,7 @@ use super::login::COOKIE;
 use super::problem::{self, PROBLEM_JSON};
 use super::{HttpState, generator_workarounds, router};
 
-/// The naming rule, as a pattern.
+/// The regular expression for queue and group names.
 const NAME: &str = "^[A-Za-z0-9][A-Za-z0-9._-]*$";
 
 /// The parts of the document that belong to no route.
@@ -46,7 +46,7 @@ const NAME: &str = "^[A-Za-z0-9][A-Za-z0-9._-]*$";
 )]
 struct Head;
 
-/// The document before any route.
+/// Returns the document without any routes.
 pub(crate) fn head() -> Spec {
     let mut head = Head::openapi();
     let components = head.components.get_or_insert_default();
@@ -90,7 +90,7 @@ fn complete(document: &mut Spec) {
     }
 }
 
-/// The rule that every name keeps, where a path has one.
+/// Adds the naming rule to the `queue` and `group` path parameters.
 fn name_parameters(operation: &mut Operation) {
     for parameter in operation.parameters.iter_mut().flatten() {
         let RefOr::T(parameter) = parameter else { continue };
@@ -106,13 +106,13 @@ fn name_parameters(operation: &mut Operation) {
     }
 }
 
-/// Makes the id of an operation unique. Handlers of different resources have the same name.
+/// Prefixes an operation id with its tag, because handlers of different resources share names.
 fn unique(tags: Option<&[String]>, id: &str) -> String {
     let noun = tags.and_then(|tags| tags.first()).map_or("http", String::as_str).replace(' ', "_");
     format!("{noun}_{id}")
 }
 
-/// Payloads are bytes, not arrays of numbers.
+/// Describes raw payloads as binary strings instead of arrays of numbers.
 fn bytes_are_binary<'a>(contents: impl IntoIterator<Item = (&'a String, &'a mut RefOr<Content>)>) {
     for (media_type, content) in contents {
         if matches!(media_type.as_str(), "application/x-protobuf" | "application/octet-stream") {
@@ -124,7 +124,7 @@ fn bytes_are_binary<'a>(contents: impl IntoIterator<Item = (&'a String, &'a mut 
     }
 }
 
-/// The statuses that a route may refuse with.
+/// Returns the error statuses that a route may respond with.
 fn refusals(path: &str, method: &Method) -> Vec<StatusCode> {
     use StatusCode as S;
     if matches!(path, "/healthz" | "/readyz") {
@@ -157,7 +157,7 @@ fn refusals(path: &str, method: &Method) -> Vec<StatusCode> {
             S::INTERNAL_SERVER_ERROR,
         ]);
 
-        // The route may be for a queue and name a stream, or the other way round.
+        // A route for queues may be given a stream, or vice versa.
         statuses.push(S::CONFLICT);
         if path.ends_with("/call") {
             statuses.push(S::FAILED_DEPENDENCY);
@@ -191,7 +191,7 @@ fn problem() -> Content {
     ContentBuilder::new().schema(Some(Ref::from_schema_name("Problem"))).build()
 }
 
-/// Names the codes of a status.
+/// Lists the error codes that map to a status.
 fn codes(status: StatusCode) -> String {
     let of_status = ErrorCode::ALL.iter().filter(|code| problem::status(**code) == status);
     let names: Vec<_> = of_status.map(|code| code.name()).collect();
@@ -201,7 +201,8 @@ fn codes(status: StatusCode) -> String {
     }
 }
 
-/// The generator calls unsigned integers int64, which excludes the upper half of their range.
+/// Marks unsigned integers as `uint32` or `uint64`. utoipa uses the signed formats, which exclude
+/// the upper half of their range.
 fn name_unsigned(value: &mut Value) {
     match value {
         Value::Array(values) => values.iter_mut().for_each(name_unsigned),
@@ -227,7 +228,7 @@ fn name_unsigned(value: &mut Value) {
     }
 }
 
-/// The document as it is sent.
+/// Completes and serialises the document.
 fn text(mut document: Spec) -> String {
     complete(&mut document);
     let mut document = serde_json::to_value(document).expect("maps with text for keys");

@@ -12,7 +12,7 @@ use qwerq_proto::{ErrorCode, Excerpt, wire};
 /// The media type of a problem.
 pub(crate) const PROBLEM_JSON: &str = "application/problem+json";
 
-/// Where the codes' pages are.
+/// The base URL of the error codes' pages.
 const PAGES: &str = concat!(env!("CARGO_PKG_REPOSITORY"), "/blob/main/docs/errors/");
 
 /// The HTTP status of a problem. For an item of a batch it is the status that the item would have
@@ -26,24 +26,25 @@ pub(crate) fn status_of(body: &ProblemBody) -> StatusCode {
 pub struct Problem(Box<ProblemBody>);
 
 impl Problem {
-    /// A problem that this crate finds in a request, before it reaches the broker.
+    /// Creates a problem for an error that this crate detects before the request reaches the
+    /// broker.
     pub(crate) fn new(code: ErrorCode, detail: impl Into<String>) -> Problem {
         code.with(detail).into()
     }
 
-    /// The same with another status than the code's own.
+    /// Overrides the error code's usual status.
     pub(crate) fn with_status(mut self, status: StatusCode) -> Problem {
         self.0.status = status.as_u16();
         self
     }
 
-    /// Puts a text before its detail.
+    /// Prepends text to the detail.
     pub(crate) fn after(mut self, text: &str) -> Problem {
         self.0.detail = format!("{text}: {}", self.0.detail);
         self
     }
 
-    /// Adds a fact for programs.
+    /// Adds a machine-readable detail.
     pub(crate) fn detail(mut self, name: &str, value: impl ToString) -> Problem {
         self.0.details.insert(name.to_owned(), Excerpt::<4_096>::from(value.to_string()).into());
         self
@@ -60,7 +61,7 @@ impl Problem {
         &self.0.code
     }
 
-    /// The same as an error of the protocol.
+    /// Converts the problem to a protocol error.
     pub(crate) fn to_wire(&self) -> wire::Error {
         let body = &self.0;
         let details = body.details.clone().into_iter().collect();
@@ -78,7 +79,7 @@ impl Problem {
         *self.0
     }
 
-    /// The same as the field of another object.
+    /// Converts the problem for use as a field of another object.
     pub(crate) fn nested(self) -> NestedError {
         NestedError::Problem(self.0)
     }
@@ -121,10 +122,10 @@ impl IntoResponse for Problem {
     }
 }
 
-/// The HTTP status of a code.
+/// Returns the HTTP status of an error code.
 ///
 /// A 5xx status means that the broker itself has a problem, and a load balancer may then take it
-/// out of service. So a call that nobody answers does not get one.
+/// out of service. So a call without a responder does not get one.
 pub fn status(code: ErrorCode) -> StatusCode {
     use ErrorCode as E;
     match code {

@@ -5,18 +5,18 @@ use std::collections::BTreeMap;
 
 use qwerq_proto::wire::SourceFile;
 
-/// What text compiled to.
+/// The result of compiling .proto text.
 #[derive(Debug, Clone)]
 pub struct CompiledText {
     /// A `google.protobuf.FileDescriptorSet` with all imports.
     pub descriptor_set: Vec<u8>,
-    /// The texts that were read.
+    /// The source files that were read.
     pub sources: Vec<SourceFile>,
     /// Full names of the messages of the file that was compiled.
     pub messages: Vec<String>,
 }
 
-/// What one rpc of a service becomes: the contract of a queue that can be called.
+/// The contract that one rpc of a service becomes, on a queue that accepts calls.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RpcContract {
     /// The queue's name.
@@ -30,42 +30,42 @@ pub struct RpcContract {
 /// The result of compiling a service.
 #[derive(Debug, Clone)]
 pub struct CompiledService {
-    /// What its contracts have in common.
+    /// The descriptors and sources that its contracts share.
     pub text: CompiledText,
     /// One for each rpc that can be called.
     pub contracts: Vec<RpcContract>,
-    /// Says which rpcs have none.
+    /// Warnings about the rpcs that get no contract.
     pub warnings: Vec<String>,
 }
 
-/// Where a service is defined.
+/// The source of a service or message definition.
 #[derive(Debug, Clone)]
 pub enum Definition {
-    /// In the file `root` of texts that are named as imports name them.
+    /// .proto source files.
     Text {
-        /// The file.
+        /// The file that contains the definition.
         root: String,
-        /// All of them.
+        /// All files, by import path.
         files: BTreeMap<String, String>,
     },
-    /// In an encoded `google.protobuf.FileDescriptorSet`.
+    /// An encoded `google.protobuf.FileDescriptorSet`.
     Descriptors(Vec<u8>),
 }
 
 /// A compiler of .proto text.
 pub trait ProtoText: Send + Sync {
-    /// Compiles the file `root` of `files`, which are named as imports name them.
+    /// Compiles the file `root` of `files`, which are keyed by import path.
     ///
     /// # Errors
-    /// What is wrong, where, and what to do about it.
+    /// Returns a message with the error, its location and how to fix it.
     fn compile(&self, root: &str, files: &BTreeMap<String, String>)
     -> Result<CompiledText, String>;
 
-    /// The contracts of a service's rpcs; their queues begin with `prefix`, or with the service's
-    /// own name.
+    /// Compiles the contracts of a service's rpcs. Their queue names begin with `prefix`, or else
+    /// with the service's name.
     ///
     /// # Errors
-    /// What is wrong, where, and what to do about it.
+    /// Returns a message with the error, its location and how to fix it.
     fn service(
         &self,
         definition: &Definition,
@@ -74,7 +74,7 @@ pub trait ProtoText: Send + Sync {
     ) -> Result<CompiledService, String>;
 }
 
-/// No compiler: contracts come as descriptors only.
+/// A stub without a compiler, so contracts must be sent as descriptors.
 #[cfg(test)]
 pub(crate) struct NoProtoText;
 

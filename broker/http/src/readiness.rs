@@ -16,12 +16,12 @@ pub(crate) fn refusal(broker: &Broker, leader: bool) -> Option<Cow<'static, str>
     }
 }
 
-/// Why a node of a cluster is not ready, or `None` when it is.
+/// Returns why a cluster node is not ready, or `None` if it is.
 ///
-/// A follower that has the data is ready. It redirects clients, and a rolling restart or an ordered
-/// start must be able to continue while one node leads and the others follow. A node that still
-/// copies data is not ready, because the next node must not be stopped before it is done. With
-/// `leader` only the leader is ready, for load balancers that cannot follow a redirect.
+/// A follower that has caught up is ready: it redirects clients, and a rolling restart or an
+/// ordered startup must be able to proceed while only one node leads. A node that is still copying
+/// data is not ready, because the next node must not be stopped before it finishes. With `leader`,
+/// only the leader is ready, for load balancers that cannot follow a redirect.
 fn of_a_node(status: &ClusterStatus, leader: bool) -> Option<Cow<'static, str>> {
     if let Some(waits) = &status.waits {
         return Some(waits.clone().into());
@@ -37,7 +37,7 @@ fn of_a_node(status: &ClusterStatus, leader: bool) -> Option<Cow<'static, str>> 
     let votes = status.members.iter().any(|member| member.id == status.node_id && member.voter);
     match status.state {
         Some(NodeState::Leading | NodeState::Following) if votes && status.is_current => None,
-        // It heard from a leader a short time ago, but does not now.
+        // It knew a leader recently, but has lost contact.
         Some(NodeState::CutOff | NodeState::Deposed | NodeState::Starting) => {
             Some("no leader".into())
         }

@@ -19,13 +19,13 @@ pub struct RouterTotals {
     pub ready: u64,
     /// Messages that are not due yet.
     pub delayed: u64,
-    /// Messages that wait for a retry.
+    /// Messages in backoff, waiting for a retry.
     pub backing_off: u64,
-    /// Messages that consumers hold.
+    /// Messages leased to consumers.
     pub in_flight: u64,
     /// Messages in the job types' own dead letter queues.
     pub dead_letters: u64,
-    /// The most consumers of any job type. A sum would count each worker once per type.
+    /// The highest consumer count of any job type. A sum would count each worker once per type.
     pub consumers: u64,
     /// One summary of the job types' problems, or none.
     pub troubles: Vec<ProblemView>,

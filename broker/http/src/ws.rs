@@ -16,7 +16,7 @@ use tungstenite::handshake::derive_accept_key;
 use super::HttpState;
 use super::problem::Problem;
 
-/// The version of RFC 6455.
+/// The WebSocket version that RFC 6455 defines.
 const VERSION: &str = "13";
 
 /// Upgrades a request to the protocol.
@@ -56,7 +56,7 @@ pub(crate) async fn protocol(State(state): State<HttpState>, mut request: Reques
     (StatusCode::SWITCHING_PROTOCOLS, headers).into_response()
 }
 
-/// The key of a handshake, or what is wrong with it.
+/// Validates a handshake and returns its key.
 fn key_of(request: &Request) -> Result<HeaderValue, &'static str> {
     const KEY_CHARS: usize = 24;
     let headers = request.headers();
@@ -79,7 +79,7 @@ fn key_of(request: &Request) -> Result<HeaderValue, &'static str> {
     }
 }
 
-/// Whether a list of tokens in a header has this one.
+/// Returns whether a comma-separated header contains `token`.
 fn has_token(headers: &HeaderMap, name: &header::HeaderName, token: &str) -> bool {
     let lists = headers.get_all(name).iter().filter_map(|value| value.to_str().ok());
     lists.flat_map(|list| list.split(',')).any(|word| word.trim().eq_ignore_ascii_case(token))

@@ -1,4 +1,4 @@
-//! /api/v1/queues and single queues: list, create, show, change, purge, delete.
+//! /api/v1/queues: lists, creates, shows, updates, purges and deletes queues.
 
 use std::time::SystemTime;
 
@@ -22,7 +22,7 @@ use super::searched;
 /// The default number of queues on a page.
 const PAGE: usize = 100;
 
-/// The most queues on a page.
+/// Maximum number of queues on a page.
 const PAGE_MAX: usize = 1_000;
 
 pub(super) fn routes() -> OpenApiRouter<HttpState> {
@@ -33,7 +33,7 @@ pub(super) fn routes() -> OpenApiRouter<HttpState> {
         .routes(routes!(purge_messages))
 }
 
-/// Asks for the controls of a queue, and makes its object.
+/// Fetches a queue's controls, and builds its JSON object.
 async fn with_controls(
     session: &mut LocalSession,
     queue: wire::QueueInfo,
@@ -43,15 +43,15 @@ async fn with_controls(
     Ok(Queue::new(queue, controls))
 }
 
-/// A page of queues, by name.
+/// A page of queues, sorted by name.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct QueuePage {
     queues: Vec<Queue>,
-    /// There are more: request the next page with `after` set to this.
+    /// If set, there are more. Pass it as `after` to get the next page.
     next: Option<String>,
 }
 
-/// Which queues.
+/// Filters and pagination for the list of queues.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
@@ -60,7 +60,7 @@ pub(crate) struct ListQuery {
     search: Option<String>,
     /// Only queues whose names sort after this one.
     after: Option<String>,
-    /// The size of the page: 100 by default, and at most 1,000.
+    /// The page size: 100 by default, and at most 1,000.
     #[param(minimum = 1, maximum = 1000)]
     limit: Option<usize>,
 }
@@ -106,8 +106,8 @@ pub(crate) async fn info(
 
 /// Create a queue
 ///
-/// One that exists with the same options is not an error. An empty object takes the broker's
-/// defaults.
+/// It also succeeds if the queue already exists with the same options. An empty object uses the
+/// broker's defaults.
 #[utoipa::path(
     put, path = "/api/v1/queues/{queue}", tag = "queues", params(("queue" = String, Path, description = "Its name")),
     request_body = QueueOptions,
@@ -123,9 +123,9 @@ pub(crate) async fn create(
     with_controls(&mut session, queue).await.map(Json)
 }
 
-/// Change options of a queue
+/// Change the options of a queue
 ///
-/// Those that are left out stay.
+/// Omitted options are unchanged.
 #[utoipa::path(
     patch, path = "/api/v1/queues/{queue}", tag = "queues", params(("queue" = String, Path, description = "Its name")),
     request_body = QueueOptions,
@@ -170,7 +170,7 @@ pub(crate) struct DeleteQuery {
 
 /// Delete a queue with its messages, records, groups and contract
 ///
-/// Its dead letters stay in the queue `QUEUE.dlq`, unless the query says `with_dead_letters`.
+/// Its dead letters remain in the queue `QUEUE.dlq`, unless `with_dead_letters` is set.
 #[utoipa::path(
     delete, path = "/api/v1/queues/{queue}", tag = "queues",
     params(("queue" = String, Path, description = "Its name"), DeleteQuery),
@@ -197,7 +197,7 @@ pub(crate) async fn delete(
 
 /// Remove all messages of a queue
 ///
-/// Delayed and leased ones too; groups, options and contract stay.
+/// This includes delayed and leased messages. Groups, options and the contract are kept.
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/purge", tag = "queues", params(("queue" = String, Path, description = "Its name")),
     request_body = Nothing,
@@ -213,11 +213,11 @@ pub(crate) async fn purge(
     Ok(Json(Purged { purged: purged.messages, kept: None, searched: None }))
 }
 
-/// Which messages a purge removes. Give `lane`, `where` or both.
+/// The messages to purge. Set `lane`, `where` or both.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct PurgeChoice {
-    /// Only the messages of this lane. Empty: the unnamed lane.
+    /// Only the messages of this lane. An empty string selects the unnamed lane.
     lane: Option<String>,
     /// Only the messages whose payload matches this CEL expression.
     #[serde(rename = "where")]
@@ -231,7 +231,7 @@ pub(crate) struct PurgeChoice {
 
 /// Remove some messages of a queue
 ///
-/// Delayed and leased ones too. The broker refuses a body without `lane` and `where`.
+/// This includes delayed and leased messages. The body must have `lane` or `where`.
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/messages/purge", tag = "queues", params(("queue" = String, Path, description = "Its name")),
     request_body = PurgeChoice,

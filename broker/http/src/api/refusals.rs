@@ -19,16 +19,15 @@ pub(super) fn routes() -> OpenApiRouter<HttpState> {
     OpenApiRouter::new().routes(routes!(refusals))
 }
 
-/// The last refusals of a queue, the newest first.
+/// The recent refusals of a queue, newest first.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Refusals {
     refusals: Vec<Refusal>,
 }
 
-/// The last refusals
+/// List recent refusals
 ///
-/// They are folded by client, code and field. The broker keeps them in memory, at most 20 for a
-/// queue.
+/// They are grouped by client, code and field. The broker keeps up to 20 per queue, in memory.
 #[utoipa::path(
     get, path = "/api/v1/queues/{queue}/refusals", tag = "queues", params(("queue" = String, Path, description = "Its name")),
     responses((status = 200, description = "The refusals, the newest first", body = Refusals))
@@ -41,8 +40,8 @@ pub(crate) async fn refusals(
     Ok(Json(Refusals { refusals: found.refusals.into_iter().map(Refusal::from).collect() }))
 }
 
-/// Records messages that REST has refused before they reached the broker, each with the JSON that
-/// the client has sent for it.
+/// Records messages that REST refused before they reached the broker, each with the JSON that the
+/// client sent.
 pub(super) fn record_refusals<'a>(
     session: &LocalSession,
     right: Right,

@@ -11,23 +11,23 @@ use crate::problem::Problem;
 
 use super::new_message::payload;
 
-/// What a handler has returned, at most 64 KiB. Give one of the three fields.
+/// A handler's result, at most 64 KiB. Set one of the three fields.
 #[derive(Debug, Default, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct NewResult {
-    /// In protobuf's JSON, by the contract's result type. Without such a type the JSON itself is
-    /// the result.
+    /// The result as protobuf JSON, encoded with the contract's result type. Without such a type,
+    /// the JSON text itself is the result.
     #[schema(value_type = Option<Value>)]
     body: Option<Box<RawValue>>,
-    /// As text.
+    /// The result, as text.
     payload_text: Option<String>,
-    /// In base64.
+    /// The result, in base64.
     payload_base64: Option<String>,
 }
 
 impl NewResult {
-    /// `typed` is the active version of the queue's contract. A `body` that breaks its result type
-    /// gives `schema-violation`.
+    /// Encodes the result. `typed` is the queue's active contract version. Returns
+    /// `schema-violation` if `body` does not match its result type.
     pub(crate) fn into_bytes(self, typed: Option<&Typed>) -> Result<Bytes, Problem> {
         let bytes = payload(
             self.body.as_deref(),

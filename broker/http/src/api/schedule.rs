@@ -11,12 +11,13 @@ use crate::problem::Problem;
 use super::new_headers::NewHeaders;
 use super::new_message::payload;
 
-/// The times and the message of a schedule. An absent field has its default in a new schedule, and
+/// The timing and message of a schedule. An omitted field gets its default in a new schedule, and
 /// keeps its value in an update.
 #[derive(Debug, Default, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct ScheduleSettings {
-    /// A cron expression with five fields, or a name such as `@daily`. Give this or `every_ms`.
+    /// A cron expression with five fields, or a name such as `@daily`. Set either this or
+    /// `every_ms`.
     #[schema(example = "0 3 * * *")]
     cron: Option<String>,
     /// An interval of at least 1,000 milliseconds.
@@ -24,15 +25,15 @@ pub(crate) struct ScheduleSettings {
     /// The time zone. Default: `UTC`.
     #[schema(example = "Europe/Berlin")]
     tz: Option<String>,
-    /// `last` (default): one message goes for the newest of several times that have waited. `all`:
-    /// one goes for each, at most 1,000.
+    /// How to catch up on missed runs. `last` (the default) publishes one message, for the newest
+    /// run. `all` publishes one per run, up to 1,000.
     #[schema(example = "last")]
     missed: Option<String>,
-    /// Each time is published later by a fixed delay below so many milliseconds. It comes from the
-    /// names of queue and schedule.
+    /// Delays every run by a fixed amount below this many milliseconds. The amount is derived from
+    /// the names of the queue and the schedule.
     jitter_ms: Option<u64>,
-    /// The message in protobuf's JSON, by the queue's contract. On a queue without one the JSON
-    /// itself is the payload.
+    /// The message as protobuf JSON, encoded with the queue's contract. If the queue has no
+    /// contract, the JSON text itself is the payload.
     #[schema(value_type = Option<Value>)]
     body: Option<Box<RawValue>>,
     /// The payload, as text.
@@ -40,21 +41,21 @@ pub(crate) struct ScheduleSettings {
     /// The payload, in base64.
     #[schema(example = "CgNvLTE=")]
     payload_base64: Option<String>,
-    /// They replace all former headers.
+    /// The message's headers. In an update, they replace all existing headers.
     #[schema(value_type = Option<std::collections::BTreeMap<String, String>>)]
     headers: Option<NewHeaders>,
-    /// Default: the name of the schedule. Empty: none.
+    /// The ordering key, which defaults to the name of the schedule. An empty string means no key.
     ordering_key: Option<String>,
     lane: Option<String>,
-    /// 0 to 9; a higher priority goes first. Default: 4.
+    /// The priority, from 0 to 9. Higher priorities are delivered first. Default: 4.
     priority: Option<u32>,
-    /// The message expires so many milliseconds after its scheduled time. Default: the queue's
+    /// The message expires this many milliseconds after its scheduled time. Default: the queue's
     /// `message_ttl`.
     ttl_ms: Option<u64>,
 }
 
 impl ScheduleSettings {
-    /// The request. `typed` is the queue's contract.
+    /// Converts the settings to a protocol request. `typed` is the queue's contract.
     pub(crate) fn into_wire(
         self,
         queue: String,

@@ -35,16 +35,16 @@ type Names = Path<(String, String)>;
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Schedules {
     schedules: Vec<Schedule>,
-    /// There are more: request the next page with this as `after`.
+    /// If set, there are more. Pass it as `after` to get the next page.
     next: Option<String>,
 }
 
-/// Which page.
+/// Pagination for a list of schedules.
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct SchedulesQuery {
-    /// The `next` of the previous page.
+    /// The `next` cursor of the previous page.
     after: Option<String>,
 }
 
@@ -125,7 +125,7 @@ pub(crate) async fn create(
 
 /// Change a schedule
 ///
-/// Its next time is computed again if its times change, or if the clock was set back.
+/// Its next run is recomputed if its timing changes, or if the clock was set back.
 #[utoipa::path(
     patch, path = "/api/v1/queues/{queue}/schedules/{schedule}", tag = "schedules",
     params(("queue" = String, Path, description = "The queue"), ("schedule" = String, Path, description = "Its name")),
@@ -148,7 +148,7 @@ async fn set(
     (queue, name): (String, String),
     settings: ScheduleSettings,
 ) -> Result<Json<Schedule>, Problem> {
-    // A missing right is reported before a mistake in the body.
+    // Report a missing permission before any error in the body.
     session.demand(opcode, Right::Manage, &queue)?;
     session.demand(opcode, Right::Publish, &queue)?;
     let typed = state.contracts.active(session, opcode, &queue).await?;
@@ -163,7 +163,7 @@ async fn set(
 
 /// Delete a schedule
 ///
-/// The messages that it has published stay.
+/// Messages that it has already published are kept.
 #[utoipa::path(
     delete, path = "/api/v1/queues/{queue}/schedules/{schedule}", tag = "schedules",
     params(("queue" = String, Path, description = "The queue"), ("schedule" = String, Path, description = "Its name")),
@@ -179,7 +179,7 @@ pub(crate) async fn delete(
 
 /// Pause a schedule
 ///
-/// Its times are dropped until it is resumed.
+/// Its runs are skipped until it is resumed.
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/schedules/{schedule}/pause", tag = "schedules",
     params(("queue" = String, Path, description = "The queue"), ("schedule" = String, Path, description = "Its name")),
@@ -199,7 +199,7 @@ pub(crate) async fn pause(
 
 /// Resume a schedule
 ///
-/// It goes on with its next time.
+/// It continues with its next scheduled run.
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/schedules/{schedule}/resume", tag = "schedules",
     params(("queue" = String, Path, description = "The queue"), ("schedule" = String, Path, description = "Its name")),
@@ -219,7 +219,7 @@ pub(crate) async fn resume(
 
 /// Run a schedule now
 ///
-/// It publishes its message once, even while it is paused. Its times stay as they are.
+/// It publishes its message once, even while it is paused. Its scheduled runs are unaffected.
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/schedules/{schedule}/run", tag = "schedules",
     params(("queue" = String, Path, description = "The queue"), ("schedule" = String, Path, description = "Its name")),

@@ -77,9 +77,9 @@ pub(crate) async fn history(
 pub(crate) struct Registered {
     #[serde(flatten)]
     version: SchemaVersion,
-    /// The content was known, so this is no new version.
+    /// Whether this content was already registered, in which case no new version was created.
     existed: bool,
-    /// The breaks and warnings that the broker has found.
+    /// The breaking changes and warnings that the broker found.
     verdict: Verdict,
 }
 
@@ -95,7 +95,7 @@ impl From<wire::SchemaResponse> for Registered {
 
 /// Register a contract
 ///
-/// Files of .proto text, or a descriptor set. It creates the queue if that does not exist.
+/// Takes .proto source files or a descriptor set. It creates the queue if necessary.
 #[utoipa::path(
     post, path = "/api/v1/schemas/{queue}", tag = "schemas",
     params(("queue" = String, Path, description = "The queue"), CandidateQuery),
@@ -117,17 +117,16 @@ pub(crate) async fn register(
 /// Contracts that were registered together.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct ServiceRegistered {
-    /// One an rpc, by queue.
+    /// One entry per rpc, sorted by queue name.
     contracts: Vec<Registered>,
-    /// Which rpcs stream and therefore have no contract.
+    /// Warnings about streaming rpcs, which get no contract.
     warnings: Vec<String>,
 }
 
 /// Register a service
 ///
-/// Each rpc that does not stream becomes the contract of a queue that can be called. It is
-/// registered as a whole or not at all: the broker checks every rpc before it registers the first
-/// one.
+/// Each unary rpc becomes the contract of a queue that accepts calls. The service is registered
+/// completely or not at all: the broker checks every rpc before it registers the first one.
 #[utoipa::path(
     post, path = "/api/v1/schemas", tag = "schemas", request_body = ServiceCandidate,
     responses((status = 200, description = "The versions, which are active now", body = ServiceRegistered))
@@ -137,8 +136,8 @@ pub(crate) async fn register_service(
     Session(mut session): Session,
     JsonBody(candidate): JsonBody<ServiceCandidate>,
 ) -> Result<Json<ServiceRegistered>, Problem> {
-    // The queues are not known before the service is compiled. The broker compiles nothing for a
-    // caller who has the right for none.
+    // The queues are not known until the service is compiled. So before running the compiler,
+    // require the permission on at least one queue.
     if !session.caller().principal.may_somewhere(Right::Contract) {
         session.demand(Opcode::SchemaRegister, Right::Contract, "")?;
     }
@@ -161,7 +160,7 @@ pub(crate) async fn register_service(
     Ok(Json(ServiceRegistered { contracts, warnings }))
 }
 
-/// Why a service is not registered.
+/// Returns the error for a service with an incompatible rpc.
 fn refused(queue: &str, checked: &wire::SchemaResponse) -> Problem {
     let breaks = checked.findings.iter().filter(|finding| is_break(finding));
     let text: Vec<String> =
@@ -220,11 +219,11 @@ pub(crate) struct FormatQuery {
     format: Format,
 }
 
-/// A form of a contract.
+/// An output format for a contract.
 #[derive(Debug, Default, Clone, Copy, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Format {
-    /// Everything that is known of it.
+    /// The version's metadata, descriptors and sources.
     #[default]
     Json,
     /// .proto text.
@@ -235,8 +234,8 @@ pub(crate) enum Format {
 
 /// Get a version of a contract
 ///
-/// As JSON, as .proto text (several files with their names between them, as comments), or as the
-/// binary FileDescriptorSet.
+/// Returns JSON, .proto text or the binary FileDescriptorSet. In .proto text, a comment with its
+/// name precedes each of several files.
 #[utoipa::path(
     get, path = "/api/v1/schemas/{queue}/versions/{version}", tag = "schemas",
     params(
@@ -302,7 +301,7 @@ async fn schema_of(
     Ok(session.ask(op::SchemaGet, &get).await?)
 }
 
-/// A version's number; on the wire 0 is the active one.
+/// Parses a version number. `active` becomes 0, as on the wire.
 fn number(text: &str) -> Result<u32, Problem> {
     match (text, text.parse()) {
         ("active", _) => Ok(0),
@@ -318,9 +317,9 @@ fn number(text: &str) -> Result<u32, Problem> {
 #[derive(Debug, Default, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Activation {
-    /// Activate it although it breaks the compatibility rule.
+    /// Activate the version even if it breaks the compatibility rule.
     force: bool,
-    /// `known-clients`: refuse only what breaks a client that the broker knows.
+    /// With `known-clients`, only changes that break a client known to the broker are refused.
     compatibility_for: String,
 }
 

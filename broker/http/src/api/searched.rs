@@ -4,8 +4,8 @@ use qwerq_proto::ErrorCode;
 
 use crate::problem::Problem;
 
-/// The filter of a request on the wire. An empty `where` is refused, because there it would choose
-/// all messages.
+/// Converts `where` to a protocol filter. An empty `where` is refused, because on the wire it would
+/// select all messages.
 pub(super) fn filter(given: Option<String>) -> Result<String, Problem> {
     match given.as_deref() {
         Some("") => Err(Problem::new(

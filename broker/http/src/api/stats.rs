@@ -21,14 +21,14 @@ pub(super) fn routes() -> OpenApiRouter<HttpState> {
     OpenApiRouter::new().routes(routes!(stats))
 }
 
-/// The broker as a whole.
+/// Broker-wide statistics and settings.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Stats {
     version: &'static str,
     uptime_ms: u64,
-    /// Queues and streams, dead letter queues among them.
+    /// The number of queues and streams, including dead letter queues.
     queues: usize,
-    /// Messages that are stored, in all of them.
+    /// The total number of stored messages.
     depth: u64,
     bytes: u64,
     ready: u64,
@@ -38,16 +38,16 @@ pub(crate) struct Stats {
     /// Messages in dead letter queues.
     dead_letters: u64,
     connections: u64,
-    /// What happened since the start.
+    /// Counters since the broker started.
     since_start: Totals,
     settings: Settings,
 }
 
-/// What happened since the start.
+/// Counters since the broker started.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Totals {
     published: u64,
-    /// Deliveries, repeats included.
+    /// Deliveries, including redeliveries.
     consumed: u64,
     acked: u64,
     nacked: u64,
@@ -57,29 +57,29 @@ pub(crate) struct Totals {
     expired: u64,
 }
 
-/// Settings in force.
+/// The effective settings.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Settings {
     /// When a publish is acknowledged: `fsync`, `interval` or `none`.
     #[schema(example = "fsync")]
     durability: &'static str,
-    /// Of `interval`: how often.
+    /// With `interval` durability, the time between syncs.
     fsync_interval_ms: Option<u64>,
-    /// Of queues without a mode of their own: `permissive` or `strict`.
+    /// The default schema mode of queues: `permissive` or `strict`.
     #[schema(example = "permissive")]
     schema_mode: &'static str,
-    /// A first publish or consume makes its queue.
+    /// Whether the first publish or consume creates its queue.
     auto_create: bool,
     /// How long a commit waits for more entries.
     batch_interval_ms: u64,
-    /// Clients must present a token.
+    /// Whether clients must present a token.
     token: bool,
     data_dir: String,
-    /// Options of queues that are made without their own.
+    /// The default options of new queues.
     queue_defaults: QueueOptions,
 }
 
-/// The broker as a whole
+/// Get broker-wide statistics and settings
 #[utoipa::path(
     get, path = "/api/v1/stats", tag = "operation",
     responses((status = 200, description = "Its sizes, counters and settings", body = Stats))

@@ -20,18 +20,18 @@ pub(super) fn routes() -> OpenApiRouter<HttpState> {
     OpenApiRouter::new().routes(routes!(list_troubles))
 }
 
-/// Which troubles.
+/// Filters for the list of problems.
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct StatusQuery {
-    /// Only those of this queue or router.
+    /// Only problems of this queue or router.
     queue: Option<String>,
-    /// How many of the worst ones: 20 by default, and at most 1,000.
+    /// How many problems to return, most severe first: 20 by default, and at most 1,000.
     limit: Option<u32>,
 }
 
-/// What is wrong, since when, why, and what helps
+/// List current problems, with their causes and remedies
 #[utoipa::path(
     get, path = "/api/v1/status", tag = "operation", params(StatusQuery),
     responses((status = 200, description = "The troubles, the worst first", body = Status))

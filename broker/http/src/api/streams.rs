@@ -21,14 +21,14 @@ pub(super) fn routes() -> OpenApiRouter<HttpState> {
     OpenApiRouter::new().routes(routes!(read))
 }
 
-/// From where to read.
+/// The start position and filters of a read.
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct ReadQuery {
     /// `beginning` (the default), `end`, `offset=N` or `time=2026-12-01T11:48:03Z`.
     from: Option<String>,
-    /// The size of the page: 20 by default, and at most 1,000.
+    /// The page size: 20 by default, and at most 1,000.
     #[param(minimum = 1, maximum = 1000)]
     limit: Option<usize>,
     /// Only messages whose payload matches this CEL expression.
@@ -39,7 +39,7 @@ pub(crate) struct ReadQuery {
 
 /// Read a stream
 ///
-/// The answer's `next` is the offset to go on from: `from=offset=N`.
+/// To continue, pass the response's `next` as `from=offset=N`.
 #[utoipa::path(
     get, path = "/api/v1/streams/{queue}/messages", tag = "streams",
     params(("queue" = String, Path, description = "Its name"), ReadQuery),

@@ -26,11 +26,11 @@ pub(super) fn routes() -> OpenApiRouter<HttpState> {
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Tokens {
     tokens: Vec<Token>,
-    /// There is no token, so everybody may do everything.
+    /// Whether the broker has no tokens, so that every client has full access.
     open: bool,
 }
 
-/// What a new token may do.
+/// The name, permissions and lifetime of a new token.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct NewToken {
@@ -42,11 +42,12 @@ pub(crate) struct NewToken {
     expires_in: Option<String>,
 }
 
-/// How a token changes.
+/// The options of a secret rotation.
 #[derive(Debug, Default, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Rotation {
-    /// For how long the former secret is valid too, such as `1h`. Default: it ends at once.
+    /// How long the old secret remains valid, such as `1h`. By default it is invalidated
+    /// immediately.
     #[schema(example = "1h")]
     keep_former: Option<String>,
 }
@@ -63,8 +64,8 @@ pub(crate) async fn list(Session(mut session): Session) -> Result<Json<Tokens>, 
 
 /// Create a token
 ///
-/// The first one of a broker without any must have the right `admin`; from then on a request
-/// without a token is refused.
+/// A broker's first token must have the `admin` permission. From then on, requests without a token
+/// are refused.
 #[utoipa::path(
     post, path = "/api/v1/tokens", tag = "access", request_body = NewToken,
     responses((status = 200, description = "Its secret", body = Secret))
@@ -105,7 +106,7 @@ pub(crate) async fn info(
 
 /// Revoke a token
 ///
-/// Its connections end at once.
+/// Its connections are closed immediately.
 #[utoipa::path(
     delete, path = "/api/v1/tokens/{token}", tag = "access", params(("token" = String, Path, description = "Its name")),
     responses((status = 204, description = "It is revoked"))
@@ -118,7 +119,7 @@ pub(crate) async fn revoke(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Give a token another secret
+/// Rotate the secret of a token
 #[utoipa::path(
     post, path = "/api/v1/tokens/{token}/rotate", tag = "access", params(("token" = String, Path, description = "Its name")),
     request_body = Rotation,

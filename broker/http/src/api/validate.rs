@@ -26,7 +26,7 @@ pub(super) fn routes() -> OpenApiRouter<HttpState> {
 #[derive(Debug, Default, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Payload {
-    /// The message in protobuf's JSON.
+    /// The message as protobuf JSON.
     #[schema(value_type = Option<Value>)]
     body: Option<Box<RawValue>>,
     /// The payload, as text.
@@ -35,23 +35,23 @@ pub(crate) struct Payload {
     payload_base64: Option<String>,
 }
 
-/// The payload is valid.
+/// The response for a valid payload.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Valid {
-    /// The version that checked it, which is the active one.
+    /// The active contract version, which validated it.
     version: u32,
-    /// Bytes that the payload has on the wire.
+    /// The encoded size of the payload.
     bytes: usize,
     /// The value rules that it breaks, which the queue does not enforce.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     violations: Vec<RuleViolation>,
 }
 
-/// Check a payload
+/// Validate a payload
 ///
-/// By the active version and the queue's mode, as a publish would be; nothing is stored. What
-/// breaks the contract is answered as a publish is, with the field in `details.path`. `violations`
-/// lists all value rules that it breaks, also if the queue does not enforce them.
+/// Checks it against the active version and the queue's mode, as a publish would, but stores
+/// nothing. A violation returns the same error as a publish, with the field in `details.path`.
+/// `violations` lists all broken value rules, even if the queue does not enforce them.
 #[utoipa::path(
     post, path = "/api/v1/schemas/{queue}/validate", tag = "schemas", params(("queue" = String, Path, description = "The queue")),
     request_body = Payload,
@@ -86,7 +86,7 @@ pub(crate) async fn validate(
         .validate(&payload, unknown)
         .map_err(|violation| violation.to_error(version))?;
 
-    // An expression can take milliseconds, and other requests go on meanwhile.
+    // An expression can take milliseconds, and must not block other requests.
     let broken = tokio::task::spawn_blocking(move || {
         typed.version.contract.rule_violations(&payload, now_ms)
     })

@@ -17,19 +17,19 @@ use super::rates::{QueueRates, Rates};
 /// The time between two samples.
 const PERIOD: Duration = Duration::from_secs(1);
 
-/// The most changes of contracts in one sample.
+/// Maximum number of contract changes in one sample.
 const CHANGES_MAX: usize = 100;
 
-/// The broker at one moment.
+/// A snapshot of the broker's metrics.
 pub(super) struct Sample {
     /// Milliseconds since the Unix epoch.
     pub(super) at_ms: u64,
     pub(super) stats: Stats,
-    /// In the order of the queues of `stats`.
+    /// The rates of each queue, in the order of `stats.queues`.
     pub(super) rates: Vec<QueueRates>,
-    /// In the same order.
+    /// The problems of each queue, in the same order.
     pub(super) checked: Vec<Checked>,
-    /// Contracts that have changed since the sample before.
+    /// Contracts that have changed since the previous sample.
     pub(super) changes: Vec<SchemaChange>,
 }
 
@@ -61,13 +61,13 @@ impl Sample {
     }
 }
 
-/// Another version of a contract is active.
+/// A change of a contract's active version.
 #[derive(Clone)]
 pub(super) struct SchemaChange {
     pub(super) queue: Arc<str>,
-    /// The one that is active now; 0: none.
+    /// The new active version, or 0 if there is none.
     pub(super) version: u32,
-    /// The one before; 0: none.
+    /// The previous active version, or 0 if there was none.
     pub(super) before: u32,
 }
 
@@ -76,7 +76,8 @@ pub(super) struct SchemaChange {
 pub(crate) struct Feed(Arc<Mutex<Option<watch::Sender<LatestSample>>>>);
 
 impl Feed {
-    /// The newest sample from now on; there is none at first.
+    /// Returns a receiver of the latest sample, starting the sampling task if necessary. It holds
+    /// `None` until the first sample.
     pub(super) fn subscribe(&self, broker: &Broker) -> watch::Receiver<LatestSample> {
         let mut running = self.lock();
         if let Some(sender) = &*running {
@@ -91,7 +92,7 @@ impl Feed {
         receiver
     }
 
-    /// Publishes a sample. If nobody watches any more, it ends the feed and returns false.
+    /// Publishes a sample. If there are no subscribers left, it stops the feed and returns false.
     fn publish(&self, sample: Arc<Sample>) -> bool {
         let mut running = self.lock();
         let sent = running.as_ref().is_some_and(|sender| sender.send(Some(sample)).is_ok());
@@ -123,11 +124,11 @@ async fn run(feed: Feed, broker: Broker) {
     }
 }
 
-/// The state that rates and changes of contracts are computed against.
+/// The previous state, from which rates and contract changes are computed.
 #[derive(Default)]
 struct Sampler {
     rates: Rates,
-    /// Active versions by queue, once there was a sample.
+    /// The active version of each queue. `None` before the first sample.
     versions: Option<HashMap<Arc<str>, u32>>,
 }
 
@@ -159,7 +160,7 @@ impl Sampler {
 }
 
 fn unix_ms() -> u64 {
-    // A clock before 1970 is a clock that is not set.
+    // A time before 1970 means that the clock is not set.
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }

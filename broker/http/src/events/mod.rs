@@ -28,7 +28,7 @@ pub(super) use feed::Feed;
 use feed::Sample;
 use view::{Event, GroupView, Watch};
 
-/// Longest message of a client, in bytes.
+/// Maximum size of a client's message, in bytes.
 const REQUEST_BYTES_MAX: usize = 64 << 10;
 
 /// How long a client may take to read one event.
@@ -44,9 +44,9 @@ pub(super) async fn events(
 ) -> Response {
     upgrade.max_message_size(REQUEST_BYTES_MAX).max_frame_size(REQUEST_BYTES_MAX).on_upgrade(
         |socket| async move {
-            // The client is gone when this returns, so there is nobody to tell about an error.
+            // An error only means that the client has disconnected.
             let _ = Watcher::new(socket, state, caller).run(login.map(|Extension(end)| end)).await;
-            // The WebSocket has counted towards the limit of connections until now.
+            // Holding the peer until now counts the WebSocket towards the connection limit.
             drop(peer);
         },
     )
@@ -61,7 +61,7 @@ struct Watcher {
     state: HttpState,
     caller: Arc<Caller>,
     watch: Watch,
-    /// For what the samples do not have; opened when it is needed.
+    /// A session for data that the samples lack, opened on first use.
     session: Option<LocalSession>,
 }
 
@@ -164,7 +164,7 @@ impl Watcher {
         self.event(&event).await
     }
 
-    /// The groups of a queue, asked as any client asks; `None`: there is no such queue.
+    /// Fetches a queue's groups with an ordinary request. Returns `None` if there is no such queue.
     async fn groups(&mut self, queue: &str) -> Option<Vec<GroupView>> {
         let session = match &mut self.session {
             Some(session) => session,
@@ -192,5 +192,5 @@ impl Watcher {
     }
 }
 
-/// The value of the watch channel. `None`: there is no sample yet.
+/// The value of the watch channel, which is `None` until the first sample.
 type LatestSample = Option<Arc<Sample>>;

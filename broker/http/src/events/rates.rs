@@ -7,10 +7,10 @@ use std::time::Instant;
 use qwerq_broker::metrics::Activity;
 use serde::Serialize;
 
-/// Samples that a rate is taken over, one more than there are seconds in the window.
+/// The number of samples in the window: one more than its length in seconds.
 const SAMPLES: usize = 11;
 
-/// Messages a second.
+/// Rates in messages per second.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize)]
 pub(super) struct QueueRates {
     pub(super) published: f64,
@@ -28,7 +28,7 @@ impl QueueRates {
     }
 }
 
-/// The last counts of every queue.
+/// The recent counter values of every queue.
 #[derive(Default)]
 pub(super) struct Rates {
     times: VecDeque<Instant>,
@@ -36,8 +36,8 @@ pub(super) struct Rates {
 }
 
 impl Rates {
-    /// Adds the counts of a moment that is later than all earlier ones. Returns the rates in the
-    /// same order.
+    /// Adds the counters sampled at `now`, which must be later than all previous samples. Returns
+    /// the rates in the same order.
     pub(super) fn advance<'a>(
         &mut self,
         now: Instant,
@@ -93,7 +93,7 @@ impl Rates {
     }
 }
 
-/// One decimal is exact enough.
+/// Returns a rate, rounded to one decimal.
 #[expect(clippy::cast_precision_loss, reason = "a rate for people needs no 64 bits")]
 fn rounded(count: u64, seconds: f64) -> f64 {
     (count as f64 / seconds * 10.0).round() / 10.0
@@ -109,7 +109,7 @@ mod tests {
         Activity { published, ..Activity::default() }
     }
 
-    /// The rate of the only queue after samples a second apart.
+    /// Returns the rate of a single queue after samples taken one second apart.
     fn rate_after(counts: &[Option<u64>]) -> f64 {
         let start = Instant::now();
         let name = Arc::from("a");
@@ -132,7 +132,7 @@ mod tests {
             ((0..30).map(|second| Some(second * 7)).collect(), 7.0),
             ([Some(0), Some(100)].into_iter().chain(vec![Some(100); 9]).collect(), 10.0),
             ([Some(0), Some(100)].into_iter().chain(vec![Some(100); 10]).collect(), 0.0),
-            // A queue that comes later, and one that was deleted and created again.
+            // A queue that is created later, and one that is deleted and created again.
             (vec![None, None, Some(30)], 30.0),
             (vec![Some(900), Some(900), Some(4)], 4.0),
         ] {

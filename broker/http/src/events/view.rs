@@ -13,29 +13,29 @@ use crate::router_totals::RouterTotals;
 use super::feed::Sample;
 use super::rates::QueueRates;
 
-/// Queues that a client sees unless it asks for more or fewer.
+/// Default number of busiest queues in an event.
 const TOP_DEFAULT: usize = 50;
 
-/// Queues that a client can have by activity.
+/// Maximum number of busiest queues that a client can watch.
 const TOP_MAX: usize = 200;
 
-/// Queues that a client can have by name.
+/// Maximum number of queues that a client can watch by name.
 const NAMED_MAX: usize = 200;
 
-/// Queues whose groups a client can have.
+/// Maximum number of queues whose groups a client can watch.
 const WITH_GROUPS_MAX: usize = 10;
 
-/// What a client wants to see.
+/// A client's subscription.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(super) struct Watch {
-    /// So many queues, the busiest first.
+    /// How many of the busiest queues to include.
     top: usize,
-    /// These queues too, even if they are idle.
+    /// Queues to include even if they are idle.
     queues: BTreeSet<String>,
-    /// The groups of these queues too. They need not be named in `queues` as well.
+    /// Queues to include with their groups. They need not be listed in `queues` too.
     groups: BTreeSet<String>,
-    /// The totals of these routers.
+    /// Routers whose totals to include.
     routers: BTreeSet<String>,
     #[serde(skip)]
     with_groups: Vec<String>,
@@ -61,10 +61,10 @@ struct Request {
 }
 
 impl Watch {
-    /// Reads a client's message.
+    /// Parses a client's message.
     ///
     /// # Errors
-    /// What is wrong with it, in words.
+    /// Returns a description if the message is malformed or exceeds a limit.
     pub(super) fn parse(text: &str) -> Result<Watch, String> {
         let request: Request = serde_json::from_str(text).map_err(|error| {
             format!("expected {{\"watch\": {{\"top\", \"queues\", \"groups\"}}}}: {error}")
@@ -100,20 +100,20 @@ impl Watch {
 pub(super) enum Event<'a> {
     /// Sent first, and whenever the client has changed what it watches.
     Snapshot(State<'a>),
-    /// Every second.
+    /// Sent every second.
     Tick(State<'a>),
-    /// Another version of a contract is active.
+    /// A contract's active version has changed.
     Schema { queue: &'a str, version: u32, before: u32 },
-    /// The client's message was not understood.
+    /// The client's message was invalid.
     Error { message: &'a str },
 }
 
-/// The broker at one moment, as far as the client wants to see it.
+/// The part of a sample that the client subscribed to.
 #[derive(Serialize)]
 pub(super) struct State<'a> {
     at_ms: u64,
     totals: Totals,
-    /// Those that were named first, then the busiest.
+    /// The named queues, followed by the busiest.
     queues: Vec<QueueView<'a>>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     routers: Vec<RouterView<'a>>,
@@ -142,7 +142,7 @@ struct Totals {
     consumers: u64,
     blocked_keys: u64,
     dead_letters: u64,
-    /// Queues that are in trouble.
+    /// The number of queues that have a problem.
     troubled: usize,
     storage_full: bool,
     rates: QueueRates,
@@ -162,16 +162,16 @@ struct QueueView<'a> {
     in_flight: u64,
     blocked_keys: u64,
     consumers: u64,
-    /// Its responders, if it can be called.
+    /// The number of responders, if the queue accepts calls.
     #[serde(skip_serializing_if = "Option::is_none")]
     responders: Option<u64>,
-    /// 0 empty, 1 full.
+    /// The fill ratio, from 0 (empty) to 1 (full).
     fill: f64,
-    /// In its dead letter queue.
+    /// Messages in its dead letter queue.
     dead_letters: u64,
-    /// What is wrong, worst first.
+    /// Its problems, most severe first.
     troubles: Vec<ProblemView>,
-    /// 0: no contract.
+    /// The active contract version, or 0 if there is no contract.
     schema_version: u32,
     rates: QueueRates,
     counts: Counts,
@@ -179,7 +179,7 @@ struct QueueView<'a> {
     groups: Option<Vec<GroupView>>,
 }
 
-/// Since the broker's start.
+/// Counters since the broker started.
 #[derive(Serialize)]
 struct Counts {
     published: u64,
@@ -224,7 +224,8 @@ impl From<wire::GroupInfo> for GroupView {
 }
 
 impl<'a> State<'a> {
-    /// What `watch` asks for of a sample; `groups` are those of the queues that it wants groups of.
+    /// Selects the part of a sample that `watch` asks for. `groups` holds the groups of the queues
+    /// in `watch.groups`.
     pub(super) fn of(
         sample: &'a Sample,
         watch: &Watch,
@@ -292,7 +293,7 @@ fn watched_routers<'a>(sample: &'a Sample, watch: &Watch) -> Vec<RouterView<'a>>
     jobs.into_iter().map(view).collect()
 }
 
-/// The busier one first, then the one with more messages, then by name.
+/// Orders queues by activity, then by depth, both descending, and then by name.
 fn by_activity(sample: &Sample, a: usize, b: usize) -> Ordering {
     let busy = |at: usize| {
         let QueueRates { published, delivered, acked, dead_lettered } = sample.rates[at];

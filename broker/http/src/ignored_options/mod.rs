@@ -27,7 +27,7 @@ use crate::{HttpState, json_text, openapi};
 use route::{Route, Verdict};
 use vocabulary::{Vocabulary, is_harmless, normalized};
 
-/// The largest body of a DELETE that is searched for options. A larger one is refused.
+/// Maximum size of a DELETE body that is searched for options. A larger one is refused.
 const DELETE_BODY_BYTES_MAX: usize = 64 << 10;
 
 /// The values that a request already has in its path and body, by normalized name. A list has
@@ -166,7 +166,7 @@ fn texts(value: Value) -> Vec<String> {
     }
 }
 
-/// No DELETE route reads its body, which may be a JSON object or a form.
+/// Checks the body of a DELETE, which no route reads. It may be a JSON object or a form.
 async fn check_delete_body(
     vocabulary: &Vocabulary,
     route: &Route,
@@ -208,7 +208,8 @@ fn decode(pair: &str) -> Option<(String, String)> {
     Query::<Vec<(String, String)>>::try_from_uri(&uri).ok()?.0.pop()
 }
 
-/// The refusal of an option in the `place` of a request.
+/// Returns the error for an option in the query or body, as named by `place`, that the route would
+/// ignore.
 pub(crate) fn ignored(name: &str, place: &str, advice: &str) -> Problem {
     let name = Excerpt::<64>::from(name);
     Problem::new(

@@ -105,8 +105,8 @@ impl Route {
         Route { query, body, reach }
     }
 
-    /// Judges an option that the route does not read where the client has put it. `stated` has the
-    /// values of the same option in the path or the body.
+    /// Judges an option that the route does not read from where the client put it. `stated` holds
+    /// the values of the same option in the path or the body.
     pub(super) fn judge(
         &self,
         name: &str,

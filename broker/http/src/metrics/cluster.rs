@@ -6,17 +6,17 @@ use qwerq_broker::front_end::{ClusterStatus, Role};
 
 use super::page::{Page, seconds_of_ms};
 
-/// Counts the changes of leadership that scrapes see. A leader that comes and goes between two
+/// Counts the leader changes that scrapes observe. A leader that is elected and lost between two
 /// scrapes still raises the term.
 #[derive(Debug, Default)]
 pub(crate) struct Leaders {
-    /// One more than the term that was last seen with a leader; 0: none was.
+    /// The last term in which a leader was seen, plus one. It is 0 until a leader is seen.
     seen_term: AtomicU64,
     changes: AtomicU64,
 }
 
 impl Leaders {
-    /// Looks at the status and gives how often leadership has changed since the start.
+    /// Records the current status, and returns the number of leader changes since startup.
     fn changes(&self, status: &ClusterStatus) -> u64 {
         if status.leader.is_some() {
             let before = self.seen_term.swap(status.term + 1, Ordering::Relaxed);

@@ -1,7 +1,7 @@
 //! Metric families for the pauses, limits and filters of groups. No family has a label for lanes,
 //! because clients choose their names.
 //!
-//! `families.rs` decides whether groups are shown one by one.
+//! `families.rs` decides whether each group gets its own series.
 
 use std::time::Duration;
 
@@ -10,10 +10,11 @@ use qwerq_broker::metrics::{GroupStats, QueueStats, Stats};
 use super::families::ALL;
 use super::page::Page;
 
-/// The value of a group. `None`: the group has no sample.
+/// Returns a group's value, or `None` if the group has no sample.
 type OfGroup = fn(&GroupStats) -> Option<String>;
 
-/// The sum over the groups of a queue. A family of limits or filters has none.
+/// Returns the sum over a queue's groups. `None` for the families of limits and filters, which are
+/// not aggregated.
 type Sum = Option<fn(&QueueStats) -> u64>;
 
 const FAMILIES: [(&str, &str, OfGroup, Sum); 6] = [

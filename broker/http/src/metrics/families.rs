@@ -12,18 +12,19 @@ use super::cluster::{self, Leaders};
 use super::page::{Page, plain, seconds, seconds_of_ms};
 use super::process;
 
-/// By default at most this many queues are shown one by one. With more queues there are only sums.
+/// By default, queues get their own series only if there are at most this many. Otherwise only
+/// totals are exported.
 pub(crate) const LABELLED_QUEUES_MAX: usize = 1_000;
 
 /// The same limit for groups.
 const LABELLED_GROUPS_MAX: u64 = 5_000;
 
-/// Stands for all queues, or groups, where they are not shown one by one. Nothing has this name:
+/// The label value of an aggregate over all queues or groups. It cannot clash with a name, because
 /// names begin with a letter or a digit.
 pub(super) const ALL: &str = "_all";
 
-/// The Prometheus text of the counters and of `stats`. `per_queue`: whether each queue and group
-/// has labels; `None`: while there are not too many.
+/// Renders the counters and `stats` in the Prometheus text format. `per_queue` sets whether each
+/// queue and group gets its own series. With `None`, they do unless there are too many.
 pub(crate) fn render(metrics: &Metrics, stats: &Stats, per_queue: Option<bool>) -> String {
     let queues_labelled = per_queue.unwrap_or(stats.queues.len() <= LABELLED_QUEUES_MAX);
     let groups_labelled =
@@ -47,7 +48,7 @@ pub(crate) fn render(metrics: &Metrics, stats: &Stats, per_queue: Option<bool>) 
     page.text
 }
 
-/// The same of a node of a cluster: its own families follow.
+/// Like [`render`], followed by the families of a cluster node.
 pub(crate) fn render_node(
     metrics: &Metrics,
     stats: &Stats,
@@ -318,7 +319,7 @@ fn tls(page: &mut Page, metrics: &Metrics) {
     const EXPIRY: &str = "qwerq_tls_certificate_expiry_timestamp_seconds";
     page.family(EXPIRY, "gauge", "Certificate expiry time, by type of peer.");
     for (peers, valid_until) in ["clients", "nodes"].into_iter().zip(&metrics.tls_valid_until) {
-        // Without a certificate there is no expiry for an alert to warn of.
+        // Without a certificate, export no sample, so that no expiry alert fires.
         if let valid_until @ 1.. = valid_until.get() {
             page.sample(EXPIRY, &[("peers", peers)], valid_until);
         }

@@ -48,7 +48,8 @@ impl Page {
             .expect("writing to a String cannot fail");
     }
 
-    /// One line. Label values are names, versions and numbers, none of which needs escaping.
+    /// Writes one sample. Label values are names, versions and numbers, none of which needs
+    /// escaping.
     pub(super) fn sample(&mut self, name: &str, labels: &[(&str, &str)], value: impl Display) {
         self.text.push_str(name);
         for (i, (label, text)) in labels.iter().enumerate() {
@@ -63,17 +64,17 @@ impl Page {
     }
 }
 
-/// A count as it is.
+/// Formats a count.
 pub(super) fn plain(value: u64) -> String {
     value.to_string()
 }
 
-/// Microseconds as decimal seconds.
+/// Formats microseconds as decimal seconds.
 pub(super) fn seconds(us: u64) -> String {
     decimal(us, 6)
 }
 
-/// Milliseconds as decimal seconds.
+/// Formats milliseconds as decimal seconds.
 pub(super) fn seconds_of_ms(ms: u64) -> String {
     decimal(ms, 3)
 }

@@ -1,6 +1,7 @@
 //! The memory use of this process.
 
-/// Memory of this process that is in RAM, in bytes; `None` where the system does not say.
+/// Returns the resident memory of this process in bytes, or `None` if the system does not report
+/// it.
 pub(super) fn resident_bytes() -> Option<u64> {
     let statm = std::fs::read_to_string("/proc/self/statm").ok()?;
     let pages: u64 = statm.split_whitespace().nth(1)?.parse().ok()?;
