@@ -3,8 +3,9 @@
 
 use crate::{DEAD_LETTER_QUEUE, FLOW_CONTROL, GROUPS, STATUS, V0_1_1, V0_1_2, V0_1_3, VALUES};
 
-/// A feature that the Rust client asks for, and that this version of the broker grants.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// A feature that the Rust client asks for, and that this version of the broker grants. Newer
+/// features compare greater.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Feature {
     /// Lanes, priorities, limits and schedules; see [`FLOW_CONTROL`].
@@ -61,7 +62,7 @@ impl Feature {
 
     /// Marks this feature as required. `what` completes the error "the broker is too old for ...".
     #[must_use]
-    pub fn needed_for(self, what: &'static str) -> Option<Needed> {
+    pub const fn needed_for(self, what: &'static str) -> Option<Needed> {
         Some(Needed { feature: self, what })
     }
 }

@@ -15,6 +15,7 @@ pub mod frame;
 pub mod name;
 pub mod op;
 pub mod opcode;
+pub mod option_features;
 pub mod option_value;
 pub mod parts;
 pub mod printable;

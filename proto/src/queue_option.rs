@@ -1,8 +1,9 @@
 //! The options of a queue in one table: flags and help, REST and its schema, the dashboard, and the
 //! tables in docs/reference/queue-options.md and docs/reference/protocol.md are made from it.
 //!
-//! To add an option, add a field to `QueueOptions` in wire.proto and a row here, then implement it
-//! in the broker's core. The table defines only its syntax and description.
+//! To add an option, add a field to `QueueOptions` in wire.proto and a row here and in
+//! `option_features`, then implement it in the broker's core. This table defines only its syntax
+//! and description.
 
 use crate::wire::QueueOptions;
 use crate::{duration, size};

@@ -10,7 +10,7 @@ use qwerq_proto::{ErrorCode, Opcode};
 
 use crate::support;
 
-const MADE: &str = "Made from the crate qwerq-proto by `cargo xtask bless`.";
+pub(crate) const MADE: &str = "Made from the crate qwerq-proto by `cargo xtask bless`.";
 
 /// The messages that the Python client uses. A message stands before those that have a list of it.
 const PYTHON_MESSAGES: &str = "Hello HelloAck Header Error Parts Part PublishItem Publish \
@@ -44,7 +44,7 @@ fn the_python_runtimes_opcodes_codes_and_messages_are_current() {
     compare("python/runtime/qwerq/wire.py", &python_messages(&support::pool()));
 }
 
-fn compare(file: &str, fresh: &str) {
+pub(crate) fn compare(file: &str, fresh: &str) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../sdk-templates").join(file);
     if std::env::var_os("QWERQ_BLESS").is_some() {
         std::fs::write(&path, fresh).expect("the runtime's folder is writable");
@@ -55,7 +55,7 @@ fn compare(file: &str, fresh: &str) {
     );
 }
 
-fn lines<T>(items: impl IntoIterator<Item = T>, line: impl Fn(T) -> String) -> String {
+pub(crate) fn lines<T>(items: impl IntoIterator<Item = T>, line: impl Fn(T) -> String) -> String {
     items.into_iter().map(|item| line(item) + "\n").collect()
 }
 

@@ -321,6 +321,7 @@ const RUNTIME: &[(&str, &str)] = &[
     ("message_input.ts", include_str!("../typescript/runtime/src/message_input.ts")),
     ("message_plan.ts", include_str!("../typescript/runtime/src/message_plan.ts")),
     ("opcode.ts", include_str!("../typescript/runtime/src/opcode.ts")),
+    ("option_features.ts", include_str!("../typescript/runtime/src/option_features.ts")),
     ("otel.ts", include_str!("../typescript/runtime/src/otel.ts")),
     ("outbox.ts", include_str!("../typescript/runtime/src/outbox.ts")),
     ("outbox_insert.ts", include_str!("../typescript/runtime/src/outbox_insert.ts")),

@@ -26,10 +26,6 @@ const (
 	electionPauseMax = 500 * time.Millisecond
 	// Granted by brokers that are cluster nodes.
 	featureCluster = "cluster"
-	// Covers all protocol additions of version 0.1.1.
-	featureV011 = "0.1.1"
-	// A broker that has featureV012 grants it together with featureV011.
-	featureV012 = "0.1.2"
 )
 
 // link is a connection that has completed the handshake.
@@ -49,9 +45,7 @@ type agreed struct {
 	silence        time.Duration // read timeout after which the broker is presumed dead
 	version        string        // the broker's
 	cluster        bool          // the broker is a cluster node
-	flowControl    bool          // the broker knows lanes, priorities, limits and delay keys
-	v011           bool          // the broker has the feature `0.1.1`
-	v012           bool          // the broker has the feature `0.1.2`
+	features       []string      // the features that the broker has granted
 	claims         bool          // leases can be claimed on a later connection
 }
 
@@ -261,11 +255,9 @@ func agree(ack *wireHelloAck, wanted time.Duration) agreed {
 	a := agreed{
 		maxFrameBytes: ack.MaxFrameBytes, windowRequests: orMax(ack.PublishWindowRequests), windowBytes: orMax(ack.PublishWindowBytes),
 		heartbeat: heartbeat, silence: 2 * heartbeat, cluster: slices.Contains(ack.Features, featureCluster),
-		flowControl: slices.Contains(ack.Features, featureFlowControl),
-		v011:        slices.Contains(ack.Features, featureV011),
-		v012:        slices.Contains(ack.Features, featureV012),
-		claims:      ack.Claims,
-		version:     ack.BrokerVersion,
+		features: ack.Features,
+		claims:   ack.Claims,
+		version:  ack.BrokerVersion,
 	}
 	if a.maxFrameBytes == 0 {
 		a.maxFrameBytes = maxFrameBytesDefault

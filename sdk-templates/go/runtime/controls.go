@@ -68,7 +68,7 @@ func (c *Client) resume(ctx context.Context, queue string, options []PauseOption
 }
 
 func (c *Client) control(ctx context.Context, control *wireControl) error {
-	r := &request{op: opControl, repeats: true, flowControl: "pauses"}
+	r := &request{op: opControl, repeats: true, need: &need{featureFlowControl, "pauses"}}
 	return c.exchange(ctx, r, control, opControlled, &wireControlled{})
 }
 
@@ -103,7 +103,7 @@ func (c *Client) counts(ctx context.Context, queue string) (QueueCounts, string,
 	}
 
 	var controls wireControls
-	r := &request{op: opControlsGet, repeats: true, flowControl: "pauses"}
+	r := &request{op: opControlsGet, repeats: true, need: &need{featureFlowControl, "pauses"}}
 	err := c.exchange(ctx, r, name, opControls, &controls)
 	if err != nil && !errors.Is(err, ErrUnsupported) {
 		return QueueCounts{}, "", err

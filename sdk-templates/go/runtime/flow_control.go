@@ -1,6 +1,4 @@
-// Lanes, priorities, limits and delay keys need the feature `flow-control` of HELLO, and newer
-// options `0.1.1`: an older broker would ignore their fields. Only the connection that writes a
-// frame knows its broker, so the session checks for the feature each time that it sends.
+// Lanes, priorities, limits, and the keys that replace or deduplicate a message.
 
 package qwerq
 
@@ -11,11 +9,10 @@ import (
 )
 
 const (
-	featureFlowControl = "flow-control"
-	priorityDefault    = 4
-	priorityMax        = 9
-	laneBytesMax       = 128
-	delayKeyBytesMax   = 256
+	priorityDefault  = 4
+	priorityMax      = 9
+	laneBytesMax     = 128
+	delayKeyBytesMax = 256
 )
 
 // Lane assigns the message to a lane, such as a tenant. The broker delivers from lanes in turn, so
@@ -43,17 +40,6 @@ func MaxDelay(delay time.Duration) PublishOption {
 // waiting and no group has started it. The key is limited to 1,024 bytes. It cannot be combined
 // with a delay or with parts.
 func UniqueKey(key string) PublishOption { return func(o *publishOptions) { o.uniqueKey = key } }
-
-// needV011 reports whether the options need the feature `0.1.1`.
-func (o *publishOptions) needV011() bool {
-	return o.maxDelay != nil || o.uniqueKey != "" || o.parts != nil || o.part != nil
-}
-
-// needFlowControl reports whether a broker that ignores the options would do something else. The
-// default values mean the same to every broker.
-func (o *publishOptions) needFlowControl() bool {
-	return o.lane != "" || o.delayKey != "" || o.priority != nil && *o.priority != priorityDefault
-}
 
 func checkLength(what, text string, bytesMax int) error {
 	if len(text) > bytesMax {
@@ -92,41 +78,8 @@ func (c *Client) CreateQueueWithFlow(ctx context.Context, name string, options Q
 	all.LaneBy, all.LaneMaxMessages = optional(flow.LaneBy), optional(flow.LaneMaxMessages)
 	all.MaxInFlight, all.LaneMaxInFlight = optional(flow.MaxInFlight), optional(flow.LaneMaxInFlight)
 	all.Rate, all.LaneRate = optional(flow.Rate), optional(flow.LaneRate)
-	r := &request{op: opQueueCreate, repeats: true}
-	if flow != (FlowOptions{}) {
-		r.flowControl = "lanes and delivery limits"
-	}
+	r := &request{op: opQueueCreate, repeats: true, need: neededBy(queueOptionFeatures, marshal(all))}
 	var info wireQueueInfo
 	err := c.exchange(ctx, r, &wireQueueCreate{Name: name, Options: all}, opQueueInfoResponse, &info)
 	return info.info(), err
-}
-
-// withoutFlowControl fails the messages that need flow control and returns the rest. An atomic
-// batch fails as a whole.
-func (c *Client) withoutFlowControl(b *batch) *batch {
-	may := func(e *entry) bool { return !e.receipt.needsFlowControl }
-	return c.keep(b, may, func() error { return unsupported("lanes, priorities and delay keys", !b.lostAt.IsZero()) })
-}
-
-// withoutV011 is the same for the feature `0.1.1`.
-func (c *Client) withoutV011(b *batch) *batch {
-	may := func(e *entry) bool { return !e.receipt.needsV011 }
-	return c.keep(b, may, func() error { return unsupported("unique keys, MaxDelay and parts", !b.lostAt.IsZero()) })
-}
-
-// withoutV012 is the same for the feature `0.1.2`.
-func (c *Client) withoutV012(b *batch) *batch {
-	may := func(e *entry) bool { return !e.receipt.needsV012 }
-	return c.keep(b, may, func() error { return unsupported("a set that requires success", !b.lostAt.IsZero()) })
-}
-
-// unsupported returns the error for a feature that the broker lacks. maybeStored means that the
-// request was already sent to a newer broker.
-func unsupported(what string, maybeStored bool) error {
-	err := &Error{Code: ErrUnsupported, Name: ErrUnsupported.String(), Message: "the broker is too old for " + what + "; update the broker"}
-	if maybeStored {
-		err.Message += " (the message may have been stored before the connection was lost)"
-		err.Details = map[string]string{"sent": "maybe"}
-	}
-	return err
 }

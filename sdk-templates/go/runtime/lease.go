@@ -362,7 +362,7 @@ func (c *Client) settle(l *lease, action leaseAction, confirm bool) (chan error,
 	if !l.held {
 		return nil, staleLease()
 	}
-	if action.snooze && !l.session.agreed.v011 {
+	if action.snooze && !slices.Contains(l.session.agreed.features, featureV011) {
 		action.reason = snoozedOnOldBroker
 		if !c.warnedOfSnooze {
 			c.warnedOfSnooze = true

@@ -31,8 +31,8 @@ func (d *Delivery) Progress(percent int, text string) error {
 	d.client.mu.Lock()
 	defer d.client.mu.Unlock()
 	s := d.lease.session
-	if !s.agreed.v011 {
-		return unsupported("progress", false)
+	if n := (&need{featureV011, "progress"}); s.agreed.lacks(n) {
+		return n.unsupported(false)
 	}
 	if !d.lease.held {
 		return nil

@@ -108,8 +108,7 @@ func (c *Client) handIn(ctx context.Context, to destination, message Outgoing, i
 	l := c.publishQueueOf(to)
 	item, keyed, retry := c.withKey(encoded.item, encoded.keyed)
 	receipt := l.push(item, keyed, retry, cost, c.frameRoom)
-	receipt.end, receipt.needsFlowControl, receipt.needsV011 = end, encoded.needsFlowControl, encoded.needsV011
-	receipt.needsV012 = encoded.needsV012
+	receipt.end, receipt.need, receipt.deduplicates = end, encoded.need, encoded.deduplicates
 	if is == unattended {
 		receipt.submittedTo = to.queue
 	}
@@ -190,8 +189,7 @@ func (c *Client) handInTogether(ctx context.Context, to destination, messages []
 	for i, encoded := range all {
 		item, keyed, retry := c.withKey(encoded.item, encoded.keyed)
 		receipt := b.append(item, keyed, retry, 0, 0)
-		receipt.end, receipt.needsFlowControl, receipt.needsV011 = ends[i], encoded.needsFlowControl, encoded.needsV011
-		receipt.needsV012 = encoded.needsV012
+		receipt.end, receipt.need, receipt.deduplicates = ends[i], encoded.need, encoded.deduplicates
 	}
 	c.mu.Unlock()
 	if err := c.checkFrame(len(b.items)); err != nil {
@@ -257,11 +255,10 @@ func (c *Client) waitForAll(ctx context.Context, receipts []*Receipt) ([]Publish
 
 // encoded is an encoded PublishItem with the flags needed to send and retry it.
 type encoded struct {
-	item             []byte
-	keyed            bool
-	needsFlowControl bool
-	needsV011        bool
-	needsV012        bool
+	item         []byte
+	keyed        bool
+	need         *need
+	deduplicates bool
 }
 
 func (m *Outgoing) options() (o publishOptions) {
@@ -276,6 +273,7 @@ func (m *Outgoing) encode(to destination) (encoded, error) {
 	if err := cmp.Or(checkText("queue", to.queue), o.check()); err != nil {
 		return encoded{}, err
 	}
-	item := make([]byte, 0, len(m.Payload)+64)
-	return encoded{appendItem(item, m.Payload, &o), o.idempotencyKey != "", o.needFlowControl(), o.needV011(), o.requireSuccess}, nil
+	item := appendItem(make([]byte, 0, len(m.Payload)+64), m.Payload, &o)
+	deduplicates := o.uniqueKey != "" || o.parts != nil || o.part != nil
+	return encoded{item, o.idempotencyKey != "", neededBy(publishOptionFeatures, item), deduplicates}, nil
 }

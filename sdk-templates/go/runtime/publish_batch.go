@@ -60,14 +60,13 @@ type Receipt struct {
 	err       error
 
 	// Guarded by the client's lock.
-	batch            *batch
-	unread           bool         // nobody waits for the result any more
-	end              func(Result) // the hooks' result callback, or nil
-	generation       *generation
-	needsFlowControl bool
-	needsV011        bool
-	needsV012        bool
-	submittedTo      string // the queue, if the program may never ask for the result
+	batch        *batch
+	unread       bool         // nobody waits for the result any more
+	end          func(Result) // the hooks' result callback, or nil
+	generation   *generation
+	need         *need
+	deduplicates bool   // a unique key or a set of parts may make it a duplicate
+	submittedTo  string // the queue, if the program may never ask for the result
 }
 
 // Wait blocks until the publish has succeeded or failed. If ctx is done first, it returns ctx.Err()
@@ -179,7 +178,7 @@ func (c *Client) resolve(b *batch, result func(position int) (Published, error))
 		if e.retry != 0 {
 			// Hide duplicates caused by the client's own retries. A message sent only once can
 			// still be a duplicate because of its unique key or parts.
-			e.receipt.published.Duplicate = e.receipt.published.Duplicate && e.receipt.needsV011 && b.lostAt.IsZero()
+			e.receipt.published.Duplicate = e.receipt.published.Duplicate && e.receipt.deduplicates && b.lostAt.IsZero()
 			c.retryKeys.settle(e.retry)
 		}
 		if r := e.receipt; r.err != nil && r.submittedTo != "" {

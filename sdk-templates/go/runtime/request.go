@@ -23,10 +23,7 @@ type request struct {
 	kind    requestKind
 	payload []byte
 	repeats bool
-	// If the request needs the `flow-control` feature, its description for the error message.
-	flowControl string
-	// The same for the feature `0.1.1`.
-	v011    string
+	need    *need
 	refused int // how often the broker has answered `overloaded`
 	// Called once, under Client.mu. Nil if the caller stopped waiting.
 	done func(answer)

@@ -50,16 +50,18 @@ func (d *Delivery) ackWith(result *ackResult) error {
 		return d.Ack()
 	}
 	if d.lease != nil && !d.brokerKeepsResults() {
-		return unsupported("results", false)
+		return needResults.unsupported(false)
 	}
 	_ = d.settle(leaseAction{op: opAck, result: result})
 	return result.wrong
 }
 
+var needResults = &need{featureV011, "results"}
+
 func (d *Delivery) brokerKeepsResults() bool {
 	d.client.mu.Lock()
 	defer d.client.mu.Unlock()
-	return d.lease.session.agreed.v011
+	return !d.lease.session.agreed.lacks(needResults)
 }
 
 // returned saves a handler's result until the hooks have run. They see an invalid result as a

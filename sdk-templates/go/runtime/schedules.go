@@ -79,7 +79,7 @@ func (q *Queue[M]) UpsertSchedule(ctx context.Context, name string, body M, opti
 	send := func(op opcode) error {
 		r := scheduleRequest(op)
 		if options.Jitter != 0 {
-			r.v011 = "the jitter of a schedule"
+			r.need = &need{featureV011, "the jitter of a schedule"}
 		}
 		return q.client.exchange(ctx, r, set, opScheduleInfoResponse, &info)
 	}
@@ -153,7 +153,7 @@ func (q *Queue[M]) scheduleNames(ctx context.Context) (names []*wireScheduleName
 
 func scheduleRequest(op opcode) *request {
 	// A repeated delete would report a schedule as missing that the first request has removed.
-	return &request{op: op, repeats: op != opScheduleDelete, flowControl: "schedules"}
+	return &request{op: op, repeats: op != opScheduleDelete, need: &need{featureFlowControl, "schedules"}}
 }
 
 func (o *ScheduleOptions) toWire() (*wireScheduleSet, error) {

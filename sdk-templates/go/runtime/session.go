@@ -355,16 +355,12 @@ func (s *session) send(r *request) {
 	if r.kind == kindRequest && r.done == nil {
 		return
 	}
-	if r.flowControl != "" && !s.agreed.flowControl {
-		r.answer(answer{err: unsupported(r.flowControl, false)})
-		return
-	}
-	if r.v011 != "" && !s.agreed.v011 {
-		r.answer(answer{err: unsupported(r.v011, false)})
-		return
-	}
-	if r.kind == kindConsume && r.subscription.options.returnsResults && !s.agreed.v011 {
-		s.onConsumeRefused(r.subscription, unsupported("results", false), time.Now())
+	if s.agreed.lacks(r.need) {
+		if err := r.need.unsupported(false); r.kind == kindConsume {
+			s.onConsumeRefused(r.subscription, err, time.Now())
+		} else {
+			r.answer(answer{err: err})
+		}
 		return
 	}
 	if len(r.payload)+4 > int(s.agreed.maxFrameBytes) {
@@ -410,16 +406,7 @@ func (s *session) sendPublishes() {
 		if b.sweep(); len(b.entries) == 0 {
 			continue
 		}
-		if b = c.inTime(b); b != nil && !s.agreed.flowControl {
-			b = c.withoutFlowControl(b)
-		}
-		if b != nil && !s.agreed.v012 {
-			b = c.withoutV012(b)
-		}
-		if b != nil && !s.agreed.v011 {
-			b = c.withoutV011(b)
-		}
-		if b == nil {
+		if b = s.supported(c.inTime(b)); b == nil {
 			continue
 		}
 		b.sent = true

@@ -377,7 +377,11 @@ const (
 func (c *Client) sendConsume(s *Subscription) {
 	consume := s.toWire()
 	consume.Claims = consume.FollowsControls && c.session != nil && c.session.agreed.claims
-	c.out = append(c.out, &request{id: c.nextRequest(), op: opConsume, kind: kindConsume, payload: marshal(consume), subscription: s})
+	r := &request{id: c.nextRequest(), op: opConsume, kind: kindConsume, payload: marshal(consume), subscription: s}
+	if s.options.returnsResults {
+		r.need = needResults
+	}
+	c.out = append(c.out, r)
 	if s.credit != nil {
 		c.postLocked(opCredit, marshal(s.credit))
 	}

@@ -103,26 +103,36 @@ func (s *step) UnmarshalJSON(text []byte) error {
 
 // options are what stands behind a verb that takes an object.
 type options struct {
-	Queue          string
-	Payload        string
-	Key            string
-	Name           string
-	Concurrency    uint32
-	Prefetch       uint32
-	Lane, ID, Rate string
-	Shared, Group  string
-	Cron, TZ       string
-	ForMs          int `json:"for_ms"`
-	EveryMs        int `json:"every_ms"`
-	Priority       *int
-	Messages       []options
-	DelayKey       string `json:"delay_key"`
-	DelayMs        int    `json:"delay_ms"`
-	TimeoutMs      int    `json:"timeout_ms"`
-	WaitMs         int    `json:"wait_ms"`
-	AfterMs        int    `json:"after_ms"`
-	GraceMs        int    `json:"grace_ms"`
-	MaxLeaseMs     int    `json:"max_lease_ms"`
+	Queue           string
+	Payload         string
+	Key             string
+	Name            string
+	Concurrency     uint32
+	Prefetch        uint32
+	Lane, ID, Rate  string
+	Shared, Group   string
+	Cron, TZ        string
+	ForMs           int `json:"for_ms"`
+	EveryMs         int `json:"every_ms"`
+	Priority        *int
+	Messages        []options
+	DelayKey        string `json:"delay_key"`
+	DelayMs         int    `json:"delay_ms"`
+	MaxDelayMs      int    `json:"max_delay_ms"`
+	UniqueKey       string `json:"unique_key"`
+	Parts           int
+	RequireSuccess  bool   `json:"require_success"`
+	PartOf          string `json:"part_of"`
+	LaneBy          string `json:"lane_by"`
+	LaneRate        string `json:"lane_rate"`
+	LaneMaxMessages uint64 `json:"lane_max_messages"`
+	MaxInFlight     uint64 `json:"max_in_flight"`
+	LaneMaxInFlight uint64 `json:"lane_max_in_flight"`
+	TimeoutMs       int    `json:"timeout_ms"`
+	WaitMs          int    `json:"wait_ms"`
+	AfterMs         int    `json:"after_ms"`
+	GraceMs         int    `json:"grace_ms"`
+	MaxLeaseMs      int    `json:"max_lease_ms"`
 }
 
 // player is the client's side of one case.
@@ -290,8 +300,7 @@ func (p *player) run(s *step) (any, error) {
 		removed, err := p.cancel(ctx, &o)
 		return map[bool]string{false: "absent", true: "removed"}[removed], err
 	case "create_queue":
-		_, err := p.client.CreateQueueWithFlow(ctx, o.Queue, qwerq.QueueOptions{}, qwerq.FlowOptions{Rate: o.Rate})
-		return nil, err
+		return nil, p.createQueue(ctx, &o)
 	case "pause", "resume", "counts", "upsert_schedule", "schedules", "delete_schedule":
 		return p.manage(ctx, s.verb, &o)
 	case "look":
@@ -380,7 +389,34 @@ func publishing(o *options) (all []qwerq.PublishOption) {
 	if o.DelayMs != 0 {
 		all = append(all, qwerq.Delay(milliseconds(o.DelayMs)))
 	}
+	if o.MaxDelayMs != 0 {
+		all = append(all, qwerq.MaxDelay(milliseconds(o.MaxDelayMs)))
+	}
+	if o.UniqueKey != "" {
+		all = append(all, qwerq.UniqueKey(o.UniqueKey))
+	}
+	if o.Parts != 0 {
+		all = append(all, qwerq.Parts(o.Parts))
+	}
+	if o.RequireSuccess {
+		all = append(all, qwerq.RequireSuccess())
+	}
+	if o.PartOf != "" {
+		all = append(all, qwerq.PartOf(qwerq.Part{DelayKey: o.PartOf}))
+	}
 	return all
+}
+
+func (p *player) createQueue(ctx context.Context, o *options) error {
+	flow := qwerq.FlowOptions{
+		LaneBy: o.LaneBy, LaneMaxMessages: o.LaneMaxMessages, MaxInFlight: o.MaxInFlight,
+		LaneMaxInFlight: o.LaneMaxInFlight, Rate: o.Rate, LaneRate: o.LaneRate,
+	}
+	if flow == (qwerq.FlowOptions{}) {
+		return qwerq.Fail(qwerq.ErrUnsupported, "the Go client does not offer this option")
+	}
+	_, err := p.client.CreateQueueWithFlow(ctx, o.Queue, qwerq.QueueOptions{}, flow)
+	return err
 }
 
 func (p *player) cancel(ctx context.Context, o *options) (bool, error) {

@@ -11,6 +11,8 @@ from .delivery import Source, StoredMessage
 from .delivery_decoder import decode_fetched, read_message
 from .durations import Duration, milliseconds
 from .errors import checked_count
+from .features import needed_by
+from .option_features import QUEUE, Need
 from .request import Request
 from .subscription import StartAt, wire_start_at
 from .unawaited import watched
@@ -82,18 +84,10 @@ class Admin:
         reply: type[T],
         *,
         repeats: bool = False,
-        flow_control: str = "",
-        needs_0_1_1: str = "",
+        need: Need | None = None,
     ) -> T:
         """Sends a request and decodes its reply. With `repeats`, it is resent after a reconnect."""
-        request = Request(
-            code,
-            encode(message),
-            expect,
-            repeats=repeats,
-            flow_control=flow_control,
-            needs_0_1_1=needs_0_1_1,
-        )
+        request = Request(code, encode(message), expect, repeats=repeats, need=need)
         return decode(reply, await self.send(request))
 
     async def send(self, request: Request) -> bytes:
@@ -152,24 +146,6 @@ class Admin:
             keep_finished_bytes=keep_finished_bytes,
             find_by=find_by,
         )
-        has_flow = any(
-            value is not None
-            for value in (
-                lane_by,
-                lane_max_messages,
-                max_in_flight,
-                rate,
-                lane_max_in_flight,
-                lane_rate,
-            )
-        )
-        needs = "lanes and limits of deliveries" if has_flow else ""
-        records = (
-            "records of finished messages"
-            if any(value is not None for value in (keep_finished, keep_finished_bytes, find_by))
-            else ""
-        )
-        newer = "a burst" if burst or lane_burst else records
         message = QueueCreate(name, options)
         info = await self.ask(
             opcode.QUEUE_CREATE,
@@ -177,8 +153,7 @@ class Admin:
             opcode.QUEUE_INFO_RESPONSE,
             WireQueueInfo,
             repeats=True,
-            flow_control=needs,
-            needs_0_1_1=newer,
+            need=needed_by(QUEUE, vars(options)),
         )
         return _info(info)
 

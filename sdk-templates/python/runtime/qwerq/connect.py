@@ -12,8 +12,8 @@ from . import opcode
 from .addresses import Route, host_and_port
 from .codec import decode, encode
 from .errors import ConnectError, FaultError, ProtocolError, QwerqError, UnavailableError, from_wire
-from .flow_control import FLOW_CONTROL
 from .frame import FRAME_BYTES_BEFORE_HELLO, FRAME_BYTES_DEFAULT, Frame, FrameDecoder, encode_frame
+from .option_features import FLOW_CONTROL, V0_1_1
 from .session import Agreed, Session
 from .time_limit import limited
 from .tls import Tls, context_of, explained
@@ -34,12 +34,6 @@ SOON = 1.0
 
 CLUSTER = "cluster"
 """The protocol feature that reveals whether the broker is a cluster node."""
-
-V0_1_1 = "0.1.1"
-"""The protocol feature that covers everything added in version 0.1.1."""
-
-V0_1_2 = "0.1.2"
-"""The same for version 0.1.2. A broker grants it together with `V0_1_1`."""
 
 
 @dataclass(frozen=True)
@@ -210,9 +204,7 @@ def _agree(frame: Frame, wanted: float | None) -> Agreed:
         session=ack.session,
         broker_version=ack.broker_version,
         is_cluster=CLUSTER in ack.features,
-        has_flow_control=FLOW_CONTROL in ack.features,
-        has_0_1_1=V0_1_1 in ack.features,
-        has_0_1_2=V0_1_2 in ack.features,
+        features=frozenset(ack.features),
         has_claims=ack.claims,
     )
 

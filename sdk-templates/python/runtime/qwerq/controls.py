@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from . import opcode, wire
 from .admin import Admin
 from .errors import IgnoreRefusal
+from .option_features import FLOW_CONTROL
 
 __all__ = ["QueueCounts", "control", "inspect_queue"]
 
@@ -37,7 +38,7 @@ async def control(admin: Admin, change: wire.Control) -> None:
         opcode.CONTROLLED,
         wire.Controlled,
         repeats=True,
-        flow_control="pauses",
+        need=(FLOW_CONTROL, "pauses"),
     )
 
 
@@ -56,7 +57,7 @@ async def inspect_queue(admin: Admin, queue: str) -> tuple[QueueCounts, str]:
             opcode.CONTROLS,
             wire.Controls,
             repeats=True,
-            flow_control="pauses",
+            need=(FLOW_CONTROL, "pauses"),
         )
         paused = controls.pause is not None
 

@@ -19,7 +19,7 @@ from . import opcode, wire
 from .codec import encode, utf8
 from .durations import milliseconds
 from .errors import DisconnectedError, QwerqError, stale_lease
-from .flow_control import unsupported
+from .features import unsupported
 from .progress import Progress, Throttle
 from .report import BLOCKED_ADVICE, warn
 from .shutdown import Running

@@ -33,15 +33,7 @@ if TYPE_CHECKING:
 
 __all__ = ["MessageProxy", "Parent"]
 
-_REQUEST_FIELDS = (
-    "opcode",
-    "payload",
-    "expect",
-    "repeats",
-    "may_wait",
-    "flow_control",
-    "needs_0_1_1",
-)
+_REQUEST_FIELDS = ("opcode", "payload", "expect", "repeats", "may_wait", "need")
 
 
 class Parent:

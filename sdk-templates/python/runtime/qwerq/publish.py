@@ -17,9 +17,7 @@ from .durations import Duration, epoch_milliseconds, milliseconds
 from .errors import QwerqError, from_wire
 from .flow_control import (
     DELAY_KEY_BYTES_MAX,
-    FLOW_OPTIONS,
     LANE_BYTES_MAX,
-    SET_OPTIONS,
     UNIQUE_KEY_BYTES_MAX,
     checked_priority,
     checked_text,
@@ -222,26 +220,24 @@ def _encode_options(options: PublishOptions, retry_key: str | None) -> bytes:
         out.append(b"\x38" + varint.write(milliseconds(ttl)))
     if (own_id := options.get("id")) is not None:
         out.append(_bytes_field(0x42, MessageId.of(own_id)))
-    if not FLOW_OPTIONS.isdisjoint(options):
-        if (lane := options.get("lane")) is not None:
-            out.append(_bytes_field(0x4A, checked_text(lane, "the lane", LANE_BYTES_MAX)))
-        if (priority := options.get("priority")) is not None:
-            out.append(b"\x50" + varint.write(checked_priority(priority)))
-        if (delay_key := options.get("delay_key")) is not None:
-            out.append(
-                _bytes_field(0x5A, checked_text(delay_key, "the delay key", DELAY_KEY_BYTES_MAX))
-            )
-    if not SET_OPTIONS.isdisjoint(options):
-        if (max_delay := options.get("max_delay")) is not None:
-            out.append(b"\x68" + varint.write(milliseconds(max_delay)))
-        if (unique_key := options.get("unique_key")) is not None:
-            out.append(
-                _bytes_field(0x72, checked_text(unique_key, "the unique key", UNIQUE_KEY_BYTES_MAX))
-            )
-        if (parts := options.get("parts")) is not None:
-            out.append(_bytes_field(0x7A, encode_parts(parts)))
-        if (part := options.get("part")) is not None:
-            out.append(_bytes_field(0x82, encode_part(part)))
+    if (lane := options.get("lane")) is not None:
+        out.append(_bytes_field(0x4A, checked_text(lane, "the lane", LANE_BYTES_MAX)))
+    if (priority := options.get("priority")) is not None:
+        out.append(b"\x50" + varint.write(checked_priority(priority)))
+    if (delay_key := options.get("delay_key")) is not None:
+        out.append(
+            _bytes_field(0x5A, checked_text(delay_key, "the delay key", DELAY_KEY_BYTES_MAX))
+        )
+    if (max_delay := options.get("max_delay")) is not None:
+        out.append(b"\x68" + varint.write(milliseconds(max_delay)))
+    if (unique_key := options.get("unique_key")) is not None:
+        out.append(
+            _bytes_field(0x72, checked_text(unique_key, "the unique key", UNIQUE_KEY_BYTES_MAX))
+        )
+    if (parts := options.get("parts")) is not None:
+        out.append(_bytes_field(0x7A, encode_parts(parts)))
+    if (part := options.get("part")) is not None:
+        out.append(_bytes_field(0x82, encode_part(part)))
     return b"".join(out)
 
 

@@ -12,6 +12,7 @@ from typing import Any
 
 from .codec import utf8
 from .errors import QwerqError
+from .option_features import Need
 from .publish import Published
 from .report import warn
 from .varint import write
@@ -57,6 +58,7 @@ class Receipt:
         "_waiter",
         "_when_resolved",
         "cost",
+        "deduplicates",
         "group",
         "is_submitted",
         "is_unwanted",
@@ -64,9 +66,7 @@ class Receipt:
         "keyed",
         "maybe_stored",
         "messages",
-        "needs_0_1_1",
-        "needs_0_1_2",
-        "needs_flow_control",
+        "need",
         "queue",
         "retry",
         "state",
@@ -93,7 +93,9 @@ class Receipt:
         self.is_unwanted = False
         # An atomic batch, which goes as a whole.
         self.group: Sequence[Receipt] | None = None
-        self.needs_flow_control = self.needs_0_1_1 = self.needs_0_1_2 = False
+        self.need: Need | None = None
+        # A unique key or a set of parts may make it a duplicate.
+        self.deduplicates = False
         self._generation = generation = queue.generation
         generation.count += 1
         self._result: Published | QwerqError | None = None

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from . import opcode
 from .errors import DisconnectedError, ProtocolError, QwerqError, UnavailableError
-from .flow_control import unsupported
+from .features import unsupported
 from .frame import Frame
 from .publish import Published, decode_publish_ack
 from .publish_batch import GONE, SENT, WAITING, Batch, PublishQueue, Receipt
@@ -25,9 +25,7 @@ __all__ = [
     "put_back",
     "resolve",
     "resolve_all",
-    "without_0_1_1",
-    "without_0_1_2",
-    "without_flow_control",
+    "supported",
 ]
 
 
@@ -151,28 +149,19 @@ def in_time(work: Work, batch: Batch) -> Batch | None:
     return _keep(work, batch, lambda entry: not entry.retry)
 
 
-def without_flow_control(work: Work, batch: Batch) -> Batch | None:
-    """Fails messages that need the `flow-control` feature, and returns the rest."""
-    if not any([entry.needs_flow_control for entry in batch.entries]):
+def supported(work: Work, batch: Batch | None, features: frozenset[str]) -> Batch | None:
+    """Fails the messages that a broker with these features is too old for, and returns the rest."""
+    if batch is None:
+        return None
+    missing = [
+        entry.need for entry in batch.entries if entry.need and entry.need[0] not in features
+    ]
+    if not missing:
         return batch
-    error = unsupported("lanes, priorities and delay keys", batch.lost_at is not None)
-    return _keep(work, batch, lambda entry: not entry.needs_flow_control, error)
 
-
-def without_0_1_1(work: Work, batch: Batch) -> Batch | None:
-    """Fails messages that need the `0.1.1` feature, and returns the rest."""
-    if not any([entry.needs_0_1_1 for entry in batch.entries]):
-        return batch
-    error = unsupported("a longest delay, unique keys and parts", batch.lost_at is not None)
-    return _keep(work, batch, lambda entry: not entry.needs_0_1_1, error)
-
-
-def without_0_1_2(work: Work, batch: Batch) -> Batch | None:
-    """Fails messages that need the `0.1.2` feature, and returns the rest."""
-    if not any([entry.needs_0_1_2 for entry in batch.entries]):
-        return batch
-    error = unsupported("a set that requires success", batch.lost_at is not None)
-    return _keep(work, batch, lambda entry: not entry.needs_0_1_2, error)
+    error = unsupported(missing[0][1], batch.lost_at is not None)
+    rest = _keep(work, batch, lambda entry: entry.need != missing[0], error)
+    return supported(work, rest, features)
 
 
 def _keep(
@@ -205,7 +194,7 @@ def resolve(
             continue
         if entry.retry:
             work.retry_keys.settle(entry.retry)
-            if isinstance(result, Published) and (entry.maybe_stored or not entry.needs_0_1_1):
+            if isinstance(result, Published) and (entry.maybe_stored or not entry.deduplicates):
                 # Hide duplicates caused by the client's own resend. A message sent only once can
                 # still be a real duplicate, by its unique key or parts.
                 result.duplicate = False

@@ -12,8 +12,9 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 from .codec import utf8
 from .durations import Duration, seconds
 from .errors import BatchError, ClosedError, QwerqError, UnconfirmedError, invalid, too_large
-from .flow_control import FLOW_OPTIONS, SET_OPTIONS, needs_0_1_1, needs_0_1_2, needs_flow_control
+from .features import needed_by
 from .hooks import Done, Hooks, Publishing
+from .option_features import PUBLISH
 from .publish import Published, PublishOptions, encode_item
 from .publish_batch import SENT, WAITING, PublishQueue, Receipt
 from .report import warn
@@ -284,11 +285,9 @@ class Publisher:
             retry,
             self._window.cost(size),
         )
-        if options and not FLOW_OPTIONS.isdisjoint(options):
-            receipt.needs_flow_control = needs_flow_control(options)
-        if options and not SET_OPTIONS.isdisjoint(options):
-            receipt.needs_0_1_1 = needs_0_1_1(options)
-            receipt.needs_0_1_2 = needs_0_1_2(options)
+        if options and (need := needed_by(PUBLISH, options)) is not None:
+            receipt.need = need
+            receipt.deduplicates = any(map(options.get, ("unique_key", "parts", "part")))
         return receipt
 
     def _forgo(self, receipt: Receipt, error: BaseException) -> None:

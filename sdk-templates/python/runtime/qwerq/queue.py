@@ -27,6 +27,7 @@ from .errors import DecodeError, QwerqError, checked_count, invalid
 from .flow_control import DELAY_KEY_BYTES_MAX, checked_text
 from .handling import Batching, HandlerOptions, Handling
 from .message_id import MessageId
+from .option_features import FLOW_CONTROL, V0_1_1
 from .parts import Part, Parts
 from .publish import NO_OPTIONS, Published, PublishedParts, PublishOptions
 from .publish_batch import Receipt
@@ -310,13 +311,12 @@ class BaseQueue(Generic[T, Group, Body, Records]):
         await self._client._publisher.answered(self.name)
         # It does not repeat: a second request would answer False for a message that the first one
         # has removed.
-        what = "cancelling a delayed message"
         cancelled = await self._client.admin.ask(
             opcode.CANCEL_DELAYED,
             cancel,
             opcode.DELAYED_CANCELLED,
             DelayedCancelled,
-            flow_control=what,
+            need=(FLOW_CONTROL, "cancelling a delayed message"),
         )
         return cancelled.removed
 
@@ -362,7 +362,7 @@ class BaseQueue(Generic[T, Group, Body, Records]):
             opcode.MESSAGE_STATUS_RESPONSE,
             MessageStatusResponse,
             repeats=True,
-            needs_0_1_1="the status of a message",
+            need=(V0_1_1, "the status of a message"),
         )
         return status_of(answer, self._decode_result)
 
@@ -399,7 +399,7 @@ class BaseQueue(Generic[T, Group, Body, Records]):
         options: ConsumeOptions,
         *,
         adaptive: bool,
-        needs_0_1_1: str = "",
+        returns_results: bool = False,
         shared_limit: tuple[int, int] = (0, 0),
     ) -> Subscription[Body]:
         options = self._with_reads(options)
@@ -412,7 +412,7 @@ class BaseQueue(Generic[T, Group, Body, Records]):
             self._fingerprint,
             options,
             adaptive=adaptive,
-            needs_0_1_1=needs_0_1_1,
+            returns_results=returns_results,
             shared_limit=shared_limit,
         )
 
@@ -480,12 +480,10 @@ class BaseQueue(Generic[T, Group, Body, Records]):
             around = partial(returning, writer=results)
         elif (kind := _result_type(self.contract)) is not None:
             around = partial(ignoring, queue=self.name, kind=kind)
-        # An older broker would take the ack and drop the result.
-        needs = "" if results is None else "results"
         subscription = self._subscribe(
             consuming,
             adaptive=batching is None and options.get("prefetch") is None,
-            needs_0_1_1=needs,
+            returns_results=results is not None,
             shared_limit=shared_limit,
         )
         return Handling(

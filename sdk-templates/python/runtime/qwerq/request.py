@@ -11,6 +11,7 @@ from .delivery_decoder import Deliver
 from .errors import DisconnectedError, ProtocolError, QwerqError, call_lost
 from .frame import Frame
 from .lease import Leases
+from .option_features import Need
 from .orphans import Orphans
 from .publish_batch import PublishQueue
 from .publish_window import Window
@@ -58,8 +59,8 @@ class Receiver(Protocol):
     number: int
     was_open: bool
     """Whether the broker has ever accepted the subscription."""
-    needs_0_1_1: str
-    """Names the capability that requires the `0.1.1` feature, or is empty."""
+    need: Need | None
+    """The feature that the broker must have."""
 
     @property
     def queue(self) -> str:
@@ -143,11 +144,10 @@ class Request:
 
     __slots__ = (
         "expect",
-        "flow_control",
         "id",
         "is_cancelled",
         "may_wait",
-        "needs_0_1_1",
+        "need",
         "opcode",
         "payload",
         "refusals",
@@ -163,8 +163,7 @@ class Request:
         *,
         repeats: bool = False,
         may_wait: bool = False,
-        flow_control: str = "",
-        needs_0_1_1: str = "",
+        need: Need | None = None,
     ) -> None:
         self.opcode = opcode
         self.payload = payload
@@ -173,10 +172,7 @@ class Request:
         self.repeats = repeats
         # Whether the reply may depend on another client, as for a call or a long poll.
         self.may_wait = may_wait
-        # Names the capability that requires the `flow-control` feature, or is empty.
-        self.flow_control = flow_control
-        # Names the capability that requires the `0.1.1` feature, or is empty.
-        self.needs_0_1_1 = needs_0_1_1
+        self.need = need
         # How often the broker has answered `overloaded`.
         self.refusals = 0
         self.is_cancelled = False

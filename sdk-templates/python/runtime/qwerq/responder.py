@@ -17,6 +17,7 @@ from .delivery import Decode
 from .delivery_decoder import Deliver
 from .errors import ClosedError, DecodeError, QwerqError
 from .failure import INTERNAL, wire_error
+from .option_features import Need
 from .report import warn
 from .subscription import PREFETCH_MAX, TURN, checked
 from .threads import Threads
@@ -83,7 +84,7 @@ class Responder:
         """Internal; use `Service.serve`."""
         self.number = number
         self.was_open = False
-        self.needs_0_1_1 = ""
+        self.need: Need | None = None
         self.queue = queue
         self._connection = connection
         self._contract = contract

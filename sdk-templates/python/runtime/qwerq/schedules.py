@@ -13,9 +13,12 @@ from .delivery import Source
 from .durations import Duration, date, milliseconds
 from .errors import DecodeError, IgnoreRefusal, invalid
 from .flow_control import checked_priority
+from .option_features import FLOW_CONTROL, V0_1_1, Need
 from .responder import headers_of
 
 __all__ = ["Schedule", "ScheduleOptions", "delete_schedule", "list_schedules", "upsert_schedule"]
+
+_SCHEDULES = (FLOW_CONTROL, "schedules")
 
 T = TypeVar("T")
 
@@ -93,12 +96,12 @@ async def upsert_schedule(
         jitter_ms=_optional_ms(options.get("jitter")),
         from_code=True,
     )
-    needs = "the jitter of a schedule" if request.jitter_ms else ""
+    need = (V0_1_1, "the jitter of a schedule") if request.jitter_ms else _SCHEDULES
 
     # A broker before 0.1.2 does not replace an existing schedule.
     with IgnoreRefusal("schedule-exists"):
-        return _schedule(await _ask(admin, opcode.SCHEDULE_CREATE, request, needs), body)
-    return _schedule(await _ask(admin, opcode.SCHEDULE_UPDATE, request, needs), body)
+        return _schedule(await _ask(admin, opcode.SCHEDULE_CREATE, request, need), body)
+    return _schedule(await _ask(admin, opcode.SCHEDULE_UPDATE, request, need), body)
 
 
 async def list_schedules(admin: Admin, source: Source) -> list[Schedule[Any]]:
@@ -115,9 +118,7 @@ async def delete_schedule(admin: Admin, queue: str, name: str) -> bool:
     """Implements `Queue.delete_schedule`."""
     with IgnoreRefusal("schedule-not-found"):
         request = wire.ScheduleName(queue, name)
-        await admin.ask(
-            opcode.SCHEDULE_DELETE, request, opcode.DONE, wire.Done, flow_control="schedules"
-        )
+        await admin.ask(opcode.SCHEDULE_DELETE, request, opcode.DONE, wire.Done, need=_SCHEDULES)
         return True
     return False
 
@@ -132,7 +133,7 @@ async def _names(admin: Admin, queue: str) -> list[str]:
             opcode.SCHEDULE_LIST_RESPONSE,
             wire.ScheduleListResponse,
             repeats=True,
-            flow_control="schedules",
+            need=_SCHEDULES,
         )
         names.extend(info.name for info in page.schedules)
         if not page.next:
@@ -140,15 +141,16 @@ async def _names(admin: Admin, queue: str) -> list[str]:
         after = page.next
 
 
-async def _ask(admin: Admin, code: int, request: object, needs: str = "") -> wire.ScheduleInfo:
+async def _ask(
+    admin: Admin, code: int, request: object, need: Need = _SCHEDULES
+) -> wire.ScheduleInfo:
     return await admin.ask(
         code,
         request,
         opcode.SCHEDULE_INFO_RESPONSE,
         wire.ScheduleInfo,
         repeats=True,
-        flow_control="schedules",
-        needs_0_1_1=needs,
+        need=need,
     )
 
 

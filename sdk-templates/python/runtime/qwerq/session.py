@@ -17,19 +17,12 @@ from . import opcode
 from .codec import decode, encode
 from .delivery_decoder import decode_deliver, decode_fetched, lease_ids
 from .errors import ProtocolError, QwerqError, from_wire, stale_lease, too_large
-from .flow_control import FLOW_OPTIONS, SET_OPTIONS, needs_0_1_2, unsupported
+from .features import needed_by, unsupported
 from .frame import Frame, encode_frame
 from .lease import ACK, Note
+from .option_features import PUBLISH, V0_1_1, Need
 from .publish_batch import BATCH_BYTES_MAX, Batch, PublishQueue
-from .publish_sent import (
-    SentPublish,
-    in_time,
-    put_back,
-    resolve_all,
-    without_0_1_1,
-    without_0_1_2,
-    without_flow_control,
-)
+from .publish_sent import SentPublish, in_time, put_back, resolve_all, supported
 from .report import BLOCKED_ADVICE, warn, warn_of_contract
 from .request import Receiver, Request, Sent, Work, expect
 from .responder import give_back
@@ -90,14 +83,14 @@ class Agreed:
     broker_version: str
     is_cluster: bool
     """The broker is a node of a cluster, so that another one may take over."""
-    has_flow_control: bool
-    """The broker knows lanes, priorities, limits and delay keys."""
-    has_0_1_1: bool
-    """The broker knows snoozes, results, unique keys and parts."""
-    has_0_1_2: bool
-    """The broker knows what version 0.1.2 adds."""
+    features: frozenset[str]
+    """The features that the broker has granted."""
     has_claims: bool = False
     """The broker lets a new connection claim the leases of an earlier one."""
+
+    def refusal(self, need: Need | None) -> QwerqError | None:
+        """Returns the error for a request whose feature the broker lacks."""
+        return None if need is None or need[0] in self.features else unsupported(need[1])
 
 
 @dataclass(frozen=True)
@@ -172,7 +165,7 @@ class Session(asyncio.Protocol):
         if self.agreed.has_claims:
             for frame in self.work.settlements.frames():
                 self._put(frame)
-        report_now = self.catch_up if self.agreed.has_0_1_1 else None
+        report_now = self.catch_up if V0_1_1 in self.agreed.features else None
         self.leases.connected(self.wake, report_now, self.agreed.has_claims)
         for note in self.leases.take_notes():
             self._send_note(note)
@@ -238,8 +231,8 @@ class Session(asyncio.Protocol):
 
     def open(self, receiver: Receiver) -> None:
         """Opens a subscription."""
-        if receiver.needs_0_1_1 and not self.agreed.has_0_1_1:
-            _SentConsume(receiver).refused(self, unsupported(receiver.needs_0_1_1))
+        if (refusal := self.agreed.refusal(receiver.need)) is not None:
+            _SentConsume(receiver).refused(self, refusal)
             return
         consume = receiver.consume()
         consume.claims = consume.follows_controls and self.agreed.has_claims
@@ -359,12 +352,7 @@ class Session(asyncio.Protocol):
 
     def understands(self, options: PublishOptions) -> bool:
         """The broker has the features for all these options."""
-        agreed = self.agreed
-        if not agreed.has_0_1_2 and needs_0_1_2(options):
-            return False
-        return (agreed.has_flow_control or FLOW_OPTIONS.isdisjoint(options)) and (
-            agreed.has_0_1_1 or SET_OPTIONS.isdisjoint(options)
-        )
+        return not options or self.agreed.refusal(needed_by(PUBLISH, options)) is None
 
     def lend(self, borrowed: BorrowedSocket) -> None:
         """Leaves the socket alone until `take_back`."""
@@ -422,7 +410,7 @@ class Session(asyncio.Protocol):
         self._arm()
 
     def _send_note(self, note: Note) -> None:
-        if note.action.snooze and not self.agreed.has_0_1_1:
+        if note.action.snooze and V0_1_1 not in self.agreed.features:
             note.action = note.action._replace(reason=SNOOZE_COUNTS)
             if not self.work.is_warned_of_snooze:
                 self.work.is_warned_of_snooze = True
@@ -450,10 +438,8 @@ class Session(asyncio.Protocol):
             if not self._may_send():
                 return
             del self.work.requests[request]
-            if request.needs_0_1_1 and not self.agreed.has_0_1_1:
-                request.fail(unsupported(request.needs_0_1_1))
-            elif request.flow_control and not self.agreed.has_flow_control:
-                request.fail(unsupported(request.flow_control))
+            if (refusal := self.agreed.refusal(request.need)) is not None:
+                request.fail(refusal)
             elif len(request.payload) + 4 > self.agreed.max_frame_bytes:
                 request.fail(too_large(len(request.payload), self.agreed.max_frame_bytes - 4))
             else:
@@ -477,13 +463,7 @@ class Session(asyncio.Protocol):
                 queue.is_listed = False
                 continue
             queues.append(queue)
-            batch = in_time(self.work, batch)
-            if batch is not None and not agreed.has_0_1_2:
-                batch = without_0_1_2(self.work, batch)
-            if batch is not None and not agreed.has_0_1_1:
-                batch = without_0_1_1(self.work, batch)
-            if batch is not None and not agreed.has_flow_control:
-                batch = without_flow_control(self.work, batch)
+            batch = supported(self.work, in_time(self.work, batch), agreed.features)
             if batch is None:
                 continue
             payload = queue.payload([entry.item for entry in batch.entries], batch.atomic)

@@ -26,6 +26,7 @@ from .frame import FRAME_BYTES_DEFAULT, Frame, FrameDecoder, encode_frame
 from .hooks import Hooks
 from .lease import LeaseAction
 from .message_id import MessageId
+from .option_features import FLOW_CONTROL, V0_1_1, V0_1_2
 from .progress import Progress
 from .session import Agreed
 from .settlement import Outcome, outcome_of
@@ -102,9 +103,7 @@ class StandIn:
             "stand-in",
             "",
             False,
-            True,
-            True,
-            True,
+            frozenset((FLOW_CONTROL, V0_1_1, V0_1_2)),
         )
         self.client._connection.take_over(link)
         self._outer = current_stand_in.get()

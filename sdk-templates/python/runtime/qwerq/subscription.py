@@ -21,6 +21,7 @@ from .durations import Duration, epoch_milliseconds, milliseconds
 from .errors import ClosedError, QwerqError, invalid
 from .flow_control import PRIORITY_MAX
 from .lease import HELD, Lease
+from .option_features import V0_1_1, Need
 from .orphans import Orphans
 from .shared_limit import SharedLimit, wake
 from .unawaited import watched
@@ -47,6 +48,8 @@ T = TypeVar("T")
 
 PREFETCH_DEFAULT = 32
 PREFETCH_BYTES_DEFAULT = 16 << 20
+
+_RESULTS = (V0_1_1, "results")
 
 PREFETCH_MAX = 65_536
 """The broker's upper limit for prefetch."""
@@ -177,7 +180,7 @@ class Subscription(Generic[T]):
         options: ConsumeOptions,
         *,
         adaptive: bool = False,
-        needs_0_1_1: str = "",
+        returns_results: bool = False,
         shared_limit: tuple[int, int] = (0, 0),
     ) -> None:
         """Internal; use `Queue.consume`.
@@ -187,7 +190,8 @@ class Subscription(Generic[T]):
         """
         self.number = number
         self.was_open = False
-        self.needs_0_1_1 = needs_0_1_1
+        # An older broker would take the ack and drop the result.
+        self.need: Need | None = _RESULTS if returns_results else None
         self.group = options.get("group") or ""
         """The subscription's consumer group, or empty for a groupless reader."""
         self._connection = connection
@@ -507,7 +511,7 @@ class Subscription(Generic[T]):
             contract=self._contract,
             reads=None if reads is None else Reads(list(reads)),
             follows_controls=not options.get("tail"),
-            returns_results=self.needs_0_1_1 == "results",
+            returns_results=self.need == _RESULTS,
             shared_limit_id=self._shared_limit[0],
             shared_limit=min(self._shared_limit[1], PREFETCH_MAX),
         )

@@ -95,12 +95,18 @@ def name_of(error: BaseException) -> str:
 
 def publishing(o: dict[str, Any]) -> qwerq.PublishOptions:
     options: dict[str, Any] = {
-        name: o[name] for name in ("lane", "priority", "delay_key") if name in o
+        name: o[name] for name in ("lane", "priority", "delay_key", "unique_key") if name in o
     }
     if "key" in o:
         options["idempotency_key"] = o["key"]
     if "delay_ms" in o:
         options["delay"] = o["delay_ms"] / 1000
+    if "max_delay_ms" in o:
+        options["max_delay"] = o["max_delay_ms"] / 1000
+    if "parts" in o:
+        options["parts"] = qwerq.Parts(o["parts"], require_success="require_success" in o)
+    if "part_of" in o:
+        options["part"] = qwerq.Part(o["part_of"], 0)
     return cast(qwerq.PublishOptions, options)
 
 
@@ -179,7 +185,12 @@ class Player:
         return "removed" if removed else "absent"
 
     async def do_create_queue(self, o: dict[str, Any], _: dict[str, Any]) -> None:
-        await self.connected().admin.create_queue(o["queue"], rate=o.get("rate"))
+        options = {name: value for name, value in o.items() if name != "queue"}
+        if options.keys() & {"rules", "groups", "dead_letter_queue", "on_unmatched"}:
+            raise qwerq.RefusedError("unsupported", "the Python client does not offer this option")
+        if "keep_finished_ms" in options:
+            options["keep_finished"] = options.pop("keep_finished_ms") / 1000
+        await self.connected().admin.create_queue(o["queue"], **options)
 
     async def do_limit(self, size: int, step: dict[str, Any]) -> None:
         self.limits[step["as"]] = qwerq.SharedLimit(size)

@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 use qwerq::prost::bytes::{Buf, BufMut};
 use qwerq::prost::encoding::{DecodeContext, WireType};
 use qwerq::prost::{self, DecodeError};
+use qwerq::proto::queue_option::{Field, QUEUE_OPTIONS};
 use qwerq::{
     App, AppError, BatchError, CallContract, CallInfo, Client, ConnectionState, ConsumeOptions,
     Contract, Ctx, Delivery, Error, ErrorCode, Failure, FetchOptions, Message, MessageId,
@@ -190,10 +191,8 @@ impl Player {
             "publish" => return self.publish(what).await,
             "cancel" => return self.cancel(what).await,
             "create_queue" => {
-                let options =
-                    QueueOptions { rate: what.get("rate").map(text), ..QueueOptions::default() };
                 self.client()
-                    .create_queue(&text(&what["queue"]), options)
+                    .create_queue(&text(&what["queue"]), queue_options(what))
                     .await
                     .map_err(name_of)?;
             }
@@ -681,6 +680,19 @@ fn number(what: &Value, name: &str) -> u32 {
     what.get(name).map_or(0, |value| value.as_u64().unwrap().try_into().unwrap())
 }
 
+fn queue_options(what: &Value) -> QueueOptions {
+    let mut options = QueueOptions::default();
+    for option in QUEUE_OPTIONS {
+        let Some(value) = what.get(option.name) else { continue };
+        match option.field {
+            Field::Text(field) => *field(&mut options) = Some(text(value)),
+            Field::U32(field) => *field(&mut options) = Some(number(what, option.name)),
+            Field::U64(field) => *field(&mut options) = value.as_u64(),
+        }
+    }
+    options
+}
+
 fn publishing(what: &Value) -> PublishOptions {
     what.as_object().unwrap().iter().fold(
         PublishOptions::new(),
@@ -690,6 +702,14 @@ fn publishing(what: &Value) -> PublishOptions {
             "priority" => options.priority(value.as_u64().unwrap().try_into().unwrap()),
             "delay_key" => options.delay_key(text(value)),
             "delay_ms" => options.delay(milliseconds(value)),
+            "max_delay_ms" => options.max_delay(milliseconds(value)),
+            "unique_key" => options.unique_key(text(value)),
+            "parts" => options.raw_parts(qwerq::proto::wire::Parts {
+                count: value.as_u64().unwrap().try_into().unwrap(),
+                require_success: what.get("require_success").is_some(),
+                ..Default::default()
+            }),
+            "part_of" => options.part_of("", &text(value), 0, None),
             _ => options,
         },
     )

@@ -2,43 +2,35 @@
 // that writes a frame knows its broker, so `session` checks for the feature each time that it sends.
 
 import { RefusedError } from "./errors.js";
-import { FLOW_CONTROL, needsFlowControl } from "./flow_control.js";
+import { PUBLISH, QUEUE, type Table } from "./option_features.js";
 import type { PublishOptions } from "./publish.js";
 
-/** The feature for all that the release 0.1.1 adds to the protocol. */
-export const V0_1_1 = "0.1.1";
-
-/** The same for the release 0.1.2. A broker grants it together with `V0_1_1`. */
-export const V0_1_2 = "0.1.2";
+export { V0_1_1, V0_1_2 } from "./option_features.js";
 
 /** A feature, and what needs it in the words of `unsupported`. */
 export type Need = readonly [feature: string, what: string];
 
-const FLOW_OPTIONS: Need = [FLOW_CONTROL, "lanes, priorities and delay keys"];
-const SET_OPTIONS: Need = [V0_1_1, "a longest delay, unique keys and parts"];
-const REQUIRE_SUCCESS: Need = [V0_1_2, "a set that requires success"];
-
-const FLOW_QUEUE_OPTIONS = ["laneBy", "laneMaxMessages", "maxInFlight", "rate", "laneMaxInFlight", "laneRate"];
-const NEWEST_QUEUE_OPTIONS = ["keepFinishedMs", "keepFinishedBytes", "findBy", "burst", "laneBurst"];
-
 /** The newest feature that the options of a message need. */
 export function neededByMessage(options: PublishOptions): Need | undefined {
-  if (options.parts?.requireSuccess) {
-    return REQUIRE_SUCCESS;
-  }
-  if (options.uniqueKey || (options.maxDelayMs ?? options.parts ?? options.part ?? undefined) !== undefined) {
-    return SET_OPTIONS;
-  }
-  return needsFlowControl(options) ? FLOW_OPTIONS : undefined;
+  return neededBy(PUBLISH, options);
 }
 
 /** The newest feature that the options of a queue need. */
 export function neededByQueue(options: Readonly<Record<string, unknown>>): Need | undefined {
-  const has = (names: string[]): boolean => names.some((name) => (options[name] ?? undefined) !== undefined);
-  if (has(NEWEST_QUEUE_OPTIONS)) {
-    return [V0_1_1, "records of finished messages and bursts"];
+  return neededBy(QUEUE, options);
+}
+
+function neededBy(table: Table, options: object): Need | undefined {
+  for (const [path, need, neutral] of table) {
+    let value: unknown = options;
+    for (const name of path) {
+      value = (value as Record<string, unknown> | null | undefined)?.[name];
+    }
+    if (value !== undefined && value !== null && !neutral.includes(String(value === false ? 0 : value))) {
+      return need;
+    }
   }
-  return has(FLOW_QUEUE_OPTIONS) ? [FLOW_CONTROL, "lanes and limits of deliveries"] : undefined;
+  return undefined;
 }
 
 /** Whether a broker with those features cannot do it. */

@@ -3,7 +3,7 @@
 import { invalid } from "./errors.js";
 import type { PublishOptions } from "./publish.js";
 
-export const FLOW_CONTROL = "flow-control";
+export { FLOW_CONTROL } from "./option_features.js";
 
 /** The priority of a message that has none. */
 export const PRIORITY_DEFAULT = 4;
@@ -12,11 +12,6 @@ const PRIORITY_MAX = 9;
 const LANE_BYTES_MAX = 128;
 const DELAY_KEY_BYTES_MAX = 256;
 const UNIQUE_KEY_BYTES_MAX = 1024;
-
-/** Whether a broker that ignores the options would do something else. The default values mean the same to every broker. */
-export function needsFlowControl({ lane, priority, delayKey }: PublishOptions): boolean {
-  return Boolean(lane || delayKey) || (priority ?? PRIORITY_DEFAULT) !== PRIORITY_DEFAULT;
-}
 
 /** Refuses what no broker takes. */
 export function checkFlowOptions({ lane, priority, delayKey, uniqueKey }: PublishOptions): void {

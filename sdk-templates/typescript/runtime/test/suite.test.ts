@@ -9,6 +9,7 @@ import { createInterface } from "node:readline";
 import { test as nodeTest } from "node:test";
 import { fileURLToPath } from "node:url";
 
+import { type JsonValue, fromJson } from "@bufbuild/protobuf";
 import { StringValueSchema } from "@bufbuild/protobuf/wkt";
 
 import {
@@ -28,6 +29,7 @@ import { RejectError, SharedLimit, SnoozeError, Worker } from "../src/worker.js"
 import { block } from "./support/block.js";
 import { Mailbox } from "./support/broker.js";
 import { patiently } from "./support/patience.js";
+import { QueueOptionsSchema } from "../src/wire_pb.js";
 
 const REPOSITORY = fileURLToPath(new URL("../../../../../", import.meta.url));
 const CASES = `${REPOSITORY}sdk-templates/suite/cases/`;
@@ -41,6 +43,11 @@ interface Options {
   priority?: number;
   delay_key?: string;
   delay_ms?: number;
+  max_delay_ms?: number;
+  unique_key?: string;
+  parts?: number;
+  require_success?: boolean;
+  part_of?: string;
   id?: string;
   rate?: string;
   name?: string;
@@ -233,8 +240,10 @@ class Player {
         return (await this.#typed(options).schedules()).map((schedule) => schedule.name);
       case "delete_schedule":
         return (await this.#typed(options).deleteSchedule(have(options.name))) ? "removed" : "absent";
-      case "create_queue":
-        return void (await this.#ready.admin.createQueue(options.queue ?? "", options.rate === undefined ? {} : { rate: options.rate }));
+      case "create_queue": {
+        const { queue, ...rest } = options;
+        return void (await this.#ready.admin.createQueue(queue ?? "", fromJson(QueueOptionsSchema, rest as JsonValue)));
+      }
       case "look":
         return `lane=${message().lane ?? ""} priority=${message().priority} delay_key=${message().delayKey ?? ""}`;
       case "publish_batch":
@@ -421,8 +430,10 @@ function have<T>(value: T | undefined): T {
   return value;
 }
 
-function publishing({ key: idempotencyKey, lane, priority, delay_key: delayKey, delay_ms: delayMs }: Options): PublishOptions {
-  return defined({ idempotencyKey, lane, priority, delayKey, delayMs });
+function publishing({ key: idempotencyKey, lane, priority, delay_key: delayKey, delay_ms: delayMs, ...rest }: Options): PublishOptions {
+  const parts = rest.parts === undefined ? undefined : { count: rest.parts, requireSuccess: rest.require_success };
+  const part = rest.part_of === undefined ? undefined : { delayKey: rest.part_of, index: 0 };
+  return defined({ idempotencyKey, lane, priority, delayKey, delayMs, maxDelayMs: rest.max_delay_ms, uniqueKey: rest.unique_key, parts, part });
 }
 
 function defined(options: object): object {

@@ -61,10 +61,10 @@ impl std::fmt::Display for Target {
 /// Returns the newest feature that these overrides require. An older broker would silently ignore
 /// them.
 pub(crate) fn needed_by(changes: &wire::OptionChanges) -> Option<Needed> {
-    changes
-        .set
-        .as_ref()
-        .and_then(feature::needed_by_burst)
+    // The request itself needs flow control, so only a newer feature counts.
+    let options = changes.set.as_ref().and_then(feature::needed_by);
+    options
+        .filter(|needed| needed.feature > feature::Feature::FlowControl)
         .or(filters::needed().filter(|_| changes.filter.is_some()))
 }
 

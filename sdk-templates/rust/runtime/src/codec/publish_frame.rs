@@ -4,7 +4,9 @@
 use bytes::{BufMut, BytesMut};
 use prost::Message as _;
 use prost::encoding::{self, WireType, encode_key, encode_varint, encoded_len_varint, key_len};
+use qwerq_proto::feature::Needed;
 use qwerq_proto::frame::encode_header;
+use qwerq_proto::option_features;
 use qwerq_proto::{Frame, Opcode, wire};
 
 use crate::codec::fields::{Fields, Value, low_32, malformed};
@@ -80,19 +82,17 @@ impl<'m> Item<'m> {
         }
     }
 
-    /// Whether only a broker with the feature `flow-control` may get it.
-    pub(crate) fn needs_flow_control(&self) -> bool {
-        self.message.options.flow().is_some_and(FlowOptions::need_feature)
+    /// Returns the newest feature that the message needs. `encoded` must end with this item.
+    pub(crate) fn needed(&self, encoded: &[u8]) -> Option<&'static Needed> {
+        // Any broker takes a message without flow options, so the common case reads no bytes.
+        self.message.options.flow()?;
+        let body = &encoded[encoded.len() - self.body_len..];
+        option_features::needed_by(option_features::PUBLISH, body)
     }
 
-    /// Returns whether the `0.1.1` feature is required.
-    pub(crate) fn needs_0_1_1(&self) -> bool {
-        self.message.options.flow().is_some_and(FlowOptions::need_0_1_1)
-    }
-
-    /// Returns whether the `0.1.2` feature is required.
-    pub(crate) fn needs_0_1_2(&self) -> bool {
-        self.message.options.flow().is_some_and(FlowOptions::need_0_1_2)
+    /// See [`FlowOptions::deduplicates`].
+    pub(crate) fn deduplicates(&self) -> bool {
+        self.message.options.flow().is_some_and(FlowOptions::deduplicates)
     }
 
     fn idempotency_key(&self) -> &[u8] {

@@ -269,7 +269,7 @@ fn as_asked(
 ) -> Result<Published, Error> {
     match entry.key {
         // It was sent once, so its unique key or its set of parts makes it a duplicate.
-        Key::Client(_) if entry.needs_0_1_1 && batch.lost_at.is_none() => result,
+        Key::Client(_) if entry.deduplicates && batch.lost_at.is_none() => result,
         Key::Client(_) => result.map(|published| Published { duplicate: false, ..published }),
         Key::Caller | Key::None => result,
     }

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use crate::codec::delivery_decoder::{Arrival, Fetched};
 use crate::codec::wire_time::millis;
-use crate::connection::feature;
+use crate::connection::feature::{Feature, Features};
 use crate::consume::delivery::Delivery;
 use crate::consume::progress::{Progress, Reports};
 use crate::consume::settlement::{LeaseAction, LeaseId, NOTE_LEASES_MAX, Note, Settlement};
@@ -70,8 +70,7 @@ pub(crate) struct Leases {
     max_lease: Duration,
     /// The number of messages that the program holds, across all connections.
     messages_held: Arc<AtomicUsize>,
-    /// Whether the broker supports progress and results.
-    has_0_1_1: bool,
+    features: Features,
     state: Unpoisoned<State>,
 }
 
@@ -265,16 +264,14 @@ impl Lease {
             .map(|confirmation| confirmation.expect("a confirmation was requested"))
     }
 
-    /// Whether the broker supports progress and results.
-    pub(crate) fn has_0_1_1(&self) -> bool {
-        self.leases.has_0_1_1
+    /// The features of the broker that granted the lease.
+    pub(crate) fn features(&self) -> Features {
+        self.leases.features
     }
 
     /// Reports progress, unless the lease has ended.
     pub(crate) fn progress(&self, progress: Progress) -> Result<(), Error> {
-        if !self.has_0_1_1() {
-            return Err(feature::unsupported("progress", false));
-        }
+        self.features().check(Feature::V0_1_1.needed_for("progress"))?;
         let mut state = self.leases.state.lock();
         if !state.is_lost(self.slot) && state.reports.set(self.lease, progress) {
             drop(state);
@@ -338,9 +335,9 @@ impl Leases {
         wake_up: Arc<WakeUp>,
         max_lease: Duration,
         messages_held: Arc<AtomicUsize>,
-        has_0_1_1: bool,
+        features: Features,
     ) -> Leases {
-        Leases { wake_up, max_lease, messages_held, has_0_1_1, state: Unpoisoned::default() }
+        Leases { wake_up, max_lease, messages_held, features, state: Unpoisoned::default() }
     }
 
     /// Registers the leases of arriving messages and wraps them as deliveries. Tailed messages have

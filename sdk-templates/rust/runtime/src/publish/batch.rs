@@ -10,6 +10,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::codec::publish_frame::Item;
+use crate::connection::feature::Needed;
 use crate::publish::message::{Message, Published};
 use crate::publish::retry_key::RetryKeys;
 use crate::sync::outcome::Outcome;
@@ -70,9 +71,10 @@ pub(crate) struct Entry {
     /// Payload bytes that it took from the window.
     pub(crate) window_bytes: u32,
     pub(crate) key: Key,
-    pub(crate) needs_flow_control: bool,
-    pub(crate) needs_0_1_1: bool,
-    pub(crate) needs_0_1_2: bool,
+    /// The feature that the broker must have.
+    pub(crate) needed: Option<&'static Needed>,
+    /// Whether a unique key or a set of parts may make it a duplicate.
+    pub(crate) deduplicates: bool,
 }
 
 /// The source of the idempotency key that makes a resend safe.
@@ -254,9 +256,8 @@ impl Batch {
             window_messages: 1,
             window_bytes,
             key: item.key(),
-            needs_flow_control: item.needs_flow_control(),
-            needs_0_1_1: item.needs_0_1_1(),
-            needs_0_1_2: item.needs_0_1_2(),
+            needed: item.needed(&self.items),
+            deduplicates: item.deduplicates(),
         });
         index
     }

@@ -1,13 +1,11 @@
-//! Publish options that require the `flow-control`, `0.1.1` or `0.1.2` feature. `feature.rs` checks
-//! broker support.
+//! The publish options that were added after the first release, and their limits.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use qwerq_proto::parts::PARTS_MAX;
 use qwerq_proto::{
-    DELAY_KEY_BYTES_MAX, ErrorCode, LANE_BYTES_MAX, PRIORITY_DEFAULT, PRIORITY_MAX,
-    UNIQUE_KEY_BYTES_MAX, wire,
+    DELAY_KEY_BYTES_MAX, ErrorCode, LANE_BYTES_MAX, PRIORITY_MAX, UNIQUE_KEY_BYTES_MAX, wire,
 };
 
 use crate::error::Error;
@@ -29,25 +27,10 @@ pub(crate) struct FlowOptions {
 }
 
 impl FlowOptions {
-    /// Returns whether these options require the `flow-control` feature. Default values do not.
-    pub(crate) fn need_feature(&self) -> bool {
-        let is_set = |text: &Option<String>| text.as_ref().is_some_and(|text| !text.is_empty());
-        is_set(&self.lane)
-            || is_set(&self.delay_key)
-            || self.priority.is_some_and(|priority| priority != PRIORITY_DEFAULT)
-    }
-
-    /// Returns whether the `0.1.1` feature is required.
-    pub(crate) fn need_0_1_1(&self) -> bool {
-        self.has_unique_key()
-            || self.max_delay.is_some()
-            || self.parts.is_some()
-            || self.part.is_some()
-    }
-
-    /// Returns whether the `0.1.2` feature is required.
-    pub(crate) fn need_0_1_2(&self) -> bool {
-        self.contract.is_some() || self.parts.as_ref().is_some_and(|parts| parts.require_success)
+    /// Returns whether the broker may report a duplicate for a reason other than the idempotency
+    /// key.
+    pub(crate) fn deduplicates(&self) -> bool {
+        self.has_unique_key() || self.parts.is_some() || self.part.is_some()
     }
 
     fn has_unique_key(&self) -> bool {

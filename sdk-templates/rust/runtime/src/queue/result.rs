@@ -11,7 +11,7 @@ use bytes::Bytes;
 use qwerq_proto::{ErrorCode, RESULT_BYTES_MAX};
 
 use crate::client::Client;
-use crate::connection::feature;
+use crate::connection::feature::{Feature, Needed};
 use crate::consume::delivery::Delivery;
 use crate::consume::settlement::LeaseAction;
 use crate::contract::any::AnyResultContract;
@@ -23,8 +23,8 @@ use crate::payload::{Encode, Payload};
 use crate::queue::tracking::MessageStatus;
 use crate::queue::{Queue, Typed};
 
-/// The feature's name in `unsupported` errors.
-pub(crate) const RESULTS: &str = "results";
+/// An older broker would take the ack and drop its result.
+pub(crate) const RESULTS: Option<Needed> = Feature::V0_1_1.needed_for("results");
 
 /// A result on its way to the broker.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -82,9 +82,7 @@ fn too_large(result: &[u8]) -> Option<String> {
 /// Acknowledges with a result. `None` if there is no lease, or it has ended.
 fn ack(lease: Option<Lease>, result: AckResult) -> Result<Option<Confirmation>, Error> {
     let Some(lease) = lease else { return Ok(None) };
-    if !lease.has_0_1_1() {
-        return Err(feature::unsupported(RESULTS, false));
-    }
+    lease.features().check(RESULTS)?;
     let refused = result.reason.clone();
     let confirmation = lease.end_confirmed(LeaseAction::Result(Box::new(result))).ok();
     refused.map_or(Ok(confirmation), |reason| Err(Error::local(ErrorCode::MessageTooLarge, reason)))

@@ -19,7 +19,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use crate::client::shared::{Command, Shared};
-use crate::connection::feature::{self, Feature, Features};
+use crate::connection::feature::{Feature, Features};
 use crate::connection::reconnect::{Opened, Resumable};
 use crate::connection::request::Request;
 use crate::consume::settlement::{LeaseAction, Note, SNOOZED_AND_COUNTED, Settlement};
@@ -161,12 +161,11 @@ impl Session {
             agreed.max_frame_bytes.saturating_sub(FRAME_OVERHEAD_BYTES).max(1024) as usize,
         );
         let held = Arc::clone(&shared.messages_held);
-        let has_0_1_1 = agreed.features.has(Feature::V0_1_1);
         let leases = Arc::new(Leases::new(
             Arc::clone(&shared.wake_up),
             shared.settings.max_lease,
             held,
-            has_0_1_1,
+            agreed.features,
         ));
         let mut session = Session {
             shared,
@@ -455,10 +454,8 @@ impl Session {
             return;
         }
 
-        if let Some(needed) =
-            request.needed.filter(|needed| !self.agreed.features.has(needed.feature))
-        {
-            drop(request.reply.send(Err(feature::unsupported(needed.what, false))));
+        if let Err(error) = self.agreed.features.check(request.needed) {
+            drop(request.reply.send(Err(error)));
             return;
         }
 

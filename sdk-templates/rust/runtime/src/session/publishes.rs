@@ -11,7 +11,7 @@ use super::{
     is_not_leader, is_overloaded,
 };
 use crate::codec::publish_frame;
-use crate::connection::feature::{self, Feature};
+use crate::connection::feature;
 use crate::connection::reconnect::{in_time, resendable, resolve, resolve_all, wanted};
 use crate::error::Error;
 use crate::publish::batch::{BATCH_BYTES_MAX, Batch, Entry, PublishQueue};
@@ -45,45 +45,20 @@ impl Session {
 
     /// Fails the messages that this broker does not support and returns the rest. An atomic batch
     /// stays whole.
-    fn supported(&self, batch: Batch) -> Option<Batch> {
-        let batch = self.without(
-            batch,
-            Feature::V0_1_2,
-            |entry| entry.needs_0_1_2,
-            "a set that requires success, or a contract per message",
-        )?;
-        let batch = self.without(
-            batch,
-            Feature::V0_1_1,
-            |entry| entry.needs_0_1_1,
-            "unique keys, `max_delay` and parts",
-        )?;
-        self.without(
-            batch,
-            Feature::FlowControl,
-            |entry| entry.needs_flow_control,
-            "lanes, priorities and delay keys",
-        )
-    }
+    fn supported(&self, mut batch: Batch) -> Option<Batch> {
+        let missing =
+            |entry: &Entry| entry.needed.filter(|needed| !self.agreed.features.has(needed.feature));
 
-    fn without(
-        &self,
-        batch: Batch,
-        feature: Feature,
-        needs: fn(&Entry) -> bool,
-        what: &str,
-    ) -> Option<Batch> {
-        if self.agreed.features.has(feature) || !batch.entries.iter().any(needs) {
-            return Some(batch);
+        while let Some(needed) = batch.entries.iter().find_map(missing) {
+            let is_refused = |entry: &Entry| batch.atomic || entry.needed == Some(needed);
+            if let Some(refused) = batch.filter(|_, entry| is_refused(entry)) {
+                let error = feature::unsupported(needed.what, batch.lost_at.is_some());
+                resolve_all(&self.shared, &refused, &error);
+            }
+            let rest = batch.filter(|_, entry| !is_refused(entry));
+            batch = rest?;
         }
-        if let Some(refused) = batch.filter(|_, entry| batch.atomic || needs(entry)) {
-            resolve_all(
-                &self.shared,
-                &refused,
-                &feature::unsupported(what, batch.lost_at.is_some()),
-            );
-        }
-        batch.filter(|_, entry| !batch.atomic && !needs(entry))
+        Some(batch)
     }
 
     fn may_publish(&self) -> bool {

@@ -14,8 +14,6 @@ use crate::call::{self, Call};
 use crate::client::shared::AnyBuffer;
 use crate::client::shutdown::Shutdown;
 use crate::codec::delivery_decoder;
-use crate::connection::feature;
-use crate::connection::feature::Feature;
 use crate::connection::reconnect::answer;
 use crate::error::Error;
 use crate::lease::{Keep, RanOut};
@@ -31,24 +29,14 @@ impl Session {
         };
         let mut consume = opened.open.to_wire();
         consume.claims = consume.follows_controls && self.agreed.claims;
-        if let Some(needed) = filters::needed().filter(|needed| {
-            !consume.filter.is_empty() && !self.agreed.features.has(needed.feature)
-        }) {
-            return self.on_consume_refused(
-                number,
-                feature::unsupported(needed.what, false),
-                Instant::now(),
-            );
-        }
 
-        if matches!(&opened.open.buffer, AnyBuffer::Deliveries(buffer) if buffer.returns_results)
-            && !self.agreed.features.has(Feature::V0_1_1)
-        {
-            return self.on_consume_refused(
-                number,
-                feature::unsupported(RESULTS, false),
-                Instant::now(),
-            );
+        let returns_results =
+            matches!(&opened.open.buffer, AnyBuffer::Deliveries(buffer) if buffer.returns_results);
+        let needed = RESULTS
+            .filter(|_| returns_results)
+            .or(filters::needed().filter(|_| !consume.filter.is_empty()));
+        if let Err(error) = self.agreed.features.check(needed) {
+            return self.on_consume_refused(number, error, Instant::now());
         }
 
         let credit = match &opened.open.buffer {
