@@ -27,6 +27,10 @@ use crate::limits::LEADER_HEARTBEAT;
 /// How often a node checks whether its saved offset is still right.
 const SAVE_INTERVAL: Duration = Duration::from_millis(500);
 
+/// How often a new node checks whether it has an offset to save. Until it has saved one, it cannot
+/// outvote a wrong clock after a restart of all nodes.
+const FIRST_SAVE_INTERVAL: Duration = Duration::from_millis(20);
+
 /// A leader whose last heartbeat is older than this may be gone.
 const HEARD_WITHIN: Duration = LEADER_HEARTBEAT.saturating_mul(2);
 
@@ -160,7 +164,10 @@ impl ClusterTime {
     /// Saves the offset of the wall clock whenever it changes, for as long as it is polled.
     pub(crate) async fn keep_saved<F: Files>(&self, log: &Log<F>, lease: &Lease) {
         loop {
-            Runtime::sleep(SAVE_INTERVAL).await;
+            let needs_first_save =
+                log.hard_state().wall_offset.is_none() && (log.is_healing() || lease.has_others());
+            let interval = if needs_first_save { FIRST_SAVE_INTERVAL } else { SAVE_INTERVAL };
+            Runtime::sleep(interval).await;
             let Some(offset) = self.report().measured_offset() else { continue };
 
             // On a slow disk, a save would delay an election, or the new leader's first commit.
