@@ -276,7 +276,7 @@ impl Shop {
                 raw,
                 wire::MessageStatus {
                     group: "bill".to_owned(),
-                    ..waiting("orders", &id_of(number))
+                    ..wait_request("orders", &id_of(number))
                 },
             );
             let has_failed =

@@ -106,8 +106,10 @@ fn a_record_keeps_a_valid_result_an_empty_one_and_none() {
 #[test]
 fn a_wrong_or_too_large_result_makes_a_dead_letter_at_once_whatever_on_failure_says() {
     for on_failure in ["dlq", "drop", "retry-forever"] {
-        let (_broker, mut raw) =
-            start(wire::QueueOptions { on_failure: Some(on_failure.to_owned()), ..keeping() });
+        let (_broker, mut raw) = start(wire::QueueOptions {
+            on_failure: Some(on_failure.to_owned()),
+            ..record_options()
+        });
         register(&mut raw, "q");
         let no_text = Bytes::from_static(&[0x0a, 1, 0xff]);
         for (result, name, said) in [
@@ -134,7 +136,7 @@ fn a_wrong_or_too_large_result_makes_a_dead_letter_at_once_whatever_on_failure_s
 #[test]
 fn a_result_is_validated_against_the_version_of_its_handler() {
     let (_broker, mut raw) =
-        start(wire::QueueOptions { schema_mode: Some("strict".to_owned()), ..keeping() });
+        start(wire::QueueOptions { schema_mode: Some("strict".to_owned()), ..record_options() });
     let newer = try_register(
         &mut raw,
         &registration(
@@ -157,7 +159,7 @@ fn a_result_is_validated_against_the_version_of_its_handler() {
 fn a_result_without_a_type_is_kept_unless_the_queue_is_strict() {
     for (mode, state) in [("permissive", "finished"), ("strict", "dead-letter")] {
         let (_broker, mut raw) =
-            start(wire::QueueOptions { schema_mode: Some(mode.to_owned()), ..keeping() });
+            start(wire::QueueOptions { schema_mode: Some(mode.to_owned()), ..record_options() });
         try_register(
             &mut raw,
             &wire::SchemaRegister { result_type: String::new(), ..registration("q", CONTRACT) },
@@ -177,7 +179,7 @@ fn a_strict_queue_refuses_a_worker_until_its_result_type_is_registered() {
         [("strict", ["contract-required", "accepted"]), ("permissive", ["accepted"; 2])]
     {
         let (broker, mut raw) =
-            start(wire::QueueOptions { schema_mode: Some(mode.to_owned()), ..keeping() });
+            start(wire::QueueOptions { schema_mode: Some(mode.to_owned()), ..record_options() });
         let newest =
             CONTRACT.replace("string invoice = 1;", "string invoice = 1; int32 cents = 2;");
         let contract = try_register(&mut raw, &registration("staging", &newest))
@@ -215,7 +217,7 @@ fn a_strict_queue_refuses_a_worker_until_its_result_type_is_registered() {
 #[test]
 fn a_strict_queue_keeps_the_added_fields_of_a_worker_that_is_ahead_of_its_contract() {
     let (_broker, mut raw) =
-        start(wire::QueueOptions { schema_mode: Some("strict".to_owned()), ..keeping() });
+        start(wire::QueueOptions { schema_mode: Some("strict".to_owned()), ..record_options() });
     register(&mut raw, "q");
     let unregistered = |result: &'static [u8]| wire::Settle {
         contract: vec![7; 32].into(),

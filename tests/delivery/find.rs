@@ -19,7 +19,7 @@ fn by(field: &str) -> wire::QueueOptions {
 }
 
 fn keeping_by_id() -> wire::QueueOptions {
-    wire::QueueOptions { find_by: Some("order_id".to_owned()), ..keeping() }
+    wire::QueueOptions { find_by: Some("order_id".to_owned()), ..record_options() }
 }
 
 fn start(options: wire::QueueOptions) -> (Broker, Raw) {
@@ -211,7 +211,7 @@ fn find_by_covers_messages_and_records_stored_before_it_was_set() {
 #[test]
 fn find_matches_the_field_of_omitted_payloads_and_falls_back_to_the_ordering_key() {
     let (_broker, mut raw) =
-        start(wire::QueueOptions { find_by: Some("customer".to_owned()), ..keeping() });
+        start(wire::QueueOptions { find_by: Some("customer".to_owned()), ..record_options() });
     let long = "c".repeat(1_000);
     let large = item(&Order { order_id: 1, customer: long.clone(), padding: vec![0; 20_000] });
     publish(&mut raw, "q", wire::PublishItem { ordering_key: "unused".to_owned(), ..large });

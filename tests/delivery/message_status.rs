@@ -41,8 +41,10 @@ fn report(raw: &mut Raw, delivered: &wire::Delivered, percent: u32, text: &str) 
 }
 
 fn in_group(raw: &mut Raw, id: &Bytes, group: &str) -> Result<String, String> {
-    let status =
-        status_with(raw, wire::MessageStatus { group: group.to_owned(), ..asking("q", id) });
+    let status = status_with(
+        raw,
+        wire::MessageStatus { group: group.to_owned(), ..status_request("q", id) },
+    );
     status.map(|status| status.state).map_err(|error| error.name)
 }
 
@@ -202,8 +204,10 @@ fn each_group_has_its_own_status() {
         &wire::Redrive { letters, ..wire::Redrive::default() },
         Opcode::Redriven,
     );
-    let of_a =
-        status_with(&mut raw, wire::MessageStatus { group: "a".to_owned(), ..waiting("q", &id) });
+    let of_a = status_with(
+        &mut raw,
+        wire::MessageStatus { group: "a".to_owned(), ..wait_request("q", &id) },
+    );
     assert_eq!(
         (&*of_a.expect("it was acknowledged").outcome, in_group(&mut raw, &id, "b")),
         ("acknowledged", Ok("waiting".to_owned()))
@@ -244,8 +248,10 @@ fn status_after_a_seek_ignores_the_earlier_dead_letter() {
 
     let again = fetch(&mut raw, "q", "a").remove(0);
     raw.settle(Opcode::Ack, &again, with_result("done".into()));
-    let ended =
-        status_with(&mut raw, wire::MessageStatus { group: "a".to_owned(), ..waiting("q", &id) });
+    let ended = status_with(
+        &mut raw,
+        wire::MessageStatus { group: "a".to_owned(), ..wait_request("q", &id) },
+    );
     assert_eq!(ended.expect("it was acknowledged").result, Some("done".into()));
 }
 
@@ -262,8 +268,10 @@ fn a_result_survives_being_filtered_out_by_another_group_after_a_restart() {
     let mut raw = Raw::hello(broker.address);
     until("the filter has settled it", || raw.info("q").depth == 0);
     assert_eq!(raw.dead_letters("q"), []);
-    let ended =
-        status_with(&mut raw, wire::MessageStatus { group: "a".to_owned(), ..waiting("q", &id) });
+    let ended = status_with(
+        &mut raw,
+        wire::MessageStatus { group: "a".to_owned(), ..wait_request("q", &id) },
+    );
     assert_eq!(ended.expect("it was acknowledged").result, Some("done".into()));
 }
 

@@ -184,7 +184,7 @@ fn each_group_leaves_a_record_for_each_kind_of_ending() {
 #[test]
 fn filters_seeks_and_purges_leave_no_record_and_a_filter_finds_records() {
     let (broker, _) =
-        start(wire::QueueOptions { on_unmatched: Some("dlq".to_owned()), ..keeping() });
+        start(wire::QueueOptions { on_unmatched: Some("dlq".to_owned()), ..record_options() });
     let mut raw = regions::register(broker.address, "q");
     run_ok(&broker, &["group", "create", "eu", "-q", "q", "--where", regions::EU]);
     regions::publish(&mut raw, "q", 0..6);
@@ -270,7 +270,7 @@ fn an_ack_larger_than_a_batch_writes_all_its_records() {
 #[test]
 fn records_are_removed_by_size_purge_age_option_change_and_queue_deletion() {
     let (broker, mut raw) =
-        start(wire::QueueOptions { keep_finished_bytes: Some(3_500), ..keeping() });
+        start(wire::QueueOptions { keep_finished_bytes: Some(3_500), ..record_options() });
     (0..5).for_each(|_| finish(&mut raw, "q", &[b'x'; 1_000], Opcode::Ack));
     until("the oldest go", || {
         endings(&mut raw, "q") == ["2 g acknowledged", "3 g acknowledged", "4 g acknowledged"]
@@ -315,8 +315,11 @@ fn records_are_removed_by_size_purge_age_option_change_and_queue_deletion() {
 
 #[test]
 fn records_do_not_affect_queue_lists_limits_or_deduplication() {
-    let (broker, mut raw) =
-        start(wire::QueueOptions { max_messages: Some(1), dedup_window_ms: Some(1), ..keeping() });
+    let (broker, mut raw) = start(wire::QueueOptions {
+        max_messages: Some(1),
+        dedup_window_ms: Some(1),
+        ..record_options()
+    });
     let item = wire::PublishItem {
         id: vec![7; 16].into(),
         idempotency_key: "order 7".to_owned(),
@@ -346,7 +349,7 @@ fn records_do_not_affect_queue_lists_limits_or_deduplication() {
 #[test]
 fn streams_and_dead_letter_queues_refuse_keep_finished() {
     let (_broker, mut raw) = start(record_options());
-    let stream = wire::QueueOptions { mode: Some("stream".to_owned()), ..keeping() };
+    let stream = wire::QueueOptions { mode: Some("stream".to_owned()), ..record_options() };
     raw.send(
         Opcode::QueueCreate,
         None,

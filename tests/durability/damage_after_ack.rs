@@ -55,7 +55,10 @@ fn check(queue_flags: &[&str], acks: usize, finder: &Finder) {
 
     let was_waiting = [0, 1, 2].map(|index| index >= acks);
     let status = |group: &str| {
-        status_with(&mut raw, wire::MessageStatus { group: group.to_owned(), ..asking("q", &id) })
+        status_with(
+            &mut raw,
+            wire::MessageStatus { group: group.to_owned(), ..status_request("q", &id) },
+        )
     };
     assert_eq!(
         GROUPS.map(status).map(|status| status.expect("the group exists").state == "dead-letter"),

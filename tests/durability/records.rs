@@ -195,7 +195,7 @@ fn later_damage_leaves_an_acknowledged_status_unchanged() {
     let mut wait = |group: &str| {
         status_with(
             &mut raw,
-            wire::MessageStatus { group: group.to_owned(), ..waiting("q", &delivered.id) },
+            wire::MessageStatus { group: group.to_owned(), ..wait_request("q", &delivered.id) },
         )
     };
     assert_eq!(wait("early").map(|status| status.outcome), Ok("acknowledged".to_owned()));

@@ -98,7 +98,7 @@ pub fn status_request(queue: &str, id: &Bytes) -> wire::MessageStatus {
 }
 
 pub fn wait_request(queue: &str, id: &Bytes) -> wire::MessageStatus {
-    wire::MessageStatus { waits: true, ..asking(queue, id) }
+    wire::MessageStatus { waits: true, ..status_request(queue, id) }
 }
 
 #[track_caller]
