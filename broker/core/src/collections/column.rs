@@ -1,4 +1,5 @@
-//! [`Column`]: one number for each message of a chunk. A full chunk uses frame-of-reference encoding.
+//! [`Column`]: one number for each message of a chunk. A full chunk uses frame-of-reference
+//! encoding.
 
 use std::fmt::Debug;
 

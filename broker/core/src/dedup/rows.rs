@@ -1,5 +1,5 @@
-//! Saves and loads idempotency keys, as [packed rows](crate::encoding::packed_rows) or as the single rows of
-//! older formats.
+//! Saves and loads idempotency keys, as [packed rows](crate::encoding::packed_rows) or as the
+//! single rows of older formats.
 
 use super::block::{Base, Block, decode_key};
 use super::{Address, Dedup, Remembered};

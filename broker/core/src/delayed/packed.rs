@@ -1,4 +1,5 @@
-//! [`Packed`]: a sorted map from [`DelayedKey`] to a few bytes, which takes little more memory than those bytes.
+//! [`Packed`]: a sorted map from [`DelayedKey`] to a few bytes, which takes little more memory than
+//! those bytes.
 //!
 //! Adjacent records share one buffer, a block. Each record stores its key as two deltas from the
 //! block's base, followed by an opaque value. `delayed/mod.rs` interprets the values.

@@ -1,4 +1,5 @@
-//! [`GroupDispatch`]: the volatile state of one group. It tracks where each message is, and which consumers have credit.
+//! [`GroupDispatch`]: the volatile state of one group. It tracks where each message is, and which
+//! consumers have credit.
 //!
 //! An unsettled message is in one state: beyond the cursor, behind its ordering key, in its lane,
 //! behind a leased copy, leased, backing off, or a suspect. `select/` moves it towards a consumer.

@@ -1,4 +1,5 @@
-//! [`StepScheduler`]: bounds the work of dispatch in one step, and wakes a group in the next step or when its limits allow.
+//! [`StepScheduler`]: bounds the work of dispatch in one step, and wakes a group in the next step
+//! or when its limits allow.
 //!
 //! A step lasts from one [`Dispatch::tick`] to the next, and the shard serves clients in between.
 //! `select/eligibility.rs` spends the budget.

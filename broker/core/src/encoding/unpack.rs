@@ -1,4 +1,5 @@
-//! Converts [packed rows](crate::encoding::packed_rows) back to single rows, which every release can read.
+//! Converts [packed rows](crate::encoding::packed_rows) back to single rows, which every release
+//! can read.
 
 use crate::dedup::block::{Base, decode_key};
 use crate::delayed::rows::read_segment;

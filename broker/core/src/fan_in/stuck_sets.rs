@@ -1,4 +1,5 @@
-//! [`StuckSets`]: finds the sets that cannot complete before their deadline, because parts are lost or were never published.
+//! [`StuckSets`]: finds the sets that cannot complete before their deadline, because parts are lost
+//! or were never published.
 //!
 //! The leader walks through all open sets in small steps, so reading the result costs nothing. It
 //! changes no state.

@@ -1,5 +1,5 @@
-//! Durable data about past events: message records, the audit trail, the clients that were seen, and
-//! wall-clock offsets.
+//! Durable data about past events: message records, the audit trail, the clients that were seen,
+//! and wall-clock offsets.
 
 pub(crate) mod audit;
 pub(crate) mod eviction;

@@ -1,4 +1,5 @@
-//! [`Handled`]: which stored messages of a queue some group has handled, and the row that persists this across restarts.
+//! [`Handled`]: which stored messages of a queue some group has handled, and the row that persists
+//! this across restarts.
 //!
 //! A group's own progress does not distinguish an ack from a filter's verdict or a seek.
 //! `dispatch/select/unmatched.rs` needs the distinction, and `state/handled.rs` maintains it.

@@ -1,8 +1,9 @@
 //! Chooses the row layout of idempotency keys and delayed messages.
 //!
-//! They have one row each until the state uses format 10, and [packed rows](crate::encoding::packed_rows)
-//! from then on. A queue migrates in the next checkpoint that changes these rows. A checkpoint's
-//! rows are one transaction, so a crash leaves either layout complete.
+//! They have one row each until the state uses format 10, and [packed
+//! rows](crate::encoding::packed_rows) from then on. A queue migrates in the next checkpoint that
+//! changes these rows. A checkpoint's rows are one transaction, so a crash leaves either layout
+//! complete.
 
 use super::{Dirty, State};
 use crate::encoding::format::Format;

@@ -177,8 +177,8 @@ impl State {
         }
     }
 
-    /// Forgets the relations of the messages that were removed since the last checkpoint, and deletes
-    /// their rows.
+    /// Forgets the relations of the messages that were removed since the last checkpoint, and
+    /// deletes their rows.
     pub(super) fn drop_relations_of_removed(
         &mut self,
         removed: &[(QueueId, Range<Seq>)],

@@ -1,4 +1,5 @@
-//! [`StepBudget`]: how many messages a group may still examine in this step. `steps.rs` hands out the budgets.
+//! [`StepBudget`]: how many messages a group may still examine in this step. `steps.rs` hands out
+//! the budgets.
 
 use crate::ids::Seq;
 
