@@ -181,7 +181,7 @@ pub(crate) enum Command {
 }
 
 impl Command {
-    /// Runs the command to its end.
+    /// Runs the command.
     pub(crate) fn run(self) -> Result<(), Failure> {
         match self {
             Command::Init(args) => init::run(&args),

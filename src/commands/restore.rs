@@ -103,17 +103,17 @@ pub(crate) fn run(args: RestoreArgs) -> Result<(), Failure> {
     ))?;
     summary::damaged(&contents).try_for_each(|line| output.line(line))?;
     output.line(format!(
-        "{} will expire at the first start",
+        "{} will expire at the first startup",
         counted(contents.expiring, "message", "messages")
     ))?;
     contents.due_schedules.iter().try_for_each(|due| output.line(due_line(due, args.schedules)))?;
     if matches!(args.schedules, SchedulesArg::Pause) && !args.check {
-        output.line("all schedules are paused; `qwer-q schedule resume` lets one go on")?;
+        output.line("all schedules are paused; `qwer-q schedule resume` resumes a schedule")?;
     }
 
     output.line(format!("the restored data takes {} on the disk", bytes(contents.disk_bytes)))?;
     output.line(match args.check {
-        true => "the file is whole".to_owned(),
+        true => "the file is intact".to_owned(),
         false => format!(
             "restored; start the broker with `qwer-q serve --data-dir {}`",
             args.data_dir.display()

@@ -325,7 +325,7 @@ fn a_group_of_a_stream_is_moved_by_seek() {
     for (from, next) in [("beginning", "a"), ("offset=2", "c"), ("time=1970-01-01T00:00:00Z", "a")]
     {
         let said = run_ok(&broker, &["group", "seek", "audit", "-q", "events", "--from", from]);
-        assert_eq!(said.lines().next(), Some("group audit of events goes on from there"));
+        assert_eq!(said.lines().next(), Some("group audit of events continues from there"));
         assert_eq!(consume("1"), [next], "{from}");
     }
 
@@ -417,7 +417,7 @@ fn dead_letters_go_back_to_their_group_or_elsewhere_or_away() {
     let id = letters(&broker, &[])[1]["id"].as_str().expect("an id").to_owned();
     assert_eq!(
         run_ok(&broker, &["dlq", "redrive", "-q", "orders", "--id", &id]),
-        "redrove 1 dead letter of orders to where they come from\n"
+        "redrove 1 dead letter of orders to the original group\n"
     );
 
     let back =
@@ -506,7 +506,7 @@ fn bulk_work_on_dead_letters_goes_on_until_all_is_done() {
     assert_eq!(letters(&broker, &[]).len(), LETTERS);
     assert_eq!(
         run_ok(&broker, &["dlq", "redrive", "-q", "orders"]),
-        format!("redrove {LETTERS} dead letters of orders to where they come from\n")
+        format!("redrove {LETTERS} dead letters of orders to the original group\n")
     );
     assert_eq!(consume(&["--reject", "x"]), LETTERS);
     assert_eq!(

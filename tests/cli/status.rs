@@ -161,6 +161,7 @@ fn each_trouble_of_the_demo_has_its_queue_its_age_its_cause_and_a_remedy() {
         run_ok(&demo, &["status", "orders", "--check"]).starts_with("No problems in orders.\n")
     );
 
+    contains_all(&run_ok(&demo, &words("explain orders")), &["\n  backlog: ", "\n  retrying: "]);
     contains_all(
         &run_ok(&demo, &words("status -n 2")),
         &["6 problems: ", "4 more problems are not shown"],

@@ -202,7 +202,7 @@ fn a_backup_file_is_atomic_and_private_and_its_timestamp_survives_a_restart() {
 
     contains_all(
         &run_ok(&broker, &["restore", "--from", text(&file), "--check"]),
-        &["1 message", "0 messages will expire", "is whole"],
+        &["1 message", "0 messages will expire", "is intact"],
     );
     let at = broker.metric(LAST_BACKUP);
     let whole = fs::read(&file).expect("it is there");

@@ -301,7 +301,7 @@ fn a_schema_first_repository_needs_no_broker_and_pushes_what_it_has() {
     contains_all(
         &ahead,
         &[
-            "the lock has a content that is not registered, the broker version 1: compatible",
+            "the lock has a contract that is not registered, the broker version 1: compatible",
             "`qwer-q apply`",
         ],
     );
@@ -351,7 +351,7 @@ fn a_pull_request_that_forgets_to_generate_or_would_break_somebody_is_stopped() 
     let said = project.ends(5, &broker.broker(), &["verify"]);
     contains_all(
         &said,
-        &["the lock has a content that is not registered, the broker version 1: breaking"],
+        &["the lock has a contract that is not registered, the broker version 1: breaking"],
     );
 }
 

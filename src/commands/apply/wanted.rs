@@ -64,9 +64,9 @@ pub(super) struct Queue {
 pub(super) enum Extent {
     /// The queue itself.
     Queue,
-    /// At most groups. The queue may or may not be another team's.
+    /// Nothing but groups, if any. The queue may belong to this team or to another.
     Groups,
-    /// At most groups, and the lock has the queue's contract from the broker.
+    /// Nothing but groups, if any, and the lock has the contract from the broker.
     Foreign,
 }
 

@@ -52,7 +52,7 @@ pub(super) async fn run(args: DiffArgs) -> Result<(), Failure> {
             output.line(change_words(change))?;
         }
         if changes.is_empty() {
-            output.line("nothing that breaks anybody at any level")?;
+            output.line("no breaking changes at any level")?;
         }
     }
     output.flush()

@@ -73,7 +73,7 @@ pub(super) async fn run(mut args: RedriveArgs) -> Result<(), Failure> {
 fn redriven_words(done: &Redriven, queue: &str, to: &RedriveTo) -> String {
     let noun = if done.redriven == 1 { "dead letter" } else { "dead letters" };
     let place = match to {
-        RedriveTo::Group => "where they come from".to_owned(),
+        RedriveTo::Group => "the original group".to_owned(),
         RedriveTo::AllGroups => format!("all groups of {queue}"),
         RedriveTo::Queue(to) => format!("queue {to}"),
     };

@@ -329,7 +329,7 @@ async fn check(
         findings.map_err(|error| Failure::failed(format!("{queue}: cannot compare: {error}")))?;
     let breaks = !refusal.is_empty() || findings.iter().any(is_break);
     let here = number.map_or_else(
-        || "a content that is not registered".to_owned(),
+        || "a contract that is not registered".to_owned(),
         |number| format!("version {number}"),
     );
     let standing = if breaks { Standing::Breaking } else { Standing::Compatible };

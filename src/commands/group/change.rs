@@ -41,8 +41,8 @@ pub(super) async fn run(
     let outcome = match (change, args.dry_run) {
         (GroupChange::Delete, false) => "is deleted",
         (GroupChange::Delete, true) => "would be deleted",
-        (_, false) => "goes on from there",
-        (_, true) => "would go on from there",
+        (_, false) => "continues from there",
+        (_, true) => "would continue from there",
     };
     say(format!("group {group} of {queue} {outcome}"))?;
     effect.map_or(Ok(()), |effect| say(counts(effect, args.dry_run)))

@@ -192,8 +192,11 @@ pub(super) fn sentence(state: &MessageState) -> String {
             let address = given(&state.consumer_address)
                 .map(|address| format!(", at {address}"))
                 .unwrap_or_default();
-            let waits =
-                if state.waits_in_client { "; it waits there, and has not begun" } else { "" };
+            let waits = if state.waits_in_client {
+                "; it is prefetched, and its handler has not started"
+            } else {
+                ""
+            };
             let progress = progress(state)
                 .map(|progress| format!("; it is at {}", progress.words()))
                 .unwrap_or_default();

@@ -139,7 +139,7 @@ async fn restart_stalled(client: &Client, queue: Option<&str>, json: bool) -> Re
             ..wire::ScheduleSet::default()
         };
         match client.update_schedule(&set).await {
-            Ok(info) => view::report(json, &info, "begins anew")?,
+            Ok(info) => view::report(json, &info, "is restarted")?,
             Err(error @ qwerq::Error::Refused(_)) => {
                 output::note(format!(
                     "schedule {name} of {queue} still waits: {}",

@@ -338,7 +338,7 @@ impl Relay<'_> {
             .as_ref()
             .is_none_or(|(last, at)| *last != sentence || at.elapsed() >= WARNING_INTERVAL)
         {
-            tracing::warn!("the relay waits and tries again: {sentence}");
+            tracing::warn!("the relay will retry: {sentence}");
             self.warned = Some((sentence, Instant::now()));
         }
     }
