@@ -50,11 +50,11 @@ fn a_message_needs_the_newest_feature_of_its_options() {
     item.priority = Some(0);
     assert_eq!(feature_of(PUBLISH, &item), Some(Feature::FlowControl));
 
-    item.parts = Some(Parts::default());
+    item.parts = Some(Box::default());
     assert_eq!(feature_of(PUBLISH, &item), Some(Feature::V0_1_1));
 
-    item.parts = Some(Parts { require_success: true, ..Parts::default() });
-    item.part = Some(Default::default());
+    item.parts = Some(Box::new(Parts { require_success: true, ..Parts::default() }));
+    item.part = Some(Box::default());
     assert_eq!(feature_of(PUBLISH, &item), Some(Feature::V0_1_2));
 
     let item = PublishItem { contract: vec![7; 32].into(), ..PublishItem::default() };

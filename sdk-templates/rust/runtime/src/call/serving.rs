@@ -180,7 +180,7 @@ pub(crate) async fn take_calls(
 
 /// Handles one call. The reply is discarded if the caller or the connection is gone.
 async fn answer(method: Method, call: Call, shared: Arc<Shared>, at_once: usize) {
-    turn::before_handler(&shared, u32::try_from(at_once).unwrap_or(u32::MAX)).await;
+    yielding::before_handler(&shared, u32::try_from(at_once).unwrap_or(u32::MAX)).await;
     let queue = method.queue();
     let answered = {
         let mut answering = pin!(method.answer(call.payload.clone(), call.info(), &shared.log));

@@ -281,7 +281,7 @@ impl Subscription {
             if let Err(error) = self.refill().await? {
                 return Some(Err(error));
             }
-            turn::before_handler(self.client.shared(), 1).await;
+            yielding::before_handler(self.client.shared(), 1).await;
             self.sort_in();
             if self.is_next_suspect() {
                 self.settlements_written().await;
@@ -305,7 +305,7 @@ impl Subscription {
             return Some(Err(error));
         }
         // An urgent message may have reached the socket while the last handler blocked the thread.
-        turn::before_handler(self.client.shared(), at_once).await;
+        yielding::before_handler(self.client.shared(), at_once).await;
         self.sort_in();
         if self.is_next_suspect() {
             self.settlements_written().await;
@@ -363,7 +363,7 @@ impl Subscription {
 
     /// Waits until earlier settlements are flushed, in case the next message crashes the process.
     async fn settlements_written(&mut self) {
-        let _ = self.written.get_or_insert_with(|| turn::ask(self.client.shared(), true)).await;
+        let _ = self.written.get_or_insert_with(|| yielding::ask(self.client.shared(), true)).await;
         self.written = None;
     }
 

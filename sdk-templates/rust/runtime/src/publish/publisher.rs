@@ -236,7 +236,7 @@ impl Publisher {
         &self,
         messages: impl IntoIterator<Item = Message, IntoIter = impl Iterator<Item = Message>>,
     ) -> Result<Vec<Published>, BatchError> {
-        publish_all::all(self.publish_batch(messages).await)
+        all::all(self.publish_batch(messages).await)
     }
 
     /// Like [`Publisher::publish_all`], with default options that each message can override. A
@@ -250,7 +250,7 @@ impl Publisher {
         messages: impl IntoIterator<Item = Message>,
         options: PublishOptions,
     ) -> Result<Vec<Published>, BatchError> {
-        publish_all::all(self.publish_batch_with(messages, options).await)
+        all::all(self.publish_batch_with(messages, options).await)
     }
 
     /// Publishes a batch and returns one result per message, in order. A refused message does not
@@ -271,7 +271,7 @@ impl Publisher {
         messages: impl IntoIterator<Item = Message>,
         options: PublishOptions,
     ) -> Vec<Result<Published, Error>> {
-        match publish_all::with_options(messages, &options) {
+        match all::with_options(messages, &options) {
             Ok(messages) => self.publish_batch(messages).await,
             Err(refused) => refused,
         }

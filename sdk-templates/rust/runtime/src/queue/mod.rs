@@ -134,7 +134,7 @@ impl<M: Payload> Queue<M> {
         I: IntoIterator<Item: Into<Outgoing<'m, M>>>,
         M: 'm,
     {
-        publish_all::all(self.publish_batch_with(messages, options).await)
+        all::all(self.publish_batch_with(messages, options).await)
     }
 
     /// Like [`Self::publish_batch`], with default options for all messages; see

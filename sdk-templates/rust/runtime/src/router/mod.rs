@@ -100,9 +100,8 @@ impl Router {
     /// # Errors
     /// See [`Queue::counts`](crate::Queue::counts).
     pub async fn counts(&self) -> Result<RouterCounts, Error> {
-        let all = self
-            .each(|client, queue| async move { queue_control::count(&client, queue).await })
-            .await?;
+        let all =
+            self.each(|client, queue| async move { control::count(&client, queue).await }).await?;
 
         let mut total = QueueCounts { paused: true, ..QueueCounts::default() };
         let mut jobs = BTreeMap::new();

@@ -133,10 +133,10 @@ fn not_decoded(worker: &Worker, error: &prost::DecodeError) -> Failure {
 /// Runs an attempt and settles the message. When the future is dropped after the handler has begun,
 /// the attempt counts as failed.
 pub(crate) async fn settle(worker: Arc<Worker>, shared: Arc<Shared>, ctx: Ctx) {
-    let now = turn::before_handler(&shared, worker.at_once()).await;
+    let now = yielding::before_handler(&shared, worker.at_once()).await;
     if ctx.report_begun() {
         // The handler may block the thread that would write the report.
-        let _ = turn::ask(&shared, false).await;
+        let _ = yielding::ask(&shared, false).await;
     }
 
     // A signal may have come in that turn.
