@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_file_that_the_browser_has_is_not_sent_again() {
+    async fn matching_etag_returns_not_modified() {
         let first = asset(Path("dashboard.css".into()), HeaderMap::new()).await;
         assert_eq!(first.status(), StatusCode::OK);
         let tag = first.headers()[header::ETAG].clone();
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn every_file_of_the_folder_is_served() {
+    fn every_asset_file_is_embedded() {
         let folder = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/assets")).unwrap();
         for entry in folder {
             let name = entry.unwrap().file_name().into_string().unwrap();

@@ -8,7 +8,7 @@ use serde::Deserialize;
 use utoipa::IntoParams;
 
 use super::action::Action;
-use super::asked::{Asked, QueueName};
+use super::extract::{LenientQuery, QueueName};
 use super::frame::{ErrorPage, Frame, Section, page};
 use super::message::{MessageView, PageContracts};
 use super::queue_head::{QueueHead, Tab};
@@ -74,7 +74,7 @@ pub(super) fn view(head: &QueueHead, state: wire::MessageState) -> StateView {
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
-pub(super) struct Which {
+pub(super) struct Params {
     /// The position of the message.
     seq: String,
 }
@@ -92,7 +92,7 @@ struct MessagePage {
 
 /// One message, with its failed attempts
 #[utoipa::path(
-    get, path = "/queues/{queue}/message", tag = "dashboard", params(("queue" = String, Path, description = "Name of the queue"), Which),
+    get, path = "/queues/{queue}/message", tag = "dashboard", params(("queue" = String, Path, description = "Name of the queue"), Params),
     responses(
         (status = 200, description = "The page", body = String, content_type = "text/html"),
         (status = 400, description = "An error page for an invalid query", body = String, content_type = "text/html"),
@@ -102,7 +102,7 @@ struct MessagePage {
 pub(super) async fn message(
     mut visit: Visit,
     QueueName(name): QueueName,
-    Asked(which): Asked<Which>,
+    LenientQuery(params): LenientQuery<Params>,
 ) -> Result<Response, ErrorPage> {
     let queue = visit.queue(&name).await?;
     let head = QueueHead::of(&mut visit, &queue, Tab::Messages).await?;
@@ -112,7 +112,7 @@ pub(super) async fn message(
                 .with("The URL must include the position of a message, such as ?seq=12."),
         )
     };
-    let seq = which.seq.trim().parse().map_err(|_| wrong())?;
+    let seq = params.seq.trim().parse().map_err(|_| wrong())?;
     let request =
         wire::MessageName { queue: name.clone(), seq: Some(seq), ..wire::MessageName::default() };
     let info = match visit.try_ask(op::MessageGet, &request).await {

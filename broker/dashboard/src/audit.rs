@@ -7,7 +7,7 @@ use qwerq_proto::{op, wire};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use super::asked::Asked;
+use super::extract::LenientQuery;
 use super::frame::{ErrorPage, Frame, Section, page};
 use super::pager::{Pager, ROWS};
 use super::time::Time;
@@ -17,7 +17,7 @@ use super::visit::Visit;
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
-pub(super) struct Shown {
+pub(super) struct Params {
     /// Show only records about this queue.
     queue: String,
     /// Show only records before this number.
@@ -46,20 +46,20 @@ struct AuditPage {
 
 /// The audit trail
 #[utoipa::path(
-    get, path = "/audit", tag = "dashboard", params(Shown),
+    get, path = "/audit", tag = "dashboard", params(Params),
     responses((status = 200, description = "The page", body = String, content_type = "text/html"))
 )]
 pub(super) async fn audit(
     mut visit: Visit,
-    Asked(shown): Asked<Shown>,
+    LenientQuery(params): LenientQuery<Params>,
 ) -> Result<Response, ErrorPage> {
     let limit = u32::try_from(ROWS).expect("a page is short");
-    let before = shown.before.parse().ok();
-    let audit = wire::Audit { queue: shown.queue.clone(), limit, before, since_ms: None };
+    let before = params.before.parse().ok();
+    let audit = wire::Audit { queue: params.queue.clone(), limit, before, since_ms: None };
     let listed = visit.ask(op::Audit, &audit).await?;
     // Queue names need no URL encoding.
     let of_queue =
-        if shown.queue.is_empty() { String::new() } else { format!("queue={}&", shown.queue) };
+        if params.queue.is_empty() { String::new() } else { format!("queue={}&", params.queue) };
     let pager = Pager {
         previous: before.map(|_: u64| format!("/audit?{}", of_queue.trim_end_matches('&'))),
         previous_text: "Newest",
@@ -70,7 +70,7 @@ pub(super) async fn audit(
     let rows = listed.records.into_iter().map(row).collect();
     Ok(page(&AuditPage {
         frame: visit.frame("Audit", Section::Audit),
-        queue: shown.queue,
+        queue: params.queue,
         rows,
         pager,
     }))

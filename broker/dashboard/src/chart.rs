@@ -91,7 +91,7 @@ pub(super) struct Line {
 }
 
 /// A data series: its name, its CSS class, and a function that reads its value from a point.
-type Figure = (&'static str, &'static str, fn(&Point) -> f64);
+type Series = (&'static str, &'static str, fn(&Point) -> f64);
 
 impl History {
     /// Fetches the history of `queue`, or the totals of all queues if it is empty. An unknown
@@ -181,12 +181,12 @@ impl History {
     }
 
     pub(super) fn rates(&self) -> Chart {
-        let figures: [Figure; 3] = [
+        let series: [Series; 3] = [
             ("in", "soft", |point| point.published),
             ("out", "accent", |point| point.acked),
             ("failed", "bad", |point| point.failed),
         ];
-        self.chart("Messages /s", &figures, round_up, rate)
+        self.chart("Messages /s", &series, round_up, rate)
     }
 
     pub(super) fn backlog(&self) -> Chart {
@@ -220,15 +220,15 @@ impl History {
     fn chart(
         &self,
         title: &'static str,
-        figures: &[Figure],
+        series: &[Series],
         top: fn(f64) -> f64,
         words: fn(f64) -> String,
     ) -> Chart {
         let points = || self.runs.iter().flatten();
         let top = top(points()
-            .flat_map(|point| figures.iter().map(move |(.., of)| of(point)))
+            .flat_map(|point| series.iter().map(move |(.., of)| of(point)))
             .fold(0.0, f64::max));
-        let line = |&(name, class, of): &Figure| {
+        let line = |&(name, class, of): &Series| {
             let is_known = |point: &&Point| !of(point).is_nan();
             let runs = self.runs.iter().map(|run| {
                 path(
@@ -243,13 +243,13 @@ impl History {
             }
         };
         let read = |point: &Point| {
-            let values: Vec<_> = figures.iter().map(|(.., of)| words(of(point))).collect();
+            let values: Vec<_> = series.iter().map(|(.., of)| words(of(point))).collect();
             json!([(self.x(point.at_ms) * 10.0).round() / 10.0, point.at_ms, values])
         };
         Chart {
             title,
             top: words(top),
-            lines: figures.iter().map(line).collect(),
+            lines: series.iter().map(line).collect(),
             points: points().map(read).collect::<Value>().to_string(),
         }
     }
@@ -370,7 +370,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_without_figures_is_a_gap_and_near_marks_share_a_line() {
+    fn missing_steps_leave_a_gap_and_nearby_marks_share_a_line() {
         let step = |at_s: u64, published| wire::HistoryStep {
             at_ms: at_s * 1_000,
             published,

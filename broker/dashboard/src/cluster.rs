@@ -8,7 +8,7 @@ use qwerq_broker::front_end::{ClusterStatus, Member, runs_alone};
 use qwerq_broker::quantity::count;
 use qwerq_json::role_of;
 
-use super::frame::{ErrorPage, Frame, Look, Section, page};
+use super::frame::{Appearance, ErrorPage, Frame, Section, page};
 use super::visit::Visit;
 
 struct MemberView {
@@ -57,13 +57,13 @@ pub(super) async fn cluster(visit: Visit) -> Result<Response, ErrorPage> {
             None => format!("no leader, term {}", count(status.term)),
         },
         warning: warning(&status),
-        leader_dashboard: leader_dashboard(&status, visit.look()),
+        leader_dashboard: leader_dashboard(&status, visit.appearance()),
         leader: status.leader.map_or_else(String::new, |leader| leader.to_string()),
         facts: facts(&status),
         members: status
             .members
             .iter()
-            .map(|member| MemberView::new(member, &status, visit.look()))
+            .map(|member| MemberView::new(member, &status, visit.appearance()))
             .collect(),
     }))
 }
@@ -87,9 +87,9 @@ fn warning(status: &ClusterStatus) -> String {
 }
 
 /// The URL of the leader's dashboard. It is empty on the leader's own page.
-fn leader_dashboard(status: &ClusterStatus, look: Look) -> String {
+fn leader_dashboard(status: &ClusterStatus, appearance: Appearance) -> String {
     let other = status.leading_member().filter(|member| member.id != status.node_id);
-    other.map_or_else(String::new, |member| look.elsewhere(&member.http_address, "/cluster"))
+    other.map_or_else(String::new, |member| appearance.elsewhere(&member.http_address, "/cluster"))
 }
 
 fn facts(status: &ClusterStatus) -> Vec<(&'static str, String)> {
@@ -113,7 +113,7 @@ fn facts(status: &ClusterStatus) -> Vec<(&'static str, String)> {
 }
 
 impl MemberView {
-    fn new(member: &Member, status: &ClusterStatus, look: Look) -> MemberView {
+    fn new(member: &Member, status: &ClusterStatus, appearance: Appearance) -> MemberView {
         let or_dash = |text: &str| if text.is_empty() { "–".to_owned() } else { text.to_owned() };
         MemberView {
             id: match status.name_of(member.id) {
@@ -127,7 +127,7 @@ impl MemberView {
             dashboard: if member.id == status.node_id {
                 String::new()
             } else {
-                look.elsewhere(&member.http_address, "/cluster")
+                appearance.elsewhere(&member.http_address, "/cluster")
             },
             nodes: or_dash(&member.raft_address),
             lag: member.lag.map_or_else(|| "–".to_owned(), count),

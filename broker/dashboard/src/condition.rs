@@ -24,7 +24,7 @@ impl Condition {
 
     /// Captures an error in the expression, so that the page shows it instead of results. Other
     /// errors are returned.
-    pub(super) fn judged<T: Default>(
+    pub(super) fn capture_error<T: Default>(
         &mut self,
         outcome: Result<T, ErrorPage>,
     ) -> Result<T, ErrorPage> {

@@ -8,8 +8,8 @@ use qwerq_proto::{op, wire};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use super::asked::{Asked, QueueName};
 use super::contracts::GEN_COMMANDS;
+use super::extract::{LenientQuery, QueueName};
 use super::frame::{ErrorPage, Frame, Section, page};
 use super::queue_head::{QueueHead, Tab};
 use super::time::Time;
@@ -22,7 +22,7 @@ const FINGERPRINT_DIGITS: usize = 12;
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
-pub(super) struct Shown {
+pub(super) struct Params {
     /// The version whose source is shown. Defaults to the active version.
     version: String,
 }
@@ -79,7 +79,7 @@ struct ContractPage {
 
 /// The contract of a queue
 #[utoipa::path(
-    get, path = "/queues/{queue}/contract", tag = "dashboard", params(("queue" = String, Path, description = "Name of the queue"), Shown),
+    get, path = "/queues/{queue}/contract", tag = "dashboard", params(("queue" = String, Path, description = "Name of the queue"), Params),
     responses(
         (status = 200, description = "The page", body = String, content_type = "text/html"),
         (status = 404, description = "An error page: there is no such queue or version", body = String, content_type = "text/html"),
@@ -88,7 +88,7 @@ struct ContractPage {
 pub(super) async fn contract(
     mut visit: Visit,
     QueueName(name): QueueName,
-    Asked(shown): Asked<Shown>,
+    LenientQuery(shown): LenientQuery<Params>,
 ) -> Result<Response, ErrorPage> {
     let queue = visit.queue(&name).await?;
     let head = QueueHead::of(&mut visit, &queue, Tab::Contract).await?;

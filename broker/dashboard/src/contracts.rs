@@ -7,7 +7,7 @@ use qwerq_proto::{op, wire};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use super::asked::Asked;
+use super::extract::LenientQuery;
 use super::frame::{ErrorPage, Frame, Section, page};
 use super::pager::{self, Pager};
 use super::time::Time;
@@ -17,7 +17,7 @@ use super::visit::Visit;
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
-pub(super) struct Shown {
+pub(super) struct Params {
     /// The page number, starting at 1.
     page: String,
 }
@@ -55,18 +55,18 @@ pub(super) const GEN_COMMANDS: [&str; 4] = [
 
 /// All contracts
 #[utoipa::path(
-    get, path = "/contracts", tag = "dashboard", params(Shown),
+    get, path = "/contracts", tag = "dashboard", params(Params),
     responses((status = 200, description = "The page", body = String, content_type = "text/html"))
 )]
 pub(super) async fn contracts(
     mut visit: Visit,
-    Asked(shown): Asked<Shown>,
+    LenientQuery(params): LenientQuery<Params>,
 ) -> Result<Response, ErrorPage> {
     let list = visit.ask(op::SchemaList, &wire::SchemaList::default()).await?;
     let mut versions = list.versions;
     versions.sort_by(|a, b| (&a.message_type, &a.queue).cmp(&(&b.message_type, &b.queue)));
     let summary = counted(versions.len() as u64, "queue with a contract", "queues with a contract");
-    let (versions, pager) = pager::numbered(versions, shown.page.parse().unwrap_or(1), |number| {
+    let (versions, pager) = pager::numbered(versions, params.page.parse().unwrap_or(1), |number| {
         format!("/contracts?page={number}")
     });
     Ok(page(&ContractsPage {

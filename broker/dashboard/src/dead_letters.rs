@@ -93,17 +93,17 @@ struct DeadLetters<'a> {
 }
 
 pub(super) async fn list(visit: &mut Visit, listing: &Listing<'_>) -> Result<List, ErrorPage> {
-    let &Listing { queue, head, shown, query, counts } = listing;
+    let &Listing { queue, head, params, query, counts } = listing;
     let all = wire::DeadLetters { queue: queue.name.clone(), ..wire::DeadLetters::default() };
     let wanted = wire::DeadLetters {
-        group: shown.group.clone(),
-        reason: shown.reason.clone(),
-        error: shown.error.clone(),
+        group: params.group.clone(),
+        reason: params.reason.clone(),
+        error: params.error.clone(),
         filter: query.condition.clone(),
         ..all.clone()
     };
-    let from_seq = shown.from.parse().unwrap_or(0);
-    let count_from = shown.count_from.parse().unwrap_or(0);
+    let from_seq = params.from.parse().unwrap_or(0);
+    let count_from = params.count_from.parse().unwrap_or(0);
     let Page { listed, read, next } =
         page(visit, wire::DeadLetters { from_seq, ..wanted.clone() }, query).await?;
     let link =
@@ -190,15 +190,15 @@ pub(super) async fn list(visit: &mut Visit, listing: &Listing<'_>) -> Result<Lis
             .as_ref()
             .and_then(|options| options.max_deliveries)
             .unwrap_or_default(),
-        reasons: choices(&reasons, &shown.reason),
+        reasons: choices(&reasons, &params.reason),
         filter: kinds::selection(&wanted, None, now_ms()),
-        error: shown.error.clone(),
+        error: params.error.clone(),
         is_filtered,
         kinds,
         matching: if is_filtered { "that match" } else { "of them" },
         matching_count,
         groups: queue.groups.iter().map(|group| group.name.clone()).collect(),
-        group: shown.group.clone(),
+        group: params.group.clone(),
         dead_letters,
         progress,
         pager,
@@ -245,7 +245,8 @@ async fn page(
             if is_taken && page.listed.len() == ROWS as usize {
                 return Ok(Page { next: Some(dead_letter.seq), ..page });
             }
-            (page.read, bytes) = (page.read + 1, bytes + dead_letter.payload.len());
+            page.read += 1;
+            bytes += dead_letter.payload.len();
             page.listed.extend(is_taken.then_some(dead_letter));
         }
 

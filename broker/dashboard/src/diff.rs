@@ -11,7 +11,7 @@ use utoipa::IntoParams;
 use qwerq_contracts::compatibility::{Change, Layer, Version, compare};
 use qwerq_contracts::{Answer, bundled};
 
-use super::asked::{Asked, QueueName};
+use super::extract::{LenientQuery, QueueName};
 use super::frame::{ErrorPage, Frame, Section, page};
 use super::queue_head::{QueueHead, Tab};
 use super::visit::Visit;
@@ -23,7 +23,7 @@ const AROUND: usize = 3;
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
-pub(super) struct Pair {
+pub(super) struct Params {
     /// The earlier version.
     from: String,
     /// The later version. Defaults to the active version.
@@ -62,7 +62,7 @@ struct DiffPage {
 /// The differences between two contract versions
 #[utoipa::path(
     get, path = "/queues/{queue}/contract/diff", tag = "dashboard",
-    params(("queue" = String, Path, description = "Name of the queue"), Pair),
+    params(("queue" = String, Path, description = "Name of the queue"), Params),
     responses(
         (status = 200, description = "The page", body = String, content_type = "text/html"),
         (status = 404, description = "An error page: there is no such queue or version", body = String, content_type = "text/html"),
@@ -72,12 +72,12 @@ struct DiffPage {
 pub(super) async fn diff(
     mut visit: Visit,
     QueueName(name): QueueName,
-    Asked(pair): Asked<Pair>,
+    LenientQuery(params): LenientQuery<Params>,
 ) -> Result<Response, ErrorPage> {
     let queue = visit.queue(&name).await?;
     let head = QueueHead::of(&mut visit, &queue, Tab::Contract).await?;
-    let from = version(&mut visit, &name, &pair.from).await?;
-    let to = version(&mut visit, &name, &pair.to).await?;
+    let from = version(&mut visit, &name, &params.from).await?;
+    let to = version(&mut visit, &name, &params.to).await?;
     let numbers = (number(&from), number(&to));
     let files = files(&from.sources, &to.sources);
 

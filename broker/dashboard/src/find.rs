@@ -16,7 +16,7 @@ use qwerq_proto::{ErrorCode, FIND_VALUE_BYTES_MAX, op, wire};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use super::asked::Asked;
+use super::extract::LenientQuery;
 use super::frame::{ErrorPage, Frame, Section, page};
 use super::link::encoded;
 use super::message::{MessageView, PageContracts};
@@ -40,7 +40,7 @@ const HITS_MAX: usize = 100;
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
-pub(super) struct Sought {
+pub(super) struct Params {
     /// Part of a queue's name, a message id, the whole value of a queue's `find_by` field, or a
     /// whole ordering key.
     q: String,
@@ -80,7 +80,7 @@ struct FindPage {
 
 /// Find a queue, or a message in any state
 #[utoipa::path(
-    get, path = "/search", tag = "dashboard", params(Sought),
+    get, path = "/search", tag = "dashboard", params(Params),
     responses(
         (status = 200, description = "The page", body = String, content_type = "text/html"),
         (status = 400, description = "An error page for an invalid query", body = String, content_type = "text/html"),
@@ -88,11 +88,11 @@ struct FindPage {
 )]
 pub(super) async fn find(
     mut visit: Visit,
-    Asked(sought): Asked<Sought>,
+    LenientQuery(params): LenientQuery<Params>,
 ) -> Result<Response, ErrorPage> {
     visit.leads()?;
     let queues = visit.broker().stats(visit.caller(), GroupsOf::None).await.queues;
-    let part = sought.q.trim().to_lowercase();
+    let part = params.q.trim().to_lowercase();
     let mut names: Vec<_> = queues
         .iter()
         .map(|queue| Arc::clone(&queue.name))
@@ -103,12 +103,12 @@ pub(super) async fn find(
     names.truncate(NAMES_MAX);
 
     // Pasted text often ends with a space.
-    let value = sought.q.trim();
+    let value = params.q.trim();
     let is_value = (1..=FIND_VALUE_BYTES_MAX).contains(&value.len());
     let listed: BTreeSet<&str> = queues.iter().map(|queue| &*queue.name).collect();
     let is_searched = |queue: &str| {
         is_value
-            && *queue >= *sought.queue
+            && *queue >= *params.queue
             && Findings::searches(queue, |source| listed.contains(source))
     };
     let searched: Vec<_> = queues.iter().filter(|queue| is_searched(&queue.name)).collect();
@@ -117,7 +117,7 @@ pub(super) async fn find(
     let mut next = String::new();
     for (visited, queue) in searched.into_iter().enumerate() {
         if visited == QUEUES_MAX || findings.count() >= HITS_MAX {
-            next = format!("/search?q={}&queue={}", encoded(&sought.q), queue.name);
+            next = format!("/search?q={}&queue={}", encoded(&params.q), queue.name);
             break;
         }
         match look_in(&mut visit, &queue.name, value, &mut findings).await {
@@ -144,7 +144,7 @@ pub(super) async fn find(
 
     let progress =
         Progress::new(hits.len(), looked_at, queues.iter().map(|queue| queue.depth).sum(), next);
-    let frame = visit.frame("Search", Section::Nowhere).searching(&sought.q);
+    let frame = visit.frame("Search", Section::Nowhere).searching(&params.q);
     Ok(page(&FindPage { frame, names, more_names, hits, notes, progress }))
 }
 

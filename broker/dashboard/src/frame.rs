@@ -39,7 +39,7 @@ pub(super) struct NavItem {
 
 /// The properties of a visitor that affect how pages are rendered.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Look {
+pub(super) struct Appearance {
     /// `light` or `dark`, if the visitor has chosen a theme.
     theme: Option<&'static str>,
     /// Whether the visitor is signed in and can sign out.
@@ -52,8 +52,8 @@ pub(super) struct Look {
     is_encrypted: bool,
 }
 
-impl Look {
-    pub(super) fn of(headers: &HeaderMap, can_sign_out: bool) -> Look {
+impl Appearance {
+    pub(super) fn of(headers: &HeaderMap, can_sign_out: bool) -> Appearance {
         let lines = headers.get_all(header::COOKIE).iter().filter_map(|value| value.to_str().ok());
         let mut cookies =
             lines.flat_map(|line| line.split(';')).filter_map(|pair| pair.trim().split_once('='));
@@ -63,19 +63,19 @@ impl Look {
                 "dark" => Some("dark"),
                 _ => None,
             });
-        Look { theme, can_sign_out, in_cluster: false, is_admin: true, is_encrypted: false }
+        Appearance { theme, can_sign_out, in_cluster: false, is_admin: true, is_encrypted: false }
     }
 
-    pub(super) fn of_visitor(self, is_admin: bool) -> Look {
-        Look { is_admin, ..self }
+    pub(super) fn of_visitor(self, is_admin: bool) -> Appearance {
+        Appearance { is_admin, ..self }
     }
 
-    pub(super) fn in_cluster(self, in_cluster: bool) -> Look {
-        Look { in_cluster, ..self }
+    pub(super) fn in_cluster(self, in_cluster: bool) -> Appearance {
+        Appearance { in_cluster, ..self }
     }
 
-    pub(super) fn encrypted(self, is_encrypted: bool) -> Look {
-        Look { is_encrypted, ..self }
+    pub(super) fn encrypted(self, is_encrypted: bool) -> Appearance {
+        Appearance { is_encrypted, ..self }
     }
 
     /// Returns the URL of a page on another node. All nodes share their TLS settings, so it uses
@@ -184,7 +184,7 @@ pub(super) fn fragment(template: &impl Template) -> String {
 
 /// A broker error, rendered as a page.
 pub(super) struct ErrorPage {
-    pub(super) look: Look,
+    pub(super) appearance: Appearance,
     pub(super) error: Box<wire::Error>,
 }
 
@@ -212,12 +212,12 @@ impl ErrorPage {
             StatusCode::SERVICE_UNAVAILABLE => "Temporarily unavailable",
             _ => "Request failed",
         };
-        let frame = self.look.frame(title, Section::Nowhere);
+        let frame = self.appearance.frame(title, Section::Nowhere);
         let elsewhere = self
             .error
             .details
             .get("leader_http")
-            .map_or_else(String::new, |address| self.look.elsewhere(address, "/"));
+            .map_or_else(String::new, |address| self.appearance.elsewhere(address, "/"));
         page_with(
             status,
             &ErrorContent {
@@ -244,7 +244,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_theme_is_one_of_two_words_or_the_systems() {
+    fn theme_cookie_accepts_only_light_and_dark() {
         for (cookie, theme) in [
             ("qwerq-theme=dark", Some("dark")),
             ("a=b; qwerq-theme=light", Some("light")),
@@ -254,16 +254,16 @@ mod tests {
         ] {
             let headers =
                 HeaderMap::from_iter([(header::COOKIE, HeaderValue::from_str(cookie).unwrap())]);
-            assert_eq!(Look::of(&headers, false).theme, theme, "{cookie}");
+            assert_eq!(Appearance::of(&headers, false).theme, theme, "{cookie}");
         }
     }
 
     #[test]
-    fn what_a_page_prints_is_text() {
-        let look = Look::of(&HeaderMap::new(), false);
+    fn page_escapes_html_in_its_values() {
+        let appearance = Appearance::of(&HeaderMap::new(), false);
         let hostile = "<script>alert(1)</script>\"'";
         let page = ErrorContent {
-            frame: look.frame(hostile, Section::Queues),
+            frame: appearance.frame(hostile, Section::Queues),
             title: hostile.into(),
             text: hostile.into(),
             code: hostile.into(),

@@ -9,7 +9,7 @@ use qwerq_proto::{ErrorCode, excerpt, name, op, wire};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use super::asked::{Asked, QueueName};
+use super::extract::{LenientQuery, QueueName};
 use super::frame::{ErrorPage, Frame, Section, page};
 use super::options::{OptionView, views};
 use super::queue_head::{QueueHead, Tab};
@@ -19,7 +19,7 @@ use super::visit::Visit;
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
-pub(super) struct Which {
+pub(super) struct Params {
     /// Name of the group.
     group: String,
 }
@@ -35,7 +35,7 @@ struct GroupOptionsPage {
 
 /// The options of a group
 #[utoipa::path(
-    get, path = "/queues/{queue}/group-options", tag = "dashboard", params(("queue" = String, Path, description = "Name of the queue"), Which),
+    get, path = "/queues/{queue}/group-options", tag = "dashboard", params(("queue" = String, Path, description = "Name of the queue"), Params),
     responses(
         (status = 200, description = "The page", body = String, content_type = "text/html"),
         (status = 404, description = "An error page: there is no such queue or group", body = String, content_type = "text/html"),
@@ -44,7 +44,7 @@ struct GroupOptionsPage {
 pub(super) async fn group_options(
     mut visit: Visit,
     QueueName(queue_name): QueueName,
-    Asked(Which { group }): Asked<Which>,
+    LenientQuery(Params { group }): LenientQuery<Params>,
 ) -> Result<Response, ErrorPage> {
     let queue = visit.queue(&queue_name).await?;
     visit.demand(Right::Manage, &queue_name)?;

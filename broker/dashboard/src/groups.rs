@@ -8,10 +8,10 @@ use qwerq_proto::{op, wire};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use super::asked::{Asked, QueueName};
 use super::choice::{Choice, choices};
 use super::consumer::{self, ConsumerView};
 use super::controls::{self, ControlRow};
+use super::extract::{LenientQuery, QueueName};
 use super::frame::{ErrorPage, Frame, Section, page};
 use super::message::parse_id;
 use super::queue_head::{QueueHead, Tab};
@@ -82,7 +82,7 @@ struct GroupsPage {
 pub(super) async fn groups(
     mut visit: Visit,
     QueueName(name): QueueName,
-    Asked(question): Asked<Question>,
+    LenientQuery(question): LenientQuery<Question>,
 ) -> Result<Response, ErrorPage> {
     let queue = visit.queue(&name).await?;
     let head = QueueHead::of(&mut visit, &queue, Tab::Consumers).await?;

@@ -63,7 +63,9 @@ impl Kinds {
             let step = visit
                 .ask(op::DeadLettersByError, &wire::DeadLetters { from_seq, ..wanted.clone() })
                 .await?;
-            step.kinds.into_iter().for_each(|kind| tally.add(kind));
+            for kind in step.kinds {
+                tally.add(kind);
+            }
             search::add(&mut searched, step.searched);
             next = step.next_seq;
         }

@@ -11,9 +11,9 @@ use serde::Deserialize;
 use serde_json::json;
 use utoipa::IntoParams;
 
-use super::asked::{Asked, QueueName};
 use super::choice::{Choice, choices};
 use super::controls::{PauseForm, paused};
+use super::extract::{LenientQuery, QueueName};
 use super::frame::{ErrorPage, Frame, Section, page};
 use super::queue_head::{QueueHead, Tab};
 use super::time::Dated;
@@ -26,7 +26,7 @@ const SHOWN: u32 = 50;
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
-pub(super) struct Whose {
+pub(super) struct Params {
     /// The group whose messages are counted. Empty for all groups.
     group: String,
 }
@@ -55,7 +55,7 @@ struct LanesPage {
 
 /// The lanes of a queue
 #[utoipa::path(
-    get, path = "/queues/{queue}/lanes", tag = "dashboard", params(("queue" = String, Path, description = "Name of the queue"), Whose),
+    get, path = "/queues/{queue}/lanes", tag = "dashboard", params(("queue" = String, Path, description = "Name of the queue"), Params),
     responses(
         (status = 200, description = "The page", body = String, content_type = "text/html"),
         (status = 400, description = "An error page for an invalid query", body = String, content_type = "text/html"),
@@ -65,7 +65,7 @@ struct LanesPage {
 pub(super) async fn lanes(
     mut visit: Visit,
     QueueName(name): QueueName,
-    Asked(Whose { group }): Asked<Whose>,
+    LenientQuery(Params { group }): LenientQuery<Params>,
 ) -> Result<Response, ErrorPage> {
     let queue = visit.queue(&name).await?;
     let head = QueueHead::of(&mut visit, &queue, Tab::Consumers).await?;

@@ -5,7 +5,6 @@
 //! from templates/. `qwerq-http` serves the routes and handles access control.
 
 mod action;
-mod asked;
 mod asset;
 mod attempts;
 mod audit;
@@ -20,12 +19,13 @@ mod contracts;
 mod controls;
 mod dead_letters;
 mod diff;
+mod error_pages;
+mod extract;
 mod find;
 mod form;
 mod frame;
 mod group_options;
 mod groups;
-mod instead;
 mod kinds;
 mod lanes;
 mod link;
@@ -64,7 +64,9 @@ pub fn dashboard() -> Dashboard {
     Dashboard {
         pages,
         open,
-        instead_of_problems: |request, next| Box::pin(instead::instead_of_problems(request, next)),
+        instead_of_problems: |request, next| {
+            Box::pin(error_pages::instead_of_problems(request, next))
+        },
     }
 }
 

@@ -14,7 +14,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_means_something_in_an_address_is_encoded() {
+    fn reserved_url_characters_are_encoded() {
         assert_eq!(encoded("a b&c=\"ü\""), "a%20b%26c%3D%22%C3%BC%22");
         assert_eq!(encoded("shop.v1-x_y~"), "shop.v1-x_y~");
     }

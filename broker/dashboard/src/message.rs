@@ -66,7 +66,7 @@ pub(super) struct MessageView {
 
 /// A contract version, with the descriptor that decodes its payloads.
 #[derive(Clone)]
-pub(super) struct Readable {
+pub(super) struct LoadedContract {
     pub(super) version: Arc<ContractVersion>,
     /// `None` if the descriptor library rejects the type, in which case payloads have no JSON form.
     pub(super) message: Option<MessageDescriptor>,
@@ -76,7 +76,7 @@ pub(super) struct Readable {
 pub(super) struct PageContracts {
     queue: String,
     /// Keyed by version number, where 0 is the active version.
-    known: HashMap<u32, Option<Readable>>,
+    known: HashMap<u32, Option<LoadedContract>>,
 }
 
 impl PageContracts {
@@ -94,37 +94,41 @@ impl PageContracts {
         visit: &mut Visit,
         message: wire::Delivered,
     ) -> MessageView {
-        let readable = self.version(visit, message.schema_version).await;
-        view(message, readable)
+        let loaded = self.version(visit, message.schema_version).await;
+        view(message, loaded)
     }
 
     /// Returns a contract version, or the active one if `version` is 0.
-    pub(super) async fn version(&mut self, visit: &mut Visit, version: u32) -> Option<&Readable> {
+    pub(super) async fn version(
+        &mut self,
+        visit: &mut Visit,
+        version: u32,
+    ) -> Option<&LoadedContract> {
         if !self.known.contains_key(&version) {
-            let readable = visit.contract(&self.queue, version).await;
-            self.known.insert(version, readable);
+            let loaded = visit.contract(&self.queue, version).await;
+            self.known.insert(version, loaded);
         }
         self.known.get(&version).and_then(Option::as_ref)
     }
 }
 
-fn view(message: wire::Delivered, readable: Option<&Readable>) -> MessageView {
+fn view(message: wire::Delivered, loaded: Option<&LoadedContract>) -> MessageView {
     let stated = message.schema_version;
-    let shown = body(&message.payload, stated, readable);
+    let shown = body(&message.payload, stated, loaded);
     MessageView {
         seq: message.seq,
         id: id_text(&message.id),
         published: Time::at(message.published_at_ms),
         size: quantity::bytes(message.payload.len() as u64),
-        contract: match (stated, readable) {
+        contract: match (stated, loaded) {
             (0, None) => "none".to_owned(),
             (0, Some(active)) => format!(
                 "accepted without one, shown by the active version {}",
                 active.version.version
             ),
             (version, None) => format!("version {version}, which no longer exists"),
-            (version, Some(readable)) => {
-                format!("{}, version {version}", readable.version.contract.message_type())
+            (version, Some(loaded)) => {
+                format!("{}, version {version}", loaded.version.contract.message_type())
             }
         },
         marks: marks(&message),
@@ -171,18 +175,18 @@ struct Body {
 
 /// Renders a payload as JSON using its contract. If that fails, it falls back to text or a hex
 /// dump, with the reason.
-fn body(payload: &[u8], stated: u32, readable: Option<&Readable>) -> Body {
+fn body(payload: &[u8], stated: u32, loaded: Option<&LoadedContract>) -> Body {
     let raw = |violation, note| {
         let (text, form) = as_text_or_bytes(payload);
         Body { brief: text.clone(), text, form, violation, note }
     };
-    let Some(readable) = readable else { return raw(None, None) };
-    if let Err(violation) = readable.version.contract.validate(payload, Unknown::Accept) {
+    let Some(loaded) = loaded else { return raw(None, None) };
+    if let Err(violation) = loaded.version.contract.validate(payload, Unknown::Accept) {
         // With `stated` 0, the message was accepted without a contract. A mismatch with the one
         // registered later is then a note, not a violation.
         let note = format!(
             "It is not a {}: {}",
-            readable.version.contract.message_type(),
+            loaded.version.contract.message_type(),
             violation.message
         );
         return match stated {
@@ -191,7 +195,7 @@ fn body(payload: &[u8], stated: u32, readable: Option<&Readable>) -> Body {
         };
     }
 
-    let Some(message) = &readable.message else {
+    let Some(message) = &loaded.message else {
         return raw(
             None,
             Some("The payload is valid, but its contract has no JSON form.".to_owned()),
@@ -212,8 +216,8 @@ fn body(payload: &[u8], stated: u32, readable: Option<&Readable>) -> Body {
 
 /// Returns the text that a search matches against: the payload's JSON if the contract decodes it,
 /// and otherwise its bytes as text.
-pub(super) fn searched(payload: &[u8], readable: Option<&Readable>) -> String {
-    let descriptor = readable.and_then(|readable| readable.message.as_ref());
+pub(super) fn searched(payload: &[u8], loaded: Option<&LoadedContract>) -> String {
+    let descriptor = loaded.and_then(|loaded| loaded.message.as_ref());
     match descriptor.and_then(|descriptor| json::encode(descriptor, payload).ok()) {
         Some(value) => serde_json::to_string(&value).expect("a JSON value serialises"),
         None => String::from_utf8_lossy(payload).into_owned(),

@@ -161,7 +161,7 @@ pub(super) async fn list(
     }
 
     let is_first =
-        [&listing.shown.from, &listing.shown.after, &listing.shown.before, &listing.query.typed]
+        [&listing.params.from, &listing.params.after, &listing.params.before, &listing.query.typed]
             .iter()
             .all(|given| given.is_empty());
     let bytes: usize = step.found.iter().map(|found| found.message.payload.len()).sum();
@@ -232,7 +232,7 @@ pub(super) async fn delayed(visit: &mut Visit, listing: &Listing<'_>) -> Result<
     let search = own_search(visit, listing).await;
     let mut request = wire::PeekDelayed {
         queue: listing.queue.name.clone(),
-        after: listing.shown.after.clone(),
+        after: listing.params.after.clone(),
         max: if search.is_some() { SEARCHED_AT_ONCE } else { ROWS },
         delay_key: listing.query.delay_key.clone(),
     };
@@ -268,7 +268,7 @@ pub(super) async fn begun(
 ) -> Result<Step, ErrorPage> {
     let search = own_search(visit, listing).await;
     let queue = &listing.queue.name;
-    let mut after = listing.shown.after.clone();
+    let mut after = listing.params.after.clone();
     let mut step = Step { previous: (!after.is_empty()).then(String::new), ..Step::default() };
     let mut listed = 0;
     loop {
@@ -322,7 +322,7 @@ pub(super) async fn finished(visit: &mut Visit, listing: &Listing<'_>) -> Result
     let mut request = wire::RecordList {
         queue: listing.queue.name.clone(),
         filter: query.condition.clone(),
-        before: listing.shown.before.trim().parse().ok(),
+        before: listing.params.before.trim().parse().ok(),
         max: if search.is_some() { SEARCHED_AT_ONCE } else { ROWS },
         ..wire::RecordList::default()
     };
@@ -357,7 +357,7 @@ pub(super) async fn stored(
 ) -> Result<Step, ErrorPage> {
     let queue = listing.queue;
     let query = listing.query;
-    let from = query.from.or_else(|| listing.shown.from.trim().parse().ok());
+    let from = query.from.or_else(|| listing.params.from.trim().parse().ok());
     let mut step = Step::default();
     let messages = if !query.condition.is_empty() {
         let peek = wire::Peek {
@@ -368,14 +368,12 @@ pub(super) async fn stored(
             start_at: None,
         };
         let fetched = visit.ask(op::Peek, &peek).await?;
-        (step.searched, step.next) = (
-            fetched.searched.unwrap_or_default(),
-            fetched.next_seq.map(|next| format!("from={next}")),
-        );
+        step.searched = fetched.searched.unwrap_or_default();
+        step.next = fetched.next_seq.map(|next| format!("from={next}"));
         fetched.messages
     } else if query.has_text() {
         let before =
-            listing.shown.before.trim().parse().unwrap_or(queue.next_seq).min(queue.next_seq);
+            listing.params.before.trim().parse().unwrap_or(queue.next_seq).min(queue.next_seq);
         let found = search::back(
             visit,
             &queue.name,
@@ -385,8 +383,8 @@ pub(super) async fn stored(
             ROWS as usize,
         )
         .await?;
-        (step.searched.read, step.next) =
-            (found.looked_at, found.before.map(|before| format!("before={before}")));
+        step.searched.read = found.looked_at;
+        step.next = found.before.map(|before| format!("before={before}"));
         found.messages
     } else {
         return browsed(visit, listing, state, from).await;
@@ -430,8 +428,9 @@ async fn browsed(
             if step.is_full() || step.is_cut_short {
                 return Ok(Step { next: Some(format!("from={}", message.seq)), ..step });
             }
-            (next, step.searched.read, step.bytes) =
-                (message.seq + 1, step.searched.read + 1, step.bytes + message.payload.len());
+            next = message.seq + 1;
+            step.searched.read += 1;
+            step.bytes += message.payload.len();
             if is_in(visit, queue, state, message.seq).await? {
                 step.found.push(message.into());
             }

@@ -10,7 +10,7 @@ use qwerq_proto::{name, wire};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use super::asked::{Asked, QueueName};
+use super::extract::{LenientQuery, QueueName};
 use super::frame::{ErrorPage, Frame, Section, page};
 use super::queue_head::{QueueHead, Tab};
 use super::time::Time;
@@ -106,7 +106,7 @@ fn is_about_records(option: &str) -> bool {
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
-pub(super) struct Wanted {
+pub(super) struct Params {
     /// `queue` or `stream`.
     mode: String,
 }
@@ -120,16 +120,16 @@ struct CreatePage {
 
 /// A form that creates a queue
 #[utoipa::path(
-    get, path = "/new", tag = "dashboard", params(Wanted),
+    get, path = "/new", tag = "dashboard", params(Params),
     responses((status = 200, description = "The page", body = String, content_type = "text/html"))
 )]
-pub(super) async fn create(visit: Visit, Asked(wanted): Asked<Wanted>) -> Response {
+pub(super) async fn create(visit: Visit, LenientQuery(params): LenientQuery<Params>) -> Response {
     let config = visit.broker().config();
     let mut given = options_on_wire(&config.queue_defaults, config.schema_mode);
-    if wanted.mode == "stream" {
+    if params.mode == "stream" {
         // The defaults of a new stream.
         given = wire::QueueOptions {
-            mode: Some(wanted.mode),
+            mode: Some(params.mode),
             max_messages: Some(0),
             on_full: Some("drop-oldest".into()),
             ..given
@@ -180,7 +180,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_option_of_the_wire_is_shown() {
+    fn every_protocol_option_is_shown() {
         let defaults = options_on_wire(
             &qwerq_core::QueueOptions::default(),
             qwerq_core::options::SchemaMode::Permissive,

@@ -10,9 +10,9 @@ use qwerq_proto::wire;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use super::asked::Asked;
 use super::chart::History;
 use super::choice::{Choice, choices};
+use super::extract::LenientQuery;
 use super::frame::{ErrorPage, Frame, Section, page};
 use super::pager::{self, Pager};
 use super::queue_table::{self, Entry};
@@ -27,7 +27,7 @@ const TROUBLES_MAX: u32 = 1_000;
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
-pub(super) struct Shown {
+pub(super) struct Params {
     /// Part of a queue's name.
     q: String,
     /// Show only the job types of this router.
@@ -85,46 +85,46 @@ struct Overview {
 
 /// All queues
 #[utoipa::path(
-    get, path = "/", tag = "dashboard", params(Shown),
+    get, path = "/", tag = "dashboard", params(Params),
     responses((status = 200, description = "The page", body = String, content_type = "text/html"))
 )]
 pub(super) async fn overview(
     mut visit: Visit,
-    Asked(shown): Asked<Shown>,
+    LenientQuery(params): LenientQuery<Params>,
 ) -> Result<Response, ErrorPage> {
     visit.leads()?;
     let stats = visit.broker().stats(visit.caller(), GroupsOf::None).await;
     let known = stats.queues.len();
     let checked = visit.broker().check(&stats.queues);
-    let shows_all = shown.troubles == "all";
+    let shows_all = params.troubles == "all";
     let mut whole = None;
-    if shown.q.trim().is_empty() && shown.router.is_empty() {
+    if params.q.trim().is_empty() && params.router.is_empty() {
         // A STATUS request would collect the metrics of all queues a second time.
         let limit = if shows_all { TROUBLES_MAX } else { TROUBLES };
         let request = wire::Status { limit, merge: true, ..wire::Status::default() };
         let status = visit.broker().status_from(visit.caller(), &stats, &checked, &request).await;
         let status = StatusView::new(&visit, status.map_err(|error| visit.refused(error))?);
-        whole = Some((status, History::of(&mut visit, "", &shown.span).await?));
+        whole = Some((status, History::of(&mut visit, "", &params.span).await?));
     }
 
     // A dead letter queue is shown as a part of its source queue.
     let mut found: Vec<(&QueueStats, &Checked)> =
         stats.queues.iter().zip(&checked).filter(|(_, checked)| !checked.is_part).collect();
     let all = found.len();
-    found.retain(|(queue, _)| queue.name.contains(shown.q.trim()));
-    found.retain(|(queue, _)| shown.router.is_empty() || queue.router() == Some(&shown.router));
+    found.retain(|(queue, _)| queue.name.contains(params.q.trim()));
+    found.retain(|(queue, _)| params.router.is_empty() || queue.router() == Some(&params.router));
 
     // A search lists job types individually, because totals for part of a router would be
     // misleading.
-    let found = queue_table::arrange(found, &shown.sort, shown.q.trim().is_empty());
+    let found = queue_table::arrange(found, &params.sort, params.q.trim().is_empty());
     let link = |number| {
         format!(
             "/?q={}&sort={}&page={number}#queues",
-            super::link::encoded(&shown.q),
-            super::link::encoded(&shown.sort)
+            super::link::encoded(&params.q),
+            super::link::encoded(&params.sort)
         )
     };
-    let (found, pager) = pager::numbered(found, shown.page.parse().unwrap_or(1), link);
+    let (found, pager) = pager::numbered(found, params.page.parse().unwrap_or(1), link);
     let entries = queue_table::entries(&mut visit, found).await;
     let sorts = [
         ("trouble", "Problems first"),
@@ -141,10 +141,10 @@ pub(super) async fn overview(
         names_troubles: whole.as_ref().is_none_or(|(status, _)| !status.names_each()),
         whole,
         shows_all,
-        sorts: choices(&sorts, &shown.sort),
-        search: shown.q,
+        sorts: choices(&sorts, &params.sort),
+        search: params.q,
         entries,
-        router: shown.router,
+        router: params.router,
         pager,
     }))
 }

@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pages_begin_and_end() {
+    fn first_and_last_pages_link_only_to_existing_pages() {
         let page =
             |number| numbered((0..250).collect(), number, |number| format!("?page={number}"));
         let (rows, pager) = page(1);

@@ -6,7 +6,7 @@ use axum::response::Response;
 use qwerq_broker::token::Right;
 use qwerq_proto::duration;
 
-use super::asked::QueueName;
+use super::extract::QueueName;
 use super::form::{MessageForm, forms};
 use super::frame::{ErrorPage, Frame, Section, page};
 use super::queue_head::{QueueHead, Tab};
@@ -42,10 +42,8 @@ pub(super) async fn publish(
     let queue = visit.queue(&name).await?;
     visit.demand(Right::Publish, &name)?;
     let head = QueueHead::of(&mut visit, &queue, Tab::Publish).await?;
-    let readable = visit.contract(&name, 0).await;
-    let root = readable
-        .as_ref()
-        .and_then(|readable| Some((&readable.version, readable.message.as_ref()?)));
+    let loaded = visit.contract(&name, 0).await;
+    let root = loaded.as_ref().and_then(|loaded| Some((&loaded.version, loaded.message.as_ref()?)));
     let options = queue.options.unwrap_or_default();
     let or_none = |ms: Option<u64>| {
         ms.filter(|ms| *ms > 0).map_or_else(|| "none".to_owned(), duration::format_ms)

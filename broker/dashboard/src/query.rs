@@ -1,7 +1,7 @@
 //! Parses the input of a queue's search box. The syntax is the same for every message state.
 
 use super::link::encoded;
-use super::queue::Shown;
+use super::queue::Params;
 use super::search::Search;
 use super::state::State;
 
@@ -25,22 +25,22 @@ pub(super) struct Query {
 }
 
 impl Query {
-    pub(super) fn of(shown: &Shown, has_contract: bool) -> Query {
+    pub(super) fn of(params: &Params, has_contract: bool) -> Query {
         // A URL may also use a dedicated parameter for each kind of search.
         let parameters = [
-            ("", &shown.q),
-            ("where:", &shown.condition),
-            ("key:", &shown.key),
-            ("delay-key:", &shown.delay_key),
+            ("", &params.q),
+            ("where:", &params.condition),
+            ("key:", &params.key),
+            ("delay-key:", &params.delay_key),
         ];
         let mut query = match parameters.into_iter().find(|(_, value)| !value.trim().is_empty()) {
             Some((prefix, value)) => Query::parse(format!("{prefix}{value}"), has_contract),
             None => {
-                Query { typed: shown.text.clone(), text: shown.text.clone(), ..Query::default() }
+                Query { typed: params.text.clone(), text: params.text.clone(), ..Query::default() }
             }
         };
         if !query.key.is_empty() {
-            query.text.clone_from(&shown.text);
+            query.text.clone_from(&params.text);
         }
         query
     }
@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_box_takes_text_keys_positions_and_expressions() {
+    fn search_input_parses_as_text_key_position_or_expression() {
         let none = Query::default;
         for (typed, has_contract, meant) in [
             (" ada ", true, Query { text: "ada".into(), ..none() }),

@@ -10,9 +10,9 @@ use qwerq_proto::{op, wire};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use super::asked::{Asked, QueueName};
 use super::chart::{Chart, History};
 use super::condition::Condition;
+use super::extract::{LenientQuery, QueueName};
 use super::frame::{ErrorPage, Frame, Section, page};
 use super::link::encoded;
 use super::query::Query;
@@ -32,7 +32,7 @@ const TROUBLES: u32 = 10;
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
-pub(super) struct Shown {
+pub(super) struct Params {
     /// `delayed`, `waiting`, `in-flight`, `retrying`, `dead`, `finished` or `stored`. Defaults to
     /// the most urgent state, or to all states for a search.
     state: String,
@@ -79,7 +79,7 @@ pub(super) struct Shown {
 pub(super) struct Listing<'a> {
     pub(super) queue: &'a wire::QueueInfo,
     pub(super) head: &'a QueueHead,
-    pub(super) shown: &'a Shown,
+    pub(super) params: &'a Params,
     pub(super) query: &'a Query,
     pub(super) counts: &'a Counts,
 }
@@ -143,7 +143,7 @@ impl QueuePage<'_> {
 
 /// The messages of a queue by state
 #[utoipa::path(
-    get, path = "/queues/{queue}", tag = "dashboard", params(("queue" = String, Path, description = "Name of the queue"), Shown),
+    get, path = "/queues/{queue}", tag = "dashboard", params(("queue" = String, Path, description = "Name of the queue"), Params),
     responses(
         (status = 200, description = "The page", body = String, content_type = "text/html"),
         (status = 400, description = "An error page for an invalid query", body = String, content_type = "text/html"),
@@ -153,23 +153,23 @@ impl QueuePage<'_> {
 pub(super) async fn queue(
     visit: Visit,
     QueueName(name): QueueName,
-    Asked(shown): Asked<Shown>,
+    LenientQuery(params): LenientQuery<Params>,
 ) -> Result<Response, ErrorPage> {
-    if !shown.which.is_empty() {
+    if !params.which.is_empty() {
         return groups::groups(
             visit,
             QueueName(name),
-            Asked(groups::Question { about: shown.about, which: shown.which }),
+            LenientQuery(groups::Question { about: params.about, which: params.which }),
         )
         .await;
     }
-    show(visit, name, shown, None).await
+    show(visit, name, params, None).await
 }
 
 /// A queue's page, showing stored messages
 #[utoipa::path(
     get, path = "/queues/{queue}/messages", operation_id = "messages", tag = "dashboard",
-    params(("queue" = String, Path, description = "Name of the queue"), Shown),
+    params(("queue" = String, Path, description = "Name of the queue"), Params),
     responses(
         (status = 200, description = "The page", body = String, content_type = "text/html"),
         (status = 400, description = "An error page for an invalid query", body = String, content_type = "text/html"),
@@ -179,14 +179,14 @@ pub(super) async fn queue(
 pub(super) async fn stored(
     visit: Visit,
     QueueName(name): QueueName,
-    Asked(shown): Asked<Shown>,
+    LenientQuery(params): LenientQuery<Params>,
 ) -> Result<Response, ErrorPage> {
-    show(visit, name, shown, Some(State::Stored)).await
+    show(visit, name, params, Some(State::Stored)).await
 }
 
 /// A queue's page, showing delayed messages
 #[utoipa::path(
-    get, path = "/queues/{queue}/delayed", tag = "dashboard", params(("queue" = String, Path, description = "Name of the queue"), Shown),
+    get, path = "/queues/{queue}/delayed", tag = "dashboard", params(("queue" = String, Path, description = "Name of the queue"), Params),
     responses(
         (status = 200, description = "The page", body = String, content_type = "text/html"),
         (status = 400, description = "An error page for an invalid query", body = String, content_type = "text/html"),
@@ -196,14 +196,14 @@ pub(super) async fn stored(
 pub(super) async fn delayed(
     visit: Visit,
     QueueName(name): QueueName,
-    Asked(shown): Asked<Shown>,
+    LenientQuery(params): LenientQuery<Params>,
 ) -> Result<Response, ErrorPage> {
-    show(visit, name, shown, Some(State::Delayed)).await
+    show(visit, name, params, Some(State::Delayed)).await
 }
 
 /// A queue's page, showing dead letters
 #[utoipa::path(
-    get, path = "/queues/{queue}/dead-letters", tag = "dashboard", params(("queue" = String, Path, description = "Name of the queue"), Shown),
+    get, path = "/queues/{queue}/dead-letters", tag = "dashboard", params(("queue" = String, Path, description = "Name of the queue"), Params),
     responses(
         (status = 200, description = "The page", body = String, content_type = "text/html"),
         (status = 400, description = "An error page for an invalid query, or a queue that cannot have dead letters", body = String, content_type = "text/html"),
@@ -213,32 +213,32 @@ pub(super) async fn delayed(
 pub(super) async fn dead_letters(
     visit: Visit,
     QueueName(name): QueueName,
-    Asked(shown): Asked<Shown>,
+    LenientQuery(params): LenientQuery<Params>,
 ) -> Result<Response, ErrorPage> {
-    show(visit, name, shown, Some(State::Dead)).await
+    show(visit, name, params, Some(State::Dead)).await
 }
 
 async fn show(
     mut visit: Visit,
     name: String,
-    shown: Shown,
+    params: Params,
     of_path: Option<State>,
 ) -> Result<Response, ErrorPage> {
     let queue = visit.queue(&name).await?;
     let head = QueueHead::of(&mut visit, &queue, Tab::Messages).await?;
     let counts = Counts::of(&mut visit, &queue, &head).await;
-    let query = Query::of(&shown, queue.contract.is_some());
-    let chosen = of_path.or_else(|| State::named(&shown.state, &head));
+    let query = Query::of(&params, queue.contract.is_some());
+    let chosen = of_path.or_else(|| State::named(&params.state, &head));
     let current =
         query.only_state().or(chosen).or_else(|| (!query.is_search()).then(|| counts.first(&head)));
     let listing =
-        Listing { queue: &queue, head: &head, shown: &shown, query: &query, counts: &counts };
+        Listing { queue: &queue, head: &head, params: &params, query: &query, counts: &counts };
 
     let mut condition = Condition::new(&query.condition);
-    let lists = if shown.list == "none" {
+    let lists = if params.list == "none" {
         Vec::new()
     } else {
-        condition.judged(lists(&mut visit, &listing, current).await)?
+        condition.capture_error(lists(&mut visit, &listing, current).await)?
     };
     let renews_list = current.is_some() && lists.iter().any(|list| list.renews);
 
@@ -249,7 +249,7 @@ async fn show(
         || format!("/queues/{name}?state={}", query.parameters()),
         |state| listing.address(state),
     );
-    let history = History::of(&mut visit, &name, &shown.span).await?.on_page(format!("{here}&"));
+    let history = History::of(&mut visit, &name, &params.span).await?.on_page(format!("{here}&"));
     let states = counts
         .0
         .iter()
@@ -263,7 +263,7 @@ async fn show(
     Ok(page(&QueuePage {
         renew: format!(
             "{here}&span={}{}",
-            encoded(&shown.span),
+            encoded(&params.span),
             if renews_list { "" } else { "&list=none" }
         ),
         status: StatusView::new(&visit, status),

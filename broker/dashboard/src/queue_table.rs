@@ -175,7 +175,9 @@ fn router_view(
     // All histories end now, but those of new job types are shorter.
     let mut backlog = vec![0; backlogs.iter().map(Vec::len).max().unwrap_or(0)];
     for values in backlogs {
-        backlog.iter_mut().rev().zip(values.iter().rev()).for_each(|(sum, value)| *sum += value);
+        for (sum, value) in backlog.iter_mut().rev().zip(values.iter().rev()) {
+            *sum += value;
+        }
     }
 
     RouterView {

@@ -11,7 +11,7 @@ use qwerq_proto::{duration, name, op, wire};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use super::asked::{Asked, QueueName};
+use super::extract::{LenientQuery, QueueName};
 use super::frame::{ErrorPage, Frame, Section, page};
 use super::link::encoded;
 use super::message::{MessageView, PageContracts};
@@ -24,7 +24,7 @@ use super::visit::Visit;
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
-pub(super) struct SchedulesPart {
+pub(super) struct Params {
     /// The cursor from the previous page.
     after: String,
     /// Show only this schedule, in full.
@@ -70,7 +70,7 @@ struct SchedulesPage {
 /// The schedules of a queue
 #[utoipa::path(
     get, path = "/queues/{queue}/schedules", tag = "dashboard",
-    params(("queue" = String, Path, description = "Name of the queue"), SchedulesPart),
+    params(("queue" = String, Path, description = "Name of the queue"), Params),
     responses(
         (status = 200, description = "The page", body = String, content_type = "text/html"),
         (status = 400, description = "An error page for an invalid query", body = String, content_type = "text/html"),
@@ -80,18 +80,18 @@ struct SchedulesPage {
 pub(super) async fn schedules(
     mut visit: Visit,
     QueueName(queue_name): QueueName,
-    Asked(part): Asked<SchedulesPart>,
+    LenientQuery(params): LenientQuery<Params>,
 ) -> Result<Response, ErrorPage> {
     let queue = visit.queue(&queue_name).await?;
     let head = QueueHead::of(&mut visit, &queue, Tab::Schedules).await?;
     let here = format!("/queues/{queue_name}/schedules");
-    let previous = (!part.after.is_empty() || !part.name.is_empty()).then(|| here.clone());
-    let (listed, details) = if part.name.is_empty() {
-        let list = wire::ScheduleList { queue: queue_name.clone(), after: part.after };
+    let previous = (!params.after.is_empty() || !params.name.is_empty()).then(|| here.clone());
+    let (listed, details) = if params.name.is_empty() {
+        let list = wire::ScheduleList { queue: queue_name.clone(), after: params.after };
         let listed = visit.ask(op::ScheduleList, &list).await?;
         (listed, None)
     } else {
-        let named = wire::ScheduleName { queue: queue_name.clone(), name: part.name };
+        let named = wire::ScheduleName { queue: queue_name.clone(), name: params.name };
         let mut info = visit.ask(op::ScheduleInfo, &named).await?;
         let facts = facts(&info);
         let wire::PublishItem { payload, headers, ordering_key, lane, priority, .. } =

@@ -10,7 +10,7 @@ use qwerq_json::id_text;
 use qwerq_proto::{op, wire};
 
 use super::frame::ErrorPage;
-use super::message::{PageContracts, Readable, searched};
+use super::message::{LoadedContract, PageContracts, searched};
 use super::state::State;
 use super::time::now_ms;
 use super::visit::Visit;
@@ -112,7 +112,8 @@ pub(super) fn add(all: &mut wire::Searched, step: Option<wire::Searched>) {
     if all.unevaluated == 0 {
         all.reason = step.reason;
     }
-    (all.read, all.unevaluated) = (all.read + step.read, all.unevaluated + step.unevaluated);
+    all.read += step.read;
+    all.unevaluated += step.unevaluated;
 }
 
 /// Returns whether a request has reached its scan limit.
@@ -143,15 +144,15 @@ impl Search {
         messages: Vec<wire::Delivered>,
         searched: &mut wire::Searched,
     ) -> Vec<bool> {
-        let mut readable = Vec::with_capacity(messages.len());
+        let mut loaded = Vec::with_capacity(messages.len());
         for message in messages {
             let version = contracts.version(visit, message.schema_version).await.cloned();
-            readable.push((message, version));
+            loaded.push((message, version));
         }
 
         let search = self.clone();
         let judge = move || {
-            readable
+            loaded
                 .iter()
                 .map(|(message, version)| search.judge(message, version.as_ref()))
                 .collect::<Vec<_>>()
@@ -172,11 +173,11 @@ impl Search {
     fn judge(
         &self,
         message: &wire::Delivered,
-        readable: Option<&Readable>,
+        loaded: Option<&LoadedContract>,
     ) -> Result<bool, String> {
-        let Some(filter) = &self.filter else { return Ok(self.takes(message, readable)) };
+        let Some(filter) = &self.filter else { return Ok(self.takes(message, loaded)) };
         // A payload that was accepted without a contract may be invalid.
-        if let Some(active) = readable.filter(|_| message.schema_version == 0) {
+        if let Some(active) = loaded.filter(|_| message.schema_version == 0) {
             let checked = active.version.contract.validate(&message.payload, Unknown::Accept);
             checked.map_err(|violation| {
                 format!("the payload breaks the contract: {}", violation.message)
@@ -185,7 +186,7 @@ impl Search {
         filter.matches(&message.payload, now_ms()).map_err(|error| error.to_string())
     }
 
-    pub(super) fn takes(&self, message: &wire::Delivered, readable: Option<&Readable>) -> bool {
+    pub(super) fn takes(&self, message: &wire::Delivered, loaded: Option<&LoadedContract>) -> bool {
         let has = |text: &str| {
             let text = plain(text);
             self.texts.iter().any(|sought| text.contains(sought))
@@ -193,7 +194,7 @@ impl Search {
         let headers =
             || message.headers.iter().any(|header| has(&header.name) || has(&header.value));
         let is_anywhere = || {
-            has(&searched(&message.payload, readable))
+            has(&searched(&message.payload, loaded))
                 || headers()
                 || has(&message.ordering_key)
                 || has(&id_text(&message.id))
@@ -309,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn text_is_found_as_it_is_shown_whatever_its_case_and_blanks() {
+    fn text_search_ignores_case_and_json_whitespace() {
         let message = message(r#"{"id": "A-57","note":"say \"hi\"", "name": "Jürgen"}"#);
         for (text, is_found) in [
             ("a-57", true),

@@ -7,14 +7,14 @@ use axum::response::Response;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use super::asked::Asked;
-use super::frame::{Frame, Look, page, page_with};
+use super::extract::LenientQuery;
+use super::frame::{Appearance, Frame, page, page_with};
 
 /// The query parameters of the sign-in page.
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
-pub(super) struct Then {
+pub(super) struct Params {
     /// The dashboard path to open after signing in.
     next: String,
 }
@@ -28,20 +28,23 @@ struct SignIn {
 
 /// The login page
 #[utoipa::path(
-    get, path = "/login", tag = "dashboard", security(()), params(Then),
+    get, path = "/login", tag = "dashboard", security(()), params(Params),
     responses((status = 200, description = "The page", body = String, content_type = "text/html"))
 )]
-pub(super) async fn sign_in(headers: HeaderMap, Asked(then): Asked<Then>) -> Response {
-    page(&content(Look::of(&headers, false), &then.next))
+pub(super) async fn sign_in(
+    headers: HeaderMap,
+    LenientQuery(params): LenientQuery<Params>,
+) -> Response {
+    page(&content(Appearance::of(&headers, false), &params.next))
 }
 
 /// Renders the sign-in page in place of `path`. After signing in, the browser continues to `path`.
-pub(super) fn in_place_of(path: &str, look: Look) -> Response {
-    page_with(StatusCode::UNAUTHORIZED, &content(look, path))
+pub(super) fn in_place_of(path: &str, appearance: Appearance) -> Response {
+    page_with(StatusCode::UNAUTHORIZED, &content(appearance, path))
 }
 
-fn content(look: Look, next: &str) -> SignIn {
-    SignIn { frame: look.bare_frame("Sign in"), next: own_path(next).to_owned() }
+fn content(appearance: Appearance, next: &str) -> SignIn {
+    SignIn { frame: appearance.bare_frame("Sign in"), next: own_path(next).to_owned() }
 }
 
 /// Limits the target of a redirect to a path of this origin. `//host` and `/\host` name another
@@ -59,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_goes_on_to_a_page_of_ours_only() {
+    fn sign_in_redirects_only_to_same_origin_paths() {
         for (next, path) in [
             ("/queues/a?x=1", "/queues/a?x=1"),
             ("", "/"),

@@ -124,8 +124,8 @@ impl Counts {
             let request =
                 wire::DeadLetters { queue: queue.name.clone(), ..wire::DeadLetters::default() };
             let step = visit.try_ask(op::DeadLettersByError, &request).await.unwrap_or_default();
-            (dead, has_more_dead) =
-                (step.kinds.iter().map(|kind| kind.count).sum(), step.next_seq.is_some());
+            dead = step.kinds.iter().map(|kind| kind.count).sum();
+            has_more_dead = step.next_seq.is_some();
         }
 
         let stored = queue.depth.saturating_sub(queue.delayed);

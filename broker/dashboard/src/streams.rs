@@ -9,8 +9,8 @@ use qwerq_proto::wire;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use super::asked::Asked;
 use super::chart;
+use super::extract::LenientQuery;
 use super::frame::{ErrorPage, Frame, Section, page};
 use super::pager::{self, Pager};
 use super::visit::Visit;
@@ -19,7 +19,7 @@ use super::visit::Visit;
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
-pub(super) struct Shown {
+pub(super) struct Params {
     /// The page number, starting at 1.
     page: String,
 }
@@ -48,19 +48,19 @@ struct Streams {
 
 /// All streams
 #[utoipa::path(
-    get, path = "/streams", tag = "dashboard", params(Shown),
+    get, path = "/streams", tag = "dashboard", params(Params),
     responses((status = 200, description = "The page", body = String, content_type = "text/html"))
 )]
 pub(super) async fn streams(
     mut visit: Visit,
-    Asked(shown): Asked<Shown>,
+    LenientQuery(params): LenientQuery<Params>,
 ) -> Result<Response, ErrorPage> {
     let queues = visit.broker().stats(visit.caller(), GroupsOf::None).await.queues;
     let names: Vec<_> =
         queues.into_iter().filter(|queue| queue.is_stream).map(|queue| queue.name).collect();
     let summary = counted(names.len() as u64, "stream", "streams");
     let places: Vec<usize> = (0..names.len()).collect();
-    let (places, pager) = pager::numbered(places, shown.page.parse().unwrap_or(1), |number| {
+    let (places, pager) = pager::numbered(places, params.page.parse().unwrap_or(1), |number| {
         format!("/streams?page={number}")
     });
     let before = places

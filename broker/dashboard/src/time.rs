@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_says_that_it_is_in_utc() {
+    fn time_renders_in_utc() {
         let printed = "<time datetime=\"2023-11-14T22:13:20.005Z\" title=\"2023-11-14 22:13:20 \
             UTC\">2023-11-14 22:13:20 UTC</time>";
         assert_eq!(Time::at(1_700_000_000_005).to_string(), printed);

@@ -15,13 +15,13 @@ use qwerq_proto::op::Operation;
 use qwerq_proto::{op, wire};
 use qwerq_web::server::Peer;
 
-use super::frame::{ErrorPage, Frame, Look, Section};
-use super::message::Readable;
+use super::frame::{Appearance, ErrorPage, Frame, Section};
+use super::message::LoadedContract;
 
 /// The context of one page request.
 pub(super) struct Visit {
     session: LocalSession,
-    look: Look,
+    appearance: Appearance,
     state: HttpState,
 }
 
@@ -29,14 +29,14 @@ impl FromRequestParts<HttpState> for Visit {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, state: &HttpState) -> Result<Visit, Problem> {
-        let look = Look::of(&parts.headers, state.has_tokens());
+        let appearance = Appearance::of(&parts.headers, state.has_tokens());
         let caller = caller(parts)?;
-        let look = look.of_visitor(caller.principal.is_admin());
+        let appearance = appearance.of_visitor(caller.principal.is_admin());
         let session = state.session(caller, "dashboard");
-        let look = look.in_cluster(session.broker().config().cluster.is_some());
-        let look =
-            look.encrypted(parts.extensions.get::<Peer>().is_some_and(|peer| peer.is_encrypted));
-        Ok(Visit { session, look, state: state.clone() })
+        let appearance = appearance.in_cluster(session.broker().config().cluster.is_some());
+        let appearance = appearance
+            .encrypted(parts.extensions.get::<Peer>().is_some_and(|peer| peer.is_encrypted));
+        Ok(Visit { session, appearance, state: state.clone() })
     }
 }
 
@@ -76,7 +76,7 @@ impl Visit {
     }
 
     pub(super) fn refused(&self, error: wire::Error) -> ErrorPage {
-        ErrorPage { look: self.look, error: Box::new(error) }
+        ErrorPage { appearance: self.appearance, error: Box::new(error) }
     }
 
     /// Returns up to `limit` streams whose names sort after `after`.
@@ -108,7 +108,7 @@ impl Visit {
 
     /// Returns a version of the contract of `queue`, or `None` if it does not exist. Version 0 is
     /// the active one.
-    pub(super) async fn contract(&mut self, queue: &str, version: u32) -> Option<Readable> {
+    pub(super) async fn contract(&mut self, queue: &str, version: u32) -> Option<LoadedContract> {
         let contract = self
             .session
             .broker()
@@ -117,7 +117,7 @@ impl Visit {
             .filter(|_| self.caller().principal.knows(queue))?;
         let version = if version == 0 { contract.active() } else { contract.version(version) }?;
         let typed = self.state.contracts().version(&mut self.session, queue, version.version).await;
-        Some(Readable {
+        Some(LoadedContract {
             version: Arc::clone(version),
             message: typed.map(|typed| typed.types.message.clone()),
         })
@@ -147,11 +147,11 @@ impl Visit {
         self.session.broker()
     }
 
-    pub(super) fn look(&self) -> Look {
-        self.look
+    pub(super) fn appearance(&self) -> Appearance {
+        self.appearance
     }
 
     pub(super) fn frame(&self, title: impl Into<String>, section: Section) -> Frame {
-        self.look.frame(title, section)
+        self.appearance.frame(title, section)
     }
 }

@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn only_a_request_that_did_not_arrive_whole_invites_a_repeat() {
+    async fn timeout_is_408_for_an_incomplete_body_and_504_otherwise() {
         let reads = post(|_: Bytes| std::future::pending::<()>());
         let router = Router::new()
             .route("/reads", reads)

@@ -12,7 +12,9 @@ pub(crate) fn apply(document: &mut Value) {
         return;
     };
     schemas.values_mut().for_each(leave_out_defaults);
-    schemas.iter_mut().for_each(|(name, schema)| add_class_title(name, schema));
+    for (name, schema) in schemas.iter_mut() {
+        add_class_title(name, schema);
+    }
     name_arrays(schemas);
 }
 
@@ -65,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_same_is_said_in_other_words() {
+    fn workarounds_drop_defaults_title_classes_and_name_arrays() {
         let order = json!({"properties": {"id": {"type": "string", "default": null}}});
         let groups = json!({"properties": {"groups": {"type": "array"}}});
         let many = json!({"type": "array", "items": {"$ref": "#/components/schemas/Order"}});

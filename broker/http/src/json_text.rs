@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_byte_order_mark_is_no_part_of_the_text() {
+    fn byte_order_mark_is_skipped() {
         for bytes in [&b"{}"[..], b"\xef\xbb\xbf{}", b"\xef\xbb\xbf\r\n{}\r\n"] {
             assert_eq!(text(bytes).expect("JSON"), "{}");
         }
@@ -48,7 +48,7 @@ mod tests {
     }
 
     #[test]
-    fn another_encoding_is_named() {
+    fn non_utf8_json_is_refused_with_its_encoding() {
         let utf16 = |order: fn(u16) -> [u8; 2], text: &str| {
             text.encode_utf16().flat_map(order).collect::<Vec<u8>>()
         };

@@ -76,7 +76,7 @@ pub fn front_end(port: u16, proto_text: Arc<dyn ProtoText>, dashboard: Dashboard
 /// State shared by all routes. Cheap to clone.
 #[derive(Clone)]
 pub struct HttpState {
-    leaders: Arc<metrics::Leaders>,
+    leader_changes: Arc<metrics::LeaderChanges>,
     access: Arc<Access>,
     broker: Broker,
     feed: events::Feed,
@@ -91,7 +91,7 @@ impl HttpState {
         let access =
             Arc::new(Access::new(broker.clone(), &config.allowed_hosts, &config.allowed_origins));
         HttpState {
-            leaders: Arc::default(),
+            leader_changes: Arc::default(),
             access,
             broker,
             feed: events::Feed::default(),
@@ -254,9 +254,13 @@ async fn scrape(
     let stats = state.broker.stats(&caller, GroupsOf::AtMost(most)).await;
     let per_queue = state.broker.config().metrics_per_queue;
     let text = match state.broker.cluster_status() {
-        Some(status) => {
-            metrics::render_node(state.broker.metrics(), &stats, per_queue, &status, &state.leaders)
-        }
+        Some(status) => metrics::render_node(
+            state.broker.metrics(),
+            &stats,
+            per_queue,
+            &status,
+            &state.leader_changes,
+        ),
         None => metrics::render(state.broker.metrics(), &stats, per_queue),
     };
     ([(header::CONTENT_TYPE, metrics::CONTENT_TYPE)], text).into_response()
@@ -365,7 +369,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_scrape_shows_counters_and_the_queues_of_that_moment() {
+    async fn scrape_reports_current_counters_and_queues() {
         let orders =
             QueueStats { name: "orders".into(), depth: 7, in_flight: 2, ..QueueStats::default() };
         let served = serve_with(config(), vec![orders]).await;
@@ -384,7 +388,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn without_a_token_the_host_must_be_ours() {
+    async fn broker_without_tokens_refuses_unknown_hosts() {
         let served = serve_with(
             Config { allowed_hosts: vec!["Queue.Example".to_owned()], ..config() },
             vec![],
@@ -424,7 +428,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_token_closes_all_but_the_probes() {
+    async fn broker_with_a_token_requires_it_except_for_probes() {
         let served =
             serve_with(Config { auth_token: Some("s3cret".into()), ..config() }, vec![]).await;
         served.stand_in.advance_to(Phase::Ready);

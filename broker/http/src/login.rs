@@ -85,15 +85,14 @@ impl Logins {
         known.retain(|_, login| login.is_valid());
         if known.len() >= LOGINS_MAX {
             let mut of_token: HashMap<String, Vec<(Instant, [u8; 32])>> = HashMap::new();
-            known.iter().for_each(|(digest, login)| {
+            for (digest, login) in known.iter() {
                 of_token
                     .entry(login.principal.to_string())
                     .or_default()
-                    .push((login.until, *digest))
-            });
-            if let Some((_, oldest)) =
-                of_token.into_values().max_by_key(Vec::len).into_iter().flatten().min()
-            {
+                    .push((login.until, *digest));
+            }
+            let most_logins = of_token.into_values().max_by_key(Vec::len).unwrap_or_default();
+            if let Some((_, oldest)) = most_logins.into_iter().min() {
                 known.remove(&oldest);
             }
         }
@@ -124,9 +123,9 @@ impl Logins {
 
     fn end(&self, headers: &HeaderMap) {
         let mut known = self.lock();
-        cookies(headers).for_each(|id| {
+        for id in cookies(headers) {
             known.remove(&digest(id));
-        });
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<[u8; 32], LoginState>> {

@@ -41,7 +41,7 @@ const NAME: &str = "^[A-Za-z0-9][A-Za-z0-9._-]*$";
         (name = "streams", description = "Reading from a position"),
         (name = "operation", description = "Probes, metrics and this document"),
         (name = "access", description = "Tokens, and logins of browsers"),
-        (name = "dashboard", description = "Pages for people"),
+        (name = "dashboard", description = "The pages of the web UI"),
     )
 )]
 struct Head;
@@ -73,7 +73,9 @@ fn complete(document: &mut Spec) {
         ];
         for (method, operation) in operations {
             if let Some(operation) = operation {
-                refusals(path, &method).into_iter().for_each(|status| add(operation, status));
+                for status in refusals(path, &method) {
+                    add(operation, status);
+                }
                 name_parameters(operation);
                 operation.operation_id =
                     operation.operation_id.take().map(|id| unique(operation.tags.as_deref(), &id));

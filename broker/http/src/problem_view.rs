@@ -4,14 +4,14 @@
 use qwerq_broker::problems::Problem;
 use serde::Serialize;
 
-/// A trouble in a few words.
+/// A short summary of a problem.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct ProblemView {
-    /// What kind it is, for programs.
+    /// The stable, machine-readable name of its kind.
     kind: &'static str,
-    /// `bad` or `warn`; a class of the style sheet too.
+    /// `bad` or `warn`. It is also used as a CSS class.
     pub severity: &'static str,
-    /// In words.
+    /// A human-readable description.
     pub text: String,
 }
 

@@ -146,7 +146,8 @@ impl Searched {
         let Some(wire::Searched { read, unevaluated, reason, left }) = step else { return };
         let sum = sum.get_or_insert_default();
         sum.reason = sum.reason.take().or((unevaluated > 0).then_some(reason));
-        (sum.read, sum.unevaluated, sum.left) =
-            (sum.read + read, sum.unevaluated + unevaluated, left);
+        sum.read += read;
+        sum.unevaluated += unevaluated;
+        sum.left = left;
     }
 }

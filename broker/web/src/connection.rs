@@ -118,8 +118,8 @@ impl Connection {
     pub(crate) async fn reserve(&self, body_bytes: u64) {
         let memory = body_bytes.saturating_mul(MEMORY_PER_BYTE);
         if memory > ALLOWANCE_BYTES {
-            let room = self.budget.take_for_request(memory).await;
-            self.lock().request = Some(room);
+            let permit = self.budget.take_for_request(memory).await;
+            self.lock().request = Some(permit);
         }
     }
 
@@ -134,10 +134,10 @@ impl Connection {
         // Parsing or storing the body copies it.
         self.budget.check_headroom(body_bytes + entries_memory)?;
 
-        let room = self.lock().request.take_if(|_| entries_memory > ALLOWANCE_BYTES);
-        if let Some(mut room) = room {
-            room.take_more(entries_memory).await;
-            self.lock().request = Some(room);
+        let permit = self.lock().request.take_if(|_| entries_memory > ALLOWANCE_BYTES);
+        if let Some(mut permit) = permit {
+            permit.take_more(entries_memory).await;
+            self.lock().request = Some(permit);
         }
         Ok(())
     }
@@ -151,19 +151,19 @@ impl Connection {
         let mut state = self.lock();
         if memory <= ALLOWANCE_BYTES {
             state.request = None;
-        } else if let Some(room) = &mut state.request {
-            room.shrink_to(memory);
+        } else if let Some(permit) = &mut state.request {
+            permit.shrink_to(memory);
         }
     }
 
     /// Wraps a response body so that its memory is counted until it has been written.
-    pub(crate) fn answer(self: &Arc<Connection>, body: Body) -> Answer {
+    pub(crate) fn answer(self: &Arc<Connection>, body: Body) -> ResponseBody {
         let bytes = body.size_hint().exact().unwrap_or_default();
         if bytes > ALLOWANCE_BYTES {
-            let room = self.budget.count_answer(bytes);
-            self.lock().answer = Some(room);
+            let permit = self.budget.count_answer(bytes);
+            self.lock().answer = Some(permit);
         }
-        Answer { body, written: Arc::new(Written(Arc::clone(self))) }
+        ResponseBody { body, written: Arc::new(Written(Arc::clone(self))) }
     }
 
     /// Returns whether the connection holds memory that others are waiting for.
@@ -192,7 +192,7 @@ impl Drop for Written {
 
 /// A response body that keeps its connection busy until it has been written.
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct ResponseBody {
     body: Body,
     written: Arc<Written>,
 }
@@ -209,7 +209,7 @@ impl AsRef<[u8]> for Part {
     }
 }
 
-impl hyper::body::Body for Answer {
+impl hyper::body::Body for ResponseBody {
     type Data = Bytes;
     type Error = axum::Error;
 

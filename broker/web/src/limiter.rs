@@ -126,7 +126,7 @@ impl Slot {
 /// Accepts connections. Those without a slot wait in the listen backlog, where they use none of
 /// this process's resources.
 pub(crate) struct Limiter<'a> {
-    entrance: Acceptor<'a>,
+    acceptor: Acceptor<'a>,
     limits: Arc<Limits>,
     overflow: Arc<Semaphore>,
     clients: &'static str,
@@ -144,7 +144,7 @@ pub(crate) struct Limiter<'a> {
 impl<'a> Limiter<'a> {
     /// Creates a limiter. A port without probes gets no overflow pool.
     pub(crate) fn new(
-        entrance: Acceptor<'a>,
+        acceptor: Acceptor<'a>,
         descriptors: Descriptors,
         clients: &'static str,
         connections_max: usize,
@@ -152,7 +152,7 @@ impl<'a> Limiter<'a> {
     ) -> Limiter<'a> {
         let slots = Arc::new(Semaphore::new(connections_max.min(Semaphore::MAX_PERMITS)));
         Limiter {
-            entrance,
+            acceptor,
             limits: Arc::new(Limits { slots, descriptors, idle: Arc::default() }),
             overflow: Arc::new(Semaphore::new(if has_probes { OVERFLOW_SLOTS } else { 0 })),
             clients,
@@ -203,7 +203,7 @@ impl<'a> Limiter<'a> {
                 if self.limits.descriptors.are_short() { CLOSE_TIMEOUT } else { POLL_INTERVAL };
             match timeout(
                 if self.waiting_since.is_some() { EMPTY_BACKLOG_TIMEOUT } else { usual },
-                self.entrance.next(),
+                self.acceptor.next(),
             )
             .await
             {

@@ -168,9 +168,12 @@ pub async fn serve(port: Port, Site { clients, router, refuse, connections_max, 
                     // It holds no slot, so it is not listed as idle: closing it would free nothing.
                     state.begin();
                 }
-                let (stream, long_poll, slot) = (Arc::new(socket), Arc::default(), Arc::new(slot));
+                let stream = Arc::new(socket);
+                let long_poll = Arc::default();
+                let slot = Arc::new(slot);
                 let peer = Peer { address, is_encrypted: false, stream, state, long_poll, slot, probes, refuse };
-                let (router, stopped) = (router.clone(), stopped.clone());
+                let router = router.clone();
+                let stopped = stopped.clone();
                 match tls.clone() {
                     None => connections.spawn(serve_plain(peer, router, stopped)),
                     Some(tls) => connections.spawn(serve_either(peer, tls, router, refusing.clone(), stopped)),
@@ -399,7 +402,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_client_that_has_closed_its_sending_side_gets_its_answer() {
+    async fn half_closed_client_receives_its_response() {
         let address = served(1).await;
         let mut socket = TcpStream::connect(address).await.unwrap();
         send(&mut socket, REQUEST).await;
@@ -410,7 +413,7 @@ mod tests {
     /// The paused clock jumps to the next timer whenever all tasks are idle, so this test does not
     /// wait.
     #[tokio::test(start_paused = true)]
-    async fn a_head_that_does_not_come_ends_the_connection() {
+    async fn incomplete_request_head_closes_the_connection() {
         let address = served(10).await;
         for said in ["", "GET / HTTP/1.1\r\nHost: local"] {
             let mut socket = TcpStream::connect(address).await.unwrap();

@@ -73,8 +73,8 @@ struct ReplyHead {
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/call", tag = "calls",
     params(
-        ("queue" = String, Path, description = "Its name"),
-        ("qwerq-message" = Option<String>, Header, description = "Beside a raw payload: the rest of the request, in JSON"),
+        ("queue" = String, Path, description = "Name of the queue"),
+        ("qwerq-message" = Option<String>, Header, description = "With a raw payload: the other fields of the request, in JSON"),
     ),
     request_body(content(
         (CallRequest = "application/json"),
@@ -83,7 +83,7 @@ struct ReplyHead {
     )),
     responses((status = 200, description = "The reply", content(
         (CallAnswer = "application/json"), (Vec<u8> = "application/x-protobuf"), (Vec<u8> = "application/octet-stream"),
-    ), headers(("qwerq-message" = String, description = "Of a raw payload: the rest of the reply, in JSON"))))
+    ), headers(("qwerq-message" = String, description = "With a raw payload: the other fields of the reply, in JSON"))))
 )]
 pub(crate) async fn call(
     State(state): State<HttpState>,

@@ -65,7 +65,7 @@ pub(crate) async fn status(State(state): State<HttpState>) -> Result<Json<Cluste
 /// Add a node: it catches up as a learner, and then becomes a voter
 #[utoipa::path(
     post, path = "/api/v1/cluster/members", tag = "operation", request_body = NewMember,
-    responses((status = 204, description = "It is a voting member"))
+    responses((status = 204, description = "The node is a voting member"))
 )]
 pub(crate) async fn add(
     State(state): State<HttpState>,
@@ -83,7 +83,7 @@ pub(crate) async fn add(
 /// Remove a node, whether or not it is running
 #[utoipa::path(
     delete, path = "/api/v1/cluster/members/{id}", tag = "operation", params(("id" = u64, Path, description = "The node's number", minimum = 1)),
-    responses((status = 204, description = "It is removed"))
+    responses((status = 204, description = "Removed"))
 )]
 pub(crate) async fn remove(
     State(state): State<HttpState>,
@@ -96,7 +96,7 @@ pub(crate) async fn remove(
 /// Transfer the leadership
 #[utoipa::path(
     post, path = "/api/v1/cluster/transfer", tag = "operation", request_body = Transfer,
-    responses((status = 204, description = "It leads"))
+    responses((status = 204, description = "The node is the leader"))
 )]
 pub(crate) async fn transfer(
     State(state): State<HttpState>,

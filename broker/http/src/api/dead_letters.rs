@@ -162,8 +162,8 @@ pub(crate) async fn list(
         else {
             break;
         };
-        (letters.from_seq, letters.max) =
-            (next, u32::try_from(limit - page.messages.len()).expect("1,000 at most"));
+        letters.from_seq = next;
+        letters.max = u32::try_from(limit - page.messages.len()).expect("1,000 at most");
     }
 
     let messages = decode_all(&mut session, &state.contracts, &queue, &page.messages).await;
@@ -231,14 +231,15 @@ pub(crate) async fn by_error(
 ) -> Result<Json<LetterKinds>, Problem> {
     let mut tally = Tally::default();
     let mut searched = None;
-    for mut letters in
-        (LetterChoice { group, reason, error, filter, since, until, ..LetterChoice::default() })
-            .into_wire(lookup_name(&session, queue).await)?
-    {
+    let choice =
+        LetterChoice { group, reason, error, filter, since, until, ..LetterChoice::default() };
+    for mut letters in choice.into_wire(lookup_name(&session, queue).await)? {
         loop {
             let step = session.ask(op::DeadLettersByError, &letters).await?;
             Searched::add(&mut searched, step.searched);
-            step.kinds.into_iter().for_each(|kind| tally.add(kind));
+            for kind in step.kinds {
+                tally.add(kind);
+            }
             let Some(next) = step.next_seq else { break };
             letters.from_seq = next;
         }
@@ -388,10 +389,8 @@ pub(crate) async fn redrive(
             };
             let began = Instant::now();
             let done = session.ask(op::Redrive, &redrive).await?;
-            (due, end_seq) = (
-                began + pace.map_or(Duration::ZERO, |pace| pace.time_for(done.redriven)),
-                done.end_seq,
-            );
+            due = began + pace.map_or(Duration::ZERO, |pace| pace.time_for(done.redriven));
+            end_seq = done.end_seq;
             Searched::add(&mut all.searched, done.searched);
             all.redriven += done.redriven;
             all.refused += done.refused;
@@ -414,7 +413,7 @@ pub(crate) async fn redrive(
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/dlq/purge", tag = "dead letters",
     params(("queue" = String, Path, description = "The queue that they come from")), request_body = LetterChoice,
-    responses((status = 200, description = "How many there were", body = Purged))
+    responses((status = 200, description = "The number purged", body = Purged))
 )]
 pub(crate) async fn purge(
     Session(mut session): Session,

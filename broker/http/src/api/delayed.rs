@@ -48,7 +48,7 @@ pub(crate) struct DelayedPage {
 /// List delayed messages
 #[utoipa::path(
     get, path = "/api/v1/queues/{queue}/delayed", tag = "messages",
-    params(("queue" = String, Path, description = "Its name"), DelayedQuery),
+    params(("queue" = String, Path, description = "Name of the queue"), DelayedQuery),
     responses((status = 200, description = "Delayed messages, by due time", body = DelayedPage))
 )]
 pub(crate) async fn list_delayed(
@@ -96,7 +96,7 @@ pub(crate) struct Cancel {
 /// Cancel a delayed message
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/delayed/cancel", tag = "messages",
-    params(("queue" = String, Path, description = "Its name")),
+    params(("queue" = String, Path, description = "Name of the queue")),
     request_body = Cancel,
     responses((status = 200, description = "Whether there was such a message", body = Cancelled))
 )]
@@ -124,7 +124,7 @@ pub(crate) struct SetRelease {
 /// Stop waiting for the missing parts of a set
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/delayed/release", tag = "messages",
-    params(("queue" = String, Path, description = "Its name")),
+    params(("queue" = String, Path, description = "Name of the queue")),
     request_body = SetRelease,
     responses((status = 200, description = "The message is due or a dead letter, as at its deadline", body = Released))
 )]

@@ -43,7 +43,7 @@ pub(crate) struct Explanations {
 /// Explain why messages are waiting
 #[utoipa::path(
     get, path = "/api/v1/queues/{queue}/explain", tag = "queues",
-    params(("queue" = String, Path, description = "Its name"), ExplainQuery),
+    params(("queue" = String, Path, description = "Name of the queue"), ExplainQuery),
     responses((status = 200, description = "Explanations", body = Explanations))
 )]
 pub(crate) async fn explain(

@@ -144,7 +144,7 @@ pub(crate) struct MessageStatusQuery {
 #[utoipa::path(
     get, path = "/api/v1/queues/{queue}/messages/{message}/status", tag = "messages",
     params(
-        ("queue" = String, Path, description = "Its name"),
+        ("queue" = String, Path, description = "Name of the queue"),
         ("message" = String, Path, description = "The id of the message", example = "01KBCS6XTW0000000000000001"),
         MessageStatusQuery,
     ),

@@ -66,7 +66,7 @@ pub(crate) struct FinishedPage {
 /// List finished messages
 #[utoipa::path(
     get, path = "/api/v1/queues/{queue}/finished", tag = "messages",
-    params(("queue" = String, Path, description = "Its name"), FinishedQuery),
+    params(("queue" = String, Path, description = "Name of the queue"), FinishedQuery),
     responses((status = 200, description = "One record for each message and group, the newest first", body = FinishedPage))
 )]
 pub(crate) async fn list_finished(
@@ -96,8 +96,9 @@ pub(crate) async fn list_finished(
                 .push(decode_tracked(&mut session, &state.contracts, &list.queue, record).await);
         }
         Searched::add(&mut page.searched, step.searched);
-        (page.next, page.records, list.before) =
-            (step.next, step.info.map(Records::from), step.next);
+        page.next = step.next;
+        page.records = step.info.map(Records::from);
+        list.before = step.next;
         if page.next.is_none() || !page.messages.is_empty() {
             break;
         }
@@ -110,9 +111,9 @@ pub(crate) async fn list_finished(
 /// Their results are erased too. Other messages are unaffected, and the queue continues to keep new
 /// records. To erase only some records, send `finished` to `/messages/purge`.
 #[utoipa::path(
-    post, path = "/api/v1/queues/{queue}/finished/purge", tag = "messages", params(("queue" = String, Path, description = "Its name")),
+    post, path = "/api/v1/queues/{queue}/finished/purge", tag = "messages", params(("queue" = String, Path, description = "Name of the queue")),
     request_body = Nothing,
-    responses((status = 200, description = "How many there were", body = Purged))
+    responses((status = 200, description = "The number purged", body = Purged))
 )]
 pub(crate) async fn purge_finished(
     Session(mut session): Session,

@@ -76,7 +76,7 @@ pub(crate) struct MessageStates {
 #[utoipa::path(
     get, path = "/api/v1/queues/{queue}/groups/{group}/messages", tag = "groups",
     params(("queue" = String, Path, description = "The queue"), ("group" = String, Path, description = "The group"), StatesQuery),
-    responses((status = 200, description = "Messages that the group has got and not settled", body = MessageStates))
+    responses((status = 200, description = "Messages that the group has received and not settled", body = MessageStates))
 )]
 pub(crate) async fn list_messages(
     Session(mut session): Session,
@@ -157,7 +157,7 @@ pub(crate) struct RejectReason {
 /// empty.
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/groups/{group}/messages/{seq}/reject", tag = "groups", params(MessagePath),
-    request_body = RejectReason, responses((status = 204, description = "It is a dead letter"))
+    request_body = RejectReason, responses((status = 204, description = "The message is a dead letter"))
 )]
 pub(crate) async fn reject_message(
     Session(mut session): Session,
@@ -181,7 +181,7 @@ pub(crate) async fn reject_message(
 /// recovered.
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/groups/{group}/messages/{seq}/drop", tag = "groups", params(MessagePath),
-    request_body = Nothing, responses((status = 204, description = "It is settled"))
+    request_body = Nothing, responses((status = 204, description = "The message is settled"))
 )]
 pub(crate) async fn drop_message(
     Session(mut session): Session,

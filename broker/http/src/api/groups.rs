@@ -91,7 +91,7 @@ async fn group_of(
 
 /// List the groups of a queue
 #[utoipa::path(
-    get, path = "/api/v1/queues/{queue}/groups", tag = "groups", params(("queue" = String, Path, description = "Its name")),
+    get, path = "/api/v1/queues/{queue}/groups", tag = "groups", params(("queue" = String, Path, description = "Name of the queue")),
     responses((status = 200, description = "Groups, by name", body = Groups))
 )]
 pub(crate) async fn list(
@@ -105,7 +105,7 @@ pub(crate) async fn list(
 /// Get a group
 #[utoipa::path(
     get, path = "/api/v1/queues/{queue}/groups/{group}", tag = "groups",
-    params(("queue" = String, Path, description = "The queue"), ("group" = String, Path, description = "Its name")),
+    params(("queue" = String, Path, description = "The queue"), ("group" = String, Path, description = "Name of the group")),
     responses((status = 200, description = "The group", body = Group))
 )]
 pub(crate) async fn info(
@@ -121,7 +121,7 @@ pub(crate) async fn info(
 /// messages.
 #[utoipa::path(
     put, path = "/api/v1/queues/{queue}/groups/{group}", tag = "groups",
-    params(("queue" = String, Path, description = "The queue"), ("group" = String, Path, description = "Its name")),
+    params(("queue" = String, Path, description = "The queue"), ("group" = String, Path, description = "Name of the group")),
     request_body = NewGroup,
     responses((status = 200, description = "The group", body = Group))
 )]
@@ -166,7 +166,7 @@ pub(crate) async fn create(
 /// Omitted options are unchanged. `inherit` resets an option to the queue's value.
 #[utoipa::path(
     patch, path = "/api/v1/queues/{queue}/groups/{group}", tag = "groups",
-    params(("queue" = String, Path, description = "The queue"), ("group" = String, Path, description = "Its name")),
+    params(("queue" = String, Path, description = "The queue"), ("group" = String, Path, description = "Name of the group")),
     request_body = GroupOptions,
     responses((status = 200, description = "The group", body = Group))
 )]
@@ -189,8 +189,8 @@ pub(crate) async fn update(
 /// Delete a group
 #[utoipa::path(
     delete, path = "/api/v1/queues/{queue}/groups/{group}", tag = "groups",
-    params(("queue" = String, Path, description = "The queue"), ("group" = String, Path, description = "Its name")),
-    responses((status = 204, description = "It is deleted", headers(
+    params(("queue" = String, Path, description = "The queue"), ("group" = String, Path, description = "Name of the group")),
+    responses((status = 204, description = "Deleted", headers(
         ("qwerq-dropped" = u64, description = "Messages that the group had not settled"),
         ("qwerq-removed" = u64, description = "Messages that have left the queue, because no \
             group waits for them any more"),
@@ -229,7 +229,7 @@ pub(crate) struct PreviewQuery {
 /// Returns the numbers of affected messages, without changing anything.
 #[utoipa::path(
     get, path = "/api/v1/queues/{queue}/groups/{group}/preview", tag = "groups",
-    params(("queue" = String, Path, description = "The queue"), ("group" = String, Path, description = "Its name"), PreviewQuery),
+    params(("queue" = String, Path, description = "The queue"), ("group" = String, Path, description = "Name of the group"), PreviewQuery),
     responses((status = 200, description = "The counts", body = GroupEffect))
 )]
 pub(crate) async fn preview(
@@ -283,7 +283,7 @@ pub(crate) async fn preview(
 /// Its leases end, and its attempts and blocked ordering keys are reset.
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/groups/{group}/seek", tag = "groups",
-    params(("queue" = String, Path, description = "The queue"), ("group" = String, Path, description = "Its name")),
+    params(("queue" = String, Path, description = "The queue"), ("group" = String, Path, description = "Name of the group")),
     request_body = SeekTo,
     responses((status = 200, description = "The group", body = Group))
 )]
@@ -302,7 +302,7 @@ pub(crate) async fn seek(
 /// Settle everything up to an offset
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/groups/{group}/commit", tag = "groups",
-    params(("queue" = String, Path, description = "The stream"), ("group" = String, Path, description = "Its name")),
+    params(("queue" = String, Path, description = "The stream"), ("group" = String, Path, description = "Name of the group")),
     request_body = Commit,
     responses((status = 200, description = "The group", body = Group))
 )]

@@ -47,7 +47,7 @@ pub(crate) async fn history(
 /// The broker keeps a history for up to 500 queues, preferring those with problems and the busiest.
 /// Other queues have no steps.
 #[utoipa::path(
-    get, path = "/api/v1/queues/{queue}/history", tag = "queues", params(("queue" = String, Path, description = "Its name"), HistoryQuery),
+    get, path = "/api/v1/queues/{queue}/history", tag = "queues", params(("queue" = String, Path, description = "Name of the queue"), HistoryQuery),
     responses((status = 200, description = "Steps and marks", body = History))
 )]
 pub(crate) async fn queue_history(

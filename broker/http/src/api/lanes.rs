@@ -120,7 +120,7 @@ fn target(queue: String, group: Option<String>, lane: String) -> Result<Target, 
 #[utoipa::path(
     patch, path = "/api/v1/queues/{queue}/lanes", tag = "lanes", params(("queue" = String, Path, description = "The queue")),
     request_body = LaneUpdate,
-    responses((status = 200, description = "It is changed", body = Controlled))
+    responses((status = 200, description = "Updated", body = Controlled))
 )]
 pub(crate) async fn update(
     Session(mut session): Session,

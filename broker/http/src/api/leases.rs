@@ -78,11 +78,11 @@ pub(crate) struct FetchAnswer {
 /// payload, with the other fields in the header `qwerq-message`.
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/fetch", tag = "messages",
-    params(("queue" = String, Path, description = "Its name; created if it does not exist")), request_body = FetchRequest,
+    params(("queue" = String, Path, description = "The queue, which is created if it does not exist")), request_body = FetchRequest,
     responses(
         (status = 200, description = "Deliveries", content(
             (FetchAnswer = "application/json"), (Vec<u8> = "application/x-protobuf"), (Vec<u8> = "application/octet-stream"),
-        ), headers(("qwerq-message" = String, description = "Of a raw payload: the rest of the message, in JSON"))),
+        ), headers(("qwerq-message" = String, description = "With a raw payload: the other fields of the message, in JSON"))),
         (status = 204, description = "A raw payload was requested, and there is no message"),
     )
 )]
@@ -248,7 +248,7 @@ pub(crate) struct RefusedLease {
 /// the first one's error. A result that breaks the contract or is too large makes the message a
 /// dead letter, because a retry would repeat the work.
 #[utoipa::path(
-    post, path = "/api/v1/queues/{queue}/ack", tag = "messages", params(("queue" = String, Path, description = "Its name")),
+    post, path = "/api/v1/queues/{queue}/ack", tag = "messages", params(("queue" = String, Path, description = "Name of the queue")),
     request_body = AckRequest,
     responses((status = 200, description = "How many were settled, and the refused leases", body = SettleAnswer))
 )]
@@ -270,13 +270,14 @@ pub(crate) async fn ack(
         let typed = state.contracts.active(&mut session, Opcode::Ack, &queue).await?;
         match result.into_bytes(typed.as_ref()) {
             Ok(bytes) => {
-                (settle.result, settle.contract) =
-                    (Some(bytes), typed.map(|typed| typed.fingerprint()).unwrap_or_default())
+                settle.result = Some(bytes);
+                settle.contract = typed.map(|typed| typed.fingerprint()).unwrap_or_default();
             }
             // The broker never sees this JSON. Setting a reason makes it treat the result like
             // invalid bytes.
             Err(problem) if problem.code() == ErrorCode::SchemaViolation.name() => {
-                (settle.result, settle.reason) = (Some(Bytes::new()), problem.to_wire().message);
+                settle.result = Some(Bytes::new());
+                settle.reason = problem.to_wire().message;
             }
             Err(problem) => return Err(problem),
         }
@@ -289,7 +290,7 @@ pub(crate) async fn ack(
 /// They are redelivered after the queue's retry_backoff. The attempt counts as failed unless
 /// `snooze` is set.
 #[utoipa::path(
-    post, path = "/api/v1/queues/{queue}/nack", tag = "messages", params(("queue" = String, Path, description = "Its name")),
+    post, path = "/api/v1/queues/{queue}/nack", tag = "messages", params(("queue" = String, Path, description = "Name of the queue")),
     request_body = NackRequest,
     responses((status = 200, description = "How many were settled, and the refused leases", body = SettleAnswer))
 )]
@@ -301,7 +302,7 @@ pub(crate) async fn nack(leases: Leases<NackRequest>) -> Result<Json<SettleAnswe
 ///
 /// They are not retried, and become dead letters if the queue keeps those.
 #[utoipa::path(
-    post, path = "/api/v1/queues/{queue}/reject", tag = "messages", params(("queue" = String, Path, description = "Its name")),
+    post, path = "/api/v1/queues/{queue}/reject", tag = "messages", params(("queue" = String, Path, description = "Name of the queue")),
     request_body = RejectRequest,
     responses((status = 200, description = "How many were settled, and the refused leases", body = SettleAnswer))
 )]
@@ -313,7 +314,7 @@ pub(crate) async fn reject(leases: Leases<RejectRequest>) -> Result<Json<SettleA
 ///
 /// The delivery does not count as an attempt.
 #[utoipa::path(
-    post, path = "/api/v1/queues/{queue}/release", tag = "messages", params(("queue" = String, Path, description = "Its name")),
+    post, path = "/api/v1/queues/{queue}/release", tag = "messages", params(("queue" = String, Path, description = "Name of the queue")),
     request_body = AckRequest,
     responses((status = 200, description = "How many were settled, and the refused leases", body = SettleAnswer))
 )]
@@ -332,7 +333,7 @@ pub(crate) async fn release(leases: Leases<AckRequest>) -> Result<Json<SettleAns
 
 /// Extend leases
 #[utoipa::path(
-    post, path = "/api/v1/queues/{queue}/extend", tag = "messages", params(("queue" = String, Path, description = "Its name")),
+    post, path = "/api/v1/queues/{queue}/extend", tag = "messages", params(("queue" = String, Path, description = "Name of the queue")),
     request_body = ExtendRequest,
     responses((status = 200, description = "How many were settled, and the refused leases", body = SettleAnswer))
 )]

@@ -121,10 +121,9 @@ pub(crate) fn message_header(value: &impl Serialize) -> Result<HeaderValue, Prob
             ' '..='~' => escaped.push(letter),
             other => {
                 let mut units = [0; 2];
-                other
-                    .encode_utf16(&mut units)
-                    .iter()
-                    .for_each(|unit| escaped.push_str(&format!("\\u{unit:04x}")));
+                for unit in other.encode_utf16(&mut units) {
+                    escaped.push_str(&format!("\\u{unit:04x}"));
+                }
             }
         }
     }
@@ -164,7 +163,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_header_holds_json_in_ascii() {
+    fn message_header_escapes_non_ascii_characters() {
         let value = message_header(&serde_json::json!({"a": "ü\u{1F600}\n"})).unwrap();
         assert_eq!(value.to_str().unwrap(), r#"{"a":"\u00fc\ud83d\ude00\n"}"#);
     }

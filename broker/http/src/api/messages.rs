@@ -118,15 +118,15 @@ pub(crate) struct PublishQuery {
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/messages", tag = "messages",
     params(
-        ("queue" = String, Path, description = "Its name; created if it does not exist"), PublishQuery,
-        ("qwerq-message" = Option<String>, Header, description = "Beside a raw payload: the rest of the message, in JSON"),
+        ("queue" = String, Path, description = "The queue, which is created if it does not exist"), PublishQuery,
+        ("qwerq-message" = Option<String>, Header, description = "With a raw payload: the other fields of the message, in JSON"),
     ),
     request_body(content(
         (NewMessages = "application/json"),
         (Vec<u8> = "application/x-protobuf"),
         (Vec<u8> = "application/octet-stream"),
     )),
-    responses((status = 200, description = "It is stored; for an array, the result of each message", body = PublishAnswer))
+    responses((status = 200, description = "The message is stored; for an array, the result of each message", body = PublishAnswer))
 )]
 pub(crate) async fn publish(
     State(state): State<HttpState>,
@@ -376,11 +376,11 @@ pub(crate) struct PeekQuery {
 /// is the raw payload of the first message, with the other fields in the header `qwerq-message`.
 #[utoipa::path(
     get, path = "/api/v1/queues/{queue}/messages", tag = "messages",
-    params(("queue" = String, Path, description = "Its name"), PeekQuery),
+    params(("queue" = String, Path, description = "Name of the queue"), PeekQuery),
     responses(
         (status = 200, description = "Messages, oldest first", content(
             (MessagePage = "application/json"), (Vec<u8> = "application/x-protobuf"), (Vec<u8> = "application/octet-stream"),
-        ), headers(("qwerq-message" = String, description = "Of a raw payload: the rest of the message, in JSON"))),
+        ), headers(("qwerq-message" = String, description = "With a raw payload: the other fields of the message, in JSON"))),
         (status = 204, description = "A raw payload was requested, and there is no message"),
     )
 )]

@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_that_is_given_twice_is_there_twice() {
+    fn duplicate_header_names_are_preserved() {
         let headers: NewHeaders =
             serde_json::from_str(r#"{"b": "1", "a": "2", "b": "3"}"#).expect("headers");
         let names: Vec<_> =

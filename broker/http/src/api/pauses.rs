@@ -84,7 +84,7 @@ pub(super) fn one_group(name: String) -> Result<String, Problem> {
 /// Delivery to all groups stops. Publishes and existing leases are unaffected. This replaces any
 /// earlier pause of the queue.
 #[utoipa::path(
-    post, path = "/api/v1/queues/{queue}/pause", tag = "queues", params(("queue" = String, Path, description = "Its name")),
+    post, path = "/api/v1/queues/{queue}/pause", tag = "queues", params(("queue" = String, Path, description = "Name of the queue")),
     request_body = PauseFor,
     responses((status = 200, description = "The pause", body = Controlled))
 )]
@@ -100,7 +100,7 @@ pub(crate) async fn pause_queue(
 ///
 /// Groups and lanes keep their own pauses. Resuming a queue that is not paused succeeds.
 #[utoipa::path(
-    post, path = "/api/v1/queues/{queue}/resume", tag = "queues", params(("queue" = String, Path, description = "Its name")),
+    post, path = "/api/v1/queues/{queue}/resume", tag = "queues", params(("queue" = String, Path, description = "Name of the queue")),
     request_body = Nothing,
     responses((status = 200, description = "The pauses that remain, as notes", body = Controlled))
 )]
@@ -118,7 +118,7 @@ pub(crate) async fn resume_queue(
 /// the group.
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/groups/{group}/pause", tag = "groups",
-    params(("queue" = String, Path, description = "The queue"), ("group" = String, Path, description = "Its name")),
+    params(("queue" = String, Path, description = "The queue"), ("group" = String, Path, description = "Name of the group")),
     request_body = PauseFor,
     responses((status = 200, description = "The pause", body = Controlled))
 )]
@@ -136,7 +136,7 @@ pub(crate) async fn pause_group(
 /// Resuming a group that is not paused succeeds.
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/groups/{group}/resume", tag = "groups",
-    params(("queue" = String, Path, description = "The queue"), ("group" = String, Path, description = "Its name")),
+    params(("queue" = String, Path, description = "The queue"), ("group" = String, Path, description = "Name of the group")),
     request_body = Nothing,
     responses((status = 200, description = "The pauses that remain, as notes", body = Controlled))
 )]

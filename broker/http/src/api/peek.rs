@@ -140,7 +140,8 @@ pub(crate) async fn peek(
 
         match next {
             Some(next) if scanned < SCANNED_MAX && steps < STEPS_MAX => {
-                (from.from_seq, from.start_at) = (next, None)
+                from.from_seq = next;
+                from.start_at = None;
             }
             next => return Ok(PeekResult { messages, next, searched }),
         }

@@ -36,7 +36,7 @@ pub(crate) struct ProgressRequest {
 /// The message's status shows the latest report until the lease ends. A report is not persisted,
 /// and does not extend the lease.
 #[utoipa::path(
-    post, path = "/api/v1/queues/{queue}/progress", tag = "messages", params(("queue" = String, Path, description = "Its name")),
+    post, path = "/api/v1/queues/{queue}/progress", tag = "messages", params(("queue" = String, Path, description = "Name of the queue")),
     request_body = ProgressRequest,
     responses((status = 204, description = "The broker has it"))
 )]
@@ -47,14 +47,8 @@ pub(crate) async fn report_progress(
 ) -> Result<StatusCode, Problem> {
     session.demand_consume(Opcode::Progress, &queue)?;
     let lease_id = lease_id(&request.lease_id, "lease_id")?;
-    if session
-        .broker()
-        .leased_from(vec![lease_id.clone()])
-        .await
-        .iter()
-        .flatten()
-        .any(|of| **of != *queue)
-    {
+    let leased_from = session.broker().leased_from(vec![lease_id.clone()]).await;
+    if leased_from.iter().flatten().any(|of| **of != *queue) {
         return Err(of_another_queue(&queue).into());
     }
 

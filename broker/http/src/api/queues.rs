@@ -93,7 +93,7 @@ pub(crate) async fn list(
 
 /// Get a queue
 #[utoipa::path(
-    get, path = "/api/v1/queues/{queue}", tag = "queues", params(("queue" = String, Path, description = "Its name")),
+    get, path = "/api/v1/queues/{queue}", tag = "queues", params(("queue" = String, Path, description = "Name of the queue")),
     responses((status = 200, description = "The queue", body = Queue))
 )]
 pub(crate) async fn info(
@@ -109,7 +109,7 @@ pub(crate) async fn info(
 /// It also succeeds if the queue already exists with the same options. An empty object uses the
 /// broker's defaults.
 #[utoipa::path(
-    put, path = "/api/v1/queues/{queue}", tag = "queues", params(("queue" = String, Path, description = "Its name")),
+    put, path = "/api/v1/queues/{queue}", tag = "queues", params(("queue" = String, Path, description = "Name of the queue")),
     request_body = QueueOptions,
     responses((status = 200, description = "The queue", body = Queue))
 )]
@@ -127,7 +127,7 @@ pub(crate) async fn create(
 ///
 /// Omitted options are unchanged.
 #[utoipa::path(
-    patch, path = "/api/v1/queues/{queue}", tag = "queues", params(("queue" = String, Path, description = "Its name")),
+    patch, path = "/api/v1/queues/{queue}", tag = "queues", params(("queue" = String, Path, description = "Name of the queue")),
     request_body = QueueOptions,
     responses((status = 200, description = "The queue", body = Queue))
 )]
@@ -173,8 +173,8 @@ pub(crate) struct DeleteQuery {
 /// Its dead letters remain in the queue `QUEUE.dlq`, unless `with_dead_letters` is set.
 #[utoipa::path(
     delete, path = "/api/v1/queues/{queue}", tag = "queues",
-    params(("queue" = String, Path, description = "Its name"), DeleteQuery),
-    responses((status = 204, description = "It is deleted"))
+    params(("queue" = String, Path, description = "Name of the queue"), DeleteQuery),
+    responses((status = 204, description = "Deleted"))
 )]
 pub(crate) async fn delete(
     Session(mut session): Session,
@@ -199,9 +199,9 @@ pub(crate) async fn delete(
 ///
 /// This includes delayed and leased messages. Groups, options and the contract are kept.
 #[utoipa::path(
-    post, path = "/api/v1/queues/{queue}/purge", tag = "queues", params(("queue" = String, Path, description = "Its name")),
+    post, path = "/api/v1/queues/{queue}/purge", tag = "queues", params(("queue" = String, Path, description = "Name of the queue")),
     request_body = Nothing,
-    responses((status = 200, description = "How many there were", body = Purged))
+    responses((status = 200, description = "The number purged", body = Purged))
 )]
 pub(crate) async fn purge(
     Session(mut session): Session,
@@ -233,9 +233,9 @@ pub(crate) struct PurgeChoice {
 ///
 /// This includes delayed and leased messages. The body must have `lane` or `where`.
 #[utoipa::path(
-    post, path = "/api/v1/queues/{queue}/messages/purge", tag = "queues", params(("queue" = String, Path, description = "Its name")),
+    post, path = "/api/v1/queues/{queue}/messages/purge", tag = "queues", params(("queue" = String, Path, description = "Name of the queue")),
     request_body = PurgeChoice,
-    responses((status = 200, description = "How many there were", body = Purged))
+    responses((status = 200, description = "The number purged", body = Purged))
 )]
 pub(crate) async fn purge_messages(
     Session(mut session): Session,

@@ -29,7 +29,7 @@ pub(crate) struct Refusals {
 ///
 /// They are grouped by client, code and field. The broker keeps up to 20 per queue, in memory.
 #[utoipa::path(
-    get, path = "/api/v1/queues/{queue}/refusals", tag = "queues", params(("queue" = String, Path, description = "Its name")),
+    get, path = "/api/v1/queues/{queue}/refusals", tag = "queues", params(("queue" = String, Path, description = "Name of the queue")),
     responses((status = 200, description = "The refusals, the newest first", body = Refusals))
 )]
 pub(crate) async fn refusals(

@@ -74,7 +74,7 @@ pub(crate) async fn list_all(
 /// List the schedules of a queue
 #[utoipa::path(
     get, path = "/api/v1/queues/{queue}/schedules", tag = "schedules",
-    params(("queue" = String, Path, description = "Its name"), SchedulesQuery),
+    params(("queue" = String, Path, description = "Name of the queue"), SchedulesQuery),
     responses((status = 200, description = "Schedules, by name", body = Schedules))
 )]
 pub(crate) async fn list(
@@ -88,7 +88,7 @@ pub(crate) async fn list(
 /// Get a schedule
 #[utoipa::path(
     get, path = "/api/v1/queues/{queue}/schedules/{schedule}", tag = "schedules",
-    params(("queue" = String, Path, description = "The queue"), ("schedule" = String, Path, description = "Its name")),
+    params(("queue" = String, Path, description = "The queue"), ("schedule" = String, Path, description = "Name of the schedule")),
     responses((status = 200, description = "The schedule with its message", body = Schedule))
 )]
 pub(crate) async fn info(
@@ -110,7 +110,7 @@ pub(crate) async fn info(
 /// It needs `cron` or `every_ms`, and a payload. Creating the same schedule again changes nothing.
 #[utoipa::path(
     put, path = "/api/v1/queues/{queue}/schedules/{schedule}", tag = "schedules",
-    params(("queue" = String, Path, description = "The queue"), ("schedule" = String, Path, description = "Its name")),
+    params(("queue" = String, Path, description = "The queue"), ("schedule" = String, Path, description = "Name of the schedule")),
     request_body = ScheduleSettings,
     responses((status = 200, description = "The schedule", body = Schedule))
 )]
@@ -128,7 +128,7 @@ pub(crate) async fn create(
 /// Its next run is recomputed if its timing changes, or if the clock was set back.
 #[utoipa::path(
     patch, path = "/api/v1/queues/{queue}/schedules/{schedule}", tag = "schedules",
-    params(("queue" = String, Path, description = "The queue"), ("schedule" = String, Path, description = "Its name")),
+    params(("queue" = String, Path, description = "The queue"), ("schedule" = String, Path, description = "Name of the schedule")),
     request_body = ScheduleSettings,
     responses((status = 200, description = "The schedule", body = Schedule))
 )]
@@ -166,8 +166,8 @@ async fn set(
 /// Messages that it has already published are kept.
 #[utoipa::path(
     delete, path = "/api/v1/queues/{queue}/schedules/{schedule}", tag = "schedules",
-    params(("queue" = String, Path, description = "The queue"), ("schedule" = String, Path, description = "Its name")),
-    responses((status = 204, description = "It is deleted"))
+    params(("queue" = String, Path, description = "The queue"), ("schedule" = String, Path, description = "Name of the schedule")),
+    responses((status = 204, description = "Deleted"))
 )]
 pub(crate) async fn delete(
     Session(mut session): Session,
@@ -182,7 +182,7 @@ pub(crate) async fn delete(
 /// Its runs are skipped until it is resumed.
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/schedules/{schedule}/pause", tag = "schedules",
-    params(("queue" = String, Path, description = "The queue"), ("schedule" = String, Path, description = "Its name")),
+    params(("queue" = String, Path, description = "The queue"), ("schedule" = String, Path, description = "Name of the schedule")),
     request_body = Nothing,
     responses((status = 200, description = "The schedule", body = Schedule))
 )]
@@ -202,7 +202,7 @@ pub(crate) async fn pause(
 /// It continues with its next scheduled run.
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/schedules/{schedule}/resume", tag = "schedules",
-    params(("queue" = String, Path, description = "The queue"), ("schedule" = String, Path, description = "Its name")),
+    params(("queue" = String, Path, description = "The queue"), ("schedule" = String, Path, description = "Name of the schedule")),
     request_body = Nothing,
     responses((status = 200, description = "The schedule", body = Schedule))
 )]
@@ -222,7 +222,7 @@ pub(crate) async fn resume(
 /// It publishes its message once, even while it is paused. Its scheduled runs are unaffected.
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/schedules/{schedule}/run", tag = "schedules",
-    params(("queue" = String, Path, description = "The queue"), ("schedule" = String, Path, description = "Its name")),
+    params(("queue" = String, Path, description = "The queue"), ("schedule" = String, Path, description = "Name of the schedule")),
     request_body = Nothing,
     responses((status = 200, description = "The schedule", body = Schedule))
 )]

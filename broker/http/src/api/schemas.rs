@@ -199,7 +199,7 @@ pub(crate) async fn check(
 /// Delete a contract with all its versions
 #[utoipa::path(
     delete, path = "/api/v1/schemas/{queue}", tag = "schemas", params(("queue" = String, Path, description = "The queue")),
-    responses((status = 204, description = "It is deleted"))
+    responses((status = 204, description = "Deleted"))
 )]
 pub(crate) async fn delete(
     Session(mut session): Session,
@@ -450,7 +450,7 @@ pub(crate) struct SchemaClients {
 /// List the clients of a contract
 #[utoipa::path(
     get, path = "/api/v1/schemas/{queue}/clients", tag = "schemas", params(("queue" = String, Path, description = "The queue")),
-    responses((status = 200, description = "Clients, connected or gone for less than thirty days", body = SchemaClients))
+    responses((status = 200, description = "Clients that are connected, or were in the last thirty days", body = SchemaClients))
 )]
 pub(crate) async fn clients(
     Session(mut session): Session,

@@ -82,7 +82,7 @@ pub(crate) struct Settings {
 /// Get broker-wide statistics and settings
 #[utoipa::path(
     get, path = "/api/v1/stats", tag = "operation",
-    responses((status = 200, description = "Its sizes, counters and settings", body = Stats))
+    responses((status = 200, description = "The broker's sizes, counters and settings", body = Stats))
 )]
 pub(crate) async fn stats(
     State(state): State<HttpState>,

@@ -34,7 +34,7 @@ pub(crate) struct StatusQuery {
 /// List current problems, with their causes and remedies
 #[utoipa::path(
     get, path = "/api/v1/status", tag = "operation", params(StatusQuery),
-    responses((status = 200, description = "The troubles, the worst first", body = Status))
+    responses((status = 200, description = "The problems, most severe first", body = Status))
 )]
 pub(crate) async fn list_troubles(
     State(state): State<HttpState>,

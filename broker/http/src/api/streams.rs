@@ -42,7 +42,7 @@ pub(crate) struct ReadQuery {
 /// To continue, pass the response's `next` as `from=offset=N`.
 #[utoipa::path(
     get, path = "/api/v1/streams/{queue}/messages", tag = "streams",
-    params(("queue" = String, Path, description = "Its name"), ReadQuery),
+    params(("queue" = String, Path, description = "Name of the queue"), ReadQuery),
     responses((status = 200, description = "Messages, oldest first", body = MessagePage))
 )]
 pub(crate) async fn read(

@@ -68,7 +68,7 @@ pub(crate) async fn list(Session(mut session): Session) -> Result<Json<Tokens>, 
 /// are refused.
 #[utoipa::path(
     post, path = "/api/v1/tokens", tag = "access", request_body = NewToken,
-    responses((status = 200, description = "Its secret", body = Secret))
+    responses((status = 200, description = "The token's secret", body = Secret))
 )]
 pub(crate) async fn create(
     Session(mut session): Session,
@@ -91,7 +91,7 @@ pub(crate) async fn create(
 
 /// Get a token
 #[utoipa::path(
-    get, path = "/api/v1/tokens/{token}", tag = "access", params(("token" = String, Path, description = "Its name")),
+    get, path = "/api/v1/tokens/{token}", tag = "access", params(("token" = String, Path, description = "Name of the token")),
     responses((status = 200, description = "The token", body = Token))
 )]
 pub(crate) async fn info(
@@ -108,8 +108,8 @@ pub(crate) async fn info(
 ///
 /// Its connections are closed immediately.
 #[utoipa::path(
-    delete, path = "/api/v1/tokens/{token}", tag = "access", params(("token" = String, Path, description = "Its name")),
-    responses((status = 204, description = "It is revoked"))
+    delete, path = "/api/v1/tokens/{token}", tag = "access", params(("token" = String, Path, description = "Name of the token")),
+    responses((status = 204, description = "Revoked"))
 )]
 pub(crate) async fn revoke(
     Session(mut session): Session,
@@ -121,9 +121,9 @@ pub(crate) async fn revoke(
 
 /// Rotate the secret of a token
 #[utoipa::path(
-    post, path = "/api/v1/tokens/{token}/rotate", tag = "access", params(("token" = String, Path, description = "Its name")),
+    post, path = "/api/v1/tokens/{token}/rotate", tag = "access", params(("token" = String, Path, description = "Name of the token")),
     request_body = Rotation,
-    responses((status = 200, description = "Its new secret", body = Secret))
+    responses((status = 200, description = "The new secret", body = Secret))
 )]
 pub(crate) async fn rotate(
     Session(mut session): Session,

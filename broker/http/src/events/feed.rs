@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sample_tells_which_contracts_have_changed_since_the_one_before() {
+    fn sample_lists_contract_changes_since_the_previous_sample() {
         let mut sampler = Sampler::default();
         let now = Instant::now();
         let told = |sample: Sample| -> Vec<(String, u32, u32)> {

@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rate_is_taken_over_ten_seconds_or_as_long_as_there_was_somebody_to_watch() {
+    fn rate_averages_up_to_ten_seconds_of_samples() {
         for (counts, rate) in [
             (vec![Some(500)], 0.0),
             (vec![Some(500), Some(505)], 5.0),
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn queues_that_are_gone_are_forgotten() {
+    fn samples_of_deleted_queues_are_dropped() {
         let now = Instant::now();
         let name = Arc::from("a");
         let mut rates = Rates::default();

@@ -287,7 +287,9 @@ fn watched_routers<'a>(sample: &'a Sample, watch: &Watch) -> Vec<RouterView<'a>>
     let view = |(name, jobs): (&'a str, Vec<usize>)| {
         let totals = RouterTotals::of(jobs.iter().map(|at| (&queues[*at], &sample.checked[*at])));
         let mut rates = QueueRates::default();
-        jobs.iter().for_each(|at| rates.add(&sample.rates[*at]));
+        for at in jobs {
+            rates.add(&sample.rates[at]);
+        }
         RouterView { name, totals, rates }
     };
     jobs.into_iter().map(view).collect()
@@ -371,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_sees_what_it_named_and_the_busiest() {
+    fn state_lists_named_queues_and_then_the_busiest() {
         let sample = sample(&[
             ("idle", 0, 0.0),
             ("deep", 9, 0.0),
@@ -391,7 +393,7 @@ mod tests {
     }
 
     #[test]
-    fn dead_letters_stand_with_their_queue_and_in_the_totals() {
+    fn dead_letters_count_for_their_source_queue_and_the_totals() {
         let sample = sample(&[("orders", 1, 0.0), ("orders.dlq", 4, 0.0)]);
         let state = State::of(&sample, &Watch::default(), Vec::new());
         let orders = state.queues.iter().find(|queue| queue.name == "orders").unwrap();
@@ -400,7 +402,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_request_says_what_is_wrong() {
+    fn invalid_watch_request_names_its_error() {
         let many = format!(
             r#"{{"watch":{{"queues":{:?}}}}}"#,
             (0..=NAMED_MAX).map(|n| n.to_string()).collect::<Vec<_>>()

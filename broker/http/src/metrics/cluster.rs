@@ -9,13 +9,13 @@ use super::page::{Page, seconds_of_ms};
 /// Counts the leader changes that scrapes observe. A leader that is elected and lost between two
 /// scrapes still raises the term.
 #[derive(Debug, Default)]
-pub(crate) struct Leaders {
+pub(crate) struct LeaderChanges {
     /// The last term in which a leader was seen, plus one. It is 0 until a leader is seen.
     seen_term: AtomicU64,
     changes: AtomicU64,
 }
 
-impl Leaders {
+impl LeaderChanges {
     /// Records the current status, and returns the number of leader changes since startup.
     fn changes(&self, status: &ClusterStatus) -> u64 {
         if status.leader.is_some() {
@@ -29,7 +29,7 @@ impl Leaders {
 }
 
 /// Writes all families of a node.
-pub(super) fn families(page: &mut Page, status: &ClusterStatus, leaders: &Leaders) {
+pub(super) fn families(page: &mut Page, status: &ClusterStatus, leader_changes: &LeaderChanges) {
     page.gauge(
         "qwerq_cluster_is_leader",
         "1 if this node is the leader.",
@@ -51,7 +51,7 @@ pub(super) fn families(page: &mut Page, status: &ClusterStatus, leaders: &Leader
         "counter",
         "Leader changes observed between scrapes of this node.",
     );
-    page.sample("qwerq_cluster_leader_changes_total", &[], leaders.changes(status));
+    page.sample("qwerq_cluster_leader_changes_total", &[], leader_changes.changes(status));
     let voters = status.members.iter().filter(|member| member.voter).count();
     page.family("qwerq_cluster_members", "gauge", "Nodes of the cluster, by whether they vote.");
     page.sample("qwerq_cluster_members", &[("voter", "true")], voters);

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use qwerq_broker::front_end::ClusterStatus;
 use qwerq_broker::metrics::{CallOutcome, DELETED_QUEUES, Metrics, QueueStats, Stats, Transport};
 
-use super::cluster::{self, Leaders};
+use super::cluster::{self, LeaderChanges};
 use super::page::{Page, plain, seconds, seconds_of_ms};
 use super::process;
 
@@ -54,10 +54,10 @@ pub(crate) fn render_node(
     stats: &Stats,
     per_queue: Option<bool>,
     status: &ClusterStatus,
-    leaders: &Leaders,
+    leader_changes: &LeaderChanges,
 ) -> String {
     let mut page = Page { text: render(metrics, stats, per_queue) };
-    cluster::families(&mut page, status, leaders);
+    cluster::families(&mut page, status, leader_changes);
     page.text
 }
 
@@ -216,13 +216,13 @@ fn unmatched(page: &mut Page, stats: &Stats, is_labelled: bool) {
         let queues =
             stats.queues.iter().filter(|queue| queue.has_filters || counts(queue) != [0, 0]);
         if is_labelled {
-            queues.for_each(|queue| {
+            for queue in queues {
                 page.sample(
                     NAME,
                     &[("queue", &queue.name), ("outcome", outcome)],
                     counts(queue)[at],
-                )
-            });
+                );
+            }
         } else {
             page.sample(
                 NAME,
@@ -241,7 +241,9 @@ fn schedules(page: &mut Page, stats: &Stats, is_labelled: bool) {
     let mut family = |name: &str, kind: &str, help: &str, value: fn(&QueueStats) -> u64| {
         page.family(name, kind, help);
         if is_labelled {
-            queues().for_each(|queue| page.sample(name, &[("queue", &queue.name)], value(queue)));
+            for queue in queues() {
+                page.sample(name, &[("queue", &queue.name)], value(queue));
+            }
         } else {
             page.sample(name, &[("queue", ALL)], queues().map(value).sum::<u64>());
         }
@@ -421,10 +423,9 @@ fn queues(page: &mut Page, stats: &Stats, is_labelled: bool) {
     let mut family = |name: &str, help: &str, value: fn(&QueueStats) -> u64| {
         page.family(name, "gauge", help);
         if is_labelled {
-            stats
-                .queues
-                .iter()
-                .for_each(|queue| page.sample(name, &[("queue", &queue.name)], value(queue)));
+            for queue in &stats.queues {
+                page.sample(name, &[("queue", &queue.name)], value(queue));
+            }
         } else {
             page.sample(name, &[("queue", ALL)], stats.queues.iter().map(value).sum::<u64>());
         }
@@ -460,9 +461,9 @@ fn queues(page: &mut Page, stats: &Stats, is_labelled: bool) {
     let mut ratio = |name: &str, help: &str, value: fn(&QueueStats) -> f64| {
         page.family(name, "gauge", help);
         if is_labelled {
-            stats.queues.iter().for_each(|queue| {
-                page.sample(name, &[("queue", &queue.name)], rounded(value(queue)))
-            });
+            for queue in &stats.queues {
+                page.sample(name, &[("queue", &queue.name)], rounded(value(queue)));
+            }
         } else {
             page.sample(
                 name,
@@ -632,7 +633,7 @@ mod tests {
     }
 
     #[test]
-    fn counters_stand_at_zero_from_the_start() {
+    fn counters_are_exported_as_zero_at_startup() {
         let text = render(&Metrics::new(), &Stats::default(), None);
         for name in ["published", "consumed", "acked", "nacked"] {
             let line = format!("qwerq_messages_{name}_total");
@@ -668,7 +669,7 @@ mod tests {
     }
 
     #[test]
-    fn a_thousand_queues_are_shown_one_by_one_and_more_in_sums() {
+    fn more_than_a_thousand_queues_are_exported_as_totals() {
         let queues = |count: usize| stats((0..count).map(|n| queue(&format!("q{n}"), 2)).collect());
         let metrics = Metrics::new();
         let few = render(&metrics, &queues(1_000), None);
@@ -718,7 +719,7 @@ mod tests {
     }
 
     #[test]
-    fn dead_letters_are_the_depths_of_their_queues() {
+    fn dead_letter_gauge_sums_dead_letter_queue_depths() {
         let text = render(
             &Metrics::new(),
             &stats(vec![queue("a", 1), queue("a.dlq", 2), queue("b.dlq", 3)]),

@@ -10,6 +10,6 @@ mod families;
 mod page;
 mod process;
 
-pub(super) use cluster::Leaders;
+pub(super) use cluster::LeaderChanges;
 pub(super) use families::{LABELLED_QUEUES_MAX, render, render_node};
 pub(super) use page::CONTENT_TYPE;

@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn times_read_as_seconds() {
+    fn times_are_formatted_as_decimal_seconds() {
         for (us, text) in
             [(0, "0"), (50, "0.00005"), (1_000_000, "1"), (10_000_000, "10"), (1_600, "0.0016")]
         {

@@ -11,7 +11,7 @@ pub(super) fn resident_bytes() -> Option<u64> {
 #[cfg(all(test, target_os = "linux"))]
 mod tests {
     #[test]
-    fn this_process_takes_memory() {
+    fn resident_memory_is_reported() {
         assert!(super::resident_bytes().is_some_and(|bytes| bytes > 1 << 20));
     }
 }

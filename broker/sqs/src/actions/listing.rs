@@ -66,7 +66,7 @@ pub(super) async fn sources(call: &mut Call<'_>, request: Request) -> Result<Sou
 }
 
 async fn page(call: &Call<'_>, request: &Request, wanted: QueueNames) -> Result<Queues, Error> {
-    let most = within("MaxResults", request.max_results, 1..=PAGE_MAX)?;
+    let max_results = within("MaxResults", request.max_results, 1..=PAGE_MAX)?;
     let after = match request.next_token.as_deref().unwrap_or_default() {
         "" => "",
         token => {
@@ -77,12 +77,12 @@ async fn page(call: &Call<'_>, request: &Request, wanted: QueueNames) -> Result<
             })?
         }
     };
-    let limit = most.unwrap_or(PAGE_MAX) as usize;
+    let limit = max_results.unwrap_or(PAGE_MAX) as usize;
     let wanted = QueueNames { after: after.to_owned(), limit: limit + 1, ..wanted };
     let mut names = call.endpoint.broker.queue_names(call.session.caller(), wanted).await;
 
     // As in SQS, only a request with MaxResults gets a token.
-    let has_more = most.is_some() && names.len() > limit;
+    let has_more = max_results.is_some() && names.len() > limit;
     names.truncate(limit);
     let next_token = names.last().filter(|_| has_more).map(|last| format!("{TOKEN_PREFIX}{last}"));
     Ok(Queues {

@@ -214,14 +214,14 @@ pub(super) async fn list(call: &mut Call<'_>, request: Request) -> Result<Tasks,
         (Opcode::QueueInfo, Right::Look),
     )
     .await?;
-    let most = within("MaxResults", request.max_results, 1..=10)?.unwrap_or(1) as usize;
+    let max_results = within("MaxResults", request.max_results, 1..=10)?.unwrap_or(1) as usize;
     let tasks = call.endpoint.move_tasks.lock();
     Ok(Tasks {
         results: tasks
             .iter()
             .rev()
             .filter(|task| task.source == source)
-            .take(most)
+            .take(max_results)
             .cloned()
             .collect(),
     })
@@ -238,7 +238,8 @@ pub(super) async fn cancel(call: &mut Call<'_>, request: Request) -> Result<Canc
         queue(call, "SourceArn", &handle.source_arn, (Opcode::Redrive, Right::Manage)).await?;
     let cancelled = call.endpoint.move_tasks.with(&handle.task_id, |task| {
         (task.source == source && task.status == Status::Running).then(|| {
-            (task.status, task.task_handle) = (Status::Cancelling, None);
+            task.status = Status::Cancelling;
+            task.task_handle = None;
             Cancelled {
                 approximate_number_of_messages_moved: task.approximate_number_of_messages_moved,
             }
@@ -299,7 +300,8 @@ async fn run(
             .with(&id, |task| task.approximate_number_of_messages_moved += step.redriven);
         failure = failure.or(step.refusal);
         let Some(next_seq) = step.next_seq else { break };
-        (from_seq, end_seq) = (next_seq, step.end_seq);
+        from_seq = next_seq;
+        end_seq = step.end_seq;
         if step.redriven > 0 && !pause.is_zero() {
             sleep(pause).await;
         }

@@ -125,7 +125,9 @@ pub(super) async fn receive(call: &mut Call<'_>, request: Request) -> Result<Mes
         }
         _ => {
             let attempt = Attempt { received: wait(call, receive).await?, at_ms: call.now_ms() };
-            key.into_iter().for_each(|key| call.endpoint.attempts.keep(key, &attempt));
+            if let Some(key) = key {
+                call.endpoint.attempts.keep(key, &attempt);
+            }
             attempt
         }
     };

@@ -230,10 +230,14 @@ impl Target<'_> {
         let mut violation = None;
         match self.typed.map(|typed| typed.decode(body.as_bytes())) {
             None => item.payload = body.into(),
-            Some(Ok(payload)) => (item.payload, attachment.text) = (payload, body),
+            Some(Ok(payload)) => {
+                item.payload = payload;
+                attachment.text = body;
+            }
             Some(Err(error)) if self.settings.0.dead_letters_invalid() => {
-                (item.payload, attachment.text, violation) =
-                    (body.clone().into(), body, Some(error));
+                item.payload = body.clone().into();
+                attachment.text = body;
+                violation = Some(error);
             }
             Some(Err(error)) => return Err(self.refuse(error, &body)),
         }

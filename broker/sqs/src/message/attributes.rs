@@ -133,17 +133,17 @@ impl Attributes {
     pub(crate) fn into_stored(self) -> (Vec<wire::Header>, Vec<TypedAttribute>) {
         let mut headers = Vec::new();
         let mut typed = Vec::new();
-        let mut room = HEADER_BYTES_MAX;
+        let mut header_bytes_left = HEADER_BYTES_MAX;
         for (name, Attribute { data_type, value }) in self.0 {
             match value {
                 Value::Binary(bytes) => {
                     typed.push(TypedAttribute { name, data_type, value: Some(bytes) })
                 }
-                Value::Text(text) if name.len() + text.len() > room => {
+                Value::Text(text) if name.len() + text.len() > header_bytes_left => {
                     typed.push(TypedAttribute { name, data_type, value: Some(text.into()) })
                 }
                 Value::Text(value) => {
-                    room -= name.len() + value.len();
+                    header_bytes_left -= name.len() + value.len();
                     if data_type != STRING {
                         typed.push(TypedAttribute { name: name.clone(), data_type, value: None });
                     }

@@ -45,7 +45,9 @@ impl Xml<'_> {
             ("MessageAttributes", Value::Object(map)) => self.map("MessageAttribute", "Name", map),
             ("Tags", Value::Object(map)) => self.map("Tag", "Key", map),
             (_, Value::Object(fields)) => self.element(name, |xml| {
-                fields.iter().for_each(|(name, value)| xml.value(name, value))
+                for (name, value) in fields {
+                    xml.value(name, value);
+                }
             }),
             (_, Value::Array(items)) => {
                 let of_action = format!("{}ResultEntry", self.action);
@@ -55,7 +57,9 @@ impl Xml<'_> {
                     "Failed" => "BatchResultErrorEntry",
                     _ => &of_action,
                 };
-                items.iter().for_each(|item| self.value(name, item));
+                for item in items {
+                    self.value(name, item);
+                }
             }
             (_, Value::String(text)) => self.leaf(name, text),
             (_, Value::Bool(_) | Value::Number(_)) => self.leaf(name, &value.to_string()),

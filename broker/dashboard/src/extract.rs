@@ -6,16 +6,21 @@ use axum::http::request::Parts;
 use qwerq_proto::ErrorCode;
 use serde::de::DeserializeOwned;
 
-use super::frame::{ErrorPage, Look};
+use super::frame::{Appearance, ErrorPage};
 
 /// An extractor for the query string that falls back to the defaults if it is invalid.
-pub(super) struct Asked<T>(pub(super) T);
+pub(super) struct LenientQuery<T>(pub(super) T);
 
-impl<S: Send + Sync, T: DeserializeOwned + Default> FromRequestParts<S> for Asked<T> {
+impl<S: Send + Sync, T: DeserializeOwned + Default> FromRequestParts<S> for LenientQuery<T> {
     type Rejection = std::convert::Infallible;
 
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Asked<T>, Self::Rejection> {
-        Ok(Asked(Query::try_from_uri(&parts.uri).map(|Query(asked)| asked).unwrap_or_default()))
+    async fn from_request_parts(
+        parts: &mut Parts,
+        _: &S,
+    ) -> Result<LenientQuery<T>, Self::Rejection> {
+        Ok(LenientQuery(
+            Query::try_from_uri(&parts.uri).map(|Query(query)| query).unwrap_or_default(),
+        ))
     }
 }
 
@@ -31,7 +36,10 @@ impl<S: Send + Sync> FromRequestParts<S> for QueueName {
             Err(_) => {
                 let error =
                     ErrorCode::QueueNotFound.with("The URL contains an invalid queue name.");
-                Err(ErrorPage { look: Look::of(&parts.headers, false), error: Box::new(error) })
+                Err(ErrorPage {
+                    appearance: Appearance::of(&parts.headers, false),
+                    error: Box::new(error),
+                })
             }
         }
     }
