@@ -127,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn different_lanes_have_different_names_for_people() {
+    fn ambiguous_lane_names_are_quoted() {
         for (name, shown) in [
             ("", "''"),
             ("''", "\"''\""),

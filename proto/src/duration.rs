@@ -11,7 +11,7 @@ const UNITS: [(&str, u64); 5] =
 
 const NANOS_PER_MS: u128 = 1_000_000;
 
-/// Further digits of a fraction are less than a nanosecond, in every unit.
+/// Later digits of a fraction are worth less than a nanosecond, in every unit.
 const FRACTION_DIGITS_MAX: usize = 18;
 
 /// Parses a duration, and rounds it up to whole milliseconds.
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_duration_is_refused() {
+    fn malformed_or_oversized_duration_is_refused() {
         let malformed = ["", "5", "s", ".s", "1..5s", "-1s", "1 s", "1w", "1h30", "1h 30m", "1s."];
         for text in malformed.into_iter().chain(["99999999999999999d", &("9".repeat(50) + "s")]) {
             assert!(parse_ms(text).is_err(), "{text}");

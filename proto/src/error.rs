@@ -96,7 +96,7 @@ macro_rules! codes {
     };
 }
 
-// `clears` marks a rejection that can go away while the request stays the same.
+// `clears` marks a rejection that may not recur when the same request is retried.
 codes! {
     InvalidArgument = 1001, "invalid-argument", "A request field has an invalid value.";
     InvalidName = 1002, "invalid-name", "A queue or group name breaks the naming rule.";

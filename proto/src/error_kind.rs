@@ -12,13 +12,13 @@ use std::fmt;
 
 use crate::{printable, wire};
 
-/// Stands for any value.
+/// The placeholder that matches any value.
 const ANY: &str = "<*>";
 
-/// Marks a value in a shape. No error keeps a control character.
+/// Marks a value in a shape. It is unambiguous, because control characters are removed from errors.
 const VALUE: char = '\0';
 
-/// Bytes of an error that are read. A dead letter keeps no more.
+/// How many bytes of an error are parsed. A dead letter stores no more than this.
 const READ_BYTES_MAX: usize = 4 << 10;
 
 /// The limits on a kind's fixed text and number of values. Longer errors are truncated.
@@ -36,7 +36,7 @@ pub const KINDS_MAX: usize = 1_000;
 pub struct ErrorKind {
     /// The text, with [`VALUE`] in the place of each value.
     shape: String,
-    /// `None`: any value.
+    /// The value for each marker in `shape`, where `None` matches any value.
     values: Vec<Option<String>>,
 }
 
@@ -71,7 +71,8 @@ impl ErrorKind {
                 );
             }
             kind.shape.push_str(after);
-            (rest, follows_word) = (&rest[text.len()..], is_word);
+            rest = &rest[text.len()..];
+            follows_word = is_word;
         }
         kind.shape.truncate(kind.shape.trim_end().len());
         kind
@@ -89,13 +90,13 @@ impl ErrorKind {
                 .all(|(own, other)| own.is_none() || own == other)
     }
 
-    /// Widens the kind to another one of the same shape.
+    /// Widens this kind so that it also matches `other`, which has the same shape.
     fn widen(&mut self, other: &ErrorKind) {
-        self.values
-            .iter_mut()
-            .zip(&other.values)
-            .filter(|(own, other)| own != other)
-            .for_each(|(own, _)| *own = None);
+        for (own, other) in self.values.iter_mut().zip(&other.values) {
+            if own != other {
+                *own = None;
+            }
+        }
     }
 }
 
@@ -128,7 +129,7 @@ struct Piece<'a> {
 }
 
 impl Piece<'_> {
-    /// The piece that a text begins with. Directly behind a word, `'` is an apostrophe and `-` is a
+    /// Returns the first piece of `text`. Directly after a word, `'` is an apostrophe and `-` is a
     /// hyphen.
     fn first_of(text: &str, follows_word: bool) -> Piece<'_> {
         if let Some(value) = quoted(text).filter(|_| !follows_word) {
@@ -156,10 +157,10 @@ fn quoted(text: &str) -> Option<&str> {
     Some(&text[1..end]).filter(|inner| text[end..].starts_with(quote) && !inner.contains(ANY))
 }
 
-/// The word that a text begins with: letters and digits, which single `-`, `_`, `.` and `@` may
-/// join.
+/// Returns the word at the start of `text`: letters and digits, optionally joined by single `-`,
+/// `_`, `.` or `@` characters.
 fn word(text: &str, may_have_sign: bool) -> &str {
-    // Chinese and Japanese have no blanks, so a whole sentence would be one word.
+    // Chinese and Japanese do not use spaces, so a whole sentence would otherwise be one word.
     let is_letter = |character: char| character.is_alphanumeric() && character < '\u{2e80}';
     if text.starts_with(ANY) {
         return ANY;
@@ -198,8 +199,8 @@ fn is_hex(word: &str) -> bool {
     !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
-/// How many bytes behind a value belong to it: a port, a further part of an address or a time, the
-/// next item of a list, or a unit.
+/// Returns how many bytes after a value belong to it: a port, another part of an address or a time,
+/// the next item of a list, or a unit.
 fn continuation(text: &str) -> Option<usize> {
     const UNITS: [&str; 12] =
         ["ns", "us", "µs", "ms", "s", "sec", "second", "seconds", "min", "minute", "minutes", "h"];
@@ -218,7 +219,7 @@ fn continuation(text: &str) -> Option<usize> {
 /// Adds up dead letters by reason and kind, in bounded memory.
 #[derive(Debug, Default)]
 pub struct Tally {
-    /// By reason and shape.
+    /// Keyed by reason and shape.
     kinds: BTreeMap<(String, String), (ErrorKind, wire::DeadLetterKind)>,
     others: u64,
 }
@@ -235,7 +236,8 @@ impl Tally {
                 sum.count += more.count;
                 sum.first_ms = sum.first_ms.min(more.first_ms);
                 if more.last_ms >= sum.last_ms {
-                    (sum.last_ms, sum.example) = (more.last_ms, more.example);
+                    sum.last_ms = more.last_ms;
+                    sum.example = more.example;
                 }
             }
         }
@@ -295,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn values_that_differ_are_folded_and_those_that_all_have_are_shown() {
+    fn differing_values_become_placeholders_and_shared_ones_stay() {
         for (one, other, kind) in [
             (
                 "order 17: partner answered 502",

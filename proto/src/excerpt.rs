@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_long_text_keeps_its_ends_and_no_half_character() {
+    fn long_text_is_cut_in_the_middle_at_character_boundaries() {
         for (text, kept) in [
             ("", ""),
             ("abcdefghijk", "abcdefghijk"),

@@ -1,5 +1,5 @@
-//! The features of HELLO that a request may need. A broker without one would ignore the new fields,
-//! so a client does not send them.
+//! The HELLO features that a request may need. A broker without a feature would ignore its new
+//! fields, so a client does not send them.
 
 use crate::{DEAD_LETTER_QUEUE, FLOW_CONTROL, GROUPS, STATUS, V0_1_1, V0_1_2, V0_1_3, VALUES};
 
@@ -18,11 +18,11 @@ pub enum Feature {
     Groups,
     /// Named dead letter queues; see [`DEAD_LETTER_QUEUE`].
     DeadLetterQueue,
-    /// The additions of this version; see [`V0_1_1`].
+    /// The additions of version 0.1.1; see [`V0_1_1`].
     V0_1_1,
-    /// The additions of this version; see [`V0_1_2`].
+    /// The additions of version 0.1.2; see [`V0_1_2`].
     V0_1_2,
-    /// The additions of this version; see [`V0_1_3`].
+    /// The additions of version 0.1.3; see [`V0_1_3`].
     V0_1_3,
 }
 

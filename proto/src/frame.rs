@@ -1,8 +1,8 @@
-//! The frame codec: opcode u8, flags u8, length u32 big-endian, payload. No sockets, and no
-//! allocation by a length that has not been compared with the limit.
+//! The frame codec: opcode u8, flags u8, length u32 big-endian, payload. It does no I/O, and checks
+//! a length against the limit before allocating for it.
 //!
-//! With the flag CORRELATED the payload starts with a big-endian u32 request id; `length` includes
-//! it.
+//! With the flag CORRELATED, the payload starts with a big-endian u32 request id, which `length`
+//! includes.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use prost::Message;
@@ -122,8 +122,9 @@ impl FrameDecoder {
         Ok(Some(Frame { opcode, request_id, payload }))
     }
 
-    /// How many bytes the frame at the front of `buffer` still needs; 0 when it is whole or its
-    /// header is not there yet. Bounded by the limit, so that a reader may reserve that much.
+    /// Returns how many more bytes the frame at the front of `buffer` needs, or 0 if it is complete
+    /// or its header has not arrived. The result is bounded by the limit, so a reader can safely
+    /// reserve that much.
     #[must_use]
     pub fn missing(&self, buffer: &[u8]) -> usize {
         match buffer.first_chunk::<FRAME_HEADER_BYTES>() {

@@ -93,9 +93,9 @@ pub const GROUPS: &str = "groups";
 /// ignores the option.
 pub const DEAD_LETTER_QUEUE: &str = "dead-letter-queue";
 
-/// Where the positions of `QUEUE.dlq` begin if `QUEUE` also has a named dead letter queue. A
-/// request for the dead letters of `QUEUE` reads the named queue first, and adds this to each `seq`
-/// of `QUEUE.dlq`. JavaScript holds such numbers exactly.
+/// The offset added to positions in `QUEUE.dlq` if `QUEUE` also has a named dead letter queue. A
+/// request for the dead letters of `QUEUE` reads the named queue first, and then `QUEUE.dlq` with
+/// this added to each `seq`. JavaScript represents such numbers exactly.
 pub const OWN_DLQ_BASE: u64 = 1_000_000_000_000_000;
 
 /// The protocol feature that enables everything added in version 0.1.1. A broker without it ignores
@@ -120,7 +120,7 @@ pub const OWNER_LABEL: &str = "owner";
 /// The maximum length of a lane name, in bytes.
 pub const LANE_BYTES_MAX: usize = 128;
 
-/// The maximum length of a path of the field that gives a message its lane, in bytes.
+/// The maximum length of the field path in `lane_by`, in bytes.
 pub const LANE_BY_BYTES_MAX: usize = 256;
 
 /// The maximum length of a delay key, in bytes.
@@ -132,7 +132,7 @@ pub const UNIQUE_KEY_BYTES_MAX: usize = 1_024;
 /// Largest result in an ack, in bytes.
 pub const RESULT_BYTES_MAX: usize = 64 << 10;
 
-/// How much of the text of a PROGRESS the broker keeps, in bytes.
+/// The maximum length of the text that the broker keeps from a PROGRESS, in bytes.
 pub const PROGRESS_TEXT_BYTES_MAX: usize = 256;
 
 /// The maximum length of a value that FIND looks for, in bytes.

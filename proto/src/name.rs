@@ -1,8 +1,7 @@
 //! The naming rule of queues and groups: 1 to 251 of `A-Z a-z 0-9 . _ -`, not starting with `.`,
 //! `_` or `-`.
 //!
-//! It is checked wherever a name arrives, so that no page, label or file name ever holds another
-//! one.
+//! Every incoming name is checked, so an invalid one never reaches a page, a label or a file name.
 
 /// The maximum length of a queue or group name, in bytes.
 pub const NAME_BYTES_MAX: usize = 251;
@@ -33,7 +32,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rule() {
+    fn names_follow_the_naming_rule() {
         for good in ["a", "orders.created", "A_b-C.9", &"x".repeat(251)] {
             assert!(is_valid(good), "{good}");
         }

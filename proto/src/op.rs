@@ -1,6 +1,6 @@
-//! A type for each request that has a reply, made of the table in `opcode/table.rs`. A caller names
-//! the type, as in `session.ask(op::QueueInfo, &request)`, and the compiler checks the request and
-//! the reply.
+//! A type for each request that has a reply, generated from the table in `opcode/table.rs`. A
+//! caller names the type, as in `session.ask(op::QueueInfo, &request)`, and the compiler checks the
+//! request and the reply.
 //!
 //! This module does not know what a request does, or which permission it needs.
 
@@ -33,13 +33,14 @@ pub trait Operation: Copy + Send + Sync + 'static {
     /// Fails if the bytes are not a valid encoding of the expected type.
     fn decode(reply: Bytes) -> Result<Self::Reply, DecodeError>;
 
-    /// Whether a client may send the request again if a lost connection may have delivered it.
+    /// Whether a client may resend the request after a disconnect, when the broker may already have
+    /// received it.
     fn may_repeat(_: &Self::Request) -> bool {
         false
     }
 
-    /// Whether the request must carry a request id. Its reply may take long, and would hold up the
-    /// replies behind it.
+    /// Whether the request must carry a request id, because its reply may be slow and would
+    /// otherwise block later replies.
     fn needs_id(_: &Self::Request) -> bool {
         false
     }
@@ -121,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_fact_may_depend_on_the_fields_of_the_request() {
+    fn needs_id_and_may_repeat_depend_on_request_fields() {
         assert!(!Fetch::needs_id(&wire::Fetch::default()));
         assert!(Fetch::needs_id(&wire::Fetch { wait_ms: 1, ..wire::Fetch::default() }));
 

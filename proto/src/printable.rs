@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn controls_are_spelled_out_and_all_else_stays() {
+    fn only_control_characters_are_escaped() {
         for (text, shown) in [
             ("a\u{1b}[2J\r\n\tb\0", r"a\u001b[2J\r\n\tb\u0000"),
             ("\u{7f}\u{85}\u{9b}\u{2028}\u{2029}", r"\u007f\u0085\u009b\u2028\u2029"),

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use crate::duration;
 
-/// The longest allowed interval between deliveries. A restart stalls a rate for one interval.
+/// The longest allowed interval between deliveries. After a restart, deliveries pause for one
+/// interval.
 const INTERVAL_MS_MAX: u64 = 60_000;
 
 /// Parses a rate into a count and a period in milliseconds.
@@ -117,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_rate_or_too_slow_is_refused() {
+    fn malformed_or_too_slow_rate_is_refused() {
         for text in [
             "",
             "100",

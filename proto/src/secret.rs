@@ -18,7 +18,7 @@ pub const PREFIX: &str = "qwerq_";
 /// The number of random hexadecimal digits at the end of a generated secret.
 pub const RANDOM_DIGITS: usize = 48;
 
-/// Shorter tokens are not looked for, because they are also parts of ordinary words.
+/// Shorter fragments are not redacted, because they also occur in ordinary words.
 const PART_BYTES_MIN: usize = 8;
 
 /// The text of a token. It has no `Display`, and `Debug` does not show it.
@@ -138,7 +138,8 @@ fn leading(text: &str, fits: impl Fn(char) -> bool) -> &str {
     &text[..text.find(|c| !fits(c)).unwrap_or(text.len())]
 }
 
-/// A secret that has lost some digits when it was copied is still nearly the secret.
+/// Finds the random digits of a generated secret, even if a few were lost in copying: the rest
+/// still reveals most of it.
 fn random_digits(text: &str) -> (Option<Range<usize>>, usize) {
     let word = leading(text, |c| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-'));
     let is_random =
@@ -151,12 +152,12 @@ fn key_body(text: &str) -> (Option<Range<usize>>, usize) {
     let body = leading(text, |c| {
         c.is_ascii_alphanumeric() || c.is_ascii_whitespace() || matches!(c, '+' | '/' | '=' | '\\')
     });
-    // Words can follow the marker too, and none is this long.
+    // Ordinary words can follow the marker too, but none is this long.
     let is_key = body.split(char::is_whitespace).any(|word| word.len() >= 24);
     (is_key.then(|| 0..body.trim_end().len()), body.len())
 }
 
-/// The rest of a URL that stands in a sentence.
+/// Returns the rest of a URL that is embedded in a sentence.
 fn url(text: &str) -> &str {
     leading(text, |c| !c.is_whitespace() && !c.is_control() && !matches!(c, '\'' | '"' | '`'))
 }

@@ -52,7 +52,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_size_is_refused() {
+    fn malformed_or_oversized_size_is_refused() {
         for text in ["", "KiB", "1MB", "1kib", "1.5MiB", "-1", "1 MiB", "99999999999TiB"] {
             assert!(parse(text).is_err(), "{text}");
         }

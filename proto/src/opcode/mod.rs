@@ -78,7 +78,7 @@ impl Opcode {
     }
 }
 
-/// Sorts by number. The standard library cannot sort in a constant.
+/// Sorts by number. The standard library's sort is not `const`.
 const fn sorted<const N: usize>(mut opcodes: [Opcode; N]) -> [Opcode; N] {
     let mut at = 1;
     while at < N {

@@ -15,11 +15,11 @@
 //! | `feature` | the feature of HELLO that brings the opcode, with the end of the error "the broker is too old for ..." |
 //! | `needs` | what the token must allow: a variant of the broker's `Need` |
 //! | `queue` | the field that names the queue; without it the request is about no queue |
-//! | `also` | a function of the broker's `session/request.rs` for a right or an audit name that depends on other fields |
-//! | `audit` | the action in the audit trail; without it the trail records only a missing right, under the name of the opcode |
+//! | `also` | a function of the broker's `session/request.rs` for a permission or an audit name that depends on other fields |
+//! | `audit` | the action in the audit trail; without it the trail records only a missing permission, under the name of the opcode |
 //! | `large` | operations only: the reply may be large, so the request waits until there is memory for it |
 
-/// Gives the table to the macro `$reader`. It is for the crates of this workspace, and may change
+/// Passes the table to the macro `$reader`. It is for the crates of this workspace, and may change
 /// in any version.
 #[doc(hidden)]
 #[macro_export]
@@ -55,7 +55,7 @@ macro_rules! opcode_table {
                 Status = 0xb8, "STATUS", client, Status -> StatusResponse
                     { repeat: always, feature: Status("`status`"), needs: Seen(Look), queue: queue };
             }
-            // The shard gets these requests as they are. Most new requests belong here.
+            // These requests are passed to the shard unchanged. Most new requests belong here.
             operations {
                 SchemaGet = 0x11, "SCHEMA_GET", client, SchemaGet -> SchemaResponse
                     { repeat: always, needs: Any, queue: queue, large: true };

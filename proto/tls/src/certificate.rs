@@ -121,7 +121,7 @@ fn next<'a>(input: &mut &'a [u8]) -> Option<(u8, &'a [u8])> {
         short @ 0..0x80 => (usize::from(short), rest),
         long => {
             let (digits, rest) = rest.split_at_checked(usize::from(long & 0x7f))?;
-            // Nothing that is longer fits into a handshake.
+            // Anything longer would not fit in a handshake.
             let length = (digits.len() <= 3).then(|| {
                 digits.iter().fold(0, |length, digit| length << 8 | usize::from(*digit))
             })?;
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_certificate_has_no_facts() {
+    fn malformed_certificate_has_no_facts() {
         for bytes in
             [&b""[..], b"\x30", b"\x30\x84\xff\xff\xff\xff", b"\x30\x03\x30\x01\xa0", b"\x30\x80"]
         {

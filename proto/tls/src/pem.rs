@@ -90,7 +90,8 @@ pub(crate) fn blocks(text: &str) -> Result<Vec<Block>, String> {
                 line,
                 body: body.trim_matches('-').to_owned(),
             });
-            (line, outside) = (line + lines(inside), rest);
+            line += lines(inside);
+            outside = rest;
         }
 
         if let Some((before, _)) = outside.split_once(END) {

@@ -1,5 +1,5 @@
-//! Handshakes in memory: which certificates are trusted, what is said of others, and files as
-//! people save them.
+//! In-memory handshake tests: which certificates are trusted, how rejections are explained, and
+//! which file encodings are accepted.
 
 #![expect(clippy::unwrap_used, reason = "tests panic when something is not as expected")]
 
@@ -16,7 +16,7 @@ use rcgen::{
 use rustls::{ClientConfig, ClientConnection, Connection, ServerConfig, ServerConnection};
 use tempfile::TempDir;
 
-/// A folder with an authority and what it has signed.
+/// A temporary directory with a CA and the certificates that it has signed.
 struct Certificates {
     folder: TempDir,
     authority: CertifiedIssuer<'static, KeyPair>,
@@ -43,14 +43,14 @@ impl Certificates {
         self.folder.path().join("ca.pem")
     }
 
-    /// What a server shows that is called `broker.test`, between two years. The key is in the same
-    /// file, behind the authority and the certificate.
+    /// Returns a server for `broker.test` whose certificate is valid between two years. One file
+    /// holds the CA, the certificate and the key, in that order.
     fn server(&self, years: [i32; 2]) -> Arc<ServerConfig> {
         let key = KeyPair::generate().unwrap();
         let mut params = CertificateParams::new(["broker.test".to_owned()]).unwrap();
         params.distinguished_name.push(DnType::CommonName, "The Broker");
-        (params.not_before, params.not_after) =
-            (date_time_ymd(years[0], 1, 1), date_time_ymd(years[1], 2, 3));
+        params.not_before = date_time_ymd(years[0], 1, 1);
+        params.not_after = date_time_ymd(years[1], 2, 3);
         let signed = params.signed_by(&key, &self.authority).unwrap();
         let path = self.write(
             "both.pem",
@@ -60,8 +60,8 @@ impl Certificates {
     }
 }
 
-/// Carries bytes between the two until both are content or one is not.
-fn shake(client: Arc<ClientConfig>, server: Arc<ServerConfig>, name: &str) -> io::Result<()> {
+/// Runs a handshake until it completes or either side fails.
+fn handshake(client: Arc<ClientConfig>, server: Arc<ServerConfig>, name: &str) -> io::Result<()> {
     let mut client =
         Connection::from(ClientConnection::new(client, server_name(name).unwrap()).unwrap());
     let mut server = Connection::from(ServerConnection::new(server).unwrap());
@@ -87,7 +87,7 @@ fn carry(from: &mut Connection, to: &mut Connection) -> io::Result<()> {
 }
 
 fn refused(client: Arc<ClientConfig>, server: Arc<ServerConfig>, name: &str) -> CertificateRefused {
-    let error = explained(shake(client, server, name).expect_err("it is not trusted"));
+    let error = explained(handshake(client, server, name).expect_err("it is not trusted"));
     error
         .get_ref()
         .and_then(|cause| cause.downcast_ref::<CertificateRefused>())
@@ -96,13 +96,13 @@ fn refused(client: Arc<ClientConfig>, server: Arc<ServerConfig>, name: &str) -> 
 }
 
 #[test]
-fn a_certificate_is_trusted_for_its_names_and_its_time_by_those_who_know_its_authority() {
+fn certificate_needs_a_trusted_ca_a_matching_name_and_valid_dates() {
     let own = Certificates::new();
     let other = Certificates::new();
     let trust = |certificates: &Certificates| {
         Trust::file(&certificates.ca()).unwrap().client(None).unwrap()
     };
-    shake(trust(&own), own.server([2020, 2120]), "broker.test").unwrap();
+    handshake(trust(&own), own.server([2020, 2120]), "broker.test").unwrap();
     let subject = "the certificate that broker.test shows (The Broker)";
     for (client, years, name, said, reason) in [
         (&own, [2020, 2021], "broker.test", subject, "has expired on 2021-02-03"),
@@ -129,10 +129,10 @@ fn a_certificate_is_trusted_for_its_names_and_its_time_by_those_who_know_its_aut
 }
 
 #[test]
-fn a_certificate_that_nobody_has_signed_is_trusted_when_it_is_given() {
+fn self_signed_certificate_is_trusted_when_used_as_the_ca_file() {
     let folder = tempfile::tempdir().unwrap();
     let key = KeyPair::generate().unwrap();
-    // As `openssl req -x509` makes it: an authority that is a server, too.
+    // Like the output of `openssl req -x509`: a CA certificate that is also used by the server.
     let mut params = CertificateParams::new(["broker.test".to_owned()]).unwrap();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let path = folder.path().join("both.pem");
@@ -140,14 +140,14 @@ fn a_certificate_that_nobody_has_signed_is_trusted_when_it_is_given() {
         .unwrap();
     let server = || Identity::read(&path, &path).unwrap().server(false).unwrap();
     let client = || Trust::file(&path).unwrap().client(None).unwrap();
-    shake(client(), server(), "broker.test").unwrap();
+    handshake(client(), server(), "broker.test").unwrap();
     assert!(
         refused(client(), server(), "elsewhere.test").reason.ends_with("not for elsewhere.test")
     );
 }
 
 #[test]
-fn a_certificate_may_be_shown_before_and_after_its_time() {
+fn own_certificate_loads_outside_its_validity_period() {
     let certificates = Certificates::new();
     let trust = Trust::file(&certificates.ca()).unwrap();
     for (years, lapse) in [
@@ -164,7 +164,7 @@ fn a_certificate_may_be_shown_before_and_after_its_time() {
 }
 
 #[test]
-fn files_are_read_as_people_save_them() {
+fn pem_loads_in_any_encoding_and_wrong_files_are_explained() {
     let certificates = Certificates::new();
     let pem = certificates.authority.pem();
     let utf16 = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>();
@@ -176,7 +176,7 @@ fn files_are_read_as_people_save_them() {
     ] {
         let path = certificates.write("saved.pem", &saved);
         let client = Trust::file(&path).unwrap().client(None).unwrap();
-        shake(client, certificates.server([2020, 2120]), "broker.test").unwrap();
+        handshake(client, certificates.server([2020, 2120]), "broker.test").unwrap();
     }
 
     let key = KeyPair::generate_for(&rcgen::PKCS_ED25519).unwrap();
@@ -221,8 +221,8 @@ fn files_are_read_as_people_save_them() {
     }
 }
 
-/// A certificate for `broker.test`, or for an intermediate authority, that is valid until that
-/// year.
+/// Returns the parameters of a certificate for `broker.test`, or of an intermediate CA, that is
+/// valid until the given year.
 fn params(name: &str, until: i32) -> CertificateParams {
     let mut params = CertificateParams::new(["broker.test".to_owned()]).unwrap();
     params.distinguished_name.push(DnType::CommonName, name);
@@ -245,7 +245,7 @@ impl Certificates {
 }
 
 #[test]
-fn a_chain_and_its_key_are_whole_in_every_form() {
+fn chain_and_key_load_despite_escapes_and_whitespace() {
     let certificates = Certificates::new();
     let between = CertifiedIssuer::signed_by(
         params("Between", 2120),
@@ -279,7 +279,7 @@ fn a_chain_and_its_key_are_whole_in_every_form() {
         format!("{old}{all}"),
     ] {
         let server = certificates.identity(&text).server(false).unwrap();
-        shake(certificates.client(), server, "broker.test")
+        handshake(certificates.client(), server, "broker.test")
             .unwrap_or_else(|error| panic!("{error}: {text}"));
     }
 }
