@@ -5,8 +5,8 @@ use qwerq_core::{Body, GroupEffect};
 use super::View;
 
 impl View<'_> {
-    /// What an entry that deletes or moves a group would do. `None`: it is another entry, or the
-    /// group is gone.
+    /// Returns the effect of an entry that deletes or seeks a group. Returns `None` for other
+    /// entries, or if the group is gone.
     pub(in crate::shard) fn effect_of(&self, body: &Body) -> Option<GroupEffect> {
         let (Body::GroupDeleted { queue, group } | Body::Sought { queue, group, .. }) = body else {
             return None;

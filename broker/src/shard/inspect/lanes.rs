@@ -1,9 +1,9 @@
 //! LANE_LIST: the largest lanes of a queue, and those with an exception. The core counts them, and
 //! the shard reads their names from stored messages. Each request is a job.
 //!
-//! Requests are served one after the other, so only one count takes memory. Each job therefore
-//! works on the oldest request, which may be that of another job. `admin/queues/control.rs` sets
-//! the exceptions.
+//! Requests are served one at a time, so that only one count uses memory. Each job therefore works
+//! on the oldest request, which may belong to another job. `admin/queues/control.rs` sets the
+//! exceptions.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -24,13 +24,13 @@ use crate::shard::connections::reply::{self, Reply};
 use crate::shard::jobs::budget::Meter;
 use crate::shard::lookup::{group_of, queue_of};
 
-/// The largest lanes that a reply has if the request does not say.
+/// The default number of lanes in a reply.
 const LISTED_DEFAULT: usize = 20;
 
-/// Look-ups of the count in one turn: about a millisecond.
+/// The lookups that a count makes in one turn, which take about a millisecond.
 const LOOK_UPS_PER_TURN: usize = 10_000;
 
-/// Requests that may wait.
+/// The maximum number of waiting requests.
 const WAITING_MAX: usize = 256;
 
 /// The requests that are not answered yet, the oldest first. Their jobs own them, so a request ends
@@ -67,14 +67,14 @@ struct Listing {
 #[derive(Clone, Copy)]
 struct Scope {
     queue: QueueId,
-    /// `None`: all groups.
+    /// `None` for all groups.
     group: Option<GroupId>,
 }
 
 enum Stage {
     Queued,
     Counting(Box<LaneCensus>),
-    /// These lanes need their names, and then go into the reply.
+    /// The names of these lanes are being read and added to the reply.
     Naming(std::vec::IntoIter<LaneCount>, wire::Lanes),
 }
 
@@ -92,8 +92,8 @@ pub(in crate::shard) fn check_has_lanes(queue: &Queue) -> Result<(), wire::Error
     )))
 }
 
-/// The controls that hold for `group`, each with the name of the group that has them: the queue's,
-/// and then its own.
+/// Returns the controls that apply to `group`: the queue's, with an empty name, and then the
+/// group's own.
 fn scopes<'a>(
     queue: &'a Queue,
     group: Option<&'a Group>,
@@ -176,7 +176,8 @@ impl Reader<'_> {
         Ok(Some(reply::frame(requester, Opcode::Lanes, &*lanes)))
     }
 
-    /// `None`: the messages that had the name have left since the count, or are damaged.
+    /// Reads the name of a lane. Returns `None` if its sample messages have been removed since the
+    /// count, or are damaged.
     fn name_of_lane(
         &mut self,
         scope: Scope,
@@ -251,7 +252,7 @@ impl View<'_> {
         Ok(())
     }
 
-    /// The pauses of all lanes, and what the list does not show: the settings of single groups, and
+    /// Returns notes on pauses of all lanes, and on what the list omits: per-group settings and
     /// delayed messages.
     fn notes_on_lanes(&self, queue: &Queue, group: Option<&Group>) -> Vec<String> {
         let now = self.clock.now();

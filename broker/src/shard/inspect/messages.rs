@@ -15,13 +15,13 @@ use crate::shard::Fault;
 use crate::shard::connections::reply::Handled;
 use crate::shard::lookup::{group_of, queue_of};
 
-/// Messages that MESSAGE_LIST gives when the request does not say how many.
+/// The default number of messages that MESSAGE_LIST returns.
 const LISTED_DEFAULT: usize = 100;
 
-/// The state of a message that its group has settled. The others are those of `find`.
+/// The state of a message that its group has settled. The other states are those of `find`.
 pub(in crate::shard) const SETTLED: &str = "settled";
 
-/// How a step of the search for a message has ended.
+/// The outcome of one step of the search for a message.
 enum Search {
     Found(Seq),
     GoesOnAt(Seq),
@@ -33,7 +33,7 @@ fn state_of(tried: &Attempt, now: Millis) -> &'static str {
     if tried.is_snoozed(now) { SNOOZED } else { RETRYING }
 }
 
-/// The queue of a request, and its groups that the request is about, in the order of their names.
+/// Returns the queue and the groups that a request selects, sorted by name.
 fn groups_of<'a>(
     state: &'a qwerq_core::State,
     queue: &str,
@@ -152,7 +152,7 @@ impl Reader<'_> {
         })
     }
 
-    /// Passes the message at a position to `read`. `None`: there is none, it is damaged, or the
+    /// Passes the message at `seq` to `read`. Returns `None` if it is missing or damaged, or if the
     /// request names another id.
     pub(in crate::shard) fn read_named<T>(
         &mut self,
@@ -174,14 +174,14 @@ impl Reader<'_> {
             .flatten())
     }
 
-    /// One step of the search for an id. A redrive gives an id a second position, so it skips what
-    /// the request's group has settled.
+    /// Runs one step of the search for an id. A redrive gives an id a second position, so the
+    /// search skips messages that the request's group has settled.
     fn search_id(&mut self, id: QueueId, name: &wire::MessageName) -> Result<Search, Fault> {
         let mut from = name.from_seq;
         let mut bytes = 0;
         for _ in 0..LISTED_MAX {
             let queue = self.view.state.queue(id).expect("the caller has found it");
-            // What a group has not settled is stored.
+            // Every message that a group has not settled is still stored.
             let unsettled =
                 queue.group(&name.group).map_or(from, |group| group.next_unsettled(from));
             let Some(seq) = queue.messages().next_at(unsettled) else {
@@ -201,7 +201,8 @@ impl Reader<'_> {
 }
 
 impl View<'_> {
-    /// The first `max` messages that a list asks for, by group and position.
+    /// Returns the first `max` in-flight, retrying or snoozed messages that a request selects, by
+    /// group and position.
     fn begun(
         &self,
         list: &wire::MessageList,
@@ -270,8 +271,8 @@ impl View<'_> {
         Ok(begun)
     }
 
-    /// Where a message stands in a group that exists, with its last `failures` failed attempts, and
-    /// without its id and key.
+    /// Returns a message's state in an existing group, with its last `failures` failed attempts,
+    /// but without its id and key.
     pub(in crate::shard) fn message_state(
         &self,
         key: GroupKey,

@@ -18,7 +18,7 @@ use crate::shard::connections::reply::{self, Handled};
 use crate::shard::lookup::queue_of;
 use crate::token::Right;
 
-/// Names that one turn lists.
+/// The maximum number of names that one turn lists.
 const NAMES_AT_ONCE: usize = 4_096;
 
 /// Tag and length of a queue in a list.
@@ -67,7 +67,7 @@ impl View<'_> {
             LISTED_BYTES_MAX
         };
 
-        // The answer ends before it outgrows a frame. The first queue fits whatever it has.
+        // End the reply before it outgrows a frame. The first queue is always included.
         while queues.len() < limit
             && let Some(queue) = found.next()
         {
@@ -138,8 +138,8 @@ impl View<'_> {
         }
     }
 
-    /// The view of a queue. Only a node that `leads` hears of changes, so only that one keeps it
-    /// for later requests.
+    /// Returns the view of a queue. Only a node that `leads` learns of changes, so only that node
+    /// caches the view.
     pub(in crate::shard) fn view_of(&self, name: &str, leads: bool) -> Option<Arc<QueueView>> {
         let queue = self.state.queue_named(name)?;
         let view = Arc::new(QueueView {
@@ -154,7 +154,8 @@ impl View<'_> {
         Some(view)
     }
 
-    /// The next names, whoever may see them. Empty: there are no more.
+    /// Returns the next page of names, without checking permissions. It is empty after the last
+    /// name.
     pub(in crate::shard) fn names(&self, wanted: &QueueNames) -> Vec<Arc<str>> {
         let state = self.state;
         let QueueNames { prefix, after, .. } = wanted;
@@ -175,8 +176,8 @@ impl View<'_> {
             .collect()
     }
 
-    /// The error for a rejection. If a group keeps the queue full, the error says how long that
-    /// group has had no consumer.
+    /// Converts a rejection to an error. If a group keeps the queue full, the error includes how
+    /// long that group has had no consumer.
     pub(in crate::shard) fn refused(
         &self,
         queue: &Queue,
@@ -201,7 +202,7 @@ fn seconds(ms: u64) -> String {
     format!("{}.{} s", ms / 1_000, ms % 1_000 / 100)
 }
 
-/// `None`: the queue has no label.
+/// Returns a queue's labels, or `None` if it has none.
 pub(in crate::shard) fn labels_on_wire(queue: &Queue) -> Option<wire::QueueLabels> {
     let labels: Vec<_> = queue
         .options

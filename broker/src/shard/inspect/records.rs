@@ -13,10 +13,10 @@ use crate::limits::LISTED_MAX;
 use crate::shard::connections::reply::Handled;
 use crate::shard::lookup::queue_of;
 
-/// Records of a page if the request does not say.
+/// The default number of records in a page.
 const LISTED_DEFAULT: usize = 100;
 
-/// Bytes of records after which a page ends.
+/// The total size of records at which a page ends.
 const PAGE_BYTES: usize = 2 << 20;
 
 fn word(ended: Outcome) -> &'static str {
@@ -28,7 +28,7 @@ fn word(ended: Outcome) -> &'static str {
     }
 }
 
-/// The record with this number and this stored form. `None`: the bytes are no record.
+/// Decodes the record with this number. Returns `None` if the bytes are not a record.
 pub(in crate::shard) fn tracked(number: Seq, stored: &[u8]) -> Option<wire::Tracked> {
     let record = Record::decode(stored).ok()?;
     let message = wire::Delivered::decode(stored).ok()?;
@@ -73,7 +73,8 @@ fn check_outcome(given: &str) -> Result<(), wire::Error> {
 }
 
 impl View<'_> {
-    /// How many records a queue has, and how far back they reach. `None`: it keeps none.
+    /// Returns the number of a queue's records and how far back they reach, or `None` if it keeps
+    /// none.
     pub(in crate::shard) fn records_info(&self, queue: &Queue) -> Option<wire::RecordsInfo> {
         let stream = self.state.records(queue)?;
         Some(wire::RecordsInfo {

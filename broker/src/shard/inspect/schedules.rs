@@ -15,10 +15,10 @@ use crate::shard::lookup::queue_of;
 use crate::shard::publish::scheduled::item_of;
 use crate::token::Right;
 
-/// The next times that the description of one schedule has.
+/// The number of upcoming runs in the description of one schedule.
 const NEXT_TIMES: usize = 5;
 
-/// Schedules in one page of a list. The shard does nothing else while it makes one.
+/// The maximum number of schedules per page. The shard does nothing else while it builds one.
 const LISTED_MAX: usize = 200;
 
 impl<'a> View<'a> {
@@ -33,7 +33,8 @@ impl<'a> View<'a> {
         })
     }
 
-    /// A page ends at `QUEUE/NAME`. No name has a slash.
+    /// Handles SCHEDULE_LIST. The cursor is `QUEUE/NAME`, which is unambiguous because names
+    /// contain no slash.
     pub(in crate::shard) fn schedule_list(
         &self,
         requester: Requester,
@@ -64,7 +65,7 @@ impl<'a> View<'a> {
         Ok(wire::ScheduleListResponse { schedules, next })
     }
 
-    /// A schedule as it is now, without its message.
+    /// Describes a schedule's current state, without its message.
     pub(in crate::shard) fn describe_schedule(
         &self,
         key: &Key,
@@ -73,7 +74,7 @@ impl<'a> View<'a> {
         self.described(key, schedule, NEXT_TIMES)
     }
 
-    /// The same for a schedule that exists, by its key.
+    /// Like [`Self::describe_schedule`], for the key of an existing schedule.
     pub(in crate::shard) fn current_schedule(&self, key: &Key) -> wire::ScheduleInfo {
         self.describe_schedule(
             key,
@@ -162,7 +163,7 @@ impl<'a> View<'a> {
         }
     }
 
-    /// A schedule by its queue and name, or the error that its requester gets.
+    /// Looks up a schedule by queue and name.
     pub(in crate::shard) fn schedule_of(
         &self,
         queue: &str,

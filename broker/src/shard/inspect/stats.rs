@@ -10,7 +10,7 @@ use crate::metrics::{GroupStats, GroupsOf, QueueStats, Stats};
 use crate::problems::LATELY_MS;
 use crate::shard::schedules::{overdue_schedule, schedules_ahead};
 
-/// Queues in one reply, so that other commands wait about a millisecond at most.
+/// The maximum number of queues per reply, so that other commands wait about a millisecond at most.
 const QUEUES_AT_ONCE: usize = 1_000;
 
 impl View<'_> {
@@ -33,7 +33,7 @@ impl View<'_> {
         stats.is_partial = stats.queues.len() == QUEUES_AT_ONCE;
     }
 
-    /// What a queue holds; with `groups`, each group too.
+    /// Computes a queue's statistics, including those of each group if `groups` is set.
     pub(in crate::shard) fn queue_stats(&self, queue: &Queue, groups: bool) -> QueueStats {
         let is_stream = queue.options.mode == Mode::Stream;
         let now = self.clock.now();
@@ -95,7 +95,7 @@ impl View<'_> {
                 + of_group.backing_off
                 + self.dispatch.waiting_for_keys(queue, group);
 
-            // With several groups: what the one has that is furthest behind.
+            // With several groups, report the one that is furthest behind.
             stats.ready = stats.ready.max(of_group.lag.saturating_sub(busy));
             largest_lag = largest_lag.max(of_group.lag);
             if groups {
@@ -137,9 +137,9 @@ impl View<'_> {
         stats
     }
 
-    /// How long the oldest message has waited that some group has not got. `None`: none waits.
-    /// Without a group the messages of a queue wait for the first one, and those of a stream do not
-    /// wait.
+    /// Returns the wait time of the oldest message that some group has not received, or `None` if
+    /// none waits. Without groups, a queue's messages wait for the first group, and a stream's do
+    /// not wait.
     pub(in crate::shard) fn oldest_wait_ms(&self, queue: &Queue, now: Millis) -> Option<u64> {
         let since = match queue.groups().is_empty() && queue.options.mode != Mode::Stream {
             true => queue.messages().get(queue.first_seq()).map(|facts| facts.at),
@@ -152,7 +152,7 @@ impl View<'_> {
         since.map(|since| now.saturating_sub(since))
     }
 
-    /// A group's figures, without its name.
+    /// Computes a group's statistics, without its name.
     fn group_stats(&self, queue: &Queue, group: &Group, now: Millis) -> GroupStats {
         let is_paused = queue.rules(group).pause().holds(now);
         let stats = self.dispatch.group_stats(GroupKey { queue: queue.id, group: group.id });
@@ -177,7 +177,7 @@ impl View<'_> {
     }
 }
 
-/// How near a queue is to the nearer of its limits.
+/// Returns how full a queue is, as a fraction of the limit that it is closest to.
 fn fill(queue: &Queue) -> f64 {
     let of = |value: u64, limit: u64| {
         if limit == 0 { 0.0 } else { approximately(value) / approximately(limit) }

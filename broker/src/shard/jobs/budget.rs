@@ -1,5 +1,5 @@
-//! The bound of background work in one turn: messages read, their bytes, and time. Time counts
-//! because one evaluation of a filter may cost a thousand times more than another.
+//! The budget for background work in one turn: messages read, their bytes, and time. Time counts
+//! because one filter evaluation may cost a thousand times more than another.
 
 use std::time::{Duration, Instant};
 
@@ -9,11 +9,11 @@ const TIME_MAX: Duration = Duration::from_millis(4);
 const MESSAGES_MAX: usize = 16_384;
 const BYTES_MAX: usize = 8 << 20;
 
-/// Messages after which a job lets other commands run, although budget is left. They take about a
-/// millisecond.
+/// The number of messages after which a job yields to other commands, even with budget left. They
+/// take about a millisecond.
 const STEP_MESSAGES_MAX: usize = 1_000;
 
-/// What was used in this turn.
+/// The resources used in this turn.
 #[derive(Debug, Clone, Copy, Default)]
 pub(in crate::shard) struct Budget {
     time: Duration,
@@ -30,7 +30,7 @@ pub(in crate::shard) struct Meter {
 }
 
 impl Budget {
-    /// Begins a step with what is left.
+    /// Begins a step with the remaining budget.
     pub(in crate::shard) fn meter(self) -> Meter {
         Meter { used: self, messages_before: self.messages, began: runtime::now() }
     }
@@ -61,7 +61,7 @@ impl Meter {
         self.total().is_spent()
     }
 
-    /// Whether a job that can go on in the next turn should end its step.
+    /// Whether a job that can continue in the next turn should end its step.
     pub(in crate::shard) fn should_yield(&self) -> bool {
         self.used.messages - self.messages_before >= STEP_MESSAGES_MAX || self.is_spent()
     }

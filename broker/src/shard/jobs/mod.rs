@@ -1,9 +1,9 @@
 //! Jobs: requests that are too long for one turn. They run in steps, and all steps of a turn share
 //! one [`Budget`].
 //!
-//! Sessions take turns, so one with many jobs does not delay the others. A job ends with its
-//! session. To add a job, implement [`Job`] and call [`Shard::start_job`]. `pages.rs` has the
-//! requests whose client asks for each step.
+//! Sessions are served round-robin, so one with many jobs does not delay the others. A job ends
+//! with its session. To add a job, implement [`Job`] and call [`Shard::start_job`]. `pages.rs` has
+//! the requests whose client asks for each step.
 
 pub(super) mod budget;
 pub(super) mod pages;
@@ -18,13 +18,13 @@ use qwerq_core::SessionId;
 use super::{Fault, Shard};
 use budget::{Budget, Meter};
 
-/// What is left of a job after a step. `None`: it is done, and has replied.
+/// The remainder of a job after a step, or `None` if it has finished and replied.
 pub(super) type Rest = Option<Box<dyn Job>>;
 
 /// Work in bounded steps.
 pub(super) trait Job: Send {
-    /// Makes some progress, and returns when `meter` says so. Other commands may have changed the
-    /// state since the last step.
+    /// Makes progress until `meter` indicates that the step should end. Other commands may have
+    /// changed the state since the last step.
     fn step(self: Box<Self>, shard: &mut Shard, meter: &mut Meter) -> Result<Rest, Fault>;
 }
 
@@ -49,8 +49,8 @@ impl Jobs {
         }
     }
 
-    /// Queues a job of one step before the other jobs of its session. It is for a request that
-    /// holds up the session's acks and heartbeats.
+    /// Queues a single-step job ahead of the other jobs of its session. Use it for a request that
+    /// blocks the session's acks and heartbeats.
     pub(super) fn push_first(&mut self, session: SessionId, job: Box<dyn Job>) {
         match self.queue.iter_mut().rfind(|(owner, _)| *owner == session) {
             Some((_, jobs)) => jobs.push_front(job),
@@ -85,7 +85,7 @@ impl Shard {
         self.step_job(session, job)
     }
 
-    /// Begins a turn: gives each session one step, as far as the budget lasts.
+    /// Runs one step for each session at the start of a turn, while the budget lasts.
     pub(super) fn run_jobs(&mut self) -> Result<(), Fault> {
         self.leader.jobs.budget = Budget::default();
         for _ in 0..self.leader.jobs.queue.len() {

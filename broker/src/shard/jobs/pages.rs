@@ -1,5 +1,5 @@
-//! Searches, dumps, redrives, purges in steps and moves. Their client keeps the cursor and asks for
-//! one page after the other, so each request is a job of one step.
+//! Paged requests: searches, dumps, redrives, stepwise purges and moves. The client keeps the
+//! cursor and requests one page at a time, so each request is a single-step job.
 //!
 //! If the turn has no budget left, the request waits in the queue of its session, and later
 //! commands wait behind it (`waiting.rs`).
@@ -37,8 +37,8 @@ pub(in crate::shard) fn is_page(command: &Command) -> bool {
     }
 }
 
-/// Replaces a request for a page by its refusal. A client that has only shut down its sending side
-/// still gets one reply for each request.
+/// Replaces a waiting page request with an error reply. A client that has only shut down its
+/// sending side still gets one reply for each request.
 pub(in crate::shard) fn cancel(command: &mut Command) {
     if let Some(requester) = command.requester().filter(|_| is_page(command)) {
         let error = ErrorCode::Cancelled.with(

@@ -65,7 +65,7 @@ fn explain_then_redrive(stepped: &mut Stepped) {
     );
 }
 
-/// Takes turns until no job is left. Returns the opcodes of the replies without a request id.
+/// Runs turns until no job is left. Returns the opcodes of the replies without a request id.
 async fn ordered_replies(stepped: &mut Stepped) -> Vec<u8> {
     while stepped.turn() {}
     assert!(stepped.shard.leader.jobs.is_empty());

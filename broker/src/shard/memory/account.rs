@@ -17,11 +17,11 @@ const SMALL_QUEUE_DIVISOR: u64 = 64;
 /// A queue that may not grow can still fluctuate by this fraction of its size.
 const SLACK_DIVISOR: u64 = 128;
 
-/// The slack that every queue has besides, so that one with a few keys outlasts a short peak.
+/// The additional slack of every queue, so that one with a few keys survives a short peak.
 const SLACK_BYTES: u64 = 8 << 10;
 
-/// The same for plain messages. Their index grows by 1,024 messages at a time, so with less
-/// a queue whose consumers keep up would seem to grow.
+/// The additional slack for plain messages. Their index grows by 1,024 messages at a time, so with
+/// less, a queue whose consumers keep up would seem to grow.
 const PLAIN_SLACK_BYTES: u64 = 64 << 10;
 
 /// The copies of a message that exist while it is delivered.
@@ -33,10 +33,10 @@ const DELIVERY_DIVISOR: u64 = 10;
 /// At [`Level::Short`], each group may use this fraction of the limit to track messages.
 const SHORT_LOOKAHEAD_DIVISOR: u64 = 16;
 
-/// The same at [`Level::Full`]. It is enough for a small queue to be served as usual.
+/// The fraction at [`Level::Full`]. It is enough for a small queue to be served as usual.
 const FULL_LOOKAHEAD_DIVISOR: u64 = 256;
 
-/// The same above the ceiling, which many groups can reach together.
+/// The fraction above the ceiling, which many groups can reach together.
 const LAST_LOOKAHEAD_DIVISOR: u64 = 4_096;
 
 /// How close the broker is to its memory limit.
@@ -54,7 +54,7 @@ pub(super) enum Level {
     Full,
 }
 
-/// A publish, as far as memory is concerned.
+/// The inputs for deciding whether a publish may use more memory.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Demand {
     pub(super) queue: QueueId,
@@ -143,7 +143,8 @@ impl Account {
         if may_grow {
             *quota = with_slack.max(*quota);
         } else if level == Level::Full {
-            // What the queue has freed is evidently in use, or too fragmented to be reused.
+            // The memory that the queue has freed is evidently in use, or too fragmented to be
+            // reused.
             *quota = with_slack.min(*quota);
         }
 
@@ -151,8 +152,8 @@ impl Account {
         queue_bytes <= *quota + slack
     }
 
-    /// Returns the bytes that each group may use to track messages for delivery. `None` is no
-    /// limit.
+    /// Returns the bytes that each group may use to track messages for delivery, or `None` if there
+    /// is no limit.
     pub(super) fn lookahead(&self) -> Option<u64> {
         match self.level() {
             Level::Ample | Level::Tight | Level::Low => None,

@@ -123,7 +123,8 @@ impl Shard {
         can_afford && self.memory.account.as_mut().is_some_and(|account| account.admits(demand))
     }
 
-    /// A queue whose messages all become dead letters grows too, although its own size is steady.
+    /// Returns the memory of a queue and its `.dlq`. A queue whose messages all become dead letters
+    /// grows too, although its own size is steady.
     fn memory_with_dead_letters(&self, queue: &Queue) -> u64 {
         let view = self.view();
         let dead_letters = self.state.queue_named(&queue.dlq_name());

@@ -50,7 +50,7 @@ pub(super) struct Memory {
     releases: Throttle,
     survey: Survey,
     surveys: Throttle,
-    /// Memory is full, and clients have not read what they were sent.
+    /// Whether memory is full and clients have unread deliveries.
     holds_deliveries: bool,
 }
 

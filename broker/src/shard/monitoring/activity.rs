@@ -1,5 +1,5 @@
-//! Counts the messages that enter and leave each queue, for rates. Only the shard's thread counts,
-//! so these are plain numbers.
+//! Counts the messages that enter and leave each queue, for rates. Only the shard's thread updates
+//! the counters, so they need no atomics.
 
 use qwerq_core::QueueId;
 use rustc_hash::FxHashMap;
@@ -14,7 +14,7 @@ pub(in crate::shard) struct Activities {
 }
 
 impl Activities {
-    /// The counts of a queue, to add to.
+    /// Returns the counters of a queue for updating.
     pub(in crate::shard) fn of(&mut self, queue: QueueId) -> &mut Activity {
         if self.current.is_none_or(|(current, _)| current != queue) {
             self.put_back();

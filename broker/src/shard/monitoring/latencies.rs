@@ -1,4 +1,4 @@
-//! How long publishes and deliveries take, counted without atomics, and added to the metrics once a
+//! Measures publish and delivery latencies without atomics, and adds them to the metrics once per
 //! turn.
 
 use std::time::Instant;

@@ -4,7 +4,7 @@ use crate::metrics::{GroupsOf, Stats};
 use crate::shard::Shard;
 
 impl Shard {
-    /// The figures of the shard, and of one page of queues: those after the name `after`.
+    /// Returns the shard's statistics, with one page of queues starting after the name `after`.
     pub(crate) fn stats(&self, groups_of: GroupsOf, after: &str) -> Stats {
         let count = self.state.queue_count();
         let mut stats = Stats {

@@ -1,8 +1,7 @@
-//! The spans that the shard records for messages whose publisher records a trace. Without a tracer
-//! it records none.
+//! Records the shard's spans for messages whose publisher records a trace, if there is a tracer.
 //!
-//! It keeps the context of a delivery in memory until the ack, up to a limit. Beyond it a trace may
-//! lack its last span. Messages are not affected.
+//! The context of a delivery is kept in memory until its ack, up to a limit. Beyond that limit a
+//! trace may lack its last span. Messages are not affected.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -17,7 +16,7 @@ use crate::traces::{Context, Span, TRACEPARENT, Tracer, Work, new_id};
 use crate::shard::command::Traced;
 use crate::shard::connections::reply::ItemReply;
 
-/// The most traced deliveries without an ack. Beyond it all are forgotten.
+/// The maximum number of traced deliveries that await an ack. Beyond it, all of them are forgotten.
 const UNACKED_MAX: usize = 10_000;
 
 /// A delivery that is traced.
@@ -31,13 +30,13 @@ struct TracedDelivery {
 
 pub(in crate::shard) struct Traces {
     tracer: Option<Arc<Tracer>>,
-    /// By the number of the lease.
+    /// The unacknowledged deliveries, by lease counter.
     handed: FxHashMap<u64, TracedDelivery>,
     /// Deliveries of this turn, which end when it does.
     delivering: Vec<Span>,
     /// Acks that wait for the commit.
     acking: Vec<Span>,
-    /// When the last batch was written, from and to.
+    /// The start and end of the last batch's commit.
     committed: Option<(Instant, Instant)>,
 }
 
@@ -56,7 +55,7 @@ impl Traces {
         self.tracer.is_some()
     }
 
-    /// A batch is durable, and with it the acks that it holds.
+    /// Ends the ack spans of a batch that has become durable.
     pub(in crate::shard) fn committed(&mut self, started: Instant) {
         let Some(tracer) = &self.tracer else { return };
         let ended = runtime::now();
@@ -64,20 +63,20 @@ impl Traces {
         self.acking.drain(..).for_each(|span| tracer.ended(Span { ended, ..span }));
     }
 
-    /// Takes the acks of a batch whose commit overlaps. They are given back right before it is
-    /// committed.
+    /// Takes the ack spans of a batch whose commit overlaps. Pass them to [`Self::arrived`] once it
+    /// is committed.
     pub(in crate::shard) fn take_acks(&mut self) -> Vec<Span> {
         std::mem::take(&mut self.acking)
     }
 
-    /// A batch whose commit overlapped is durable, and with it the acks that it holds.
+    /// Ends the ack spans of an overlapped batch that has become durable.
     pub(in crate::shard) fn arrived(&mut self, started: Instant, acks: Vec<Span>) {
         let later = std::mem::replace(&mut self.acking, acks);
         self.committed(started);
         self.acking = later;
     }
 
-    /// A publish is answered.
+    /// Records the spans of a publish that is being answered.
     pub(in crate::shard) fn published(
         &mut self,
         queue: &Arc<str>,
@@ -130,7 +129,7 @@ impl Traces {
         }
     }
 
-    /// A message is on its way to a consumer.
+    /// Begins the span of a delivery, if its message is traced.
     pub(in crate::shard) fn delivering(
         &mut self,
         queue: impl FnOnce() -> Arc<str>,
@@ -165,7 +164,7 @@ impl Traces {
         self.delivering.push(span);
     }
 
-    /// The turn's deliveries have been handed to their connections.
+    /// Ends the spans of this turn's deliveries, which have been handed to their connections.
     pub(in crate::shard) fn delivered(&mut self) {
         let Some(tracer) = &self.tracer else { return };
         if !self.delivering.is_empty() {
@@ -174,7 +173,7 @@ impl Traces {
         }
     }
 
-    /// A lease was acknowledged; the span ends with the next commit.
+    /// Begins the span of an ack, which ends with the next commit.
     pub(in crate::shard) fn acking(&mut self, lease: LeaseId) {
         let Some(TracedDelivery { parent, queue, message, attempt }) =
             self.handed.remove(&lease.counter)

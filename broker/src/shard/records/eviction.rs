@@ -19,11 +19,11 @@ use crate::store::{Capacity, Write};
 /// for their results.
 const SPARED_BYTES: u64 = 4 << 20;
 
-/// The least that one round evicts. Space returns in whole segments and runs of pages, so less
+/// The minimum that one round evicts. Space is freed in whole segments and runs of pages, so less
 /// would rarely free any.
 const ROUND_BYTES_MIN: u64 = 4 << 20;
 
-/// What one round evicts for other nodes, which do not report how much space they lack.
+/// The bytes that one round evicts for other nodes, which do not report how much space they lack.
 const ROUND_BYTES_FOR_FOLLOWERS: u64 = 2 * SEGMENT_BYTES as u64;
 
 /// The time that a cluster's leader needs to trim its Raft log after a checkpoint.
@@ -33,17 +33,17 @@ const LEADER_ROUND: Duration = Duration::from_secs(2);
 /// their space.
 const FOLLOWER_ROUND: Duration = GENERATION_AGE.saturating_add(LEADER_ROUND);
 
-/// The most records that one turn of the shard evicts.
+/// The maximum number of records that one turn evicts.
 const RECORDS_PER_TURN_MAX: usize = 16_384;
 
 /// The progress of eviction.
 #[derive(Default)]
 pub(in crate::shard) struct Eviction {
-    /// When the current round began. `None`: there is enough space, or nothing to evict.
+    /// When the current round began, or `None` if there is enough space or nothing to evict.
     round_began: Option<Instant>,
     /// The bytes that the current round has yet to evict.
     bytes_left: u64,
-    /// The current round evicts nothing, and only waits for its checkpoint.
+    /// Whether the current round evicts nothing and only waits for its checkpoint.
     is_probing: bool,
 }
 
@@ -95,9 +95,9 @@ impl Shard {
         }
     }
 
-    /// A cluster node gives up its old Raft log only when its disk is low, and records must outlast
-    /// that log. So a cluster starts only then, and continues until it has evicted once or has
-    /// headroom again.
+    /// Whether records should be evicted. A cluster node drops its old Raft log only when its disk
+    /// is low, and that must happen before records are evicted. So a cluster starts only then, and
+    /// continues until it has evicted once or has headroom again.
     fn is_short_of_space(&self) -> bool {
         let wants_headroom = self.in_cluster.is_none() || self.leader.eviction.is_probing;
         self.space.is_low()

@@ -20,15 +20,16 @@ use crate::dead_letter::truncated;
 use crate::limits::{BATCH_ITEM_BYTES, MOVED_BYTES};
 use crate::store::Write;
 
-/// What a record says of a message that has expired.
+/// The error text in the record of an expired message.
 const EXPIRED: &str = "its time to live has passed";
 
-/// What the end of a delivery has brought besides its proposal.
+/// The error or result that accompanies a settlement.
 #[derive(Debug, Default)]
 pub(super) struct Remarks<'a> {
-    /// Why it has failed. The record of a dropped message keeps it. A dead letter has its own.
+    /// The reason for the failure. The record of a dropped message keeps it, while a dead letter
+    /// has its own.
     pub(super) error: &'a str,
-    /// The result in its ack, and the version of the contract that has accepted it (0: none).
+    /// The result in the ack, and the contract version that accepted it, or 0 if none did.
     pub(super) result: Option<(Bytes, u32)>,
 }
 
@@ -38,15 +39,15 @@ impl Remarks<'_> {
     }
 }
 
-/// A message that ends with the batch, and is not written yet.
+/// A message whose outcome has yet to be written to the batch.
 #[derive(Debug)]
 pub(super) struct Finishing {
     queue: QueueId,
     group: Option<GroupId>,
     outcome: Outcome,
     seq: Seq,
-    /// Its deliveries are at least so many. A dead letter that has waited for room has no lease
-    /// that could say.
+    /// A lower bound for its deliveries. A dead letter that waited for disk space no longer has a
+    /// lease with that number.
     attempts: u32,
     /// The reason of its dead letter.
     reason: &'static str,
@@ -83,7 +84,7 @@ impl Finishing {
         }
     }
 
-    /// About what it takes in the batch besides its message.
+    /// Returns its approximate size in the batch, excluding its message.
     pub(super) fn bytes(&self) -> usize {
         BATCH_ITEM_BYTES
             + self.error.len()
@@ -99,15 +100,16 @@ impl Finishing {
 /// The records of one entry.
 #[derive(Default)]
 pub(super) struct Drafts {
-    /// The queue keeps records, and the disk has room for them.
+    /// Whether the queue keeps records and the disk has space for them.
     are_wanted: bool,
     stored: Vec<u8>,
-    /// For each message its properties, and where its record is. An empty range: it gets none.
+    /// Each message's properties, and the range of its record in `stored`. The range is empty if it
+    /// gets no record.
     records: Vec<(Properties, Range<usize>)>,
 }
 
 impl Drafts {
-    /// About what they take in the batch.
+    /// Returns their approximate size in the batch.
     pub(super) fn bytes(&self) -> usize {
         self.stored.len() + self.records.len() * BATCH_ITEM_BYTES
     }
@@ -125,8 +127,8 @@ impl Drafts {
 }
 
 impl Shard {
-    /// Adds a proposal that is no dead letter to the batch. An ending whose outcome matters waits
-    /// there for [`Shard::write_endings`].
+    /// Adds any proposal other than a dead letter to the batch. An ending whose outcome matters
+    /// waits there for [`Shard::write_endings`].
     #[inline]
     pub(super) fn propose_to_log(&mut self, now: Millis, proposal: Proposal, remarks: Remarks<'_>) {
         match proposal {
@@ -161,8 +163,8 @@ impl Shard {
         }
     }
 
-    /// Writes the endings that were proposed into the batch. Their leases last until it is applied,
-    /// so they still name their consumers.
+    /// Writes the proposed endings into the batch. Their leases last until it is applied, so they
+    /// still identify their consumers.
     pub(super) fn write_endings(&mut self) -> Result<(), Fault> {
         let mut all = self.log.take_finishing();
         all.sort_by_key(Finishing::key);
@@ -193,8 +195,8 @@ impl Shard {
         Ok(())
     }
 
-    /// Begins the records of an entry. They stop when publishes do, so that acks still free a full
-    /// disk.
+    /// Begins the records of an entry. Records are skipped whenever publishes are refused for disk
+    /// space, so that acks can still free a full disk.
     pub(super) fn begin_drafts(&self, queue: QueueId) -> Drafts {
         let are_wanted = self.state.queue(queue).is_some_and(Queue::keeps_records)
             && self.has_room_for(Write::Publish);
@@ -232,8 +234,8 @@ impl Shard {
         }
     }
 
-    /// Appends a record, and returns its properties. `None`: the message is gone, or cannot be
-    /// read.
+    /// Appends a record, and returns its properties. Returns `None` if the message is gone or
+    /// unreadable.
     fn encode_record(
         &mut self,
         now: Millis,

@@ -1,5 +1,5 @@
-//! Replaces the shard while a new node asks the others whether a cluster exists
-//! (`cluster/bootstrap/mod.rs`). It opens no files, and tells clients that no node leads.
+//! Stands in for the shard while a new node asks the others whether a cluster exists
+//! (`cluster/bootstrap/mod.rs`). It opens no files, and answers clients with `not-leader`.
 
 use std::sync::Arc;
 use std::sync::mpsc::Receiver;
@@ -13,7 +13,7 @@ use crate::shard::command::Command;
 use crate::shard::fault::Fault;
 use crate::shard::{Ended, Parts};
 
-/// A node that does not know yet whether it is to begin a cluster.
+/// A node that does not know yet whether it must found a cluster.
 pub(crate) struct Bootstrap {
     pub(in crate::shard) parts: Parts,
     pub(in crate::shard) commands: Receiver<Command>,
@@ -21,7 +21,7 @@ pub(crate) struct Bootstrap {
 }
 
 impl Bootstrap {
-    /// Waits until that is clear, or until told to stop.
+    /// Waits until the other nodes have answered, or until it is asked to stop.
     pub(in crate::shard) fn run(self) -> Result<Ended, Fault> {
         let Bootstrap { parts, commands, node } = self;
         // It has no stored tokens, and no queues that they would protect.

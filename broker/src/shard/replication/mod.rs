@@ -1,11 +1,11 @@
-//! A shard in a cluster: it serves while its node leads, and applies what is committed while
-//! another one does.
+//! The shard in a cluster: it serves clients while its node leads, and applies committed entries
+//! while another node does.
 //!
-//! A leadership begins when the shard applies the Epoch that it proposed in its node's term. Then
-//! all earlier entries are applied, too, and dispatch is built from the state. It ends when the
-//! node no longer leads, or cannot be sure that it does. Every connection then gets `not-leader`
-//! and is closed, and all leases end. Open proposals may still be committed later; they are applied
-//! like the entries of another leader.
+//! A leadership begins when the shard applies the Epoch that it proposed in its node's term. All
+//! earlier entries are applied by then, and dispatch is built from the state. It ends when the node
+//! no longer leads, or cannot be sure that it does. Every connection then gets `not-leader` and is
+//! closed, and all leases end. Open proposals may still be committed later; they are applied like
+//! the entries of another leader.
 
 pub(super) mod bootstrap;
 mod observers;
@@ -36,19 +36,19 @@ use crate::store::Location;
 use bootstrap::not_leader;
 use observers::{Observers, redirect};
 
-/// Commands and committed entries that a shard takes at once while another node leads.
+/// The maximum number of commands, and of committed entries, that a follower handles in one turn.
 const AT_ONCE: usize = 1_024;
 
-/// What the journal grows by with an entry, besides its bytes.
+/// The journal overhead of an entry.
 const ENTRY_BYTES: usize = 64;
 
-/// The cluster's side of a shard.
+/// The shard's replication state.
 pub(super) struct InCluster {
     pub(super) link: Link,
-    /// Whether it serves.
+    /// Whether the shard serves clients, and in which term.
     leadership: Leadership,
     observers: Observers,
-    /// The last turn as a follower took as many committed entries as a turn may.
+    /// Whether the last turn as a follower reached its limit of committed entries.
     has_entries_left: bool,
 }
 
@@ -63,14 +63,14 @@ impl InCluster {
     }
 }
 
-/// Where the journal has a proposal of this shard that is committed.
+/// The journal position of a committed proposal of this shard.
 pub(super) struct CommittedAt {
     index: u64,
     position: Position,
 }
 
 impl CommittedAt {
-    /// A proposal as the journal has it.
+    /// Pairs the proposal's bytes with this position.
     pub(super) fn of(&self, buffer: Bytes) -> Appended {
         let CommittedAt { index, position } = *self;
         Appended {
@@ -86,12 +86,12 @@ impl CommittedAt {
 
 /// Some of these are `#[inline(never)]`, to keep them out of the hot path of a single broker.
 impl Shard {
-    /// Whether another node leads, so that nobody is served here.
+    /// Whether this node is a follower, which serves no clients.
     pub(super) fn follows(&self) -> bool {
         self.in_cluster.as_ref().is_some_and(|in_cluster| in_cluster.leadership.serving().is_none())
     }
 
-    /// Makes sure that this node may serve at this moment.
+    /// Checks that this node may serve at this moment, or fails with [`Fault::Deposed`].
     pub(super) fn confirm_leadership(&self) -> Result<(), Fault> {
         let Some(in_cluster) = &self.in_cluster else { return Ok(()) };
         let Some(term) = in_cluster.leadership.serving() else { return Err(Fault::Deposed) };
@@ -101,8 +101,8 @@ impl Shard {
         }
     }
 
-    /// Begins a leader's turn: checks the lease and applies what is committed. Returns whether
-    /// batches of its own were among that.
+    /// Begins a leader's turn: checks the lease and applies the committed entries. Returns whether
+    /// they included batches of its own.
     pub(super) fn begin_turn(&mut self) -> Result<bool, Fault> {
         if self.in_cluster.is_none() {
             return Ok(false);
@@ -132,11 +132,11 @@ impl Shard {
         Ok(has_arrived)
     }
 
-    /// A turn while another node leads.
+    /// Runs one turn as a follower.
     #[inline(never)]
     pub(super) fn follow(&mut self, may_wait: bool) -> Result<(), Fault> {
-        // A leader takes committed entries without being woken. After a leadership the shard must
-        // therefore ask whether it may rest.
+        // A leader picks up committed entries without being woken, so a former leader must check
+        // whether it may sleep.
         let may_wait = may_wait
             && !self.has_entries_left()
             && (self.link().may_leave() || self.awaits_checkpoint_for_memory());
@@ -199,8 +199,8 @@ impl Shard {
         }
     }
 
-    /// Whether the shard should carry out a connection's command: it leads, and the connection is
-    /// no observer. Other commands are answered here.
+    /// Whether the shard should run a connection's command: the node leads, and the connection is
+    /// not an observer. Other commands are answered here.
     #[inline(never)]
     pub(super) fn is_served(&mut self, session: SessionId, command: &Command) -> bool {
         let follows = self.follows();
@@ -274,7 +274,7 @@ impl Shard {
             let Entry { now, mut body } =
                 Entry::decode(kind, &payload).map_err(|_| unreadable())?;
             if let Body::Epoch { epoch } = &mut body {
-                // The proposer may not have known the last one.
+                // The proposer may not have known the latest epoch.
                 *epoch = self.state.epoch() + 1;
             }
 
@@ -342,19 +342,19 @@ impl Shard {
         tracing::warn!(connections, "this node does not lead any more; its connections are closed");
         let error = not_leader(self.parts.cluster.as_ref());
         for session in sessions {
-            // The frames of this turn may come from a state that another leader has changed since.
+            // The frames of this turn may reflect a state that another leader has changed since.
             session.outbox.forget_held();
             redirect(&session.outbox, &error);
         }
 
         self.leader = Leader::empty(self.parts.config.commits);
-        // These three outlive a leadership, but hold something of it.
+        // These three outlive the leadership, but hold state that belongs to it.
         self.log.discard();
         self.history.pause(self.clock.now());
         self.parts.policies.views.clear();
     }
 
-    /// Proposes what is in the batch, and applies it once it is committed; nobody is answered yet.
+    /// Proposes the batch, waits for its commit and applies it, without sending replies.
     #[inline(never)]
     pub(super) fn replicate(&mut self) -> Result<(), Fault> {
         self.await_all()?;
@@ -371,8 +371,8 @@ impl Shard {
         Ok(())
     }
 
-    /// Proposes what is in the batch; gives its number, its bytes and its entries. `None`: there is
-    /// nothing.
+    /// Proposes the batch, and returns its serial number, bytes and entries. Returns `None` if the
+    /// batch is empty.
     pub(super) fn propose_batch(&mut self) -> Result<Option<(u64, Bytes, Vec<Logged>)>, Fault> {
         let now = self.clock.now();
         let in_cluster = self.in_cluster.as_mut().expect("only a shard of a cluster comes here");
@@ -422,7 +422,8 @@ impl Shard {
         }
     }
 
-    /// Where a committed entry is, if it is the proposal of this leadership with that number.
+    /// Returns the position of a committed entry if it is this leadership's proposal number
+    /// `serial`.
     fn own(&self, entry: &CommittedEntry, serial: u64) -> Option<CommittedAt> {
         let in_cluster = self.in_cluster.as_ref().expect("only a shard of a cluster comes here");
         let (bytes, position) = entry.turn.as_ref()?;

@@ -1,5 +1,5 @@
-//! Observers are connections that only send requests about the cluster, so every node keeps them. A
-//! node that does not lead tells all other connections who leads, and closes them.
+//! Observers are connections that only send requests about the cluster, so every node accepts them.
+//! A follower redirects all other connections to the leader, and closes them.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ impl Observers {
         self.outboxes.insert(session, Arc::clone(outbox));
     }
 
-    /// Answers a command of one of them. Returns whether it was one.
+    /// Answers a command if its session is an observer. Returns whether it is.
     pub(super) fn answer(
         &mut self,
         session: SessionId,

@@ -1,5 +1,5 @@
-//! How the cluster's simulation runs a shard: on files that it has opened itself, with checkpoints
-//! that come soon and take no time.
+//! Runs a shard in the cluster simulation, on files that the simulation has opened and with
+//! frequent, instant checkpoints.
 
 use std::sync::Arc;
 use std::sync::mpsc::Receiver;
@@ -22,13 +22,13 @@ use crate::shard::storage::payloads::Payloads;
 use crate::shard::{Command, Ended, Fault, Parts, Shard};
 use crate::store::{Checkpoint, Checkpointed, Checkpointer, Store, StoreError};
 
-/// What a member's shard is made from.
+/// The inputs for a simulated member's shard.
 pub(crate) struct Member {
     pub(crate) store: Arc<Store>,
     pub(crate) journal: Reader<DiskFile>,
     pub(crate) batch_bytes_max: usize,
     pub(crate) link: Link,
-    /// How long until a checkpoint.
+    /// The time between checkpoints.
     pub(crate) generation: Duration,
     /// Writes a checkpoint.
     pub(crate) checkpoint:

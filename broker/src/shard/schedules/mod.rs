@@ -21,8 +21,8 @@ use crate::runtime;
 
 pub(super) use overdue::{overdue_schedule, schedules_ahead};
 
-/// The most schedules that one turn looks at, and the most messages that it publishes for them.
-/// Clients are served between turns.
+/// The maximum number of schedules that one turn examines, and of messages that it publishes for
+/// them. Clients are served between turns.
 const RUNS_PER_TURN: usize = 256;
 
 /// How long one turn works on schedules.
@@ -40,21 +40,21 @@ impl Shard {
             .min()
     }
 
-    /// Publishes what is due, up to the limits of a turn.
+    /// Publishes the runs that are due, up to the limits of a turn.
     pub(super) fn run_schedules(&mut self) {
         if self.leader.agenda.is_empty() {
             return;
         }
-        // An idle broker gets no command that would make it look at the wall clock.
+        // An idle broker receives no command that would make it check the wall clock.
         self.follow_wall_clock();
         let now = self.clock.now();
         let wall = self.clock.wall_at(now);
         let began = runtime::now();
         let bytes_max = self.log.bytes() + MOVED_BYTES;
 
-        // Only a schedule whose queue has room again needs its calendar.
+        // Only a schedule whose queue accepts messages again needs its calendar.
         for key in self.leader.agenda.retries(now) {
-            // Value rules can make each try slow. The loop below keeps to the time of a turn.
+            // Value rules can make each retry slow. The loop below enforces the turn's time limit.
             if runtime::since(began) >= TURN_TIME {
                 self.leader.agenda.make_due(&key);
                 continue;
@@ -117,7 +117,7 @@ impl Shard {
 
     fn refuse_run(&mut self, key: &Key, error: &wire::Error) {
         let why = &*Excerpt::<512>::from(error.message.as_str());
-        // Further tries are about the same message.
+        // Report only the first refusal, because retries concern the same message.
         if self.leader.agenda.waiting(key).is_none() {
             self.note_run(key, Outcome::Refused, error);
             self.warn_of_schedule(key, why);

@@ -1,15 +1,14 @@
-//! Finds the schedules of a queue that do not publish, for `status` and the metrics. It changes
-//! nothing.
+//! Finds the schedules of a queue that are not publishing, for `status` and the metrics.
 
 use qwerq_core::schedule::{Agenda, Key, Schedule, Times};
 use qwerq_core::{Millis, QueueId, State};
 
 use crate::calendar::Calendar;
 
-/// The most waiting schedules of a queue whose times are computed.
+/// The maximum number of waiting schedules per queue whose times are computed.
 const LOOKED_AT_MAX: usize = 10;
 
-/// The wall-clock time that the schedule has not published yet, and the schedule.
+/// Returns the most overdue schedule of a queue, with the wall-clock time of its pending run.
 pub(in crate::shard) fn overdue_schedule<'a>(
     state: &'a State,
     agenda: &Agenda,
@@ -32,8 +31,8 @@ pub(in crate::shard) fn overdue_schedule<'a>(
         .min_by_key(|(due, ..)| *due)
 }
 
-/// The schedules that rest because the wall clock was set back, each with the time until the clock
-/// reaches its last time.
+/// Returns the schedules that are idle because the wall clock was set back, each with the time
+/// until the clock reaches its last run.
 pub(in crate::shard) fn schedules_ahead(
     state: &State,
     queue: QueueId,

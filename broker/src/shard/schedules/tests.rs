@@ -1,4 +1,4 @@
-//! Expressions, zones and their times; and a shard with many schedules, turn by turn.
+//! Tests of cron expressions and time zones, and of a shard with many schedules.
 
 use std::sync::Arc;
 
@@ -113,7 +113,7 @@ fn a_fixed_time_in_a_gap_runs_right_after_it_and_one_that_occurs_twice_runs_once
             "2026-10-24T23:00:00Z",
             "25 02:00+02:00, 25 02:30+02:00, 25 03:00+01:00",
         ),
-        // A schedule that begins in the repeated hour has had its time.
+        // A schedule that starts in the repeated hour has already passed that day's time.
         ("30 2 * * *", berlin, "2026-10-25T01:10:00Z", "26 02:30+01:00"),
         // This zone skips midnight.
         (
@@ -365,7 +365,7 @@ fn a_zone_is_found_in_any_case_or_another_one_is_suggested() {
     assert!(zone::find("Etc/Unknown").is_err());
 }
 
-/// A shard whose queue `jobs` has so many schedules. They began `ago`.
+/// Returns a shard whose queue `jobs` has `count` schedules, created `ago` milliseconds ago.
 fn with_schedules(
     data: &std::path::Path,
     count: usize,
@@ -390,7 +390,7 @@ fn depth(stepped: &Stepped) -> usize {
     usize::try_from(stepped.shard.state.queue_named("jobs").unwrap().next_seq()).unwrap()
 }
 
-/// Takes turns until no schedule is due.
+/// Runs turns until no schedule is due.
 fn rest(stepped: &mut Stepped) {
     while stepped.shard.next_schedule().is_some_and(|at| at <= stepped.shard.clock.now()) {
         stepped.turn();

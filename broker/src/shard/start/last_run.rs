@@ -8,7 +8,7 @@ use crate::cluster::turn::Turn;
 use crate::journal::{LastShutdown, TornTail};
 use crate::replay::CLUSTER_KINDS;
 
-/// Tells the log how the journal ended.
+/// Logs how the previous run left the journal.
 pub(super) fn report(ending: &LastShutdown) {
     if ending.was_clean == Some(false) {
         tracing::info!("the broker was not stopped in order; recovering all acknowledged writes");
@@ -34,10 +34,10 @@ pub(super) fn report(ending: &LastShutdown) {
     }
 }
 
-/// No stored message is shorter, in bytes: it has an id and a time.
+/// The minimum size of a stored message, which has at least an id and a time.
 const MESSAGE_BYTES_MIN: usize = 25;
 
-/// Messages that a record would have added, at most.
+/// Returns an upper bound for the messages that a journal record would have added.
 fn messages_in(kind: u8, payload: &[u8]) -> u64 {
     if kind >= CLUSTER_KINDS {
         let Some(mut turn) = Turn::read(&Bytes::copy_from_slice(payload)) else { return 0 };

@@ -1,6 +1,6 @@
-//! Starting a shard: lock and open the store, load the rows, replay the journal above the last
-//! checkpoint, begin an epoch. In a cluster the journal is not replayed: Raft says what of it is
-//! committed.
+//! Shard startup: lock and open the store, load the rows, replay the journal after the last
+//! checkpoint, and begin an epoch. In a cluster the journal is not replayed here, because Raft
+//! determines how much of it is committed.
 
 mod last_run;
 
@@ -46,7 +46,7 @@ use crate::token::Tokens;
 use crate::token_mark::TokenMark;
 use crate::traces::Tracer;
 
-/// Why a shard does not start.
+/// Why a shard failed to start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// The store cannot be opened or read.
@@ -55,16 +55,16 @@ pub enum StartError {
     /// The journal cannot be opened or read.
     #[error(transparent)]
     Journal(#[from] JournalError),
-    /// It cannot be the node of a cluster that it is meant to be.
+    /// The data directory cannot serve as the configured cluster node.
     #[error(transparent)]
     Member(#[from] MemberError),
-    /// The first commit failed, or what is stored does not hold together.
+    /// The first commit failed, or the stored data is inconsistent.
     #[error(transparent)]
     Fault(#[from] Fault),
 }
 
 impl StartError {
-    /// Whether files are damaged that other nodes have copies of.
+    /// Whether the error is damage to files of which other nodes have copies.
     fn is_damage(&self) -> bool {
         match self {
             StartError::Store(error) => error.is_damage(),
@@ -74,7 +74,7 @@ impl StartError {
     }
 }
 
-/// What a shard is started with.
+/// The configuration and components that the shard shares with the rest of the broker.
 #[derive(Clone)]
 pub(crate) struct Parts {
     pub(crate) config: Arc<Config>,
@@ -88,7 +88,7 @@ pub(crate) struct Parts {
     /// The channel on which background threads send their results to the shard.
     pub(crate) back: Sender<Command>,
     pub(crate) reserve: Arc<Reserve>,
-    /// The node of a cluster that this shard is to be, and the handle of the cluster.
+    /// This shard's cluster node and the cluster handle. Both are `None` on a single broker.
     pub(crate) node: Option<Arc<Node>>,
     pub(crate) cluster: Option<Cluster>,
 }
@@ -99,13 +99,13 @@ struct Recovered {
     state: State,
     journal: Journal<DiskFiles>,
     locations: Locations,
-    /// Bytes of the journal above the checkpoint.
+    /// The bytes of the journal after the checkpoint.
     bytes: usize,
-    /// The last entry of a cluster's log above the checkpoint.
+    /// The last entry of a cluster's log after the checkpoint.
     last: Option<(u64, u64)>,
 }
 
-/// What a shard works on.
+/// The state and storage that a shard works on.
 pub(super) struct Data {
     pub(super) store: Arc<Store>,
     pub(super) state: State,
@@ -114,30 +114,30 @@ pub(super) struct Data {
     pub(super) log: Log,
 }
 
-/// What a data directory is opened as.
+/// The role in which a data directory is opened.
 enum OpenAs<'a> {
     /// The data of a single broker.
     Alone,
-    /// The data of a single broker that becomes the first node of a cluster. An interrupted start
-    /// may have begun that already.
+    /// The data of a single broker that becomes the first node of a cluster. An interrupted startup
+    /// may have begun that conversion already.
     Founder,
     /// The data of a member.
     Member(&'a HardState),
 }
 
-/// What has started.
+/// The result of startup.
 pub(crate) enum Started {
-    /// A shard.
+    /// A shard that is ready to run.
     Shard(Box<Shard>),
     /// A node that has to ask the others first.
     Bootstrap(Bootstrap),
 }
 
 impl Started {
-    /// Starts a shard, unless its node has to ask the others first whether it may begin a cluster.
+    /// Starts a shard, unless its node must first ask the others whether it may found a cluster.
     ///
     /// # Errors
-    /// [`StartError`]; it names the file and what to do.
+    /// A [`StartError`], which names the file and what to do.
     pub(crate) fn start(parts: Parts, commands: Receiver<Command>) -> Result<Started, StartError> {
         parts.reserve.make_room_to_start();
         store::Replacement::settle(&parts.config.data_dir)?;
@@ -149,10 +149,10 @@ impl Started {
         }
     }
 
-    /// Works until told to stop.
+    /// Runs until it is asked to stop.
     ///
     /// # Errors
-    /// A [`Fault`]: the process must end, and nothing unacknowledged has been acknowledged.
+    /// A [`Fault`], after which the process must exit. Nothing uncommitted has been acknowledged.
     pub(crate) fn run(self) -> Result<Ended, Fault> {
         match self {
             Started::Shard(shard) => shard.run(),
@@ -162,10 +162,10 @@ impl Started {
 }
 
 impl Shard {
-    /// Opens the data directory and brings the shard to where it was.
+    /// Opens the data directory and recovers the shard's state.
     ///
     /// # Errors
-    /// [`StartError`]; it names the file and what to do.
+    /// A [`StartError`], which names the file and what to do.
     pub(crate) fn start(parts: Parts, commands: Receiver<Command>) -> Result<Shard, StartError> {
         match parts.node.clone() {
             None => Shard::start_alone(parts, commands),
@@ -255,7 +255,7 @@ impl Shard {
         Ok(shard)
     }
 
-    /// A shard that has not begun to serve.
+    /// Creates a shard that is not serving yet.
     pub(super) fn on(
         parts: Parts,
         commands: Receiver<Command>,
@@ -298,7 +298,7 @@ impl Shard {
     }
 }
 
-/// Opens store and journal. What a cluster's journal holds above the checkpoint is left to Raft.
+/// Opens the store and the journal. In a cluster, the journal after the checkpoint is left to Raft.
 fn open(parts: &Parts, opening: OpenAs<'_>) -> Result<Recovered, StartError> {
     let config = &parts.config;
     if let Some(system) = remote_file_system(&config.data_dir) {
@@ -365,7 +365,7 @@ fn open(parts: &Parts, opening: OpenAs<'_>) -> Result<Recovered, StartError> {
     Ok(Recovered { store, state, journal, locations, bytes, last })
 }
 
-/// Gives the room of a mostly empty store back to the disk. Without room for a copy, the store
+/// Compacts a mostly empty store to free disk space. If there is no space for a copy, the store
 /// stays as it is.
 fn compact_if_mostly_empty(
     parts: &Parts,
@@ -395,7 +395,7 @@ fn begin_cluster(parts: &Parts, node: &Node) -> Result<HardState, StartError> {
     let Recovered { store, mut state, mut journal, mut locations, .. } =
         open(parts, OpenAs::Founder)?;
     let last = journal.last();
-    // The entry before the first of the cluster's log has an index of its own.
+    // The entry that precedes the cluster's log needs a non-zero index.
     let applied = if last.index == 0 { Applied { index: 1, ..last } } else { last };
     let mut checkpoint = checkpoint_of(&mut state, &mut locations, applied);
     checkpoint.rows.push(node.first_mark(applied).row());

@@ -1,9 +1,9 @@
-//! The backup that runs. It waits for a checkpoint that begins after its request, and then a thread
-//! reads that checkpoint's snapshot. The client asks for one part of the file after the other.
+//! Runs a backup. It waits for a checkpoint that begins after the request, and then a thread reads
+//! that checkpoint's snapshot. The client requests the file one part at a time.
 //!
-//! The snapshot keeps the store and the journal from reusing space. So the backup ends when its
-//! client stalls or the disk gets low. Nothing here is a fault of the shard. The bytes of the file
-//! are in `backup/`, and docs/adr/storage/0040 gives the reasons.
+//! The snapshot keeps the store and the journal from reusing space, so the backup is aborted if its
+//! client stalls or disk space runs low. No failure here is a fault of the shard. `backup/` defines
+//! the file format, and docs/adr/storage/0040 has the reasons.
 
 use std::collections::BTreeSet;
 use std::sync::mpsc::{Receiver, Sender, TryRecvError, sync_channel};
@@ -23,18 +23,18 @@ use crate::shard::task_thread::TaskThread;
 use crate::shard::{Command, Fault, Shard};
 use crate::store::{Snapshot, StoreError};
 
-/// Most bytes of a part. A chunk of small messages fits.
+/// The maximum size of a part. A chunk of small messages fits.
 const PART_BYTES: usize = SNAPSHOT_CHUNK_BYTES + (128 << 10);
 
-/// The speed of a backup while clients publish or consume, in bytes a second. Otherwise it is as
-/// fast as its client.
+/// The throughput limit of a backup while clients publish or consume. Otherwise it runs as fast as
+/// its client reads.
 const BUSY_BYTES_PER_SECOND: f64 = (48 << 20) as f64;
 
 /// The backups of a shard.
 #[derive(Default)]
 pub(in crate::shard) struct Backups {
     running: Option<Running>,
-    /// Why the last one has ended, if its client has not been told yet.
+    /// Why the last backup failed, if its client has not been notified yet.
     failed: Option<(SessionId, wire::Error)>,
     /// All backups share one thread. glibc may give each new thread another arena, and each arena
     /// retains the freed buffers.
@@ -46,9 +46,9 @@ struct Running {
     stage: Stage,
     /// The request that waits for the next part.
     requester: Option<Requester>,
-    /// Bytes that were sent.
+    /// The number of bytes sent so far.
     offset: u64,
-    /// When the last part was sent, and how long after that the next one may be.
+    /// When the last part was sent, and the minimum pause before the next one.
     sent_at: Instant,
     pause: Duration,
     /// How many messages had been published and delivered by then.
@@ -61,13 +61,13 @@ enum Stage {
     /// Its checkpoint runs.
     Checkpointing(Manifest),
     Reading(Reading),
-    /// All parts were sent, and the client has yet to say that it has stored them.
+    /// All parts were sent, and the client has yet to confirm that it has stored them.
     Sent,
 }
 
 /// The task that reads the snapshot. Dropping this ends it.
 struct Reading {
-    /// Each part comes with whether it is the last one.
+    /// Each part comes with a flag that marks the last one.
     parts: Option<Receiver<Result<(Bytes, bool), StoreError>>>,
     /// Disconnects when the task has released the snapshot.
     released: Receiver<()>,
@@ -92,8 +92,8 @@ impl Backups {
     /// How long until the backup needs a turn. A checkpoint and the thread wake the shard by
     /// themselves.
     pub(in crate::shard) fn until_due(&self) -> Option<Duration> {
-        /// A backup that waits for a checkpoint must notice a full disk, for which the checkpoint
-        /// may wait.
+        /// A backup that waits for a checkpoint must notice a full disk, which may be blocking that
+        /// checkpoint.
         const LOOK_AGAIN: Duration = Duration::from_secs(1);
         let running = self.running.as_ref()?;
         let is_pausing = running.requester.is_some() && !running.pause.is_zero();
@@ -104,7 +104,7 @@ impl Backups {
         })
     }
 
-    /// Ends the backup of a connection that is gone.
+    /// Aborts the backup of a closed connection.
     pub(in crate::shard) fn closed(&mut self, session: SessionId) {
         if self.running.take_if(|running| running.session == session).is_some() {
             tracing::warn!("the client disconnected before its backup was complete");
@@ -113,7 +113,7 @@ impl Backups {
 }
 
 impl Shard {
-    /// BACKUP.
+    /// Handles BACKUP.
     pub(in crate::shard) fn backup(
         &mut self,
         requester: Requester,
@@ -153,7 +153,7 @@ impl Shard {
     }
 
     fn begin_backup(&mut self, requester: Requester) -> Result<(), Fault> {
-        // The record also gives the checkpoint something to write.
+        // The audit record also ensures that the checkpoint has something to write.
         self.record_backup_begin(requester.into())?;
         self.checkpoints.is_wanted = true;
         self.leader.backups.running = Some(Running {
@@ -181,7 +181,7 @@ impl Shard {
         Ok(())
     }
 
-    /// A checkpoint begins, with the state as it is now.
+    /// Captures the manifest of a requested backup when its checkpoint begins.
     pub(super) fn backup_checkpoint_begins(&mut self) {
         let Some(Running { stage: stage @ Stage::Asked, .. }) = &mut self.leader.backups.running
         else {
@@ -206,7 +206,8 @@ impl Shard {
         });
     }
 
-    /// A checkpoint has ended, and has left messages in these segments of the journal.
+    /// Starts reading the snapshot when the backup's checkpoint has ended. `kept` has the journal
+    /// segments that still hold its messages.
     pub(super) fn backup_checkpoint_ended(&mut self, kept: &BTreeSet<u32>) {
         let Some(running) = &mut self.leader.backups.running else { return };
         let Stage::Checkpointing(manifest) = &running.stage else { return };
@@ -230,7 +231,7 @@ impl Shard {
         }
     }
 
-    /// Sends the next part if it is wanted and ready, or ends a backup that must not go on.
+    /// Sends the next part if it is requested and ready, or aborts a backup that must not continue.
     pub(in crate::shard) fn serve_backup(&mut self) {
         let Some(running) = &mut self.leader.backups.running else { return };
         let waited = runtime::since(running.sent_at);
@@ -282,7 +283,7 @@ impl Shard {
         ));
     }
 
-    /// Ends the backup. Its client learns why now, or with its next request.
+    /// Aborts the backup. Its client gets the error now, or with its next request.
     fn fail_backup(&mut self, error: wire::Error) {
         let Some(running) = self.leader.backups.running.take() else { return };
         tracing::warn!(why = error.message, "a backup has failed");
@@ -356,7 +357,7 @@ mod tests {
     use crate::shard::tests::{CLIENT, Stepped};
 
     impl Stepped {
-        /// Sends BACKUP, and takes turns until it is answered.
+        /// Sends BACKUP, and runs turns until it is answered.
         async fn ask_backup(
             &mut self,
             offset: usize,

@@ -1,9 +1,9 @@
-//! When checkpoints happen, and what waits for them. A generation is the part of the journal
-//! between two checkpoints. It ends at 64 MiB, later if it has few messages, earlier if it has many
-//! delayed ones or if memory is short, or after some seconds.
+//! Decides when to take a checkpoint, and which commands wait for it. A generation is the part of
+//! the journal between two checkpoints. It ends at 64 MiB or after a few seconds: later if it has
+//! few messages, and earlier if it has many delayed ones or memory is short.
 //!
 //! One checkpoint runs at a time. If the next generation fills before it ends, publishes wait, but
-//! acks do not. Connections that publish little are held much later than those that filled the
+//! acks do not. Connections that publish little are blocked much later than those that filled the
 //! generation.
 
 use std::time::{Duration, Instant};
@@ -28,7 +28,7 @@ use crate::store::{Capacity, Checkpoint, Checkpointed, Checkpointer, Shortage, W
 /// The age at which a generation ends although it is not full.
 pub(in crate::shard) const GENERATION_AGE: Duration = Duration::from_secs(10);
 
-/// The part of a disk that a generation of few messages may take.
+/// A generation with few messages may take the disk size divided by this value.
 const PART_OF_DISK: u64 = 32;
 
 /// The memory that locates a message in the journal, including the checkpoint's copy.
@@ -41,17 +41,17 @@ pub(in crate::shard) struct Checkpoints {
     checkpointer: Checkpointer,
     /// [`GENERATION_AGE`], or less in tests.
     age: Duration,
-    /// Journal bytes since the last freeze.
+    /// The journal bytes of the current generation.
     bytes: usize,
-    /// Messages published in them.
+    /// The messages published in the current generation.
     messages: u64,
-    /// Rows of delayed messages that have changed in them.
+    /// The rows of delayed messages that changed in the current generation.
     delayed: usize,
-    /// An estimate of the memory that their changes hold until they are in the store.
+    /// An estimate of the memory that the generation's changes hold until they are in the store.
     memory: u64,
     /// The value of `memory` that fills the generation.
     memory_max: u64,
-    /// Journal bytes that few messages may fill.
+    /// The size limit of a generation with few messages.
     bytes_max: usize,
     /// Journal bytes that the running checkpoint covers.
     writing: usize,
@@ -59,18 +59,20 @@ pub(in crate::shard) struct Checkpoints {
     running: bool,
     /// The next queue whose rows are to be staged, while a checkpoint is being prepared.
     staging: Option<QueueId>,
-    /// A backup or the eviction of records waits for the next one, so it begins as soon as it can.
+    /// Whether a backup or the eviction of records waits for the next checkpoint, so that it should
+    /// begin as soon as possible.
     pub(super) is_wanted: bool,
 }
 
-/// The most journal bytes that a generation of few messages may have on this disk.
+/// Returns the size limit of a generation with few messages on this disk.
 pub(in crate::shard) fn generation_bytes_max(room: &Capacity) -> usize {
     let of_disk = usize::try_from(room.disk_bytes / PART_OF_DISK).unwrap_or(usize::MAX);
     of_disk.clamp(GENERATION_BYTES, GENERATION_BYTES_MAX)
 }
 
 impl Checkpoints {
-    /// `bytes` of the journal are not in the store yet; few messages may fill up to `bytes_max`.
+    /// Creates the schedule. `bytes` of the journal are not in the store yet, and `bytes_max`
+    /// limits a generation with few messages.
     pub(in crate::shard) fn new(
         checkpointer: Checkpointer,
         bytes: usize,
@@ -144,12 +146,12 @@ impl Checkpoints {
         }
     }
 
-    /// Bytes for which the store must still find room.
+    /// Returns the journal bytes that have yet to be written to the store.
     pub(in crate::shard) fn coming(&self) -> u64 {
         (self.bytes + self.writing) as u64
     }
 
-    /// Journal bytes that fill the generation.
+    /// Returns the size at which the current generation is full.
     fn full_at(&self) -> usize {
         if self.messages < GENERATION_MESSAGES { self.bytes_max } else { GENERATION_BYTES }
     }
@@ -165,7 +167,7 @@ impl Checkpoints {
     }
 
     /// Whether the next generation is full while the last one is still being written. `for_little`
-    /// allows some more bytes.
+    /// raises the limits for a connection that publishes little.
     pub(in crate::shard) fn is_behind(&self, for_little: bool) -> bool {
         let has_many_rows = self.delayed >= GENERATION_DELAYED && !for_little;
         let memory = if for_little { self.memory / 2 } else { self.memory };
@@ -176,16 +178,16 @@ impl Checkpoints {
     }
 }
 
-/// How long the lease of a receive waits for a commit that syncs it. A power loss in this time ends
-/// the lease.
+/// How long the lease of a fetch with receipts waits for a commit to sync it. A power loss in this
+/// time ends the lease.
 const DEFERRED_SYNC: Duration = Duration::from_millis(50);
 
 /// Background syncs of the journal.
 pub(in crate::shard) struct Syncs {
     last: Instant,
-    /// Whether the timer's sync runs.
+    /// Whether the timer's sync is running.
     runs: bool,
-    /// Since when leases are written that no commit has synced.
+    /// When the oldest unsynced lease was written.
     pub(in crate::shard) deferred_at: Option<Instant>,
 }
 
@@ -194,7 +196,7 @@ impl Syncs {
         Syncs { last: runtime::now(), runs: false, deferred_at: None }
     }
 
-    /// How long until the next one.
+    /// Returns the time until the next sync.
     pub(in crate::shard) fn until_due(&self, durability: Durability) -> Option<Duration> {
         match durability {
             Durability::Interval(interval) if !self.runs => {
@@ -283,9 +285,9 @@ impl Shard {
         Ok(())
     }
 
-    /// How long until the free space is checked, if somebody waits for space. Held publishes wait
-    /// for a checkpoint, which may wait for space. Dead letters, delayed messages and the other
-    /// nodes of a cluster wait for it, too.
+    /// Returns the time until the next free space check, if anything waits for space. Blocked
+    /// publishes wait for a checkpoint, which may need space. Dead letters, delayed messages and
+    /// the other nodes of a cluster wait for it too.
     pub(in crate::shard) fn until_space_check(&self) -> Option<Duration> {
         let is_awaited =
             self.leader.waiting.has(Reason::Checkpoint) || self.leader.eviction.is_active();
@@ -294,7 +296,7 @@ impl Shard {
 
     pub(in crate::shard) fn check_space_if_due(&mut self) -> Result<(), Fault> {
         if self.space.begins_check(self.checkpoints.coming()) {
-            // Spare segments are given up before any record is.
+            // Release spare segments before evicting any record.
             if self.leader.eviction.is_active()
                 && let Some(journal) = self.log.journal()
             {
@@ -309,7 +311,7 @@ impl Shard {
                 room.shortage(self.checkpoints.coming())
             };
 
-            // In a cluster others must have room, too.
+            // In a cluster, the other nodes need disk space too.
             let shortage =
                 self.in_cluster.as_ref().map_or(own, |in_cluster| in_cluster.link.shortage(own));
             let low = shortage.stops(Write::Publish);
@@ -357,10 +359,10 @@ impl Shard {
         Ok(self.log.journal().map_or(Ok(()), Journal::sync_deferred)?)
     }
 
-    /// Syncs the journal on a thread of its own, unless it is synced; then the checkpoint goes on.
+    /// Syncs the journal on another thread if necessary, and then submits the checkpoint, if any.
     fn sync_then(&mut self, checkpoint: Option<Box<Checkpoint>>) -> Result<(), Fault> {
         let syncer = if checkpoint.is_some() { Syncer::Checkpoint } else { Syncer::Timer };
-        // What a cluster has committed is synced.
+        // A cluster's committed entries are already synced.
         let Some(job) = self.log.journal().and_then(|journal| journal.sync_job(syncer)) else {
             if let Some(checkpoint) = checkpoint {
                 self.submit(*checkpoint);
@@ -463,7 +465,7 @@ mod tests {
             "both wait for the checkpoint"
         );
 
-        // More is on its way to the store than any disk has room for.
+        // Pretend that more data is on its way to the store than any disk can hold.
         stepped.shard.checkpoints.writing = usize::MAX / 2;
         stepped.shard.space.checked_at = runtime::now()
             .checked_sub(crate::shard::storage::free_space::INTERVAL)
@@ -485,7 +487,7 @@ mod tests {
     }
 
     impl Stepped {
-        /// Takes turns until a checkpoint has taken over everything.
+        /// Runs turns until a checkpoint has covered the whole journal.
         pub(in crate::shard) fn checkpoint(&mut self) {
             self.shard.checkpoints.hurry(Duration::ZERO);
             while self.shard.checkpoints.bytes > 0 || self.shard.checkpoints.running {

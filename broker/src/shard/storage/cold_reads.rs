@@ -12,12 +12,12 @@ use crate::shard::delivery::consume::bounds;
 use crate::shard::lookup::{peeked, start_of, stored_from};
 use crate::shard::{Command, Shard};
 
-/// Messages that a request waits for at most.
+/// The maximum number of messages that a request waits for.
 const MESSAGES_MAX: usize = 4_096;
 
 impl Shard {
-    /// Asks for the messages that a command is about to read, and returns their queue. `None`: it
-    /// need not wait.
+    /// Prefetches the messages that a command is about to read, and returns their queue. Returns
+    /// `None` if the command need not wait.
     pub(in crate::shard) fn prefetch_for(&mut self, command: &Command) -> Option<QueueId> {
         let (name, group, start_at, count) = match command {
             Command::Fetch(_, fetch) | Command::Receive(_, fetch, _) => {

@@ -15,27 +15,27 @@ use crate::shard::connections::reply::{self, Reply};
 use crate::shard::{Command, Shard};
 use crate::store::{Capacity, Shortage, Write};
 
-/// How often the disk is asked for its free space.
+/// How often the free space is measured.
 pub(super) const INTERVAL: Duration = Duration::from_secs(1);
 
-/// It is also asked after so many bytes, because a fast disk takes its whole reserve in less than a
-/// second.
+/// It is also measured after this many bytes, because a fast disk can fill its whole reserve in
+/// less than a second.
 const INTERVAL_BYTES: u64 = 4 << 20;
 
-/// The room as it was at the last check.
+/// The free space at the last check.
 pub(in crate::shard) struct FreeSpace {
     pub(in crate::shard) room: Capacity,
-    /// What had no room then, here or on a majority of the nodes.
+    /// The kinds of write that had no space at the last check, here or on a majority of the nodes.
     pub(in crate::shard) shortage: Shortage,
     pub(in crate::shard) checked_at: Instant,
-    /// Bytes that were on their way to the store then.
+    /// The bytes that had yet to reach the store at the last check.
     coming: u64,
-    /// Bytes that the journal has taken since.
+    /// The bytes written to the journal since the last check.
     grown: u64,
 }
 
 impl FreeSpace {
-    /// What there is while `coming` bytes are on their way to the store.
+    /// Starts from a measurement, with `coming` bytes yet to be written to the store.
     pub(in crate::shard) fn new(room: Capacity, coming: u64) -> FreeSpace {
         FreeSpace {
             room,
@@ -51,7 +51,7 @@ impl FreeSpace {
         self.shortage.stops(Write::Publish)
     }
 
-    /// The journal has taken a batch.
+    /// Counts a batch that was written to the journal.
     pub(in crate::shard) fn grew(&mut self, bytes: usize) {
         self.grown += bytes as u64;
     }
@@ -61,8 +61,8 @@ impl FreeSpace {
         INTERVAL.saturating_sub(runtime::since(self.checked_at))
     }
 
-    /// Whether it is time for a check, while `coming` bytes are on their way to the store. If so,
-    /// the next interval begins.
+    /// Whether a check is due, with `coming` bytes yet to be written to the store. If so, it starts
+    /// the next interval.
     pub(super) fn begins_check(&mut self, coming: u64) -> bool {
         let is_due = self.until_check().is_zero() || coming.abs_diff(self.coming) >= INTERVAL_BYTES;
         if is_due {
@@ -71,7 +71,7 @@ impl FreeSpace {
         is_due
     }
 
-    /// Records what there is now.
+    /// Records a new measurement.
     pub(in crate::shard) fn note(&mut self, room: Capacity, shortage: Shortage) {
         let low = shortage.stops(Write::Publish);
         if low != self.is_low() {
@@ -86,10 +86,10 @@ impl FreeSpace {
 }
 
 impl Shard {
-    /// Whether the disk has room for another write of this kind.
+    /// Whether the disk has space for another write of this kind.
     pub(in crate::shard) fn has_room_for(&self, write: Write) -> bool {
         let FreeSpace { room, shortage, coming, grown, .. } = &self.space;
-        // What came after the last check takes room in the journal, and again in the store.
+        // Data written since the last check takes space in the journal, and again in the store.
         let since = grown + (self.log.bytes() + self.leader.postponed.admitted_bytes) as u64;
         !shortage.stops(write) && room.takes(write, coming.saturating_add(2 * since))
     }
@@ -108,8 +108,8 @@ impl Shard {
         Err(ErrorCode::StorageFull.with(text).retry_after_ms(1_000))
     }
 
-    /// The refusal of an operator's request that would copy messages, if they have no room.
-    /// Publishes have their own.
+    /// Refuses an operator's request that would copy messages, if the disk has no space for them.
+    /// Publishes have their own check.
     pub(in crate::shard) fn refusal_for_room(&self, command: &Command) -> Option<Reply> {
         let (requester, write) = match command {
             Command::Operation(requester, operation) => match **operation {
@@ -129,7 +129,7 @@ impl Shard {
         })
     }
 
-    /// Whether delayed messages are due and wait for room.
+    /// Whether delayed messages are due and wait for disk space.
     pub(in crate::shard) fn has_delayed_without_room(&self) -> bool {
         self.state.next_due().is_some_and(|at| at <= self.clock.now())
             && !self.has_room_for(Write::Move)

@@ -1,9 +1,9 @@
 //! Where the shard keeps stored messages, and when they move from the journal to the store.
 //!
-//! It does not know who gets a message. `payloads.rs` finds a message in the cache (`tail.rs`), the
-//! journal or the store, and `prefetch/` reads ahead, also for the requests that wait in
-//! `cold_reads.rs`. `checkpoint.rs` moves messages to the store, and `free_space.rs` says whether
-//! they fit. `backup.rs` sends all of them to a client.
+//! `payloads.rs` finds a message in the cache (`tail.rs`), the journal or the store. `prefetch/`
+//! reads ahead, including for the requests that wait in `cold_reads.rs`. `checkpoint.rs` moves
+//! messages to the store, `free_space.rs` checks that they fit, and `backup.rs` sends all of them
+//! to a client. Nothing here decides who gets a message.
 
 pub(super) mod backup;
 pub(super) mod checkpoint;

@@ -1,7 +1,7 @@
-//! Finds payloads: in the tail cache, in the journal, or in the store. Memory holds their positions
-//! only until the next checkpoint. Bytes from the disk are checked against their checksum, and one
-//! flipped bit is corrected. A message with worse damage is noted, and the caller goes on without
-//! it; `dead_letters/damage.rs` then makes it a dead letter.
+//! Finds payloads in the tail cache, the journal or the store. Their positions stay in memory only
+//! until the next checkpoint. Bytes from the disk are verified against their checksum, and a single
+//! flipped bit is corrected. Worse damage is recorded, and the caller continues without the
+//! message; `dead_letters/damage.rs` then dead-letters it.
 
 use std::sync::mpsc::Sender;
 
@@ -49,13 +49,13 @@ impl Payloads {
         }
     }
 
-    /// The same with a thread that waits for the disk, and tells `back` when it is done.
+    /// Adds a prefetch thread, which reports its results to `back`.
     pub(in crate::shard) fn with_prefetch(self, back: Sender<Command>) -> Payloads {
         Payloads { prefetch: Some(Prefetch::new(self.store.store().clone(), back)), ..self }
     }
 
     /// Whether a message can be read without waiting for the disk. If not, a
-    /// [`Command::Prefetched`] comes for its queue.
+    /// [`Command::Prefetched`] will arrive for its queue.
     pub(in crate::shard) fn is_ready(&mut self, queue: QueueId, seq: Seq) -> bool {
         let at = (queue, Space::Live);
         // The page cache still has what was written since the last checkpoint.
@@ -63,7 +63,7 @@ impl Payloads {
             || self.prefetch.as_mut().is_none_or(|prefetch| prefetch.is_ready(queue, seq))
     }
 
-    /// The same for several messages, which are asked for together.
+    /// Like [`Self::is_ready`], for several messages that are prefetched together.
     pub(super) fn are_ready(&mut self, queue: &Queue, seqs: impl Iterator<Item = Seq>) -> bool {
         let stored = seqs.filter(|seq| !self.locations.has((queue.id, Space::Live), *seq));
         let sized = stored.filter_map(|seq| Some((seq, queue.messages().get(seq)?.size as usize)));
@@ -84,7 +84,7 @@ impl Payloads {
         }));
     }
 
-    /// Asks the thread for all that was not ready in this turn.
+    /// Sends the prefetch thread the requests for all messages that were not ready in this turn.
     pub(in crate::shard) fn begin_prefetch(&mut self, now: Millis) {
         if let Some(prefetch) = &mut self.prefetch {
             prefetch.begin(now);
@@ -103,12 +103,12 @@ impl Payloads {
         }
     }
 
-    /// Records a written batch; gives back a buffer for the next one, when there is one.
+    /// Caches a written batch. Returns a buffer for the next batch, if one is free.
     pub(in crate::shard) fn keep(&mut self, appended: Appended) -> Option<Vec<u8>> {
         self.tail.push(appended)
     }
 
-    /// What a checkpoint keeps of the journal's record at `index`.
+    /// Returns the checkpoint marker for the journal record at `index`.
     pub(in crate::shard) fn applied(&self, index: u64) -> Result<Applied, Fault> {
         Ok(self.journal.applied(index)?)
     }
@@ -128,7 +128,7 @@ impl Payloads {
         self.tail.bytes() as u64
     }
 
-    /// Calls `each` with a message's stored form. `None`: it is damaged.
+    /// Calls `each` with a message's stored form. Returns `None` if the message is damaged.
     pub(in crate::shard) fn with<T>(
         &mut self,
         queue: QueueId,
@@ -138,8 +138,8 @@ impl Payloads {
         self.with_in((queue, Space::Live), seq, each)
     }
 
-    /// The same for a caller that can do without the message. Neither damage nor a read error has
-    /// any effect.
+    /// Like [`Self::with`], for a caller that can do without the message. Damage and read errors
+    /// are ignored.
     pub(in crate::shard) fn if_intact<T>(
         &mut self,
         queue: QueueId,
@@ -152,7 +152,7 @@ impl Payloads {
         read.ok().flatten()
     }
 
-    /// As [`Payloads::with`], by the number of either numbering.
+    /// Like [`Self::with`], for a live or a delayed message.
     pub(in crate::shard) fn with_in<T>(
         &mut self,
         at: (QueueId, Space),
@@ -185,7 +185,7 @@ impl Payloads {
             Err(error @ JournalError::Misplaced { .. }) => {
                 Damage { what: error.to_string(), rest: Vec::new() }
             }
-            // A read error is no damage: the disk may work again after a restart.
+            // A read error is not damage, because the disk may work again after a restart.
             Err(error) => return Err(error.into()),
         };
         self.damages.note(at, number, damage);

@@ -19,9 +19,9 @@ const COPIED_BYTES_MAX: usize = 512 << 10;
 pub(super) struct Tail {
     batches: VecDeque<(Position, Bytes)>,
     bytes: usize,
-    /// How much less than [`BYTES_MAX`] it keeps, because memory is short.
+    /// How far the limit is below [`BYTES_MAX`] because memory is short.
     forgone_bytes: usize,
-    /// The batch that had the last message. The next one is mostly in it, too.
+    /// The index of the batch with the last message read, which usually has the next one too.
     last_read: usize,
 }
 

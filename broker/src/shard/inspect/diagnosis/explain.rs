@@ -26,7 +26,7 @@ use crate::shard::lookup::{group_of, queue_of};
 /// The maximum number of records in one reply.
 const RECORDS_MAX: usize = 100;
 
-/// An EXPLAIN whose message is being looked for.
+/// An EXPLAIN that is searching for its message.
 #[derive(Debug)]
 pub(in crate::shard) struct ExplainJob {
     requester: Requester,
@@ -35,7 +35,7 @@ pub(in crate::shard) struct ExplainJob {
     delayed: Option<DelayedKey>,
     seq: Option<Seq>,
     dead_letters: Vec<DeadLetter>,
-    /// The records of the id that is asked for, the newest first, without their messages' contents.
+    /// The records with the requested id, newest first, without their messages' contents.
     records: Vec<wire::Tracked>,
     /// Bytes read that the budget has not counted yet.
     bytes: usize,
@@ -123,7 +123,8 @@ impl View<'_> {
         Ok(())
     }
 
-    /// Only a settled message can have a dead letter.
+    /// Returns where the search continues once the message's position is known. Only a settled
+    /// message can have a dead letter.
     fn after_message(&self, request: &wire::Explain, seq: Seq) -> Cursor {
         let Ok(queue) = queue_of(self.state, &request.queue) else { return Cursor::Done };
         let mut groups = queue
@@ -259,7 +260,7 @@ impl View<'_> {
 }
 
 impl Reader<'_> {
-    /// One step of the job. It replies when the search has ended.
+    /// Runs one step of the job, and returns its reply once the search has ended.
     pub(in crate::shard) fn explain_step(
         &mut self,
         mut search: Box<ExplainJob>,

@@ -12,7 +12,7 @@ use qwerq_proto::wire;
 
 use crate::clock::Clock;
 
-/// A dead letter that a message became.
+/// The dead letter of the message that is being explained.
 #[derive(Debug)]
 pub(in crate::shard) struct DeadLetter {
     /// The dead letter queue.
@@ -40,7 +40,7 @@ pub(in crate::shard) struct Explainer<'a> {
     pub(in crate::shard) lanes: &'a BTreeMap<Seq, String>,
 }
 
-/// Details for programs.
+/// Machine-readable details.
 pub(in crate::shard) type Details = Vec<(&'static str, String)>;
 
 impl<'a> Explainer<'a> {
@@ -223,8 +223,8 @@ impl<'a> Explainer<'a> {
         })
     }
 
-    /// Whether a message waits for its last attempt, or is in it, because `max_deliveries` was
-    /// lowered to its attempts or below.
+    /// Whether a message's current or next attempt is its last, because `max_deliveries` was
+    /// lowered to its number of attempts or below.
     fn has_one_attempt_left(&self, group: &str, seq: Seq, obstacle: &Obstacle) -> bool {
         let attempts = self.queue.group(group).and_then(|group| group.attempts().get(&seq));
         attempts.is_some_and(|attempts| attempts.ended >= self.max_deliveries(group))
@@ -351,7 +351,7 @@ impl<'a> Explainer<'a> {
             Obstacle::Ready => {
                 format!("message {seq} is ready and goes to the next consumer of group `{group}`")
             }
-            // An obstacle of the group's, or one that is newer than this text.
+            // An obstacle of the whole group, or one that has no text yet.
             other => format!("message {seq} is {} in group `{group}`", other.name()),
         }
     }
@@ -429,7 +429,7 @@ pub(in crate::shard) fn finished(record: &wire::Tracked) -> wire::Explanation {
     explanation(group, "finished", text, details)
 }
 
-/// Adds what the handler of a leased message has reported.
+/// Adds the progress that the handler of a leased message has reported.
 pub(in crate::shard) fn with_progress(
     mut told: wire::Explanation,
     progress: Option<(u32, &str)>,
@@ -478,7 +478,7 @@ fn consumers_text(consumers: &Consumers) -> String {
     text
 }
 
-/// `450 ms`, `12.3 s`, `5 min`, `2 h 30 min`.
+/// Formats a duration, such as `450 ms`, `12.3 s`, `5 min` or `2 h 30 min`.
 pub(in crate::shard) fn duration(ms: u64) -> String {
     let minutes = ms / 60_000;
     match ms {

@@ -22,15 +22,16 @@ use crate::shard::publish::relations::wire_parts;
 /// The groups for which a message in the queue gets an entry.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Groups<'a> {
-    /// At most so many. A group that has settled the message is left out if the queue keeps
-    /// records, because these say more.
+    /// All groups, up to `max`. A group that has settled the message is omitted if the queue keeps
+    /// records, which have more detail.
     All { max: usize },
-    /// The one with this name.
+    /// The group with this name.
     One(&'a str),
 }
 
 impl Reader<'_> {
-    /// The entries of a hit in the queue `id`, which exists. A message that is gone has none.
+    /// Returns the entries of a hit in the queue `id`, which must exist. A message that is gone has
+    /// none.
     pub(super) fn entries(
         &mut self,
         id: QueueId,
@@ -144,7 +145,7 @@ fn of_message(mut message: wire::Delivered) -> wire::Tracked {
     }
 }
 
-/// The entry of a dead letter of `source` that is in `holder`, as its headers tell it.
+/// Builds the entry of a dead letter of `source` in `holder` from its headers.
 fn of_dead_letter(source: &Queue, holder: &Queue, mut entry: wire::Tracked) -> wire::Tracked {
     let message = entry.message.take().unwrap_or_default();
     let header = |name: &str| {
@@ -171,7 +172,7 @@ fn of_dead_letter(source: &Queue, holder: &Queue, mut entry: wire::Tracked) -> w
     };
     let seq = header(SOURCE_SEQ).parse().unwrap_or(0);
 
-    // A queue with a contract of its own has other numbers for the versions.
+    // A dead letter queue with its own contract numbers the versions differently.
     let schema_version = if holder.schemas().active().is_some() {
         version_in(source, holder, message.schema_version)
     } else {
@@ -180,7 +181,7 @@ fn of_dead_letter(source: &Queue, holder: &Queue, mut entry: wire::Tracked) -> w
     wire::Tracked { message: Some(wire::Delivered { seq, schema_version, ..message }), ..entry }
 }
 
-/// Orders entries by their publish, and then by their position. A delayed message gets its position
+/// Returns the sort key of an entry: its publish time, then its position. A delayed message sorts
 /// last.
 pub(super) fn place_in_time(entry: &wire::Tracked) -> (Millis, Seq) {
     let (published_at, seq) =
@@ -188,7 +189,7 @@ pub(super) fn place_in_time(entry: &wire::Tracked) -> (Millis, Seq) {
     (published_at, if entry.state == state::DELAYED { Seq::MAX } else { seq })
 }
 
-/// Makes one entry of a dead letter and the entry that says that its group has finished it.
+/// Merges each dead letter with the entry which shows that its group has finished the message.
 pub(super) fn merged(entries: Vec<wire::Tracked>) -> Vec<wire::Tracked> {
     let identity = |entry: &wire::Tracked| {
         (

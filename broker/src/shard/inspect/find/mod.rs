@@ -23,16 +23,16 @@ use crate::timestamp;
 use entries::{Groups, merged, place_in_time};
 use scan::FindJob;
 
-/// Entries of a reply if the request does not say.
+/// The default number of entries in a reply.
 const FOUND_DEFAULT: usize = 100;
 
-/// Bytes of entries in a reply.
+/// The maximum total size of the entries in a reply.
 const FOUND_BYTES_MAX: usize = 2 << 20;
 
-/// Bytes of stored messages that are read for a reply. They have their whole payloads.
+/// The maximum bytes of stored messages to read for a reply, including their whole payloads.
 const READ_BYTES_MAX: usize = 32 << 20;
 
-/// The id that a text is: a ULID, or a UUID with or without its dashes.
+/// Parses a message id: a ULID, or a UUID with or without dashes.
 fn id_in(text: &str) -> Option<MessageId> {
     let has_dashes =
         text.len() == 36 && [8, 13, 18, 23].iter().all(|at| text.as_bytes()[*at] == b'-');
@@ -45,7 +45,7 @@ fn id_in(text: &str) -> Option<MessageId> {
     text.parse().ok()
 }
 
-/// The command that switches records on.
+/// Returns the hint with the command that enables records.
 fn enable_records_hint(queue: &Queue) -> String {
     format!("switch them on with `qwer-q queue update {} --keep-finished 7d`", queue.name)
 }
@@ -91,8 +91,8 @@ impl View<'_> {
         self.record_retention_note(queue).into_iter().chain(field).collect()
     }
 
-    /// Says how far back the records of a queue reach, or how to switch them on. `None`: it cannot
-    /// have any.
+    /// Returns a note on how far back a queue's records reach, or how to enable them. Returns
+    /// `None` if the queue cannot have records.
     pub(in crate::shard) fn record_retention_note(&self, queue: &Queue) -> Option<String> {
         let name = &queue.name;
         let Some(info) = self.records_info(queue) else {
@@ -144,7 +144,7 @@ impl View<'_> {
 }
 
 impl Reader<'_> {
-    /// The reply to FIND: the newest `max` entries of what the job has found.
+    /// Builds the reply to FIND from the newest `max` entries that the job found.
     pub(in crate::shard) fn reply_to_find(
         &mut self,
         job: &FindJob,

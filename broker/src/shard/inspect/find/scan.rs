@@ -1,11 +1,14 @@
-//! [`FindJob`]: scans the hashes of a queue in bounded steps, and verifies each candidate in its stored form.
+//! [`FindJob`]: scans the hashes of a queue in bounded steps, and verifies each candidate against
+//! its stored form.
 //!
-//! Messages move between two steps: from delay into the queue, on to a dead letter and a record,
-//! and back by a redrive. Each move gives a new position. So after its first pass the job scans
-//! what has come meanwhile, until one step has done that for all places. Its reply is made in that
-//! step, so it misses no message on its way. The job keeps only places, so its memory is small.
+//! Messages move between steps: from the delayed set into the queue, on to a dead letter and a
+//! record, and back by a redrive. Each move assigns a new position. After its first pass the job
+//! therefore scans the new arrivals, until a single step has done so for all locations. The reply
+//! is built in that step, so it misses no message in transit. The job keeps only locations, so it
+//! needs little memory.
 //!
-//! MESSAGE_STATUS looks only for an id, so it takes its candidates from the [`qwerq_core::IdCache`].
+//! MESSAGE_STATUS looks only for an id, so it takes its candidates from the
+//! [`qwerq_core::IdCache`].
 
 use std::ops::Range;
 
@@ -25,26 +28,26 @@ use crate::shard::inspect::{Reader, Step, View};
 use crate::shard::jobs::budget::Meter;
 use crate::shard::lookup::queue_not_found;
 
-/// Delayed messages that count as one unit of work, as a chunk of the others does.
+/// The number of delayed messages that count as one unit of work, like a chunk of other messages.
 const DELAYED_AT_ONCE: usize = 256;
 
-/// Passes after which the job replies although it was interrupted. Only a busy queue without hashes
-/// needs so many.
+/// The number of passes after which the job replies even though it was interrupted. Only a busy
+/// queue without hashes needs that many.
 const PASSES_MAX: u8 = 4;
 
-/// The work after which a later pass lets other commands run: chunks, messages, and [`UNIT_BYTES`]
-/// of them.
+/// The units of work after which a later pass yields to other commands. Each chunk, message and
+/// [`UNIT_BYTES`] read is one unit.
 const CATCH_UP_UNITS: usize = 1_000;
 const UNIT_BYTES: usize = 8 << 10;
 
-/// Messages with the same id and time that MESSAGE_STATUS keeps of each place.
+/// The maximum number of messages with the same id and time that MESSAGE_STATUS keeps per location.
 const DUPLICATES_MAX: usize = 16;
 
-/// How much older than a message a chunk must be to have no newer one. The clocks of both differ a
-/// little.
+/// How much older than a message a chunk must be to contain no newer message. Their clocks differ
+/// slightly.
 const SLACK_MS: Millis = 1_000;
 
-/// Where messages with a position are.
+/// A store of messages with positions, which the scan searches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Shelf {
     Queue,
@@ -53,11 +56,11 @@ pub(super) enum Shelf {
     Records,
 }
 
-/// In the order in which a message passes them.
+/// All sources, in the order in which a message moves through them.
 const SHELVES: [Shelf; 4] =
     [Shelf::Queue, Shelf::NamedDeadLetters, Shelf::OwnDeadLetters, Shelf::Records];
 
-/// Where a message is.
+/// The location of a message.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Place {
     Delayed(DelayedKey),
@@ -69,7 +72,7 @@ pub(super) enum Place {
 pub(super) struct Hit {
     pub(super) place: Place,
     pub(super) published_at: Millis,
-    /// What has matched, as `Tracked` says it.
+    /// The kind of match, as `Tracked` reports it.
     pub(super) matched: &'static str,
     /// The size of its stored form.
     pub(super) bytes: usize,
@@ -78,22 +81,22 @@ pub(super) struct Hit {
 /// The request that a job answers.
 #[derive(Debug)]
 enum Purpose {
-    /// `in_field`: the value as the field would have it.
+    /// A FIND. `in_field` is the value in the form that the `find_by` field would hold.
     Find { value: String, in_field: Option<String>, field: FindField, max: usize },
-    /// `group` is the one that the request means. Empty: the queue has none.
+    /// A MESSAGE_STATUS. `group` is the requested group, which is empty if the queue has none.
     Status { request: wire::MessageStatus, group: String },
 }
 
-/// Where the scan goes on.
+/// Where the scan continues.
 #[derive(Debug, Clone)]
 enum Stage {
-    /// Behind this delayed message.
+    /// After this delayed message.
     Delayed(Option<DelayedKey>),
     /// Below this number of a delayed message, in a search for this id.
     DelayedById(MessageId, u64),
-    /// At the end of the shelf with this index.
+    /// At the end of the source with this index.
     Before(usize),
-    /// At the end of these positions of that shelf.
+    /// At the end of this range of the source with this index.
     Within(usize, Range<Seq>),
 }
 
@@ -107,18 +110,18 @@ pub(in crate::shard) struct FindJob {
     id: Option<MessageId>,
     probe: Probe,
     stage: Stage,
-    /// For each shelf, the position at which the next pass begins.
+    /// For each source, the position at which the next pass begins.
     covered: [Seq; SHELVES.len()],
-    /// The passes that have ended.
+    /// The number of completed passes.
     passes: u8,
-    /// Other commands have run since this pass began.
+    /// Whether other commands have run since this pass began.
     is_interrupted: bool,
-    /// The work of this step.
+    /// The units of work done in this step.
     units: usize,
     pub(super) hits: Vec<Hit>,
-    /// Hits in the place that is being scanned.
+    /// The number of hits in the location that is being scanned.
     hits_here: usize,
-    /// A place had more hits than were kept.
+    /// Whether a location had more hits than were kept.
     pub(super) has_more: bool,
 }
 
@@ -182,7 +185,7 @@ impl FindJob {
         }
     }
 
-    /// What matches in a candidate, if anything does.
+    /// Returns the kind of match if a candidate really matches.
     fn verify(&self, place: Place, hashes: FindHashes, stored: &[u8]) -> Option<&'static str> {
         let fields = Fields::of(stored);
         let shelf = if let Place::Stored(shelf, ..) = place { shelf } else { Shelf::Queue };
@@ -231,13 +234,13 @@ impl FindJob {
         self.hits_here += 1;
     }
 
-    /// Whether the place that is being scanned has given more hits than a reply can have.
+    /// Whether the current location has produced more hits than a reply can hold.
     fn has_enough(&self) -> bool {
         self.hits_here
             > if let Purpose::Find { max, .. } = self.purpose { max } else { DUPLICATES_MAX }
     }
 
-    /// Ends the scan of a place. The shelf with this index is next.
+    /// Ends the scan of the current location, and continues with the source at this index.
     fn go_to(&mut self, shelf: usize) {
         self.has_more |= self.has_enough();
         (self.stage, self.hits_here) = (Stage::Before(shelf), 0);
@@ -248,15 +251,15 @@ impl FindJob {
         self.units += 1 + bytes / UNIT_BYTES;
     }
 
-    /// A later pass is short, and must not be interrupted only because the turn has little time
-    /// left.
+    /// Whether the step should end. A later pass is short, so it is not interrupted just because
+    /// the turn has little time left.
     fn should_yield(&self, meter: &Meter) -> bool {
         if self.passes == 0 { meter.should_yield() } else { self.units >= CATCH_UP_UNITS }
     }
 }
 
 impl Reader<'_> {
-    /// One step of the job. It replies when the scan has ended.
+    /// Runs one step of the job, and returns its reply once the scan has ended.
     pub(in crate::shard) fn find_step(
         &mut self,
         mut job: Box<FindJob>,
@@ -349,7 +352,7 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// Scans the newest block of delayed messages below the number `end`, as far as the step lasts.
+    /// Scans the newest block of delayed messages below the number `end`, until the step must end.
     fn scan_delayed_block(
         &mut self,
         job: &mut FindJob,
@@ -379,7 +382,7 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// Scans the newest chunk among `seqs`, as far as the step lasts.
+    /// Scans the newest chunk among `seqs`, until the step must end.
     fn scan_chunk(
         &mut self,
         job: &mut FindJob,
@@ -389,8 +392,8 @@ impl Reader<'_> {
     ) -> Result<(), Fault> {
         let shelf = SHELVES[at];
         let probe = if shelf == Shelf::Records { job.probe.without_keys() } else { job.probe };
-        // Whatever is newer than a hit of MESSAGE_STATUS has come to its shelf after that hit was
-        // published.
+        // Any message that is newer than a MESSAGE_STATUS hit arrived in its source after that hit
+        // was published.
         let newest = job.hits.first().filter(|_| matches!(job.purpose, Purpose::Status { .. }));
         let since = newest
             .map_or(0, |hit| self.view.clock.since(hit.published_at).saturating_sub(SLACK_MS));
@@ -464,7 +467,7 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// Passes the message at a place of `queue` to `read`. `None`: it is gone, or damaged.
+    /// Passes the message at `place` to `read`. Returns `None` if it is gone or damaged.
     pub(super) fn read_at<T>(
         &mut self,
         queue: QueueId,
@@ -492,7 +495,7 @@ impl Reader<'_> {
 }
 
 impl<'a> View<'a> {
-    /// The queue that is a shelf now, if there is one.
+    /// Returns the queue that currently holds the messages of a source, if any.
     fn shelf(&self, job: &FindJob, shelf: Shelf) -> Option<&'a Queue> {
         let state = self.state;
         let queue = self.state.queue(job.queue)?;

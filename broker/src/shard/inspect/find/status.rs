@@ -40,8 +40,8 @@ impl View<'_> {
         Ok(job)
     }
 
-    /// The name of the group that a request means. A queue without groups keeps its messages for
-    /// the first one, whatever its name.
+    /// Resolves the group that a request names. A queue without groups keeps its messages for the
+    /// first group, whatever its name.
     fn group_asked_for(&self, queue: &Queue, given: &str) -> Result<String, wire::Error> {
         if given.is_empty() {
             // Groups are ordered by their ids, which rise with each new group.
@@ -68,7 +68,7 @@ impl View<'_> {
 }
 
 impl Reader<'_> {
-    /// The reply, from what the job has found.
+    /// Builds the reply from the job's hits.
     pub(super) fn status_of(
         &mut self,
         job: &FindJob,
@@ -89,9 +89,9 @@ impl Reader<'_> {
             entries.retain(|entry| entry.state != state::DEAD_LETTER || !entry.group.is_empty());
         }
 
-        // A redrive for another group makes a copy that this group has settled from the start. So
-        // an entry that says more goes first. After a seek a group has one position again. Then
-        // what has not ended goes first, and else the last ending.
+        // A redrive for another group creates a copy that this group has settled from the start, so
+        // prefer an entry with a known state or outcome. After a seek a group can have the same
+        // position twice. Then prefer the unfinished entry, or else the latest ending.
         let newest = merged(entries).into_iter().max_by_key(|entry| {
             (
                 !is_unexplained(entry),
@@ -129,12 +129,13 @@ fn id_of(request: &wire::MessageStatus) -> Result<MessageId, wire::Error> {
     })
 }
 
-/// Whether the group has settled the message, and no record says how.
+/// Whether the group has settled the message, but there is no record of the outcome.
 fn is_unexplained(entry: &wire::Tracked) -> bool {
     entry.state == state::FINISHED && entry.outcome.is_empty()
 }
 
-/// Ids can be guessed, so the right to publish is not enough for results and errors.
+/// Checks the permission to see results and errors. Ids can be guessed, so the permission to
+/// publish is not enough.
 fn check_sees_results(principal: &Principal, queue: &str) -> Result<(), wire::Error> {
     if principal.may(Right::Look, queue) {
         return Ok(());

@@ -1,9 +1,9 @@
-//! DUMP: the messages that a queue had at the first request, each one once, while the queue goes
-//! on.
+//! DUMP: lists each message that a queue had at the first request exactly once, while the queue
+//! stays in use.
 //!
-//! A delayed message that falls due gets a position behind the end of the dump. So the shard notes
-//! that position for each open dump, and still lists the message among the delayed ones. The
-//! client's cursor alone says how far a dump is, so a request can run again.
+//! A delayed message that falls due gets a position beyond the end of the dump. The shard therefore
+//! records that position for each open dump, and still lists the message among the delayed ones.
+//! Only the client's cursor determines a dump's progress, so a request can run again.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -17,8 +17,8 @@ use crate::shard::connections::reply::Handled;
 use crate::shard::inspect::Reader;
 use crate::shard::lookup::{group_of, queue_of};
 
-/// Dumps that are open at once. A client may abandon its dump, so the one that was not read for
-/// longest ends beyond this.
+/// The maximum number of open dumps. A client may abandon its dump, so beyond this the least
+/// recently read one ends.
 const DUMPS_MAX: usize = 16;
 
 /// The open dumps. The one that was read last is at the back.
@@ -28,20 +28,21 @@ pub(in crate::shard) struct Dumps(VecDeque<Dump>);
 struct Dump {
     session: SessionId,
     queue: QueueId,
-    /// Messages from this position on, and delayed messages from this number on, came later.
+    /// Messages from this position on, and delayed messages from this number on, arrived after the
+    /// dump began.
     end_seq: Seq,
     end_delayed: u64,
-    /// The last delayed message that the client has.
+    /// The last delayed message that the client has received.
     confirmed: Option<DelayedKey>,
-    /// The positions of the messages behind it that have fallen due.
+    /// The positions of later delayed messages that have fallen due.
     positions: BTreeMap<DelayedKey, Seq>,
     /// How many messages have fallen due since the beginning.
     fell_due: u64,
 }
 
 impl Dumps {
-    /// Records messages that have moved. `moved` says which of the origin's have, and `first` is
-    /// the position of the first one.
+    /// Records delayed messages that have fallen due. `moved` has their indexes in `origin`, and
+    /// `first` is the position of the first one.
     pub(in crate::shard) fn moved(&mut self, origin: &Origin, first: Seq, moved: &[usize]) {
         let Origin::Due { queue, keys } = origin else { return };
         for dump in self.0.iter_mut().filter(|dump| dump.queue == *queue) {
@@ -59,7 +60,7 @@ impl Dumps {
         self.0.retain(|dump| dump.session != session);
     }
 
-    /// The dump of a connection. Without a cursor it begins anew.
+    /// Returns the open dump of a connection. Without a cursor, it begins a new one.
     fn open(
         &mut self,
         session: SessionId,
@@ -127,7 +128,7 @@ impl Dump {
             .take_while(|seq| *seq < self.end_seq);
         let live = seqs.map(|seq| (Cursor::Live(seq), at(seq)));
 
-        // The first places of both lists together are among the first of each.
+        // The first page of the merged list is contained in the first pages of the two lists.
         let moved = self.positions.iter().map(|(key, seq)| (*key, at(*seq)));
         let waiting = queue.delayed().behind(self.confirmed);
         let waiting = waiting.map(|(key, message)| {

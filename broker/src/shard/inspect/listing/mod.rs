@@ -1,6 +1,6 @@
-//! PEEK_DELAYED and DUMP: stored messages with their times, page by page. Reading leases nothing.
+//! PEEK_DELAYED and DUMP: stored messages with their times, page by page. Reading takes no leases.
 //!
-//! This file makes a page, and lists delayed messages. `dump.rs` chooses the messages of a dump.
+//! This file builds pages, and lists delayed messages. `dump.rs` selects the messages of a dump.
 
 pub(in crate::shard) mod dump;
 
@@ -18,10 +18,11 @@ use crate::shard::connections::reply::Handled;
 use crate::shard::lookup::queue_of;
 use crate::shard::publish::relations::wire_parts;
 
-/// Payload and header bytes of a page, unless it has one message only.
+/// The maximum payload and header bytes of a page with more than one message.
 const PAGE_BYTES: u64 = 2 << 20;
 
-/// Where a message stands in a list. Clients get it as text, and send it back for the next page.
+/// A message's position in a listing. Clients receive it as text, and send it back for the next
+/// page.
 #[derive(Debug, Clone, Copy)]
 enum Cursor {
     Live(Seq),
@@ -29,7 +30,7 @@ enum Cursor {
 }
 
 impl Cursor {
-    /// `None`: the text is empty.
+    /// Parses a cursor. Returns `None` for an empty text.
     fn parse(text: &str) -> Result<Option<Cursor>, wire::Error> {
         let cursor = match text.split_once('-') {
             None if text.is_empty() => return Ok(None),
@@ -89,8 +90,8 @@ struct Page {
 }
 
 impl Page {
-    /// The first `max` places of a list, as far as their messages fit. A place without a message
-    /// counts too, so the work is bounded.
+    /// Takes the first `max` positions of a list, as far as their messages fit. A position without
+    /// a message counts too, so the work is bounded.
     fn of(
         queue: QueueId,
         places: impl Iterator<Item = (Cursor, Option<Listed>)>,
@@ -186,8 +187,8 @@ impl View<'_> {
     fn listed_relation(&self, queue: QueueId, place: DelayedKey) -> Option<wire::StoredMessage> {
         let holder = self.state.queue(queue)?;
         let Relation { latest, set, part } = holder.relations().get(place)?;
-        // A load of a `.dlq` is a redrive. The consumers of a named dead letter queue do not do the
-        // work of a part.
+        // Loading the dump of a `.dlq` is a redrive, so its parts stay parts. The consumers of a
+        // named dead letter queue do not do a part's work.
         let part = part.filter(|part| !part.is_dead_letter || holder.is_dlq());
         let parts = set.as_ref().map(wire_parts);
         let part = part.and_then(|part| {

@@ -1,11 +1,12 @@
-//! [`Prefetch`]: a thread that brings stored messages into the page cache, so that the shard does not wait for the disk to read them.
+//! [`Prefetch`]: a thread that loads stored messages into the page cache, so that the shard does
+//! not block on the disk when it reads them.
 //!
-//! It hands over no bytes and finds no damage: the shard reads and checks each message itself
-//! (`payloads.rs`). So a prefetch that fails, or whose pages the system has dropped again, costs
-//! time and nothing else (docs/adr/storage/0036).
+//! The thread returns no bytes and detects no damage: the shard reads and verifies each message
+//! itself (`payloads.rs`). A prefetch that fails, or whose pages are evicted again, therefore costs
+//! only time.
 //!
-//! After a jump it reads one block. Each part that is then read in order is followed by a larger
-//! one (docs/adr/storage/0036). This file decides what is read, and `prefetch/worker.rs` reads it.
+//! After a jump it reads one block. Each part that is then read sequentially is followed by a
+//! larger one (docs/adr/storage/0036). This file decides what to read, and `worker.rs` reads it.
 
 mod worker;
 
@@ -23,48 +24,48 @@ use worker::Worker;
 /// Bytes that are read after a jump. A block is read whole, so this is mostly one block.
 const FIRST_BYTES: usize = 16 << 10;
 
-/// The part that follows another one is so many times as large.
+/// The factor by which each sequential part grows.
 const GROWTH: usize = 4;
 
-/// Bytes of one part at most.
+/// The maximum size of one part.
 const BYTES_MAX: usize = 2 << 20;
 
-/// Bytes of messages that a request waits for at most.
+/// The maximum bytes of messages that a request waits for.
 const AWAITED_BYTES_MAX: usize = 16 << 20;
 
-/// About what a stored message takes besides its payload and headers.
+/// The approximate size of a stored message, excluding its payload and headers.
 const STORED_BYTES: usize = 64;
 
 /// After this time no message counts as cached any more.
 const CACHED_FOR_MS: Millis = 30_000;
 
-/// Sequences of a [`Word`].
+/// The number of sequence numbers in a [`Word`].
 const WORD: u64 = 64;
 
-/// Words that are remembered at most. They take 4 MB.
+/// The maximum number of remembered words, which take 4 MB.
 const WORDS_MAX: usize = 100_000;
 
-/// Knows which stored messages are cached, and asks for others.
+/// Tracks which stored messages are cached, and requests the others.
 pub(super) struct Prefetch {
     store: StoreReader,
-    /// Gets [`Command::Prefetched`].
+    /// Receives [`Command::Prefetched`].
     back: Sender<Command>,
-    /// It starts when it is needed.
+    /// The thread, which starts on first use.
     worker: Option<Worker>,
     known: Known,
-    /// What this turn has asked for.
+    /// The requests of this turn.
     wanted: Vec<Request>,
-    /// Requests that are wanted, or that the thread has.
+    /// The number of unanswered requests, including those in `wanted`.
     open: usize,
 }
 
-/// What was prefetched since some time.
+/// The messages prefetched since the time `since`.
 #[derive(Default)]
 struct Known {
     since: Millis,
-    /// By queue and sequence / [`WORD`].
+    /// Keyed by queue and by sequence number divided by [`WORD`].
     words: FxHashMap<(QueueId, u64), Word>,
-    /// What is asked for when a marked message, or a later one of its word, is read.
+    /// The request to make when a marked message, or a later one of its word, is read.
     marks: FxHashMap<(QueueId, Seq), Request>,
     asked: FxHashSet<(QueueId, Seq)>,
 }
@@ -82,14 +83,14 @@ struct Request {
     queue: QueueId,
     from: Seq,
     bytes: usize,
-    /// It follows a part that is being read, and nobody waits for it yet.
+    /// Whether it is a read-ahead that nobody waits for yet.
     is_ahead: bool,
 }
 
-/// What the thread has read of one queue.
+/// The parts of one queue that the thread has read.
 #[derive(Debug, Default)]
 pub struct Prefetched {
-    /// How many requests that answers.
+    /// The number of requests that this answers.
     requests: usize,
     parts: Vec<Part>,
 }
@@ -106,7 +107,7 @@ impl Prefetch {
         Prefetch { store, back, worker: None, known: Known::default(), wanted: Vec::new(), open: 0 }
     }
 
-    /// Whether the shard should read a stored message now. If not, it gets a
+    /// Whether the shard should read a stored message now. If not, it receives a
     /// [`Command::Prefetched`] for the queue, and asks again.
     pub(super) fn is_ready(&mut self, queue: QueueId, seq: Seq) -> bool {
         let is_cached = self.known.is_cached(queue, seq);
@@ -116,7 +117,8 @@ impl Prefetch {
         is_cached
     }
 
-    /// The same for several messages with their sizes. Neighbours are asked for as one part.
+    /// Like [`Self::is_ready`], for several messages with their sizes. Neighbouring messages are
+    /// requested as one part.
     pub(super) fn are_ready(
         &mut self,
         queue: QueueId,
@@ -150,8 +152,8 @@ impl Prefetch {
         parts.is_empty()
     }
 
-    /// Stays one part ahead of whoever has just read `seq`. `is_in_order`: the read before it was
-    /// of the message before it.
+    /// Prefetches one part ahead of the reader that has just read `seq`. `is_in_order` is set if
+    /// the previous read was of the preceding message.
     pub(super) fn stay_ahead(&mut self, queue: QueueId, seq: Seq, is_in_order: bool) {
         let Some(word) = self
             .known
@@ -159,7 +161,7 @@ impl Prefetch {
             .get_mut(&(queue, seq / WORD))
             .filter(|word| word.cached & bit(seq) != 0)
         else {
-            // The shard has read a message that nobody has waited for.
+            // The shard has read a message that was not prefetched.
             if self.open == 0 {
                 let bytes = if is_in_order { BYTES_MAX } else { FIRST_BYTES };
                 self.request(Request { queue, from: seq, bytes, is_ahead: false });
@@ -181,7 +183,7 @@ impl Prefetch {
         }
     }
 
-    /// Ends a turn: the thread gets all its requests together.
+    /// Sends the thread all requests of this turn together.
     pub(super) fn begin(&mut self, now: Millis) {
         if now.saturating_sub(self.known.since) >= CACHED_FOR_MS {
             self.known = Known { since: now, ..Known::default() };
@@ -206,7 +208,7 @@ impl Prefetch {
         }
     }
 
-    /// Redirects the answers of the thread. Call it before the thread starts.
+    /// Redirects the thread's results. Call it before the thread starts.
     #[cfg(test)]
     pub(super) fn answer_to(&mut self, back: Sender<Command>) {
         self.back = back;
@@ -243,8 +245,8 @@ impl Known {
             let high = bit(last.min(number * WORD + WORD - 1));
             self.words.entry((queue, number)).or_default().cached |= high | (high - low);
         }
-        // After a jump nobody knows whether the reader goes on, so it must read half of the part
-        // first.
+        // After a jump the reader may not continue, so it must read half of the part before the
+        // next is prefetched.
         let mark = if is_ahead { seqs.start } else { seqs.start.midpoint(seqs.end) };
         self.words.entry((queue, mark / WORD)).or_default().marked |= bit(mark);
         let bytes = (bytes * GROWTH).clamp(FIRST_BYTES, BYTES_MAX);
@@ -284,7 +286,7 @@ mod tests {
             .collect()
     }
 
-    /// Takes one turn with all commands that were sent, however long they take.
+    /// Handles all pending commands, however long they take, and runs one turn.
     fn handle_all(stepped: &mut Stepped) {
         while let Ok(command) = stepped.shard.commands.try_recv() {
             stepped.shard.handle(command).expect("no fault");
@@ -292,7 +294,7 @@ mod tests {
         stepped.turn();
     }
 
-    /// Handles what the thread says next, and takes a turn.
+    /// Handles the thread's next result, and runs one turn.
     fn await_prefetch(stepped: &mut Stepped) {
         let command = stepped.shard.commands.recv().expect("the shard has a sender");
         assert!(matches!(command, Command::Prefetched(..)));
@@ -381,7 +383,7 @@ mod tests {
             stepped.checkpoint();
             stepped.frames().await;
 
-            // The thread's answer is not handled before the test says so.
+            // Intercept the thread's results, so that the test decides when they are handled.
             let (back, answers) = channel();
             stepped.shard.payloads.answer_prefetches_to(back);
             stepped.send(request);
@@ -436,7 +438,7 @@ mod tests {
         assert!(backlog.prefetch.are_ready(backlog.queue, messages()));
     }
 
-    /// A prefetch of its own over a stored backlog.
+    /// A standalone [`Prefetch`] over a stored backlog.
     struct Backlog {
         queue: QueueId,
         prefetch: Prefetch,

@@ -1,7 +1,6 @@
-//! [`Worker`]: the thread that reads what [`Prefetch`](super::Prefetch) asks for.
+//! [`Worker`]: the thread that reads what [`Prefetch`](super::Prefetch) requests.
 //!
-//! Queues take turns, and each turn ends with one answer for all that it has read. The thread does
-//! not know who waits.
+//! It serves the queues round-robin, and sends one result for each queue's turn.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -18,11 +17,11 @@ use crate::store::{MessageKey, StoreReader};
 /// How long the thread reads for one queue before it answers.
 const TURN_TIME: Duration = Duration::from_millis(10);
 
-/// The thread and its channel. `None`: it is being dropped.
+/// The thread and its channel. `None` while it is being dropped.
 pub(super) struct Worker(Option<(Sender<Vec<Request>>, JoinHandle<()>)>);
 
 impl Worker {
-    /// `back` gets [`Command::Prefetched`].
+    /// Starts the thread, which sends [`Command::Prefetched`] to `back`.
     pub(super) fn start(store: StoreReader, back: Sender<Command>) -> io::Result<Worker> {
         let (requests, inbox) = channel();
         let thread = thread::Builder::new()
@@ -31,14 +30,14 @@ impl Worker {
         Ok(Worker(Some((requests, thread))))
     }
 
-    /// Gives the requests back if the thread has ended.
+    /// Sends requests to the thread, or returns them if it has exited.
     pub(super) fn ask(&self, requests: Vec<Request>) -> Result<(), Vec<Request>> {
         self.0.as_ref().expect("it is not being dropped").0.send(requests).map_err(|error| error.0)
     }
 }
 
 impl Drop for Worker {
-    /// The thread holds the store open, and the next shard opens it again.
+    /// Waits for the thread, because it holds the store open and the next shard opens it again.
     fn drop(&mut self) {
         if let Some((requests, thread)) = self.0.take() {
             drop(requests);
@@ -78,8 +77,8 @@ fn work(store: &StoreReader, inbox: &Receiver<Vec<Request>>, back: &Sender<Comma
     }
 }
 
-/// Reads for one turn. Parts that touch each other become one, so that lanes which are stored mixed
-/// count as one reader in order.
+/// Reads for one turn. Adjacent parts are merged, so that interleaved lanes count as one sequential
+/// reader.
 fn read(store: &StoreReader, requests: &mut VecDeque<Request>) -> Prefetched {
     let began = Instant::now();
     let mut done = Prefetched::default();

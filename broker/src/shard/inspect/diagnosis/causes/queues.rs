@@ -20,7 +20,7 @@ use crate::shard::schedules::{overdue_schedule, schedules_ahead};
 /// How many of the newest dead letters are read to find their most frequent error.
 const SAMPLE_MAX: u64 = 50;
 
-/// How many bytes of them are read at most. The first one is read whatever its size.
+/// The maximum bytes of dead letters to read. The first one is always read, whatever its size.
 const SAMPLE_BYTES_MAX: u64 = 256 << 10;
 
 impl View<'_> {

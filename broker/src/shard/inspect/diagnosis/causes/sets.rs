@@ -1,4 +1,4 @@
-//! What STATUS and EXPLAIN report about a message that waits for parts.
+//! Describes a message that waits for parts, for STATUS and EXPLAIN.
 
 use qwerq_core::{DelayedKey, MissingParts, Queue};
 use qwerq_proto::wire;
