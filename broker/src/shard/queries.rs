@@ -85,7 +85,7 @@ impl Shard {
         self.reader().causes(problems)
     }
 
-    /// The causes by which troubles are merged, for the first one or more of `problems`.
+    /// The causes by which problems are merged, for the first one or more of `problems`.
     pub(crate) fn common_causes(
         &mut self,
         problems: &[(Arc<str>, Option<String>, Problem)],

@@ -119,7 +119,7 @@ fn put_series(out: &mut Vec<u8>, series: &Series) {
         for &Step { backlog, wait, published, acked, failed, .. } in &ring.steps {
             [backlog, wait, published, acked, failed]
                 .into_iter()
-                .for_each(|figure| out.put_u32_le(figure));
+                .for_each(|value| out.put_u32_le(value));
         }
     }
 }

@@ -208,23 +208,24 @@ impl Shard {
         let after = Arc::clone(&pass.after);
         let before = pass.candidates.len();
         for queue in self.state.queues_after(&after).take(QUEUES_PER_TURN) {
-            let figures = self.view().queue_stats(queue, false);
+            let stats = self.view().queue_stats(queue, false);
             let wait_ms = self.view().oldest_wait_ms(queue, now);
-            let severity = pass.surroundings.as_ref().map_or(Severity::None, |surroundings| {
-                self.severity(queue, &figures, surroundings)
-            });
+            let severity = pass
+                .surroundings
+                .as_ref()
+                .map_or(Severity::None, |surroundings| self.severity(queue, &stats, surroundings));
             let known = self.history.queues.entry(queue.id).or_default();
             let counters = [
-                figures.activity.published,
-                figures.activity.acked,
-                figures.activity.failed,
-                figures.handler_ms,
+                stats.activity.published,
+                stats.activity.acked,
+                stats.activity.failed,
+                stats.handler_ms,
             ];
             let counts = [0, 1, 2, 3].map(|at| counters[at].saturating_sub(known.counted[at]));
-            let backlog = if figures.is_stream {
-                figures.backlog
+            let backlog = if stats.is_stream {
+                stats.backlog
             } else {
-                figures.backlog.saturating_sub(figures.delayed)
+                stats.backlog.saturating_sub(stats.delayed)
             };
             let sample = Step::new(backlog, wait_ms, counts);
             known.counted = counters;
@@ -234,7 +235,7 @@ impl Shard {
             if !queue.is_dlq() {
                 pass.sum = pass.sum.beside(sample);
             }
-            pass.after = figures.name;
+            pass.after = stats.name;
         }
 
         match pass.candidates.len() - before {
@@ -243,17 +244,12 @@ impl Shard {
         }
     }
 
-    fn severity(
-        &self,
-        queue: &Queue,
-        figures: &QueueStats,
-        surroundings: &Surroundings,
-    ) -> Severity {
+    fn severity(&self, queue: &Queue, stats: &QueueStats, surroundings: &Surroundings) -> Severity {
         let dlq = self
             .state
             .queue_named(&queue.dlq_name())
             .map(|dlq| self.view().queue_stats(dlq, false));
-        match check_queue(figures, dlq.as_ref(), surroundings)
+        match check_queue(stats, dlq.as_ref(), surroundings)
             .problems
             .first()
             .map(|worst| worst.severity())

@@ -99,11 +99,11 @@ impl View<'_> {
     }
 
     fn info(&self, queue: &Queue) -> wire::QueueInfo {
-        let figures = self.queue_stats(queue, true);
+        let stats = self.queue_stats(queue, true);
         let group_owners = owners::group_owners(queue);
         let owner_of_group = |name: &str| group_owners.get(&queue.group(name)?.id).copied();
         let groups =
-            figures.groups.into_iter().take(GROUPS_LISTED_MAX).map(|group| wire::GroupInfo {
+            stats.groups.into_iter().take(GROUPS_LISTED_MAX).map(|group| wire::GroupInfo {
                 owner: owner_of_group(&group.name).unwrap_or_default().to_owned(),
                 name: group.name,
                 ack_floor: group.ack_floor,
@@ -116,12 +116,12 @@ impl View<'_> {
         wire::QueueInfo {
             name: queue.name.to_string(),
             options: Some(options_on_wire(&queue.options, self.parts.config.schema_mode)),
-            depth: figures.depth,
-            bytes: figures.bytes,
-            ready: figures.ready,
-            delayed: figures.delayed,
-            backing_off: figures.backing_off,
-            in_flight: figures.in_flight,
+            depth: stats.depth,
+            bytes: stats.bytes,
+            ready: stats.ready,
+            delayed: stats.delayed,
+            backing_off: stats.backing_off,
+            in_flight: stats.in_flight,
             next_seq: queue.next_seq(),
             first_seq: queue.first_seq(),
             groups: groups.collect(),
@@ -131,8 +131,8 @@ impl View<'_> {
                 .map(|record| contracts::version_on_wire(queue, record)),
             created_at_ms: self.clock.wall_at(queue.created_at),
             oldest_wait_ms: self.oldest_wait_ms(queue, self.clock.now()),
-            unmatched: figures.activity.unmatched_kept + figures.activity.unmatched_dropped.count,
-            unmatched_dropped: figures.activity.unmatched_dropped.count,
+            unmatched: stats.activity.unmatched_kept + stats.activity.unmatched_dropped.count,
+            unmatched_dropped: stats.activity.unmatched_dropped.count,
             records: self.records_info(queue),
             owner: owners::owner_of(queue).to_owned(),
         }
