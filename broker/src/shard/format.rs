@@ -93,7 +93,9 @@ pub(super) struct Note {
 impl Drop for Note {
     fn drop(&mut self) {
         // The threads hold the store, which the next shard opens. A panic has already been logged.
-        self.threads.drain(..).for_each(|thread| drop(thread.join()));
+        for thread in self.threads.drain(..) {
+            drop(thread.join());
+        }
     }
 }
 

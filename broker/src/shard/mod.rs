@@ -172,7 +172,9 @@ impl Shard {
         }
 
         self.sessions.flush();
-        self.sessions.take_all().for_each(|session| session.outbox.close());
+        for session in self.sessions.take_all() {
+            session.outbox.close();
+        }
         self.close_observers();
         let history = self.end_history();
         if self.replaced {
@@ -281,10 +283,12 @@ impl Shard {
         Ok(true)
     }
 
+    /// Handles a newly received command.
     fn handle(&mut self, command: Command) -> Result<(), Fault> {
         self.handle_with(RequestContext::of(&command), command)
     }
 
+    /// Runs a command, or makes it wait. Also charges the job budget and counts audited refusals.
     fn handle_with(&mut self, context: RequestContext, command: Command) -> Result<(), Fault> {
         if let Some(session) = context.session {
             if self.in_cluster.is_some() && !self.is_served(session, &command) {
@@ -314,6 +318,7 @@ impl Shard {
         Ok(())
     }
 
+    /// Passes a command to its handler.
     fn execute(&mut self, context: RequestContext, command: Command) -> Result<(), Fault> {
         match command {
             Command::Opened {

@@ -284,7 +284,8 @@ impl AuditLog<'_> {
         };
 
         let queue = self.view.state.queue(queue).expect("it has an effect");
-        let (queue, group) = (&*queue.name, &*queue.groups()[&group].name);
+        let group = &*queue.groups()[&group].name;
+        let queue = &*queue.name;
         tracing::info!(
             queue,
             group,

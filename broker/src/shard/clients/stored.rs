@@ -226,7 +226,9 @@ impl Shard {
                 .retain(|_, day| *day == 0 || *day + REMEMBERED_MS / DAY_MS + 1 >= now / DAY_MS);
             // A client that has been connected since yesterday may send nothing that reaches the
             // shard.
-            self.leader.clients.all(now).for_each(|(what, who, last)| noted.saw(what, who, last));
+            for (what, who, last) in self.leader.clients.all(now) {
+                noted.saw(what, who, last);
+            }
             noted.looked = now;
         }
 

@@ -34,6 +34,7 @@ impl Shard {
         self.leader.acks_held_since.map(|since| HELD_MAX.saturating_sub(runtime::since(since)))
     }
 
+    /// Whether the batch holds only a few acks, and no reply or message waits for them.
     fn has_only_idle_acks(&self) -> bool {
         let Some(mut acks) = self.log.only_settlements() else { return false };
         self.leader.replies.is_empty()

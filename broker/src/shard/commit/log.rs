@@ -30,6 +30,7 @@ pub(in crate::shard) struct Logged {
 }
 
 impl Logged {
+    /// Whether the entry moves delayed messages that are due.
     pub(super) fn moves_due(&self) -> bool {
         matches!(
             self.body,
@@ -80,6 +81,7 @@ pub(in crate::shard) struct Log {
 }
 
 impl Log {
+    /// Returns the log of a single broker, which writes to `journal`.
     pub(in crate::shard) fn new(journal: Journal<DiskFiles>) -> Log {
         Log::with(journal.batch_bytes_max(), Some(journal), Draft::records())
     }
@@ -90,6 +92,7 @@ impl Log {
         Log::with(batch_bytes_max, None, Draft::proposal(Vec::new()))
     }
 
+    /// Returns a log that begins with the empty draft `batch`.
     fn with(batch_bytes_max: usize, journal: Option<Journal<DiskFiles>>, batch: Draft) -> Log {
         Log {
             journal,
@@ -195,6 +198,7 @@ impl Log {
         self.end_entry(now, entry.body, payload_at);
     }
 
+    /// Closes the entry that is being encoded, and keeps its body for applying.
     fn end_entry(&mut self, now: Millis, body: Body, payload_at: usize) {
         let payload_end = self.batch.buffer().len();
         self.batch.end_entry();
@@ -342,6 +346,7 @@ impl Log {
         }
     }
 
+    /// Adds a group to `groups` before its first settlement or ended attempt in this batch.
     fn note_group(&mut self, group: GroupKey) {
         if self.settles.get(&group).is_none_or(Vec::is_empty)
             && self.ended.get(&group).is_none_or(Vec::is_empty)
@@ -411,6 +416,7 @@ impl Log {
         Ok((Committed { appended, entries }, sync))
     }
 
+    /// Returns the journal, which only a single broker may ask for.
     fn own_journal(&mut self) -> &mut Journal<DiskFiles> {
         self.journal.as_mut().expect("a single broker has its journal")
     }
@@ -444,6 +450,7 @@ impl Log {
         Some((turn::seal(buffer, term, serial), std::mem::take(&mut self.entries)))
     }
 
+    /// Takes the encoded batch, and begins an empty one.
     fn take_batch(&mut self) -> Draft {
         let mut memory = std::mem::take(&mut self.spare);
         if memory.capacity() == 0 {

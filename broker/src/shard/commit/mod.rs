@@ -107,10 +107,13 @@ impl Shard {
             if overflow.is_empty() {
                 return Ok(());
             }
-            overflow.into_iter().for_each(|entry| self.log.push_overflow(entry));
+            for entry in overflow {
+                self.log.push_overflow(entry);
+            }
         }
     }
 
+    /// Commits and applies one batch, after all batches in flight.
     fn write_batch(&mut self) -> Result<(), Fault> {
         if self.in_cluster.is_some() {
             return self.replicate();
@@ -246,6 +249,7 @@ impl Shard {
         }
     }
 
+    /// Counts `count` moved messages in the metrics that match their origin.
     fn count_moved(&mut self, origin: &Origin, count: u64) {
         match origin {
             Origin::Failed { queue, .. }

@@ -134,6 +134,7 @@ impl Shard {
         }
     }
 
+    /// Whether the reply fits into its connection's outbox, or the connection has closed.
     fn has_room(&self, request: &Request) -> bool {
         self.sessions
             .get(request.requester.session)

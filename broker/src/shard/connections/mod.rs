@@ -132,6 +132,7 @@ impl Shard {
         self.sessions.send(id, write)
     }
 
+    /// Cleans up after a closed connection: ends its fetches, jobs, subscriptions and leases.
     pub(super) fn closed(&mut self, session: SessionId, graceful: bool) {
         let now = self.clock.now();
         self.detect_pause(now);

@@ -226,6 +226,7 @@ pub(crate) fn for_each_item(error: &wire::Error) -> impl Iterator<Item = wire::E
     std::iter::repeat_n(error.clone(), in_full).chain(std::iter::repeat(brief(error.clone())))
 }
 
+/// Replaces an error's message and details with a reference to the earlier errors.
 fn brief(error: wire::Error) -> wire::Error {
     let message = "details omitted; see the earlier errors in this reply".to_owned();
     wire::Error { message, details: HashMap::new(), ..error }

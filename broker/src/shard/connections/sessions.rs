@@ -48,6 +48,7 @@ pub(in crate::shard) struct Sessions {
 }
 
 impl Sessions {
+    /// Returns an empty table. A cluster node sets `holds_frames`.
     pub(in crate::shard) fn new(holds_frames: bool) -> Sessions {
         Sessions {
             all: FxHashMap::default(),
@@ -58,6 +59,7 @@ impl Sessions {
         }
     }
 
+    /// Adds a connection that has completed its HELLO.
     pub(in crate::shard) fn open(
         &mut self,
         id: SessionId,
@@ -83,18 +85,22 @@ impl Sessions {
         );
     }
 
+    /// Returns a session, unless it has ended.
     pub(in crate::shard) fn get(&self, id: SessionId) -> Option<&Session> {
         self.all.get(&id)
     }
 
+    /// Returns a session for updating, unless it has ended.
     pub(in crate::shard) fn get_mut(&mut self, id: SessionId) -> Option<&mut Session> {
         self.all.get_mut(&id)
     }
 
+    /// Returns the number of sessions.
     pub(in crate::shard) fn count(&self) -> usize {
         self.all.len()
     }
 
+    /// Iterates over the sessions in arbitrary order.
     pub(in crate::shard) fn iter(&self) -> impl Iterator<Item = (SessionId, &Session)> {
         self.all.iter().map(|(id, session)| (*id, session))
     }

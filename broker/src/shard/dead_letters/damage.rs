@@ -22,6 +22,7 @@ use crate::shard::{Fault, Shard};
 pub(in crate::shard) struct Damages(BTreeMap<(QueueId, Space, u64), Damage>);
 
 impl Damages {
+    /// Records a damaged message, unless it is already known.
     pub(in crate::shard) fn note(
         &mut self,
         (queue, space): (QueueId, Space),
@@ -90,6 +91,7 @@ impl Shard {
         }
     }
 
+    /// Adds the entries that replace one damaged message with its dead letters.
     fn dead_letter_one(&mut self, id: QueueId, space: Space, number: u64, damage: &Damage) {
         let now = self.clock.now();
         let delayed = || {

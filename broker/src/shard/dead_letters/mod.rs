@@ -47,6 +47,7 @@ impl Shard {
         Ok(())
     }
 
+    /// Writes one entry with as many of `dead_letters` as fit.
     fn write_some_dead_letters(
         &mut self,
         queue: QueueId,

@@ -36,6 +36,7 @@ impl Postponed {
     }
 }
 
+/// Returns the memory that a postponed dead letter takes.
 fn memory_bytes(dead_letter: &DeadLetter) -> usize {
     size_of::<DeadLetter>() + dead_letter.error.len() + dead_letter.stack.len()
 }
@@ -68,6 +69,7 @@ impl Shard {
         self.leader.postponed.line.push_back(dead_letter);
     }
 
+    /// Adds a dead letter to the batch, and counts its estimated size.
     fn admit_to_batch(&mut self, now: Millis, dead_letter: DeadLetter) {
         let facts = self
             .state
@@ -103,6 +105,8 @@ impl Shard {
         }
     }
 
+    /// Whether a postponed dead letter must still be written, which requires that its message
+    /// exists.
     fn is_still_due(&self, dead_letter: &DeadLetter) -> bool {
         self.leader.dispatch.is_postponed(dead_letter)
             && self

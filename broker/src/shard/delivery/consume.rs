@@ -24,6 +24,7 @@ pub(super) const PREFETCH_DEFAULT: u32 = 32;
 const GROUPS_NAMED_MAX: usize = 20;
 
 impl Shard {
+    /// Handles CONSUME: opens the subscription, and queues or defers its CONSUME_ACK.
     pub(in crate::shard) fn consume(
         &mut self,
         context: RequestContext,
@@ -75,6 +76,7 @@ impl Shard {
         ));
     }
 
+    /// Sets whether the consumer's contract fingerprint is unknown in its CONSUME_ACK.
     fn completed(&self, consume: &wire::Consume, ack: wire::ConsumeAck) -> wire::ConsumeAck {
         let contract_unknown = self
             .parts
@@ -94,6 +96,7 @@ impl Shard {
         }
     }
 
+    /// Opens a tail, a stream reader or a group consumer. The inner error is the client's refusal.
     fn open_subscription(
         &mut self,
         context: RequestContext,
@@ -196,6 +199,7 @@ impl Shard {
             .map_err(|missing| self.may_create(requester.into(), name).err().unwrap_or(missing))
     }
 
+    /// Whether the queue exists and is a stream.
     pub(in crate::shard) fn is_stream(&self, queue: QueueId) -> bool {
         self.state.queue(queue).is_some_and(|queue| queue.options.mode == Mode::Stream)
     }
@@ -249,6 +253,7 @@ impl Shard {
         (!names.is_empty()).then(|| names.join(", "))
     }
 
+    /// Handles CREDIT for a consumer, a reader or a responder.
     pub(in crate::shard) fn credit(&mut self, session: SessionId, credit: &wire::Credit) {
         let key = SubscriptionKey { session, number: credit.subscription.into() };
         let bounds = Bounds {
@@ -259,6 +264,7 @@ impl Shard {
         let _ = self.leader.dispatch.credit(key, bounds) || self.parts.calls.credit(key, bounds);
     }
 
+    /// Handles UNSUBSCRIBE for a subscription of any role.
     pub(in crate::shard) fn unsubscribe(
         &mut self,
         requester: Requester,
@@ -304,6 +310,7 @@ impl Shard {
         }
     }
 
+    /// Notifies a client that the broker has ended its subscription.
     fn end_subscription(&mut self, key: SubscriptionKey, reason: wire::Error) {
         self.send_deferred_ack(key);
         self.leader.filters.tails.ended(key);
@@ -334,10 +341,12 @@ pub(in crate::shard) fn bounds(consume: &wire::Consume) -> Bounds {
     }
 }
 
+/// Returns `default` if a request left a field at zero.
 pub(super) fn or_default<T: Default + PartialEq>(given: T, default: T) -> T {
     if given == T::default() { default } else { given }
 }
 
+/// Validates the fields of a CONSUME that do not depend on the state.
 pub(super) fn check_consume(consume: &wire::Consume) -> Result<(), wire::Error> {
     if consume.role() == Role::Serve {
         return Err(ErrorCode::Unsupported

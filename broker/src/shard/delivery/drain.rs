@@ -19,6 +19,8 @@ pub(in crate::shard) struct Drain {
 }
 
 impl Shard {
+    /// Begins a drain for a graceful shutdown. A follower has nothing to drain, and drops `waiter`
+    /// at once.
     pub(in crate::shard) fn drain_for_shutdown(&mut self, waiter: oneshot::Sender<()>) {
         if !self.follows() {
             let drain = self.begin_drain();
@@ -39,6 +41,7 @@ impl Shard {
         })
     }
 
+    /// Whether this node leads and is transferring its leadership.
     fn is_handing_over(&self) -> bool {
         self.in_cluster.as_ref().is_some_and(|in_cluster| in_cluster.link.is_handing_over())
             && !self.follows()
@@ -76,6 +79,7 @@ impl Shard {
         Ok(())
     }
 
+    /// Commits the batch, and sends all frames now instead of at the end of the turn.
     fn commit_and_flush(&mut self) -> Result<(), Fault> {
         self.commit()?;
         self.confirm_leadership()?;

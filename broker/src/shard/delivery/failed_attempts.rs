@@ -41,6 +41,7 @@ struct OfQueue {
     bytes: usize,
 }
 
+/// Returns the approximate memory use of `attempts`.
 fn bytes_of(attempts: &[wire::FailedAttempt]) -> usize {
     attempts
         .iter()
@@ -49,6 +50,7 @@ fn bytes_of(attempts: &[wire::FailedAttempt]) -> usize {
 }
 
 impl OfQueue {
+    /// Adds an attempt, and drops the message's oldest one if it has too many.
     fn add(&mut self, message: (Seq, GroupId), attempt: wire::FailedAttempt) {
         let attempts = self.messages.entry(message).or_default();
         self.bytes -= bytes_of(attempts);
@@ -77,6 +79,7 @@ impl FailedAttempts {
             .map_or(&[], Vec::as_slice)
     }
 
+    /// Adds an attempt, and evicts others if that exceeds the memory limit.
     fn add(&mut self, key: GroupKey, seq: Seq, attempt: wire::FailedAttempt) {
         self.queues.entry(key.queue).or_default();
         self.change(key.queue, |queue| queue.add((seq, key.group), attempt));
@@ -149,7 +152,9 @@ impl FailedAttempts {
             if queue.messages.len() <= seqs.len() {
                 queue.forget(0, Seq::MAX, is_settled(id));
             } else {
-                seqs.iter().for_each(|seq| queue.forget(*seq, *seq, is_settled(id)));
+                for seq in seqs.iter() {
+                    queue.forget(*seq, *seq, is_settled(id));
+                }
             }
         });
     }

@@ -55,6 +55,7 @@ impl Fetch {
         self.requester.request_id.is_some()
     }
 
+    /// Returns the session that sent the fetch.
     pub(in crate::shard) fn session(&self) -> SessionId {
         self.requester.session
     }
@@ -101,6 +102,7 @@ impl Fetches {
         std::mem::take(&mut self.postponed).into_iter().map(Reply::Fetch)
     }
 
+    /// Returns the waiting fetches of a session.
     fn of(&self, session: SessionId) -> impl Iterator<Item = (SubscriptionKey, &LongPoll)> {
         self.waiting
             .range(SubscriptionKey::pull(session, 0)..)
@@ -108,11 +110,13 @@ impl Fetches {
             .map(|(key, w)| (*key, w))
     }
 
+    /// Returns the subscription key for a new pull.
     fn begin(&mut self, session: SessionId) -> SubscriptionKey {
         self.begun += 1;
         SubscriptionKey::pull(session, self.begun)
     }
 
+    /// Makes a fetch wait for a message until the time `until`.
     fn wait(&mut self, key: SubscriptionKey, fetch: &Fetch, until: Millis) {
         let for_receipts = fetch.receipts.map(|_| (fetch.subscribe.group, Vec::new()));
         self.put_back(
@@ -126,11 +130,13 @@ impl Fetches {
         );
     }
 
+    /// Inserts a waiting fetch and its deadline.
     fn put_back(&mut self, key: SubscriptionKey, waiting: LongPoll) {
         self.deadlines.insert((waiting.until, key));
         self.waiting.insert(key, waiting);
     }
 
+    /// Removes a waiting fetch and its deadline.
     fn take(&mut self, key: SubscriptionKey) -> Option<LongPoll> {
         let waiting = self.waiting.remove(&key)?;
         self.deadlines.remove(&(waiting.until, key));
@@ -167,6 +173,7 @@ impl Fetches {
     }
 }
 
+/// Appends a delivery to a FETCHED payload.
 fn put_fetched(fetched: &mut Deliveries, delivery: &Delivery, stored: &[u8]) {
     put_delivered(&mut fetched.bytes, FETCHED_MESSAGES, delivery, stored);
     fetched.leases.push(delivery.lease_id.counter);
@@ -194,6 +201,7 @@ impl Shard {
         )
     }
 
+    /// Handles FETCH. It takes its place among the replies, and gets its messages after the commit.
     pub(in crate::shard) fn fetch(
         &mut self,
         requester: Requester,
@@ -210,6 +218,7 @@ impl Shard {
         self.leader.replies.push(reply);
     }
 
+    /// Validates a FETCH, and resolves its group, visibility timeout and deadline.
     fn plan_fetch(
         &mut self,
         requester: Requester,
@@ -248,6 +257,7 @@ impl Shard {
         Ok(Fetch { requester, subscribe, detached: fetch.detached, receipts, until, end: None })
     }
 
+    /// Validates the fields of a FETCH, and the limit on its connection's waiting fetches.
     pub(super) fn check_fetch(
         &self,
         requester: Requester,
@@ -387,6 +397,8 @@ impl Shard {
         });
     }
 
+    /// Closes a fetch's pull and sends its FETCHED. A reply with receipts is held until its leases
+    /// are written.
     fn end_fetch(
         &mut self,
         now: Millis,

@@ -53,6 +53,7 @@ impl Shard {
         demanded.inspect_err(|error| self.note_forbidden(session, Opcode::Consume, stream, error))
     }
 
+    /// Counts a permission error for the audit trail.
     #[cold]
     fn note_forbidden(&self, session: SessionId, opcode: Opcode, queue: &str, error: &wire::Error) {
         if let Some(session) = self.sessions.get(session) {

@@ -316,6 +316,7 @@ impl Shard {
         Ok(bytes)
     }
 
+    /// Sends a MESSAGE frame unless it is empty, and keeps its buffer for reuse.
     fn send_frame(&mut self, now: Millis, key: SubscriptionKey, mut frame: Deliveries) {
         // Skip a frame that contains only the subscription number.
         if frame.bytes.len() > 1 + varint_len(key.number) {
@@ -340,6 +341,7 @@ impl Shard {
         }
     }
 
+    /// Handles a PEEK without a filter, which returns messages without leasing them.
     pub(super) fn peek(&mut self, requester: Requester, peek: &wire::Peek) -> Result<(), Fault> {
         let (id, seqs) = match queue_of(&self.state, &peek.queue) {
             Ok(queue) => {
@@ -362,6 +364,7 @@ impl Shard {
     }
 }
 
+/// Resets `frame` to a `Deliver` that contains only the subscription number.
 fn begin_frame(frame: &mut Vec<u8>, key: SubscriptionKey) {
     frame.clear();
     field_varint(frame, 1, key.number);

@@ -33,6 +33,7 @@ pub(in crate::shard) enum Missing<'a> {
     Group(&'a Queue, &'a str, Option<&'a wire::StartAt>),
 }
 
+/// Returns the queue and group of a command that may create a group.
 fn named(command: &Command) -> Option<Named<'_>> {
     match command {
         Command::Consume(_, consume) if consume.role() == Role::Consume => Some(Named {

@@ -55,6 +55,7 @@ impl Shard {
         Ok(self.begin_reading(key, id, start, consume))
     }
 
+    /// Opens a reader in dispatch at the position `from`.
     fn begin_reading(
         &mut self,
         key: SubscriptionKey,

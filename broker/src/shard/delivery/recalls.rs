@@ -36,6 +36,7 @@ impl Shard {
         }
     }
 
+    /// Sends a RECALL with the text and cancel flag for this kind of notice.
     fn send_recall(&mut self, session: SessionId, kind: NoticeKind, leases: &[LeaseId]) {
         let (ended, cancel) = match kind {
             NoticeKind::Wanted => ("", false),
@@ -50,6 +51,8 @@ impl Shard {
         self.send_recall_frames(session, leases, ended, cancel);
     }
 
+    /// Sends RECALL frames for `leases`. `ended` is why they ended, or empty to ask for their
+    /// return. `cancel` asks the client to stop their handlers.
     pub(super) fn send_recall_frames(
         &mut self,
         session: SessionId,

@@ -59,6 +59,7 @@ struct Answer {
 }
 
 impl LeasedAnswers {
+    /// Whether no reply is waiting.
     pub(super) fn is_empty(&self) -> bool {
         self.new.is_empty() && self.in_batch.is_empty()
     }
@@ -210,6 +211,8 @@ impl Shard {
         Ok(is_read)
     }
 
+    /// Settles or hides the messages of a front end's receipts, and replies with the outcome for
+    /// each.
     pub(in crate::shard) fn redeem(
         &mut self,
         requester: Requester,
@@ -256,6 +259,7 @@ impl Shard {
         if is_alone { self.commit() } else { Ok(()) }
     }
 
+    /// Redeems one verified receipt, and adds the resulting proposal to the batch.
     fn redeem_one(
         &mut self,
         session: SessionId,
@@ -300,6 +304,7 @@ fn signature(key: &[u8; 16], content: &[u8]) -> impl AsRef<[u8]> + use<> {
     Sha256::new().chain_update(key).chain_update(content).finalize()
 }
 
+/// Encodes a receipt and appends its signature.
 fn signed(key: &[u8; 16], receipt: &Receipt) -> [u8; CONTENT_BYTES + SIGNATURE_BYTES] {
     let Receipt { group, seq, arrived_at, attempt, lease: (epoch, lease) } = *receipt;
     let mut bytes = [0; CONTENT_BYTES + SIGNATURE_BYTES];
@@ -316,6 +321,7 @@ fn signed(key: &[u8; 16], receipt: &Receipt) -> [u8; CONTENT_BYTES + SIGNATURE_B
     bytes
 }
 
+/// Decodes a receipt, or returns `None` if its signature is wrong.
 fn verified(key: &[u8; 16], queue: QueueId, bytes: &[u8]) -> Option<Receipt> {
     let (content, given) = bytes.split_at_checked(CONTENT_BYTES)?;
     bool::from(signature(key, content).as_ref()[..SIGNATURE_BYTES].ct_eq(given)).then_some(())?;

@@ -41,6 +41,7 @@ fn result_version<'a>(
     versions.find(|version| version.contract.result_type().is_some())
 }
 
+/// Returns the error for a strict queue without a result type.
 fn no_result_type(queue: &str) -> wire::Error {
     let text = format!(
         "queue `{queue}` is strict and has no result type; register one: qwer-q contract register \
@@ -69,6 +70,7 @@ impl Shard {
         if has_result_type { Ok(()) } else { Err(no_result_type(name)) }
     }
 
+    /// Handles an ACK with a result, which must name exactly one lease.
     pub(super) fn ack_with_result(
         &mut self,
         now: Millis,
@@ -120,6 +122,7 @@ impl Shard {
         ))
     }
 
+    /// Acknowledges a message with its result, or dead-letters it if the result is invalid.
     fn end_with_result(
         &mut self,
         now: Millis,

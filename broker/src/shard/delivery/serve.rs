@@ -13,6 +13,7 @@ use crate::shard::connections::reply;
 use crate::shard::{Fault, Shard};
 
 impl Shard {
+    /// Handles a CONSUME with the role SERVE, which registers a responder.
     pub(super) fn serve_calls(
         &mut self,
         requester: Requester,

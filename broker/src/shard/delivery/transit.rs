@@ -56,6 +56,7 @@ struct Frame {
 }
 
 impl Transits {
+    /// Schedules progress checks for a connection, unless it already has them.
     fn list(&mut self, now: Millis, session: SessionId, transit: &mut Transit) {
         if !std::mem::replace(&mut transit.is_listed, true) {
             self.sessions.push(session);
@@ -99,8 +100,11 @@ impl Transit {
 }
 
 impl Frame {
+    /// Restarts the leases in the frame.
     fn renew(&mut self, dispatch: &mut Dispatch, now: Millis) {
-        self.leases.iter().for_each(|counter| dispatch.renew(now, *counter));
+        for counter in &self.leases {
+            dispatch.renew(now, *counter);
+        }
         self.begun = now;
     }
 }

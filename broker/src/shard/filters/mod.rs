@@ -31,6 +31,7 @@ pub(super) struct Filters {
 
 impl Filters {
     pub(super) fn begin_turn(&mut self) {
-        (self.of_groups, self.of_tails) = Default::default();
+        self.of_groups = Budget::default();
+        self.of_tails = Budget::default();
     }
 }

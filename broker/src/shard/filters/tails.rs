@@ -39,7 +39,9 @@ impl Tails {
     }
 
     pub(in crate::shard) fn closed(&mut self, session: SessionId) {
-        self.of(session).collect::<Vec<_>>().into_iter().for_each(|key| self.ended(key));
+        for key in self.of(session).collect::<Vec<_>>() {
+            self.ended(key);
+        }
     }
 }
 

@@ -39,7 +39,8 @@ impl Claim {
         self.traffic =
             self.traffic - self.traffic.div_ceil(HOUR.span_ms() / STEP_MS) + traffic(sample);
         if severity >= self.severity || now >= self.last_problem_at + HOUR.span_ms() {
-            (self.severity, self.last_problem_at) = (severity, now);
+            self.severity = severity;
+            self.last_problem_at = now;
         }
     }
 

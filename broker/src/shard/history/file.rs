@@ -2,7 +2,7 @@
 //! it.
 //!
 //! Nothing else reads it, and nothing depends on it. So it is not synced, and a file that is not
-//! sound is ignored. All numbers are little-endian:
+//! valid is ignored. All numbers are little-endian:
 //!
 //! ```text
 //! file    "QWERQHIS", version: u32, the broker's series, count: u32, (queue id: u32, series)*, count: u32, mark*, CRC-32C of all that: u32, times?
@@ -87,7 +87,9 @@ pub(super) fn write(history: &History, file: impl Write) -> io::Result<()> {
     }
 
     put_count(&mut out, history.marks.0.len());
-    history.marks.0.iter().for_each(|mark| put_mark(&mut out, mark));
+    for mark in &history.marks.0 {
+        put_mark(&mut out, mark);
+    }
     file.write_all(&out)?;
     let checksum = file.crc32c();
     file.write_all(&checksum.to_le_bytes())?;

@@ -122,14 +122,17 @@ impl Shard {
         let created_at = |queue: &QueueId| state.queue(*queue).map(|queue| queue.created_at);
         let History { broker, queues, marks } = &mut recorder.history;
         queues.retain(|queue, series| created_at(queue) == Some(series.created_at));
-        queues.values_mut().chain([broker]).for_each(|series| series.forget_after(now));
+        for series in queues.values_mut().chain([broker]) {
+            series.forget_after(now);
+        }
         marks.0.retain(|mark| {
             mark.at <= now
                 && mark.queue.is_none_or(|queue| created_at(&queue).is_some_and(|at| at <= mark.at))
         });
         marks.add(Mark::new(now, Kind::Start, None, "", what));
         recorder.queues.retain(|queue, _| created_at(queue).is_some());
-        (recorder.phase, recorder.done) = (Phase::Due, now / STEP_MS);
+        recorder.phase = Phase::Due;
+        recorder.done = now / STEP_MS;
     }
 
     /// Ends recording when the shard stops. A last pass samples the incomplete step.
@@ -196,7 +199,8 @@ impl Shard {
             surroundings,
         };
         self.history.deliveries = self.deliveries();
-        (self.history.phase, self.history.has_entries) = (Phase::Sampling(Box::new(pass)), false);
+        self.history.phase = Phase::Sampling(Box::new(pass));
+        self.history.has_entries = false;
     }
 
     fn continue_pass(&mut self) {

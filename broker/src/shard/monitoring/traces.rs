@@ -60,7 +60,9 @@ impl Traces {
         let Some(tracer) = &self.tracer else { return };
         let ended = runtime::now();
         self.committed = Some((started, ended));
-        self.acking.drain(..).for_each(|span| tracer.ended(Span { ended, ..span }));
+        for span in self.acking.drain(..) {
+            tracer.ended(Span { ended, ..span });
+        }
     }
 
     /// Takes the ack spans of a batch whose commit overlaps. Pass them to [`Self::arrived`] once it
@@ -120,7 +122,9 @@ impl Traces {
                 error: if work == Work::Validate { publish.error.clone() } else { None },
                 ..publish.clone()
             };
-            checked.iter().for_each(|times| tracer.ended(part(Work::Validate, *times)));
+            if let Some(times) = checked {
+                tracer.ended(part(Work::Validate, *times));
+            }
             self.committed
                 .iter()
                 .filter(|_| is_stored)
@@ -169,7 +173,9 @@ impl Traces {
         let Some(tracer) = &self.tracer else { return };
         if !self.delivering.is_empty() {
             let ended = runtime::now();
-            self.delivering.drain(..).for_each(|span| tracer.ended(Span { ended, ..span }));
+            for span in self.delivering.drain(..) {
+                tracer.ended(Span { ended, ..span });
+            }
         }
     }
 

@@ -54,6 +54,7 @@ impl Job for CancelById {
 }
 
 impl Shard {
+    /// Handles CANCEL_DELAYED, by delay key or by id.
     pub(in crate::shard) fn cancel_delayed(
         &mut self,
         requester: Requester,
@@ -76,6 +77,7 @@ impl Shard {
         Ok(())
     }
 
+    /// Cancels the delayed message that holds `delay_key`, if there is one.
     fn cancel_by_key(&mut self, requester: Requester, queue: QueueId, delay_key: &str) {
         let now = self.clock.now();
         // A message can only have a delay key if all nodes read format 4, so no format check is
@@ -118,6 +120,7 @@ impl Shard {
         Ok(true)
     }
 
+    /// Queues the reply to a cancel.
     fn answer_cancel(&mut self, requester: Requester, removed: bool) {
         self.leader.replies.push(reply::frame(
             requester,
@@ -127,6 +130,7 @@ impl Shard {
     }
 }
 
+/// Checks that a cancel names exactly one valid delay key or id.
 fn check(cancel: &wire::CancelDelayed) -> Result<(), wire::Error> {
     let text = match (cancel.delay_key.len(), cancel.id.len()) {
         (1..=DELAY_KEY_BYTES_MAX, 0) | (0, MESSAGE_ID_BYTES) => return Ok(()),

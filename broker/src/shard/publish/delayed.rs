@@ -47,6 +47,7 @@ impl Shard {
         Ok(())
     }
 
+    /// Returns the size limit of a queue's messages, including the attachment.
     fn largest_message(&self, queue: QueueId) -> usize {
         let without_attachment =
             self.state.queue(queue).map_or(0, |queue| queue.options.max_message_bytes as usize);

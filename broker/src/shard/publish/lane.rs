@@ -28,7 +28,9 @@ pub(super) fn assign_lanes(
         Some(read) => read.lanes,
         None => read_lanes(parts, queue, |contract, path| command.read_lanes(contract, path))?,
     };
-    command.publish.items.iter_mut().zip(lanes).for_each(|(item, lane)| item.lane = lane);
+    for (item, lane) in command.publish.items.iter_mut().zip(lanes) {
+        item.lane = lane;
+    }
     Ok(())
 }
 
@@ -50,6 +52,8 @@ pub(in crate::shard) fn assign_lane(
     Ok(())
 }
 
+/// Reads lanes from payloads with `read`. Fails if the queue has no contract with the `lane_by`
+/// field.
 fn read_lanes(
     parts: &Parts,
     queue: &Queue,

@@ -241,6 +241,7 @@ impl Shard {
         given_id(&item.id).unwrap_or_else(|| self.ids.next(now, queue))
     }
 
+    /// Refuses every item of a publish with the same error.
     fn refuse_publish(&mut self, command: &mut PublishCommand, error: &wire::Error) {
         for _ in &command.publish.items {
             self.parts.metrics.checked(&command.publish.queue, error);
@@ -250,6 +251,8 @@ impl Shard {
         self.reply_publish(command, items);
     }
 
+    /// Reports refusals and warnings to the metrics, and queues the PUBLISH_ACK for after the
+    /// commit.
     fn reply_publish(&mut self, command: &mut PublishCommand, items: Vec<ItemReply>) {
         // For a queue without a contract, every fingerprint is unknown.
         if command.contract_unknown
@@ -294,6 +297,7 @@ fn too_large_for_batch(publish: &wire::Publish, bytes: usize) -> wire::Error {
     ErrorCode::InvalidArgument.with(text)
 }
 
+/// Returns the fields of an item that are stored and delivered.
 fn content(
     item: &PublishItem,
     id: MessageId,
@@ -373,6 +377,7 @@ fn batch_bytes(items: &[PublishItem]) -> usize {
     items.iter().map(of).sum()
 }
 
+/// Returns the attributes of an item that the core's admission needs.
 fn new_message(item: &PublishItem, size: u64) -> NewMessage<'_> {
     NewMessage { size, lane: &item.lane, idempotency_key: &item.idempotency_key }
 }
@@ -420,6 +425,7 @@ fn given_id(id: &[u8]) -> Option<MessageId> {
     id.try_into().ok().map(MessageId)
 }
 
+/// Checks that an optional message id has the right length.
 fn check_id(id: &Bytes) -> Result<(), wire::Error> {
     if id.is_empty() || id.len() == MESSAGE_ID_BYTES {
         return Ok(());

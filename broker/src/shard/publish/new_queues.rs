@@ -60,6 +60,7 @@ impl Shard {
         Ok(())
     }
 
+    /// Adds the entry that creates a queue, unless the batch already has one for that name.
     fn push_queue(&mut self, context: RequestContext, name: String, mut body: Body) {
         let before = u32::try_from(self.leader.waiting.new_queues.len()).expect("a batch is small");
         if self.leader.waiting.new_queues.insert(name) {

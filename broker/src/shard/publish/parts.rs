@@ -162,7 +162,7 @@ impl Shard {
         Some(set)
     }
 
-    /// The relation of an admitted part. Returns `None` if the part is late.
+    /// Links an admitted part to its set. Returns `None` if the part is late.
     pub(super) fn new_part(
         &self,
         pending: &Pending,

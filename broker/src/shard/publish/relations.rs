@@ -1,8 +1,8 @@
 //! The options of a message that relate it to others: `max_delay_ms`, `unique_key`, `parts` and
 //! `part`.
 //!
-//! It checks them, and says what an admitted item becomes by them. The rules are in the core:
-//! `admit/relations.rs`, `state/parts.rs` and `dispatch/unique_keys.rs`.
+//! This module validates them, and resolves their effect on an admitted item. The rules are in the
+//! core: `admit/relations.rs`, `state/parts.rs` and `dispatch/unique_keys.rs`.
 
 use std::hash::{BuildHasher, RandomState};
 
@@ -28,7 +28,7 @@ use crate::shard::context::RequestContext;
 pub(in crate::shard) const PARTS_HEADERS: [&str; crate::limits::PARTS_HEADERS] =
     [COUNT_HEADER, ACKNOWLEDGED_HEADER, FAILED_HEADER, MISSING_HEADER];
 
-/// What these headers or the numbers of a relation take in a batch at most.
+/// The maximum encoded size of these headers, or of the numeric fields of a relation.
 const RELATION_BYTES: usize = 192;
 
 /// Converts a set to its wire form.
@@ -243,6 +243,7 @@ impl Shard {
             .then(|| self.build_related_item(context, pending, queue, item, now, id))
     }
 
+    /// Computes the due time, the set and the part of an admitted item.
     #[cold]
     fn build_related_item(
         &self,
@@ -339,6 +340,7 @@ fn check(item: &PublishItem) -> Result<(), wire::Error> {
     check_id(&part.id)
 }
 
+/// Validates the `parts` option of a waiting message.
 fn check_parts(item: &PublishItem, parts: &wire::Parts) -> Result<(), wire::Error> {
     if parts.count > PARTS_MAX {
         return Err(invalid(format!(
@@ -374,6 +376,7 @@ fn check_parts(item: &PublishItem, parts: &wire::Parts) -> Result<(), wire::Erro
     }
 }
 
+/// Returns an `invalid-argument` error.
 pub(super) fn invalid(text: impl Into<String>) -> wire::Error {
     ErrorCode::InvalidArgument.with(text)
 }

@@ -124,6 +124,7 @@ pub(in crate::shard) struct Accepted {
     warning: Option<wire::Error>,
 }
 
+/// Validates a schedule's message against the queue's contract, and assigns its lane.
 fn accepted(
     parts: &Parts,
     formats: FormatGate<'_>,

@@ -112,6 +112,7 @@ impl Shard {
         if is_exclusive { self.apply_pending() } else { Ok(()) }
     }
 
+    /// Adds the entry that raises the expiry and priority of one stored message to `wanted`.
     fn upgrade(
         &mut self,
         now: Millis,

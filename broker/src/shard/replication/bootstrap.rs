@@ -34,7 +34,7 @@ impl Bootstrap {
         })?;
         let mut observers = Observers::default();
         loop {
-            let command = commands.recv().expect("the parts hold a sender");
+            let command = commands.recv().expect("`deps` holds a sender");
             match &command {
                 Command::Stop => {
                     observers.close();

@@ -54,7 +54,9 @@ impl Observers {
 
     /// Closes all observers.
     pub(super) fn close(&mut self) {
-        self.outboxes.drain().for_each(|(_, outbox)| outbox.close());
+        for (_, outbox) in self.outboxes.drain() {
+            outbox.close();
+        }
     }
 }
 

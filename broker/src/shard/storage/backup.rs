@@ -270,7 +270,8 @@ impl Shard {
         } else {
             Duration::ZERO
         };
-        (running.requester, running.sent_at) = (None, runtime::now());
+        running.requester = None;
+        running.sent_at = runtime::now();
         running.offset += data.len() as u64;
         if last {
             running.stage = Stage::Sent;
@@ -434,8 +435,8 @@ mod tests {
         let stalls: Problem =
             |shard| shard.leader.backups.running.as_mut().unwrap().sent_at -= STALL_TIMEOUT;
         let fills: Problem = |shard| {
-            (shard.space.shortage, shard.space.checked_at) =
-                (crate::store::Shortage(1), runtime::now() + Duration::from_secs(3_600))
+            shard.space.shortage = crate::store::Shortage(1);
+            shard.space.checked_at = runtime::now() + Duration::from_secs(3_600);
         };
         let data = tempfile::tempdir().unwrap();
         let mut stepped = Stepped::start(data.path());

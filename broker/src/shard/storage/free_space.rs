@@ -66,7 +66,9 @@ impl FreeSpace {
     pub(super) fn begins_check(&mut self, coming: u64) -> bool {
         let is_due = self.until_check().is_zero() || coming.abs_diff(self.coming) >= INTERVAL_BYTES;
         if is_due {
-            (self.checked_at, self.coming, self.grown) = (runtime::now(), coming, 0);
+            self.checked_at = runtime::now();
+            self.coming = coming;
+            self.grown = 0;
         }
         is_due
     }
@@ -81,7 +83,8 @@ impl FreeSpace {
                  is too low"
             );
         }
-        (self.room, self.shortage) = (room, shortage);
+        self.room = room;
+        self.shortage = shortage;
     }
 }
 

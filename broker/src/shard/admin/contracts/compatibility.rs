@@ -120,7 +120,8 @@ impl Planner<'_> {
         // starts enforcing them intends these refusals.
         if rules == Rules::Enforce && queue.options.rules == Rules::Enforce {
             for finding in checked.findings.iter_mut().filter(|finding| is_stricter_rule(finding)) {
-                (finding.breaks_new_readers, checked.refused) = (true, true);
+                finding.breaks_new_readers = true;
+                checked.refused = true;
             }
             checked.findings.sort_by_key(|finding| (!is_break(finding), is_stricter_rule(finding)));
         }

@@ -216,7 +216,8 @@ impl Admin<'_> {
     /// purged, so clients may publish them again.
     fn forget_keys(&mut self, source: &str, messages: &BTreeSet<(Seq, MessageId)>) {
         let Some(queue) = self.view.state.queue_named(source) else { return };
-        let (queue, remembered) = (queue.id, queue.remembered_among(messages));
+        let remembered = queue.remembered_among(messages);
+        let queue = queue.id;
         for seqs in remembered.chunks(MESSAGES_PER_ENTRY_MAX) {
             self.log
                 .push(self.view.clock.now(), Body::KeysForgotten { queue, seqs: seqs.to_vec() });

@@ -212,7 +212,8 @@ impl Admin<'_> {
                 break;
             };
 
-            (step.cursor.after_due, step.cursor.after_number) = (key.due, key.number);
+            step.cursor.after_due = key.due;
+            step.cursor.after_number = key.number;
             if !step.is_in_lane(message.properties.lane) || key.number >= step.cursor.end_delayed {
                 continue;
             }

@@ -98,9 +98,13 @@ impl Committer<'_> {
         notes.extend(note);
         let pause = plans[0].reply.pause.take();
         for Plan { creation, change, .. } in plans {
-            creation.into_iter().for_each(|body| self.push_change(body));
+            if let Some(body) = creation {
+                self.push_change(body);
+            }
             if let Some((bodies, record)) = change {
-                bodies.into_iter().for_each(|body| self.push(body));
+                for body in bodies {
+                    self.push(body);
+                }
                 self.push_record(record);
             }
         }

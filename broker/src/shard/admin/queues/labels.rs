@@ -51,7 +51,9 @@ impl Committer<'_> {
             .with_labels(self.planner().plan_update(queue, &change.options)?, &change.labels)?;
         let updated = Body::QueueUpdated { queue: queue.id, options };
         let extended = self.planner().plan_ttl_extension(queue, change)?;
-        extended.into_iter().for_each(|body| self.push(body));
+        if let Some(body) = extended {
+            self.push(body);
+        }
         self.commit_change(updated)?;
         self.planner().follow_policy(&change.name);
         Ok(wire::Done::default())

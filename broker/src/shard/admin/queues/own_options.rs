@@ -31,7 +31,8 @@ pub(in crate::shard::admin) fn changed(
     }
 
     if options.retry_backoff_first_ms.is_none() || options.retry_backoff_max_ms.is_none() {
-        (options.retry_backoff_first_ms, options.retry_backoff_max_ms) = (None, None);
+        options.retry_backoff_first_ms = None;
+        options.retry_backoff_max_ms = None;
     }
     for option in scope.options() {
         option.transfer(&mut set, &mut options);

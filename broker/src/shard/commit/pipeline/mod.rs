@@ -127,6 +127,7 @@ enum Target {
 }
 
 impl InFlight {
+    /// Whether the batch's own sync has finished. Always `false` for a proposal.
     fn is_synced(&self) -> bool {
         matches!(self.target, Target::Disk { synced: Some(_), .. })
     }
@@ -166,6 +167,7 @@ impl Syncers {
 }
 
 impl Pipeline {
+    /// Returns an empty pipeline.
     pub(in crate::shard) fn new(commits: Commits) -> Pipeline {
         let is_slow = commits == Commits::Overlapped;
         Pipeline {
@@ -203,6 +205,7 @@ impl Pipeline {
         self.in_flight.iter().any(|in_flight| in_flight.batch.moves_due)
     }
 
+    /// Whether no batch is in flight.
     pub(in crate::shard) fn is_empty(&self) -> bool {
         self.in_flight.is_empty()
     }
@@ -305,6 +308,7 @@ impl Pipeline {
 }
 
 impl Reply {
+    /// Returns the recipient.
     fn session(&self) -> SessionId {
         match self {
             Reply::Publish(reply) => reply.requester.session,
@@ -468,6 +472,7 @@ impl Shard {
         Ok(())
     }
 
+    /// Waits until the oldest batch is committed, and completes it.
     fn await_oldest(&mut self) -> Result<(), Fault> {
         if let Some((serial, since)) = self.leader.pipeline.oldest_proposal() {
             let place = self.await_proposal(serial, since)?;
@@ -477,6 +482,7 @@ impl Shard {
         self.arrived_on_disk()
     }
 
+    /// Completes the oldest batch, which must be synced.
     fn arrived_on_disk(&mut self) -> Result<(), Fault> {
         let InFlight { target, batch } =
             self.leader.pipeline.in_flight.pop_front().expect("one has arrived");

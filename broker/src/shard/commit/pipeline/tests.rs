@@ -269,8 +269,8 @@ async fn a_fast_disk_syncs_a_small_batch_in_its_turn_and_a_large_one_beside_the_
     let mut stepped = start(data.path()).await;
     let mut syncs = Syncs::of(&mut stepped.shard);
     let turn = |stepped: &mut Stepped, number, payload: &str| {
-        (stepped.shard.leader.pipeline.mean_commit, stepped.shard.leader.pipeline.is_slow) =
-            (Duration::ZERO, false);
+        stepped.shard.leader.pipeline.mean_commit = Duration::ZERO;
+        stepped.shard.leader.pipeline.is_slow = false;
         stepped.publish(number, "orders", item(payload));
         stepped.turn();
     };

@@ -381,8 +381,12 @@ impl<'a> Explainer<'a> {
                 add("blocked_by_cause", &because.name());
             }
             Obstacle::IsolatedSuspect { after, remaining_ms } => {
-                after.iter().for_each(|seq| add("suspect_in_flight", seq));
-                remaining_ms.iter().for_each(|remaining| add("remaining_ms", remaining));
+                if let Some(seq) = after {
+                    add("suspect_in_flight", seq);
+                }
+                if let Some(remaining) = remaining_ms {
+                    add("remaining_ms", remaining);
+                }
             }
             Obstacle::NoCredit(consumers) | Obstacle::SilentConsumers(consumers) => {
                 add("consumers", &consumers.all);

@@ -213,7 +213,8 @@ pub(super) fn merged(entries: Vec<wire::Tracked>) -> Vec<wire::Tracked> {
     for letter in letters {
         match ended.remove(&identity(&letter)).map(|at| &mut others[at]) {
             Some(record) if record.record.is_some() => {
-                (record.state, record.dead_letter_queue) = (letter.state, letter.dead_letter_queue)
+                record.state = letter.state;
+                record.dead_letter_queue = letter.dead_letter_queue;
             }
             Some(settled) => *settled = letter,
             None => others.push(letter),

@@ -243,7 +243,8 @@ impl FindJob {
     /// Ends the scan of the current location, and continues with the source at this index.
     fn go_to(&mut self, shelf: usize) {
         self.has_more |= self.has_enough();
-        (self.stage, self.hits_here) = (Stage::Before(shelf), 0);
+        self.stage = Stage::Before(shelf);
+        self.hits_here = 0;
     }
 
     fn count(&mut self, meter: &mut Meter, bytes: usize) {

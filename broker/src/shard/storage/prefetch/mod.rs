@@ -148,7 +148,9 @@ impl Prefetch {
                 break;
             }
         }
-        parts.iter().for_each(|part| self.request(*part));
+        for part in &parts {
+            self.request(*part);
+        }
         parts.is_empty()
     }
 
@@ -222,7 +224,9 @@ impl Prefetch {
         {
             self.known = Known { since: self.known.since, ..Known::default() };
         }
-        parts.into_iter().for_each(|part| self.known.add(queue, part));
+        for part in parts {
+            self.known.add(queue, part);
+        }
     }
 
     fn request(&mut self, request: Request) {

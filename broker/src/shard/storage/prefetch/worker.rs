@@ -94,7 +94,8 @@ fn read(store: &StoreReader, requests: &mut VecDeque<Request>) -> Prefetched {
         let (seqs, bytes) = store.prefetch(first, bytes).unwrap_or((from..from + 1, 0));
         match done.parts.last_mut() {
             Some(last) if last.seqs.end == seqs.start => {
-                (last.seqs.end, last.bytes) = (seqs.end, last.bytes + bytes)
+                last.seqs.end = seqs.end;
+                last.bytes = last.bytes + bytes;
             }
             _ => done.parts.push(Part { seqs, bytes, is_ahead }),
         }
