@@ -557,7 +557,7 @@ impl Reader<'_> {
             return Ok(done);
         }
 
-        self.shared.send(Command::Unheard(self.client.session));
+        self.shared.send(Command::ReadsPaused(self.client.session));
         let done = loop {
             match running_time::timeout(LIVENESS_INTERVAL, &mut wait).await {
                 Some(done) => break Ok(done),
@@ -569,7 +569,7 @@ impl Reader<'_> {
                 None => {}
             }
         };
-        self.shared.send(Command::Listening(self.client.session));
+        self.shared.send(Command::ReadsResumed(self.client.session));
         done
     }
 
@@ -948,7 +948,7 @@ mod tests {
         assert!(matches!(inbox.try_recv(), Ok(Command::Opened { .. })));
         assert!(matches!(inbox.try_recv(), Ok(Command::Publish(_))), "a small one never waits");
         assert!(
-            matches!(inbox.try_recv(), Ok(Command::Unheard(_))),
+            matches!(inbox.try_recv(), Ok(Command::ReadsPaused(_))),
             "leases do not run out meanwhile"
         );
         assert!(inbox.try_recv().is_err() && !sending.is_finished());
@@ -958,7 +958,7 @@ mod tests {
         tokio::time::sleep(Duration::from_millis(1)).await;
         let mut heard =
             inbox.try_iter().filter(|command| !matches!(command, Command::Heartbeat(_)));
-        assert!(matches!(heard.next(), Some(Command::Listening(_))));
+        assert!(matches!(heard.next(), Some(Command::ReadsResumed(_))));
         assert!(matches!(heard.next(), Some(Command::Publish(_))));
     }
 

@@ -496,7 +496,7 @@ pub(crate) async fn submit_publish(
     }
 
     // Take the permit after validation, so that slow rules do not hold it while others wait.
-    if let Some(place) = &mut command.place {
+    if let Some(place) = &mut command.permit {
         place.wait_for_inbox(&shared.budget.at_shard).await;
     }
     shared.send(Command::Publish(command));

@@ -53,7 +53,7 @@ pub(super) async fn check(
 ) {
     let now_ms = arrival_ms(command.received);
     let began = Instant::now();
-    let holds_memory = command.place.as_ref().is_some_and(|place| !place.is_in_allowance());
+    let holds_memory = command.permit.as_ref().is_some_and(|place| !place.is_in_allowance());
     let mut now = began;
     let mut skips_rules = false;
     let mut error_bytes = 0;

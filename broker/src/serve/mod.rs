@@ -23,7 +23,7 @@ use crate::limits::{
 use crate::metrics::Metrics;
 use crate::net::{self, Phase};
 use crate::policies::Policies;
-use crate::shard::{Command, Ended, Fault, Parts, Shard, StartError, Started, Unsaved};
+use crate::shard::{Command, Ended, Fault, Shard, ShardDeps, StartError, Started, Unsaved};
 use crate::tls::{Peers, Tls, TlsConfig};
 use crate::token::Tokens;
 use crate::traces::Tracer;
@@ -261,7 +261,7 @@ async fn serve_until_stopped(
     let threads: Result<Vec<Threads>, _> =
         front_ends.iter().map(|front_end| Threads::start(front_end.name)).collect();
     let threads = threads.map_err(|_| ServeError::Lost { what: "HTTP threads" })?;
-    let parts = Parts {
+    let deps = ShardDeps {
         config: Arc::clone(&config),
         metrics,
         registry,
@@ -270,12 +270,12 @@ async fn serve_until_stopped(
         tokens: Arc::clone(&tokens),
         broker_id: Arc::clone(&shared.broker_id),
         tracer: tracer.clone(),
-        back: commands.clone(),
+        to_shard: commands.clone(),
         reserve: Arc::clone(&reserve),
         node,
         cluster: cluster.clone(),
     };
-    let starting = tokio::task::spawn_blocking(move || Started::start(parts, inbox));
+    let starting = tokio::task::spawn_blocking(move || Started::start(deps, inbox));
 
     // Front ends start while recovery waits for the disk. They answer at once, so that probes can
     // tell a slow start from a hung process.
@@ -439,7 +439,7 @@ fn run_shard(started: Started) -> Result<Option<Unsaved>, Fault> {
     loop {
         ended = match ended {
             Ended::Stopped(history) => return Ok(history),
-            Ended::Replaced(parts, commands) => Shard::start(parts, commands)
+            Ended::Replaced(deps, commands) => Shard::start(deps, commands)
                 .map_err(|error| Fault::Restart(Box::new(error)))?
                 .run()?,
         };

@@ -210,7 +210,7 @@ fn if_named(group: &str) -> Option<&str> {
 }
 
 /// Returns `group`, or the default group if it is empty. On a stream, an empty name means no group.
-/// Only the shard knows the mode, so it checks that case (`shard/delivery/group_rights.rs`).
+/// Only the shard knows the mode, so it checks that case (`shard/delivery/group_permissions.rs`).
 pub(super) fn named_or_default(group: &str) -> &str {
     if group.is_empty() { DEFAULT_GROUP } else { group }
 }

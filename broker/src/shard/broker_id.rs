@@ -28,7 +28,7 @@ impl Shard {
     /// Makes the committed id available to new connections.
     pub(super) fn announce_broker_id(&self) {
         if let Some(file) = self.state.schema_file(&PSEUDO_HASH) {
-            self.parts.broker_id.get_or_init(|| String::from_utf8_lossy(&file.bytes).into_owned());
+            self.deps.broker_id.get_or_init(|| String::from_utf8_lossy(&file.bytes).into_owned());
         }
     }
 }

@@ -30,7 +30,7 @@ pub struct PublishCommand {
     /// The request.
     pub publish: wire::Publish,
     /// Its share of the publish window and of the memory budget, or `None` if it needs none.
-    pub place: Option<PublishPermit>,
+    pub permit: Option<PublishPermit>,
     /// The contract version that the payloads were validated against, or 0 if the queue had none.
     pub schema_version: u32,
     /// The version of each item, overriding `schema_version`. Empty unless an item names its own
@@ -58,13 +58,13 @@ impl PublishCommand {
     pub(crate) fn new(
         requester: Requester,
         publish: wire::Publish,
-        place: Option<PublishPermit>,
+        permit: Option<PublishPermit>,
         received: Instant,
     ) -> Box<PublishCommand> {
         Box::new(PublishCommand {
             requester,
             publish,
-            place,
+            permit,
             schema_version: 0,
             item_versions: Vec::new(),
             contract_unknown: false,
@@ -264,9 +264,9 @@ pub enum Command {
     Heartbeat(SessionId),
     /// The broker has paused reading from the connection, because there is no memory for its
     /// requests or their replies.
-    Unheard(SessionId),
+    ReadsPaused(SessionId),
     /// The broker has resumed reading from the connection.
-    Listening(SessionId),
+    ReadsResumed(SessionId),
     /// A barrier. The shard drops the sender when it reaches this command, which shows a connection
     /// that its earlier commands have been handled. A mark with a session waits behind that
     /// session's commands.
@@ -319,7 +319,7 @@ pub enum Command {
     /// A checkpoint has ended.
     Checkpointed(Result<Checkpointed, StoreError>),
     /// The thread for expensive filters has evaluated a message of this queue.
-    Judged(qwerq_core::QueueId),
+    FilterEvaluated(qwerq_core::QueueId),
     /// The store has recorded this format, or has failed to.
     FormatNoted(qwerq_core::Format),
     /// These stored messages of a queue can be read without waiting for the disk.
@@ -356,8 +356,8 @@ impl Command {
             Command::Opened { .. }
             | Command::Closed { .. }
             | Command::Heartbeat(_)
-            | Command::Unheard(_)
-            | Command::Listening(_)
+            | Command::ReadsPaused(_)
+            | Command::ReadsResumed(_)
             | Command::Mark(..)
             | Command::Reply { .. }
             | Command::Cancel(..)
@@ -367,7 +367,7 @@ impl Command {
             | Command::Spare(_)
             | Command::Synced(..)
             | Command::FormatNoted(_)
-            | Command::Judged(_)
+            | Command::FilterEvaluated(_)
             | Command::Checkpointed(_)
             | Command::Prefetched(..)
             | Command::Committed
@@ -383,8 +383,8 @@ impl Command {
             Command::Opened { session, .. }
             | Command::Closed { session, .. }
             | Command::Heartbeat(session)
-            | Command::Unheard(session)
-            | Command::Listening(session)
+            | Command::ReadsPaused(session)
+            | Command::ReadsResumed(session)
             | Command::Reply { session, .. }
             | Command::Mark(Some(session), _)
             | Command::Cancel(session, _)

@@ -12,7 +12,7 @@ use qwerq_core::stored::{self, Fields};
 use qwerq_core::{FindHashes, MessageId, Queue, record};
 use qwerq_proto::FIND_VALUE_BYTES_MAX;
 
-use super::Parts;
+use super::ShardDeps;
 
 /// A queue's current `find_by` field, with the contract needed to read it.
 #[derive(Debug)]
@@ -20,9 +20,9 @@ pub(super) struct FindField(Option<(Box<str>, Arc<QueueContract>)>);
 
 impl FindField {
     /// Returns the field of `queue`. A queue with `find_by` has no field until it has a contract.
-    pub(super) fn of(parts: &Parts, queue: &Queue) -> FindField {
+    pub(super) fn of(deps: &ShardDeps, queue: &Queue) -> FindField {
         let path = queue.options.find_by.as_str();
-        let contract = if path.is_empty() { None } else { parts.registry.get(&queue.name) };
+        let contract = if path.is_empty() { None } else { deps.registry.get(&queue.name) };
         FindField(
             contract
                 .filter(|contract| contract.active().is_some())
@@ -32,9 +32,9 @@ impl FindField {
 
     /// Returns the field if the queue hashes its new messages. Other queues keep their old format.
     #[inline]
-    pub(super) fn if_hashing(parts: &Parts, queue: &Queue) -> Option<FindField> {
+    pub(super) fn if_hashing(deps: &ShardDeps, queue: &Queue) -> Option<FindField> {
         (queue.keeps_records() || !queue.options.find_by.is_empty())
-            .then(|| FindField::of(parts, queue))
+            .then(|| FindField::of(deps, queue))
     }
 
     /// Returns the field's path, which is empty if the ordering key is used.
@@ -105,15 +105,15 @@ impl FindField {
 }
 
 /// Returns the hashes of a stored message that moves into `queue` or its dead letter queue.
-pub(super) fn hashes_in(parts: &Parts, queue: &Queue, stored: &[u8]) -> FindHashes {
-    FindField::if_hashing(parts, queue).map_or(FindHashes::NONE, |field| field.hashes_of(stored))
+pub(super) fn hashes_in(deps: &ShardDeps, queue: &Queue, stored: &[u8]) -> FindHashes {
+    FindField::if_hashing(deps, queue).map_or(FindHashes::NONE, |field| field.hashes_of(stored))
 }
 
 /// Returns the hashes for the record of a message with the hashes `known`. If the record omits the
 /// payload, the value itself is appended to `record`.
 #[inline]
 pub(super) fn complete_record(
-    parts: &Parts,
+    deps: &ShardDeps,
     queue: &Queue,
     known: FindHashes,
     message: &[u8],
@@ -122,7 +122,7 @@ pub(super) fn complete_record(
     if message.len() <= record::PAYLOAD_BYTES_MAX && known.are_from(&queue.options.find_by) {
         return known;
     }
-    let field = FindField::of(parts, queue);
+    let field = FindField::of(deps, queue);
     let fields = Fields::of(message);
     let payload = fields.payload().0;
     if payload.len() > record::PAYLOAD_BYTES_MAX

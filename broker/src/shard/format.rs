@@ -13,7 +13,7 @@ use qwerq_proto::wire;
 use super::connections::sessions::Sessions;
 use super::context::RequestContext;
 use super::inspect::View;
-use super::{Command, Parts, Shard};
+use super::{Command, Shard, ShardDeps};
 use crate::store::Store;
 
 impl Shard {
@@ -46,10 +46,10 @@ impl Shard {
         }
 
         let store = Arc::clone(&self.store);
-        let back = self.parts.back.clone();
+        let to_shard = self.deps.to_shard.clone();
         let work = move || {
             write_note(&store, format);
-            drop(back.send(Command::FormatNoted(format)));
+            drop(to_shard.send(Command::FormatNoted(format)));
         };
         match thread::Builder::new().name("format note".to_owned()).spawn(work) {
             Ok(thread) => self.format_note.threads.push(thread),
@@ -109,7 +109,7 @@ fn write_note(store: &Store, format: Format) {
 /// Decides whether a request may store data in a given format.
 #[derive(Clone, Copy)]
 pub(super) struct FormatGate<'a> {
-    parts: &'a Parts,
+    deps: &'a ShardDeps,
     state: &'a State,
     sessions: &'a Sessions,
     context: RequestContext,
@@ -118,7 +118,7 @@ pub(super) struct FormatGate<'a> {
 impl<'a> FormatGate<'a> {
     #[inline]
     pub(super) fn new(view: View<'a>, context: RequestContext) -> Self {
-        FormatGate { parts: view.parts, state: view.state, sessions: view.sessions, context }
+        FormatGate { deps: view.deps, state: view.state, sessions: view.sessions, context }
     }
 
     /// Rejects a flow control feature that some node cannot read.
@@ -139,7 +139,7 @@ impl<'a> FormatGate<'a> {
         if let Some(session) = self.context.session.and_then(|id| self.sessions.get(id)) {
             session.format.set(session.format.get().max(format));
         }
-        match &self.parts.cluster {
+        match &self.deps.cluster {
             Some(cluster) if format > self.state.format() => {
                 cluster.status().check_format(format.0, feature)
             }

@@ -74,7 +74,7 @@ pub(super) struct Leader {
     pub(super) last_backup: LastBackup,
     pub(super) redrive_cursors: RedriveCursors,
     /// The queues for which a warning about dropped results has been logged.
-    pub(super) losing_results: BTreeSet<QueueId>,
+    pub(super) warned_of_dropped_results: BTreeSet<QueueId>,
     pub(super) replies_sent: usize,
 }
 
@@ -114,7 +114,7 @@ impl Leader {
             progress: Reports::default(),
             last_backup: LastBackup::default(),
             redrive_cursors: RedriveCursors::default(),
-            losing_results: BTreeSet::default(),
+            warned_of_dropped_results: BTreeSet::default(),
             replies_sent: 0,
         }
     }

@@ -96,7 +96,7 @@ pub use queries::Query;
 #[cfg(test)]
 pub(crate) use replication::simulated::Member;
 pub use start::StartError;
-pub(crate) use start::{Parts, Started};
+pub(crate) use start::{ShardDeps, Started};
 
 /// The maximum number of commands per turn, so that replies and deliveries are not delayed for
 /// long.
@@ -109,7 +109,7 @@ const TURN_TIME: Duration = Duration::from_millis(20);
 pub struct Shard {
     /// The components shared with the rest of the broker. A shard that replaces this one takes them
     /// over.
-    parts: Parts,
+    deps: ShardDeps,
     store: Arc<Store>,
     commands: Receiver<Command>,
     clock: Clock,
@@ -143,7 +143,7 @@ pub(crate) enum Ended {
     /// It was asked to stop. Its history has yet to be saved.
     Stopped(Option<Unsaved>),
     /// It must restart from a snapshot.
-    Replaced(Parts, Receiver<Command>),
+    Replaced(ShardDeps, Receiver<Command>),
 }
 
 impl Shard {
@@ -181,15 +181,15 @@ impl Shard {
             if let Some(history) = history {
                 history.save();
             }
-            let Shard { parts, commands, .. } = self;
-            return Ok(Ended::Replaced(parts, commands));
+            let Shard { deps, commands, .. } = self;
+            return Ok(Ended::Replaced(deps, commands));
         }
         Ok(Ended::Stopped(history))
     }
 
     /// Runs one turn. If `may_wait` is set, it waits for a command until the next timer is due.
     fn turn(&mut self, may_wait: bool) -> Result<(), Fault> {
-        if self.follows() {
+        if self.is_follower() {
             return self.follow(may_wait);
         }
         // Do not wait for a command if a job has added entries, or replies are ready.
@@ -200,7 +200,7 @@ impl Shard {
         if let Some(first) = first {
             self.follow_wall_clock();
             self.handle(first)?;
-            self.leader.pipeline.was_cut_short = self.collect()?;
+            self.leader.pipeline.was_cut_short = self.collect_batch()?;
         }
 
         self.run_timers(Stage::Batch(self.clock.now()))?;
@@ -209,7 +209,7 @@ impl Shard {
         self.deliver()?;
         self.store_leases()?;
         self.payloads.begin_prefetch(self.clock.now());
-        self.latencies.pour_into(&self.parts.metrics);
+        self.latencies.pour_into(&self.deps.metrics);
         self.confirm_leadership()?;
         self.sessions.flush();
         self.traces.delivered();
@@ -234,17 +234,19 @@ impl Shard {
 
     /// Handles further commands until the batch should end. Returns whether commands may be left
     /// for the next turn.
-    fn collect(&mut self) -> Result<bool, Fault> {
-        let patience = self.parts.config.batch_interval;
+    fn collect_batch(&mut self) -> Result<bool, Fault> {
+        let batch_interval = self.deps.config.batch_interval;
         let mut began = runtime::now();
-        let until = (!patience.is_zero()).then(|| began + patience);
+        let until = (!batch_interval.is_zero()).then(|| began + batch_interval);
         let mut worked = Duration::ZERO;
         for _ in 1..COMMANDS_PER_TURN {
             let ends_batch = match self.in_cluster {
-                Some(_) => Pipeline::has_half_a_window(self.leader.pending.messages, patience),
-                None => {
-                    self.leader.pipeline.ends_batch(worked, self.leader.pending.messages, patience)
-                }
+                Some(_) => Pipeline::has_half_window(self.leader.pending.messages, batch_interval),
+                None => self.leader.pipeline.ends_batch(
+                    worked,
+                    self.leader.pending.messages,
+                    batch_interval,
+                ),
             };
             if self.stopping
                 || self.log.bytes() >= BATCH_BYTES_SOFT_MAX
@@ -254,22 +256,14 @@ impl Shard {
                 return Ok(true);
             }
 
-            let next = match self.commands.try_recv() {
-                Ok(command) => Some(command),
-                Err(_) => {
-                    let left = until
-                        .map_or(Duration::ZERO, |until| until.saturating_duration_since(began));
-                    let left = left.max(self.leader.pipeline.until_next());
-                    let next = if left.is_zero() || self.log.is_empty() {
-                        None
-                    } else {
-                        runtime::receive(&self.commands, Some(left))
-                    };
-                    // Waiting does not count as work.
-                    began = runtime::now();
-                    next
-                }
-            };
+            let next = self.commands.try_recv().ok().or_else(|| {
+                let left =
+                    until.map_or(Duration::ZERO, |until| until.saturating_duration_since(began));
+                let next = self.wait_for_more(left);
+                // Waiting does not count as work.
+                began = runtime::now();
+                next
+            });
             let Some(command) = next else { return Ok(false) };
             if matches!(command, Command::Committed) && self.in_cluster.is_none() {
                 self.take_synced()?;
@@ -283,6 +277,16 @@ impl Shard {
         Ok(true)
     }
 
+    /// Waits for another command to join a non-empty batch, for `interval_left` or until the
+    /// pipeline wants the next batch, whichever is later.
+    fn wait_for_more(&self, interval_left: Duration) -> Option<Command> {
+        let timeout = interval_left.max(self.leader.pipeline.until_next());
+        if timeout.is_zero() || self.log.is_empty() {
+            return None;
+        }
+        runtime::receive(&self.commands, Some(timeout))
+    }
+
     /// Handles a newly received command.
     fn handle(&mut self, command: Command) -> Result<(), Fault> {
         self.handle_with(RequestContext::of(&command), command)
@@ -294,7 +298,7 @@ impl Shard {
             if self.in_cluster.is_some() && !self.is_served(session, &command) {
                 return Ok(());
             }
-            self.heard(session);
+            self.resume_if_throttled(session);
         }
 
         if let Some(reason) = self.reason_to_wait(&command) {
@@ -336,10 +340,10 @@ impl Shard {
                 self.leader.clients.opened(session, &client, &client_version);
                 self.sessions.open(session, outbox, caller, client, schema_events);
             }
-            Command::Closed { session, graceful } => self.closed(session, graceful),
+            Command::Closed { session, graceful } => self.close_session(session, graceful),
             Command::Heartbeat(_) | Command::Mark(..) => {}
-            Command::Unheard(session) => self.leader.dispatch.suspend_lease_expiry(session),
-            Command::Listening(session) => {
+            Command::ReadsPaused(session) => self.leader.dispatch.suspend_lease_expiry(session),
+            Command::ReadsResumed(session) => {
                 self.leader.dispatch.resume_lease_expiry(self.clock.now(), session)
             }
             Command::LargeReply(requester, operation, taken) => {
@@ -390,7 +394,7 @@ impl Shard {
                 }
             }
             Command::Synced(outcome, checkpoint) => self.synced(outcome?, checkpoint),
-            Command::Judged(queue) => self.leader.dispatch.payloads_ready(queue),
+            Command::FilterEvaluated(queue) => self.leader.dispatch.payloads_ready(queue),
             Command::FormatNoted(format) => self.format_noted(format),
             Command::Checkpointed(outcome) => self.checkpointed(outcome?)?,
             Command::Prefetched(queue, done) => {

@@ -67,7 +67,7 @@ impl Shard {
 
     /// Returns the options and labels of one queue.
     pub(crate) fn view_of(&self, queue: &str) -> Option<Arc<QueueView>> {
-        let leads = !self.follows();
+        let leads = !self.is_follower();
         self.view().view_of(queue, leads)
     }
 

@@ -27,7 +27,7 @@ use crate::token::Tokens;
 pub(super) const CLIENT: Requester = Requester::in_tests(SessionId(1), None);
 
 /// A shard on its own thread, and one client.
-struct Scene {
+struct ThreadedShard {
     commands: Sender<Command>,
     outbox: Arc<Outbox>,
     received: BytesMut,
@@ -45,7 +45,7 @@ fn shard_with(config: Config) -> (Shard, Sender<Command>) {
     let registry = Arc::new(Registry::new());
     let policies = Arc::new(Policies::new(SchemaMode::Permissive));
     let (commands, inbox) = channel();
-    let parts = Parts {
+    let deps = ShardDeps {
         broker_id: Arc::default(),
         config: Arc::new(config),
         calls: Arc::new(Calls::new(
@@ -59,12 +59,12 @@ fn shard_with(config: Config) -> (Shard, Sender<Command>) {
         policies,
         tokens: Tokens::in_tests(None),
         tracer: None,
-        back: commands.clone(),
+        to_shard: commands.clone(),
         reserve: Arc::default(),
         node: None,
         cluster: None,
     };
-    (Shard::start(parts, inbox).expect("a data directory"), commands)
+    (Shard::start(deps, inbox).expect("a data directory"), commands)
 }
 
 /// A shard whose turns the test runs itself, and one client.
@@ -142,13 +142,13 @@ impl Stepped {
     }
 }
 
-impl Scene {
-    fn start() -> Scene {
+impl ThreadedShard {
+    fn start() -> ThreadedShard {
         let data = tempfile::tempdir().expect("a folder");
         let (shard, commands) = shard_in(data.path());
         let (end, ended) = oneshot::channel();
         std::thread::spawn(move || drop(end.send(shard.run().map(drop))));
-        let scene = Scene {
+        let scene = ThreadedShard {
             commands,
             outbox: Arc::default(),
             received: BytesMut::new(),
@@ -261,7 +261,7 @@ impl Scene {
 }
 
 /// Returns the options of a queue that accepts the largest possible messages.
-fn roomy() -> wire::QueueOptions {
+fn largest_message_options() -> wire::QueueOptions {
     wire::QueueOptions {
         max_message_bytes: Some(u64::from(MESSAGE_BYTES_MAX)),
         ..wire::QueueOptions::default()
@@ -286,8 +286,8 @@ fn many(atomic: bool) -> wire::Publish {
 }
 
 #[tokio::test]
-async fn the_most_messages_of_a_publish_are_stored() {
-    let mut scene = Scene::start();
+async fn maximum_size_publish_is_stored_unless_it_is_atomic() {
+    let mut scene = ThreadedShard::start();
     let late = wire::QueueOptions {
         delay_ms: Some(60_000),
         message_ttl_ms: Some(1 << 60),
@@ -313,7 +313,7 @@ async fn the_most_messages_of_a_publish_are_stored() {
 
 #[tokio::test]
 async fn messages_of_a_publish_that_takes_several_batches_have_their_own_positions() {
-    let mut scene = Scene::start();
+    let mut scene = ThreadedShard::start();
     scene
         .create(
             "orders",
@@ -329,8 +329,8 @@ async fn messages_of_a_publish_that_takes_several_batches_have_their_own_positio
 }
 
 #[tokio::test]
-async fn the_most_messages_that_break_a_contract_become_dead_letters() {
-    let mut scene = Scene::start();
+async fn maximum_size_publish_of_invalid_messages_is_dead_lettered() {
+    let mut scene = ThreadedShard::start();
     scene
         .create(
             "orders",
@@ -352,9 +352,9 @@ async fn the_most_messages_that_break_a_contract_become_dead_letters() {
 }
 
 #[tokio::test]
-async fn large_messages_are_delivered_looked_at_and_redriven_in_frames_that_clients_take() {
-    let mut scene = Scene::start();
-    scene.create("orders", roomy()).await;
+async fn large_messages_are_delivered_peeked_and_redriven_within_the_frame_limit() {
+    let mut scene = ThreadedShard::start();
+    scene.create("orders", largest_message_options()).await;
     let sizes = [200 << 10, MESSAGE_BYTES_MAX as usize, 7 << 20, MESSAGE_BYTES_MAX as usize];
     scene.publish_payloads("orders", &sizes).await;
 
@@ -425,8 +425,8 @@ async fn large_messages_are_delivered_looked_at_and_redriven_in_frames_that_clie
 #[tokio::test]
 async fn the_next_large_answer_waits_until_the_last_one_is_read() {
     const MESSAGE: usize = 6 << 20;
-    let mut scene = Scene::start();
-    scene.create("orders", roomy()).await;
+    let mut scene = ThreadedShard::start();
+    scene.create("orders", largest_message_options()).await;
     scene.publish_payloads("orders", &[MESSAGE]).await;
     let mut made = Vec::new();
     for _ in 0..4 {
@@ -468,15 +468,15 @@ async fn the_next_large_answer_waits_until_the_last_one_is_read() {
 }
 
 #[tokio::test]
-async fn a_consumer_that_reads_nothing_is_not_sent_more_and_more() {
+async fn unread_deliveries_stay_bounded_when_leases_keep_expiring() {
     const MESSAGE: usize = 1 << 20;
-    let mut scene = Scene::start();
+    let mut scene = ThreadedShard::start();
     let retries = wire::QueueOptions {
         visibility_timeout_ms: Some(1),
         on_failure: Some("retry-forever".to_owned()),
         retry_backoff_first_ms: Some(0),
         retry_backoff_max_ms: Some(0),
-        ..roomy()
+        ..largest_message_options()
     };
     scene.create("orders", retries).await;
     scene.publish_payloads("orders", &[MESSAGE; 2]).await;
@@ -509,7 +509,7 @@ async fn a_consumer_that_reads_nothing_is_not_sent_more_and_more() {
 }
 
 #[tokio::test]
-async fn a_turn_delivers_only_so_much_however_many_consumers_wait_for_it() {
+async fn bytes_delivered_per_turn_are_bounded_with_many_consumers() {
     const MESSAGE: usize = 1 << 20;
     let data = tempfile::tempdir().expect("a folder");
     let mut stepped = Stepped::start(data.path());

@@ -11,7 +11,7 @@ use qwerq_core::{Body, Millis};
 
 use super::audit::denials::until_denials_due;
 use super::context::RequestContext;
-use super::records::Remarks;
+use super::records::SettleDetails;
 use super::waiting::Reason;
 use super::{Fault, Shard};
 use crate::clock::wall_clock;
@@ -123,7 +123,7 @@ const TIMERS: &[Timer] = &[
         action: Action::Batch(|shard, now| {
             for proposal in shard.leader.dispatch.tick(&shard.state, now) {
                 shard.note_failure(&proposal, "");
-                shard.propose_with(now, proposal, Remarks::error("the lease ran out"));
+                shard.propose_with(now, proposal, SettleDetails::error("the lease ran out"));
             }
             Ok(())
         }),
@@ -145,12 +145,12 @@ const TIMERS: &[Timer] = &[
     },
     // Newly seen clients are to be stored.
     Timer {
-        due: |shard| shard.leader.clients.noted.until_due().map(Due::In),
+        due: |shard| shard.leader.clients.stored.until_due().map(Due::In),
         action: Action::Batch(|shard, now| Ok(shard.note_clients(now))),
     },
     // The refusal counts are to be written to the audit trail.
     Timer {
-        due: |shard| until_denials_due(&shard.parts, &shard.clock).map(Due::In),
+        due: |shard| until_denials_due(&shard.deps, &shard.clock).map(Due::In),
         action: Action::Batch(|shard, _| Ok(shard.write_denials())),
     },
     // A delayed message is due.
@@ -192,7 +192,7 @@ const TIMERS: &[Timer] = &[
     },
     // The journal is to be synced, in the durability mode `interval` or for a lease.
     Timer {
-        due: |shard| shard.syncs.until_due(shard.parts.config.durability).map(Due::In),
+        due: |shard| shard.syncs.until_due(shard.deps.config.durability).map(Due::In),
         action: Action::End(Shard::sync_if_due),
     },
     // The memory is to be measured. It runs before the next timer, which depends on the result.
@@ -207,7 +207,7 @@ const TIMERS: &[Timer] = &[
     },
     // A token expires.
     Timer {
-        due: |shard| shard.parts.tokens.until_next_end().map(Due::In),
+        due: |shard| shard.deps.tokens.until_next_end().map(Due::In),
         action: Action::End(|shard| Ok(shard.admin(RequestContext::BROKER).expire_tokens())),
     },
     // The first token was created or the last one revoked, so the marker file must be updated.
@@ -227,7 +227,7 @@ const TIMERS: &[Timer] = &[
                 .until_history_due()
                 .map(|time| if time.is_zero() { Due::Now } else { Due::In(time) })
         },
-        action: Action::End(|shard| Ok(shard.keep_history())),
+        action: Action::End(|shard| Ok(shard.sample_history())),
     },
     // A leader with proposals in flight checks that a quorum still follows it.
     Timer {
@@ -246,7 +246,7 @@ const TIMERS: &[Timer] = &[
 impl Shard {
     /// How long the shard may wait until the first timer is due.
     pub(super) fn next_timeout(&self) -> Timeout {
-        let follows = self.follows();
+        let follows = self.is_follower();
         let mut at = None;
         let mut after = None;
         for Timer { due, action } in TIMERS {

@@ -15,7 +15,7 @@ macro_rules! view {
         View {
             state: &$shard.state,
             clock: &$shard.clock,
-            parts: &$shard.parts,
+            deps: &$shard.deps,
             sessions: &$shard.sessions,
             activities: &$shard.activities,
             dispatch: &$shard.leader.dispatch,

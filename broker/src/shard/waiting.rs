@@ -117,7 +117,7 @@ impl Shard {
     pub(super) fn reason_to_wait(&mut self, command: &Command) -> Option<Reason> {
         let reason = (self.leader.waiting.ahead_of(command))
             .or_else(|| self.needs_checkpoint(command).then_some(Reason::Checkpoint))
-            .or_else(|| self.missing(command).map(|_| Reason::Creation))
+            .or_else(|| self.missing_target(command).map(|_| Reason::Creation))
             .or_else(|| self.must_sort_for(command).then_some(Reason::Sorting))
             .or_else(|| self.prefetch_for(command).map(Reason::Disk))
             .or_else(|| self.defer_page(command).map(Reason::Job))?;

@@ -11,7 +11,7 @@ use std::time::Duration;
 use super::connection::ClientPort;
 use super::network::{Dialler, End, Net};
 use super::runtime::{dice, on_node, ring, sleep, spawn_on, up_to, wall_offset};
-use super::shard::{Shown, Watched, checkpoint, found, generation, parts};
+use super::shard::{Shown, Watched, checkpoint, deps, found, generation};
 use super::witness::Witness;
 use crate::cluster::link::{Link, NodeFlags};
 use crate::cluster::raft::applied_state::AppliedState;
@@ -228,8 +228,8 @@ impl Node {
             ManualWriter::open(journal, self.hard_state.clone().into(), hard_state, last, applied);
         let flags = Arc::new(on_node(self.id, || NodeFlags::new(&log.hard_state())));
         let lease = Arc::new(Lease::new(self.id));
-        let (back, commands) = channel();
-        let port = ClientPort::new(self.id, back.clone());
+        let (to_shard, commands) = channel();
+        let port = ClientPort::new(self.id, to_shard.clone());
         let queue = ApplyQueue::new({
             let port = port.clone();
             move || port.put(Command::Committed)
@@ -238,7 +238,7 @@ impl Node {
         store.simulate_room(room(self.is_low));
         let machine = StateMachine::new(log.clone(), Arc::clone(&queue), Arc::clone(&store));
         let machine = Witness { node: self.id, ledger: self.net.ledger.clone(), machine };
-        let parts = parts(self.id, &self.dir, back, self.net.ledger.has_limits());
+        let deps = deps(self.id, &self.dir, to_shard, self.net.ledger.has_limits());
         let dialler = Dialler {
             node: self.id,
             net: self.net.clone(),
@@ -354,7 +354,7 @@ impl Node {
                 generation: generation(),
                 checkpoint,
             };
-            watched.run(member, parts, commands).await;
+            watched.run(member, deps, commands).await;
         });
         self.up = Some(up);
     }

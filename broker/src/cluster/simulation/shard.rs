@@ -30,7 +30,7 @@ use crate::config::Config;
 use crate::metrics::Metrics;
 use crate::policies::Policies;
 use crate::replay::checkpoint::JournalPayloads;
-use crate::shard::{Command, Fault, Member, Parts};
+use crate::shard::{Command, Fault, Member, ShardDeps};
 use crate::store::{self, Checkpoint, Checkpointed, NoJournal, Store, StoreError};
 use crate::token::Tokens;
 
@@ -55,7 +55,12 @@ pub(super) struct Watched {
 }
 
 /// Builds the dependencies of a node's shard.
-pub(super) fn parts(node: u64, dir: &Path, back: Sender<Command>, has_limits: bool) -> Parts {
+pub(super) fn deps(
+    node: u64,
+    dir: &Path,
+    to_shard: Sender<Command>,
+    has_limits: bool,
+) -> ShardDeps {
     let metrics = Arc::new(Metrics::new());
     let registry = Arc::new(Registry::new());
     let policies = Arc::new(Policies::new(SchemaMode::Permissive));
@@ -68,7 +73,7 @@ pub(super) fn parts(node: u64, dir: &Path, back: Sender<Command>, has_limits: bo
     };
     let queue_defaults = if has_limits { limited(queue_defaults) } else { queue_defaults };
     let (changes, _) = tokio::sync::mpsc::unbounded_channel();
-    Parts {
+    ShardDeps {
         broker_id: Arc::default(),
         config: Arc::new(Config { queue_defaults, ..Config::in_tests(dir) }),
         calls: Arc::new(Calls::new(
@@ -82,7 +87,7 @@ pub(super) fn parts(node: u64, dir: &Path, back: Sender<Command>, has_limits: bo
         policies,
         tokens: Tokens::in_tests(None),
         tracer: None,
-        back,
+        to_shard,
         reserve: Arc::default(),
         node: None,
         cluster: Some(Cluster::new(move || status(node), changes)),
@@ -117,10 +122,10 @@ fn status(node_id: u64) -> ClusterStatus {
 impl Watched {
     /// Runs a shard until its node stops. Whenever the shard waits, its connections send the frames
     /// that it has released.
-    pub(super) async fn run(self, member: Member, parts: Parts, commands: Receiver<Command>) {
+    pub(super) async fn run(self, member: Member, deps: ShardDeps, commands: Receiver<Command>) {
         let flags = Arc::clone(&self.flags);
         let shown = Arc::clone(&self.shown);
-        let metrics = Arc::clone(&parts.metrics);
+        let metrics = Arc::clone(&deps.metrics);
         let ended: Arc<Mutex<Option<Fault>>> = Arc::default();
         let mut thread = {
             let ended = Arc::clone(&ended);
@@ -131,7 +136,7 @@ impl Watched {
                     shown.applied = applied;
                     shown.state = shown.wants_state.then(|| fingerprint(state));
                 };
-                *ended.lock().unwrap() = member.run(parts, commands, watch).err();
+                *ended.lock().unwrap() = member.run(deps, commands, watch).err();
             })
         };
 

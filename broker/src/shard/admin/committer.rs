@@ -16,8 +16,8 @@ use crate::shard::connections::reply::Handled;
 use crate::shard::context::RequestContext;
 use crate::shard::format::FormatGate;
 use crate::shard::inspect::{Reader, View};
-use crate::shard::records::Remarks;
-use crate::shard::{Command, Fault, Parts, Shard};
+use crate::shard::records::SettleDetails;
+use crate::shard::{Command, Fault, Shard, ShardDeps};
 use crate::store::Write;
 
 /// Commits on behalf of one request, and lends out views between commits.
@@ -41,8 +41,8 @@ impl Committer<'_> {
         &self.shard.clock
     }
 
-    pub(super) fn parts(&self) -> &Parts {
-        &self.shard.parts
+    pub(super) fn deps(&self) -> &ShardDeps {
+        &self.shard.deps
     }
 
     pub(super) fn view(&self) -> View<'_> {
@@ -99,7 +99,7 @@ impl Committer<'_> {
         let proposed =
             self.shard.leader.dispatch.intervene(&self.shard.state, now, key, seq, intervention);
         let outcome = proposed.map(|proposal| {
-            self.shard.propose_with(now, proposal, Remarks::error("dropped by an operator"))
+            self.shard.propose_with(now, proposal, SettleDetails::error("dropped by an operator"))
         });
         // The entry must directly precede its audit record, or a full batch could separate them.
         self.shard.write_endings()?;

@@ -66,10 +66,10 @@ impl Planner<'_> {
             .sessions
             .get(requester.session)
             .map_or_else(String::new, |session| session.caller.principal.to_string());
-        self.view.parts.tokens.check_new_name(&create.name)?;
+        self.view.deps.tokens.check_new_name(&create.name)?;
         let record = Record::create(create, by)?;
         if self.token(&create.name).is_some()
-            || self.view.parts.tokens.declared(&create.name).is_some()
+            || self.view.deps.tokens.declared(&create.name).is_some()
         {
             let text = format!(
                 "there is a token `{}` already; `qwer-q token rotate` gives it another secret",
@@ -84,7 +84,7 @@ impl Planner<'_> {
             )));
         }
 
-        if self.view.parts.tokens.are_none() && !record.is_valid_admin() {
+        if self.view.deps.tokens.are_none() && !record.is_valid_admin() {
             return Err(ErrorCode::InvalidArgument.with(
                 "the first token must be an admin token, because from then on the broker refuses \
                  everybody without one; or start the broker with --auth-token",
@@ -93,7 +93,7 @@ impl Planner<'_> {
 
         if record.format() > Format::TOKENS {
             self.formats.check(record.format(), "a token for one group")?;
-        } else if let Some(cluster) = &self.view.parts.cluster {
+        } else if let Some(cluster) = &self.view.deps.cluster {
             cluster.status().check_format(Format::TOKENS.0, "a token with rights")?;
         }
         Ok(record)
@@ -105,25 +105,19 @@ impl Planner<'_> {
 
     /// Looks up a token that requests may change, which excludes those in the settings file.
     fn changeable(&self, name: &str) -> Result<Record, wire::Error> {
-        if self.view.parts.tokens.declared(name).is_some() {
+        if self.view.deps.tokens.declared(name).is_some() {
             let text = format!(
                 "the token `{name}` is in the settings file of the broker; change it there, and \
                  start the broker again"
             );
             return Err(ErrorCode::InvalidArgument.with(text).detail("token", name));
         }
-        self.token(name).ok_or_else(|| self.view.parts.tokens.not_found(name))
+        self.token(name).ok_or_else(|| self.view.deps.tokens.not_found(name))
     }
 
     fn has_other_admin(&self, name: &str, record: &Record) -> bool {
-        self.view.parts.tokens.has_auth_token()
-            || self
-                .view
-                .parts
-                .tokens
-                .all_declared()
-                .iter()
-                .any(|declared| declared.outlasts(record))
+        self.view.deps.tokens.has_auth_token()
+            || self.view.deps.tokens.all_declared().iter().any(|declared| declared.outlasts(record))
             || self
                 .view
                 .state
@@ -135,7 +129,7 @@ impl Planner<'_> {
 impl Admin<'_> {
     /// Ends the connections whose token has expired.
     pub(in crate::shard) fn expire_tokens(&mut self) {
-        if self.view.parts.tokens.until_next_end().is_some_and(|left| left.is_zero()) {
+        if self.view.deps.tokens.until_next_end().is_some_and(|left| left.is_zero()) {
             self.follow_tokens(&[]);
         }
     }
@@ -145,7 +139,7 @@ impl Admin<'_> {
     #[inline(never)]
     pub(in crate::shard) fn follow_tokens(&mut self, changed: &[String]) {
         self.view
-            .parts
+            .deps
             .tokens
             .update(changed.iter().map(|name| (name.as_str(), self.view.state.token(name))));
         let ended = self.view.sessions.iter().filter_map(|(session, known)| {

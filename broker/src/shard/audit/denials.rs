@@ -12,7 +12,7 @@ use crate::session::{Action, Caller, Operation, action_of_control};
 use crate::shard::command::Command;
 use crate::shard::connections::reply::{self, Reply};
 use crate::shard::context::RequestContext;
-use crate::shard::{Parts, Shard};
+use crate::shard::{Shard, ShardDeps};
 
 impl Shard {
     /// Returns the number of replies so far, including those not sent yet.
@@ -35,16 +35,16 @@ impl Shard {
         };
         if is_denial(&error) {
             let denied = Denied { action: action.into(), queue, ..denied_to(&session.caller) };
-            self.parts.metrics.denials.note(self.clock.wall(), denied, &error);
+            self.deps.metrics.denials.note(self.clock.wall(), denied, &error);
         }
     }
 
     /// Adds the refusal totals to the batch when they are due, or in the last turn.
     pub(in crate::shard) fn write_denials(&mut self) {
-        let is_due = until_denials_due(&self.parts, &self.clock)
+        let is_due = until_denials_due(&self.deps, &self.clock)
             .is_some_and(|left| left.is_zero() || self.stopping);
         if is_due {
-            for sum in self.parts.metrics.denials.take() {
+            for sum in self.deps.metrics.denials.take() {
                 self.audit_log(RequestContext::BROKER).push_audited(Audited::Refusal, sum);
             }
         }
@@ -52,8 +52,8 @@ impl Shard {
 }
 
 /// Returns the time until the refusal totals are due to be written.
-pub(in crate::shard) fn until_denials_due(parts: &Parts, clock: &Clock) -> Option<Duration> {
-    parts.metrics.denials.until_due(clock.wall()).map(Duration::from_millis)
+pub(in crate::shard) fn until_denials_due(deps: &ShardDeps, clock: &Clock) -> Option<Duration> {
+    deps.metrics.denials.until_due(clock.wall()).map(Duration::from_millis)
 }
 
 /// Identifies a caller for counting refusals. All connections from one address count together.

@@ -71,7 +71,7 @@ fn changed(
 }
 
 /// Describes a new token's permissions and expiry.
-fn rights(name: &str, facts: &[u8]) -> Vec<wire::AuditValue> {
+fn permissions(name: &str, facts: &[u8]) -> Vec<wire::AuditValue> {
     let token = Record::read(facts).to_wire(name, false);
     let end = token.expires_at_ms.map(|end| value("expires_at", "", timestamp::format_ms(end)));
     token.rights.iter().map(|right| value(&right.right, "", &right.queues)).chain(end).collect()
@@ -176,7 +176,7 @@ impl AuditLog<'_> {
     /// Builds the audit record of an entry, or returns `None` if it is not audited.
     fn record_of(&self, body: &Body) -> Option<wire::AuditRecord> {
         let state = self.view.state;
-        let config = &self.view.parts.config;
+        let config = &self.view.deps.config;
         match body {
             Body::QueueCreated { name, options, .. } => {
                 let mut values = changed(&config.queue_defaults, options, config.schema_mode);
@@ -236,7 +236,7 @@ impl AuditLog<'_> {
                 let (action, values) = match (facts, state.token(name)) {
                     (None, _) => (Action::TokenRevoke, Vec::new()),
                     (Some(_), Some(_)) => (Action::TokenRotate, Vec::new()),
-                    (Some(facts), None) => (Action::TokenCreate, rights(name, facts)),
+                    (Some(facts), None) => (Action::TokenCreate, permissions(name, facts)),
                 };
                 Some(new_record(action.name(), "", name, values))
             }

@@ -102,7 +102,7 @@ pub(in crate::shard) struct Clients {
     connected: FxHashMap<SessionId, Connected>,
     gone: BTreeMap<(Use, ClientName), Millis>,
     /// Tracks which clients have been persisted.
-    pub(in crate::shard) noted: StoredClients,
+    pub(in crate::shard) stored: StoredClients,
 }
 
 impl Clients {
@@ -111,7 +111,7 @@ impl Clients {
             ClientName { name: Arc::from(&*excerpt(name)), version: Arc::from(&*excerpt(version)) };
         self.connected.insert(session, Connected { who, uses: FxHashMap::default() });
         // Calls do not pass through the shard, so it must poll for them.
-        self.noted.look_soon();
+        self.stored.look_soon();
     }
 
     pub(in crate::shard) fn published(
@@ -134,10 +134,10 @@ impl Clients {
         session: SessionId,
         queue: QueueId,
         group: &str,
-        made_for: MadeFor<'_>,
+        declared: DeclaredContract<'_>,
         now: Millis,
     ) {
-        let MadeFor { contract, reads } = made_for;
+        let DeclaredContract { contract, reads } = declared;
         let role = Role::Consume(group.to_owned());
         self.used(
             session,
@@ -152,9 +152,9 @@ impl Clients {
         match client.uses.get_mut(&what) {
             Some(last) if is_same_day(*last, now) => *last = now,
             // Bound the uses, because a client can name a different contract in each request.
-            None if is_full => self.noted.forgot(now),
+            None if is_full => self.stored.forgot(now),
             _ => {
-                self.noted.saw(&what, &client.who, now);
+                self.stored.saw(&what, &client.who, now);
                 client.uses.insert(what, now);
             }
         }
@@ -164,7 +164,7 @@ impl Clients {
     fn closed(&mut self, session: SessionId, calls: impl Iterator<Item = Use>, now: Millis) {
         let Some(mut client) = self.connected.remove(&session) else { return };
         for what in calls {
-            self.noted.saw(&what, &client.who, now);
+            self.stored.saw(&what, &client.who, now);
             client.uses.insert(what, now);
         }
         for (what, last) in client.uses {
@@ -236,7 +236,7 @@ impl Clients {
         let (_, last, _) = times.select_nth_unstable(surplus - 1);
         let last = *last;
         let mut left = surplus;
-        self.noted.forgot(now);
+        self.stored.forgot(now);
         self.gone.retain(|_, seen| {
             let goes = *seen <= last && left > 0;
             left -= usize::from(goes);
@@ -252,7 +252,7 @@ impl Clients {
         queue: &Queue,
         calls: &[(SessionId, CallUse)],
         now: Millis,
-    ) -> Vec<Seen> {
+    ) -> Vec<SeenClient> {
         let mut clients: BTreeMap<(Use, ClientName), (bool, Millis)> = BTreeMap::new();
         for ((what, who), seen) in &self.gone {
             if what.queue == queue.id && seen.saturating_add(REMEMBERED_MS) > now {
@@ -274,8 +274,8 @@ impl Clients {
             }
         }
 
-        let seen =
-            |((what, client), (connected, last_ms)): ((Use, ClientName), (bool, Millis))| Seen {
+        let seen = |((what, client), (connected, last_ms)): ((Use, ClientName), (bool, Millis))| {
+            SeenClient {
                 version: what
                     .contract
                     .and_then(|contract| version_with(registry, queue, &contract))
@@ -284,7 +284,8 @@ impl Clients {
                 client,
                 connected,
                 last_ms,
-            };
+            }
+        };
         let mut clients: Vec<_> = clients.into_iter().map(seen).collect();
         clients.sort_by(|a, b| (&a.client, &a.what).cmp(&(&b.client, &b.what)));
         clients
@@ -293,7 +294,7 @@ impl Clients {
 
 /// A client with one of its uses of a queue.
 #[derive(Debug)]
-pub(in crate::shard) struct Seen {
+pub(in crate::shard) struct SeenClient {
     pub(in crate::shard) client: ClientName,
     pub(in crate::shard) what: Use,
     /// The version that it declares, or 0 if it declares none or an unknown one.
@@ -302,7 +303,7 @@ pub(in crate::shard) struct Seen {
     pub(in crate::shard) last_ms: Millis,
 }
 
-impl Seen {
+impl SeenClient {
     /// Whether a new version must consider it. The command line counts only while it is connected.
     pub(in crate::shard) fn is_service(&self) -> bool {
         self.connected || &*self.client.name != COMMAND_LINE
@@ -360,7 +361,7 @@ impl Use {
 
 /// The contract and the fields that a consumer declares.
 #[derive(Debug, Clone, Copy, Default)]
-pub(in crate::shard) struct MadeFor<'a> {
+pub(in crate::shard) struct DeclaredContract<'a> {
     pub(in crate::shard) contract: &'a [u8],
     pub(in crate::shard) reads: Option<&'a wire::Reads>,
 }
@@ -373,7 +374,7 @@ fn fields(reads: &wire::Reads) -> Option<Arc<[String]>> {
 
 impl Shard {
     pub(in crate::shard) fn client_gone(&mut self, session: SessionId, now: Millis) {
-        let calls = self.parts.calls.take_uses(session).into_iter();
+        let calls = self.deps.calls.take_uses(session).into_iter();
         let calls: Vec<_> = calls
             .filter_map(|(queue, call)| {
                 Some(Use::of_call(self.state.queue_named(&queue)?.id, call))
@@ -384,8 +385,8 @@ impl Shard {
 }
 
 impl View<'_> {
-    pub(in crate::shard) fn clients_of(&self, queue: &Queue, now: Millis) -> Vec<Seen> {
-        self.clients.of(&self.parts.registry, queue, &self.parts.calls.uses_of(&queue.name), now)
+    pub(in crate::shard) fn clients_of(&self, queue: &Queue, now: Millis) -> Vec<SeenClient> {
+        self.clients.of(&self.deps.registry, queue, &self.deps.calls.uses_of(&queue.name), now)
     }
 
     pub(in crate::shard) fn schema_clients(&self, name: &str) -> Handled<wire::SchemaClients> {
@@ -412,7 +413,7 @@ mod tests {
         clients.opened(SessionId(1), "shop", "");
         clients.opened(SessionId(2), "billing", "1.4");
         clients.published(SessionId(1), queue.id, &[7; 32], 1_000);
-        clients.consumed(SessionId(2), queue.id, "g", MadeFor::default(), 1_000);
+        clients.consumed(SessionId(2), queue.id, "g", DeclaredContract::default(), 1_000);
         let told = |clients: &Clients, now| -> Vec<String> {
             let told = clients
                 .of(&Registry::new(), queue, &[], now)
@@ -479,7 +480,7 @@ mod tests {
     }
 
     #[test]
-    fn no_more_are_remembered_than_fit() {
+    fn oldest_clients_are_forgotten_beyond_the_limit() {
         let mut clients = Clients::default();
         for number in 0..REMEMBERED_MAX as u64 + 5 {
             clients.opened(SessionId(number), &format!("client {number}"), "");

@@ -1,6 +1,6 @@
 //! Persists the known clients across restarts and leader changes. Each client has a row, which is
-//! rewritten on each day that the client is seen. The list may be incomplete, so call `why_unknown`
-//! before relying on it.
+//! rewritten on each day that the client is seen. The list may be incomplete, so call
+//! `incomplete_reason` before relying on it.
 //!
 //! The rows are written every few seconds, not with each message. A client that connects briefly
 //! just before a crash may be missing. See docs/adr/contracts/0009.
@@ -115,13 +115,13 @@ pub(in crate::shard) struct StoredClients {
     /// The day stored in each client's row, or 0 if the row has yet to be written.
     days: FxHashMap<(Use, ClientName), Millis>,
     /// The clients whose rows must be written, and when they were last seen.
-    news: BTreeMap<(Use, ClientName), Millis>,
+    unwritten: BTreeMap<(Use, ClientName), Millis>,
     /// When the first pending row was queued.
     since: Option<Instant>,
     /// Whether the last turn could not write all rows.
     has_more: bool,
     /// When all clients were last examined, which happens once a day.
-    looked: Millis,
+    scanned_at: Millis,
     /// When clients last had to be forgotten.
     forgotten: Option<Millis>,
     /// Whether `forgotten` has changed and is not stored yet.
@@ -138,7 +138,7 @@ impl StoredClients {
             None if self.days.len() >= REMEMBERED_MAX => return self.forgot(at),
             None => drop(self.days.insert(client.clone(), 0)),
         }
-        let last = self.news.entry(client).or_default();
+        let last = self.unwritten.entry(client).or_default();
         *last = at.max(*last);
         self.look_soon();
     }
@@ -180,12 +180,12 @@ impl Clients {
             // until it reconnects.
             let Ok(facts) = ClientRow::decode(facts) else { continue };
             if *key == FORGOTTEN {
-                clients.noted.forgotten = Some(facts.last);
+                clients.stored.forgotten = Some(facts.last);
                 continue;
             }
             let (what, who, last) = facts.into_use();
             // A row counts toward the limit until it expires, even if its queue was deleted.
-            clients.noted.days.insert((what.clone(), who.clone()), last / DAY_MS);
+            clients.stored.days.insert((what.clone(), who.clone()), last / DAY_MS);
             if state.queue(what.queue).is_some() {
                 clients.remember(what, who, last);
             }
@@ -198,18 +198,18 @@ impl Shard {
     /// Periodically adds the rows of the clients that were seen for the first time today to the
     /// batch.
     pub(in crate::shard) fn note_clients(&mut self, now: Millis) {
-        let is_new_day = !is_same_day(self.leader.clients.noted.looked, now);
+        let is_new_day = !is_same_day(self.leader.clients.stored.scanned_at, now);
         // A stopping leader may have no quorum left. The next leader records the clients that
         // connect to it.
         let is_last = self.stopping && self.in_cluster.is_none();
         let is_due =
-            is_new_day || is_last || self.leader.clients.noted.until_due() == Some(Duration::ZERO);
+            is_new_day || is_last || self.leader.clients.stored.until_due() == Some(Duration::ZERO);
         if !is_due || !self.log.has_room(ROWS_AT_ONCE * ROW_BYTES_MAX) {
             return;
         }
 
-        let mut noted = std::mem::take(&mut self.leader.clients.noted);
-        if !noted.has_more {
+        let mut stored = std::mem::take(&mut self.leader.clients.stored);
+        if !stored.has_more {
             let calls = self
                 .state
                 .queues()
@@ -217,28 +217,28 @@ impl Shard {
                 .flat_map(|queue| self.view().calls_of(queue));
             calls
                 .filter_map(|(session, what)| Some((what, self.leader.clients.who(session)?)))
-                .for_each(|(what, who)| noted.saw(&what, who, now));
+                .for_each(|(what, who)| stored.saw(&what, who, now));
         }
 
         if is_new_day {
-            noted
+            stored
                 .days
                 .retain(|_, day| *day == 0 || *day + REMEMBERED_MS / DAY_MS + 1 >= now / DAY_MS);
             // A client that has been connected since yesterday may send nothing that reaches the
             // shard.
             for (what, who, last) in self.leader.clients.all(now) {
-                noted.saw(what, who, last);
+                stored.saw(what, who, last);
             }
-            noted.looked = now;
+            stored.scanned_at = now;
         }
 
         let mut written = 0;
         while (written < ROWS_AT_ONCE || is_last)
             && self.log.has_room(ROW_BYTES_MAX)
-            && let Some(((what, who), last)) = noted.news.pop_first()
+            && let Some(((what, who), last)) = stored.unwritten.pop_first()
         {
             let facts = ClientRow::new(&what, &who, last);
-            noted.days.insert((what, who), last / DAY_MS);
+            stored.days.insert((what, who), last / DAY_MS);
             self.log.push(
                 self.clock.now(),
                 Body::ClientSeen { client: facts.key(), facts: facts.encode_to_vec() },
@@ -246,31 +246,31 @@ impl Shard {
             written += 1;
         }
 
-        if std::mem::take(&mut noted.forgot) {
-            let facts = ClientRow { last: noted.forgotten.unwrap_or(now), ..ClientRow::default() };
+        if std::mem::take(&mut stored.forgot) {
+            let facts = ClientRow { last: stored.forgotten.unwrap_or(now), ..ClientRow::default() };
             self.log.push(
                 self.clock.now(),
                 Body::ClientSeen { client: FORGOTTEN, facts: facts.encode_to_vec() },
             );
         }
 
-        noted.has_more = !noted.news.is_empty();
-        noted.since = None;
-        self.leader.clients.noted = noted;
+        stored.has_more = !stored.unwritten.is_empty();
+        stored.since = None;
+        self.leader.clients.stored = stored;
     }
 }
 
 impl View<'_> {
     fn calls_of(&self, queue: &Queue) -> Vec<(SessionId, Use)> {
-        let calls = self.parts.calls.uses_of(&queue.name).into_iter();
+        let calls = self.deps.calls.uses_of(&queue.name).into_iter();
         calls.map(|(session, call)| (session, Use::of_call(queue.id, call))).collect()
     }
 
     /// Returns why the broker may not know all clients of the last 30 days, or `None` if it does.
-    pub(in crate::shard) fn why_unknown(&self, now: Millis) -> Option<String> {
-        let enough = Millis::try_from(self.parts.config.clients_known_after.as_millis())
+    pub(in crate::shard) fn incomplete_reason(&self, now: Millis) -> Option<String> {
+        let enough = Millis::try_from(self.deps.config.clients_known_after.as_millis())
             .unwrap_or(Millis::MAX);
-        match (self.state.clients_watched_since(), self.clients.noted.forgotten) {
+        match (self.state.clients_watched_since(), self.clients.stored.forgotten) {
             (_, Some(at)) if at.saturating_add(REMEMBERED_MS) > now => Some(format!(
                 "there were more than {REMEMBERED_MAX} clients in the last 30 days, and the \
                  broker had to forget some"
@@ -309,28 +309,28 @@ mod tests {
     use crate::shard::tests::Stepped;
 
     #[test]
-    fn a_client_is_news_once_a_day_and_beyond_the_bound_it_is_forgotten() {
-        let mut noted = StoredClients::default();
+    fn client_row_is_queued_once_a_day_and_only_up_to_the_limit() {
+        let mut stored = StoredClients::default();
         let what = Use { queue: QueueId(1), role: Role::Publish, contract: None, reads: None };
         let who = |number: usize| ClientName {
             name: format!("client {number}").into(),
             version: "".into(),
         };
         for number in 0..=REMEMBERED_MAX {
-            noted.saw(&what, &who(number), 5 * DAY_MS);
+            stored.saw(&what, &who(number), 5 * DAY_MS);
         }
 
-        assert_eq!((noted.news.len(), noted.forgotten), (REMEMBERED_MAX, Some(5 * DAY_MS)));
-        noted.news.clear();
-        noted.days.values_mut().for_each(|day| *day = 5);
-        noted.saw(&what, &who(0), 6 * DAY_MS - 1);
-        assert!(noted.news.is_empty());
-        noted.saw(&what, &who(0), 6 * DAY_MS);
-        assert_eq!(noted.news.len(), 1);
+        assert_eq!((stored.unwritten.len(), stored.forgotten), (REMEMBERED_MAX, Some(5 * DAY_MS)));
+        stored.unwritten.clear();
+        stored.days.values_mut().for_each(|day| *day = 5);
+        stored.saw(&what, &who(0), 6 * DAY_MS - 1);
+        assert!(stored.unwritten.is_empty());
+        stored.saw(&what, &who(0), 6 * DAY_MS);
+        assert_eq!(stored.unwritten.len(), 1);
     }
 
     #[test]
-    fn the_next_run_knows_every_client_and_for_how_long_it_can_rely_on_that() {
+    fn known_clients_and_their_observation_period_survive_a_restart() {
         let data = tempfile::tempdir().expect("a folder");
         let mut stepped = Stepped::start(data.path());
         stepped.publish(1, "orders", wire::PublishItem::default());
@@ -352,9 +352,9 @@ mod tests {
             shard.leader.clients.remember(what.clone(), who, now);
         }
 
-        shard.leader.clients.noted.looked = 0;
+        shard.leader.clients.stored.scanned_at = 0;
         stepped.turn();
-        assert!(stepped.shard.leader.clients.noted.has_more);
+        assert!(stepped.shard.leader.clients.stored.has_more);
         stepped.turn();
         drop(stepped);
 
@@ -367,7 +367,8 @@ mod tests {
             .count();
         assert_eq!(known, ROWS_AT_ONCE + 1);
 
-        let because = |shard: &mut Shard, at| shard.view().why_unknown(at).unwrap_or_default();
+        let because =
+            |shard: &mut Shard, at| shard.view().incomplete_reason(at).unwrap_or_default();
         assert!(
             because(&mut shard, now).contains("less than a minute, and relies on them after 30d"),
             "{}",
@@ -376,7 +377,7 @@ mod tests {
 
         let later = shard.clock.now() + REMEMBERED_MS;
         assert_eq!(because(&mut shard, later), "");
-        shard.leader.clients.noted.forgot(later);
+        shard.leader.clients.stored.forgot(later);
         assert!(because(&mut shard, later).contains("had to forget some"));
         assert_eq!(because(&mut shard, later + REMEMBERED_MS), "");
     }

@@ -40,7 +40,7 @@ impl Shard {
         self.leader.replies.is_empty()
             && self.leader.first_seqs.is_empty()
             && self.in_cluster.is_none()
-            && self.parts.config.durability == Durability::Fsync
+            && self.deps.config.durability == Durability::Fsync
             && !self.stopping
             && self.payloads.damages.is_empty()
             && self.log.settlements() < ACKS_MAX
@@ -70,7 +70,7 @@ mod tests {
             Box::new(wire::Consume { queue: "q".to_owned(), ..wire::Consume::default() }),
         ));
         let delivered = loop {
-            settle_down(&mut stepped);
+            run_until_idle(&mut stepped);
             if let Some(frame) = stepped
                 .frames()
                 .await
@@ -90,7 +90,7 @@ mod tests {
         stepped
     }
 
-    fn settle_down(stepped: &mut Stepped) {
+    fn run_until_idle(stepped: &mut Stepped) {
         while stepped.turn()
             || !stepped.shard.leader.pipeline.is_empty()
             || !stepped.shard.log.is_empty()
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_ack_leaves_with_the_next_publish_or_when_its_time_is_up() {
+    async fn held_ack_commits_with_the_next_publish_or_after_its_timeout() {
         for publishes in [1, 0] {
             let data = tempfile::tempdir().expect("a folder");
             let mut stepped = after_an_ack(data.path(), 1, false).await;
@@ -110,7 +110,7 @@ mod tests {
             (0..publishes).for_each(|_| stepped.publish(9, "q", wire::PublishItem::default()));
             stepped.turn();
             assert!(publishes == 0 || stepped.shard.log.is_empty(), "one batch has both");
-            settle_down(&mut stepped);
+            run_until_idle(&mut stepped);
             assert_eq!((stored(&stepped), stepped.shard.until_acks_are_due()), (publishes, None));
         }
     }

@@ -16,11 +16,11 @@ use crate::journal::{Appended, Batch, Journal, JournalError, PipelinedSync};
 use crate::limits::{BATCH_BYTES_SOFT_MAX, BATCH_SLACK_BYTES};
 use crate::replay::MovedMessage;
 use crate::shard::publish::relations::UniqueItem;
-use crate::shard::records::{Drafts, Finishing};
+use crate::shard::records::{PendingEnding, RecordDrafts};
 
 /// An entry of the batch, and where its payload begins and ends in the buffer.
 #[derive(Debug)]
-pub(in crate::shard) struct Logged {
+pub(in crate::shard) struct BatchEntry {
     pub(in crate::shard) now: Millis,
     pub(in crate::shard) body: Body,
     pub(super) payload_at: usize,
@@ -29,7 +29,7 @@ pub(in crate::shard) struct Logged {
     pub(super) unique_keys: Vec<UniqueItem>,
 }
 
-impl Logged {
+impl BatchEntry {
     /// Whether the entry moves delayed messages that are due.
     pub(super) fn moves_due(&self) -> bool {
         matches!(
@@ -40,7 +40,7 @@ impl Logged {
 }
 
 /// An entry that did not fit its batch, with its payload.
-pub(super) type Overflow = (Logged, Vec<u8>);
+pub(super) type Overflow = (BatchEntry, Vec<u8>);
 
 /// The maximum encoded size of a settlement.
 const SETTLEMENT_BYTES: usize = 10;
@@ -52,12 +52,12 @@ const ENDED_BYTES: usize = 32;
 const SETTLE_ENTRY_BYTES: usize = 128;
 
 /// The outstanding sync of a batch that was written without waiting for the disk.
-pub(super) type AheadOnDisk = PipelinedSync<<DiskFiles as Files>::File>;
+pub(super) type PendingSync = PipelinedSync<<DiskFiles as Files>::File>;
 
 /// A batch that is as durable as the durability mode requires.
 pub(in crate::shard) struct Committed {
     pub(in crate::shard) appended: Appended,
-    pub(in crate::shard) entries: Vec<Logged>,
+    pub(in crate::shard) entries: Vec<BatchEntry>,
 }
 
 /// The journal and the batch that is being collected for it.
@@ -68,7 +68,7 @@ pub(in crate::shard) struct Log {
     batch: Draft,
     /// A recycled buffer for the next batch.
     spare: Vec<u8>,
-    entries: Vec<Logged>,
+    entries: Vec<BatchEntry>,
     settles: FxHashMap<GroupKey, Vec<Seq>>,
     ended: FxHashMap<GroupKey, Vec<Ended>>,
     /// The groups with settlements or ended attempts, in order of first appearance.
@@ -76,8 +76,8 @@ pub(in crate::shard) struct Log {
     /// Dead letters, whose payloads have to be read before they can be written.
     dead_letters: Vec<DeadLetter>,
     /// Other endings whose outcome must be recorded, and their approximate size in bytes.
-    finishing: Vec<Finishing>,
-    finishing_bytes: usize,
+    finishing: Vec<PendingEnding>,
+    ending_bytes: usize,
 }
 
 impl Log {
@@ -105,7 +105,7 @@ impl Log {
             groups: Vec::new(),
             dead_letters: Vec::new(),
             finishing: Vec::new(),
-            finishing_bytes: 0,
+            ending_bytes: 0,
         }
     }
 
@@ -138,20 +138,20 @@ impl Log {
     }
 
     /// Adds an ending that is written later, with its record.
-    pub(in crate::shard) fn push_finishing(&mut self, finishing: Finishing) {
-        self.finishing_bytes += finishing.bytes();
+    pub(in crate::shard) fn push_ending(&mut self, finishing: PendingEnding) {
+        self.ending_bytes += finishing.bytes();
         self.finishing.push(finishing);
     }
 
     /// Takes the endings that wait to be written.
-    pub(in crate::shard) fn take_finishing(&mut self) -> Vec<Finishing> {
-        self.finishing_bytes = 0;
+    pub(in crate::shard) fn take_endings(&mut self) -> Vec<PendingEnding> {
+        self.ending_bytes = 0;
         std::mem::take(&mut self.finishing)
     }
 
     /// Returns the current size of the batch, including the endings that are still to be written.
     pub(in crate::shard) fn bytes(&self) -> usize {
-        self.batch.len() + self.finishing_bytes
+        self.batch.len() + self.ending_bytes
     }
 
     /// Returns the number of settlements and ended attempts in the batch.
@@ -159,7 +159,7 @@ impl Log {
         let of = |group| {
             self.settles.get(group).map_or(0, Vec::len) + self.ended.get(group).map_or(0, Vec::len)
         };
-        let finished = |logged: &Logged| {
+        let finished = |logged: &BatchEntry| {
             if let Body::Finished(finished) = &logged.body {
                 finished.endings.seqs.len()
             } else {
@@ -202,7 +202,13 @@ impl Log {
     fn end_entry(&mut self, now: Millis, body: Body, payload_at: usize) {
         let payload_end = self.batch.buffer().len();
         self.batch.end_entry();
-        self.entries.push(Logged { now, body, payload_at, payload_end, unique_keys: Vec::new() });
+        self.entries.push(BatchEntry {
+            now,
+            body,
+            payload_at,
+            payload_end,
+            unique_keys: Vec::new(),
+        });
     }
 
     /// Begins a Publish entry; [`Log::end_publish`] ends it.
@@ -266,7 +272,7 @@ impl Log {
         now: Millis,
         endings: Endings,
         dead_letters: Vec<MovedMessage>,
-        records: &Drafts,
+        records: &RecordDrafts,
     ) {
         self.batch.begin_entry(EntryKind::Finished.byte());
         let payload_at = self.batch.buffer().len();
@@ -359,7 +365,7 @@ impl Log {
     /// splitting, and may contain only new and due messages, cancels by delay key, leases,
     /// settlements, records, ended attempts, and bookkeeping entries that admission does not read.
     pub(super) fn may_overlap(&self) -> bool {
-        let is_simple = |logged: &Logged| match &logged.body {
+        let is_simple = |logged: &BatchEntry| match &logged.body {
             Body::Finished(finished) => {
                 finished.dead_letters.is_empty() && finished.endings.group.is_some()
             }
@@ -410,7 +416,7 @@ impl Log {
     pub(super) fn write_ahead(
         &mut self,
         now: Millis,
-    ) -> Result<(Committed, AheadOnDisk), JournalError> {
+    ) -> Result<(Committed, PendingSync), JournalError> {
         let (batch, entries) = self.take_records(now).expect("the batch is not empty");
         let (appended, sync) = self.own_journal().append_pipelined(batch)?;
         Ok((Committed { appended, entries }, sync))
@@ -422,7 +428,7 @@ impl Log {
     }
 
     /// Takes the batch, unless there is nothing to write.
-    fn take_records(&mut self, now: Millis) -> Option<(Batch, Vec<Logged>)> {
+    fn take_records(&mut self, now: Millis) -> Option<(Batch, Vec<BatchEntry>)> {
         self.gather(now);
         if self.entries.is_empty() {
             return None;
@@ -439,7 +445,7 @@ impl Log {
         now: Millis,
         term: u64,
         serial: u64,
-    ) -> Option<(Bytes, Vec<Logged>)> {
+    ) -> Option<(Bytes, Vec<BatchEntry>)> {
         self.gather(now);
         if self.entries.is_empty() {
             return None;
@@ -470,7 +476,7 @@ impl Log {
         self.ended.clear();
         self.groups.clear();
         self.dead_letters.clear();
-        self.take_finishing();
+        self.take_endings();
     }
 
     /// Turns the collected settlements and ended attempts into entries.
@@ -521,7 +527,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_batch_that_is_too_long_is_split_and_a_record_stays_with_its_change() {
+    fn oversized_batch_is_split_without_separating_an_audit_record_from_its_change() {
         let batch_bytes_max = BATCH_SLACK_BYTES + 10_000;
         let mut log = Log::proposing(batch_bytes_max);
         let change = |number| Body::SchemaFile { hash: [number; 32], bytes: vec![number; 4_000] };
@@ -537,7 +543,7 @@ mod tests {
             let overflow = log.take_overflow(5);
             let (bytes, entries) = log.proposal(5, 1, 1).expect("it is not empty");
             assert!(bytes.len() <= batch_bytes_max);
-            let read = |logged: &Logged| {
+            let read = |logged: &BatchEntry| {
                 Entry::decode(
                     logged.body.kind(),
                     &bytes.slice(logged.payload_at..logged.payload_end),
@@ -556,7 +562,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_group_has_settled_stands_before_its_seek() {
+    fn settlements_are_written_before_a_later_seek() {
         let mut log = Log::proposing(1 << 20);
         let queue = QueueId(0);
         let group = GroupId(0);

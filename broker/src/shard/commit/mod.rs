@@ -16,7 +16,7 @@ use qwerq_core::{Applied, Body, MessageId, Millis, Proposal, Seq, Space};
 
 use super::context::RequestContext;
 use super::publish::relations::UniqueItem;
-use super::records::Remarks;
+use super::records::SettleDetails;
 use super::{Fault, Shard};
 use crate::replay::apply::apply_entry;
 use crate::runtime;
@@ -26,17 +26,22 @@ use log::Committed;
 impl Shard {
     /// Adds a proposal from dispatch to the batch, and counts its outcome in the metrics.
     pub(super) fn propose(&mut self, now: Millis, proposal: Proposal) {
-        self.propose_with(now, proposal, Remarks::default());
+        self.propose_with(now, proposal, SettleDetails::default());
     }
 
     /// Like [`Shard::propose`], with the error or result to keep in the message's record.
-    pub(super) fn propose_with(&mut self, now: Millis, proposal: Proposal, remarks: Remarks<'_>) {
+    pub(super) fn propose_with(
+        &mut self,
+        now: Millis,
+        proposal: Proposal,
+        details: SettleDetails<'_>,
+    ) {
         match &proposal {
             Proposal::Settle { group, ending: Ending::Acked, .. } => {
                 self.activities.of(group.queue).acked += 1
             }
             Proposal::Settle { group, ending: Ending::Dropped, .. } => {
-                self.parts.metrics.dropped.add(1);
+                self.deps.metrics.dropped.add(1);
                 self.activities.of(group.queue).failed += 1;
             }
             Proposal::AttemptEnded { group, .. } => self.activities.of(group.queue).failed += 1,
@@ -45,22 +50,22 @@ impl Shard {
             {
                 self.activities.of(dead_letter.queue).failed += 1;
             }
-            Proposal::Settle { ending: Ending::Expired, .. } => self.parts.metrics.expired.add(1),
+            Proposal::Settle { ending: Ending::Expired, .. } => self.deps.metrics.expired.add(1),
             Proposal::Remove { ending: Ending::Expired, seqs, .. } => {
-                self.parts.metrics.expired.add(seqs.len() as u64)
+                self.deps.metrics.expired.add(seqs.len() as u64)
             }
             Proposal::DeadLetter(dead_letter) if dead_letter.reason == Reason::Expired => {
-                self.parts.metrics.expired.add(1)
+                self.deps.metrics.expired.add(1)
             }
             Proposal::DeadLetter(dead_letter) if dead_letter.reason == Reason::Unmatched => {
                 self.activities.of(dead_letter.queue).unmatched_kept += 1;
             }
             Proposal::FilterOut { group, seqs, unmatched } => {
-                self.parts.metrics.filtered.add(seqs.len() as u64);
+                self.deps.metrics.filtered.add(seqs.len() as u64);
                 self.activities.of(group.queue).unmatched_dropped.add(*unmatched, now);
             }
             Proposal::Reroute(rerouted) => {
-                self.parts.metrics.filtered.add(rerouted.from.seqs.len() as u64)
+                self.deps.metrics.filtered.add(rerouted.from.seqs.len() as u64)
             }
             Proposal::DeleteGroup { group } => {
                 return self.audit_log(RequestContext::BROKER).expire_group(*group);
@@ -69,7 +74,7 @@ impl Shard {
         }
         match proposal {
             Proposal::DeadLetter(dead_letter) => self.propose_dead_letter(now, *dead_letter),
-            other => self.propose_to_log(now, other, remarks),
+            other => self.propose_to_log(now, other, details),
         }
     }
 
@@ -80,7 +85,7 @@ impl Shard {
         self.write_dead_letters()?;
         self.write()?;
         self.leader.pending.clear();
-        self.answer()?;
+        self.send_replies()?;
         self.leader.first_seqs.clear();
         Ok(())
     }
@@ -122,9 +127,9 @@ impl Shard {
         let now = self.clock.now();
         let started = runtime::now();
         if let Some(committed) = self.log.commit(now)? {
-            self.leader.pipeline.took(runtime::since(started));
+            self.leader.pipeline.record_commit_time(runtime::since(started));
             self.traces.committed(started);
-            self.wrote(started, committed, self.leader.pending.messages);
+            self.apply_committed(started, committed, self.leader.pending.messages);
         }
         Ok(())
     }
@@ -144,21 +149,26 @@ impl Shard {
 
     /// Records the metrics of a batch that has become durable, and applies it. `messages` is the
     /// number of new messages in it.
-    pub(super) fn wrote(&mut self, started: Instant, committed: Committed, messages: u64) {
+    pub(super) fn apply_committed(
+        &mut self,
+        started: Instant,
+        committed: Committed,
+        messages: u64,
+    ) {
         self.syncs.deferred_at = None;
-        self.parts.metrics.journal_sync_us.observe_duration(runtime::since(started));
-        self.parts
+        self.deps.metrics.journal_sync_us.observe_duration(runtime::since(started));
+        self.deps
             .metrics
             .journal_batch_entries
             .observe(messages.max(committed.entries.len() as u64));
-        self.parts.metrics.journal_batch_bytes.observe(committed.appended.buffer.len() as u64);
+        self.deps.metrics.journal_batch_bytes.observe(committed.appended.buffer.len() as u64);
         self.checkpoints.grew(committed.appended.buffer.len());
         self.space.grew(committed.appended.buffer.len());
         self.apply(committed);
     }
 
-    /// Applies the entries of a committed batch to the state, and updates everything that is derived
-    /// from it.
+    /// Applies the entries of a committed batch to the state, and updates everything that is
+    /// derived from it.
     fn apply(&mut self, committed: Committed) {
         let Committed { appended, entries } = committed;
         self.history.has_entries = true;
@@ -191,7 +201,7 @@ impl Shard {
         match body {
             Body::Publish(publish) => {
                 let count = publish.items.len() as u64;
-                self.parts.metrics.published.add(count);
+                self.deps.metrics.published.add(count);
                 self.checkpoints.published(count);
                 self.activities.of(publish.queue).published += count;
                 self.cache_ids(publish, record);
@@ -210,11 +220,11 @@ impl Shard {
             Applied::Published { queue, first, replaced, .. } => {
                 self.leader.unique.stored(&self.state, dispatch, *queue, *first, unique_keys);
                 if !replaced.is_empty() {
-                    self.parts.metrics.replaced.add(replaced.len() as u64);
+                    self.deps.metrics.replaced.add(replaced.len() as u64);
                 }
                 return *first;
             }
-            Applied::Cancelled { .. } => self.parts.metrics.cancelled.add(1),
+            Applied::Cancelled { .. } => self.deps.metrics.cancelled.add(1),
             Applied::Moved { origin, to, first, moved, .. } => {
                 self.leader.unique.stored(&self.state, dispatch, *to, *first, unique_keys);
                 self.count_moved(origin, moved.len() as u64);
@@ -255,13 +265,13 @@ impl Shard {
             Origin::Failed { queue, .. }
             | Origin::Invalid { queue, .. }
             | Origin::PartsFailed { queue, .. } => {
-                self.parts.metrics.dead_lettered.add(count);
+                self.deps.metrics.dead_lettered.add(count);
                 self.activities.of(*queue).dead_lettered += count;
             }
             Origin::Redriven { from, to, .. } if from == to => self.checkpoints.published(count),
-            Origin::Redriven { .. } => self.parts.metrics.redriven.add(count),
+            Origin::Redriven { .. } => self.deps.metrics.redriven.add(count),
             Origin::Scheduled(run) => {
-                self.parts.metrics.published.add(count);
+                self.deps.metrics.published.add(count);
                 self.checkpoints.published(count);
                 let activity = self.activities.of(run.key.0);
                 activity.published += count;

@@ -13,15 +13,15 @@ use crate::limits::{ALLOWANCE_BYTES, ANSWER_BYTES_MAX};
 use crate::runtime;
 use crate::session::{Operation, Requester};
 use crate::shard::jobs::budget::Meter;
-use crate::shard::jobs::{Job, Rest};
+use crate::shard::jobs::{Job, Remainder};
 use crate::shard::lookup::peeked;
 use crate::shard::{Fault, Shard};
 
 /// Maximum bytes of large replies to build in one turn.
-const MADE_PER_TURN: usize = 1 << 20;
+const REPLY_BYTES_PER_TURN: usize = 1 << 20;
 
 /// How often blocked requests are retried.
-const AGAIN: Duration = Duration::from_millis(5);
+const RETRY_INTERVAL: Duration = Duration::from_millis(5);
 
 /// A request with a large reply.
 struct Request {
@@ -46,30 +46,30 @@ pub(in crate::shard) struct LargeReplies {
     /// Whether the next search among the blocked requests begins with the newest.
     from_the_end: bool,
     /// The bytes of large replies built in this turn.
-    made: usize,
+    built_bytes: usize,
 }
 
 impl LargeReplies {
     /// How long until the blocked requests are tried again.
     pub(in crate::shard) fn until_next_try(&self) -> Option<Duration> {
-        let since = self.last_try.map_or(AGAIN, runtime::since);
-        (!self.blocked.is_empty()).then(|| AGAIN.saturating_sub(since))
+        let since = self.last_try.map_or(RETRY_INTERVAL, runtime::since);
+        (!self.blocked.is_empty()).then(|| RETRY_INTERVAL.saturating_sub(since))
     }
 
     /// Whether this turn has reached its limit.
-    pub(in crate::shard) fn are_enough(&self) -> bool {
-        self.made >= MADE_PER_TURN
+    pub(in crate::shard) fn is_turn_limit_reached(&self) -> bool {
+        self.built_bytes >= REPLY_BYTES_PER_TURN
     }
 
     /// Counts a reply against this turn's limit.
-    pub(in crate::shard) fn made(&mut self, bytes: usize) {
-        self.made += bytes;
+    pub(in crate::shard) fn count_built(&mut self, bytes: usize) {
+        self.built_bytes += bytes;
     }
 }
 
 impl Job for Request {
-    fn step(self: Box<Self>, shard: &mut Shard, _: &mut Meter) -> Result<Rest, Fault> {
-        shard.make(*self).map(|()| None)
+    fn step(self: Box<Self>, shard: &mut Shard, _: &mut Meter) -> Result<Remainder, Fault> {
+        shard.build_large_reply(*self).map(|()| None)
     }
 }
 
@@ -91,8 +91,8 @@ impl Shard {
         self.leader.large_replies.count += 1;
 
         // Usually the largest possible reply fits, so its size need not be estimated.
-        if !self.leader.large_replies.are_enough() && self.has_room(&request) {
-            return self.make(request);
+        if !self.leader.large_replies.is_turn_limit_reached() && self.has_room(&request) {
+            return self.build_large_reply(request);
         }
         request.bytes = if let Operation::Peek(peek) = &*request.operation {
             self.peeked_bytes(peek)
@@ -101,17 +101,19 @@ impl Shard {
         };
         if !self.has_room(&request) {
             self.leader.large_replies.blocked.push(request);
-        } else if self.leader.large_replies.are_enough() && request.bytes > ALLOWANCE_BYTES {
+        } else if self.leader.large_replies.is_turn_limit_reached()
+            && request.bytes > ALLOWANCE_BYTES
+        {
             self.leader.jobs.push_first(requester.session, Box::new(request));
         } else {
-            self.make(request)?;
+            self.build_large_reply(request)?;
         }
         Ok(())
     }
 
     /// Begins a turn: turns a blocked request whose reply fits now into a job.
     pub(in crate::shard) fn retry_large_replies(&mut self) {
-        self.leader.large_replies.made = 0;
+        self.leader.large_replies.built_bytes = 0;
         if self.leader.large_replies.until_next_try() == Some(Duration::ZERO) {
             self.leader.large_replies.last_try = Some(runtime::now());
             // Drop the requests of closed connections.
@@ -142,11 +144,11 @@ impl Shard {
     }
 
     /// Builds a reply. If it turns out not to fit, it is dropped and built again later.
-    fn make(&mut self, mut request: Request) -> Result<(), Fault> {
+    fn build_large_reply(&mut self, mut request: Request) -> Result<(), Fault> {
         let before = self.leader.replies.len();
         self.operate(request.requester.into(), request.requester, &request.operation)?;
         let bytes = self.leader.replies[before..].iter().map(Reply::bytes).sum();
-        self.leader.large_replies.made(bytes);
+        self.leader.large_replies.count_built(bytes);
         request.bytes = bytes as u64;
         if !self.has_room(&request) {
             self.leader.replies.truncate(before);

@@ -11,7 +11,7 @@ pub(super) mod sessions;
 use qwerq_core::SessionId;
 use qwerq_proto::wire;
 
-use super::records::Remarks;
+use super::records::SettleDetails;
 use super::{Fault, Shard};
 use crate::config::Durability;
 use crate::runtime;
@@ -19,7 +19,7 @@ use reply::{ItemReply, PublishReply, Reply, ResultFlag};
 
 impl Shard {
     /// Sends the replies that waited for the commit.
-    pub(super) fn answer(&mut self) -> Result<(), Fault> {
+    pub(super) fn send_replies(&mut self) -> Result<(), Fault> {
         self.note_format();
         let mut replies = std::mem::take(&mut self.leader.replies);
         self.leader.replies_sent += replies.len();
@@ -35,7 +35,7 @@ impl Shard {
                     if let Some((queue, traced)) = &reply.traced {
                         self.traces.published(queue, traced, &reply.items, reply.received, now);
                     }
-                    self.answer_publish(reply);
+                    self.send_publish_ack(reply);
                 }
                 Reply::Fetch(fetch) => self.begin_fetch(fetch)?,
                 Reply::End(session) => {
@@ -53,12 +53,12 @@ impl Shard {
     /// Counts an ERROR frame in the metrics. Every ERROR among the replies passes through here.
     fn count_refusal(&self, frames: &[u8]) {
         if let Some(error) = reply::refusal_in(frames) {
-            self.parts.metrics.refused(&error);
+            self.deps.metrics.refused(&error);
         }
     }
 
     /// Encodes and sends a PUBLISH_ACK, now that the positions of its messages are known.
-    fn answer_publish(&mut self, reply: PublishReply) {
+    fn send_publish_ack(&mut self, reply: PublishReply) {
         let mut results = std::mem::take(&mut self.scratch);
         results.clear();
         let mut duplicates = 0;
@@ -71,10 +71,10 @@ impl Shard {
             self.put_item_result(&mut results, item, version);
         }
         if duplicates > 0 {
-            self.parts.metrics.duplicates.add(duplicates);
+            self.deps.metrics.duplicates.add(duplicates);
         }
 
-        let durability = match self.parts.config.durability {
+        let durability = match self.deps.config.durability {
             _ if self.in_cluster.is_some() => wire::Durability::Quorum,
             Durability::Fsync => wire::Durability::Fsync,
             Durability::Interval(_) => wire::Durability::Interval,
@@ -83,7 +83,7 @@ impl Shard {
 
         // Release the permit before the reply is sent, because the client may publish again at
         // once.
-        drop(reply.place);
+        drop(reply.permit);
         self.send(reply.requester.session, |out| {
             reply::put_publish_ack(
                 out,
@@ -116,7 +116,7 @@ impl Shard {
                 (id, seq, DUPLICATE)
             }
             ItemReply::Refused(error) => {
-                self.parts.metrics.refused(&error);
+                self.deps.metrics.refused(&error);
                 return reply::put_refused_result(results, *error);
             }
             ItemReply::DeadLettered { id, error } => {
@@ -133,7 +133,7 @@ impl Shard {
     }
 
     /// Cleans up after a closed connection: ends its fetches, jobs, subscriptions and leases.
-    pub(super) fn closed(&mut self, session: SessionId, graceful: bool) {
+    pub(super) fn close_session(&mut self, session: SessionId, graceful: bool) {
         let now = self.clock.now();
         self.detect_pause(now);
         self.client_gone(session, now);
@@ -148,7 +148,11 @@ impl Shard {
         self.leader.filters.tails.closed(session);
         for proposal in self.leader.dispatch.disconnect(&self.state, now, session, graceful) {
             self.note_failure(&proposal, "");
-            self.propose_with(now, proposal, Remarks::error("the consumer's connection ended"));
+            self.propose_with(
+                now,
+                proposal,
+                SettleDetails::error("the consumer's connection ended"),
+            );
         }
         // The outbox is closed after the replies that still wait for the commit.
         self.leader.replies.push(Reply::End(session));
@@ -163,7 +167,7 @@ impl Shard {
 
     /// Resumes deliveries to a throttled connection that has shown activity. Activity does not
     /// count while the client has unread frames, because it would only receive more.
-    pub(super) fn heard(&mut self, session: SessionId) {
+    pub(super) fn resume_if_throttled(&mut self, session: SessionId) {
         if self.leader.dispatch.is_throttled(session)
             && self.sessions.get(session).is_none_or(|session| session.outbox.has_read())
         {

@@ -55,7 +55,7 @@ impl Reply {
 pub(in crate::shard) struct PublishReply {
     pub(in crate::shard) requester: Requester,
     /// The permit that is released with the reply.
-    pub(in crate::shard) place: Option<PublishPermit>,
+    pub(in crate::shard) permit: Option<PublishPermit>,
     pub(in crate::shard) schema_version: u32,
     /// Overrides `schema_version` for each item, unless it is empty.
     pub(in crate::shard) item_versions: Vec<u32>,
@@ -318,7 +318,7 @@ mod tests {
     use qwerq_core::SessionId;
 
     #[test]
-    fn a_publish_ack_written_by_hand_is_what_prost_reads() {
+    fn hand_encoded_publish_ack_decodes_with_prost() {
         let id = MessageId([7; 16]);
         let mut results = Vec::new();
         put_stored_result(&mut results, id, Some(300), 2, &[]);
@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_in_brief_are_as_short_as_the_answer_needs_them() {
+    fn shortened_errors_fit_the_per_result_limit() {
         for code in ErrorCode::ALL {
             let error = code
                 .with("x".repeat(1_000))

@@ -85,7 +85,7 @@ impl Shard {
     ) {
         let Some(queue) = self.state.queue(id.owner()) else { return };
         tracing::error!(queue = %queue.name, record = number, damage = damage.what, "a record is damaged, and is left out. Check the disk");
-        self.parts.metrics.damaged.add(1);
+        self.deps.metrics.damaged.add(1);
         if !has_replicas {
             self.log.push(self.clock.now(), Body::Removed { queue: id, seqs: vec![number] });
         }
@@ -116,7 +116,7 @@ impl Shard {
             "A STORED MESSAGE IS DAMAGED. It becomes a dead letter without its payload; the \
              others go on. Check the disk"
         );
-        self.parts.metrics.damaged.add(1);
+        self.deps.metrics.damaged.add(1);
         if space == Space::Live {
             self.count_missed_record(id, number);
         }

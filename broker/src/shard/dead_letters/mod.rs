@@ -12,7 +12,7 @@ use qwerq_core::entry::{Endings, ItemHead, MESSAGES_PER_ENTRY_MAX, Origin};
 use qwerq_core::record::Outcome;
 use qwerq_core::{DelayedMessage, GroupId, Millis, Properties, Queue, QueueId, Set};
 
-use super::records::Finishing;
+use super::records::PendingEnding;
 use super::{Fault, Shard};
 use crate::dead_letter::Cause;
 use crate::limits::MOVED_BYTES;
@@ -67,7 +67,7 @@ impl Shard {
             seqs.push(dead_letter.seq);
             messages.push(message);
             if needs_outcome {
-                self.draft_record(now, &Finishing::of_dead_letter(&dead_letter), &mut records);
+                self.draft_record(now, &PendingEnding::of_dead_letter(&dead_letter), &mut records);
             }
         }
 
@@ -116,7 +116,7 @@ impl Shard {
             first_at: self.clock.wall_at(dead_letter.first_at),
             now: self.clock.wall_at(now),
         };
-        Ok(Some(self.with_cause(queue, stored, facts.size, facts.properties, cause, now)))
+        Ok(Some(self.with_failure_headers(queue, stored, facts.size, facts.properties, cause, now)))
     }
 
     /// Builds the dead letter of a message that required all parts of `set` to succeed.
@@ -149,11 +149,11 @@ impl Shard {
             first_at: wall,
             now: wall,
         };
-        self.with_cause(queue, stored, message.size, message.properties, cause, now)
+        self.with_failure_headers(queue, stored, message.size, message.properties, cause, now)
     }
 
     /// Converts a message of `queue` to the form in which the dead letter queue stores it.
-    fn with_cause(
+    fn with_failure_headers(
         &self,
         queue: &Queue,
         mut stored: Vec<u8>,
@@ -189,7 +189,7 @@ mod tests {
     use crate::limits::{DEAD_LETTER_HEADERS, DEAD_LETTER_OVERHEAD_BYTES};
 
     #[test]
-    fn headers_behind_a_stored_message_are_headers_of_it() {
+    fn appended_failure_headers_decode_as_message_headers() {
         let mut stored = Vec::new();
         let headers = [("a", "1")].into_iter();
         Content {
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn the_headers_are_no_longer_than_a_frame_keeps_free_for_them() {
+    fn largest_failure_headers_fit_the_dead_letter_overhead() {
         let name = "n".repeat(NAME_BYTES_MAX);
         let cause = Cause {
             reason: "max-deliveries",

@@ -17,7 +17,7 @@ use crate::shard::publish::scheduled::SCHEDULE_HEADERS;
 
 /// The history of a message that has been a dead letter before.
 #[derive(Default)]
-pub(super) struct Earlier {
+pub(super) struct PriorFailures {
     pub(super) attempts: u32,
     /// The size of the headers that were removed, and of the one that was added.
     pub(super) lost_bytes: usize,
@@ -73,11 +73,15 @@ pub(in crate::shard) fn version_in(queue: &Queue, from: &Queue, version: u32) ->
 
 /// Prepares a stored message of `source` for dead letter headers. Removes any earlier ones, and
 /// translates its contract version to that of `target`.
-pub(super) fn prepare(stored: &mut Vec<u8>, source: &Queue, target: Option<&Queue>) -> Earlier {
+pub(super) fn prepare(
+    stored: &mut Vec<u8>,
+    source: &Queue,
+    target: Option<&Queue>,
+) -> PriorFailures {
     let target = target.filter(|target| target.schemas().active().is_some());
     let attempts = Fields::of(stored).header(ATTEMPTS).map(|count| count.parse().unwrap_or(0));
     if attempts.is_none() && target.is_none() {
-        return Earlier::default();
+        return PriorFailures::default();
     }
 
     let message =
@@ -107,7 +111,7 @@ pub(super) fn prepare(stored: &mut Vec<u8>, source: &Queue, target: Option<&Queu
     };
     content.encode(&mut anew);
     *stored = anew;
-    Earlier {
+    PriorFailures {
         attempts: attempts.unwrap_or(0),
         lost_bytes: lost.iter().map(|header| header.name.len() + header.value.len()).sum(),
         added_bytes: contract.map_or(0, |queue| CONTRACT_QUEUE.len() + queue.len()),

@@ -11,7 +11,7 @@ use qwerq_proto::{ErrorCode, Opcode, encode_frame};
 
 use crate::limits::{PREFETCH_BYTES_DEFAULT, PREFETCH_MAX, VISIBILITY_TIMEOUT_MS_MAX};
 use crate::session::{Requester, wire_number};
-use crate::shard::clients::seen::MadeFor;
+use crate::shard::clients::seen::DeclaredContract;
 use crate::shard::connections::reply;
 use crate::shard::context::RequestContext;
 use crate::shard::lookup::{check_name, group_of, queue_of};
@@ -49,7 +49,7 @@ impl Shard {
                     self.leader
                         .frames
                         .unanswered
-                        .insert(key, (requester, self.completed(consume, ack), end));
+                        .insert(key, (requester, self.with_contract_status(consume, ack), end));
                 } else {
                     self.ack_consume(requester, consume, ack);
                 }
@@ -72,14 +72,18 @@ impl Shard {
         self.leader.replies.push(reply::frame(
             requester,
             Opcode::ConsumeAck,
-            &self.completed(consume, ack),
+            &self.with_contract_status(consume, ack),
         ));
     }
 
     /// Sets whether the consumer's contract fingerprint is unknown in its CONSUME_ACK.
-    fn completed(&self, consume: &wire::Consume, ack: wire::ConsumeAck) -> wire::ConsumeAck {
+    fn with_contract_status(
+        &self,
+        consume: &wire::Consume,
+        ack: wire::ConsumeAck,
+    ) -> wire::ConsumeAck {
         let contract_unknown = self
-            .parts
+            .deps
             .registry
             .get(&consume.queue)
             .is_some_and(|contract| contract.is_unknown(&consume.contract));
@@ -154,8 +158,9 @@ impl Shard {
         };
 
         let group = queue.groups()[&group.group].name.clone();
-        let made_for = MadeFor { contract: &consume.contract, reads: consume.reads.as_ref() };
-        self.leader.clients.consumed(key.session, queue.id, &group, made_for, self.clock.now());
+        let declared =
+            DeclaredContract { contract: &consume.contract, reads: consume.reads.as_ref() };
+        self.leader.clients.consumed(key.session, queue.id, &group, declared, self.clock.now());
 
         self.leader
             .dispatch
@@ -220,7 +225,7 @@ impl Shard {
 
         if given.is_empty() && !queue.groups().is_empty() {
             let groups =
-                self.groups_in_words(session, queue).unwrap_or_else(|| "other groups".to_owned());
+                self.format_groups(session, queue).unwrap_or_else(|| "other groups".to_owned());
             let text = format!(
                 "queue `{}` is consumed by {groups}; choose the group for which you consume, or \
                  use peek",
@@ -230,17 +235,17 @@ impl Shard {
         }
 
         if queue.options.groups == Groups::Declared {
-            return Err(not_declared(&queue.name, name, self.groups_in_words(session, queue)));
+            return Err(not_declared(&queue.name, name, self.format_groups(session, queue)));
         }
         group_of(&self.state, &queue.name, name).map(|(_, group)| GroupKey { queue: id, group })
     }
 
     /// Formats the first groups of a queue for an error, or returns `None` if there are none to
     /// list. A token that is limited to groups sees only its own.
-    fn groups_in_words(&self, session: SessionId, queue: &Queue) -> Option<String> {
+    fn format_groups(&self, session: SessionId, queue: &Queue) -> Option<String> {
         let all = queue.groups();
         let limited = self
-            .limited_token(session)
+            .group_scoped_principal(session)
             .filter(|principal| !principal.may(Right::Consume, &queue.name));
         let first = all.values().take(GROUPS_NAMED_MAX);
         let seen = first.filter(|group| {
@@ -261,7 +266,7 @@ impl Shard {
             bytes: or_default(credit.prefetch_bytes, PREFETCH_BYTES_DEFAULT),
         };
         // Credit may arrive for a subscription that has just ended. That is no error.
-        let _ = self.leader.dispatch.credit(key, bounds) || self.parts.calls.credit(key, bounds);
+        let _ = self.leader.dispatch.credit(key, bounds) || self.deps.calls.credit(key, bounds);
     }
 
     /// Handles UNSUBSCRIBE for a subscription of any role.
@@ -277,8 +282,7 @@ impl Shard {
         self.mark_leaving_consumer(key);
         self.leader.filters.tails.ended(key);
         self.leader.replies.push(
-            if self.leader.dispatch.unsubscribe(key, keep)
-                || self.parts.calls.unsubscribe(key, keep)
+            if self.leader.dispatch.unsubscribe(key, keep) || self.deps.calls.unsubscribe(key, keep)
             {
                 let ended = wire::SubscriptionEnded {
                     subscription: unsubscribe.subscription,

@@ -22,7 +22,7 @@ impl Shard {
     /// Begins a drain for a graceful shutdown. A follower has nothing to drain, and drops `waiter`
     /// at once.
     pub(in crate::shard) fn drain_for_shutdown(&mut self, waiter: oneshot::Sender<()>) {
-        if !self.follows() {
+        if !self.is_follower() {
             let drain = self.begin_drain();
             drain.is_for_shutdown = true;
             drain.waiter = Some(waiter);
@@ -44,7 +44,7 @@ impl Shard {
     /// Whether this node leads and is transferring its leadership.
     fn is_handing_over(&self) -> bool {
         self.in_cluster.as_ref().is_some_and(|in_cluster| in_cluster.link.is_handing_over())
-            && !self.follows()
+            && !self.is_follower()
     }
 
     /// When a leadership transfer needs the next turn.

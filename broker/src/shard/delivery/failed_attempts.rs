@@ -29,14 +29,14 @@ const ERROR_BYTES_MAX: usize = 512;
 /// The failed attempts of all queues.
 #[derive(Debug, Default)]
 pub(in crate::shard) struct FailedAttempts {
-    queues: BTreeMap<QueueId, OfQueue>,
+    queues: BTreeMap<QueueId, QueueAttempts>,
     /// The same queues, sorted by memory use.
     by_size: BTreeSet<(usize, QueueId)>,
     bytes: usize,
 }
 
 #[derive(Debug, Default)]
-struct OfQueue {
+struct QueueAttempts {
     messages: BTreeMap<(Seq, GroupId), Vec<wire::FailedAttempt>>,
     bytes: usize,
 }
@@ -49,7 +49,7 @@ fn bytes_of(attempts: &[wire::FailedAttempt]) -> usize {
         .sum()
 }
 
-impl OfQueue {
+impl QueueAttempts {
     /// Adds an attempt, and drops the message's oldest one if it has too many.
     fn add(&mut self, message: (Seq, GroupId), attempt: wire::FailedAttempt) {
         let attempts = self.messages.entry(message).or_default();
@@ -94,7 +94,7 @@ impl FailedAttempts {
     }
 
     /// Modifies the attempts of a queue, if it has any, and updates the memory totals.
-    fn change(&mut self, id: QueueId, change: impl FnOnce(&mut OfQueue)) {
+    fn change(&mut self, id: QueueId, change: impl FnOnce(&mut QueueAttempts)) {
         let Some(queue) = self.queues.get_mut(&id) else { return };
         let before = queue.bytes;
         change(queue);
@@ -152,7 +152,7 @@ impl FailedAttempts {
             if queue.messages.len() <= seqs.len() {
                 queue.forget(0, Seq::MAX, is_settled(id));
             } else {
-                for seq in seqs.iter() {
+                for seq in seqs {
                     queue.forget(*seq, *seq, is_settled(id));
                 }
             }
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn a_noisy_queue_loses_its_own_newest_messages() {
+    fn memory_limit_evicts_the_newest_attempts_of_the_largest_queue() {
         let mut failed = FailedAttempts::default();
         failed.add(key(0), 5, attempt(1));
         (0..30_000).for_each(|seq| failed.add(key(1), seq, attempt(1)));
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_stays_of_a_group_that_is_moved_or_a_queue_that_is_gone() {
+    fn seek_or_queue_deletion_forgets_failed_attempts() {
         let mut state = State::default();
         let mut failed = FailedAttempts::default();
         state.apply(Entry { now: 1, body: state.create_queue("q", QueueOptions::default()) });

@@ -12,11 +12,11 @@ use qwerq_proto::name::DEFAULT_GROUP;
 use qwerq_proto::{ErrorCode, MAX_FRAME_BYTES, Opcode, encode_frame, encode_payload_frame, wire};
 
 use super::consume::{check_group_and_timeout, or_default};
-use super::receipts::LeasedAnswers;
+use super::receipts::LeasedReplies;
 use super::{Deliveries, put_delivered};
 use crate::limits::ALLOWANCE_BYTES;
 use crate::session::Requester;
-use crate::shard::clients::seen::MadeFor;
+use crate::shard::clients::seen::DeclaredContract;
 use crate::shard::connections::reply::{self, Reply};
 use crate::shard::{Command, Fault, Shard, WithReceipts};
 
@@ -83,7 +83,7 @@ pub(in crate::shard) struct Fetches {
     /// The fetches left for the next turn, because this turn has reached its reply limit or their
     /// group is sorting or filtering.
     postponed: Vec<Fetch>,
-    pub(super) leased: LeasedAnswers,
+    pub(super) leased: LeasedReplies,
 }
 
 impl Fetches {
@@ -238,12 +238,12 @@ impl Shard {
 
         let group = self.consumer_group(requester.session, queue, &fetch.group)?;
         let found = self.state.queue(queue).expect("just found or created");
-        let made_for = MadeFor { contract: &fetch.contract, reads: fetch.reads.as_ref() };
+        let declared = DeclaredContract { contract: &fetch.contract, reads: fetch.reads.as_ref() };
         self.leader.clients.consumed(
             requester.session,
             queue,
             &found.groups()[&group.group].name,
-            made_for,
+            declared,
             self.clock.now(),
         );
         let rules = found.rules(&found.groups()[&group.group]);
@@ -282,7 +282,7 @@ impl Shard {
     pub(in crate::shard) fn begin_fetch(&mut self, mut fetch: Fetch) -> Result<(), Fault> {
         let requester = fetch.requester;
         let group = fetch.subscribe.group;
-        if self.leader.large_replies.are_enough() && fetch.can_wait() {
+        if self.leader.large_replies.is_turn_limit_reached() && fetch.can_wait() {
             self.leader.fetches.postponed.push(fetch);
             return Ok(());
         }
@@ -359,8 +359,8 @@ impl Shard {
             return Ok(());
         }
 
-        self.parts.metrics.consumed.add(messages);
-        self.leader.large_replies.made(fetched.bytes.len());
+        self.deps.metrics.consumed.add(messages);
+        self.leader.large_replies.count_built(fetched.bytes.len());
         match fetch.until {
             Some(until) if messages == 0 => self.leader.fetches.wait(key, &fetch, until),
             _ => self.end_fetch(now, key, fetch.requester, &fetched),
@@ -413,7 +413,7 @@ impl Shard {
         self.send(requester.session, |out| {
             encode_payload_frame(out, Opcode::Fetched, requester.request_id, &fetched.bytes)
         });
-        self.track(now, requester.session, fetched);
+        self.track_transit(now, requester.session, fetched);
     }
 
     /// Answers the waiting fetches that received messages in this turn.
@@ -427,7 +427,7 @@ impl Shard {
                 deliveries.extend(std::iter::from_fn(|| {
                     self.leader.dispatch.pull(&self.state, now, key)
                 }));
-                self.parts.metrics.consumed.add((deliveries.len() - given) as u64);
+                self.deps.metrics.consumed.add((deliveries.len() - given) as u64);
                 for delivery in &deliveries {
                     self.put_with_receipt(now, group, delivery, &mut waiting.fetched.bytes)?;
                 }

@@ -12,7 +12,7 @@ pub(super) mod consume;
 pub(super) mod drain;
 pub(super) mod failed_attempts;
 pub(super) mod fetch;
-mod group_rights;
+mod group_permissions;
 pub(super) mod new_groups;
 pub(super) mod pauses;
 pub(super) mod progress;
@@ -112,7 +112,7 @@ impl Shard {
         let delivered = self.deliver_to_consumers(now, &subscribed, bytes_max)?;
         self.answer_fetches(now)?;
         let read = self.deliver_to_readers(now, &subscribed, bytes_max)?;
-        self.parts.metrics.consumed.add((delivered.messages + read.messages) as u64);
+        self.deps.metrics.consumed.add((delivered.messages + read.messages) as u64);
 
         self.send_collected_frames(now);
         // These notices may refer to messages of this turn.
@@ -121,7 +121,7 @@ impl Shard {
 
         let has_reached_limit = delivered.messages == DELIVERIES_PER_TURN
             || read.messages == READINGS_PER_TURN
-            || self.tails_have_enough()
+            || self.is_tail_budget_spent()
             || delivered.bytes.max(read.bytes) >= BYTES_PER_TURN;
         self.leader.frames.has_more = has_reached_limit || !self.payloads.damages.is_empty();
         Ok(())
@@ -140,8 +140,8 @@ impl Shard {
         }
     }
 
-    /// Leases messages to consumers and waiting fetches, and encodes them. Messages of the queues in
-    /// `subscribed` do not wait for a prefetch.
+    /// Leases messages to consumers and waiting fetches, and encodes them. Messages of the queues
+    /// in `subscribed` do not wait for a prefetch.
     fn deliver_to_consumers(
         &mut self,
         now: Millis,
@@ -191,7 +191,7 @@ impl Shard {
         let mut sent = Volume::default();
         while sent.messages < READINGS_PER_TURN
             && sent.bytes < bytes_max
-            && !self.tails_have_enough()
+            && !self.is_tail_budget_spent()
         {
             let is_ready =
                 &mut |queue, seq| subscribed.contains(&queue) || self.payloads.is_ready(queue, seq);
@@ -327,7 +327,7 @@ impl Shard {
             let unread = self.send(key.session, |out| {
                 encode_payload_frame(out, Opcode::Message, None, &frame.bytes)
             });
-            self.track(now, key.session, &frame);
+            self.track_transit(now, key.session, &frame);
             if unread > ALLOWANCE_BYTES {
                 self.throttle_if_behind(key.session);
             }
@@ -433,7 +433,7 @@ mod tests {
     use qwerq_core::{LeaseId, MessageId, SessionId};
 
     #[test]
-    fn a_delivery_written_by_hand_is_what_prost_reads() {
+    fn hand_encoded_delivery_decodes_with_prost() {
         let key = SubscriptionKey { session: SessionId(1), number: 300 };
         let lease_id = LeaseId { epoch: 1, counter: 2, secret: 3 };
         let delivery = Delivery {

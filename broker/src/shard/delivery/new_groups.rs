@@ -61,7 +61,10 @@ fn named(command: &Command) -> Option<Named<'_>> {
 impl Shard {
     /// Returns the queue or group that the broker must create for a command. Returns `None` if
     /// nothing is missing, or if the command will be refused anyway.
-    pub(in crate::shard) fn missing<'a>(&'a self, command: &'a Command) -> Option<Missing<'a>> {
+    pub(in crate::shard) fn missing_target<'a>(
+        &'a self,
+        command: &'a Command,
+    ) -> Option<Missing<'a>> {
         let Named { queue, group, start_at } = named(command)?;
         let is_consumer = !matches!(command, Command::Operation(..));
         let missing = match self.state.queue_named(queue) {
@@ -110,7 +113,7 @@ impl Shard {
         let is_next = |command| self.leader.waiting.ahead_of(command).is_none();
         if !commands.first().is_some_and(|first| {
             is_next(&first.command)
-                && matches!(self.missing(&first.command), Some(Missing::Group(..)))
+                && matches!(self.missing_target(&first.command), Some(Missing::Group(..)))
         }) {
             return Ok(0);
         }
@@ -141,7 +144,7 @@ impl Shard {
                 continue;
             };
 
-            let Some(Missing::Group(queue, name, start_at)) = self.missing(command) else {
+            let Some(Missing::Group(queue, name, start_at)) = self.missing_target(command) else {
                 let name = if given.is_empty() { DEFAULT_GROUP } else { given };
                 if self
                     .state

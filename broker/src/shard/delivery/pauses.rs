@@ -66,7 +66,8 @@ mod tests {
     const LEASE_MS: Millis = 30_000;
     const MINUTE_MS: Millis = 60_000;
 
-    /// Delivers one job, and then pauses the broker for longer than its lease. Returns the lease id.
+    /// Delivers one job, and then pauses the broker for longer than its lease. Returns the lease
+    /// id.
     async fn pause_during_a_job(stepped: &mut Stepped, claims: bool) -> Bytes {
         stepped.publish(1, "jobs", wire::PublishItem::default());
         let consume = wire::Consume {
@@ -107,7 +108,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_worker_that_is_heard_soon_after_a_pause_keeps_its_lease() {
+    async fn extension_soon_after_a_broker_pause_keeps_the_lease() {
         let data = tempfile::tempdir().unwrap();
         let mut stepped = Stepped::start(data.path());
         let lease_id = pause_during_a_job(&mut stepped, false).await;

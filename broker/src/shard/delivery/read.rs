@@ -6,7 +6,7 @@ use qwerq_proto::wire::start_at::At;
 use qwerq_proto::{ErrorCode, wire};
 
 use super::consume::bounds;
-use crate::shard::clients::seen::MadeFor;
+use crate::shard::clients::seen::DeclaredContract;
 use crate::shard::connections::reply;
 use crate::shard::lookup::{queue_of, start_of};
 use crate::shard::{Fault, Shard};
@@ -50,8 +50,9 @@ impl Shard {
         let end = wire::StartAt { at: Some(At::End(true)) };
         let start = start_of(queue, &self.clock, Some(consume.start_at.as_ref().unwrap_or(&end)))
             .max(queue.first_seq());
-        let made_for = MadeFor { contract: &consume.contract, reads: consume.reads.as_ref() };
-        self.leader.clients.consumed(key.session, id, "", made_for, self.clock.now());
+        let declared =
+            DeclaredContract { contract: &consume.contract, reads: consume.reads.as_ref() };
+        self.leader.clients.consumed(key.session, id, "", declared, self.clock.now());
         Ok(self.begin_reading(key, id, start, consume))
     }
 

@@ -44,21 +44,21 @@ const SIGNATURE_BYTES: usize = 10;
 
 /// The replies to fetches with receipts, which wait until their leases are written.
 #[derive(Default)]
-pub(in crate::shard) struct LeasedAnswers {
+pub(in crate::shard) struct LeasedReplies {
     /// The receipts of the reply that is being built.
     receipts: Vec<Receipt>,
     /// Replies whose leases are not in a batch yet.
-    new: Vec<(Answer, Vec<Receipt>)>,
+    new: Vec<(LeasedReply, Vec<Receipt>)>,
     /// Replies whose leases the next turn writes.
-    in_batch: Vec<Answer>,
+    in_batch: Vec<LeasedReply>,
 }
 
-struct Answer {
+struct LeasedReply {
     session: SessionId,
     frame: Vec<u8>,
 }
 
-impl LeasedAnswers {
+impl LeasedReplies {
     /// Whether no reply is waiting.
     pub(super) fn is_empty(&self) -> bool {
         self.new.is_empty() && self.in_batch.is_empty()
@@ -72,7 +72,7 @@ impl LeasedAnswers {
         let mut frame = Vec::with_capacity(fetched.len() + 16);
         encode_payload_frame(&mut frame, Opcode::Fetched, requester.request_id, fetched);
         self.new.push((
-            Answer { session: requester.session, frame },
+            LeasedReply { session: requester.session, frame },
             std::mem::take(&mut self.receipts),
         ));
         true
@@ -122,7 +122,7 @@ impl Shard {
             self.write_deferred()?;
             written.append(&mut self.leader.fetches.leased.in_batch);
         }
-        for Answer { session, frame } in written {
+        for LeasedReply { session, frame } in written {
             self.send(session, |out| out.extend_from_slice(&frame));
         }
         Ok(())
@@ -283,11 +283,11 @@ impl Shard {
                 _ = self.propose_leases(now, leased, session)
             }
             (Some(proposal), Redemption::Settle) => {
-                self.parts.metrics.acked.add(1);
+                self.deps.metrics.acked.add(1);
                 self.propose(now, proposal);
             }
             (Some(proposal), _) if was_leased => {
-                self.parts.metrics.nacked.add(1);
+                self.deps.metrics.nacked.add(1);
                 self.note_failure(&proposal, "");
                 self.propose(now, proposal);
             }
@@ -351,7 +351,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_receipt_comes_back_only_unchanged_and_under_its_key() {
+    fn receipt_verifies_only_unmodified_and_with_its_own_key() {
         let group = GroupKey { queue: QueueId(3), group: GroupId(u32::MAX) };
         let receipt = Receipt {
             group,

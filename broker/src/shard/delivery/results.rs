@@ -18,7 +18,7 @@ use crate::session::Requester;
 use crate::shard::Shard;
 use crate::shard::connections::reply;
 use crate::shard::dead_letters::postponed::not_written_yet;
-use crate::shard::records::Remarks;
+use crate::shard::records::SettleDetails;
 
 /// The reply to a request about one lease.
 pub(super) fn settled_one(outcome: Result<(), wire::Error>) -> wire::Settled {
@@ -57,13 +57,13 @@ impl Shard {
         let name = &*consume.queue;
         if !consume.returns_results
             || qwerq_proto::name::is_dlq(name)
-            || self.parts.policies.unknown(name) != Unknown::Refuse
+            || self.deps.policies.unknown(name) != Unknown::Refuse
         {
             return Ok(());
         }
 
         let has_result_type = self
-            .parts
+            .deps
             .registry
             .get(name)
             .is_some_and(|contract| result_version(&contract, &consume.contract).is_some());
@@ -84,15 +84,15 @@ impl Shard {
                 settle.lease_ids.len()
             );
             let error = ErrorCode::InvalidArgument.with(text);
-            self.parts.metrics.refused(&error);
+            self.deps.metrics.refused(&error);
             self.leader.replies.extend(settle.confirm.then(|| reply::error(requester, &error)));
             return;
         };
 
         let outcome = self.end_with_result(now, requester, lease_id, settle, result);
         match &outcome {
-            Ok(()) => self.parts.metrics.acked.add(1),
-            Err(error) => self.parts.metrics.refused(error),
+            Ok(()) => self.deps.metrics.acked.add(1),
+            Err(error) => self.deps.metrics.refused(error),
         }
 
         if settle.confirm {
@@ -144,11 +144,13 @@ impl Shard {
         let version = match checked {
             Ok(version) => version,
             Err(error) => {
-                self.parts.metrics.checked(&queue.name, &error);
+                self.deps.metrics.checked(&queue.name, &error);
                 return Err(self.reject_result(now, requester, id, error));
             }
         };
-        if !queue.keeps_records() && !queue.is_dlq() && self.leader.losing_results.insert(queue.id)
+        if !queue.keeps_records()
+            && !queue.is_dlq()
+            && self.leader.warned_of_dropped_results.insert(queue.id)
         {
             let advice = format!("qwer-q queue update {} --keep-finished 7d", queue.name);
             tracing::warn!(
@@ -167,7 +169,7 @@ impl Shard {
         self.propose_with(
             now,
             proposal,
-            Remarks { error: "", result: Some((result.clone(), version)) },
+            SettleDetails { error: "", result: Some((result.clone(), version)) },
         );
         Ok(())
     }
@@ -222,8 +224,8 @@ impl Shard {
                 .detail("limit", RESULT_BYTES_MAX));
         }
 
-        let contract = self.parts.registry.get(name);
-        let unknown = self.parts.policies.unknown(name);
+        let contract = self.deps.registry.get(name);
+        let unknown = self.deps.policies.unknown(name);
         let chosen = contract
             .as_deref()
             .and_then(|contract| Some((contract, result_version(contract, declared)?)));
@@ -243,7 +245,7 @@ impl Shard {
                 client: &session.client,
                 from: &session.caller.peer,
             });
-            self.parts.metrics.note_broken_rules(
+            self.deps.metrics.note_broken_rules(
                 Sent { queue: name, exists: true, sender },
                 &[(&warning, result)],
             );

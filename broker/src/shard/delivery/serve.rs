@@ -24,7 +24,7 @@ impl Shard {
         let granted = if self.has_subscription(key) {
             Err(reply::refusal(&qwerq_core::Rejection::SubscriptionExists { number: key.number }))
         } else {
-            check_filter_role(consume).and_then(|()| self.parts.calls.check_serve(consume))
+            check_filter_role(consume).and_then(|()| self.deps.calls.check_serve(consume))
         };
         if let Err(error) = granted {
             let error = wire::Error { subscription: Some(consume.subscription), ..error };
@@ -42,12 +42,12 @@ impl Shard {
 
         // CONSUME_ACK must be sent before the first call.
         self.commit()?;
-        self.parts.calls.serve(key, bounds, consume);
+        self.deps.calls.serve(key, bounds, consume);
         Ok(())
     }
 
     /// Whether the connection has a subscription of that number, in any role.
     pub(super) fn has_subscription(&self, key: SubscriptionKey) -> bool {
-        self.leader.dispatch.has_subscription(key) || self.parts.calls.has_responder(key)
+        self.leader.dispatch.has_subscription(key) || self.deps.calls.has_responder(key)
     }
 }

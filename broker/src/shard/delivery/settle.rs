@@ -13,7 +13,7 @@ use crate::session::Requester;
 use crate::shard::Shard;
 use crate::shard::connections::reply;
 use crate::shard::dead_letters::postponed::not_written_yet;
-use crate::shard::records::Remarks;
+use crate::shard::records::SettleDetails;
 
 /// The values that all leases of one request share.
 struct Settlement<'a> {
@@ -39,7 +39,7 @@ impl Shard {
     ) {
         let now = self.clock.now();
         let session = requester.session;
-        self.leases_named(now, session, &request.lease_ids);
+        self.note_leases_received(now, session, &request.lease_ids);
         if let (Opcode::Ack, Some(result)) = (opcode, &request.result) {
             return self.ack_with_result(now, requester, request, result);
         }
@@ -52,14 +52,14 @@ impl Shard {
             reason: truncated(&request.reason),
             stack: truncated(&request.stack),
             is_snooze: opcode == Opcode::Nack && request.snooze,
-            is_limited: self.limited_token(session).is_some(),
+            is_limited: self.group_scoped_principal(session).is_some(),
         };
         let outcome = self.settle_leases(&settlement);
 
         let settled = u64::from(outcome.settled);
         match opcode {
-            Opcode::Ack => self.parts.metrics.acked.add(settled),
-            Opcode::Nack if !settlement.is_snooze => self.parts.metrics.nacked.add(settled),
+            Opcode::Ack => self.deps.metrics.acked.add(settled),
+            Opcode::Nack if !settlement.is_snooze => self.deps.metrics.nacked.add(settled),
             Opcode::ExtendVisibility if request.waiting => {
                 self.recall(now, session, &request.lease_ids)
             }
@@ -86,7 +86,7 @@ impl Shard {
                 continue;
             };
 
-            self.parts.metrics.refused(&error);
+            self.deps.metrics.refused(&error);
             let index = u32::try_from(index).expect("a frame holds fewer leases");
             // A reply that is longer than a frame becomes an error, so it need not grow further.
             if settlement.request.confirm && refused_bytes <= MAX_FRAME_BYTES as usize {
@@ -121,7 +121,7 @@ impl Shard {
 
         let postponed = self.leader.postponed.len();
         self.note_failure(&proposal, settlement.reason);
-        self.propose_with(settlement.now, proposal, Remarks::error(settlement.reason));
+        self.propose_with(settlement.now, proposal, SettleDetails::error(settlement.reason));
         if self.leader.postponed.len() > postponed { Err(not_written_yet()) } else { Ok(()) }
     }
 

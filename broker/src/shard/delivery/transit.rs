@@ -111,7 +111,7 @@ impl Frame {
 
 impl Shard {
     /// Records a frame that was just appended to an outbox.
-    pub(super) fn track(&mut self, now: Millis, id: SessionId, deliveries: &Deliveries) {
+    pub(super) fn track_transit(&mut self, now: Millis, id: SessionId, deliveries: &Deliveries) {
         let bytes = deliveries.bytes.len();
         let leases = &deliveries.leases;
         let (Some(&last), Some(session)) = (leases.last(), self.sessions.get_mut(id)) else {
@@ -136,7 +136,7 @@ impl Shard {
 
     /// Records that a client has referred to these leases. Call it before extending them, so that
     /// the duration which the client asked for prevails.
-    pub(super) fn leases_named(&mut self, now: Millis, id: SessionId, lease_ids: &[Bytes]) {
+    pub(super) fn note_leases_received(&mut self, now: Millis, id: SessionId, lease_ids: &[Bytes]) {
         let Some(transit) = self
             .sessions
             .get_mut(id)

@@ -14,7 +14,7 @@ use rustc_hash::FxHashMap;
 use super::matcher::{Matcher, contract_owner, version_for};
 use super::worker::Cost;
 use crate::shard::context::RequestContext;
-use crate::shard::{Fault, Parts, Shard};
+use crate::shard::{Fault, Shard, ShardDeps};
 
 /// The filter of a group under one version of the contract.
 struct Compiled {
@@ -57,14 +57,14 @@ impl GroupFilters {
     /// Returns `true` if the filter cannot be evaluated.
     pub(in crate::shard) fn takes(
         &mut self,
-        parts: &Parts,
+        deps: &ShardDeps,
         state: &State,
         queue: &Queue,
         group: &Group,
         payload: &[u8],
     ) -> bool {
         let matcher = self
-            .current(parts, state, queue, group)
+            .current(deps, state, queue, group)
             .and_then(|compiled| compiled.matcher.as_ref().ok());
         matcher.is_none_or(|matcher| !matcher.rejects(payload))
     }
@@ -73,7 +73,7 @@ impl GroupFilters {
     /// registry does not have that version until later in this turn.
     fn current(
         &mut self,
-        parts: &Parts,
+        deps: &ShardDeps,
         state: &State,
         queue: &Queue,
         group: &Group,
@@ -84,14 +84,14 @@ impl GroupFilters {
             .and_then(|owner| owner.schemas().active());
         let fingerprint = active.map(|record| record.fingerprint);
         if self.0.get(&key).is_none_or(|compiled| compiled.fingerprint != fingerprint) {
-            if version_for(&parts.registry, &queue.name)
+            if version_for(&deps.registry, &queue.name)
                 .map(|version| *version.contract.fingerprint())
                 != fingerprint
             {
                 return None;
             }
 
-            let matcher = Matcher::new(&parts.registry, &queue.name, &group.filter()?.expression);
+            let matcher = Matcher::new(&deps.registry, &queue.name, &group.filter()?.expression);
             if let Err(error) = &matcher {
                 tracing::warn!(
                     queue = &*queue.name,
@@ -114,10 +114,10 @@ impl Shard {
     /// Evaluates the groups' filters on their unseen messages, within this turn's budget.
     #[inline]
     pub(in crate::shard) fn run_group_filters(&mut self) -> Result<(), Fault> {
-        if self.leader.dispatch.has_to_filter() { self.judge_for_groups() } else { Ok(()) }
+        if self.leader.dispatch.has_to_filter() { self.evaluate_group_filters() } else { Ok(()) }
     }
 
-    fn judge_for_groups(&mut self) -> Result<(), Fault> {
+    fn evaluate_group_filters(&mut self) -> Result<(), Fault> {
         let now = self.clock.now();
         let mut meter = self.leader.filters.of_groups.meter();
         self.leader.dispatch.allow_rerouting(
@@ -128,7 +128,7 @@ impl Shard {
         {
             let queue = self.state.queue(key.queue).expect("dispatch has just found it");
             let Some(compiled) = self.leader.filters.groups.current(
-                &self.parts,
+                &self.deps,
                 &self.state,
                 queue,
                 &queue.groups()[&key.group],
@@ -153,20 +153,15 @@ impl Shard {
                 if !payloads.is_ready(key.queue, seq) {
                     return Verdict::NotReady;
                 }
-                let judge = |stored: &[u8]| {
+                let evaluate = |stored: &[u8]| {
+                    let worker = &mut self.leader.filters.worker;
+                    let cost = &mut compiled.cost;
                     (
                         stored.len(),
-                        self.leader.filters.worker.matches(
-                            &self.parts.back,
-                            matcher,
-                            &mut compiled.cost,
-                            key.queue,
-                            seq,
-                            stored,
-                        ),
+                        worker.matches(&self.deps.to_shard, matcher, cost, key.queue, seq, stored),
                     )
                 };
-                match payloads.with(key.queue, seq, judge) {
+                match payloads.with(key.queue, seq, evaluate) {
                     Ok(Some((_, None))) => Verdict::NotReady,
                     Ok(Some((bytes, Some(matches)))) => {
                         meter.count(bytes);
@@ -184,7 +179,7 @@ impl Shard {
             fault.map_or(Ok(()), Err)?;
             if unevaluated > 0 {
                 compiled.unevaluated += unevaluated;
-                self.parts.metrics.unevaluated.add(unevaluated);
+                self.deps.metrics.unevaluated.add(unevaluated);
                 self.activities.of(key.queue).unevaluated.add(unevaluated, now);
             }
         }

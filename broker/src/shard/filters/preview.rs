@@ -132,7 +132,7 @@ impl Shard {
         let queue = queue_of(&self.state, &request.queue)?;
         let mut cursor = Cursor::read(queue, &request.after)?;
         let mut groups = Groups {
-            registry: &self.parts.registry,
+            registry: &self.deps.registry,
             queue,
             changed: BTreeMap::new(),
             new: Vec::new(),

@@ -66,7 +66,7 @@ impl Search {
 
     /// Whether the step must end. All searches of a turn share one budget, but each reads at least
     /// one message so that it makes progress.
-    pub(in crate::shard) fn is_enough(&self) -> bool {
+    pub(in crate::shard) fn must_end(&self) -> bool {
         self.searched.read > 0 && self.meter.is_spent()
     }
 }
@@ -104,7 +104,7 @@ impl Shard {
         let size = |seq: Seq| messages.get(seq).map_or(0, |facts| facts.size as usize);
         while let Some(seq) = next
             && found < max
-            && !search.is_enough()
+            && !search.must_end()
             && (found == 0 || fetched.len() + size(seq) <= LISTED_BYTES_MAX)
         {
             let read = self.payloads.with(id, seq, |stored| {
@@ -139,7 +139,7 @@ impl Search {
         queue: &str,
         expression: &str,
     ) -> Result<Search, wire::Error> {
-        let matcher = Matcher::new(&view.parts.registry, queue, expression)?;
+        let matcher = Matcher::new(&view.deps.registry, queue, expression)?;
         Ok(Search {
             matcher,
             now_ms: view.clock.wall(),

@@ -67,12 +67,12 @@ impl Shard {
             .filters
             .tails
             .open
-            .insert(key, Matcher::new(&self.parts.registry, &consume.queue, &consume.filter)?);
+            .insert(key, Matcher::new(&self.deps.registry, &consume.queue, &consume.filter)?);
         Ok(())
     }
 
     /// Whether the filters of tails have used up this turn's budget.
-    pub(in crate::shard) fn tails_have_enough(&self) -> bool {
+    pub(in crate::shard) fn is_tail_budget_spent(&self) -> bool {
         self.leader.filters.of_tails.is_spent()
     }
 

@@ -18,7 +18,7 @@ use crate::shard::task_thread::TaskThread;
 const COSTLY_STEPS: u64 = 100_000;
 
 /// The number of consecutive cheap evaluations after which a filter returns to the shard's thread.
-const CHEAP_IN_A_ROW: u32 = 256;
+const CHEAP_STREAK: u32 = 256;
 
 /// A group's filter may not use `now`.
 const NOW_MS: u64 = 0;
@@ -43,10 +43,10 @@ pub(super) struct Cost {
 
 impl Worker {
     /// Like [`Matcher::matches`], but returns `None` if the worker thread is evaluating the
-    /// message. Call it again after the thread has sent [`Command::Judged`] to `back`.
+    /// message. Call it again after the thread has sent [`Command::FilterEvaluated`] to `to_shard`.
     pub(super) fn matches(
         &mut self,
-        back: &Sender<Command>,
+        to_shard: &Sender<Command>,
         matcher: &Matcher,
         cost: &mut Cost,
         queue: QueueId,
@@ -60,15 +60,14 @@ impl Worker {
                 return None;
             }
             None if cost.left > 0
-                && let Some(outcome) = self.evaluate(back, matcher, queue, stored) =>
+                && let Some(outcome) = self.evaluate(to_shard, matcher, queue, stored) =>
             {
                 cost.asked = Some((seq, outcome));
                 return None;
             }
             None => matcher.matches_counting(stored, NOW_MS),
         };
-        cost.left =
-            if steps >= COSTLY_STEPS { CHEAP_IN_A_ROW } else { cost.left.saturating_sub(1) };
+        cost.left = if steps >= COSTLY_STEPS { CHEAP_STREAK } else { cost.left.saturating_sub(1) };
         Some(matches)
     }
 
@@ -76,7 +75,7 @@ impl Worker {
     /// `None` if the thread cannot be started.
     fn evaluate(
         &mut self,
-        back: &Sender<Command>,
+        to_shard: &Sender<Command>,
         matcher: &Matcher,
         queue: QueueId,
         stored: &[u8],
@@ -84,11 +83,11 @@ impl Worker {
         let outcome = Arc::new(OnceLock::new());
         let matcher = matcher.clone();
         let stored = stored.to_vec();
-        let back = back.clone();
+        let to_shard = to_shard.clone();
         let cell = Arc::clone(&outcome);
         let task = move || {
             cell.get_or_init(|| matcher.matches_counting(&stored, NOW_MS));
-            drop(back.send(Command::Judged(queue)));
+            drop(to_shard.send(Command::FilterEvaluated(queue)));
         };
         self.thread.run("filters", task).ok().map(|()| outcome)
     }

@@ -17,7 +17,7 @@ pub(super) enum Severity {
 
 /// How much a queue deserves a series.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Claim {
+pub(super) struct Score {
     /// Its worst problem in the last hour. Operators want to see a problem even after it has ended.
     severity: Severity,
     last_problem_at: Millis,
@@ -25,12 +25,12 @@ pub(super) struct Claim {
     traffic: u64,
 }
 
-impl Claim {
+impl Score {
     /// Returns the claim of a queue whose series was loaded from an earlier run.
-    pub(super) fn of(series: &Series) -> Claim {
-        Claim {
+    pub(super) fn of(series: &Series) -> Score {
+        Score {
             traffic: series.hour.iter().map(|(_, step)| traffic(step)).sum(),
-            ..Claim::default()
+            ..Score::default()
         }
     }
 

@@ -1,4 +1,4 @@
-//! The file `history` in the data directory. An orderly stop writes it, and the next start reads
+//! The file `history` in the data directory. A graceful shutdown writes it, and startup reads
 //! it.
 //!
 //! Nothing else reads it, and nothing depends on it. So it is not synced, and a file that is not

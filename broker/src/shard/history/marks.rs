@@ -92,7 +92,7 @@ impl Marks {
             known.more = known.more.saturating_add(1);
             return;
         }
-        if let Some(at) = self.gives_way_to(&mark) {
+        if let Some(at) = self.evicted_by(&mark) {
             self.0.remove(at);
         }
         self.0.push(mark);
@@ -100,7 +100,7 @@ impl Marks {
 
     /// Returns the mark to evict for `new`: the oldest of the same queue or client if that has too
     /// many, or else, in a full list, the oldest of the most frequent kind.
-    fn gives_way_to(&self, new: &Mark) -> Option<usize> {
+    fn evicted_by(&self, new: &Mark) -> Option<usize> {
         let is_alike = |mark: &Mark| {
             mark.kind == new.kind
                 && (mark.queue == new.queue || (new.client != 0 && mark.client == new.client))

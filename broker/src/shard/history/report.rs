@@ -133,7 +133,7 @@ fn sums(
             .checked_sub(*numbers.start())
             .and_then(|at| sums.get_mut(usize::try_from(at).ok()?))
         {
-            *sum = Some(sum.unwrap_or_default().beside(step));
+            *sum = Some(sum.unwrap_or_default().sum_with(step));
         }
     }
     numbers.zip(sums).filter_map(move |(number, sum)| Some((number * scale.step_ms, sum?)))

@@ -11,7 +11,7 @@ use std::time::Duration;
 use qwerq_core::{Millis, Queue, QueueId};
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use super::choice::{Candidate, Claim, Severity, choose};
+use super::choice::{Candidate, Score, Severity, choose};
 use super::file::{self, Unsaved};
 use super::marks::{Kind, Mark};
 use super::series::{STEP_MS, Series, Step};
@@ -38,7 +38,7 @@ pub(in crate::shard) struct Recorder {
     /// The numbers of deliveries and of leases when the last pass began. They change without an
     /// entry.
     deliveries: (u64, u64),
-    queues: FxHashMap<QueueId, Known>,
+    queues: FxHashMap<QueueId, QueueSampling>,
 }
 
 #[derive(Default)]
@@ -66,10 +66,10 @@ struct Pass {
 
 /// The recorder's state for each queue, with or without a series.
 #[derive(Default)]
-struct Known {
+struct QueueSampling {
     /// The counters at the last sample.
     counted: [u64; 4],
-    claim: Claim,
+    score: Score,
 }
 
 impl Recorder {
@@ -80,7 +80,9 @@ impl Recorder {
         let queues = history
             .queues
             .iter()
-            .map(|(queue, series)| (*queue, Known { counted: [0; 4], claim: Claim::of(series) }))
+            .map(|(queue, series)| {
+                (*queue, QueueSampling { counted: [0; 4], score: Score::of(series) })
+            })
             .collect();
         Recorder { history, file: Some(path), queues, ..Recorder::default() }
     }
@@ -165,7 +167,7 @@ impl Shard {
     }
 
     /// Advances the sampling at the end of each turn.
-    pub(in crate::shard) fn keep_history(&mut self) {
+    pub(in crate::shard) fn sample_history(&mut self) {
         if matches!(self.history.phase, Phase::Due) {
             let number = self.clock.now() / STEP_MS;
             if number > self.history.done {
@@ -184,13 +186,13 @@ impl Shard {
     }
 
     fn deliveries(&self) -> (u64, u64) {
-        (self.parts.metrics.consumed.get(), self.leader.dispatch.in_flight())
+        (self.deps.metrics.consumed.get(), self.leader.dispatch.in_flight())
     }
 
     fn begin_pass(&mut self, number: u64) {
-        let parts = &self.parts;
+        let deps = &self.deps;
         let surroundings = (self.state.queue_count() > QUEUES_MAX)
-            .then(|| Surroundings::of(&parts.registry, &parts.metrics, &parts.calls));
+            .then(|| Surroundings::of(&deps.registry, &deps.metrics, &deps.calls));
         let pass = Pass {
             number,
             after: Arc::from(""),
@@ -233,11 +235,11 @@ impl Shard {
             };
             let sample = Step::new(backlog, wait_ms, counts);
             known.counted = counters;
-            known.claim.update(now, sample, severity);
-            let rank = known.claim.rank(self.history.history.queues.contains_key(&queue.id));
+            known.score.update(now, sample, severity);
+            let rank = known.score.rank(self.history.history.queues.contains_key(&queue.id));
             pass.candidates.push(Candidate { queue: queue.id, sample, rank });
             if !queue.is_dlq() {
-                pass.sum = pass.sum.beside(sample);
+                pass.sum = pass.sum.sum_with(sample);
             }
             pass.after = stats.name;
         }

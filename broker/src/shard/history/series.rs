@@ -87,15 +87,15 @@ impl Step {
     }
 
     /// Combines this step with the same step of another queue.
-    pub(super) fn beside(self, other: Step) -> Step {
+    pub(super) fn sum_with(self, other: Step) -> Step {
         Step {
             backlog: fit(u64::from(self.backlog) + u64::from(other.backlog)),
-            ..self.then(other)
+            ..self.merge_later(other)
         }
     }
 
     /// Combines this step with a later step of the same queue.
-    fn then(self, later: Step) -> Step {
+    fn merge_later(self, later: Step) -> Step {
         Step {
             backlog: self.backlog.max(later.backlog),
             wait: self.wait.max(later.wait),
@@ -154,7 +154,7 @@ impl Ring {
 
         self.steps.resize(self.steps.len().max(at + 1), Step::GAP);
         let known = &mut self.steps[at];
-        *known = if *known == Step::GAP { step } else { known.then(step) };
+        *known = if *known == Step::GAP { step } else { known.merge_later(step) };
     }
 
     /// Its steps with their numbers, without the gaps.

@@ -109,7 +109,7 @@ async fn an_idle_shard_sets_no_timer_and_still_has_every_step_of_a_week() {
 }
 
 #[tokio::test]
-async fn of_many_queues_the_troubled_and_the_busiest_have_a_history() {
+async fn only_the_busiest_queues_and_those_with_problems_get_a_series() {
     let data = tempfile::tempdir().expect("a folder");
     let mut stepped = start(&data);
     let options =
@@ -153,7 +153,7 @@ async fn of_many_queues_the_troubled_and_the_busiest_have_a_history() {
 }
 
 #[tokio::test]
-async fn a_clock_that_is_set_leaves_no_gap_and_a_start_in_the_past_no_future() {
+async fn setting_the_clock_leaves_no_gap_and_no_future_steps() {
     let data = tempfile::tempdir().expect("a folder");
     let mut stepped = start(&data);
     publish(&mut stepped, "orders", 1);
@@ -177,7 +177,7 @@ async fn a_clock_that_is_set_leaves_no_gap_and_a_start_in_the_past_no_future() {
 }
 
 #[test]
-fn a_flapping_consumer_pushes_out_no_other_mark() {
+fn flapping_consumer_evicts_no_unrelated_mark() {
     let mut marks = Marks::default();
     let lost = |at, queue, client: &str| {
         Mark::new(at, Kind::ConsumerLost, Some(QueueId(queue)), client, "lost")
@@ -229,7 +229,7 @@ fn the_largest_history_fits_its_bound_and_its_file() {
 }
 
 #[test]
-fn any_cut_and_any_changed_byte_of_the_file_is_noticed() {
+fn truncated_or_corrupted_file_is_detected() {
     let mut bytes = Vec::new();
     let history = history_of(1, 1);
     file::write(&history, &mut bytes).expect("memory takes all");

@@ -10,7 +10,7 @@ use crate::shard::connections::reply::{Handled, NoReply};
 use crate::token::{Declared, Principal, Record};
 
 /// The maximum number of records that one request examines.
-const LOOKED_AT_MAX: usize = 10_000;
+const EXAMINED_MAX: usize = 10_000;
 
 /// The default and the maximum number of records that AUDIT returns.
 const LISTED: (u32, u32) = (100, 1_000);
@@ -27,15 +27,15 @@ impl<'a> View<'a> {
 
         // The refusal totals that are not written yet are newer than all records.
         let mut records =
-            if request.before.is_none() { self.parts.metrics.denials.so_far() } else { Vec::new() };
+            if request.before.is_none() { self.deps.metrics.denials.so_far() } else { Vec::new() };
         records.retain(is_wanted);
         let mut last = 0;
         let mut bytes = 0;
         let mut is_more = false;
-        for (looked_at, (number, _, record)) in
+        for (examined, (number, _, record)) in
             self.state.audited_before(request.before.unwrap_or(u64::MAX)).enumerate()
         {
-            if looked_at >= LOOKED_AT_MAX || records.len() >= limit || bytes >= LISTED_BYTES_MAX {
+            if examined >= EXAMINED_MAX || records.len() >= limit || bytes >= LISTED_BYTES_MAX {
                 is_more = true;
                 break;
             }
@@ -51,14 +51,14 @@ impl<'a> View<'a> {
     }
 
     pub(in crate::shard) fn token_list(&self) -> wire::TokenListResponse {
-        let declared = self.parts.tokens.all_declared().iter().map(Declared::to_wire);
+        let declared = self.deps.tokens.all_declared().iter().map(Declared::to_wire);
         let stored =
-            self.state.tokens().filter(|(name, _)| self.parts.tokens.declared(name).is_none());
+            self.state.tokens().filter(|(name, _)| self.deps.tokens.declared(name).is_none());
         let mut tokens: Vec<_> = declared
             .chain(stored.map(|(name, facts)| Record::read(facts).to_wire(name, false)))
             .collect();
         tokens.sort_by(|one, other| one.name.cmp(&other.name));
-        wire::TokenListResponse { tokens, open: self.parts.tokens.are_none() }
+        wire::TokenListResponse { tokens, open: self.deps.tokens.are_none() }
     }
 
     /// The identity behind a request. A session that has closed gets no reply.

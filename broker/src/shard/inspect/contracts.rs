@@ -24,7 +24,7 @@ impl View<'_> {
         let queue = queue_of(self.state, &get.queue)?;
         let schemas = queue.schemas();
         let record = match (<&[u8; 32]>::try_from(get.fingerprint.as_ref()), get.version) {
-            (Ok(fingerprint), _) => version_with(&self.parts.registry, queue, fingerprint),
+            (Ok(fingerprint), _) => version_with(&self.deps.registry, queue, fingerprint),
             (Err(_), 0) => schemas.active(),
             (Err(_), version) => schemas.version(version),
         };
@@ -35,7 +35,7 @@ impl View<'_> {
             sources: record.sources.iter().map(|(path, text)| self.source(path, text)).collect(),
             existed: true,
             compatibility: queue.options.compatibility.to_string(),
-            schema_mode: self.parts.policies.mode(&queue.name).to_string(),
+            schema_mode: self.deps.policies.mode(&queue.name).to_string(),
             ..wire::SchemaResponse::default()
         })
     }

@@ -38,7 +38,7 @@ use super::filters::search::Search;
 use super::jobs::budget::Budget;
 use super::monitoring::activity::Activities;
 use super::storage::payloads::Payloads;
-use super::{Fault, Parts};
+use super::{Fault, ShardDeps};
 use crate::clock::Clock;
 
 /// A read-only view of a shard's in-memory state.
@@ -47,7 +47,7 @@ pub(super) struct View<'a> {
     pub(super) state: &'a State,
     pub(super) clock: &'a Clock,
     /// The configuration, and the tables shared with connections.
-    pub(super) parts: &'a Parts,
+    pub(super) deps: &'a ShardDeps,
     pub(super) sessions: &'a Sessions,
     pub(super) activities: &'a Activities,
     pub(super) dispatch: &'a Dispatch,

@@ -58,7 +58,7 @@ impl View<'_> {
         let mut controls = Vec::new();
         let mut labels = Vec::new();
         let mut bytes = 0;
-        let config = &self.parts.config;
+        let config = &self.deps.config;
         let defaults =
             list.with_setup.then(|| options_on_wire(&config.queue_defaults, config.schema_mode));
         let bytes_max = if list.limit == 0 && list.after.is_empty() {
@@ -115,7 +115,7 @@ impl View<'_> {
             });
         wire::QueueInfo {
             name: queue.name.to_string(),
-            options: Some(options_on_wire(&queue.options, self.parts.config.schema_mode)),
+            options: Some(options_on_wire(&queue.options, self.deps.config.schema_mode)),
             depth: stats.depth,
             bytes: stats.bytes,
             ready: stats.ready,
@@ -145,11 +145,11 @@ impl View<'_> {
         let view = Arc::new(QueueView {
             name: Arc::clone(&queue.name),
             created_at_ms: self.clock.wall_at(queue.created_at),
-            options: options_on_wire(&queue.options, self.parts.config.schema_mode),
+            options: options_on_wire(&queue.options, self.deps.config.schema_mode),
             labels: queue.options.labels.clone(),
         });
         if leads {
-            self.parts.policies.views.add(Arc::clone(&view));
+            self.deps.policies.views.add(Arc::clone(&view));
         }
         Some(view)
     }

@@ -70,6 +70,41 @@ impl View<'_> {
         stats.records_evicted_lately = stats.activity.records_evicted.if_recent(now);
         stats.unmatched_lately = stats.activity.unmatched_dropped.if_recent(now);
         stats.unevaluated_lately = stats.activity.unevaluated.if_recent(now);
+
+        let largest_lag = self.add_group_stats(&mut stats, queue, now, groups);
+        if queue.groups().is_empty() {
+            // The first group will find all messages ready. A stream keeps messages by design, so
+            // they do not count as unclaimed.
+            stats.ready = queue.messages().count();
+            stats.unclaimed = if is_stream || stats.is_paused { 0 } else { stats.ready };
+        }
+
+        stats.backlog = if is_stream { largest_lag } else { stats.depth };
+        if stats.holds_dead_letters() {
+            let first = queue.messages().first_since(now.saturating_sub(LATELY_MS));
+            stats.arrived_lately =
+                first.map_or(0, |first| queue.next_seq() - first).min(stats.depth);
+        }
+
+        if stats.schema_version != 0 && stats.has_no_messages() {
+            let left = self.clients.last_responder(queue.id);
+            stats.awaits_responder =
+                left.is_some_and(|(_, at)| now < at.max(self.dispatch.began_at()) + GRACE_MS);
+        }
+
+        self.add_schedule_delays(&mut stats, queue, now);
+        stats
+    }
+
+    /// Adds the totals of a queue's groups, and lists each group if `list_groups` is set. Returns
+    /// the largest backlog of a group.
+    fn add_group_stats(
+        &self,
+        stats: &mut QueueStats,
+        queue: &Queue,
+        now: Millis,
+        list_groups: bool,
+    ) -> u64 {
         let mut largest_lag = 0;
         for group in queue.groups().values() {
             let of_group = self.group_stats(queue, group, now);
@@ -98,33 +133,18 @@ impl View<'_> {
             // With several groups, report the one that is furthest behind.
             stats.ready = stats.ready.max(of_group.lag.saturating_sub(busy));
             largest_lag = largest_lag.max(of_group.lag);
-            if groups {
+            if list_groups {
                 stats.groups.push(GroupStats { name: group.name.clone(), ..of_group });
             }
         }
 
         stats.groups.sort_by(|a, b| a.name.cmp(&b.name));
-        if queue.groups().is_empty() {
-            // The first group will find all messages ready. A stream keeps messages by design, so
-            // they do not count as unclaimed.
-            stats.ready = queue.messages().count();
-            stats.unclaimed = if is_stream || stats.is_paused { 0 } else { stats.ready };
-        }
+        largest_lag
+    }
 
-        stats.backlog = if is_stream { largest_lag } else { stats.depth };
-        if stats.holds_dead_letters() {
-            let first = queue.messages().first_since(now.saturating_sub(LATELY_MS));
-            stats.arrived_lately =
-                first.map_or(0, |first| queue.next_seq() - first).min(stats.depth);
-        }
-
-        if stats.schema_version != 0 && stats.has_no_messages() {
-            let left = self.clients.last_responder(queue.id);
-            stats.awaits_responder =
-                left.is_some_and(|(_, at)| now < at.max(self.dispatch.began_at()) + GRACE_MS);
-        }
-
-        if schedules_waiting > 0 {
+    /// Adds how far a queue's schedules are overdue, or ahead of a clock that was set back.
+    fn add_schedule_delays(&self, stats: &mut QueueStats, queue: &Queue, now: Millis) {
+        if stats.schedules_waiting > 0 {
             let due = overdue_schedule(self.state, self.agenda, queue.id);
             stats.schedule_overdue_ms =
                 due.map_or(0, |(due, ..)| self.clock.wall_at(now).saturating_sub(due));
@@ -134,7 +154,6 @@ impl View<'_> {
             stats.schedule_ahead_ms = stats.schedule_ahead_ms.max(ahead_ms);
             stats.schedules_waiting += u64::from(self.agenda.waiting(key).is_none());
         }
-        stats
     }
 
     /// Returns the wait time of the oldest message that some group has not received, or `None` if

@@ -19,13 +19,13 @@ use super::{Fault, Shard};
 use budget::{Budget, Meter};
 
 /// The remainder of a job after a step, or `None` if it has finished and replied.
-pub(super) type Rest = Option<Box<dyn Job>>;
+pub(super) type Remainder = Option<Box<dyn Job>>;
 
 /// Work in bounded steps.
 pub(super) trait Job: Send {
     /// Makes progress until `meter` indicates that the step should end. Other commands may have
     /// changed the state since the last step.
-    fn step(self: Box<Self>, shard: &mut Shard, meter: &mut Meter) -> Result<Rest, Fault>;
+    fn step(self: Box<Self>, shard: &mut Shard, meter: &mut Meter) -> Result<Remainder, Fault>;
 }
 
 /// The unfinished jobs.
@@ -89,7 +89,9 @@ impl Shard {
     pub(super) fn run_jobs(&mut self) -> Result<(), Fault> {
         self.leader.jobs.budget = Budget::default();
         for _ in 0..self.leader.jobs.queue.len() {
-            if self.leader.jobs.budget.is_spent() || self.leader.large_replies.are_enough() {
+            if self.leader.jobs.budget.is_spent()
+                || self.leader.large_replies.is_turn_limit_reached()
+            {
                 break;
             }
             let Some((session, job)) = self.leader.jobs.pop() else { break };
@@ -102,7 +104,7 @@ impl Shard {
     }
 
     fn step_job(&mut self, session: SessionId, job: Box<dyn Job>) -> Result<(), Fault> {
-        self.parts.metrics.job_steps.add(1);
+        self.deps.metrics.job_steps.add(1);
         let mut meter = self.leader.jobs.budget.meter();
         if let Some(rest) = job.step(self, &mut meter)? {
             self.leader.jobs.push(session, rest);

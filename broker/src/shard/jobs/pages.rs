@@ -8,7 +8,7 @@ use qwerq_core::SessionId;
 use qwerq_proto::{ErrorCode, Opcode, encode_frame};
 
 use super::budget::Meter;
-use super::{Job, Rest};
+use super::{Job, Remainder};
 use crate::session::Operation;
 use crate::session::local::LocalRequest;
 use crate::shard::waiting::Reason;
@@ -55,7 +55,7 @@ pub(in crate::shard) fn cancel(command: &mut Command) {
 struct NextPage(SessionId);
 
 impl Job for NextPage {
-    fn step(self: Box<Self>, shard: &mut Shard, _: &mut Meter) -> Result<Rest, Fault> {
+    fn step(self: Box<Self>, shard: &mut Shard, _: &mut Meter) -> Result<Remainder, Fault> {
         shard.resume(Reason::Job(self.0)).map(|()| None)
     }
 }

@@ -1,7 +1,7 @@
 //! Schedules the steps of the long reads in `inspect/`, and queues their replies.
 
 use super::budget::Meter;
-use super::{Job, Rest};
+use super::{Job, Remainder};
 use crate::session::Requester;
 use crate::shard::connections::reply::{Handled, Reply, deferred};
 use crate::shard::inspect::Step;
@@ -11,21 +11,21 @@ use crate::shard::inspect::lanes::LaneListJob;
 use crate::shard::{Fault, Shard};
 
 impl Job for ExplainJob {
-    fn step(self: Box<Self>, shard: &mut Shard, meter: &mut Meter) -> Result<Rest, Fault> {
+    fn step(self: Box<Self>, shard: &mut Shard, meter: &mut Meter) -> Result<Remainder, Fault> {
         let step = shard.reader().explain_step(self, meter)?;
         Ok(finish_step(step, &mut shard.leader.replies))
     }
 }
 
 impl Job for FindJob {
-    fn step(self: Box<Self>, shard: &mut Shard, meter: &mut Meter) -> Result<Rest, Fault> {
+    fn step(self: Box<Self>, shard: &mut Shard, meter: &mut Meter) -> Result<Remainder, Fault> {
         let step = shard.reader().find_step(self, meter)?;
         Ok(finish_step(step, &mut shard.leader.replies))
     }
 }
 
 impl Job for LaneListJob {
-    fn step(self: Box<Self>, shard: &mut Shard, meter: &mut Meter) -> Result<Rest, Fault> {
+    fn step(self: Box<Self>, shard: &mut Shard, meter: &mut Meter) -> Result<Remainder, Fault> {
         let (mut reader, cursors) = shard.reader_with_cursors();
         let reply = reader.lane_list_step(cursors, &self, meter)?;
         shard.leader.replies.extend(reply);
@@ -33,7 +33,7 @@ impl Job for LaneListJob {
     }
 }
 
-fn finish_step<J: Job + 'static>(step: Step<J>, replies: &mut Vec<Reply>) -> Rest {
+fn finish_step<J: Job + 'static>(step: Step<J>, replies: &mut Vec<Reply>) -> Remainder {
     match step {
         Step::Continue(job) => return Some(job),
         Step::Done(reply) => replies.push(reply),

@@ -105,7 +105,7 @@ async fn a_page_that_waits_is_refused_when_its_session_closes() {
 }
 
 #[tokio::test]
-async fn a_page_that_holds_up_its_session_goes_before_the_other_jobs_of_that_session() {
+async fn waiting_page_runs_before_the_other_jobs_of_its_session() {
     let data = tempfile::tempdir().expect("a folder");
     let mut stepped = with_a_large_message(data.path()).await;
     explain_then_redrive(&mut stepped);

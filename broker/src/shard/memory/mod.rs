@@ -174,8 +174,8 @@ impl Shard {
 
     /// Sizes buffers and caches by the memory that is left.
     fn share_headroom(&mut self, used: u64, limit: u64) {
-        self.parts.metrics.headroom.set(used, limit);
-        let share = self.parts.metrics.headroom.share();
+        self.deps.metrics.headroom.set(used, limit);
+        let share = self.deps.metrics.headroom.share();
         let cache_bytes = usize::try_from(share).unwrap_or(usize::MAX);
 
         self.checkpoints.limit_memory(share);
@@ -189,7 +189,7 @@ impl Shard {
     /// was done too recently.
     fn release_memory(&mut self) -> bool {
         let Some(began) = self.memory.releases.begin() else { return false };
-        if !self.follows() {
+        if !self.is_follower() {
             // A refused publish writes no entry, so nothing else may evict the expired keys.
             self.state.evict_keys(self.clock.now());
         }

@@ -10,7 +10,7 @@ use qwerq_proto::wire::{self, PublishItem};
 
 use super::lane::check_lane;
 use super::relations::{self, RelatedItem};
-use super::{check_item, message_size, new_message, priority_of, properties, times};
+use super::{check_item, due_and_expiry, message_size, new_message, priority_of, properties};
 use crate::clock::Clock;
 use crate::shard::Shard;
 use crate::shard::command::PublishCommand;
@@ -72,7 +72,9 @@ impl Shard {
             let violation = violations
                 .next_if(|(at, _)| *at == position)
                 .map(|(_, error)| error.clone())
-                .filter(|error| !self.is_repeat(context, &pending, queue, item, now, error));
+                .filter(|error| {
+                    !self.is_duplicate_of_stored(context, &pending, queue, item, now, error)
+                });
             let admission = match violation {
                 Some(error) => Err(error),
                 None => self.admit(context, &pending, queue, item, now),
@@ -127,7 +129,7 @@ pub(super) fn add_to_pending(
     let deliver_at = related
         .map(|related| related.due)
         .or_else(|| item.deliver_at_ms.map(|wall| clock.when(wall)));
-    let (due, expires_at) = times(&queue.options, item, now, deliver_at);
+    let (due, expires_at) = due_and_expiry(&queue.options, item, now, deliver_at);
     let size = u32::try_from(size).expect("admission checked the size");
     let properties = properties(item, expires_at);
     let replaced = queue.holder_of(pending, now, &item.delay_key);

@@ -12,7 +12,7 @@ use qwerq_proto::{DELAY_KEY_BYTES_MAX, ErrorCode, MESSAGE_ID_BYTES, Opcode, wire
 use crate::session::Requester;
 use crate::shard::connections::reply;
 use crate::shard::jobs::budget::Meter;
-use crate::shard::jobs::{Job, Rest};
+use crate::shard::jobs::{Job, Remainder};
 use crate::shard::lookup::queue_of;
 use crate::shard::{Fault, Shard};
 
@@ -28,7 +28,7 @@ struct CancelById {
 }
 
 impl Job for CancelById {
-    fn step(mut self: Box<Self>, shard: &mut Shard, meter: &mut Meter) -> Result<Rest, Fault> {
+    fn step(mut self: Box<Self>, shard: &mut Shard, meter: &mut Meter) -> Result<Remainder, Fault> {
         while let Some(key) =
             shard.state.queue(self.queue).and_then(|queue| queue.delayed().after(self.after))
         {

@@ -1,5 +1,5 @@
-//! Encodes the items of a publish as Publish entries of the batch. Each payload is copied once, into
-//! the batch's buffer.
+//! Encodes the items of a publish as Publish entries of the batch. Each payload is copied once,
+//! into the batch's buffer.
 
 use qwerq_core::entry::{ItemWriter, MESSAGES_PER_ENTRY_MAX};
 use qwerq_core::{Admission, Millis, stored};
@@ -57,7 +57,9 @@ impl Shard {
                 let violation = violations
                     .next_if(|(at, _)| *at == position)
                     .map(|(_, error)| error)
-                    .filter(|error| !self.is_repeat(context, pending, queue, item, now, error));
+                    .filter(|error| {
+                        !self.is_duplicate_of_stored(context, pending, queue, item, now, error)
+                    });
                 replies.push(match violation {
                     None => self.write_item(plan, &mut entry, item, command.version_of(position)),
                     Some(error) => {

@@ -89,7 +89,7 @@ impl Shard {
                 let mut message =
                     invalid_message(command, position, id, &error, self.clock.wall_at(now));
                 message.head.properties.find = hashes_in(
-                    &self.parts,
+                    &self.deps,
                     self.state.queue(queue).expect("just found or created"),
                     &message.stored,
                 );

@@ -25,7 +25,7 @@ impl Shard {
 
     /// Updates the level of free key memory that admission uses.
     pub(super) fn update_key_memory(&mut self) {
-        let budget = self.parts.config.key_memory;
+        let budget = self.deps.config.key_memory;
         if self.state.key_memory(budget) == KeyMemory::Low {
             // A refused publish writes no entry, so nothing else may evict the expired keys.
             self.state.evict_keys(self.clock.now());
@@ -59,8 +59,8 @@ mod tests {
     async fn keys_of_one_queue_do_not_block_the_keys_of_another() {
         let data = tempfile::tempdir().expect("a folder");
         let mut stepped = Stepped::start(data.path());
-        let config = Config { key_memory: 10, ..Config::clone(&stepped.shard.parts.config) };
-        stepped.shard.parts.config = Arc::new(config);
+        let config = Config { key_memory: 10, ..Config::clone(&stepped.shard.deps.config) };
+        stepped.shard.deps.config = Arc::new(config);
         stepped.shard.state.uses(Format::V0_1_2);
 
         assert_eq!(refusal(&mut stepped, "clicks").await, None);

@@ -10,13 +10,13 @@ use qwerq_core::options::Mode;
 use qwerq_core::{Priority, Queue};
 use qwerq_proto::{ErrorCode, wire};
 
-use crate::shard::Parts;
+use crate::shard::ShardDeps;
 use crate::shard::command::PublishCommand;
 use crate::shard::format::FormatGate;
 
 /// Replaces the lanes that a publisher has named, if the queue has `lane_by`.
 pub(super) fn assign_lanes(
-    parts: &Parts,
+    deps: &ShardDeps,
     queue: &Queue,
     command: &mut PublishCommand,
 ) -> Result<(), wire::Error> {
@@ -26,7 +26,7 @@ pub(super) fn assign_lanes(
     // The option may have changed since the connection read the lanes.
     let lanes = match command.lanes.take().filter(|read| *read.path == *queue.options.lane_by) {
         Some(read) => read.lanes,
-        None => read_lanes(parts, queue, |contract, path| command.read_lanes(contract, path))?,
+        None => read_lanes(deps, queue, |contract, path| command.read_lanes(contract, path))?,
     };
     for (item, lane) in command.publish.items.iter_mut().zip(lanes) {
         item.lane = lane;
@@ -37,14 +37,14 @@ pub(super) fn assign_lanes(
 /// Replaces the lane of one message, if the queue has `lane_by`. `version` is the contract version
 /// that validated the payload.
 pub(in crate::shard) fn assign_lane(
-    parts: &Parts,
+    deps: &ShardDeps,
     queue: &Queue,
     version: u32,
     payload: &[u8],
     lane: &mut String,
 ) -> Result<(), wire::Error> {
     if !queue.options.lane_by.is_empty() {
-        let lanes = read_lanes(parts, queue, |contract, path| {
+        let lanes = read_lanes(deps, queue, |contract, path| {
             contract.lanes(version, path, [payload].into_iter())
         })?;
         *lane = lanes.concat();
@@ -55,13 +55,13 @@ pub(in crate::shard) fn assign_lane(
 /// Reads lanes from payloads with `read`. Fails if the queue has no contract with the `lane_by`
 /// field.
 fn read_lanes(
-    parts: &Parts,
+    deps: &ShardDeps,
     queue: &Queue,
     read: impl FnOnce(&QueueContract, &str) -> Option<Vec<String>>,
 ) -> Result<Vec<String>, wire::Error> {
     let name = &queue.name;
     let path = &queue.options.lane_by;
-    parts.registry.get(name).and_then(|contract| read(&contract, path)).ok_or_else(|| {
+    deps.registry.get(name).and_then(|contract| read(&contract, path)).ok_or_else(|| {
         let text = format!(
             "queue `{name}` takes its lanes from the field `{path}`, and has no contract \
                 with that field; register one first"

@@ -1,7 +1,7 @@
 //! Publishing: from a decoded, validated request to entries in the batch.
 //!
-//! [`Shard::publish`] lists the steps. `admission.rs` decides on each item, `entries.rs` encodes the
-//! new ones, and `invalid.rs` handles those that violate the contract.
+//! [`Shard::publish`] lists the steps. `admission.rs` decides on each item, `entries.rs` encodes
+//! the new ones, and `invalid.rs` handles those that violate the contract.
 
 mod admission;
 mod cancel;
@@ -102,7 +102,7 @@ impl Shard {
     /// Adds the target queue of a publish to the batch. The publish runs again after the commit.
     fn create_queue_and_retry(&mut self, command: PublishCommand) -> Result<(), Fault> {
         let name = command.publish.queue.clone();
-        let body = self.state.create_queue(&name, self.parts.config.queue_defaults.clone());
+        let body = self.state.create_queue(&name, self.deps.config.queue_defaults.clone());
         self.wait_for_queue(Command::Publish(Box::new(command)), &name, body)
     }
 
@@ -115,11 +115,11 @@ impl Shard {
     ) -> Result<(), wire::Error> {
         let target = self.state.queue(queue).expect("just found or created");
         self.validate_if_contract_is_new(queue, command)?;
-        enforce_rules(&self.parts, &mut self.leader.rule_time, target, command)?;
-        assign_lanes(&self.parts, target, command)?;
+        enforce_rules(&self.deps, &mut self.leader.rule_time, target, command)?;
+        assign_lanes(&self.deps, target, command)?;
 
         for (_, error) in &command.violations {
-            self.parts.metrics.checked(&command.publish.queue, error);
+            self.deps.metrics.checked(&command.publish.queue, error);
         }
         Ok(())
     }
@@ -133,7 +133,7 @@ impl Shard {
         command: &mut PublishCommand,
     ) -> Result<PublishPlan, Fault> {
         let target = self.state.queue(queue).expect("just found or created");
-        let find_field = FindField::if_hashing(&self.parts, target);
+        let find_field = FindField::if_hashing(&self.deps, target);
 
         let bytes = batch_bytes(&command.publish.items);
         self.reserve_memory(queue, command, bytes)?;
@@ -218,8 +218,8 @@ impl Shard {
             return Ok(());
         }
         let queue = self.state.queue(queue).expect("just found or created");
-        let Some(contract) = self.parts.registry.get(&queue.name) else {
-            if self.parts.policies.mode(&queue.name) == SchemaMode::Strict {
+        let Some(contract) = self.deps.registry.get(&queue.name) else {
+            if self.deps.policies.mode(&queue.name) == SchemaMode::Strict {
                 return Err(contract_required(&queue.name));
             }
             return Ok(());
@@ -227,7 +227,7 @@ impl Shard {
 
         let Some(active) = contract.active() else { return Ok(()) };
         command.schema_version = active.version;
-        let unknown = self.parts.policies.unknown(&queue.name);
+        let unknown = self.deps.policies.unknown(&queue.name);
         for (at, item) in command.publish.items.iter().enumerate() {
             if let Err(violation) = active.contract.validate(&item.payload, unknown) {
                 command.violations.push((at, violation.to_error(active.version)));
@@ -244,7 +244,7 @@ impl Shard {
     /// Refuses every item of a publish with the same error.
     fn refuse_publish(&mut self, command: &mut PublishCommand, error: &wire::Error) {
         for _ in &command.publish.items {
-            self.parts.metrics.checked(&command.publish.queue, error);
+            self.deps.metrics.checked(&command.publish.queue, error);
         }
         let errors = reply::for_each_item(error).take(command.publish.items.len());
         let items = errors.map(|error| ItemReply::Refused(Box::new(error))).collect();
@@ -276,7 +276,7 @@ impl Shard {
             (!traced.is_empty()).then(|| ((*excerpt(&command.publish.queue)).into(), traced));
         self.leader.replies.push(Reply::Publish(PublishReply {
             requester: command.requester,
-            place: command.place.take(),
+            permit: command.permit.take(),
             schema_version: command.schema_version,
             item_versions: std::mem::take(&mut command.item_versions),
             contract_unknown: command.contract_unknown,
@@ -337,7 +337,7 @@ pub(crate) fn priority_of(number: Option<u32>) -> Priority {
 
 /// Returns the logical times at which an item is due (0 for immediately) and expires (0 for never).
 /// The TTL counts from the due time.
-fn times(
+fn due_and_expiry(
     options: &QueueOptions,
     item: &PublishItem,
     now: Millis,
@@ -439,7 +439,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_delay_is_the_items_or_the_queues_and_a_ttl_counts_from_being_due() {
+    fn item_delay_overrides_the_queue_delay_and_ttl_counts_from_the_due_time() {
         let plain = QueueOptions::default();
         let both = QueueOptions { delay_ms: 100, message_ttl_ms: 1_000, ..QueueOptions::default() };
         let item = |delay_ms, deliver_at_ms, ttl_ms| PublishItem {
@@ -458,7 +458,11 @@ mod tests {
             (&both, item(Some(0), None, None), (0, 1_050)),
             (&both, item(None, Some(60), Some(0)), (60, 0)),
         ] {
-            assert_eq!(times(options, &item, 50, item.deliver_at_ms), expected, "{item:?}");
+            assert_eq!(
+                due_and_expiry(options, &item, 50, item.deliver_at_ms),
+                expected,
+                "{item:?}"
+            );
         }
     }
 

@@ -30,7 +30,7 @@ impl Shard {
                 .detail("queue", queue));
         }
 
-        if !self.parts.config.auto_create {
+        if !self.deps.config.auto_create {
             return Err(ErrorCode::QueueNotFound
                 .with(format!(
                     "there is no queue `{queue}`, and the broker does not create queues by itself \
@@ -39,9 +39,9 @@ impl Shard {
                 .detail("queue", queue));
         }
 
-        self.formats(context).check_options(&self.parts.config.queue_defaults)?;
+        self.formats(context).check_options(&self.deps.config.queue_defaults)?;
         // Strict mode requires a contract first, and registering it creates the queue.
-        match self.parts.policies.mode(queue) {
+        match self.deps.policies.mode(queue) {
             SchemaMode::Strict => Err(contract_required(queue)),
             SchemaMode::Permissive => Ok(()),
         }
@@ -79,14 +79,14 @@ impl Shard {
         let with_defaults = |name: &str| {
             (
                 name.to_owned(),
-                self.state.create_queue(name, self.parts.config.queue_defaults.clone()),
+                self.state.create_queue(name, self.deps.config.queue_defaults.clone()),
             )
         };
         let wanted = match command {
             Command::Publish(publish) if matches!(self.publish_target(publish), Ok(None)) => {
                 Some(with_defaults(&publish.publish.queue))
             }
-            _ if let Some(Missing::Queue(name)) = self.missing(command) => {
+            _ if let Some(Missing::Queue(name)) = self.missing_target(command) => {
                 Some(with_defaults(name))
             }
             Command::Operation(_, operation)

@@ -18,7 +18,7 @@ use super::given_id;
 use super::relations::invalid;
 use crate::shard::context::RequestContext;
 use crate::shard::lookup::group_of;
-use crate::shard::{Parts, Shard};
+use crate::shard::{Shard, ShardDeps};
 
 /// The advice at the end of each error about a retry.
 pub(super) const ADVICE: &str = "repeat the set with the same parts in the same order, or cancel \
@@ -38,7 +38,7 @@ impl Shard {
         now: Millis,
         by_key: Option<MessageId>,
     ) -> Result<Option<MessageId>, wire::Error> {
-        let Some(parts) = opening(item) else { return Ok(None) };
+        let Some(parts) = opened_set(item) else { return Ok(None) };
         let holder = queue.holder_relation(pending, now, &item.delay_key);
         let Some(set) = holder.set.as_ref().filter(|set| by_key.is_none_or(|id| id == set.id))
         else {
@@ -76,7 +76,7 @@ impl Shard {
         plain: Result<Admission, wire::Error>,
     ) -> Result<Admission, wire::Error> {
         let by_key = duplicate_id(&plain);
-        let Some((waits_in, set)) = awaiting(&self.state, pending, queue, part, now) else {
+        let Some((waits_in, set)) = waiting_set(&self.state, pending, queue, part, now) else {
             return if by_key.is_some() {
                 plain
             } else {
@@ -93,7 +93,7 @@ impl Shard {
         if let Some(known) =
             waits_in.known_part(&self.state, pending, now, &part.delay_key, &set, part.index)
         {
-            match known.verdict(queue.id, given_id(&item.id), digest(&self.parts, queue, item)) {
+            match known.verdict(queue.id, given_id(&item.id), digest(&self.deps, queue, item)) {
                 _ if by_key == Some(known.identity.id) && !known.is_lost() => return plain,
                 // A duplicate takes no space, so this also applies if the queue is full.
                 PartVerdict::Skip => {
@@ -139,7 +139,7 @@ impl Shard {
             // A message with the same id comes from loading a dump, and is not a retry.
             Some(first)
                 if given_id(&item.id) != Some(first.id)
-                    && first.digest == digest(&self.parts, queue, item) =>
+                    && first.digest == digest(&self.deps, queue, item) =>
             {
                 Ok(Admission::Duplicate { id: first.id, seq: None })
             }
@@ -172,9 +172,9 @@ impl Shard {
         now: Millis,
         id: MessageId,
     ) -> Option<Part<Box<str>>> {
-        let (waits_in, set) = awaiting(&self.state, pending, queue, part, now)?;
+        let (waits_in, set) = waiting_set(&self.state, pending, queue, part, now)?;
         let identity = set.has_roster.then(|| {
-            let own = digest(&self.parts, queue, item);
+            let own = digest(&self.deps, queue, item);
             let known =
                 waits_in.known_part(&self.state, pending, now, &part.delay_key, &set, part.index);
             let digest =
@@ -200,12 +200,12 @@ pub(super) fn duplicate_id(decision: &Result<Admission, wire::Error>) -> Option<
 }
 
 /// The set that an item opens, unless it restores one from a dump.
-pub(super) fn opening(item: &PublishItem) -> Option<&wire::Parts> {
+pub(super) fn opened_set(item: &PublishItem) -> Option<&wire::Parts> {
     item.parts.as_deref().filter(|parts| parts.ended.is_empty())
 }
 
 /// The set that waits for a part of `queue`, and the queue of its message.
-pub(super) fn awaiting<'a>(
+pub(super) fn waiting_set<'a>(
     state: &'a State,
     pending: &Pending,
     queue: &'a Queue,
@@ -219,8 +219,8 @@ pub(super) fn awaiting<'a>(
 
 /// Hashes the content of a part. Headers are left out, because a trace context differs with each
 /// attempt. The result is stored, so this function must not change.
-pub(super) fn digest(deps: &Parts, queue: &Queue, item: &PublishItem) -> u64 {
-    let payload = comparable(deps, queue, &item.payload);
+pub(super) fn digest(deps: &ShardDeps, queue: &Queue, item: &PublishItem) -> u64 {
+    let payload = normalized_payload(deps, queue, &item.payload);
 
     let mut hash = Sha256::new();
     for field in
@@ -234,7 +234,11 @@ pub(super) fn digest(deps: &Parts, queue: &Queue, item: &PublishItem) -> u64 {
 
 /// Sorts the maps in a payload if its queue has a contract, because encoders write map entries in
 /// any order.
-pub(super) fn comparable<'a>(deps: &Parts, queue: &Queue, payload: &'a [u8]) -> Cow<'a, [u8]> {
+pub(super) fn normalized_payload<'a>(
+    deps: &ShardDeps,
+    queue: &Queue,
+    payload: &'a [u8],
+) -> Cow<'a, [u8]> {
     let sorted = deps
         .registry
         .get(&queue.name)

@@ -13,7 +13,7 @@ impl Shard {
     /// Handles REFUSALS_GET. A name without a queue can have refusals too, such as
     /// `queue-not-found`.
     pub(in crate::shard) fn refusals_get(&self, queue: &str) -> Handled<wire::Refusals> {
-        let refusals = self.parts.metrics.refusals_of(queue);
+        let refusals = self.deps.metrics.refusals_of(queue);
         if refusals.is_empty() {
             queue_of(&self.state, queue)?;
         }
@@ -21,7 +21,7 @@ impl Shard {
     }
 
     /// Returns the sender and the target queue of a publish.
-    pub(super) fn sent<'a>(&'a self, command: &'a PublishCommand) -> Sent<'a> {
+    pub(super) fn sender_and_queue<'a>(&'a self, command: &'a PublishCommand) -> Sent<'a> {
         let session = self.sessions.get(command.requester.session);
         let sender = session.map_or_else(Sender::default, |session| Sender {
             client: &session.client,
@@ -50,13 +50,13 @@ impl Shard {
                 }
                 _ => None,
             });
-        self.parts.metrics.note_refusals(self.sent(command), refusals);
+        self.deps.metrics.note_refusals(self.sender_and_queue(command), refusals);
     }
 
     /// Records the accepted items of a publisher whose contract the queue does not have.
     #[cold]
     pub(super) fn note_unknown_contract(&self, command: &PublishCommand, replies: &[ItemReply]) {
-        let contract = self.parts.registry.get(&command.publish.queue);
+        let contract = self.deps.registry.get(&command.publish.queue);
         let is_unknown = |item: &wire::PublishItem| {
             command.item_versions.is_empty()
                 || contract.as_ref().is_none_or(|known| known.is_unknown(command.contract_of(item)))
@@ -66,8 +66,8 @@ impl Shard {
             .zip(&command.publish.items)
             .filter(|(reply, item)| !matches!(reply, ItemReply::Refused(_)) && is_unknown(item));
         if let Some((_, first)) = accepted.next() {
-            self.parts.metrics.note_unknown_contract(
-                self.sent(command),
+            self.deps.metrics.note_unknown_contract(
+                self.sender_and_queue(command),
                 &first.payload,
                 1 + accepted.count() as u64,
             );
@@ -87,9 +87,9 @@ impl Shard {
             Sent { queue: &queue.name, exists: true, sender: Sender { client: &client, from: "" } };
         let payload = &*schedule.definition.message.payload;
         match outcome {
-            Outcome::Accepted => self.parts.metrics.note_broken_rules(sent, &[(error, payload)]),
+            Outcome::Accepted => self.deps.metrics.note_broken_rules(sent, &[(error, payload)]),
             outcome => {
-                self.parts.metrics.note_refusals(sent, [Refusal::of(outcome, error, payload)])
+                self.deps.metrics.note_refusals(sent, [Refusal::of(outcome, error, payload)])
             }
         }
     }

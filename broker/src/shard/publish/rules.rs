@@ -18,7 +18,7 @@ use crate::runtime;
 use crate::shard::command::PublishCommand;
 use crate::shard::connections::reply::ItemReply;
 use crate::shard::context::RequestContext;
-use crate::shard::{Parts, Shard};
+use crate::shard::{Shard, ShardDeps};
 
 /// The maximum time that the shard spends on evaluating rules in each [`PERIOD`]. Further publishes
 /// must be retried.
@@ -48,7 +48,7 @@ impl RuleTime {
 /// Checks the payloads against the rules that the queue enforces now, unless the connection already
 /// has.
 pub(super) fn enforce_rules(
-    parts: &Parts,
+    deps: &ShardDeps,
     time: &mut RuleTime,
     queue: &Queue,
     command: &mut PublishCommand,
@@ -56,7 +56,7 @@ pub(super) fn enforce_rules(
     if queue.options.rules != Rules::Enforce {
         return Ok(());
     }
-    let Some(contract) = parts.registry.get(&queue.name) else { return Ok(()) };
+    let Some(contract) = deps.registry.get(&queue.name) else { return Ok(()) };
     let Some(active) = contract.enforced() else { return Ok(()) };
     if command.rules.enforced_by.as_ref().is_some_and(|seen| Arc::ptr_eq(seen, active)) {
         return Ok(());
@@ -89,7 +89,7 @@ impl Shard {
     /// satisfied the rules when it was stored, and a refusal would make its publisher believe that
     /// it was not.
     #[cold]
-    pub(super) fn is_repeat(
+    pub(super) fn is_duplicate_of_stored(
         &self,
         context: RequestContext,
         pending: &Pending,
@@ -112,6 +112,6 @@ impl Shard {
         });
         let broken: Vec<_> =
             stored.map(|(at, error)| (error, &command.publish.items[*at].payload[..])).collect();
-        self.parts.metrics.note_broken_rules(self.sent(command), &broken);
+        self.deps.metrics.note_broken_rules(self.sender_and_queue(command), &broken);
     }
 }

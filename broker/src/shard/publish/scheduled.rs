@@ -23,7 +23,7 @@ use crate::replay::MovedMessage;
 use crate::shard::connections::reply;
 use crate::shard::context::RequestContext;
 use crate::shard::format::FormatGate;
-use crate::shard::{Parts, Shard};
+use crate::shard::{Shard, ShardDeps};
 use crate::timestamp;
 
 /// The header with the time of the run.
@@ -96,12 +96,12 @@ pub(in crate::shard) fn size_of_run(item: &PublishItem) -> u64 {
 
 /// Checks that a queue accepts a schedule's message whenever it is not full.
 pub(in crate::shard) fn check_message(
-    parts: &Parts,
+    deps: &ShardDeps,
     formats: FormatGate<'_>,
     queue: &Queue,
     message: &Template,
 ) -> Result<(), wire::Error> {
-    let Accepted { item, .. } = accepted(parts, formats, queue, message)?;
+    let Accepted { item, .. } = validate_template(deps, formats, queue, message)?;
     let size = size_of_run(&item);
     let max = queue.options.max_message_bytes;
     match size > u64::from(max) {
@@ -125,14 +125,14 @@ pub(in crate::shard) struct Accepted {
 }
 
 /// Validates a schedule's message against the queue's contract, and assigns its lane.
-fn accepted(
-    parts: &Parts,
+fn validate_template(
+    deps: &ShardDeps,
     formats: FormatGate<'_>,
     queue: &Queue,
     message: &Template,
 ) -> Result<Accepted, wire::Error> {
     let mut item = item_of(message);
-    let contract = parts.registry.get(&queue.name);
+    let contract = deps.registry.get(&queue.name);
     let (version, warning) =
         match contract.as_ref().and_then(|contract| Some((contract, contract.active()?))) {
             Some((contract, active)) => (
@@ -141,16 +141,16 @@ fn accepted(
                     active,
                     Side::Message,
                     &item.payload,
-                    parts.policies.unknown(&queue.name),
+                    deps.policies.unknown(&queue.name),
                     now_ms(),
                 )?,
             ),
-            None if parts.policies.mode(&queue.name) == SchemaMode::Strict => {
+            None if deps.policies.mode(&queue.name) == SchemaMode::Strict => {
                 return Err(contract_required(&queue.name));
             }
             None => (0, None),
         };
-    assign_lane(parts, queue, version, &item.payload, &mut item.lane)?;
+    assign_lane(deps, queue, version, &item.payload, &mut item.lane)?;
     check_lane(formats, queue, &item.lane, message.priority)?;
     Ok(Accepted { item, version, warning })
 }
@@ -162,8 +162,8 @@ impl Shard {
         self.check_space()?;
         let queue = self.state.queue(run.key.0).expect("a schedule has its queue");
         let schedule = self.state.schedules().get(&run.key).expect("the caller has just found it");
-        let Accepted { mut item, version, warning } = accepted(
-            &self.parts,
+        let Accepted { mut item, version, warning } = validate_template(
+            &self.deps,
             self.formats(RequestContext::BROKER),
             queue,
             &schedule.definition.message,
@@ -206,7 +206,7 @@ impl Shard {
         let mut stored = Vec::with_capacity(item.payload.len() + 128);
         content(&item, id, self.clock.wall_at(now), version).encode(&mut stored);
         let size = u32::try_from(size).expect("admission checked the size");
-        let find = crate::shard::find_field::hashes_in(&self.parts, queue, &stored);
+        let find = crate::shard::find_field::hashes_in(&self.deps, queue, &stored);
         let head = ItemHead {
             size,
             properties: qwerq_core::Properties { find, ..properties(&item, expires_at) },
@@ -221,7 +221,8 @@ impl Shard {
         Ok(())
     }
 
-    /// Refuses a run while a publish would be refused for lack of space, or would wait for the disk.
+    /// Refuses a run while a publish would be refused for lack of space, or would wait for the
+    /// disk.
     fn check_space(&self) -> Result<(), wire::Error> {
         self.memory.check_not_full()?;
         self.check_disk_for_publish()?;

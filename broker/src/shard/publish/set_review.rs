@@ -12,7 +12,7 @@ use qwerq_proto::excerpt;
 use qwerq_proto::wire::{self, PublishItem};
 
 use super::given_id;
-use super::parts::{ADVICE, awaiting, comparable, digest, opening};
+use super::parts::{ADVICE, digest, normalized_payload, opened_set, waiting_set};
 use super::relations::invalid;
 use crate::shard::command::PublishCommand;
 use crate::shard::{Fault, Shard};
@@ -80,10 +80,10 @@ impl Shard {
 
         for (position, item) in items.iter().enumerate() {
             let queue = self.state.queue(id).expect("just found or created");
-            let repeated = opening(item)
+            let repeated = opened_set(item)
                 .filter(|_| queue.has_known_parts(&self.leader.pending, now, &item.delay_key));
             if let Some(parts) = repeated {
-                let is_changed = self.is_other_opening(request, item, parts)?;
+                let is_changed = self.is_changed_waiting_message(request, item, parts)?;
                 self.leader.set_retries.reopened(now, id, &item.delay_key, session, is_changed);
             } else if !item.delay_key.is_empty() {
                 self.leader.set_retries.opened(id, &item.delay_key);
@@ -97,7 +97,7 @@ impl Shard {
 
     /// Whether a repeated waiting message differs from the one that holds its delay key. A payload
     /// that is not applied yet, or is damaged, counts as equal.
-    fn is_other_opening(
+    fn is_changed_waiting_message(
         &mut self,
         request: Request,
         item: &PublishItem,
@@ -115,12 +115,13 @@ impl Shard {
         let Some(waiting) = queue.delayed().holder(&item.delay_key, request.now) else {
             return Ok(false);
         };
-        let deps = &self.parts;
+        let deps = &self.deps;
         let differs = |stored: &[u8]| {
             let fields = Fields::of(stored);
             let (payload, _) = fields.payload();
             fields.id() == Some(set.id.0)
-                && comparable(deps, queue, payload) != comparable(deps, queue, &item.payload)
+                && normalized_payload(deps, queue, payload)
+                    != normalized_payload(deps, queue, &item.payload)
         };
         let compared =
             self.payloads.with_in((queue.id, Space::Delayed), waiting.number, differs)?;
@@ -144,7 +145,7 @@ impl Shard {
 
         let part = item.part.as_deref()?;
         let key = part.delay_key.as_str();
-        let (waits_in, set) = awaiting(state, pending, queue, part, now)?;
+        let (waits_in, set) = waiting_set(state, pending, queue, part, now)?;
         if replaced.contains(&(waits_in.id, key)) {
             return None;
         }
@@ -153,7 +154,7 @@ impl Shard {
         let Some(known) = waits_in.known_part(state, pending, now, key, &set, part.index) else {
             return Some(new);
         };
-        let digest = digest(&self.parts, queue, item);
+        let digest = digest(&self.deps, queue, item);
         if known.verdict(queue.id, given_id(&item.id), digest) != PartVerdict::Changed {
             retries.confirm(waits_in.id, key, part.index, known.identity.digest);
             return None;
@@ -189,7 +190,7 @@ impl Shard {
 
         if is_new {
             let queue = self.state.queue(request.queue).expect("just found or created");
-            let digest = || digest(&self.parts, queue, item);
+            let digest = || digest(&self.deps, queue, item);
             let from = retries.displaced_index(waits_in, &part.delay_key, digest);
             conflict = from.map(|from| PartConflict::Moved { from, to: part.index });
         }

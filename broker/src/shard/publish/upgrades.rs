@@ -14,7 +14,7 @@ use qwerq_core::{
 use qwerq_proto::wire::PublishItem;
 
 use super::relations::UniqueItem;
-use super::{priority_of, times};
+use super::{due_and_expiry, priority_of};
 use crate::limits::BATCH_ITEM_BYTES;
 use crate::replay::MovedMessage;
 use crate::shard::connections::reply::ItemReply;
@@ -73,7 +73,7 @@ impl Shard {
             let Some((_, before)) = original.filter(|(first, _)| *first == id) else { continue };
 
             let options = &self.state.queue(queue).expect("just found or created").options;
-            let (_, expires_at) = times(options, item, now, Some(now));
+            let (_, expires_at) = due_and_expiry(options, item, now, Some(now));
             let after = upgraded(
                 upgrades.get(&key).copied().unwrap_or(before),
                 expires_at,

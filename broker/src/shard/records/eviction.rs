@@ -69,7 +69,7 @@ impl Shard {
             return;
         }
 
-        if self.follows() {
+        if self.is_follower() {
             // The leader evicts, but only a checkpoint of this node frees its disk.
             return self.checkpoints.request();
         }
@@ -84,7 +84,7 @@ impl Shard {
         let room = self.space.room;
         let disk_free = room.disk_free + self.store.releasable_bytes(&room);
         let followers_are_full =
-            self.space.is_low() && room.takes(Write::Publish, self.checkpoints.coming());
+            self.space.is_low() && room.takes(Write::Publish, self.checkpoints.unstored_bytes());
         let (wanted, round) = match (Capacity { disk_free, ..room }).missing_headroom(0) {
             0 if followers_are_full => (ROUND_BYTES_FOR_FOLLOWERS, FOLLOWER_ROUND),
             0 => (0, LEADER_ROUND),
@@ -101,7 +101,8 @@ impl Shard {
     fn is_short_of_space(&self) -> bool {
         let wants_headroom = self.in_cluster.is_none() || self.leader.eviction.is_probing;
         self.space.is_low()
-            || (wants_headroom && self.space.room.missing_headroom(self.checkpoints.coming()) > 0)
+            || (wants_headroom
+                && self.space.room.missing_headroom(self.checkpoints.unstored_bytes()) > 0)
     }
 
     fn begin_eviction_round(&mut self, bytes: u64) {
@@ -131,7 +132,7 @@ impl Shard {
         let mut evicted_bytes = 0;
         for (stream, records) in self.state.oldest_records(bytes_left, RECORDS_PER_TURN_MAX) {
             self.log.push(now, Body::Floor { queue: stream, to: records.below });
-            self.parts.metrics.records_evicted.add(records.count);
+            self.deps.metrics.records_evicted.add(records.count);
             self.activities.of(stream.owner()).records_evicted.add(records.count, now);
             evicted_bytes += records.bytes;
         }

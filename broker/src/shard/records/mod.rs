@@ -25,7 +25,7 @@ const EXPIRED: &str = "its time to live has passed";
 
 /// The error or result that accompanies a settlement.
 #[derive(Debug, Default)]
-pub(super) struct Remarks<'a> {
+pub(super) struct SettleDetails<'a> {
     /// The reason for the failure. The record of a dropped message keeps it, while a dead letter
     /// has its own.
     pub(super) error: &'a str,
@@ -33,15 +33,15 @@ pub(super) struct Remarks<'a> {
     pub(super) result: Option<(Bytes, u32)>,
 }
 
-impl Remarks<'_> {
-    pub(super) fn error(error: &str) -> Remarks<'_> {
-        Remarks { error, result: None }
+impl SettleDetails<'_> {
+    pub(super) fn error(error: &str) -> SettleDetails<'_> {
+        SettleDetails { error, result: None }
     }
 }
 
 /// A message whose outcome has yet to be written to the batch.
 #[derive(Debug)]
-pub(super) struct Finishing {
+pub(super) struct PendingEnding {
     queue: QueueId,
     group: Option<GroupId>,
     outcome: Outcome,
@@ -55,15 +55,15 @@ pub(super) struct Finishing {
     result: Option<(Bytes, u32)>,
 }
 
-impl Finishing {
+impl PendingEnding {
     fn new(
         queue: QueueId,
         group: Option<GroupId>,
         seq: Seq,
         outcome: Outcome,
         error: &str,
-    ) -> Finishing {
-        Finishing {
+    ) -> PendingEnding {
+        PendingEnding {
             queue,
             group,
             outcome,
@@ -75,12 +75,12 @@ impl Finishing {
         }
     }
 
-    pub(super) fn of_dead_letter(dead_letter: &DeadLetter) -> Finishing {
+    pub(super) fn of_dead_letter(dead_letter: &DeadLetter) -> PendingEnding {
         let DeadLetter { queue, group, seq, reason, error, attempts, .. } = dead_letter;
-        Finishing {
+        PendingEnding {
             attempts: *attempts,
             reason: reason.word(),
-            ..Finishing::new(*queue, *group, *seq, Outcome::DeadLettered, error)
+            ..PendingEnding::new(*queue, *group, *seq, Outcome::DeadLettered, error)
         }
     }
 
@@ -99,7 +99,7 @@ impl Finishing {
 
 /// The records of one entry.
 #[derive(Default)]
-pub(super) struct Drafts {
+pub(super) struct RecordDrafts {
     /// Whether the queue keeps records and the disk has space for them.
     are_wanted: bool,
     stored: Vec<u8>,
@@ -108,7 +108,7 @@ pub(super) struct Drafts {
     records: Vec<(Properties, Range<usize>)>,
 }
 
-impl Drafts {
+impl RecordDrafts {
     /// Returns their approximate size in the batch.
     pub(super) fn bytes(&self) -> usize {
         self.stored.len() + self.records.len() * BATCH_ITEM_BYTES
@@ -130,7 +130,12 @@ impl Shard {
     /// Adds any proposal other than a dead letter to the batch. An ending whose outcome matters
     /// waits there for [`Shard::write_endings`].
     #[inline]
-    pub(super) fn propose_to_log(&mut self, now: Millis, proposal: Proposal, remarks: Remarks<'_>) {
+    pub(super) fn propose_to_log(
+        &mut self,
+        now: Millis,
+        proposal: Proposal,
+        details: SettleDetails<'_>,
+    ) {
         match proposal {
             Proposal::Settle { group: GroupKey { queue, group }, seq, ending }
                 if self.state.needs_outcome(queue, seq) =>
@@ -138,19 +143,19 @@ impl Shard {
                 let (outcome, error) = match ending {
                     Ending::Acked => (Outcome::Acked, ""),
                     Ending::Expired => (Outcome::Expired, EXPIRED),
-                    Ending::Dropped | Ending::MadeRoom => (Outcome::Dropped, remarks.error),
+                    Ending::Dropped | Ending::MadeRoom => (Outcome::Dropped, details.error),
                 };
-                let result = remarks.result.filter(|_| outcome == Outcome::Acked);
-                self.log.push_finishing(Finishing {
+                let result = details.result.filter(|_| outcome == Outcome::Acked);
+                self.log.push_ending(PendingEnding {
                     result,
-                    ..Finishing::new(queue, Some(group), seq, outcome, error)
+                    ..PendingEnding::new(queue, Some(group), seq, outcome, error)
                 });
             }
             Proposal::Remove { queue, seqs, ending: Ending::Expired }
                 if seqs.iter().any(|seq| self.state.needs_outcome(queue, *seq)) =>
             {
                 for seq in seqs {
-                    self.log.push_finishing(Finishing::new(
+                    self.log.push_ending(PendingEnding::new(
                         queue,
                         None,
                         seq,
@@ -166,8 +171,8 @@ impl Shard {
     /// Writes the proposed endings into the batch. Their leases last until it is applied, so they
     /// still identify their consumers.
     pub(super) fn write_endings(&mut self) -> Result<(), Fault> {
-        let mut all = self.log.take_finishing();
-        all.sort_by_key(Finishing::key);
+        let mut all = self.log.take_endings();
+        all.sort_by_key(PendingEnding::key);
         for alike in all.chunk_by(|one, next| one.key() == next.key()) {
             let (queue, group, outcome) = alike[0].key();
             let mut rest = alike.iter().peekable();
@@ -197,14 +202,19 @@ impl Shard {
 
     /// Begins the records of an entry. Records are skipped whenever publishes are refused for disk
     /// space, so that acks can still free a full disk.
-    pub(super) fn begin_drafts(&self, queue: QueueId) -> Drafts {
+    pub(super) fn begin_drafts(&self, queue: QueueId) -> RecordDrafts {
         let are_wanted = self.state.queue(queue).is_some_and(Queue::keeps_records)
             && self.has_room_for(Write::Publish);
-        Drafts { are_wanted, ..Drafts::default() }
+        RecordDrafts { are_wanted, ..RecordDrafts::default() }
     }
 
     /// Adds the record of a message, or counts that it gets none.
-    pub(super) fn draft_record(&mut self, now: Millis, finishing: &Finishing, drafts: &mut Drafts) {
+    pub(super) fn draft_record(
+        &mut self,
+        now: Millis,
+        finishing: &PendingEnding,
+        drafts: &mut RecordDrafts,
+    ) {
         let start = drafts.stored.len();
         let properties = if drafts.are_wanted {
             self.encode_record(now, finishing, &mut drafts.stored)
@@ -229,7 +239,7 @@ impl Shard {
             .queue(queue)
             .is_some_and(|queue| queue.keeps_records() && queue.messages().has(seq))
         {
-            self.parts.metrics.records_missed.add(1);
+            self.deps.metrics.records_missed.add(1);
             self.activities.of(queue).records_missed += 1;
         }
     }
@@ -239,11 +249,19 @@ impl Shard {
     fn encode_record(
         &mut self,
         now: Millis,
-        finishing: &Finishing,
+        finishing: &PendingEnding,
         out: &mut Vec<u8>,
     ) -> Option<Properties> {
-        let Finishing { queue: id, group, outcome, seq, attempts, reason, ref error, ref result } =
-            *finishing;
+        let PendingEnding {
+            queue: id,
+            group,
+            outcome,
+            seq,
+            attempts,
+            reason,
+            ref error,
+            ref result,
+        } = *finishing;
         let queue = self.state.queue(id)?;
         let facts = queue.messages().get(seq)?;
         let group = group.and_then(|group| queue.groups().get(&group));
@@ -281,7 +299,7 @@ impl Shard {
         };
         let encode = |stored: &[u8]| {
             record.encode(stored, out);
-            complete_record(&self.parts, queue, facts.properties.find, stored, out)
+            complete_record(&self.deps, queue, facts.properties.find, stored, out)
         };
         let find = self.payloads.if_intact(id, seq, encode)?;
         Some(Properties { find, ..facts.properties.of_record() })

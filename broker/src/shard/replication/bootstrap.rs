@@ -11,11 +11,11 @@ use crate::cluster::{Cluster, Node};
 use super::observers::{Observers, redirect};
 use crate::shard::command::Command;
 use crate::shard::fault::Fault;
-use crate::shard::{Ended, Parts};
+use crate::shard::{Ended, ShardDeps};
 
 /// A node that does not know yet whether it must found a cluster.
 pub(crate) struct Bootstrap {
-    pub(in crate::shard) parts: Parts,
+    pub(in crate::shard) deps: ShardDeps,
     pub(in crate::shard) commands: Receiver<Command>,
     pub(in crate::shard) node: Arc<Node>,
 }
@@ -23,11 +23,11 @@ pub(crate) struct Bootstrap {
 impl Bootstrap {
     /// Waits until the other nodes have answered, or until it is asked to stop.
     pub(in crate::shard) fn run(self) -> Result<Ended, Fault> {
-        let Bootstrap { parts, commands, node } = self;
+        let Bootstrap { deps, commands, node } = self;
         // It has no stored tokens, and no queues that they would protect.
-        parts.tokens.load(std::iter::empty());
-        let back = parts.back.clone();
-        let asking = node.ask(move || drop(back.send(Command::Committed)));
+        deps.tokens.load(std::iter::empty());
+        let to_shard = deps.to_shard.clone();
+        let asking = node.ask(move || drop(to_shard.send(Command::Committed)));
         let asking = asking.map_err(|source| Fault::Io {
             action: "listening for other nodes".to_owned(),
             source,
@@ -53,11 +53,11 @@ impl Bootstrap {
                     observers.add(*session, outbox)
                 }
                 Command::Opened { outbox, .. } => {
-                    redirect(outbox, &not_leader(parts.cluster.as_ref()))
+                    redirect(outbox, &not_leader(deps.cluster.as_ref()))
                 }
                 other => {
                     if let Some(session) = other.session() {
-                        observers.answer(session, other, || not_leader(parts.cluster.as_ref()));
+                        observers.answer(session, other, || not_leader(deps.cluster.as_ref()));
                     }
                 }
             }
@@ -66,7 +66,7 @@ impl Bootstrap {
         observers.close();
         // This frees the cluster port for the node.
         drop(asking);
-        Ok(Ended::Replaced(parts, commands))
+        Ok(Ended::Replaced(deps, commands))
     }
 }
 

@@ -20,7 +20,7 @@ use qwerq_core::{Body, Dispatch, Entry, SessionId};
 
 use super::Shard;
 use super::command::Command;
-use super::commit::log::{Committed, Logged};
+use super::commit::log::{BatchEntry, Committed};
 use super::context::RequestContext;
 use super::fault::Fault;
 use super::leader::Leader;
@@ -87,7 +87,7 @@ impl CommittedAt {
 /// Some of these are `#[inline(never)]`, to keep them out of the hot path of a single broker.
 impl Shard {
     /// Whether this node is a follower, which serves no clients.
-    pub(super) fn follows(&self) -> bool {
+    pub(super) fn is_follower(&self) -> bool {
         self.in_cluster.as_ref().is_some_and(|in_cluster| in_cluster.leadership.serving().is_none())
     }
 
@@ -114,11 +114,11 @@ impl Shard {
                 .leader
                 .pipeline
                 .oldest_proposal()
-                .and_then(|(serial, _)| self.own(&entry, serial))
+                .and_then(|(serial, _)| self.own_proposal_position(&entry, serial))
             {
                 Some(place) => {
                     self.checkpoints.grew(ENTRY_BYTES);
-                    self.arrived_at_quorum(place)?;
+                    self.complete_replicated_batch(place)?;
                     has_arrived = true;
                 }
                 None => self.apply_foreign(&entry)?,
@@ -127,7 +127,7 @@ impl Shard {
 
         self.interruption()?;
         if let Some((_, since)) = self.leader.pipeline.oldest_proposal() {
-            self.wait_on(since)?;
+            self.check_proposal_timeout(since)?;
         }
         Ok(has_arrived)
     }
@@ -173,13 +173,13 @@ impl Shard {
 
     /// Whether a follower's last turn has left committed entries.
     pub(super) fn has_entries_left(&self) -> bool {
-        self.follows()
+        self.is_follower()
             && self.in_cluster.as_ref().is_some_and(|in_cluster| in_cluster.has_entries_left)
     }
 
     /// Whether Raft has made this node the leader, and the shard does not serve yet.
     pub(super) fn is_elected_but_follows(&self) -> bool {
-        self.follows()
+        self.is_follower()
             && self.in_cluster.as_ref().is_some_and(|in_cluster| in_cluster.link.leads().is_some())
     }
 
@@ -203,8 +203,8 @@ impl Shard {
     /// not an observer. Other commands are answered here.
     #[inline(never)]
     pub(super) fn is_served(&mut self, session: SessionId, command: &Command) -> bool {
-        let follows = self.follows();
-        let cluster = self.parts.cluster.as_ref();
+        let follows = self.is_follower();
+        let cluster = self.deps.cluster.as_ref();
         let InCluster { link, leadership, observers, .. } =
             self.in_cluster.as_deref_mut().expect("only a shard of a cluster comes here");
         if let Command::Opened { outbox, any_node, .. } = command {
@@ -285,7 +285,7 @@ impl Shard {
             if let Body::QueueDeleted { queue } = &body
                 && let Some(queue) = self.state.queue(*queue)
             {
-                self.parts.metrics.forget_queue(&queue.name);
+                self.deps.metrics.forget_queue(&queue.name);
                 self.activities.forget(queue.id);
             }
 
@@ -310,8 +310,8 @@ impl Shard {
         self.clock = Clock::continuing(&self.state, time.start_time());
         time.lead(term, self.clock.now());
 
-        self.parts.registry.clear();
-        self.parts.policies.clear();
+        self.deps.registry.clear();
+        self.deps.policies.clear();
         self.announce_broker_id();
         self.planner(RequestContext::BROKER).restore_contracts()?;
         self.leader.begin(
@@ -321,7 +321,7 @@ impl Shard {
         let created_at = |name: &str| {
             self.state.queue_named(name).map(|queue| self.clock.wall_at(queue.created_at))
         };
-        self.parts.metrics.forget_refusals_of_deleted(created_at);
+        self.deps.metrics.forget_refusals_of_deleted(created_at);
         self.begin_history("this node began to lead");
         let in_cluster = self.in_cluster.as_mut().expect("only a shard of a cluster comes here");
         in_cluster.leadership.begin(term);
@@ -340,18 +340,18 @@ impl Shard {
         in_cluster.link.set_closing(sessions.iter().map(|session| &session.outbox));
         in_cluster.link.set_serving(None);
         tracing::warn!(connections, "this node does not lead any more; its connections are closed");
-        let error = not_leader(self.parts.cluster.as_ref());
+        let error = not_leader(self.deps.cluster.as_ref());
         for session in sessions {
             // The frames of this turn may reflect a state that another leader has changed since.
             session.outbox.forget_held();
             redirect(&session.outbox, &error);
         }
 
-        self.leader = Leader::empty(self.parts.config.commits);
+        self.leader = Leader::empty(self.deps.config.commits);
         // These three outlive the leadership, but hold state that belongs to it.
         self.log.discard();
         self.history.pause(self.clock.now());
-        self.parts.policies.views.clear();
+        self.deps.policies.views.clear();
     }
 
     /// Proposes the batch, waits for its commit and applies it, without sending replies.
@@ -361,9 +361,9 @@ impl Shard {
         let started = runtime::now();
         let Some((serial, proposal, entries)) = self.propose_batch()? else { return Ok(()) };
         let place = self.await_proposal(serial, started)?;
-        self.leader.pipeline.took(runtime::since(started));
+        self.leader.pipeline.record_commit_time(runtime::since(started));
         self.traces.committed(started);
-        self.wrote(
+        self.apply_committed(
             started,
             Committed { appended: place.of(proposal), entries },
             self.leader.pending.messages,
@@ -373,7 +373,7 @@ impl Shard {
 
     /// Proposes the batch, and returns its serial number, bytes and entries. Returns `None` if the
     /// batch is empty.
-    pub(super) fn propose_batch(&mut self) -> Result<Option<(u64, Bytes, Vec<Logged>)>, Fault> {
+    pub(super) fn propose_batch(&mut self) -> Result<Option<(u64, Bytes, Vec<BatchEntry>)>, Fault> {
         let now = self.clock.now();
         let in_cluster = self.in_cluster.as_mut().expect("only a shard of a cluster comes here");
         let Some(term) = in_cluster.leadership.serving() else { return Err(Fault::Deposed) };
@@ -394,10 +394,10 @@ impl Shard {
         loop {
             let Some(entry) = self.link().wait(runtime::now() + LEADER_HEARTBEAT) else {
                 self.interruption()?;
-                self.wait_on(since)?;
+                self.check_proposal_timeout(since)?;
                 continue;
             };
-            if let Some(place) = self.own(&entry, serial) {
+            if let Some(place) = self.own_proposal_position(&entry, serial) {
                 self.checkpoints.grew(ENTRY_BYTES);
                 return Ok(place);
             }
@@ -407,7 +407,7 @@ impl Shard {
 
     /// Fails with [`Fault::Deposed`] if the leader should stop waiting for the proposal that it
     /// made at `since`.
-    fn wait_on(&self, since: Instant) -> Result<(), Fault> {
+    fn check_proposal_timeout(&self, since: Instant) -> Result<(), Fault> {
         let in_cluster = self.in_cluster.as_ref().expect("only a shard of a cluster comes here");
         let is_followed =
             in_cluster.leadership.serving().is_some_and(|term| in_cluster.link.may_serve(term));
@@ -424,7 +424,7 @@ impl Shard {
 
     /// Returns the position of a committed entry if it is this leadership's proposal number
     /// `serial`.
-    fn own(&self, entry: &CommittedEntry, serial: u64) -> Option<CommittedAt> {
+    fn own_proposal_position(&self, entry: &CommittedEntry, serial: u64) -> Option<CommittedAt> {
         let in_cluster = self.in_cluster.as_ref().expect("only a shard of a cluster comes here");
         let (bytes, position) = entry.turn.as_ref()?;
         let is_own = Some(entry.term) == in_cluster.leadership.serving()

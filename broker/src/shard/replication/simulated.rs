@@ -19,7 +19,7 @@ use crate::shard::commit::log::Log;
 use crate::shard::start::Data;
 use crate::shard::storage::checkpoint::Checkpoints;
 use crate::shard::storage::payloads::Payloads;
-use crate::shard::{Command, Ended, Fault, Parts, Shard};
+use crate::shard::{Command, Ended, Fault, Shard, ShardDeps};
 use crate::store::{Checkpoint, Checkpointed, Checkpointer, Store, StoreError};
 
 /// The inputs for a simulated member's shard.
@@ -39,7 +39,7 @@ impl Member {
     /// Runs the shard until its node ends; `watch` sees its state between turns.
     pub(crate) fn run(
         self,
-        parts: Parts,
+        deps: ShardDeps,
         commands: Receiver<Command>,
         mut watch: impl FnMut(&State),
     ) -> Result<Ended, Fault> {
@@ -61,7 +61,7 @@ impl Member {
             checkpoints,
             log: Log::proposing(batch_bytes_max),
         };
-        let shard = Shard::on(parts, commands, data, Some(InCluster::new(link)))
+        let shard = Shard::new(deps, commands, data, Some(InCluster::new(link)))
             .expect("the files are open");
         shard.run_watched(|shard| watch(&shard.state))
     }

@@ -98,13 +98,7 @@ impl Shard {
                 let queue = self.state.queue(key.0).expect("a schedule has its queue");
                 let payload = &schedule.definition.message.payload;
                 let takes = |group: &_| {
-                    self.leader.filters.groups.takes(
-                        &self.parts,
-                        &self.state,
-                        queue,
-                        group,
-                        payload,
-                    )
+                    self.leader.filters.groups.takes(&self.deps, &self.state, queue, group, payload)
                 };
                 self.leader.agenda.plan(&self.state, key, &calendar, wall, max, takes)
             }

@@ -6,7 +6,7 @@ use qwerq_core::{Millis, QueueId, State};
 use crate::calendar::Calendar;
 
 /// The maximum number of waiting schedules per queue whose times are computed.
-const LOOKED_AT_MAX: usize = 10;
+const EXAMINED_MAX: usize = 10;
 
 /// Returns the most overdue schedule of a queue, with the wall-clock time of its pending run.
 pub(in crate::shard) fn overdue_schedule<'a>(
@@ -26,7 +26,7 @@ pub(in crate::shard) fn overdue_schedule<'a>(
         )
     };
     waiting
-        .take(LOOKED_AT_MAX)
+        .take(EXAMINED_MAX)
         .filter_map(|(key, schedule)| Some((due(schedule)?, key, schedule)))
         .min_by_key(|(due, ..)| *due)
 }

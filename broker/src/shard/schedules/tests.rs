@@ -59,7 +59,7 @@ fn next(expression: &str, zone: &str, after: &str, count: usize) -> String {
 }
 
 #[test]
-fn a_fixed_time_in_a_gap_runs_right_after_it_and_one_that_occurs_twice_runs_once() {
+fn fixed_time_runs_exactly_once_across_daylight_saving_changes() {
     let berlin = "Europe/Berlin";
     let york = "America/New_York";
     let howe = "Australia/Lord_Howe";
@@ -132,7 +132,7 @@ fn a_fixed_time_in_a_gap_runs_right_after_it_and_one_that_occurs_twice_runs_once
 }
 
 #[test]
-fn a_rhythm_goes_on_through_both_changes_of_the_clock() {
+fn wildcard_schedule_keeps_its_interval_across_daylight_saving_changes() {
     let berlin = "Europe/Berlin";
     let york = "America/New_York";
     let howe = "Australia/Lord_Howe";
@@ -257,7 +257,7 @@ fn the_times_of_a_year_are_counted_and_an_interval_does_not_drift() {
 }
 
 #[test]
-fn expressions_are_read_as_people_type_them() {
+fn cron_aliases_and_whitespace_parse_like_the_plain_form() {
     for (typed, plain) in [
         ("0 9 * * mon-Fri", "0 9 * * 1-5"),
         ("0 9 * January,SEPTEMBER Monday-friday", "0 9 * 1,9 1-5"),
@@ -287,7 +287,7 @@ fn expressions_are_read_as_people_type_them() {
 }
 
 #[test]
-fn what_is_no_expression_is_refused_with_the_reason() {
+fn invalid_cron_expression_is_refused_with_the_reason() {
     for (typed, says) in [
         ("", "has 0"),
         ("0 3 * *", "has 4"),
@@ -463,7 +463,7 @@ async fn the_messages_of_all_schedules_have_a_limit() {
 }
 
 #[tokio::test]
-async fn a_schedule_with_a_zone_that_this_version_does_not_know_loads_and_says_so() {
+async fn stored_schedule_with_an_unknown_zone_loads_and_reports_the_cause() {
     let data = tempfile::tempdir().unwrap();
     drop(with_schedules(
         data.path(),

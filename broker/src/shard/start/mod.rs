@@ -76,7 +76,7 @@ impl StartError {
 
 /// The configuration and components that the shard shares with the rest of the broker.
 #[derive(Clone)]
-pub(crate) struct Parts {
+pub(crate) struct ShardDeps {
     pub(crate) config: Arc<Config>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) registry: Arc<Registry>,
@@ -86,7 +86,7 @@ pub(crate) struct Parts {
     pub(crate) broker_id: Arc<OnceLock<String>>,
     pub(crate) tracer: Option<Arc<Tracer>>,
     /// The channel on which background threads send their results to the shard.
-    pub(crate) back: Sender<Command>,
+    pub(crate) to_shard: Sender<Command>,
     pub(crate) reserve: Arc<Reserve>,
     /// This shard's cluster node and the cluster handle. Both are `None` on a single broker.
     pub(crate) node: Option<Arc<Node>>,
@@ -138,14 +138,17 @@ impl Started {
     ///
     /// # Errors
     /// A [`StartError`], which names the file and what to do.
-    pub(crate) fn start(parts: Parts, commands: Receiver<Command>) -> Result<Started, StartError> {
-        parts.reserve.make_room_to_start();
-        store::Replacement::settle(&parts.config.data_dir)?;
-        match parts.node.clone() {
+    pub(crate) fn start(
+        deps: ShardDeps,
+        commands: Receiver<Command>,
+    ) -> Result<Started, StartError> {
+        deps.reserve.make_room_to_start();
+        store::Replacement::settle(&deps.config.data_dir)?;
+        match deps.node.clone() {
             Some(node) if node.must_ask()? => {
-                Ok(Started::Bootstrap(Bootstrap { parts, commands, node }))
+                Ok(Started::Bootstrap(Bootstrap { deps, commands, node }))
             }
-            _ => Shard::start(parts, commands).map(|shard| Started::Shard(Box::new(shard))),
+            _ => Shard::start(deps, commands).map(|shard| Started::Shard(Box::new(shard))),
         }
     }
 
@@ -166,16 +169,16 @@ impl Shard {
     ///
     /// # Errors
     /// A [`StartError`], which names the file and what to do.
-    pub(crate) fn start(parts: Parts, commands: Receiver<Command>) -> Result<Shard, StartError> {
-        match parts.node.clone() {
-            None => Shard::start_alone(parts, commands),
-            Some(node) => Shard::start_member(parts, commands, &node),
+    pub(crate) fn start(deps: ShardDeps, commands: Receiver<Command>) -> Result<Shard, StartError> {
+        match deps.node.clone() {
+            None => Shard::start_alone(deps, commands),
+            Some(node) => Shard::start_member(deps, commands, &node),
         }
     }
 
-    fn start_alone(parts: Parts, commands: Receiver<Command>) -> Result<Shard, StartError> {
-        let found = open(&parts, OpenAs::Alone)?;
-        let mut shard = Shard::with(parts, commands, found, None)?;
+    fn start_alone(deps: ShardDeps, commands: Receiver<Command>) -> Result<Shard, StartError> {
+        let found = open(&deps, OpenAs::Alone)?;
+        let mut shard = Shard::from_recovered(deps, commands, found, None)?;
         shard.planner(RequestContext::BROKER).restore_contracts()?;
         let epoch = shard.state.epoch() + 1;
         shard.log.push(shard.clock.now(), Body::Epoch { epoch });
@@ -189,32 +192,32 @@ impl Shard {
     }
 
     fn start_member(
-        parts: Parts,
+        deps: ShardDeps,
         commands: Receiver<Command>,
         node: &Node,
     ) -> Result<Shard, StartError> {
         // After a snapshot, the allocator must not keep the former state beside the new one.
         memory::trim();
         // A snapshot may be about to replace the files.
-        parts.metrics.disk.forget_files();
+        deps.metrics.disk.forget_files();
         let hard_state = match node.prepare()? {
             Some(hard_state) => hard_state,
-            None => begin_cluster(&parts, node)?,
+            None => begin_cluster(&deps, node)?,
         };
-        let (hard_state, found) = match open(&parts, OpenAs::Member(&hard_state)) {
+        let (hard_state, found) = match open(&deps, OpenAs::Member(&hard_state)) {
             Err(error) if error.is_damage() => {
-                parts.metrics.disk.forget_files();
+                deps.metrics.disk.forget_files();
                 let hard_state = node.heal(hard_state, &error)?;
-                let found = open(&parts, OpenAs::Member(&hard_state))?;
+                let found = open(&deps, OpenAs::Member(&hard_state))?;
                 (hard_state, found)
             }
             found => (hard_state, found?),
         };
-        Shard::with(parts, commands, found, Some((node, hard_state)))
+        Shard::from_recovered(deps, commands, found, Some((node, hard_state)))
     }
 
-    fn with(
-        parts: Parts,
+    fn from_recovered(
+        deps: ShardDeps,
         commands: Receiver<Command>,
         found: Recovered,
         member: Option<(&Node, HardState)>,
@@ -222,7 +225,7 @@ impl Shard {
         let Recovered { store, state, journal, locations, bytes, last } = found;
         let stored = store.reader().with_journal(JournalPayloads(journal.reader()));
         let payloads =
-            Payloads::new(locations, journal.reader(), stored).with_prefetch(parts.back.clone());
+            Payloads::new(locations, journal.reader(), stored).with_prefetch(deps.to_shard.clone());
         let checkpointer = Checkpointer::start(
             Arc::clone(&store),
             JournalPayloads(journal.reader()),
@@ -238,43 +241,43 @@ impl Shard {
             None => (Log::new(journal), None),
             Some((node, hard_state)) => {
                 let log = Log::proposing(journal.batch_bytes_max());
-                let back = parts.back.clone();
+                let to_shard = deps.to_shard.clone();
                 let opened = Opened { store: Arc::clone(&store), journal, last };
-                let link: Link =
-                    node.start(hard_state, opened, move || drop(back.send(Command::Committed)))?;
+                let link: Link = node
+                    .start(hard_state, opened, move || drop(to_shard.send(Command::Committed)))?;
                 (log, Some(InCluster::new(link)))
             }
         };
-        let mut shard = Shard::on(
-            parts,
+        let mut shard = Shard::new(
+            deps,
             commands,
             Data { store, state, payloads, checkpoints, log },
             in_cluster,
         )?;
-        shard.history = Recorder::load(&shard.parts.config.data_dir);
+        shard.history = Recorder::load(&shard.deps.config.data_dir);
         Ok(shard)
     }
 
     /// Creates a shard that is not serving yet.
-    pub(super) fn on(
-        parts: Parts,
+    pub(super) fn new(
+        deps: ShardDeps,
         commands: Receiver<Command>,
         data: Data,
         in_cluster: Option<InCluster>,
     ) -> Result<Shard, StartError> {
         let Data { store, state, payloads, checkpoints, log } = data;
         state.check_invariants();
-        parts.tokens.load(state.tokens());
-        let latencies = Latencies::new(&parts.metrics);
+        deps.tokens.load(state.tokens());
+        let latencies = Latencies::new(&deps.metrics);
         let room = store.room()?;
-        let coming = checkpoints.coming();
+        let unstored_bytes = checkpoints.unstored_bytes();
         Ok(Shard {
             clock: Clock::after(&state),
-            token_mark: TokenMark::at_start(&parts.config.data_dir, &state),
+            token_mark: TokenMark::at_start(&deps.config.data_dir, &state),
             format_note: super::format::Note::default(),
             // There is one shard.
             ids: MessageIds::of_shard(0),
-            leader: Leader::empty(parts.config.commits),
+            leader: Leader::empty(deps.config.commits),
             store,
             commands,
             state,
@@ -286,21 +289,21 @@ impl Shard {
             latencies,
             activities: Activities::default(),
             history: Recorder::default(),
-            traces: Traces::new(parts.tracer.clone()),
-            space: FreeSpace::new(room, coming),
-            memory: Memory::new(parts.config.memory_limit),
+            traces: Traces::new(deps.tracer.clone()),
+            space: FreeSpace::new(room, unstored_bytes),
+            memory: Memory::new(deps.config.memory_limit),
             syncs: Syncs::new(),
             stopping: false,
             in_cluster: in_cluster.map(Box::new),
             replaced: false,
-            parts,
+            deps,
         })
     }
 }
 
 /// Opens the store and the journal. In a cluster, the journal after the checkpoint is left to Raft.
-fn open(parts: &Parts, opening: OpenAs<'_>) -> Result<Recovered, StartError> {
-    let config = &parts.config;
+fn open(deps: &ShardDeps, opening: OpenAs<'_>) -> Result<Recovered, StartError> {
+    let config = &deps.config;
     if let Some(system) = remote_file_system(&config.data_dir) {
         tracing::warn!(
             data_dir = %config.data_dir.display(),
@@ -313,7 +316,7 @@ fn open(parts: &Parts, opening: OpenAs<'_>) -> Result<Recovered, StartError> {
     check_store_exists(&config.data_dir)?;
     let store_options = StoreOptions { sync_delay: config.sync_delay, ..StoreOptions::default() };
     let store =
-        Store::open_with_reserve(&config.data_dir.join("store"), store_options, &parts.reserve)?;
+        Store::open_with_reserve(&config.data_dir.join("store"), store_options, &deps.reserve)?;
     let member = match opening {
         OpenAs::Alone if AppliedState::of(&store)?.is_some() => {
             return Err(MemberError::Member.into());
@@ -326,8 +329,8 @@ fn open(parts: &Parts, opening: OpenAs<'_>) -> Result<Recovered, StartError> {
     };
     let mut state = load(&store)?;
     let files = DiskFiles::open(&config.data_dir.join("journal"))
-        .map(|files| files.slowed(config.sync_delay).with_reserve(Arc::clone(&parts.reserve)))
-        .map(|files| files.monitored(Arc::clone(&parts.metrics.disk)))
+        .map(|files| files.slowed(config.sync_delay).with_reserve(Arc::clone(&deps.reserve)))
+        .map(|files| files.monitored(Arc::clone(&deps.metrics.disk)))
         .map_err(|source| Fault::Io {
             action: format!("opening {}", config.data_dir.join("journal").display()),
             source,
@@ -339,7 +342,7 @@ fn open(parts: &Parts, opening: OpenAs<'_>) -> Result<Recovered, StartError> {
         Durability::None => journal::Durability::None,
     };
     options.has_begun = store.has_journal()?;
-    options.slow_commits = Arc::clone(&parts.metrics.journal_slow_commits);
+    options.slow_commits = Arc::clone(&deps.metrics.journal_slow_commits);
     options.keep_from = member.and_then(HardState::kept_from);
     options.kept = store.pinned_segments()?;
     let after = store.applied()?;
@@ -359,21 +362,21 @@ fn open(parts: &Parts, opening: OpenAs<'_>) -> Result<Recovered, StartError> {
     }
 
     last_run::report(journal.last_shutdown());
-    let store = Arc::new(compact_if_mostly_empty(parts, store, store_options, &journal)?);
-    parts.reserve.refill();
-    parts.metrics.disk.expect_same_file(config.data_dir.join("store").join(store::FILE));
+    let store = Arc::new(compact_if_mostly_empty(deps, store, store_options, &journal)?);
+    deps.reserve.refill();
+    deps.metrics.disk.expect_same_file(config.data_dir.join("store").join(store::FILE));
     Ok(Recovered { store, state, journal, locations, bytes, last })
 }
 
 /// Compacts a mostly empty store to free disk space. If there is no space for a copy, the store
 /// stays as it is.
 fn compact_if_mostly_empty(
-    parts: &Parts,
+    deps: &ShardDeps,
     store: Store,
     options: StoreOptions,
     journal: &Journal<DiskFiles>,
 ) -> Result<Store, StoreError> {
-    let data_dir = &parts.config.data_dir;
+    let data_dir = &deps.config.data_dir;
     if !store.is_mostly_empty()? {
         return Ok(store);
     }
@@ -385,15 +388,15 @@ fn compact_if_mostly_empty(
     }
     drop(store);
     store::Replacement::settle(data_dir)?;
-    Store::open_with_reserve(&data_dir.join("store"), options, &parts.reserve)
+    Store::open_with_reserve(&data_dir.join("store"), options, &deps.reserve)
 }
 
 /// Turns a single broker's data, or an empty directory, into the first node of a cluster. A
 /// checkpoint stores its state together with the first members, and the log begins after it. Every
 /// step can be repeated after a crash.
-fn begin_cluster(parts: &Parts, node: &Node) -> Result<HardState, StartError> {
+fn begin_cluster(deps: &ShardDeps, node: &Node) -> Result<HardState, StartError> {
     let Recovered { store, mut state, mut journal, mut locations, .. } =
-        open(parts, OpenAs::Founder)?;
+        open(deps, OpenAs::Founder)?;
     let last = journal.last();
     // The entry that precedes the cluster's log needs a non-zero index.
     let applied = if last.index == 0 { Applied { index: 1, ..last } } else { last };

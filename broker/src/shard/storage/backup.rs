@@ -191,7 +191,7 @@ impl Shard {
             format: backup::FORMAT,
             created_at_ms: self.clock.wall(),
             broker_version: env!("CARGO_PKG_VERSION").to_owned(),
-            cluster_id: self.parts.cluster.as_ref().map(|cluster| cluster.status().cluster_id),
+            cluster_id: self.deps.cluster.as_ref().map(|cluster| cluster.status().cluster_id),
             queues: self.state.queue_count() as u64,
             messages: self
                 .state
@@ -223,7 +223,7 @@ impl Shard {
                 manifest.clone(),
                 snapshot,
                 kept.clone(),
-                self.parts.back.clone(),
+                self.deps.to_shard.clone(),
             )
         }) {
             Ok(reading) => running.stage = Stage::Reading(reading),
@@ -263,7 +263,7 @@ impl Shard {
             }
             Err(TryRecvError::Empty) => return,
         };
-        let traffic = self.parts.metrics.published.get() + self.parts.metrics.consumed.get();
+        let traffic = self.deps.metrics.published.get() + self.deps.metrics.consumed.get();
         let is_busy = std::mem::replace(&mut running.traffic, traffic) != traffic;
         running.pause = if is_busy {
             Duration::from_secs_f64(data.len() as f64 / BUSY_BYTES_PER_SECOND)

@@ -29,7 +29,7 @@ use crate::store::{Capacity, Checkpoint, Checkpointed, Checkpointer, Shortage, W
 pub(in crate::shard) const GENERATION_AGE: Duration = Duration::from_secs(10);
 
 /// A generation with few messages may take the disk size divided by this value.
-const PART_OF_DISK: u64 = 32;
+const DISK_SHARE_DIVISOR: u64 = 32;
 
 /// The memory that locates a message in the journal, including the checkpoint's copy.
 const LOCATION_BYTES: u64 = 48;
@@ -66,7 +66,7 @@ pub(in crate::shard) struct Checkpoints {
 
 /// Returns the size limit of a generation with few messages on this disk.
 pub(in crate::shard) fn generation_bytes_max(room: &Capacity) -> usize {
-    let of_disk = usize::try_from(room.disk_bytes / PART_OF_DISK).unwrap_or(usize::MAX);
+    let of_disk = usize::try_from(room.disk_bytes / DISK_SHARE_DIVISOR).unwrap_or(usize::MAX);
     of_disk.clamp(GENERATION_BYTES, GENERATION_BYTES_MAX)
 }
 
@@ -147,7 +147,7 @@ impl Checkpoints {
     }
 
     /// Returns the journal bytes that have yet to be written to the store.
-    pub(in crate::shard) fn coming(&self) -> u64 {
+    pub(in crate::shard) fn unstored_bytes(&self) -> u64 {
         (self.bytes + self.writing) as u64
     }
 
@@ -166,15 +166,16 @@ impl Checkpoints {
                 || self.until_old().is_zero())
     }
 
-    /// Whether the next generation is full while the last one is still being written. `for_little`
-    /// raises the limits for a connection that publishes little.
-    pub(in crate::shard) fn is_behind(&self, for_little: bool) -> bool {
-        let has_many_rows = self.delayed >= GENERATION_DELAYED && !for_little;
-        let memory = if for_little { self.memory / 2 } else { self.memory };
+    /// Whether the next generation is full while the last one is still being written.
+    /// `for_light_publisher` raises the limits for a connection that publishes little.
+    pub(in crate::shard) fn is_behind(&self, for_light_publisher: bool) -> bool {
+        let has_many_rows = self.delayed >= GENERATION_DELAYED && !for_light_publisher;
+        let memory = if for_light_publisher { self.memory / 2 } else { self.memory };
         self.running
             && (has_many_rows
                 || memory >= self.memory_max
-                || self.bytes >= self.full_at() + if for_little { LITTLE_BYTES_MAX } else { 0 })
+                || self.bytes
+                    >= self.full_at() + if for_light_publisher { LITTLE_BYTES_MAX } else { 0 })
     }
 }
 
@@ -216,7 +217,7 @@ impl Shard {
     #[inline]
     pub(in crate::shard) fn needs_checkpoint(&self, command: &Command) -> bool {
         let Command::Publish(publish) = command else { return false };
-        let is_in_allowance = publish.place.as_ref().is_some_and(PublishPermit::is_in_allowance);
+        let is_in_allowance = publish.permit.as_ref().is_some_and(PublishPermit::is_in_allowance);
         self.checkpoints.is_behind(is_in_allowance)
             && !self.space.is_low()
             && self.sessions.get(publish.requester.session).is_some()
@@ -247,8 +248,8 @@ impl Shard {
             && !self.leader.eviction.is_active()
             && let Some(job) = self.log.journal().and_then(Journal::wants_spare)
         {
-            let back = self.parts.back.clone();
-            self.spawn("spare segment", move || drop(back.send(Command::Spare(job.run()))))?;
+            let to_shard = self.deps.to_shard.clone();
+            self.spawn("spare segment", move || drop(to_shard.send(Command::Spare(job.run()))))?;
         }
         Ok(())
     }
@@ -256,9 +257,9 @@ impl Shard {
     /// Syncs the journal in the durability mode `interval`, and deferred writes in the mode
     /// `fsync`.
     pub(in crate::shard) fn sync_if_due(&mut self) -> Result<(), Fault> {
-        if self.syncs.until_due(self.parts.config.durability) == Some(Duration::ZERO) {
+        if self.syncs.until_due(self.deps.config.durability) == Some(Duration::ZERO) {
             self.syncs.last = runtime::now();
-            if self.parts.config.durability == Durability::Fsync {
+            if self.deps.config.durability == Durability::Fsync {
                 self.sync_deferred()?
             } else {
                 self.sync_then(None)?
@@ -295,7 +296,7 @@ impl Shard {
     }
 
     pub(in crate::shard) fn check_space_if_due(&mut self) -> Result<(), Fault> {
-        if self.space.begins_check(self.checkpoints.coming()) {
+        if self.space.begins_check(self.checkpoints.unstored_bytes()) {
             // Release spare segments before evicting any record.
             if self.leader.eviction.is_active()
                 && let Some(journal) = self.log.journal()
@@ -308,7 +309,7 @@ impl Shard {
             let own = if is_stuck {
                 Shortage::of(Write::Move)
             } else {
-                room.shortage(self.checkpoints.coming())
+                room.shortage(self.checkpoints.unstored_bytes())
             };
 
             // In a cluster, the other nodes need disk space too.
@@ -370,8 +371,10 @@ impl Shard {
             return Ok(());
         };
         self.syncs.runs |= syncer == Syncer::Timer;
-        let back = self.parts.back.clone();
-        self.spawn("journal sync", move || drop(back.send(Command::Synced(job.run(), checkpoint))))
+        let to_shard = self.deps.to_shard.clone();
+        self.spawn("journal sync", move || {
+            drop(to_shard.send(Command::Synced(job.run(), checkpoint)))
+        })
     }
 
     pub(in crate::shard) fn synced(&mut self, synced: Synced, checkpoint: Option<Box<Checkpoint>>) {
@@ -385,15 +388,15 @@ impl Shard {
     }
 
     fn submit(&mut self, checkpoint: Checkpoint) {
-        let back = self.parts.back.clone();
-        let done = Box::new(move |outcome| drop(back.send(Command::Checkpointed(outcome))));
+        let to_shard = self.deps.to_shard.clone();
+        let done = Box::new(move |outcome| drop(to_shard.send(Command::Checkpointed(outcome))));
         if self.checkpoints.checkpointer.submit(checkpoint, done).is_err() {
             unreachable!("one checkpoint runs at a time");
         }
     }
 
     pub(in crate::shard) fn checkpointed(&mut self, mut done: Checkpointed) -> Result<(), Fault> {
-        self.parts.metrics.checkpoint_us.observe_duration(done.duration);
+        self.deps.metrics.checkpoint_us.observe_duration(done.duration);
         tracing::debug!(messages = done.messages, bytes = done.bytes, commits = done.commits, ?done.duration, "checkpoint");
         self.checkpoints.running = false;
         self.checkpoints.writing = 0;
@@ -431,7 +434,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_full_disk_refuses_publishes_that_waited_and_what_was_sent_after_them_goes_on() {
+    async fn full_disk_refuses_waiting_publishes_and_unblocks_later_commands() {
         let data = tempfile::tempdir().expect("a folder");
         let mut stepped = Stepped::start(data.path());
         stepped.publish(1, "orders", message());

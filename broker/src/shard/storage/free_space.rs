@@ -29,19 +29,19 @@ pub(in crate::shard) struct FreeSpace {
     pub(in crate::shard) shortage: Shortage,
     pub(in crate::shard) checked_at: Instant,
     /// The bytes that had yet to reach the store at the last check.
-    coming: u64,
+    unstored_bytes: u64,
     /// The bytes written to the journal since the last check.
     grown: u64,
 }
 
 impl FreeSpace {
-    /// Starts from a measurement, with `coming` bytes yet to be written to the store.
-    pub(in crate::shard) fn new(room: Capacity, coming: u64) -> FreeSpace {
+    /// Starts from a measurement, with `unstored_bytes` yet to be written to the store.
+    pub(in crate::shard) fn new(room: Capacity, unstored_bytes: u64) -> FreeSpace {
         FreeSpace {
             room,
-            shortage: room.shortage(coming),
+            shortage: room.shortage(unstored_bytes),
             checked_at: runtime::now(),
-            coming,
+            unstored_bytes,
             grown: 0,
         }
     }
@@ -61,13 +61,14 @@ impl FreeSpace {
         INTERVAL.saturating_sub(runtime::since(self.checked_at))
     }
 
-    /// Whether a check is due, with `coming` bytes yet to be written to the store. If so, it starts
-    /// the next interval.
-    pub(super) fn begins_check(&mut self, coming: u64) -> bool {
-        let is_due = self.until_check().is_zero() || coming.abs_diff(self.coming) >= INTERVAL_BYTES;
+    /// Whether a check is due, with `unstored_bytes` yet to be written to the store. If so, it
+    /// starts the next interval.
+    pub(super) fn begins_check(&mut self, unstored_bytes: u64) -> bool {
+        let is_due = self.until_check().is_zero()
+            || unstored_bytes.abs_diff(self.unstored_bytes) >= INTERVAL_BYTES;
         if is_due {
             self.checked_at = runtime::now();
-            self.coming = coming;
+            self.unstored_bytes = unstored_bytes;
             self.grown = 0;
         }
         is_due
@@ -91,15 +92,15 @@ impl FreeSpace {
 impl Shard {
     /// Whether the disk has space for another write of this kind.
     pub(in crate::shard) fn has_room_for(&self, write: Write) -> bool {
-        let FreeSpace { room, shortage, coming, grown, .. } = &self.space;
+        let FreeSpace { room, shortage, unstored_bytes, grown, .. } = &self.space;
         // Data written since the last check takes space in the journal, and again in the store.
         let since = grown + (self.log.bytes() + self.leader.postponed.admitted_bytes) as u64;
-        !shortage.stops(write) && room.takes(write, coming.saturating_add(2 * since))
+        !shortage.stops(write) && room.takes(write, unstored_bytes.saturating_add(2 * since))
     }
 
     /// Refuses a publish if the disk is almost full, or if a restart would lose the message.
     pub(in crate::shard) fn check_disk_for_publish(&self) -> Result<(), wire::Error> {
-        let text = if self.parts.metrics.disk.has_lost_file() {
+        let text = if self.deps.metrics.disk.has_lost_file() {
             "a data file of the broker was deleted, so it cannot store messages; see `qwer-q \
              status`"
         } else if !self.has_room_for(Write::Publish) {

@@ -49,9 +49,9 @@ impl Payloads {
         }
     }
 
-    /// Adds a prefetch thread, which reports its results to `back`.
-    pub(in crate::shard) fn with_prefetch(self, back: Sender<Command>) -> Payloads {
-        Payloads { prefetch: Some(Prefetch::new(self.store.store().clone(), back)), ..self }
+    /// Adds a prefetch thread, which reports its results to `to_shard`.
+    pub(in crate::shard) fn with_prefetch(self, to_shard: Sender<Command>) -> Payloads {
+        Payloads { prefetch: Some(Prefetch::new(self.store.store().clone(), to_shard)), ..self }
     }
 
     /// Whether a message can be read without waiting for the disk. If not, a
@@ -92,8 +92,8 @@ impl Payloads {
     }
 
     #[cfg(test)]
-    pub(super) fn answer_prefetches_to(&mut self, back: Sender<Command>) {
-        self.prefetch.as_mut().expect("it has a thread").answer_to(back);
+    pub(super) fn answer_prefetches_to(&mut self, to_shard: Sender<Command>) {
+        self.prefetch.as_mut().expect("it has a thread").answer_to(to_shard);
     }
 
     /// Records a [`Command::Prefetched`].

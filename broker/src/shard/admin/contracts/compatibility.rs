@@ -20,7 +20,7 @@ use crate::shard::command::{Check, Protected};
 
 /// The maximum number of breaking changes that a refusal describes. `contract check --json` lists
 /// the rest.
-const SPELLED_OUT_MAX: usize = 1_000;
+const DESCRIBED_MAX: usize = 1_000;
 
 /// The progress of a check.
 pub(in crate::shard::admin) enum Progress {
@@ -72,7 +72,7 @@ impl Planner<'_> {
     ) -> Progress {
         let now = self.view.clock.now();
         let rule = rule_for(queue, protected);
-        let versions = versions_that_count(queue, known, rule);
+        let versions = base_versions(queue, known, rule);
         if versions.is_empty() {
             return Progress::Done(Checked::default());
         }
@@ -101,7 +101,7 @@ impl Planner<'_> {
         let by_rule = findings.iter().any(is_break);
         let broken = readers.check(verdict, rule, &mut findings, now);
         let checked = Checked { findings, refused: by_rule, broken, ..Checked::default() };
-        let mut checked = match (protected, self.view.why_unknown(now)) {
+        let mut checked = match (protected, self.view.incomplete_reason(now)) {
             (Protected::Everybody, _) => checked,
             (Protected::Readers, _) => Checked { refused: !checked.broken.is_empty(), ..checked },
             (Protected::KnownClients, Some(reason)) => {
@@ -165,7 +165,7 @@ fn rule_for(queue: &Queue, protected: Protected) -> Compatibility {
 }
 
 /// The versions that a candidate is compared with, the active one first.
-fn versions_that_count(queue: &Queue, known: Option<u32>, rule: Compatibility) -> Vec<u32> {
+fn base_versions(queue: &Queue, known: Option<u32>, rule: Compatibility) -> Vec<u32> {
     let schemas = queue.schemas();
     let active = schemas.active().map(|record| record.version);
     if rule.level == Level::None || (active.is_some() && active == known) {
@@ -209,13 +209,13 @@ pub(in crate::shard::admin) fn refusal(
         false => format!("the rule {}", queue.options.compatibility),
     };
     let mut text = format!("the new version of `{}` breaks {what} in {places}:", queue.name);
-    for finding in breaks.iter().take(SPELLED_OUT_MAX) {
+    for finding in breaks.iter().take(DESCRIBED_MAX) {
         text.push_str("\n  ");
         text.push_str(&describe(finding));
     }
 
-    if breaks.len() > SPELLED_OUT_MAX {
-        text.push_str(&format!("\n  and {} more", breaks.len() - SPELLED_OUT_MAX));
+    if breaks.len() > DESCRIBED_MAX {
+        text.push_str(&format!("\n  and {} more", breaks.len() - DESCRIBED_MAX));
     }
     if !checked.untrusted_because.is_empty() {
         text.push_str(&format!(

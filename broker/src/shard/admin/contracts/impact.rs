@@ -11,7 +11,7 @@ use qwerq_proto::{ONEOF_MEMBER_RULE, wire};
 use super::compatibility::Checked;
 use crate::shard::Protected;
 use crate::shard::admin::Planner;
-use crate::shard::clients::seen::{ClientName, Role, Seen};
+use crate::shard::clients::seen::{ClientName, Role, SeenClient};
 
 /// Maximum number of items that one message lists by name.
 const NAMED_MAX: usize = 20;
@@ -25,7 +25,7 @@ const NAMED_IN_ALL_MAX: usize = 2_000;
 const VERSIONS_MAX: usize = 20;
 
 /// The clients of a queue that read its messages or replies.
-pub(in crate::shard) struct ReadingClients(Vec<(Seen, Reader)>);
+pub(in crate::shard) struct ReadingClients(Vec<(SeenClient, Reader)>);
 
 impl Planner<'_> {
     /// The clients that read the queue. `known` is the candidate's version if it is registered
@@ -44,7 +44,7 @@ impl Planner<'_> {
         versions.sort_unstable_by(|a, b| b.cmp(a));
         versions.dedup();
         versions.truncate(VERSIONS_MAX);
-        let reader = |seen: Seen| {
+        let reader = |seen: SeenClient| {
             let version =
                 if versions.contains(&seen.version) { seen.version } else { active.version };
             let fields = seen.what.reads.as_ref().map(|fields| fields.to_vec());
@@ -54,8 +54,8 @@ impl Planner<'_> {
 
         // A publisher may wait for the result of its message.
         let reads_results =
-            |seen: &Seen| active.result_type.is_some() && seen.what.role == Role::Publish;
-        let reads = |seen: &Seen| {
+            |seen: &SeenClient| active.result_type.is_some() && seen.what.role == Role::Publish;
+        let reads = |seen: &SeenClient| {
             (seen.what.role.reads(has_reply) || reads_results(seen)) && seen.is_service()
         };
         let readers = clients.into_iter().filter(reads).map(reader);
@@ -82,11 +82,11 @@ impl Planner<'_> {
             && checked.findings.iter().any(|finding| finding.breaks_new_readers);
         let has_reply = queue.schemas().active().is_some_and(|active| active.reply_type.is_some());
         let spared =
-            |seen: &Seen| seen.what.reads.is_some() && !checked.broken.contains(&seen.client);
-        let reads = |seen: &Seen| {
+            |seen: &SeenClient| seen.what.reads.is_some() && !checked.broken.contains(&seen.client);
+        let reads = |seen: &SeenClient| {
             readers && seen.what.role.reads(has_reply) && seen.is_service() && !spared(seen)
         };
-        let hit = |seen: &Seen| reads(seen) || writers && seen.what.role.writes(has_reply);
+        let hit = |seen: &SeenClient| reads(seen) || writers && seen.what.role.writes(has_reply);
         let hit: Vec<_> = self.view.clients_of(queue, now).into_iter().filter(hit).collect();
         let mut named: Vec<String> =
             hit.iter().take(NAMED_MAX).map(|seen| seen.in_words(now)).collect();
@@ -167,7 +167,7 @@ impl ReadingClients {
         }
 
         let named_max = (NAMED_IN_ALL_MAX / findings.len().max(1)).clamp(1, NAMED_MAX);
-        let mut sides: HashMap<&[usize], Sides> = HashMap::new();
+        let mut sides: HashMap<&[usize], ListedClients> = HashMap::new();
         for (finding, hit) in findings.iter_mut().zip(&hit) {
             if hit.is_empty() && !is_break(finding) {
                 continue;
@@ -188,7 +188,7 @@ impl ReadingClients {
 
     /// Splits the clients into those whose kind is in `hit` and the others. `clients` has the kind
     /// of each client.
-    fn sides(&self, clients: &[usize], hit: &[usize], named_max: usize) -> Sides {
+    fn sides(&self, clients: &[usize], hit: &[usize], named_max: usize) -> ListedClients {
         let mut broken: Vec<usize> =
             (0..clients.len()).filter(|at| hit.binary_search(&clients[*at]).is_ok()).collect();
         let name = |at: &usize| &*self.0[*at].0.client.name;
@@ -197,19 +197,19 @@ impl ReadingClients {
             (0..clients.len()).filter(|at| !names.contains(name(at))).take(named_max).collect();
         let further = u32::try_from(broken.len().saturating_sub(named_max)).unwrap_or(u32::MAX);
         broken.truncate(named_max);
-        Sides { broken, further, spared }
+        ListedClients { broken, further, spared }
     }
 }
 
 /// The clients that a finding names, by their indexes.
-struct Sides {
+struct ListedClients {
     broken: Vec<usize>,
     /// The number of broken clients that are not listed.
     further: u32,
     spared: Vec<usize>,
 }
 
-fn name_of(seen: &Seen) -> String {
+fn name_of(seen: &SeenClient) -> String {
     match &*seen.client.version {
         "" => seen.client.name.to_string(),
         version => format!("{} {version}", seen.client.name),
@@ -217,7 +217,7 @@ fn name_of(seen: &Seen) -> String {
 }
 
 fn on_wire(
-    seen: &Seen,
+    seen: &SeenClient,
     finding: &wire::SchemaFinding,
     breaks: bool,
     now: Millis,
@@ -273,20 +273,20 @@ mod tests {
     }
 
     /// Every second client reads only `f1`.
-    fn client(queue: &Queue, number: usize) -> (Seen, Reader) {
+    fn client(queue: &Queue, number: usize) -> (SeenClient, Reader) {
         let fields = number.is_multiple_of(2).then(|| vec!["f1".to_owned()]);
         let reads = fields.as_deref().map(Into::into);
         let what =
             Use { queue: queue.id, role: Role::Consume("g".repeat(200)), contract: None, reads };
         let client = ClientName { name: format!("{number:0200}").into(), version: "1.4".into() };
         (
-            Seen { client, what, version: 1, connected: true, last_ms: 0 },
+            SeenClient { client, what, version: 1, connected: true, last_ms: 0 },
             Reader { version: 1, replies: false, fields },
         )
     }
 
     #[test]
-    fn an_answer_about_many_clients_and_fields_fits_into_a_frame_and_counts_them_all() {
+    fn reply_about_many_broken_clients_fits_a_frame_and_counts_them_all() {
         let mut state = State::default();
         let body = state.create_queue("orders", QueueOptions::default());
         state.apply(Entry { now: 0, body });

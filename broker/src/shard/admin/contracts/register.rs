@@ -17,7 +17,7 @@ use super::value_rules::{check_rules_are_valid, with_rules};
 use crate::shard::Fault;
 use crate::shard::admin::Planner;
 use crate::shard::admin::committer::Committer;
-use crate::shard::admin::queues::field_options::{check_keeps_fields, fields_lost_by};
+use crate::shard::admin::queues::field_options::{check_keeps_fields, missing_field_findings};
 use crate::shard::command::{Compare, RegisterCommand};
 use crate::shard::connections::reply::{Handled, NoReply};
 use crate::shard::inspect::contracts::{registered_by, version_on_wire};
@@ -61,7 +61,7 @@ impl Committer<'_> {
         let without_effect = self.planner().check_predefined(queue, &command.contract, rules)?;
         let keeps_text = without_effect.is_some();
         let known =
-            version_with(&self.parts().registry, queue, fingerprint).map(|record| record.version);
+            version_with(&self.deps().registry, queue, fingerprint).map(|record| record.version);
 
         // `force` does not skip these checks. A dry run without it reports them as findings
         // instead.
@@ -109,7 +109,7 @@ impl Committer<'_> {
     fn check_registration(&self, command: &RegisterCommand) -> Result<QueueOptions, wire::Error> {
         let queue = self.state().queue_named(&command.queue);
         let is_known = |queue: &Queue| {
-            version_with(&self.parts().registry, queue, command.contract.fingerprint()).is_some()
+            version_with(&self.deps().registry, queue, command.contract.fingerprint()).is_some()
         };
         if let Some(breach) = command.contract.breach()
             && !queue.is_some_and(is_known)
@@ -120,7 +120,7 @@ impl Committer<'_> {
             check_new_queue(&command.queue)?;
         }
 
-        let options = queue.map_or(&self.parts().config.queue_defaults, |queue| &queue.options);
+        let options = queue.map_or(&self.deps().config.queue_defaults, |queue| &queue.options);
         let rules = command.rules.unwrap_or(options.rules);
         let options = QueueOptions { rules, ..options.clone() };
         self.formats().check_options(&options)?;
@@ -257,7 +257,7 @@ impl Planner<'_> {
             ..version_on_wire(queue, &record)
         };
 
-        let mut findings = fields_lost_by(queue, contract);
+        let mut findings = missing_field_findings(queue, contract);
         findings.extend(self.dead_letters_broken_by(
             queue,
             contract.message_type(),
@@ -287,7 +287,7 @@ impl Planner<'_> {
             fingerprint: Bytes::copy_from_slice(command.contract.fingerprint()),
             ..wire::SchemaVersion::default()
         };
-        let rule = self.view.parts.config.queue_defaults.compatibility.to_string();
+        let rule = self.view.deps.config.queue_defaults.compatibility.to_string();
         wire::SchemaResponse {
             version: Some(version),
             compatibility: rule,
@@ -300,7 +300,7 @@ impl Planner<'_> {
         // Validation needs the tables only; the files are in the state.
         let mut contract = Contract::clone(&command.contract);
         contract.take_files();
-        self.view.parts.registry.install(&command.queue, version, contract, is_active);
+        self.view.deps.registry.install(&command.queue, version, contract, is_active);
     }
 
     fn new_record(&self, queue: &Queue, command: &RegisterCommand) -> SchemaRecord {
@@ -327,7 +327,7 @@ impl Planner<'_> {
     pub(in crate::shard) fn restore_contracts(&self) -> Result<(), Fault> {
         let mut stored: Vec<(&Queue, &SchemaRecord)> = Vec::new();
         for queue in self.view.state.queues() {
-            self.view.parts.policies.set(&queue.name, Some(&queue.options));
+            self.view.deps.policies.set(&queue.name, Some(&queue.options));
             stored.extend(queue.schemas().versions().iter().map(|record| (queue, &**record)));
         }
 
@@ -365,10 +365,10 @@ impl Planner<'_> {
             };
             let active =
                 queue.schemas().active().is_some_and(|active| active.version == record.version);
-            self.view.parts.registry.install(&queue.name, record.version, contract, active);
-            self.view.parts.registry.set_rules(&queue.name, queue.options.rules);
+            self.view.deps.registry.install(&queue.name, record.version, contract, active);
+            self.view.deps.registry.set_rules(&queue.name, queue.options.rules);
             if queue.schemas().is_retired(record.version) {
-                self.view.parts.registry.retire(&queue.name, record.version);
+                self.view.deps.registry.retire(&queue.name, record.version);
             }
         }
         Ok(())
@@ -457,7 +457,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_contract_that_protoc_refuses_is_served_where_it_is_stored_and_nowhere_new() {
+    async fn contract_that_protoc_refuses_is_accepted_only_where_already_stored() {
         let data = tempfile::tempdir().expect("a folder");
         let set = descriptor_set();
         let new = || Contract::compile(&set, "M", None).expect("it has a meaning");

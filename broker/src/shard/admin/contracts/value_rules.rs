@@ -21,7 +21,7 @@ impl Planner<'_> {
         rules: Rules,
     ) -> Result<(), wire::Error> {
         let contract =
-            self.view.parts.registry.get(&queue.name).filter(|_| rules != queue.options.rules);
+            self.view.deps.registry.get(&queue.name).filter(|_| rules != queue.options.rules);
         let Some(active) = contract.as_ref().and_then(|contract| contract.active()) else {
             return Ok(());
         };
@@ -51,7 +51,7 @@ impl Planner<'_> {
         queue: &Queue,
         version: u32,
     ) -> Result<(), wire::Error> {
-        let contract = self.view.parts.registry.get(&queue.name);
+        let contract = self.view.deps.registry.get(&queue.name);
         let version = contract.as_ref().and_then(|contract| contract.version(version));
         version.map_or(Ok(()), |version| {
             check_rules_are_valid(&queue.name, &version.contract, queue.options.rules)
@@ -69,7 +69,7 @@ impl Planner<'_> {
         new: &Contract,
         rules: Rules,
     ) -> Result<Option<String>, wire::Error> {
-        let contract = self.view.parts.registry.get(&queue.name);
+        let contract = self.view.deps.registry.get(&queue.name);
         let Some(known) =
             contract.as_ref().and_then(|contract| contract.by_fingerprint(new.fingerprint()))
         else {
@@ -111,7 +111,7 @@ pub(in crate::shard::admin) fn check_rules_are_valid(
         "queue `{}` cannot enforce value rules that make no sense: {}. Correct them and register \
          the contract, or use --rules warn",
         excerpt(queue),
-        printable::line(&senseless(contract, "").join("; "))
+        printable::line(&invalid_rule_lines(contract, "").join("; "))
     );
     Err(ErrorCode::SchemaInvalid.with(text).detail("queue", excerpt(queue)))
 }
@@ -124,13 +124,15 @@ pub(in crate::shard::admin) fn with_rules(
 ) -> wire::SchemaResponse {
     response.value_rules = u32::try_from(contract.value_rules().count()).unwrap_or(u32::MAX);
     response.rules = rules.to_string();
-    response.rule_warnings.extend(senseless(contract, "; the broker leaves this rule out"));
+    response
+        .rule_warnings
+        .extend(invalid_rule_lines(contract, "; the broker leaves this rule out"));
     response.rule_warnings.extend_from_slice(contract.value_rules().warnings());
     response
 }
 
 /// Returns one line for each invalid rule, with `end` appended.
-fn senseless(contract: &Contract, end: &str) -> Vec<String> {
+fn invalid_rule_lines(contract: &Contract, end: &str) -> Vec<String> {
     let rules = contract.value_rules().senseless();
     let named = rules
         .iter()

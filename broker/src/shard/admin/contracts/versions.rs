@@ -61,7 +61,7 @@ impl Committer<'_> {
         let id = queue.id;
         let mut response = checked.on_wire(queue);
         if let Some(version) = self
-            .parts()
+            .deps()
             .registry
             .get(&queue.name)
             .as_ref()
@@ -83,7 +83,7 @@ impl Committer<'_> {
     /// active.
     pub(in crate::shard::admin) fn follow_active(&mut self, id: QueueId, version: u32) {
         let queue = self.state().queue(id).expect("the caller has just found it");
-        self.parts().registry.activate(&queue.name, Some(version));
+        self.deps().registry.activate(&queue.name, Some(version));
         self.mark_contract(id, version);
         self.notify_schema_changed(id);
     }
@@ -128,7 +128,7 @@ impl Committer<'_> {
         }
         let id = queue.id;
         self.commit_alone(Body::SchemaRetired { queue: id, version })?;
-        self.parts().registry.retire(&select.queue, version);
+        self.deps().registry.retire(&select.queue, version);
         Ok(self.planner().selected(id, version))
     }
 
@@ -141,7 +141,7 @@ impl Committer<'_> {
         self.planner().check_has_no_filters(queue)?;
         self.planner().check_dead_letters_need_no_contract(queue)?;
         self.commit_alone(Body::SchemaDeleted { queue: queue.id })?;
-        self.parts().registry.remove(name);
+        self.deps().registry.remove(name);
         Ok(wire::Done::default())
     }
 }

@@ -44,7 +44,7 @@ use crate::{runtime, timestamp};
 const LISTED_DEFAULT: u32 = 100;
 
 /// The maximum number of dead letters whose idempotency keys a full purge forgets.
-const LETTERS_LOOKED_AT_MAX: usize = 10_000;
+const KEYS_FORGOTTEN_MAX: usize = 10_000;
 
 /// The maximum time that one request spends redriving into a queue with value rules or filters. The
 /// next request continues.
@@ -244,7 +244,7 @@ impl Admin<'_> {
         let since = self.view.clock.now().saturating_sub(source.options.dedup_window_ms);
         let mut next = dead_letters.messages().first_since(since);
         let mut messages = BTreeSet::new();
-        for _ in 0..LETTERS_LOOKED_AT_MAX {
+        for _ in 0..KEYS_FORGOTTEN_MAX {
             let Some(seq) = next else { break };
             next = self.view.state.queue(dlq).expect("just looked up").messages().next_at(seq + 1);
             let source = |stored: &[u8]| {
@@ -325,7 +325,7 @@ impl Admin<'_> {
             self.planner().check_values(queue, &dead_letter.payload, schema_version, now_ms)?;
         let mut lane = dead_letter.lane.clone();
         let priority = priority_of(dead_letter.priority);
-        assign_lane(self.view.parts, queue, schema_version, &dead_letter.payload, &mut lane)?;
+        assign_lane(self.view.deps, queue, schema_version, &dead_letter.payload, &mut lane)?;
         check_lane(self.planner().formats, queue, &lane, priority)?;
 
         let kept = || dead_letter.headers.iter().filter(|header| is_kept(&header.name));
@@ -359,7 +359,7 @@ impl Admin<'_> {
         };
         content.encode(&mut stored);
 
-        let find = hashes_in(self.view.parts, queue, &stored);
+        let find = hashes_in(self.view.deps, queue, &stored);
         let properties =
             Properties { lane: key_hash(&lane), priority, expires_at: 0, find, ..properties };
         self.planner().check_reaches_a_group(queue, only, &stored)?;
@@ -387,7 +387,7 @@ impl Admin<'_> {
         });
         let queue = &self.view.state.queue(to).expect("just looked up").name;
         let sent = Sent { queue, exists: true, sender };
-        self.view.parts.metrics.note_broken_rules(sent, &[(warning, payload)]);
+        self.view.deps.metrics.note_broken_rules(sent, &[(warning, payload)]);
     }
 
     /// Returns the end position that the scan's first request fixed, and this request's cursor. A
@@ -435,21 +435,21 @@ impl Admin<'_> {
         let max = if wanted.max == 0 { usize::MAX } else { wanted.max as usize };
         let kind = wanted.error.as_deref().map(ErrorKind::of);
         let mut dead_letters = Vec::<(_, _, wire::Delivered)>::new();
-        let mut looked_at = 0;
+        let mut examined = 0;
         let mut bytes = 0;
         while let Some(seq) = next.filter(|_| {
-            looked_at < LISTED_MAX && bytes < LISTED_BYTES_MAX && dead_letters.len() < max
+            examined < LISTED_MAX && bytes < LISTED_BYTES_MAX && dead_letters.len() < max
         }) {
             let messages = self.view.state.queue(id).expect("just found").messages();
             let facts = messages.get(seq).expect("a stored message has facts");
             if !dead_letters.is_empty() && bytes + facts.size as usize > LISTED_BYTES_MAX
-                || search.as_ref().is_some_and(Search::is_enough)
+                || search.as_ref().is_some_and(Search::must_end)
             {
                 break;
             }
 
             next = messages.next_at(seq + 1).filter(|seq| *seq < end);
-            looked_at += 1;
+            examined += 1;
             let dead_letter = self.reader.read_message((id, Space::Live), seq, |stored| {
                 let dead_letter =
                     wire::Delivered::decode(stored).expect("what is stored was encoded by us");
@@ -696,7 +696,7 @@ impl Planner<'_> {
         self.view.state.queue(id).is_some_and(|queue| {
             let has_rules = self
                 .view
-                .parts
+                .deps
                 .registry
                 .get(&queue.name)
                 .is_some_and(|contract| contract.ruling().is_some());
@@ -724,9 +724,9 @@ impl Planner<'_> {
         queue: &Queue,
         dead_letter: &wire::Delivered,
     ) -> Result<u32, wire::Error> {
-        let Some(contract) = self.view.parts.registry.get(&queue.name) else { return Ok(0) };
+        let Some(contract) = self.view.deps.registry.get(&queue.name) else { return Ok(0) };
         let Some(active) = contract.active() else { return Ok(0) };
-        let unknown = self.view.parts.policies.unknown(&queue.name);
+        let unknown = self.view.deps.policies.unknown(&queue.name);
         let accepted = || {
             let version = contract.version(dead_letter.schema_version)?;
             version.contract.validate(&dead_letter.payload, unknown).ok().map(|()| version.version)
@@ -750,12 +750,8 @@ impl Planner<'_> {
         version: u32,
         now_ms: u64,
     ) -> Result<Option<wire::Error>, wire::Error> {
-        let Some(contract) = self
-            .view
-            .parts
-            .registry
-            .get(&queue.name)
-            .filter(|contract| contract.ruling().is_some())
+        let Some(contract) =
+            self.view.deps.registry.get(&queue.name).filter(|contract| contract.ruling().is_some())
         else {
             return Ok(None);
         };

@@ -52,7 +52,7 @@ impl<'a> Planner<'a> {
             Some(active)
                 if source.is_none_or(|source| {
                     !agrees(
-                        &self.view.parts.registry,
+                        &self.view.deps.registry,
                         source,
                         found,
                         &active.message_type,
@@ -86,7 +86,7 @@ impl<'a> Planner<'a> {
             .filter(|_| queue.options.mode == Mode::Queue);
         let mut pairs = target.into_iter().chain(sources.map(|source| (source, queue, source)));
         let (source, target, other) = pairs.find(|(.., other)| {
-            !agrees(&self.view.parts.registry, other, queue, message_type, fingerprint)
+            !agrees(&self.view.deps.registry, other, queue, message_type, fingerprint)
         })?;
         let source = &source.name;
         let target = &target.name;

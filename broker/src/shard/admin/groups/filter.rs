@@ -50,7 +50,7 @@ impl Planner<'_> {
 
     fn check_filter(&self, queue: &Queue, expression: &str) -> Result<(), wire::Error> {
         let name = &queue.name;
-        if Matcher::new(&self.view.parts.registry, name, expression)?.uses_now() {
+        if Matcher::new(&self.view.deps.registry, name, expression)?.uses_now() {
             let text = "the filter of a group may not use `now`, because its result for a message \
                 must never change; compare with a fixed `timestamp(...)`, or give the messages a \
                 time to live";
@@ -66,7 +66,7 @@ impl Planner<'_> {
         expression: &str,
     ) -> Vec<String> {
         let matcher = (!expression.is_empty())
-            .then(|| Matcher::new(&self.view.parts.registry, &queue.name, expression));
+            .then(|| Matcher::new(&self.view.deps.registry, &queue.name, expression));
         matcher.and_then(Result::ok).map(|matcher| matcher.warnings().to_vec()).unwrap_or_default()
     }
 
@@ -79,7 +79,7 @@ impl Planner<'_> {
     ) -> Result<(), wire::Error> {
         let takes = |group: &Group| {
             let Some(filter) = group.filter() else { return true };
-            Matcher::new(&self.view.parts.registry, &queue.name, &filter.expression)
+            Matcher::new(&self.view.deps.registry, &queue.name, &filter.expression)
                 .ok()
                 .is_none_or(|matcher| matcher.lets_pass(stored))
         };
@@ -151,7 +151,7 @@ impl Planner<'_> {
         if active.is_some_and(|active| active.fingerprint == *contract.fingerprint()) {
             return Vec::new();
         }
-        let version = version_for(&self.view.parts.registry, &queue.name);
+        let version = version_for(&self.view.deps.registry, &queue.name);
         let before = version.as_ref().map(|version| &version.contract);
         let findings = self.filtered_groups(queue).filter_map(|(of, group, expression)| {
             let error = known
@@ -225,7 +225,7 @@ impl Planner<'_> {
         known: &FilterErrors,
         force: bool,
     ) -> Result<(), wire::Error> {
-        let contract = self.view.parts.registry.get(&queue.name);
+        let contract = self.view.deps.registry.get(&queue.name);
         let version = contract.as_ref().and_then(|contract| contract.version(version));
         version.map_or(Ok(()), |version| {
             self.check_keeps_filters(queue, &version.contract, known, force)

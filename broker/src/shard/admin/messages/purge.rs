@@ -24,7 +24,7 @@ use crate::shard::lookup::queue_of;
 
 /// The maximum number of messages that one step examines. Checking a lane needs no read, because it
 /// is in memory.
-const LOOKED_AT_MAX: usize = 100_000;
+const EXAMINED_MAX: usize = 100_000;
 
 /// The maximum number of messages, and of bytes, that one step reads and removes.
 const READ_MAX: usize = MESSAGES_PER_ENTRY_MAX;
@@ -36,7 +36,7 @@ struct PurgeStep {
     lane: Option<u64>,
     search: Option<Search>,
     cursor: wire::PurgeCursor,
-    looked_at: usize,
+    examined: usize,
     read: usize,
     read_bytes: usize,
     delayed: Vec<(DelayedKey, Option<MessageId>)>,
@@ -44,16 +44,16 @@ struct PurgeStep {
 }
 
 impl PurgeStep {
-    fn is_enough(&self) -> bool {
-        self.looked_at >= LOOKED_AT_MAX
+    fn must_end(&self) -> bool {
+        self.examined >= EXAMINED_MAX
             || self.read >= READ_MAX
             || self.read_bytes >= READ_BYTES_MAX
-            || self.search.as_ref().is_some_and(Search::is_enough)
+            || self.search.as_ref().is_some_and(Search::must_end)
     }
 
     /// Counts a message as examined, and returns whether it is in the selected lane.
     fn is_in_lane(&mut self, lane: u64) -> bool {
-        self.looked_at += 1;
+        self.examined += 1;
         let is_in_lane = self.lane.is_none_or(|wanted| wanted == lane);
         self.read += usize::from(is_in_lane);
         is_in_lane
@@ -193,7 +193,7 @@ impl Admin<'_> {
             lane,
             search,
             cursor,
-            looked_at: 0,
+            examined: 0,
             read: 0,
             read_bytes: 0,
             delayed: Vec::new(),
@@ -202,7 +202,7 @@ impl Admin<'_> {
     }
 
     fn choose_delayed(&mut self, step: &mut PurgeStep) -> Result<(), Fault> {
-        while step.cursor.until_seq.is_none() && !step.is_enough() {
+        while step.cursor.until_seq.is_none() && !step.must_end() {
             let queue = self.planner().purged_queue(step);
             let after =
                 Some(DelayedKey { due: step.cursor.after_due, number: step.cursor.after_number })
@@ -232,7 +232,7 @@ impl Admin<'_> {
 
     fn choose_queued(&mut self, step: &mut PurgeStep) -> Result<(), Fault> {
         let Some(until) = step.cursor.until_seq else { return Ok(()) };
-        while !step.is_enough() {
+        while !step.must_end() {
             let messages = self.planner().purged_queue(step).messages();
             let Some(seq) = messages.next_at(step.cursor.from_seq).filter(|seq| *seq < until)
             else {

@@ -37,23 +37,23 @@ const NOTED_PAUSES_MAX: usize = 10;
 
 /// The settings of exactly the queue, group or lane that a request names, without inherited ones.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-struct Own {
+struct Settings {
     pause: Pause,
     options: GroupOptions,
 }
 
-impl Own {
+impl Settings {
     /// Reads the settings from `controls`. An expired pause is ignored.
-    fn of(controls: &Controls, lane: Option<&str>, now: Millis) -> Own {
+    fn of(controls: &Controls, lane: Option<&str>, now: Millis) -> Settings {
         let own = match lane.map(|lane| controls.lanes.get(&key_hash(lane))) {
-            None => Own { pause: controls.pause, options: controls.options },
-            Some(None) => Own::default(),
-            Some(Some(lane)) => Own {
+            None => Settings { pause: controls.pause, options: controls.options },
+            Some(None) => Settings::default(),
+            Some(Some(lane)) => Settings {
                 pause: lane.pause,
                 options: GroupOptions { limits: lane.limits, ..GroupOptions::default() },
             },
         };
-        Own { pause: if own.pause.holds(now) { own.pause } else { Pause::default() }, ..own }
+        Settings { pause: if own.pause.holds(now) { own.pause } else { Pause::default() }, ..own }
     }
 }
 
@@ -180,7 +180,7 @@ impl Planner<'_> {
 
         let none = Controls::default();
         let controls = queue.controls(group).unwrap_or(&none);
-        let before = Own::of(controls, lane, now);
+        let before = Settings::of(controls, lane, now);
         let after = changed(queue, request, before, now)?;
         let mut notes = self.notes(queue, request, before);
         let mut bodies = Vec::new();
@@ -217,13 +217,13 @@ impl Planner<'_> {
         &self,
         controls: &Controls,
         request: &wire::Control,
-        before: Own,
-        after: Own,
+        before: Settings,
+        after: Settings,
     ) -> Result<Control, wire::Error> {
         self.formats.check(after.options.format(), "a pause, or an option of a group or a lane")?;
         Ok(match request.lane.as_deref() {
             Some(lane) => {
-                if before == Own::default() {
+                if before == Settings::default() {
                     check_room(controls, request, self.view.clock.now())?;
                 }
                 Control::Lane(LaneException {
@@ -282,10 +282,10 @@ impl Planner<'_> {
     fn record_of_control(
         &self,
         request: &wire::Control,
-        before: Own,
-        after: Own,
+        before: Settings,
+        after: Settings,
     ) -> wire::AuditRecord {
-        let until = |own: Own| {
+        let until = |own: Settings| {
             self.view
                 .pause_on_wire("", own.pause)
                 .map_or_else(String::new, |pause| timestamp::until(pause.until_ms))
@@ -310,7 +310,7 @@ impl Planner<'_> {
     }
 
     /// Returns notes about effects that may surprise the operator.
-    fn notes(&self, queue: &Queue, request: &wire::Control, before: Own) -> Vec<String> {
+    fn notes(&self, queue: &Queue, request: &wire::Control, before: Settings) -> Vec<String> {
         match request.change {
             Some(Change::Resume(_)) => self.other_pauses(queue, request),
             Some(Change::Pause(pause)) => {
@@ -369,20 +369,20 @@ impl Planner<'_> {
 fn changed(
     queue: &Queue,
     request: &wire::Control,
-    before: Own,
+    before: Settings,
     now: Millis,
-) -> Result<Own, wire::Error> {
+) -> Result<Settings, wire::Error> {
     let refused = |text: &str| Err(ErrorCode::InvalidArgument.with(text));
     match &request.change {
         Some(Change::Pause(pause)) => match pause.for_ms {
-            None => Ok(Own { pause: Pause::UNTIL_RESUMED, ..before }),
-            Some(ms @ 1..=PAUSE_MS_MAX) => Ok(Own { pause: Pause(now + ms), ..before }),
+            None => Ok(Settings { pause: Pause::UNTIL_RESUMED, ..before }),
+            Some(ms @ 1..=PAUSE_MS_MAX) => Ok(Settings { pause: Pause(now + ms), ..before }),
             Some(_) => refused(
                 "a pause lasts from 1ms to 3650d; leave its length out to pause until somebody \
                  resumes",
             ),
         },
-        Some(Change::Resume(true)) => Ok(Own { pause: Pause::default(), ..before }),
+        Some(Change::Resume(true)) => Ok(Settings { pause: Pause::default(), ..before }),
         Some(Change::Update(_)) if request.group.is_empty() && request.lane.is_none() => {
             refused("name a group or a lane; `qwer-q queue update` changes the options of a queue")
         }
@@ -397,7 +397,7 @@ fn changed(
             if options.lane_limits != OwnLimits::default() {
                 check_has_lanes(queue)?;
             }
-            Ok(Own { options, ..before })
+            Ok(Settings { options, ..before })
         }
         Some(Change::Resume(false) | Change::Owner(_)) | None => {
             refused("no action was specified: set `pause`, `resume` or `update`")

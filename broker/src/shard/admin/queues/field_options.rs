@@ -72,7 +72,7 @@ impl Planner<'_> {
         path: &str,
     ) -> Result<(), wire::Error> {
         let name = &queue.name;
-        let contract = self.view.parts.registry.get(&queue.name);
+        let contract = self.view.deps.registry.get(&queue.name);
         let what = option.name;
         let Some(active) = contract.as_ref().and_then(|contract| contract.active()) else {
             // The path that the queue was created with may be corrected before the first version is
@@ -103,7 +103,7 @@ impl Planner<'_> {
         queue: &Queue,
         version: u32,
     ) -> Result<(), wire::Error> {
-        let contract = self.view.parts.registry.get(&queue.name);
+        let contract = self.view.deps.registry.get(&queue.name);
         let version = contract.as_ref().and_then(|contract| contract.version(version));
         version.map_or(Ok(()), |version| check_keeps_fields(queue, &version.contract))
     }
@@ -133,7 +133,7 @@ fn lost(
 }
 
 /// A finding for each field that a contract lacks.
-pub(in crate::shard::admin) fn fields_lost_by(
+pub(in crate::shard::admin) fn missing_field_findings(
     queue: &Queue,
     contract: &Contract,
 ) -> Vec<wire::SchemaFinding> {

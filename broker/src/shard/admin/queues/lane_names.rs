@@ -27,7 +27,7 @@ impl Planner<'_> {
 
     /// Converts a lane name as users write it to the form that the queue's messages store.
     pub(in crate::shard::admin) fn lane_of_messages(&self, queue: &Queue, name: &str) -> String {
-        let contract = self.view.parts.registry.get(&queue.name);
+        let contract = self.view.deps.registry.get(&queue.name);
         let lane = contract.and_then(|contract| {
             contract.active()?.contract.lane_field(&queue.options.lane_by).ok()?.lane_named(name)
         });
@@ -39,7 +39,7 @@ impl Planner<'_> {
         let name = request.lane.as_deref()?;
         let queue = self.view.state.queue_named(&request.queue)?;
         let path = &queue.options.lane_by;
-        let contract = self.view.parts.registry.get(&queue.name)?;
+        let contract = self.view.deps.registry.get(&queue.name)?;
         let field = contract.active()?.contract.lane_field(path).ok()?;
         let lane = field.lane_named(name);
         let shown = excerpt(name);

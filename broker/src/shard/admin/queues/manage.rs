@@ -16,7 +16,7 @@ use crate::shard::lookup::{check_new_queue, queue_of};
 impl Committer<'_> {
     /// Creates a queue with the broker's defaults.
     pub(in crate::shard) fn create_queue(&mut self, name: &str) -> Result<QueueId, Fault> {
-        let body = self.state().create_queue(name, self.parts().config.queue_defaults.clone());
+        let body = self.state().create_queue(name, self.deps().config.queue_defaults.clone());
         self.commit_alone(body)?;
         Ok(self.state().queue_named(name).expect("just created").id)
     }
@@ -62,9 +62,9 @@ impl Committer<'_> {
         self.commit_alone(Body::QueueDeleted { queue })?;
         self.planner().note_removal(requester, name, "a queue was deleted");
         self.forget_activity(queue);
-        self.parts().metrics.forget_queue(name);
-        self.parts().registry.remove(name);
-        self.parts().policies.set(name, None);
+        self.deps().metrics.forget_queue(name);
+        self.deps().registry.remove(name);
+        self.deps().policies.set(name, None);
         self.end_subscriptions();
         Ok(wire::Done::default())
     }
@@ -114,7 +114,7 @@ impl Planner<'_> {
         let given = create.options.clone().unwrap_or_default();
         match self.view.state.queue_named(&create.name) {
             None => {
-                let options = merged(&self.view.parts.config.queue_defaults, &given, true)?;
+                let options = merged(&self.view.deps.config.queue_defaults, &given, true)?;
                 self.check_dead_letter_queue(&create.name, &options.dead_letter_queue)?;
                 self.formats.check_options(&options)?;
                 Ok(Some(self.view.state.create_queue(&create.name, options)))
@@ -192,8 +192,8 @@ impl Planner<'_> {
     /// Shares a queue's validation settings with the connections.
     pub(in crate::shard::admin) fn follow_policy(&self, name: &str) {
         if let Some(queue) = self.view.state.queue_named(name) {
-            self.view.parts.policies.set(name, Some(&queue.options));
-            self.view.parts.registry.set_rules(name, queue.options.rules);
+            self.view.deps.policies.set(name, Some(&queue.options));
+            self.view.deps.registry.set_rules(name, queue.options.rules);
         }
     }
 

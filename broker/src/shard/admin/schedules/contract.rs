@@ -40,7 +40,7 @@ impl Planner<'_> {
             return Vec::new();
         }
 
-        let unknown = self.view.parts.policies.unknown(&queue.name);
+        let unknown = self.view.deps.policies.unknown(&queue.name);
         let began = runtime::now();
         let now_ms = self.view.clock.wall();
         let findings =
@@ -97,7 +97,7 @@ impl Planner<'_> {
         queue: &Queue,
         version: u32,
     ) -> Result<(), wire::Error> {
-        let contract = self.view.parts.registry.get(&queue.name);
+        let contract = self.view.deps.registry.get(&queue.name);
         let version = contract.as_ref().and_then(|contract| contract.version(version));
         version.map_or(Ok(()), |version| {
             self.check_accepts_schedules(queue, &version.contract, queue.options.rules)

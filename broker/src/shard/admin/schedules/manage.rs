@@ -53,7 +53,7 @@ impl Committer<'_> {
                     .into());
             }
         } else {
-            check_message(self.parts(), self.formats(), queue, &definition.message)?;
+            check_message(self.deps(), self.formats(), queue, &definition.message)?;
             let values = audited(None, Some(&definition));
             self.change_schedule(
                 Action::ScheduleCreate,
@@ -109,7 +109,7 @@ impl Committer<'_> {
         self.check_schedule_format(&definition)?;
         self.planner().check_room_for_schedule(&definition, Some(before))?;
         check_message(
-            self.parts(),
+            self.deps(),
             self.formats(),
             queue_of(self.state(), &set.queue)?,
             &definition.message,

@@ -24,7 +24,7 @@ use crate::runtime;
 use crate::system::set_time_slice;
 use crate::traces::Span;
 
-use super::log::{AheadOnDisk, Committed, Logged};
+use super::log::{BatchEntry, Committed, PendingSync};
 use crate::shard::command::Command;
 use crate::shard::connections::reply::{ItemReply, Reply};
 use crate::shard::replication::CommittedAt;
@@ -58,7 +58,7 @@ const SYNC_SLICE: Duration = Duration::from_micros(100);
 
 /// Batches are submitted at least the mean commit time divided by this value apart, so that the
 /// next batch never waits for the oldest.
-const SPACING: u32 = 16;
+const SPACING_DIVISOR: u32 = 16;
 
 /// The maximum spacing between batches.
 const SPACING_MAX: Duration = Duration::from_millis(1);
@@ -71,7 +71,7 @@ const HALF_WINDOW: u64 = 512;
 
 /// An extra fast commit pays off once the turn has worked for the mean commit time divided by this
 /// value.
-const WORKED_PART: u32 = 6;
+const WORK_TIME_DIVISOR: u32 = 6;
 
 /// All commits overlap when the mean commit time exceeds this.
 const SLOW: Duration = Duration::from_micros(2_000);
@@ -107,7 +107,7 @@ struct InFlight {
 
 /// The entries to apply and the replies to send once a batch is committed.
 struct Batch {
-    entries: Vec<Logged>,
+    entries: Vec<BatchEntry>,
     /// The number of new messages.
     messages: u64,
     /// Whether it moves delayed messages that are due.
@@ -136,25 +136,25 @@ impl InFlight {
 /// Threads that sync batches.
 struct Syncers {
     /// One sender per thread. Batches are assigned round-robin.
-    jobs: Vec<Sender<(u64, AheadOnDisk)>>,
+    jobs: Vec<Sender<(u64, PendingSync)>>,
     outcomes: Receiver<(u64, Result<PipelinedSyncDone, JournalError>)>,
 }
 
 impl Syncers {
     /// Starts the threads. Each finished sync wakes the shard.
-    fn start(back: &Sender<Command>) -> io::Result<Syncers> {
+    fn start(to_shard: &Sender<Command>) -> io::Result<Syncers> {
         let (done, outcomes) = channel();
         let mut jobs = Vec::new();
         for _ in 0..IN_FLIGHT_MAX {
-            let (sender, inbox) = channel::<(u64, AheadOnDisk)>();
+            let (sender, inbox) = channel::<(u64, PendingSync)>();
             jobs.push(sender);
             let done = done.clone();
-            let back = back.clone();
+            let to_shard = to_shard.clone();
             let work = move || {
                 set_time_slice(SYNC_SLICE);
                 for (number, sync) in inbox {
                     if done.send((number, sync.run())).is_err()
-                        || back.send(Command::Committed).is_err()
+                        || to_shard.send(Command::Committed).is_err()
                     {
                         return;
                     }
@@ -183,7 +183,7 @@ impl Pipeline {
     }
 
     /// Whether a batch with `work` messages and settlements justifies a thread switch.
-    fn is_worth_a_thread(&self, work: u64) -> bool {
+    fn justifies_sync_thread(&self, work: u64) -> bool {
         let least = if self.idle_turns >= LOCKSTEP_TURNS { WORK_MIN_IN_LOCKSTEP } else { WORK_MIN };
         self.commits == Commits::Automatic && (work >= least || !self.is_empty())
     }
@@ -211,7 +211,7 @@ impl Pipeline {
     }
 
     /// Records the duration of a commit.
-    pub(in crate::shard) fn took(&mut self, took: Duration) {
+    pub(in crate::shard) fn record_commit_time(&mut self, took: Duration) {
         self.mean_commit = (self.mean_commit * 7 + took) / 8;
         if self.commits == Commits::Automatic {
             self.is_slow = self.mean_commit > if self.is_slow { FAST } else { SLOW };
@@ -220,7 +220,7 @@ impl Pipeline {
 
     /// Returns the minimum time between two batches.
     fn spacing(&self) -> Duration {
-        (self.mean_commit / SPACING).min(SPACING_MAX)
+        (self.mean_commit / SPACING_DIVISOR).min(SPACING_MAX)
     }
 
     /// Whether the turn should end its batch now and leave the other commands to the next turn.
@@ -237,16 +237,16 @@ impl Pipeline {
         }
         // If the turn waits for each commit, it splits the commands into two batches at most.
         let is_worth_a_sync = if self.is_empty() {
-            !self.was_cut_short && worked >= self.mean_commit / WORKED_PART
+            !self.was_cut_short && worked >= self.mean_commit / WORK_TIME_DIVISOR
         } else {
             !self.is_full()
         };
-        Pipeline::has_half_a_window(messages, batch_interval) && is_worth_a_sync
+        Pipeline::has_half_window(messages, batch_interval) && is_worth_a_sync
     }
 
     /// Whether a batch is large enough that a client can prepare the other half of its window
     /// during the commit. A batch interval asks for few syncs, so it keeps the batch whole.
-    pub(in crate::shard) fn has_half_a_window(messages: u64, batch_interval: Duration) -> bool {
+    pub(in crate::shard) fn has_half_window(messages: u64, batch_interval: Duration) -> bool {
         batch_interval.is_zero() && messages >= HALF_WINDOW
     }
 
@@ -352,7 +352,7 @@ impl Shard {
             return self.commit();
         }
 
-        self.answer_independent()?;
+        self.send_independent_replies()?;
         if self.log.is_empty() {
             if let Some(last) = self.leader.pipeline.in_flight.back_mut() {
                 last.batch.replies.append(&mut self.leader.replies);
@@ -371,8 +371,8 @@ impl Shard {
         let work = self.leader.pending.messages
             + self.log.settlements()
             + (self.log.bytes() / WORK_BYTES) as u64;
-        (self.leader.pipeline.is_slow || self.in_cluster.is_none() && self.leader.pipeline.is_worth_a_thread(work))
-            && (self.in_cluster.is_some() || self.parts.config.durability == Durability::Fsync)
+        (self.leader.pipeline.is_slow || self.in_cluster.is_none() && self.leader.pipeline.justifies_sync_thread(work))
+            && (self.in_cluster.is_some() || self.deps.config.durability == Durability::Fsync)
             && !(self.log.is_empty() && self.leader.pipeline.is_empty())
             && !self.stopping
             && self.leader.first_seqs.is_empty()
@@ -384,7 +384,7 @@ impl Shard {
     }
 
     /// Sends the replies that depend on no batch. The others keep their order.
-    fn answer_independent(&mut self) -> Result<(), Fault> {
+    fn send_independent_replies(&mut self) -> Result<(), Fault> {
         let mut waiting = Vec::with_capacity(self.leader.replies.len());
         let mut free = Vec::new();
         for reply in self.leader.replies.drain(..) {
@@ -401,7 +401,7 @@ impl Shard {
         }
 
         self.leader.replies = free;
-        self.answer()?;
+        self.send_replies()?;
         self.leader.replies = waiting;
         Ok(())
     }
@@ -421,7 +421,7 @@ impl Shard {
         let messages = self.leader.pending.seal_batch();
         let replies = std::mem::take(&mut self.leader.replies);
         let acks = self.traces.take_acks();
-        let moves_due = entries.iter().any(Logged::moves_due);
+        let moves_due = entries.iter().any(BatchEntry::moves_due);
         self.leader.pipeline.in_flight.push_back(InFlight {
             target,
             batch: Batch { entries, messages, moves_due, replies, acks, started },
@@ -430,11 +430,11 @@ impl Shard {
     }
 
     /// Runs the next batch's sync on another thread.
-    fn sync_in_background(&mut self, sync: AheadOnDisk) -> Result<(), Fault> {
+    fn sync_in_background(&mut self, sync: PendingSync) -> Result<(), Fault> {
         let syncers = match &mut self.leader.pipeline.syncers {
             Some(syncers) => syncers,
             none => {
-                let started = Syncers::start(&self.parts.back);
+                let started = Syncers::start(&self.deps.to_shard);
                 none.insert(started.map_err(|source| Fault::Io {
                     action: "starting the threads `journal sync`".to_owned(),
                     source,
@@ -457,7 +457,7 @@ impl Shard {
         }
         self.leader.pipeline.poll_syncs(false)?;
         while self.leader.pipeline.in_flight.front().is_some_and(InFlight::is_synced) {
-            self.arrived_on_disk()?;
+            self.complete_synced_batch()?;
             // The batch's clients can prepare their next messages while the turn continues.
             self.sessions.flush();
         }
@@ -476,43 +476,46 @@ impl Shard {
     fn await_oldest(&mut self) -> Result<(), Fault> {
         if let Some((serial, since)) = self.leader.pipeline.oldest_proposal() {
             let place = self.await_proposal(serial, since)?;
-            return self.arrived_at_quorum(place);
+            return self.complete_replicated_batch(place);
         }
         self.leader.pipeline.poll_syncs(true)?;
-        self.arrived_on_disk()
+        self.complete_synced_batch()
     }
 
     /// Completes the oldest batch, which must be synced.
-    fn arrived_on_disk(&mut self) -> Result<(), Fault> {
+    fn complete_synced_batch(&mut self) -> Result<(), Fault> {
         let InFlight { target, batch } =
             self.leader.pipeline.in_flight.pop_front().expect("one has arrived");
         let Target::Disk { appended, synced: Some(arrived) } = target else {
             unreachable!("its sync has ended")
         };
         self.log.journal().expect("a single broker has its journal").complete_sync(arrived);
-        self.arrive(appended, batch)
+        self.complete_batch(appended, batch)
     }
 
     /// Completes the oldest proposal, which the cluster has committed.
-    pub(in crate::shard) fn arrived_at_quorum(&mut self, place: CommittedAt) -> Result<(), Fault> {
+    pub(in crate::shard) fn complete_replicated_batch(
+        &mut self,
+        place: CommittedAt,
+    ) -> Result<(), Fault> {
         let InFlight { target, batch } =
             self.leader.pipeline.in_flight.pop_front().expect("one has come back");
         let Target::Quorum { proposal, .. } = target else { unreachable!("it was proposed") };
-        self.arrive(place.of(proposal), batch)
+        self.complete_batch(place.of(proposal), batch)
     }
 
     /// Applies a committed batch, and sends the replies that waited for it.
-    fn arrive(&mut self, appended: Appended, batch: Batch) -> Result<(), Fault> {
+    fn complete_batch(&mut self, appended: Appended, batch: Batch) -> Result<(), Fault> {
         assert!(
             self.leader.first_seqs.is_empty(),
             "what is applied and not answered is of no later batch"
         );
         let Batch { entries, messages, replies, acks, started, moves_due: _ } = batch;
         self.leader.pipeline.arrived += 1;
-        self.leader.pipeline.took(runtime::since(started));
+        self.leader.pipeline.record_commit_time(runtime::since(started));
         self.traces.arrived(started, acks);
         self.leader.pending.batch_applied();
-        self.wrote(started, Committed { appended, entries }, messages);
+        self.apply_committed(started, Committed { appended, entries }, messages);
         for reply in &replies {
             if let Some(session) = self.sessions.get_mut(reply.session()) {
                 session.awaited -= 1;
@@ -520,7 +523,7 @@ impl Shard {
         }
 
         let later = std::mem::replace(&mut self.leader.replies, replies);
-        self.answer()?;
+        self.send_replies()?;
         self.leader.replies = later;
         self.leader.first_seqs.clear();
         Ok(())

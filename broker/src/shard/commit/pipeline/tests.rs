@@ -21,9 +21,9 @@ const LONG: Duration = Duration::from_secs(60 * 60 * 24);
 
 /// Replaces the sync threads of a shard.
 struct Syncs {
-    jobs: Receiver<(u64, AheadOnDisk)>,
+    jobs: Receiver<(u64, PendingSync)>,
     done: Sender<(u64, Result<PipelinedSyncDone, JournalError>)>,
-    waiting: Vec<(u64, AheadOnDisk)>,
+    waiting: Vec<(u64, PendingSync)>,
 }
 
 impl Syncs {
@@ -89,7 +89,7 @@ async fn start(data: &Path) -> Stepped {
 }
 
 /// Returns the frames that the client has received, if any.
-async fn heard(stepped: &Stepped) -> Vec<qwerq_proto::Frame> {
+async fn received_frames(stepped: &Stepped) -> Vec<qwerq_proto::Frame> {
     if stepped.is_silent() { Vec::new() } else { stepped.frames().await }
 }
 
@@ -102,9 +102,9 @@ fn requests(frames: &[qwerq_proto::Frame]) -> Vec<Option<u32>> {
 }
 
 #[test]
-fn a_quick_disk_takes_a_window_in_two_parts() {
+fn fast_disk_splits_a_publish_window_into_two_batches() {
     let mut pipeline = Pipeline::new(Commits::Automatic);
-    (0..100).for_each(|_| pipeline.took(FAST / 2));
+    (0..100).for_each(|_| pipeline.record_commit_time(FAST / 2));
     assert!(pipeline.ends_batch(FAST / 4, HALF_WINDOW, Duration::ZERO));
     assert!(!pipeline.ends_batch(FAST / 4, HALF_WINDOW - 1, Duration::ZERO));
     assert!(
@@ -140,7 +140,7 @@ async fn publishes_are_answered_and_delivered_in_order_once_everything_before_th
     assert!(stepped.is_silent(), "the first is not on the disk, so a start could find neither");
     syncs.run(0);
     stepped.turn();
-    let frames = heard(&stepped).await;
+    let frames = received_frames(&stepped).await;
     assert_eq!(requests(&frames), [Some(1), Some(2)]);
 
     let delivered = frames.iter().filter(|frame| frame.opcode == Opcode::Message as u8);
@@ -151,7 +151,7 @@ async fn publishes_are_answered_and_delivered_in_order_once_everything_before_th
 
     syncs.run(0);
     stepped.turn();
-    assert_eq!(requests(&heard(&stepped).await), [Some(3)]);
+    assert_eq!(requests(&received_frames(&stepped).await), [Some(3)]);
 }
 
 #[tokio::test]
@@ -191,7 +191,8 @@ async fn a_read_waits_for_the_publishes_of_its_own_connection_only() {
 
     syncs.run(0);
     stepped.turn();
-    let opcodes: Vec<_> = heard(&stepped).await.into_iter().map(|frame| frame.opcode).collect();
+    let opcodes: Vec<_> =
+        received_frames(&stepped).await.into_iter().map(|frame| frame.opcode).collect();
     let info = Opcode::QueueInfoResponse as u8;
     assert_eq!(opcodes, [Opcode::PublishAck as u8, info, info, Opcode::Message as u8]);
 }
@@ -227,13 +228,13 @@ async fn a_subscription_ends_when_its_unconfirmed_acks_are_on_the_disk() {
     syncs.run(0);
     stepped.turn();
     assert_eq!(
-        heard(&stepped).await.iter().map(|frame| frame.opcode).collect::<Vec<_>>(),
+        received_frames(&stepped).await.iter().map(|frame| frame.opcode).collect::<Vec<_>>(),
         [Opcode::SubscriptionEnded as u8]
     );
 }
 
 #[tokio::test]
-async fn a_message_that_comes_again_while_the_first_is_under_way_is_answered_with_its_position() {
+async fn duplicate_of_an_uncommitted_message_gets_the_original_position() {
     let data = tempfile::tempdir().expect("a folder");
     let mut stepped = start(data.path()).await;
     let mut syncs = Syncs::of(&mut stepped.shard);
@@ -246,8 +247,10 @@ async fn a_message_that_comes_again_while_the_first_is_under_way_is_answered_wit
     assert!(stepped.is_silent());
     syncs.run(0);
     stepped.turn();
-    let answers =
-        heard(&stepped).await.into_iter().filter(|frame| frame.opcode == Opcode::PublishAck as u8);
+    let answers = received_frames(&stepped)
+        .await
+        .into_iter()
+        .filter(|frame| frame.opcode == Opcode::PublishAck as u8);
     let results = answers.map(|frame| {
         wire::PublishAck::decode(frame.payload).expect("a PUBLISH_ACK").results.remove(0)
     });
@@ -264,7 +267,7 @@ fn deliveries(frames: &[qwerq_proto::Frame]) -> Vec<wire::Delivered> {
 }
 
 #[tokio::test]
-async fn a_fast_disk_syncs_a_small_batch_in_its_turn_and_a_large_one_beside_the_next() {
+async fn fast_disk_syncs_small_batches_inline_and_large_ones_in_the_background() {
     let data = tempfile::tempdir().expect("a folder");
     let mut stepped = start(data.path()).await;
     let mut syncs = Syncs::of(&mut stepped.shard);
@@ -275,7 +278,7 @@ async fn a_fast_disk_syncs_a_small_batch_in_its_turn_and_a_large_one_beside_the_
         stepped.turn();
     };
     turn(&mut stepped, 1, "small");
-    assert_eq!(requests(&heard(&stepped).await), [Some(1)]);
+    assert_eq!(requests(&received_frames(&stepped).await), [Some(1)]);
 
     turn(&mut stepped, 2, &"large".repeat(100_000));
     turn(&mut stepped, 3, "small");
@@ -283,21 +286,22 @@ async fn a_fast_disk_syncs_a_small_batch_in_its_turn_and_a_large_one_beside_the_
     syncs.run(0);
     syncs.run(0);
     stepped.turn();
-    assert_eq!(requests(&heard(&stepped).await), [Some(2), Some(3)]);
+    assert_eq!(requests(&received_frames(&stepped).await), [Some(2), Some(3)]);
 }
 
 #[test]
-fn a_batch_of_a_client_that_waits_for_each_commit_changes_no_thread() {
+fn lockstep_client_raises_the_threshold_for_a_sync_thread() {
     let mut pipeline = Pipeline::new(Commits::Automatic);
     for _ in 0..LOCKSTEP_TURNS {
-        assert!(pipeline.is_worth_a_thread(WORK_MIN));
+        assert!(pipeline.justifies_sync_thread(WORK_MIN));
         pipeline.note_request(true);
     }
     assert!(
-        !pipeline.is_worth_a_thread(WORK_MIN) && pipeline.is_worth_a_thread(WORK_MIN_IN_LOCKSTEP)
+        !pipeline.justifies_sync_thread(WORK_MIN)
+            && pipeline.justifies_sync_thread(WORK_MIN_IN_LOCKSTEP)
     );
     pipeline.note_request(false);
-    assert!(pipeline.is_worth_a_thread(WORK_MIN), "a request has arrived during a commit");
+    assert!(pipeline.justifies_sync_thread(WORK_MIN), "a request has arrived during a commit");
 }
 
 #[tokio::test]
@@ -324,13 +328,15 @@ async fn an_ack_returns_credit_at_once_and_frees_its_ordering_key_when_it_is_on_
     stepped.turn();
     stepped.shard.await_all().expect("no fault");
     stepped.turn();
-    let [first] = &deliveries(&heard(&stepped).await)[..] else { panic!("it has credit for one") };
+    let [first] = &deliveries(&received_frames(&stepped).await)[..] else {
+        panic!("it has credit for one")
+    };
     let mut syncs = Syncs::of(&mut stepped.shard);
 
     // The second ack is stale, and returns nothing.
     stepped.send(ack(vec![first.lease_id.clone(), first.lease_id.clone()]));
     stepped.turn();
-    let frames = heard(&stepped).await;
+    let frames = received_frames(&stepped).await;
     assert!(
         frames.len() == 1 && deliveries(&frames).iter().map(|message| message.seq).eq([3]),
         "{frames:?}"
@@ -339,17 +345,17 @@ async fn an_ack_returns_credit_at_once_and_frees_its_ordering_key_when_it_is_on_
     syncs.run(0);
     stepped.turn();
     assert_eq!(
-        heard(&stepped).await.iter().map(|frame| frame.opcode).collect::<Vec<_>>(),
+        received_frames(&stepped).await.iter().map(|frame| frame.opcode).collect::<Vec<_>>(),
         [Opcode::Settled as u8]
     );
 
     stepped.send(credit(3));
     stepped.turn();
-    assert!(deliveries(&heard(&stepped).await).iter().map(|message| message.seq).eq([2]));
+    assert!(deliveries(&received_frames(&stepped).await).iter().map(|message| message.seq).eq([2]));
 }
 
 #[tokio::test]
-async fn acks_with_records_overlap_also_while_old_records_go() {
+async fn acks_with_records_overlap_while_old_records_are_evicted() {
     let data = tempfile::tempdir().expect("a folder");
     let mut stepped = start(data.path()).await;
     let options = wire::QueueOptions {
@@ -367,7 +373,7 @@ async fn acks_with_records_overlap_also_while_old_records_go() {
     while stepped.turn() {}
     stepped.shard.await_all().expect("no fault");
     stepped.turn();
-    let delivered = deliveries(&heard(&stepped).await);
+    let delivered = deliveries(&received_frames(&stepped).await);
     let mut syncs = Syncs::of(&mut stepped.shard);
     let acknowledge = |stepped: &mut Stepped, at: usize| {
         stepped.send(ack(vec![delivered[at].lease_id.clone()]));
@@ -401,7 +407,7 @@ async fn acks_with_records_overlap_also_while_old_records_go() {
 }
 
 #[tokio::test]
-async fn nacks_and_due_messages_are_written_beside_other_batches_and_count_once() {
+async fn nacks_and_due_messages_overlap_other_batches_and_apply_once() {
     let data = tempfile::tempdir().expect("a folder");
     let mut stepped = start(data.path()).await;
     stepped.publish(1, "orders", item("nacked"));
@@ -409,8 +415,10 @@ async fn nacks_and_due_messages_are_written_beside_other_batches_and_count_once(
     stepped.turn();
     stepped.shard.await_all().expect("no fault");
     stepped.turn();
-    let lease_ids =
-        deliveries(&heard(&stepped).await).into_iter().map(|message| message.lease_id).collect();
+    let lease_ids = deliveries(&received_frames(&stepped).await)
+        .into_iter()
+        .map(|message| message.lease_id)
+        .collect();
     let mut syncs = Syncs::of(&mut stepped.shard);
     let nack =
         wire::Settle { lease_ids, delay_ms: Some(0), confirm: true, ..wire::Settle::default() };
@@ -431,7 +439,7 @@ async fn nacks_and_due_messages_are_written_beside_other_batches_and_count_once(
     syncs.run(0);
     syncs.run(0);
     stepped.turn();
-    let mut got: Vec<_> = deliveries(&heard(&stepped).await)
+    let mut got: Vec<_> = deliveries(&received_frames(&stepped).await)
         .into_iter()
         .map(|message| (message.payload, message.attempt))
         .collect();
@@ -440,7 +448,7 @@ async fn nacks_and_due_messages_are_written_beside_other_batches_and_count_once(
 }
 
 #[tokio::test]
-async fn a_sync_that_fails_ends_the_shard_and_answers_nobody() {
+async fn failed_sync_stops_the_shard_without_any_reply() {
     let data = tempfile::tempdir().expect("a folder");
     let disk = SimFiles::new(1);
     DiskFiles::simulate(&data.path().join("journal"), disk.clone());
@@ -468,7 +476,7 @@ struct Known {
 }
 
 #[tokio::test]
-async fn what_was_said_is_true_after_a_crash_at_any_moment() {
+async fn confirmed_publishes_and_acks_survive_a_crash_at_any_moment() {
     let mut in_flight = 0;
     for seed in 0..10 {
         let data = tempfile::tempdir().expect("a folder");
@@ -530,7 +538,7 @@ async fn work(stepped: &mut Stepped, rng: &mut Rng, known: &mut Known, life: u32
         }
 
         let ended = stepped.shard.turn(true).is_err();
-        for frame in heard(stepped).await {
+        for frame in received_frames(stepped).await {
             if frame.opcode == Opcode::PublishAck as u8 {
                 let number = frame.request_id.expect("a request's answer") as usize;
                 known.published.extend(asked[number - 1].iter().cloned());

@@ -172,77 +172,90 @@ impl View<'_> {
             return vec![explainer.delayed(key)];
         }
 
-        let is_asked = |group: &str| request.group.is_empty() || request.group == group;
         if search.seq.is_none() && !request.id.is_empty() {
-            let dead_letters = search
-                .dead_letters
-                .iter()
-                .filter(|dead_letter| dead_letter.group.as_deref().is_none_or(is_asked));
-            let is_told = |record: &wire::Tracked| {
-                search.dead_letters.iter().any(|letter| {
-                    letter.source_seq == seq_of(record)
-                        && letter.group.as_deref().unwrap_or_default() == record.group
-                })
-            };
-            let finished =
-                search.records.iter().rev().filter(|record| !is_told(record)).map(finished);
-            let mut told: Vec<_> = finished
-                .chain(dead_letters.map(|dead_letter| explainer.dead_lettered(dead_letter)))
-                .collect();
-            if told.is_empty() {
-                let mut unknown = explainer.unknown(&request.group, "with that id");
-                unknown
-                    .text
-                    .extend(self.record_retention_note(queue).map(|reach| format!("; {reach}")));
-                told.push(unknown);
-            }
-            return told;
+            return self.explain_finished(&explainer, search);
         }
-
         if heads.is_empty() {
             return vec![self.explain_without_group(&explainer, queue, search)];
         }
-        let explain = |(name, head): (&String, &Head)| {
-            let group = queue.group(name).expect("just listed");
-            let Some(seq) = search.seq else {
-                return if request.ordering_key.is_empty() {
-                    explainer.group(
-                        name,
-                        head,
-                        self.dispatch.group_stats(GroupKey { queue: id, group: group.id }),
-                        queue.lag(group),
-                    )
-                } else {
-                    explainer.key(name, &request.ordering_key, head)
-                };
-            };
-            match &head.obstacle {
-                Obstacle::Settled => {
-                    match search.dead_letters.iter().find(|dead_letter| {
-                        dead_letter.group.as_deref().is_none_or(|name| name == group.name)
-                    }) {
-                        Some(dead_letter) => explainer.dead_lettered(dead_letter),
-                        None => match search.records.iter().find(|record| {
-                            record.group == group.name && seq_of(record) == Some(seq)
-                        }) {
-                            Some(record) => finished(record),
-                            None => explainer.message(&group.name, seq, &Obstacle::Settled),
-                        },
-                    }
-                }
-                obstacle => {
-                    let holding =
-                        self.dispatch.holding(GroupKey { queue: id, group: group.id }, seq);
-                    with_progress(
-                        explainer.message(name, seq, obstacle),
-                        holding.and_then(|holding| self.progress.of(&holding)),
-                    )
-                }
-            }
-        };
-        heads.iter().map(explain).collect()
+        heads
+            .iter()
+            .map(|(name, head)| self.explain_in_group(&explainer, search, name, head))
+            .collect()
     }
 
+    /// Explains an id that is no longer in the queue, from its records and dead letters.
+    fn explain_finished(
+        &self,
+        explainer: &Explainer<'_>,
+        search: &ExplainJob,
+    ) -> Vec<wire::Explanation> {
+        let request = &search.request;
+        let is_requested = |group: &str| request.group.is_empty() || request.group == group;
+        let dead_letters = search
+            .dead_letters
+            .iter()
+            .filter(|dead_letter| dead_letter.group.as_deref().is_none_or(is_requested));
+        let has_dead_letter = |record: &wire::Tracked| {
+            search.dead_letters.iter().any(|letter| {
+                letter.source_seq == seq_of(record)
+                    && letter.group.as_deref().unwrap_or_default() == record.group
+            })
+        };
+        let records = search.records.iter().rev().filter(|record| !has_dead_letter(record));
+        let mut explanations: Vec<_> = records
+            .map(finished)
+            .chain(dead_letters.map(|dead_letter| explainer.dead_lettered(dead_letter)))
+            .collect();
+
+        if explanations.is_empty() {
+            let mut unknown = explainer.unknown(&request.group, "with that id");
+            let note = self.record_retention_note(explainer.queue);
+            unknown.text.extend(note.map(|note| format!("; {note}")));
+            explanations.push(unknown);
+        }
+        explanations
+    }
+
+    /// Explains the obstacle of the requested message, key or group in the group `name`.
+    fn explain_in_group(
+        &self,
+        explainer: &Explainer<'_>,
+        search: &ExplainJob,
+        name: &str,
+        head: &Head,
+    ) -> wire::Explanation {
+        let queue = explainer.queue;
+        let group = queue.group(name).expect("just listed");
+        let key = GroupKey { queue: queue.id, group: group.id };
+        let ordering_key = &search.request.ordering_key;
+        let Some(seq) = search.seq else {
+            return if ordering_key.is_empty() {
+                explainer.group(name, head, self.dispatch.group_stats(key), queue.lag(group))
+            } else {
+                explainer.key(name, ordering_key, head)
+            };
+        };
+
+        if !matches!(head.obstacle, Obstacle::Settled) {
+            let holding = self.dispatch.holding(key, seq);
+            let progress = holding.and_then(|holding| self.progress.of(&holding));
+            return with_progress(explainer.message(name, seq, &head.obstacle), progress);
+        }
+
+        let is_of_group =
+            |letter: &&DeadLetter| letter.group.as_deref().is_none_or(|group| group == name);
+        if let Some(dead_letter) = search.dead_letters.iter().find(is_of_group) {
+            return explainer.dead_lettered(dead_letter);
+        }
+        let record = search
+            .records
+            .iter()
+            .find(|record| record.group == name && seq_of(record) == Some(seq));
+        record.map_or_else(|| explainer.message(name, seq, &Obstacle::Settled), finished)
+    }
+
+    /// Explains a request about a queue that has no group.
     fn explain_without_group(
         &self,
         explainer: &Explainer<'_>,

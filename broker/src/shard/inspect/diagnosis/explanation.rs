@@ -498,7 +498,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn durations_are_short() {
+    fn durations_use_a_unit_that_suits_their_size() {
         for (ms, text) in [
             (0, "0 ms"),
             (999, "999 ms"),

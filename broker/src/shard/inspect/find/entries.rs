@@ -11,7 +11,7 @@ use qwerq_proto::wire;
 use rustc_hash::FxHashMap;
 
 use super::FOUND_BYTES_MAX;
-use super::scan::{Hit, Place, Shelf};
+use super::scan::{Hit, Place, Source};
 use crate::dead_letter::{ATTEMPTS, ERROR, FAILED_AT, GROUP, REASON, SOURCE_SEQ};
 use crate::shard::Fault;
 use crate::shard::dead_letters::version_in;
@@ -39,7 +39,7 @@ impl Reader<'_> {
         groups: Groups<'_>,
     ) -> Result<Vec<wire::Tracked>, Fault> {
         let read = |stored: &[u8]| match hit.place {
-            Place::Stored(Shelf::Records, _, number) => records::tracked(number, stored),
+            Place::Stored(Source::Records, _, number) => records::tracked(number, stored),
             _ => wire::Delivered::decode(stored).ok().map(of_message),
         };
         let Some(entry) = self.read_at(id, hit.place, read)?.flatten() else {
@@ -62,15 +62,15 @@ impl Reader<'_> {
                     ..entry
                 }]
             }
-            Place::Stored(Shelf::Queue, _, seq) => self.view.in_groups(queue, seq, entry, groups),
-            Place::Stored(Shelf::NamedDeadLetters | Shelf::OwnDeadLetters, holder, _) => {
+            Place::Stored(Source::Queue, _, seq) => self.view.in_groups(queue, seq, entry, groups),
+            Place::Stored(Source::NamedDeadLetters | Source::OwnDeadLetters, holder, _) => {
                 vec![of_dead_letter(
                     queue,
                     self.view.state.queue(holder).expect("its message was just read"),
                     entry,
                 )]
             }
-            Place::Stored(Shelf::Records, ..) => vec![entry],
+            Place::Stored(Source::Records, ..) => vec![entry],
         })
     }
 }

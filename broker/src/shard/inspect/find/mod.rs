@@ -70,7 +70,7 @@ impl View<'_> {
         let job = FindJob::for_value(
             requester,
             queue,
-            FindField::of(self.parts, queue),
+            FindField::of(self.deps, queue),
             id_in(&find.value),
             &find.value,
             max,

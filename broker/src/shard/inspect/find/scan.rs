@@ -49,7 +49,7 @@ const SLACK_MS: Millis = 1_000;
 
 /// A store of messages with positions, which the scan searches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Shelf {
+pub(super) enum Source {
     Queue,
     NamedDeadLetters,
     OwnDeadLetters,
@@ -57,14 +57,14 @@ pub(super) enum Shelf {
 }
 
 /// All sources, in the order in which a message moves through them.
-const SHELVES: [Shelf; 4] =
-    [Shelf::Queue, Shelf::NamedDeadLetters, Shelf::OwnDeadLetters, Shelf::Records];
+const SOURCES: [Source; 4] =
+    [Source::Queue, Source::NamedDeadLetters, Source::OwnDeadLetters, Source::Records];
 
 /// The location of a message.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Place {
     Delayed(DelayedKey),
-    Stored(Shelf, QueueId, Seq),
+    Stored(Source, QueueId, Seq),
 }
 
 /// A message that matches.
@@ -111,7 +111,7 @@ pub(in crate::shard) struct FindJob {
     probe: Probe,
     stage: Stage,
     /// For each source, the position at which the next pass begins.
-    covered: [Seq; SHELVES.len()],
+    covered: [Seq; SOURCES.len()],
     /// The number of completed passes.
     passes: u8,
     /// Whether other commands have run since this pass began.
@@ -175,7 +175,7 @@ impl FindJob {
             id,
             probe,
             stage: Stage::Delayed(None),
-            covered: [0; SHELVES.len()],
+            covered: [0; SOURCES.len()],
             passes: 0,
             is_interrupted: false,
             units: 0,
@@ -188,8 +188,8 @@ impl FindJob {
     /// Returns the kind of match if a candidate really matches.
     fn verify(&self, place: Place, hashes: FindHashes, stored: &[u8]) -> Option<&'static str> {
         let fields = Fields::of(stored);
-        let shelf = if let Place::Stored(shelf, ..) = place { shelf } else { Shelf::Queue };
-        if shelf == Shelf::NamedDeadLetters
+        let source = if let Place::Stored(source, ..) = place { source } else { Source::Queue };
+        if source == Source::NamedDeadLetters
             && fields.header(SOURCE_QUEUE) != Some(self.name.as_str())
         {
             return None;
@@ -204,10 +204,10 @@ impl FindJob {
             },
             Purpose::Status { .. } if !has_id => None,
             Purpose::Status { group, .. } => {
-                let ended_by = match shelf {
-                    Shelf::Queue => None,
-                    Shelf::NamedDeadLetters | Shelf::OwnDeadLetters => fields.header(GROUP),
-                    Shelf::Records => {
+                let ended_by = match source {
+                    Source::Queue => None,
+                    Source::NamedDeadLetters | Source::OwnDeadLetters => fields.header(GROUP),
+                    Source::Records => {
                         Some(Record::decode(stored).ok()?.group).filter(|group| !group.is_empty())
                     }
                 };
@@ -241,9 +241,9 @@ impl FindJob {
     }
 
     /// Ends the scan of the current location, and continues with the source at this index.
-    fn go_to(&mut self, shelf: usize) {
+    fn go_to(&mut self, source: usize) {
         self.has_more |= self.has_enough();
-        self.stage = Stage::Before(shelf);
+        self.stage = Stage::Before(source);
         self.hits_here = 0;
     }
 
@@ -274,10 +274,10 @@ impl Reader<'_> {
             match job.stage.clone() {
                 Stage::Delayed(after) => self.scan_delayed(&mut job, after, meter)?,
                 Stage::DelayedById(id, end) => self.scan_delayed_block(&mut job, id, end, meter)?,
-                Stage::Before(shelf) if shelf < SHELVES.len() => {
-                    let end = self.view.shelf(&job, SHELVES[shelf]).map_or(0, Queue::next_seq);
-                    let start = std::mem::replace(&mut job.covered[shelf], end);
-                    job.stage = Stage::Within(shelf, start..end);
+                Stage::Before(source) if source < SOURCES.len() => {
+                    let end = self.view.source(&job, SOURCES[source]).map_or(0, Queue::next_seq);
+                    let start = std::mem::replace(&mut job.covered[source], end);
+                    job.stage = Stage::Within(source, start..end);
                     continue;
                 }
                 Stage::Before(_) => {
@@ -289,7 +289,7 @@ impl Reader<'_> {
                     job.go_to(0);
                     continue;
                 }
-                Stage::Within(shelf, seqs) => self.scan_chunk(&mut job, shelf, seqs, meter)?,
+                Stage::Within(source, seqs) => self.scan_chunk(&mut job, source, seqs, meter)?,
             }
             if job.should_yield(meter) {
                 job.is_interrupted = true;
@@ -391,14 +391,14 @@ impl Reader<'_> {
         seqs: Range<Seq>,
         meter: &mut Meter,
     ) -> Result<(), Fault> {
-        let shelf = SHELVES[at];
-        let probe = if shelf == Shelf::Records { job.probe.without_keys() } else { job.probe };
+        let source = SOURCES[at];
+        let probe = if source == Source::Records { job.probe.without_keys() } else { job.probe };
         // Any message that is newer than a MESSAGE_STATUS hit arrived in its source after that hit
         // was published.
         let newest = job.hits.first().filter(|_| matches!(job.purpose, Purpose::Status { .. }));
         let since = newest
             .map_or(0, |hit| self.view.clock.since(hit.published_at).saturating_sub(SLACK_MS));
-        let found = self.view.shelf(job, shelf).and_then(|queue| {
+        let found = self.view.source(job, source).and_then(|queue| {
             let candidates = match (&job.purpose, job.id) {
                 (Purpose::Status { .. }, Some(id)) => {
                     self.id_cache.candidates(queue, Space::Live, seqs.clone(), since, id)
@@ -417,7 +417,7 @@ impl Reader<'_> {
             let facts = self.view.state.queue(id).and_then(|queue| queue.messages().get(seq));
             self.examine(
                 job,
-                Place::Stored(shelf, id, seq),
+                Place::Stored(source, id, seq),
                 facts.map_or(FindHashes::NONE, |facts| facts.properties.find),
                 meter,
             )?;
@@ -497,16 +497,16 @@ impl Reader<'_> {
 
 impl<'a> View<'a> {
     /// Returns the queue that currently holds the messages of a source, if any.
-    fn shelf(&self, job: &FindJob, shelf: Shelf) -> Option<&'a Queue> {
+    fn source(&self, job: &FindJob, source: Source) -> Option<&'a Queue> {
         let state = self.state;
         let queue = self.state.queue(job.queue)?;
-        match shelf {
-            Shelf::Queue => Some(queue),
-            Shelf::NamedDeadLetters => state.named_dead_letter_queue(queue),
-            Shelf::OwnDeadLetters => {
+        match source {
+            Source::Queue => Some(queue),
+            Source::NamedDeadLetters => state.named_dead_letter_queue(queue),
+            Source::OwnDeadLetters => {
                 state.queue_named(&format!("{}{}", job.name, name::DLQ_SUFFIX))
             }
-            Shelf::Records => state.records(queue),
+            Source::Records => state.records(queue),
         }
     }
 }

@@ -49,10 +49,10 @@ const WORDS_MAX: usize = 100_000;
 pub(super) struct Prefetch {
     store: StoreReader,
     /// Receives [`Command::Prefetched`].
-    back: Sender<Command>,
+    to_shard: Sender<Command>,
     /// The thread, which starts on first use.
     worker: Option<Worker>,
-    known: Known,
+    known: CachedMessages,
     /// The requests of this turn.
     wanted: Vec<Request>,
     /// The number of unanswered requests, including those in `wanted`.
@@ -61,7 +61,7 @@ pub(super) struct Prefetch {
 
 /// The messages prefetched since the time `since`.
 #[derive(Default)]
-struct Known {
+struct CachedMessages {
     since: Millis,
     /// Keyed by queue and by sequence number divided by [`WORD`].
     words: FxHashMap<(QueueId, u64), Word>,
@@ -103,8 +103,15 @@ struct Part {
 }
 
 impl Prefetch {
-    pub(super) fn new(store: StoreReader, back: Sender<Command>) -> Prefetch {
-        Prefetch { store, back, worker: None, known: Known::default(), wanted: Vec::new(), open: 0 }
+    pub(super) fn new(store: StoreReader, to_shard: Sender<Command>) -> Prefetch {
+        Prefetch {
+            store,
+            to_shard,
+            worker: None,
+            known: CachedMessages::default(),
+            wanted: Vec::new(),
+            open: 0,
+        }
     }
 
     /// Whether the shard should read a stored message now. If not, it receives a
@@ -188,14 +195,14 @@ impl Prefetch {
     /// Sends the thread all requests of this turn together.
     pub(super) fn begin(&mut self, now: Millis) {
         if now.saturating_sub(self.known.since) >= CACHED_FOR_MS {
-            self.known = Known { since: now, ..Known::default() };
+            self.known = CachedMessages { since: now, ..CachedMessages::default() };
         }
         if self.wanted.is_empty() {
             return;
         }
 
         if self.worker.is_none() {
-            self.worker = Worker::start(self.store.clone(), self.back.clone()).ok();
+            self.worker = Worker::start(self.store.clone(), self.to_shard.clone()).ok();
         }
         let wanted = std::mem::take(&mut self.wanted);
         let refused = match &self.worker {
@@ -206,14 +213,14 @@ impl Prefetch {
         // If no thread can be started, the shard reads by itself.
         for Request { queue, from, .. } in refused.into_iter().flatten() {
             let parts = vec![Part { seqs: from..from + WORD, bytes: 0, is_ahead: false }];
-            drop(self.back.send(Command::Prefetched(queue, Prefetched { requests: 1, parts })));
+            drop(self.to_shard.send(Command::Prefetched(queue, Prefetched { requests: 1, parts })));
         }
     }
 
     /// Redirects the thread's results. Call it before the thread starts.
     #[cfg(test)]
-    pub(super) fn answer_to(&mut self, back: Sender<Command>) {
-        self.back = back;
+    pub(super) fn answer_to(&mut self, to_shard: Sender<Command>) {
+        self.to_shard = to_shard;
     }
 
     /// Records what the thread has read.
@@ -222,7 +229,7 @@ impl Prefetch {
         if self.known.words.len().max(self.known.marks.len()).max(self.known.asked.len())
             >= WORDS_MAX + self.open
         {
-            self.known = Known { since: self.known.since, ..Known::default() };
+            self.known = CachedMessages { since: self.known.since, ..CachedMessages::default() };
         }
         for part in parts {
             self.known.add(queue, part);
@@ -237,7 +244,7 @@ impl Prefetch {
     }
 }
 
-impl Known {
+impl CachedMessages {
     fn is_cached(&self, queue: QueueId, seq: Seq) -> bool {
         self.words.get(&(queue, seq / WORD)).is_some_and(|word| word.cached & bit(seq) != 0)
     }
@@ -359,8 +366,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_request_for_stored_messages_waits_for_the_disk_with_its_connection_and_gets_all_with_its_answer()
-     {
+    async fn cold_read_blocks_only_its_connection_and_returns_all_messages() {
         let queue = || "old".to_owned();
         let peek =
             Operation::Peek(wire::Peek { queue: queue(), max: 200, ..wire::Peek::default() });
@@ -388,8 +394,8 @@ mod tests {
             stepped.frames().await;
 
             // Intercept the thread's results, so that the test decides when they are handled.
-            let (back, answers) = channel();
-            stepped.shard.payloads.answer_prefetches_to(back);
+            let (to_shard, answers) = channel();
+            stepped.shard.payloads.answer_prefetches_to(to_shard);
             stepped.send(request);
             stepped.send(Command::operation(
                 CLIENT,
@@ -465,10 +471,10 @@ mod tests {
 
             stepped.checkpoint();
             let queue = stepped.shard.state.queue_named("old").expect("it was made").id;
-            let (back, outcomes) = channel();
+            let (to_shard, outcomes) = channel();
             let prefetch = Prefetch::new(
                 stepped.shard.store.reader().with_journal(stepped.shard.payloads.journal()),
-                back,
+                to_shard,
             );
             Backlog { queue, prefetch, outcomes, _shard: stepped, _data: data }
         }
@@ -493,7 +499,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_in_order_waits_once_and_the_thread_stays_a_bounded_way_ahead() {
+    fn sequential_reader_waits_once_and_read_ahead_stays_bounded() {
         // Small messages are in the store, and large ones stay in the journal.
         for (bytes, count) in [(900, 12_000), (512 << 10, 60)] {
             let mut backlog = Backlog::of(count, bytes);
@@ -519,7 +525,7 @@ mod tests {
     }
 
     #[test]
-    fn the_jumps_of_a_turn_are_read_together_and_each_costs_about_a_block() {
+    fn random_reads_of_a_turn_are_batched_and_cost_about_a_block_each() {
         let mut backlog = Backlog::of(8_000, 900);
         let heads = || (0..20).map(|lane| lane * 400);
         for _ in 0..2 {

@@ -21,12 +21,12 @@ const TURN_TIME: Duration = Duration::from_millis(10);
 pub(super) struct Worker(Option<(Sender<Vec<Request>>, JoinHandle<()>)>);
 
 impl Worker {
-    /// Starts the thread, which sends [`Command::Prefetched`] to `back`.
-    pub(super) fn start(store: StoreReader, back: Sender<Command>) -> io::Result<Worker> {
+    /// Starts the thread, which sends [`Command::Prefetched`] to `to_shard`.
+    pub(super) fn start(store: StoreReader, to_shard: Sender<Command>) -> io::Result<Worker> {
         let (requests, inbox) = channel();
         let thread = thread::Builder::new()
             .name("prefetch".to_owned())
-            .spawn(move || work(&store, &inbox, &back))?;
+            .spawn(move || work(&store, &inbox, &to_shard))?;
         Ok(Worker(Some((requests, thread))))
     }
 
@@ -47,7 +47,7 @@ impl Drop for Worker {
     }
 }
 
-fn work(store: &StoreReader, inbox: &Receiver<Vec<Request>>, back: &Sender<Command>) {
+fn work(store: &StoreReader, inbox: &Receiver<Vec<Request>>, to_shard: &Sender<Command>) {
     let mut waiting = BTreeMap::<QueueId, VecDeque<Request>>::new();
     let mut turns = VecDeque::new();
     loop {
@@ -66,7 +66,7 @@ fn work(store: &StoreReader, inbox: &Receiver<Vec<Request>>, back: &Sender<Comma
                 let queue = turns.pop_front().expect("the thread would have waited");
                 let mut requests =
                     waiting.remove(&queue).expect("a queue with a turn has requests");
-                drop(back.send(Command::Prefetched(queue, read(store, &mut requests))));
+                drop(to_shard.send(Command::Prefetched(queue, read(store, &mut requests))));
                 if !requests.is_empty() {
                     waiting.insert(queue, requests);
                     turns.push_back(queue);
@@ -95,7 +95,7 @@ fn read(store: &StoreReader, requests: &mut VecDeque<Request>) -> Prefetched {
         match done.parts.last_mut() {
             Some(last) if last.seqs.end == seqs.start => {
                 last.seqs.end = seqs.end;
-                last.bytes = last.bytes + bytes;
+                last.bytes += bytes;
             }
             _ => done.parts.push(Part { seqs, bytes, is_ahead }),
         }

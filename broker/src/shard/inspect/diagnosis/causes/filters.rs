@@ -54,7 +54,7 @@ impl View<'_> {
         let matcher = error
             .is_none()
             .then(|| {
-                Matcher::new(&self.parts.registry, &queue.name, expression_of(Some(group))).ok()
+                Matcher::new(&self.deps.registry, &queue.name, expression_of(Some(group))).ok()
             })
             .flatten();
         if let Some(why) = error

@@ -26,7 +26,7 @@ impl Reader<'_> {
         is_about_groups: bool,
     ) -> Result<(), Fault> {
         let queue = self.view.affected_queue(id);
-        let surroundings = Surroundings::of_refusals(&self.view.parts.metrics, &queue.name);
+        let surroundings = Surroundings::of_refusals(&self.view.deps.metrics, &queue.name);
         let name = queue.name.clone();
         let found = problems::check_queue(&self.view.queue_stats(queue, true), None, &surroundings)
             .problems;

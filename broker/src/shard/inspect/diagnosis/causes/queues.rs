@@ -26,7 +26,7 @@ const SAMPLE_BYTES_MAX: u64 = 256 << 10;
 impl View<'_> {
     pub(super) fn publishers(&self, report: &mut Report, queue: &Queue, problem: Problem) {
         let (option, limit) = nearest_limit(queue);
-        let refusals = self.parts.metrics.refusals_of(&queue.name);
+        let refusals = self.deps.metrics.refusals_of(&queue.name);
         let raise = remedy::raise(&queue.name, option, limit);
         describe_publishers(
             report,

@@ -13,7 +13,7 @@ use crate::token::{Principal, Right};
 
 impl Shard {
     /// Returns the identity of a connection if one of its permissions is limited to groups.
-    pub(super) fn limited_token(&self, session: SessionId) -> Option<&Principal> {
+    pub(super) fn group_scoped_principal(&self, session: SessionId) -> Option<&Principal> {
         self.sessions
             .get(session)
             .map(|session| &session.caller.principal)
@@ -29,7 +29,7 @@ impl Shard {
         id: LeaseId,
     ) -> Result<(), wire::Error> {
         let (Some(key), Some(principal)) =
-            (self.leader.dispatch.group_of_detached(id), self.limited_token(session))
+            (self.leader.dispatch.group_of_detached(id), self.group_scoped_principal(session))
         else {
             return Ok(());
         };
@@ -48,7 +48,7 @@ impl Shard {
     /// Refuses a reader without a group, unless the token may consume the whole stream.
     pub(super) fn check_reader(&self, session: SessionId, stream: &str) -> Result<(), wire::Error> {
         let demanded = self
-            .limited_token(session)
+            .group_scoped_principal(session)
             .map_or(Ok(()), |principal| principal.demand(Right::Consume, stream));
         demanded.inspect_err(|error| self.note_forbidden(session, Opcode::Consume, stream, error))
     }
@@ -62,7 +62,7 @@ impl Shard {
                 queue: queue.into(),
                 ..denied_to(&session.caller)
             };
-            self.parts.metrics.denials.note(self.clock.wall(), denied, error);
+            self.deps.metrics.denials.note(self.clock.wall(), denied, error);
         }
     }
 }
