@@ -10,7 +10,7 @@ use crate::support::http::ask;
 use crate::support::patience::until;
 
 /// What the trail has, the newest first.
-fn audited(broker: &Broker, args: &[&str]) -> Vec<Value> {
+fn audit_records(broker: &Broker, args: &[&str]) -> Vec<Value> {
     let output = broker.run(&[&["audit", "--json"][..], args].concat());
     assert!(output.status.success(), "{}", stderr(&output));
     stdout(&output).lines().map(|line| serde_json::from_str(line).expect("JSON")).collect()
@@ -26,7 +26,7 @@ fn succeed(broker: &Broker, args: &[&str]) {
 }
 
 #[test]
-fn every_change_says_who_made_it_and_survives_a_kill() {
+fn every_change_is_audited_with_its_author_and_survives_a_kill() {
     let mut broker = Broker::start(&[]);
     succeed(&broker, &["queue", "create", "orders", "--max-deliveries", "7"]);
     succeed(
@@ -43,7 +43,7 @@ fn every_change_says_who_made_it_and_survives_a_kill() {
     broker.kill();
     broker.restart();
 
-    let records = audited(&broker, &["orders"]);
+    let records = audit_records(&broker, &["orders"]);
     let done = [
         "queue.delete",
         "queue.purge",
@@ -79,8 +79,8 @@ fn every_change_says_who_made_it_and_survives_a_kill() {
             "{record}"
         );
     }
-    assert_eq!(actions(&audited(&broker, &["-n", "2"])), ["queue.create", "queue.delete"]);
-    assert!(audited(&broker, &["--since", "2999-01-01T00:00:00Z"]).is_empty());
+    assert_eq!(actions(&audit_records(&broker, &["-n", "2"])), ["queue.create", "queue.delete"]);
+    assert!(audit_records(&broker, &["--since", "2999-01-01T00:00:00Z"]).is_empty());
 
     let table = stdout(&broker.run(&["audit", "orders"]));
     contains_all(&table, &["queue.update", "max_deliveries 7 -> 9"]);
@@ -101,7 +101,7 @@ fn every_change_says_who_made_it_and_survives_a_kill() {
 }
 
 #[test]
-fn what_is_refused_is_summed_up_and_pushes_no_change_out() {
+fn refused_requests_are_aggregated_in_the_audit_trail_without_secrets() {
     let broker = Broker::start_with(&[], &[("QWERQ_AUTH_TOKEN", "s3cret")]);
     let with_token =
         |args: &[&str]| broker.command(args).env("QWERQ_AUTH_TOKEN", "s3cret").finish();

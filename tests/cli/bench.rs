@@ -8,7 +8,7 @@ use crate::support::cli::{stderr, stdout};
 use serde_json::Value;
 
 /// Runs a bench and gives the value of each figure.
-fn figures(args: &[&str]) -> impl Fn(&str) -> f64 + use<> {
+fn run_bench(args: &[&str]) -> impl Fn(&str) -> f64 + use<> {
     // It says nothing until it has measured everything, however long that takes.
     let output = Command::new(binary())
         .args(["bench", "--json"])
@@ -29,9 +29,9 @@ fn figures(args: &[&str]) -> impl Fn(&str) -> f64 + use<> {
 }
 
 #[test]
-fn a_bench_of_stalls_has_the_waits_during_each_of_them() {
+fn the_stalls_scenario_reports_latency_during_each_operation() {
     // The scenario before it has a broker of its own, on other ports.
-    let value = figures(&[
+    let value = run_bench(&[
         "--scenario",
         "publish",
         "--scenario",
@@ -65,14 +65,14 @@ fn a_bench_of_stalls_has_the_waits_during_each_of_them() {
 #[test]
 fn json_publishes_and_rest_reads_are_compared_with_another_binary() {
     let flags = "--scenario json --scenario rest-reads --messages 64 --durability none --pairs 1";
-    let value = figures(&flags.split(' ').chain(["--compare", binary()]).collect::<Vec<_>>());
+    let value = run_bench(&flags.split(' ').chain(["--compare", binary()]).collect::<Vec<_>>());
     for name in ["json.rest", "json.rest_batch", "json.sqs", "json.sqs_batch", "rest_reads.queue"] {
         assert!(value(&format!("compare.{name}.per_s_over_old")) > 0.0, "{name}");
     }
 }
 
 #[test]
-fn a_backlog_after_an_outage_is_drained_whole() {
+fn the_outage_scenario_reports_its_drain_rate() {
     let output = Command::new(binary())
         .args(["bench", "--scenario", "outage", "--durability", "none", "--json"])
         .finish();
@@ -81,8 +81,8 @@ fn a_backlog_after_an_outage_is_drained_whole() {
 }
 
 #[test]
-fn benches_of_lanes_work_off_each_backlog_and_the_small_lane_gets_its_turn() {
-    let value = figures(&[
+fn the_lane_scenarios_drain_their_backlogs_and_serve_the_small_lane() {
+    let value = run_bench(&[
         "--scenario",
         "fairness",
         "--scenario",
@@ -104,8 +104,8 @@ fn benches_of_lanes_work_off_each_backlog_and_the_small_lane_gets_its_turn() {
 }
 
 #[test]
-fn a_bench_of_records_keeps_each_one_and_finds_the_one_that_it_looks_for() {
-    let value = figures(&[
+fn the_records_scenarios_keep_every_record_and_time_lookups() {
+    let value = run_bench(&[
         "--scenario",
         "records",
         "--scenario",
@@ -124,9 +124,9 @@ fn a_bench_of_records_keeps_each_one_and_finds_the_one_that_it_looks_for() {
 }
 
 #[test]
-fn the_messages_of_the_bench_keep_its_value_rules() {
+fn the_rules_scenario_publishes_messages_that_pass_its_value_rules() {
     assert!(
-        figures(&["--scenario", "rules", "--messages", "200", "--durability", "none"])(
+        run_bench(&["--scenario", "rules", "--messages", "200", "--durability", "none"])(
             "rules.enforced_over_none"
         ) > 0.0
     );
@@ -136,7 +136,7 @@ fn the_messages_of_the_bench_keep_its_value_rules() {
 fn under_load_on_a_slow_disk_every_message_waits_for_its_sync() {
     let load = ["--rate", "300", "--messages", "60", "--payload-bytes", "16", "--no-contract"];
     let disk = ["--scenario", "publish", "--scenario", "bare-log", "--disk-delay", "20ms"];
-    let value = figures(&[&load[..], &disk[..]].concat());
+    let value = run_bench(&[&load[..], &disk[..]].concat());
     let latency = ["p50_us", "p99_us", "p999_us", "max_us"]
         .map(|name| value(&format!("publish.plain.{name}")));
     assert!(latency.is_sorted() && latency[0] >= 20_000.0, "{latency:?}");
@@ -171,7 +171,7 @@ fn a_comparison_has_the_rates_of_both_binaries_and_their_ratio() {
         "--window",
         "16",
     ];
-    let value = figures(&[&scenarios[..], &["--pairs", "1", "--compare", binary()]].concat());
+    let value = run_bench(&[&scenarios[..], &["--pairs", "1", "--compare", binary()]].concat());
     for name in [
         "compare.round_trip.contract.per_s",
         "compare.cluster.publish.contract.per_s",
@@ -186,8 +186,8 @@ fn a_comparison_has_the_rates_of_both_binaries_and_their_ratio() {
 }
 
 #[test]
-fn a_bench_of_sizes_publishes_small_and_large_messages() {
-    let value = figures(&["--scenario", "sizes", "--messages", "200", "--durability", "none"]);
+fn the_sizes_scenario_reports_a_rate_for_each_payload_size() {
+    let value = run_bench(&["--scenario", "sizes", "--messages", "200", "--durability", "none"]);
     for bytes in [16.0, 256.0, 1_024.0, 4_096.0, 16_384.0, 65_536.0] {
         let messages = value(&format!("sizes.{bytes}.per_s"));
         let written = value(&format!("sizes.{bytes}.bytes_per_s"));
@@ -196,8 +196,8 @@ fn a_bench_of_sizes_publishes_small_and_large_messages() {
 }
 
 #[test]
-fn a_bench_of_tls_publishes_by_it_while_others_shake_hands() {
-    let value = figures(&[
+fn the_tls_scenario_measures_publishes_alone_and_during_handshakes() {
+    let value = run_bench(&[
         "--scenario",
         "tls",
         "--messages",
@@ -219,9 +219,9 @@ fn a_bench_of_tls_publishes_by_it_while_others_shake_hands() {
 }
 
 #[test]
-fn a_bench_of_sqs_sends_receives_and_deletes_by_both_ports() {
+fn the_sqs_scenario_compares_the_sqs_port_with_rest() {
     // The last batch of each connection is not full.
-    let value = figures(&[
+    let value = run_bench(&[
         "--scenario",
         "sqs",
         "--messages",
@@ -237,7 +237,7 @@ fn a_bench_of_sqs_sends_receives_and_deletes_by_both_ports() {
 }
 
 #[test]
-fn what_needs_a_process_of_its_own_is_not_measured_on_a_slow_disk() {
+fn the_memory_scenario_refuses_disk_delay() {
     let output = Command::new(binary())
         .args(["bench", "--scenario", "memory", "--disk-delay", "4ms"])
         .finish();
@@ -250,10 +250,10 @@ fn what_needs_a_process_of_its_own_is_not_measured_on_a_slow_disk() {
 }
 
 #[test]
-fn benches_of_keys_delays_status_and_checkpoints_report_their_figures() {
+fn the_dedup_writes_status_and_checkpoint_scenarios_report_their_metrics() {
     let scenarios = ["dedup", "writes", "status", "checkpoint"].map(|name| ["--scenario", name]);
     let load = ["--messages", "200", "--durability", "none"];
-    let value = figures(&[scenarios.as_flattened(), &load].concat());
+    let value = run_bench(&[scenarios.as_flattened(), &load].concat());
     for name in [
         "dedup.publish_over_plain",
         "dedup.ready_after_kill_ms",

@@ -16,14 +16,14 @@ const TEXT: &str = "a\u{1b}[2J\u{7}\r\u{7f}\u{9b}\u{2028}\u{202e}\u{2066}\nforge
 
 /// The command has shown [`TEXT`], and nothing of it acts.
 #[track_caller]
-fn shows_it_as_text(output: &Output) {
+fn assert_escaped(output: &Output) {
     let said = stdout(output) + &stderr(output);
     let acts = |c: char| "\u{1b}\u{7}\r\u{7f}\u{9b}\u{2028}\u{202e}\u{2066}".contains(c);
     assert!(said.contains("forged") && !said.contains(acts), "{said:?}");
     assert!(!said.lines().any(|line| line.trim_start().starts_with("forged")), "{said}");
 }
 
-fn named(broker: &Broker) -> Raw {
+fn connect_named(broker: &Broker) -> Raw {
     let mut raw = Raw::connect(broker.address);
     let hello = wire::Hello {
         min_protocol: 1,
@@ -49,7 +49,7 @@ fn register(broker: &Broker, text: &str, flags: &[&str]) -> Output {
 }
 
 #[test]
-fn a_client_s_name_and_a_contract_s_comment_stay_text() {
+fn control_characters_in_client_names_and_contract_comments_are_escaped() {
     let broker = Broker::start(&[]);
     assert!(
         register(&broker, "syntax = \"proto3\";\nmessage Order { string id = 1; }\n", &[])
@@ -57,37 +57,37 @@ fn a_client_s_name_and_a_contract_s_comment_stay_text() {
             .success()
     );
 
-    let mut raw = named(&broker);
+    let mut raw = connect_named(&broker);
     raw.consume("orders", "billing", 1);
-    shows_it_as_text(&broker.run(&["schema", "clients", "orders"]));
+    assert_escaped(&broker.run(&["schema", "clients", "orders"]));
 
     let breaking = format!(
         "syntax = \"proto3\";\n// {}\nmessage Order {{ int64 id = 1; }}\n",
         TEXT.replace('\n', "")
     );
     let refused = register(&broker, &breaking, &[]);
-    shows_it_as_text(&refused);
+    assert_escaped(&refused);
     assert!(
         stderr(&refused).contains("\n    clients: breaks `a"),
         "the broker's own lines stay: {}",
         stderr(&refused)
     );
 
-    shows_it_as_text(&register(&broker, &breaking, &["--force"]));
-    shows_it_as_text(&broker.run(&["schema", "diff", "orders", "--from", "1"]));
+    assert_escaped(&register(&broker, &breaking, &["--force"]));
+    assert_escaped(&broker.run(&["schema", "diff", "orders", "--from", "1"]));
     assert_eq!(run_ok(&broker, &["schema", "get", "orders"]), breaking);
 }
 
 #[test]
-fn a_key_and_a_reason_stay_text_and_json_has_them_as_they_are() {
+fn keys_and_reasons_are_escaped_in_text_and_unchanged_in_json() {
     let broker = Broker::start(&[]);
     run_ok(&broker, &["publish", "jobs", "--body", TEXT, "--key", TEXT]);
     run_ok(&broker, &["group", "create", "workers", "-q", "jobs"]);
-    shows_it_as_text(&broker.run(&["explain", "jobs", "--key", TEXT]));
+    assert_escaped(&broker.run(&["explain", "jobs", "--key", TEXT]));
     let as_json = serde_json::to_string(TEXT).expect("a text");
     assert!(run_ok(&broker, &["peek", "jobs"]).contains(&format!("\"payload_text\":{as_json}")));
     run_ok(&broker, &["consume", "jobs", "-g", "workers", "-n", "1", "--reject", TEXT]);
-    shows_it_as_text(&broker.run(&["dlq", "list", "jobs"]));
+    assert_escaped(&broker.run(&["dlq", "list", "jobs"]));
     assert!(
         json_lines(&broker, &["dlq", "list", "jobs", "--json"])[0]["error"]
             .as_str()
@@ -96,7 +96,7 @@ fn a_key_and_a_reason_stay_text_and_json_has_them_as_they_are() {
 }
 
 #[test]
-fn a_message_on_a_terminal_is_the_same_json_without_controls() {
+fn a_message_on_a_terminal_is_json_with_escaped_control_characters() {
     let broker = Broker::start(&[]);
     run_ok(&broker, &["publish", "jobs", "--body", TEXT, "--key", TEXT]);
     for command in [&["peek", "jobs"][..], &["consume", "jobs", "-n", "1"]] {
@@ -109,9 +109,9 @@ fn a_message_on_a_terminal_is_the_same_json_without_controls() {
 }
 
 #[test]
-fn a_responder_s_error_stays_text_and_its_reply_stays_bytes() {
+fn a_responders_error_is_escaped_and_its_reply_is_printed_unchanged() {
     let broker = Broker::start(&[]);
-    let mut responder = named(&broker);
+    let mut responder = connect_named(&broker);
     let serve = wire::Consume {
         subscription: 1,
         queue: "echo".into(),
@@ -140,10 +140,7 @@ fn a_responder_s_error_stays_text_and_its_reply_stays_bytes() {
     let error = qwerq_proto::ErrorCode::SchemaIncompatible
         .with(TEXT.replace('\n', "\n  "))
         .detail(TEXT, TEXT);
-    shows_it_as_text(&answered_with(wire::CallResponse {
-        error: Some(error),
-        ..Default::default()
-    }));
+    assert_escaped(&answered_with(wire::CallResponse { error: Some(error), ..Default::default() }));
     assert_eq!(
         stdout(&answered_with(wire::CallResponse { payload: TEXT.into(), ..Default::default() })),
         format!("{TEXT}\n")

@@ -30,7 +30,7 @@ fn terminate(child: &Child) {
 }
 
 #[test]
-fn every_way_to_publish_arrives_as_it_was_given() {
+fn payloads_from_flags_files_and_stdin_arrive_unchanged() {
     let broker = Broker::start(&[]);
     let file = broker.data().with_file_name("payload.bin");
     fs::write(&file, [0, 1, 0xff]).expect("the directory is ours");
@@ -89,7 +89,7 @@ fn every_way_to_publish_arrives_as_it_was_given() {
 }
 
 #[test]
-fn a_queue_that_nobody_serves_may_be_mistyped() {
+fn a_call_to_a_mistyped_queue_suggests_the_similar_name() {
     let broker = Broker::start(&[]);
     run_ok(&broker, &["queue", "create", "pricing"]);
     for (queue, said) in [("pricng", Some("did you mean pricing?")), ("pricing", None)] {
@@ -103,7 +103,7 @@ fn a_queue_that_nobody_serves_may_be_mistyped() {
 }
 
 #[test]
-fn a_flag_that_does_nothing_is_told_of() {
+fn a_flag_without_effect_prints_a_warning() {
     let broker = Broker::start(&[]);
     for (args, said) in [
         (&["queue", "create", "jobs", "--max-age", "1h"][..], "--message-ttl"),
@@ -123,7 +123,7 @@ fn a_flag_that_does_nothing_is_told_of() {
 }
 
 #[test]
-fn through_a_contract_json_goes_in_and_comes_out() {
+fn a_queue_with_a_contract_accepts_and_prints_json_bodies() {
     let broker = Broker::start(&[]);
     let said = run_ok(
         &broker,
@@ -178,7 +178,7 @@ fn through_a_contract_json_goes_in_and_comes_out() {
 }
 
 #[test]
-fn a_refused_message_is_explained_and_the_others_go_on() {
+fn a_refused_line_is_explained_and_the_other_lines_are_published() {
     let broker = Broker::start(&[]);
     run_ok(
         &broker,
@@ -228,7 +228,7 @@ fn a_refused_message_is_explained_and_the_others_go_on() {
 }
 
 #[test]
-fn queues_are_made_shown_and_deleted() {
+fn queues_are_created_listed_and_deleted() {
     let broker = Broker::start(&[]);
     run_ok(
         &broker,
@@ -265,7 +265,7 @@ fn queues_are_made_shown_and_deleted() {
 }
 
 #[test]
-fn wrong_usage_is_exit_code_2_before_a_broker_is_asked() {
+fn usage_errors_exit_with_2_before_connecting() {
     let nowhere = ["-b", "127.0.0.1:1"];
     for (args, part) in [
         (&["publish"][..], "--queue"),
@@ -295,7 +295,7 @@ fn wrong_usage_is_exit_code_2_before_a_broker_is_asked() {
 }
 
 #[test]
-fn without_a_broker_the_exit_code_is_3_and_what_was_tried_is_said() {
+fn an_unreachable_broker_exits_with_3_and_names_the_address() {
     let free = TcpListener::bind("127.0.0.1:0")
         .and_then(|listener| listener.local_addr())
         .expect("a free port")
@@ -338,7 +338,7 @@ fn a_node_that_waits_for_its_cluster_is_live_and_not_ready() {
 }
 
 #[test]
-fn a_token_closes_the_broker_and_health_stays_open() {
+fn an_auth_token_is_required_for_commands_but_not_for_health() {
     let broker = Broker::start(&["--auth-token", "secret"]);
     contains_all(
         &fails(&broker, 1, &["queue", "list"]),
@@ -354,7 +354,7 @@ fn a_token_closes_the_broker_and_health_stays_open() {
 }
 
 #[test]
-fn shells_get_completions_and_man_gets_pages() {
+fn shell_completions_and_man_pages_are_generated() {
     let run = |args: &[&str]| {
         let output = Command::new(binary()).args(args).finish();
         assert_eq!((output.status.code(), stderr(&output).as_str()), (Some(0), ""), "{args:?}");
@@ -383,7 +383,7 @@ fn shells_get_completions_and_man_gets_pages() {
 }
 
 #[test]
-fn a_typing_mistake_is_answered_with_what_was_meant() {
+fn a_mistyped_command_or_flag_gets_a_suggestion() {
     for (args, meant) in [
         (&["pubish"][..], "'publish'"),
         (&["queue", "lst"], "'list'"),
@@ -436,7 +436,7 @@ fn a_second_broker_on_the_same_directory_is_refused_and_an_injected_port_only_wa
 }
 
 #[test]
-fn a_directory_that_cannot_be_used_is_named_with_what_to_do() {
+fn an_unusable_data_directory_is_reported_with_a_remedy() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let file = directory.path().join("file");
     fs::write(&file, "").expect("the directory is ours");
@@ -468,7 +468,7 @@ fn a_directory_that_cannot_be_used_is_named_with_what_to_do() {
 }
 
 #[test]
-fn a_data_directory_of_somebody_else_is_named_as_a_whole() {
+fn a_data_directory_without_permissions_gets_a_recursive_chown_or_chmod_hint() {
     const NOBODY: u32 = 65_534;
     let directory = tempfile::tempdir().expect("a temporary directory");
     let rights = |path: &Path, mode| {
@@ -538,7 +538,7 @@ fn flags_win_over_variables_and_variables_over_the_file() {
 }
 
 #[test]
-fn sigterm_ends_the_broker_with_0_and_nothing_acknowledged_is_lost() {
+fn sigterm_exits_with_0_and_loses_no_acknowledged_message() {
     let mut broker = Broker::start(&[]);
     let address = broker.address;
     let (first, begun) = mpsc::channel();
@@ -631,7 +631,7 @@ fn an_empty_directory_is_small_and_a_message_survives_a_kill() {
 }
 
 #[test]
-fn four_consumers_in_two_groups_see_every_message_once_a_group() {
+fn each_of_two_groups_receives_every_message_once() {
     const MESSAGES: usize = 40;
     let broker = Broker::start(&[]);
     run_ok(&broker, &["queue", "create", "orders"]);

@@ -58,7 +58,7 @@ fn overlaps_on_a_slow_disk(mode: &str) -> bool {
 }
 
 #[test]
-fn a_test_can_force_each_way_of_committing() {
+fn the_test_variable_forces_inline_or_overlapped_commits() {
     assert!(overlaps_on_a_slow_disk(""), "without a value the broker decides");
     assert!(!overlaps_on_a_slow_disk("inline"));
 

@@ -22,7 +22,7 @@ fn group(broker: &Broker, name: &str) -> Value {
     json_lines(broker, &["group", "info", name, "-q", "orders", "--json"]).remove(0)
 }
 
-fn recorded(broker: &Broker, action: &str) -> Vec<Value> {
+fn audit_records(broker: &Broker, action: &str) -> Vec<Value> {
     json_lines(broker, &["audit", "--json"])
         .into_iter()
         .filter(|record| record["action"] == action)
@@ -85,7 +85,7 @@ fn a_group_has_its_own_options_until_it_inherits_again() {
         (&json!("5/s"), &json!(["max_deliveries", "max_in_flight"]))
     );
 
-    let record = recorded(&broker, "group.update")
+    let record = audit_records(&broker, "group.update")
         .into_iter()
         .find(|record| record["changes"][2]["after"] == "inherit");
     assert_eq!(
@@ -139,7 +139,7 @@ fn a_resume_names_the_pauses_that_remain_and_repeating_is_no_error() {
     }
 
     assert_eq!(
-        (recorded(&broker, "queue.pause").len(), recorded(&broker, "queue.resume").len()),
+        (audit_records(&broker, "queue.pause").len(), audit_records(&broker, "queue.resume").len()),
         (1, 0)
     );
     let said = run_ok(&broker, &words("group pause crm -q orders --for 1h"));
@@ -177,7 +177,7 @@ fn a_resume_names_the_pauses_that_remain_and_repeating_is_no_error() {
 }
 
 #[test]
-fn a_pause_ends_by_itself_and_goes_with_its_group() {
+fn a_pause_ends_on_expiry_or_group_deletion_but_not_on_seek() {
     let broker = with_groups();
     run_ok(&broker, &words("group pause crm -q orders"));
     contains_all(
@@ -212,7 +212,7 @@ fn a_pause_outlives_a_kill_stops_only_its_group_and_a_resume_wakes_its_consumer(
 }
 
 #[test]
-fn the_limits_and_retry_rules_of_a_group_outlive_a_kill_and_reach_no_other_group() {
+fn group_options_survive_a_kill_and_affect_no_other_group() {
     let mut broker = with_groups();
     run_ok(&broker, &words("queue update orders --retry-backoff none --visibility-timeout 1h"));
     run_ok(
@@ -242,7 +242,7 @@ fn the_limits_and_retry_rules_of_a_group_outlive_a_kill_and_reach_no_other_group
 }
 
 #[test]
-fn a_burst_of_a_queue_a_group_or_a_lane_comes_at_once_and_is_stored() {
+fn bursts_of_queues_groups_and_lanes_are_delivered_at_once_and_persist() {
     let mut broker = Broker::start(&[]);
     for line in [
         "queue create slow --rate 1/m --burst 2",

@@ -20,7 +20,7 @@ fn entries(folder: &std::path::Path) -> usize {
 }
 
 #[test]
-fn the_demo_has_a_past_ignores_the_users_settings_and_leaves_nothing() {
+fn the_demo_starts_with_history_ignores_user_settings_and_removes_its_data() {
     let own = tempfile::tempdir().expect("a temporary directory");
     let own_data = own.path().to_str().expect("a path in UTF-8");
     let settings = [

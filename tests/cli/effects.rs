@@ -29,7 +29,7 @@ fn fetch(raw: &mut Raw, group: &str, max: u32) -> Vec<wire::Delivered> {
     raw.ask::<wire::Fetched>(Opcode::Fetch, &fetch, Opcode::Fetched).messages
 }
 
-fn recorded(broker: &Broker, action: &str) -> Vec<Value> {
+fn audit_records(broker: &Broker, action: &str) -> Vec<Value> {
     json_lines(broker, &["audit", "--json"])
         .into_iter()
         .filter(|record| record["action"] == action)
@@ -52,14 +52,14 @@ fn a_deletion_of_a_group_counts_its_messages_and_a_dry_run_changes_nothing() {
         "group billing of orders would be deleted\nit would drop 8 messages that it has not \
          settled; the queue would remove 4 messages\n"
     );
-    assert_eq!((info(), recorded(&broker, "group.delete")), (before, Vec::new()));
+    assert_eq!((info(), audit_records(&broker, "group.delete")), (before, Vec::new()));
     assert_eq!(
         run_ok(&broker, &["group", "delete", "billing", "-q", "orders"]),
         "group billing of orders is deleted\nit drops 8 messages that it has not settled; the \
          queue removes 4 messages\n"
     );
     assert_eq!(
-        recorded(&broker, "group.delete")[0]["changes"],
+        audit_records(&broker, "group.delete")[0]["changes"],
         json!([count("dropped", "8"), count("removed", "4")])
     );
 
@@ -72,7 +72,7 @@ fn a_deletion_of_a_group_counts_its_messages_and_a_dry_run_changes_nothing() {
 }
 
 #[test]
-fn a_seek_counts_what_it_skips_and_what_comes_again() {
+fn a_seek_counts_skipped_and_redelivered_messages() {
     let broker = Broker::start(&[]);
     let mut raw = with_backlog(&broker);
     let seek = |group, from, more: &[&str]| {
@@ -90,29 +90,29 @@ fn a_seek_counts_what_it_skips_and_what_comes_again() {
 
     contains_all(&seek("billing", "end", &[]), &["drops 8 messages", "removes 4 messages"]);
     assert_eq!(raw.info("orders").depth, 4);
-    assert_eq!(recorded(&broker, "group.seek")[0]["changes"][1], count("dropped", "8"));
+    assert_eq!(audit_records(&broker, "group.seek")[0]["changes"][1], count("dropped", "8"));
 }
 
 #[test]
-fn a_group_stays_while_it_holds_a_lease_and_its_expiry_is_recorded_with_the_count() {
+fn a_group_expires_only_without_leases_and_the_expiry_is_audited() {
     let broker = Broker::start(&[]);
     let mut raw = with_backlog(&broker);
     run_ok(&broker, &["queue", "update", "orders", "--group-expiry", "1ms"]);
     until("the group without a lease expires", || raw.info("orders").groups.len() < 2);
     assert_eq!(raw.info("orders").groups[0].name, "billing");
-    let expired = recorded(&broker, "group.delete").remove(0);
+    let expired = audit_records(&broker, "group.delete").remove(0);
     assert_eq!(
         (&expired["who"], &expired["changes"]),
         (&json!("broker"), &json!([count("dropped", "4")]))
     );
     drop(raw);
     until("the other group expires without its lease", || {
-        recorded(&broker, "group.delete").len() == 2
+        audit_records(&broker, "group.delete").len() == 2
     });
 }
 
 #[test]
-fn an_update_says_which_stored_messages_it_does_not_reach_or_removes() {
+fn an_option_update_notes_its_effect_on_stored_messages() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     raw.publish_payloads("orders", &[&b"x"[..]; 3]);

@@ -54,7 +54,7 @@ fn kinds(broker: &Broker) -> Value {
 }
 
 #[test]
-fn kinds_are_counted_over_many_steps_and_one_is_listed_redriven_or_purged() {
+fn dead_letters_are_counted_listed_redriven_and_purged_by_error_kind() {
     let broker = Broker::start(&[]);
     // The region is the same within each step of 1,000.
     let error = |n: usize| {
@@ -123,7 +123,7 @@ fn the_printed_command_works_in_a_shell_whatever_the_error_is() {
 }
 
 #[test]
-fn the_printed_command_goes_to_the_broker_that_was_asked() {
+fn the_printed_command_repeats_the_broker_flag() {
     let broker = Broker::start(&[]);
     reject(&broker, &["not today".to_owned()]);
     let address = broker.broker();

@@ -38,7 +38,7 @@ fn with_bytes(broker: &Broker, args: &[&str], input: &[u8]) -> Output {
 }
 
 #[test]
-fn lines_are_the_same_messages_in_every_form() {
+fn stdin_lines_publish_the_same_messages_in_every_encoding() {
     let broker = Broker::start(&[]);
     run_ok(&broker, &["schema", "register", "orders", "-p", &data("order.proto"), "-m", "t.Order"]);
     for (queue, member) in [("orders", "body"), ("plain", "payload_text")] {
@@ -69,7 +69,7 @@ fn lines_are_the_same_messages_in_every_form() {
 }
 
 #[test]
-fn a_text_that_is_no_utf_8_is_named_with_its_line_and_what_to_do() {
+fn invalid_utf_8_is_reported_with_its_line_and_a_remedy() {
     let broker = Broker::start(&[]);
     let refused = with_bytes(&broker, &["publish", "plain"], b"one\nK\xe4se\nthree\n");
     assert_eq!(refused.status.code(), Some(1));
@@ -84,7 +84,7 @@ fn a_text_that_is_no_utf_8_is_named_with_its_line_and_what_to_do() {
 }
 
 #[test]
-fn a_line_that_is_longer_than_a_message_can_be_is_refused_and_the_next_one_goes_in() {
+fn an_oversized_line_is_refused_and_the_next_line_is_published() {
     let broker = Broker::start(&[]);
     let input = ["x".repeat(17 << 20).as_str(), "short"].join("\n");
     let refused = with_bytes(&broker, &["publish", "plain"], input.as_bytes());
@@ -97,7 +97,7 @@ fn a_line_that_is_longer_than_a_message_can_be_is_refused_and_the_next_one_goes_
 }
 
 #[test]
-fn settings_and_tokens_are_read_in_every_form() {
+fn settings_and_token_files_are_read_in_every_encoding() {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let write = |name: &str, bytes: &[u8]| {
         let path = folder.path().join(name);
@@ -125,7 +125,7 @@ fn settings_and_tokens_are_read_in_every_form() {
 }
 
 #[test]
-fn one_reason_is_told_once_with_the_lines_that_it_is_about() {
+fn a_repeated_error_is_printed_once_with_its_line_ranges() {
     let broker = Broker::start(&[]);
     run_ok(&broker, &["schema", "register", "orders", "-p", &data("order.proto"), "-m", "t.Order"]);
     let lines = "{\"idd\": 1}\n".repeat(500) + "{\"id\": \"a\"}\n" + &"{\"idd\": 1}\n".repeat(500);
@@ -155,7 +155,7 @@ fn one_reason_is_told_once_with_the_lines_that_it_is_about() {
 }
 
 #[test]
-fn an_address_that_is_none_is_answered_with_one() {
+fn a_malformed_address_gets_a_corrected_suggestion() {
     let broker = Broker::start(&[]);
     let port = broker.address.port().to_string();
     for (given, write) in [
@@ -177,7 +177,7 @@ fn an_address_that_is_none_is_answered_with_one() {
 }
 
 #[test]
-fn health_asks_the_broker_that_has_the_same_variables_and_then_that_of_the_other_commands() {
+fn health_prefers_the_bind_variable_over_the_broker_variable() {
     let broker = Broker::start(&["--bind", "127.0.0.3"]);
     let port = broker.http.port().to_string();
     let health = |variables: &[(&str, &str)]| {

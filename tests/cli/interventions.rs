@@ -8,7 +8,7 @@ use crate::support::cli::{contains_all, fails, json_lines, run_ok, words};
 use crate::support::patience::until;
 use crate::support::raw::{Raw, header};
 
-const PATIENT: &[&str] = &["--visibility-timeout", "1h", "--retry-backoff", "1h..1h"];
+const LONG_TIMEOUTS: &[&str] = &["--visibility-timeout", "1h", "--retry-backoff", "1h..1h"];
 
 fn publish(broker: &Broker, keys: impl IntoIterator<Item = impl ToString>) {
     let item = |key: String| wire::PublishItem {
@@ -52,8 +52,8 @@ fn fields(objects: &[Value], names: &[&str]) -> Value {
 }
 
 #[test]
-fn a_list_says_who_holds_a_message_since_when_and_why_another_has_failed() {
-    let broker = Broker::start(PATIENT);
+fn message_list_shows_the_consumer_the_lease_time_and_the_last_error() {
+    let broker = Broker::start(LONG_TIMEOUTS);
     publish(&broker, ["ada", "bob", "ada"]);
     let mut worker = consumer(&broker, "billing", 10);
     let delivered = worker.take(2);
@@ -91,8 +91,8 @@ fn a_list_says_who_holds_a_message_since_when_and_why_another_has_failed() {
 }
 
 #[test]
-fn a_message_is_shown_with_each_way_in_which_it_has_failed_until_it_is_settled() {
-    let broker = Broker::start(PATIENT);
+fn message_show_lists_each_failure_until_the_message_is_settled() {
+    let broker = Broker::start(LONG_TIMEOUTS);
     run_ok(&broker, &words("queue create orders"));
     run_ok(&broker, &words("group create audit -q orders"));
     publish(&broker, ["ada"]);
@@ -167,8 +167,8 @@ fn a_message_is_shown_with_each_way_in_which_it_has_failed_until_it_is_settled()
 }
 
 #[test]
-fn a_hanging_handler_loses_its_message_for_good_and_nothing_else_changes() {
-    let mut broker = Broker::start(PATIENT);
+fn drop_reject_and_retry_end_a_lease_durably_and_affect_only_their_group() {
+    let mut broker = Broker::start(LONG_TIMEOUTS);
     run_ok(&broker, &words("queue create orders --max-in-flight 1 --on-failure retry-forever"));
     run_ok(&broker, &words("group create audit -q orders"));
     publish(&broker, ["ada"; 4]);
@@ -218,8 +218,8 @@ fn a_hanging_handler_loses_its_message_for_good_and_nothing_else_changes() {
 }
 
 #[test]
-fn a_change_that_does_not_apply_says_why_and_changes_nothing() {
-    let broker = Broker::start(PATIENT);
+fn an_intervention_in_the_wrong_state_is_explained_and_changes_nothing() {
+    let broker = Broker::start(LONG_TIMEOUTS);
     run_ok(&broker, &words("queue create orders"));
     run_ok(&broker, &words("group create billing -q orders"));
     publish(&broker, ["", ""]);
@@ -282,8 +282,8 @@ fn a_change_that_does_not_apply_says_why_and_changes_nothing() {
 }
 
 #[test]
-fn an_ack_that_is_being_written_wins() {
-    let broker = Broker::start(PATIENT);
+fn a_reject_after_an_uncommitted_ack_is_refused() {
+    let broker = Broker::start(LONG_TIMEOUTS);
     publish(&broker, [""]);
     let mut worker = consumer(&broker, "billing", 1);
     let ack =
@@ -302,8 +302,8 @@ fn an_ack_that_is_being_written_wins() {
 }
 
 #[test]
-fn lists_and_searches_go_on_over_pages_and_groups() {
-    let broker = Broker::start(PATIENT);
+fn message_list_and_show_continue_across_pages_and_groups() {
+    let broker = Broker::start(LONG_TIMEOUTS);
     run_ok(&broker, &words("queue create orders"));
     run_ok(&broker, &words("group create mail -q orders"));
     publish(&broker, [""; 2_100]);
@@ -332,7 +332,7 @@ fn lists_and_searches_go_on_over_pages_and_groups() {
 
 #[test]
 fn a_detached_lease_keeps_the_name_of_its_client_while_others_come_and_go() {
-    let broker = Broker::start(PATIENT);
+    let broker = Broker::start(LONG_TIMEOUTS);
     publish(&broker, [""]);
     let fetch = wire::Fetch {
         queue: "orders".to_owned(),

@@ -7,7 +7,7 @@ use crate::support::cli::{data, json_lines, run_ok, words};
 use crate::support::http::ask;
 
 #[test]
-fn an_object_of_the_command_line_has_all_that_rest_has() {
+fn json_output_has_every_field_of_the_rest_object() {
     let broker = Broker::start(&[]);
     run_ok(
         &broker,

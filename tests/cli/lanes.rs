@@ -62,7 +62,7 @@ fn the_largest_lanes_are_listed_for_one_group_or_for_all() {
 }
 
 #[test]
-fn a_list_says_that_delayed_messages_fill_lanes() {
+fn lane_list_notes_that_delayed_messages_count_toward_lane_limits() {
     let broker = Broker::start(&["--lane-max-messages", "1"]);
     run_ok(&broker, &words("publish mails --lane a --delay 1h later"));
     contains_all(
@@ -72,7 +72,7 @@ fn a_list_says_that_delayed_messages_fill_lanes() {
 }
 
 #[test]
-fn a_count_of_many_turns_finds_the_largest_lanes_and_those_with_an_exception() {
+fn lane_list_finds_the_largest_and_the_paused_among_thousands_of_lanes() {
     let broker = Broker::start(&[]);
     publish(
         &mut Raw::hello(broker.address),
@@ -90,7 +90,7 @@ fn a_count_of_many_turns_finds_the_largest_lanes_and_those_with_an_exception() {
 }
 
 #[test]
-fn an_exception_of_a_group_wins_over_one_for_all_groups() {
+fn a_groups_lane_override_wins_over_the_queues() {
     let broker = Broker::start(&[]);
     for line in [
         "queue create mails --lane-max-in-flight 5 --lane-rate 9/s",
@@ -203,7 +203,7 @@ fn streams_dead_letters_long_names_and_too_many_exceptions_are_refused() {
 }
 
 #[test]
-fn a_lane_from_an_enum_or_an_integer_is_found_by_what_people_write() {
+fn lane_commands_accept_enum_names_and_normalize_integers() {
     let broker = Broker::start(&["--visibility-timeout", "1h"]);
     let mut raw = Raw::hello(broker.address);
     let run = |line: &str| run_ok(&broker, &words(line));

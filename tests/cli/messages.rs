@@ -21,7 +21,7 @@ fn info(broker: &Broker, queue: &str) -> Value {
 }
 
 #[test]
-fn a_known_idempotency_key_stores_nothing_and_says_so() {
+fn a_repeated_idempotency_key_is_reported_as_a_duplicate_and_not_stored() {
     let broker = Broker::start(&[]);
     let keyed = |body: &str| {
         json_lines(
@@ -65,7 +65,7 @@ fn lane_and_priority_are_printed_by_peek_consume_and_dlq() {
 }
 
 #[test]
-fn publish_says_when_it_has_replaced_a_delayed_message() {
+fn publish_reports_a_replaced_delayed_message() {
     let broker = Broker::start(&[]);
     let args = ["publish", "q", "--delay", "1h", "--delay-key", "k"];
     let receipt =
@@ -101,7 +101,7 @@ fn a_wrong_lane_priority_or_delay_key_is_a_usage_error() {
 }
 
 #[test]
-fn the_version_of_the_contract_is_told() {
+fn the_publish_receipt_has_the_contract_version() {
     let broker = Broker::start(&[]);
     let receipt =
         json_lines(&broker, &["publish", "-q", "plain", "--body", "x", "--json"]).remove(0);
@@ -184,7 +184,7 @@ fn atomic_lines_are_stored_all_or_none() {
 }
 
 #[test]
-fn a_nacked_message_comes_again_after_the_delay_that_was_given() {
+fn a_nack_uses_its_delay_flag_or_else_the_queues_backoff() {
     let broker = Broker::start(&[]);
     run_ok(&broker, &["queue", "create", "jobs", "--retry-backoff", "1h..2h"]);
     run_ok(&broker, &["publish", "-q", "jobs", "--body", "x"]);
@@ -222,7 +222,7 @@ fn from_decides_where_a_new_group_begins_and_is_ignored_for_one_that_exists() {
 }
 
 #[test]
-fn what_does_not_go_together_is_wrong_usage() {
+fn conflicting_or_malformed_flags_are_usage_errors() {
     let broker = Broker::start(&[]);
     for (args, part) in [
         (&["consume", "-q", "q", "--ack", "--nack"][..], "cannot be used with"),
@@ -263,7 +263,7 @@ fn what_does_not_go_together_is_wrong_usage() {
 }
 
 #[test]
-fn a_rejected_message_goes_where_the_queue_sends_failures() {
+fn a_rejected_message_follows_the_on_failure_option() {
     let broker = Broker::start(&[]);
     for (queue, on_failure, letters) in [("kept", "dlq", 1), ("gone", "drop", 0)] {
         run_ok(&broker, &["queue", "create", queue, "--on-failure", on_failure]);
@@ -290,7 +290,7 @@ fn a_rejected_message_goes_where_the_queue_sends_failures() {
 }
 
 #[test]
-fn a_message_that_is_left_stays_leased_after_the_command_has_ended() {
+fn consume_leave_keeps_the_lease_after_the_command_exits() {
     let broker = Broker::start(&[]);
     run_ok(&broker, &["queue", "create", "held", "--visibility-timeout", "1h"]);
     let lines = with_stdin(&broker, &["publish", "-q", "held"], "a\nb\n");
@@ -320,7 +320,7 @@ fn a_message_that_is_left_stays_leased_after_the_command_has_ended() {
 }
 
 #[test]
-fn a_tail_shows_what_comes_and_leaves_no_trace() {
+fn a_tail_prints_new_messages_without_a_group_or_lease() {
     let broker = Broker::start(&[]);
     for (queue, mode) in [("jobs", "queue"), ("events", "stream")] {
         run_ok(&broker, &["queue", "create", queue, "--mode", mode]);
@@ -353,7 +353,7 @@ fn a_tail_shows_what_comes_and_leaves_no_trace() {
 }
 
 #[test]
-fn a_reader_of_a_stream_begins_where_it_is_told_and_leaves_nothing_behind() {
+fn a_stream_reader_starts_at_from_and_creates_no_group() {
     let broker = Broker::start(&[]);
     run_ok(&broker, &["queue", "create", "events", "--mode", "stream"]);
     let lines: String = (0..300).map(|number| format!("m{number}\n")).collect();
@@ -421,7 +421,7 @@ fn a_delayed_message_has_no_seq_yet_and_comes_when_it_is_due() {
 }
 
 #[test]
-fn an_expired_message_becomes_a_dead_letter_where_the_queue_says_so() {
+fn on_expiry_dlq_dead_letters_an_expired_message() {
     let broker = Broker::start(&[]);
     run_ok(&broker, &["queue", "create", "q", "--on-expiry", "dlq"]);
     run_ok(&broker, &["group", "create", "g", "-q", "q"]);
@@ -431,7 +431,7 @@ fn an_expired_message_becomes_a_dead_letter_where_the_queue_says_so() {
 }
 
 #[test]
-fn an_invalid_message_may_go_to_the_dead_letters_and_the_receipt_says_so() {
+fn on_invalid_dlq_dead_letters_the_message_and_the_receipt_reports_it() {
     let broker = Broker::start(&[]);
     run_ok(&broker, &["queue", "create", "legacy", "--on-invalid", "dlq"]);
     run_ok(

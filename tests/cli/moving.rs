@@ -27,7 +27,7 @@ fn load(broker: &Broker, args: &str, bytes: impl AsRef<[u8]>) -> Output {
     command.spawn().expect("the binary starts").finish()
 }
 
-fn said(output: &Output, exit: i32) -> String {
+fn expect_exit(output: &Output, exit: i32) -> String {
     let said = stdout(output) + &stderr(output);
     assert_eq!(output.status.code(), Some(exit), "{said}");
     said
@@ -44,7 +44,7 @@ fn messages(dump: &str) -> Vec<Value> {
 /// A broker whose queue `old` has messages with the payloads `0`, `1` and so on, and its dump.
 fn numbered(count: usize) -> (Broker, String) {
     let broker = Broker::start(&[]);
-    said(
+    expect_exit(
         &with_stdin(
             &broker,
             &["publish", "old"],
@@ -57,7 +57,7 @@ fn numbered(count: usize) -> (Broker, String) {
 }
 
 #[test]
-fn a_load_keeps_all_of_a_message_whatever_the_defaults_of_its_queue_and_the_form_of_the_file() {
+fn a_load_preserves_every_message_field_despite_queue_defaults_and_file_encoding() {
     let old = Broker::start(&[]);
     let new = Broker::start(&["--delay", "1h", "--message-ttl", "2h"]);
     run(
@@ -91,7 +91,7 @@ fn a_load_keeps_all_of_a_message_whatever_the_defaults_of_its_queue_and_the_form
     ];
     for (number, form) in forms.into_iter().enumerate() {
         assert_eq!(
-            said(&load(&new, &format!("q{number}"), form), 0),
+            expect_exit(&load(&new, &format!("q{number}"), form), 0),
             format!("loaded 4 messages into queue q{number}\n")
         );
         assert_eq!(
@@ -104,14 +104,14 @@ fn a_load_keeps_all_of_a_message_whatever_the_defaults_of_its_queue_and_the_form
 }
 
 #[test]
-fn a_message_that_was_due_replaces_no_message_that_waits_under_its_key() {
+fn loading_a_due_message_does_not_replace_a_delayed_one_with_its_key() {
     let broker = Broker::start(&[]);
     run(&broker, "publish old due --delay-key k");
     run(&broker, "publish busy waiting --delay-key k --delay 1d");
     let dump = run(&broker, "queue dump old");
     for (queue, delay_keys) in [("busy", json!([null, "k"])), ("empty", json!(["k"]))] {
         assert_eq!(
-            said(&load(&broker, queue, &dump), 0),
+            expect_exit(&load(&broker, queue, &dump), 0),
             format!("loaded 1 message into queue {queue}\n")
         );
         let loaded = messages(&run(&broker, &format!("queue dump {queue}")));
@@ -123,7 +123,7 @@ fn a_message_that_was_due_replaces_no_message_that_waits_under_its_key() {
 }
 
 #[test]
-fn a_refused_load_stops_at_its_message_and_goes_on_without_duplicates() {
+fn a_refused_load_stops_and_can_be_resumed_without_duplicates() {
     let (broker, dump) = numbered(2_100);
     for (queue, go_on, outcome) in [
         ("skipped", " --skip 1234", "loaded 866 messages"),
@@ -131,11 +131,14 @@ fn a_refused_load_stops_at_its_message_and_goes_on_without_duplicates() {
     ] {
         run(&broker, &format!("queue create {queue} --max-messages 1234"));
         contains_all(
-            &said(&load(&broker, queue, &dump), 1),
+            &expect_exit(&load(&broker, queue, &dump), 1),
             &["queue-full", "message 1235 of the dump", "again with --skip 1234"],
         );
         run(&broker, &format!("queue update {queue} --max-messages 5000"));
-        contains_all(&said(&load(&broker, &format!("{queue}{go_on}"), &dump), 0), &[outcome]);
+        contains_all(
+            &expect_exit(&load(&broker, &format!("{queue}{go_on}"), &dump), 0),
+            &[outcome],
+        );
         assert_eq!(
             messages(&run(&broker, &format!("queue dump {queue}"))),
             messages(&dump),
@@ -146,9 +149,9 @@ fn a_refused_load_stops_at_its_message_and_goes_on_without_duplicates() {
     // A load takes only half of the idempotency keys, and does not guess what an earlier load did
     // beyond them.
     run(&broker, "queue create small --dedup-max-keys 10");
-    contains_all(&said(&load(&broker, "small", &dump), 0), &["loaded 2100 messages"]);
+    contains_all(&expect_exit(&load(&broker, "small", &dump), 0), &["loaded 2100 messages"]);
     contains_all(
-        &said(&load(&broker, "small", &dump), 1),
+        &expect_exit(&load(&broker, "small", &dump), 1),
         &["an earlier load has stored the first 5 messages", "--skip"],
     );
     run(&broker, "publish small x --idempotency-key x");
@@ -156,7 +159,7 @@ fn a_refused_load_stops_at_its_message_and_goes_on_without_duplicates() {
 }
 
 #[test]
-fn a_file_that_is_no_whole_dump_loads_nothing_and_the_error_names_the_cause() {
+fn a_truncated_or_malformed_dump_loads_nothing_and_names_the_cause() {
     let (broker, dump) = numbered(3);
     let lines: Vec<_> = dump.lines().collect();
     let peeked = run(&broker, "peek old");
@@ -171,39 +174,42 @@ fn a_file_that_is_no_whole_dump_loads_nothing_and_the_error_names_the_cause() {
         (dump.replace('\n', "\r"), "its lines end in CR alone"),
         (peeked.clone(), "line 1 is not a dump header"),
     ] {
-        contains_all(&said(&load(&broker, "new", file), 1), &[cause, "nothing was loaded"]);
+        contains_all(&expect_exit(&load(&broker, "new", file), 1), &[cause, "nothing was loaded"]);
     }
 
     fails(&broker, 1, &words("queue info new"));
     contains_all(
-        &said(&with_stdin(&broker, &words("queue load new"), &lines[..4].join("\n")), 1),
+        &expect_exit(&with_stdin(&broker, &words("queue load new"), &lines[..4].join("\n")), 1),
         &["cut off at line 4"],
     );
     for envelopes in [&peeked, &dump] {
         contains_all(
-            &said(&with_stdin(&broker, &words("publish other"), envelopes), 0),
+            &expect_exit(&with_stdin(&broker, &words("publish other"), envelopes), 0),
             &["warning", "qwer-q queue load"],
         );
     }
 }
 
 #[test]
-fn groups_dead_letters_contracts_and_expired_messages_are_reported() {
+fn dump_and_load_report_settled_dead_expired_and_invalid_messages() {
     let (broker, dump) = numbered(3);
     run(&broker, "group create slow -q old");
     run(&broker, "group create fast -q old");
     run(&broker, "consume old -g fast -n 1 --reject wrong");
     contains_all(
-        &said(&broker.run(&words("queue dump old")), 0),
+        &expect_exit(&broker.run(&words("queue dump old")), 0),
         &["the group fast has settled 1 message"],
     );
     assert_eq!(messages(&run(&broker, "queue dump old -g fast")), messages(&dump)[1..]);
 
     let dead = run(&broker, "queue dump old.dlq");
     contains_all(&dead, &["qwerq-reason", "rejected"]);
-    contains_all(&said(&load(&broker, "new.dlq", &dead), 1), &["only the broker writes to it"]);
     contains_all(
-        &said(&load(&broker, "new", &dead), 0),
+        &expect_exit(&load(&broker, "new.dlq", &dead), 1),
+        &["only the broker writes to it"],
+    );
+    contains_all(
+        &expect_exit(&load(&broker, "new", &dead), 0),
         &["loaded 1 message", "warning", "qwerq-reason"],
     );
 
@@ -212,7 +218,10 @@ fn groups_dead_letters_contracts_and_expired_messages_are_reported() {
         "\"expires_at\":\"2020-01-01T00:00:00Z\",\"payload_base64",
         1,
     );
-    contains_all(&said(&load(&broker, "aged", expired), 0), &["loaded 2 messages", "1 expired"]);
+    contains_all(
+        &expect_exit(&load(&broker, "aged", expired), 0),
+        &["loaded 2 messages", "1 expired"],
+    );
 
     let proto = tempfile::Builder::new().suffix(".proto").tempfile().expect("a temporary file");
     std::fs::write(&proto, "syntax = \"proto3\"; message A { bool b = 1; }")
@@ -230,18 +239,18 @@ fn groups_dead_letters_contracts_and_expired_messages_are_reported() {
         ],
     );
     contains_all(
-        &said(&load(&broker, "typed", &dump), 1),
+        &expect_exit(&load(&broker, "typed", &dump), 1),
         &["schema-violation", "to leave that message out, use --skip 1"],
     );
     run(&broker, "queue update typed --on-invalid dlq");
-    contains_all(&said(&load(&broker, "typed", &dump), 0), &["3 to the dead letter queue"]);
+    contains_all(&expect_exit(&load(&broker, "typed", &dump), 0), &["3 to the dead letter queue"]);
 }
 
 #[test]
-fn peek_lists_delayed_messages_by_due_time_and_cancel_says_whether_there_was_one() {
+fn delayed_messages_are_listed_by_due_time_and_cancelled_once() {
     let broker = Broker::start(&[]);
     let numbers: Vec<_> = (0..600).map(|number| number.to_string()).collect();
-    said(&with_stdin(&broker, &words("publish q --delay 2d"), &numbers.join("\n")), 0);
+    expect_exit(&with_stdin(&broker, &words("publish q --delay 2d"), &numbers.join("\n")), 0);
     run(&broker, "publish q first --delay 1d --delay-key order-17");
     let listed = json_lines(&broker, &words("peek q --delayed -n 1000"));
     assert!(

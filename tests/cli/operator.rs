@@ -153,7 +153,7 @@ fn every_option_is_set_shown_changed_and_kept() {
 }
 
 #[test]
-fn what_cannot_be_undone_needs_yes_where_nobody_can_be_asked() {
+fn purge_and_delete_need_yes_without_a_terminal() {
     let broker = Broker::start(&[]);
     publish(&broker, "jobs", "a\nb\n");
     for (verb, deed) in
@@ -184,7 +184,7 @@ fn what_cannot_be_undone_needs_yes_where_nobody_can_be_asked() {
 }
 
 #[test]
-fn a_deleted_queue_leaves_its_dead_letters_unless_they_are_meant_too() {
+fn deleting_a_queue_keeps_its_dead_letters_without_the_flag() {
     let broker = Broker::start(&[]);
     let with_a_letter = || {
         publish(&broker, "jobs", "a\n");
@@ -223,7 +223,7 @@ fn a_deleted_queue_leaves_its_dead_letters_unless_they_are_meant_too() {
 }
 
 #[test]
-fn groups_begin_where_they_are_told_and_are_listed_and_deleted() {
+fn groups_are_created_at_a_position_listed_and_deleted() {
     let broker = Broker::start(&[]);
     publish(&broker, "orders", "a\nb\nc\n");
     for (name, from, lag) in [
@@ -276,7 +276,7 @@ fn groups_begin_where_they_are_told_and_are_listed_and_deleted() {
 }
 
 #[test]
-fn peek_shows_and_takes_nothing() {
+fn peek_prints_messages_without_leasing_them() {
     let broker = Broker::start(&[]);
     let lines: String = (0..300).map(|number| format!("m{number}\n")).collect();
     publish(&broker, "plain", &lines);
@@ -360,7 +360,7 @@ fn rejected() -> Broker {
 }
 
 #[test]
-fn dead_letters_say_why_and_are_chosen_by_what_they_say() {
+fn dlq_list_shows_failure_details_and_filters_by_them() {
     let broker = rejected();
     let all = letters(&broker, &[]);
     assert_eq!(all.len(), 3);
@@ -412,7 +412,7 @@ fn dead_letters_say_why_and_are_chosen_by_what_they_say() {
 }
 
 #[test]
-fn dead_letters_go_back_to_their_group_or_elsewhere_or_away() {
+fn dead_letters_are_redriven_to_their_group_or_another_queue_or_purged() {
     let broker = rejected();
     let id = letters(&broker, &[])[1]["id"].as_str().expect("an id").to_owned();
     assert_eq!(
@@ -461,7 +461,7 @@ fn dead_letters_go_back_to_their_group_or_elsewhere_or_away() {
 }
 
 #[test]
-fn a_dead_letter_that_is_refused_stays_and_the_command_fails() {
+fn a_refused_redrive_keeps_the_dead_letter_and_exits_with_1() {
     let broker = rejected();
     let file = broker.data().with_file_name("other.proto");
     std::fs::write(&file, "syntax = \"proto3\"; package t; message Other { int32 id = 1; }")
@@ -491,7 +491,7 @@ fn a_dead_letter_that_is_refused_stays_and_the_command_fails() {
 }
 
 #[test]
-fn bulk_work_on_dead_letters_goes_on_until_all_is_done() {
+fn redrive_and_purge_continue_through_all_pages() {
     const LETTERS: usize = 2500;
     let broker = Broker::start(&[]);
     let lines: String = (0..LETTERS).map(|number| format!("m{number}\n")).collect();
@@ -517,7 +517,7 @@ fn bulk_work_on_dead_letters_goes_on_until_all_is_done() {
 }
 
 #[test]
-fn queues_are_listed_at_once_or_in_parts() {
+fn the_queue_list_is_paged_and_filtered_by_mode_and_name() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     for name in ["b", "a", "log", "orders.eu"] {

@@ -45,7 +45,7 @@ impl Publisher {
         }
     }
 
-    fn says(&mut self, line: &str) {
+    fn write_line(&mut self, line: &str) {
         self.stdin.write_all(line.as_bytes()).expect("it reads");
     }
 
@@ -56,48 +56,48 @@ impl Publisher {
     }
 
     /// Its pipe goes on for as long as it reads; its exit code and what it said aside.
-    fn ends_while_fed(mut self) -> (Option<i32>, String) {
+    fn feed_until_exit(mut self) -> (Option<i32>, String) {
         std::thread::spawn(move || while self.stdin.write_all(b"one more\n").is_ok() {});
         // Nobody must wait for room in a pipe that is not read.
         std::thread::spawn(move || std::io::copy(&mut self.stdout, &mut std::io::sink()));
-        ended(self.child)
+        wait_for_exit(self.child)
     }
 
     /// The pipe is closed.
-    fn ends(self) -> (Option<i32>, String) {
+    fn close_and_wait(self) -> (Option<i32>, String) {
         drop(self.stdin);
-        ended(self.child)
+        wait_for_exit(self.child)
     }
 }
 
-fn ended(mut child: Child) -> (Option<i32>, String) {
+fn wait_for_exit(mut child: Child) -> (Option<i32>, String) {
     let output = child.finish();
     (output.status.code(), stderr(&output))
 }
 
 /// An address behind which the broker is, until its connections are cut.
-struct Road {
+struct Proxy {
     address: SocketAddr,
     /// Both ends of each connection, as they are made.
     made: Receiver<[TcpStream; 2]>,
 }
 
-impl Road {
-    fn to(broker: SocketAddr) -> Road {
+impl Proxy {
+    fn to(broker: SocketAddr) -> Proxy {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let address = listener.local_addr().expect("it is bound");
         let (sender, made) = mpsc::channel();
         std::thread::spawn(move || {
             for client in listener.incoming().map_while(Result::ok) {
                 let Ok(server) = TcpStream::connect(broker) else { return };
-                carry(&client, &server);
-                carry(&server, &client);
+                forward(&client, &server);
+                forward(&server, &client);
                 if sender.send([client, server]).is_err() {
                     return;
                 }
             }
         });
-        Road { address, made }
+        Proxy { address, made }
     }
 
     /// Waits for the next connection.
@@ -114,7 +114,7 @@ fn cut(connection: [TcpStream; 2]) {
     }
 }
 
-fn carry(from: &TcpStream, to: &TcpStream) {
+fn forward(from: &TcpStream, to: &TcpStream) {
     let mut from = from.try_clone().expect("a descriptor is free");
     let mut to = to.try_clone().expect("a descriptor is free");
     std::thread::spawn(move || {
@@ -124,45 +124,45 @@ fn carry(from: &TcpStream, to: &TcpStream) {
 }
 
 #[test]
-fn a_publisher_whose_broker_is_gone_for_good_ends_with_one_error() {
+fn a_publisher_exits_with_one_error_after_its_last_reconnect_attempt() {
     let mut broker = Broker::start(&[]);
     let mut publisher = Publisher::start(broker.address, &["--reconnect-attempts", "2"]);
-    publisher.says("first\n");
+    publisher.write_line("first\n");
     publisher.receipt();
     broker.kill();
-    let (exit, said) = publisher.ends_while_fed();
+    let (exit, said) = publisher.feed_until_exit();
     assert_eq!(exit, Some(3), "{said}");
     assert_eq!(said.lines().filter(|line| line.starts_with("error: ")).count(), 1, "{said}");
     contains_all(&said, &[&broker.broker(), "after 1 messages", "next: "]);
 }
 
 #[test]
-fn a_publisher_that_may_not_come_back_ends_at_once() {
+fn a_publisher_without_reconnect_attempts_exits_when_the_broker_dies() {
     let mut broker = Broker::start(&[]);
     let mut publisher = Publisher::start(broker.address, &["--reconnect-attempts", "0"]);
-    publisher.says("first\n");
+    publisher.write_line("first\n");
     publisher.receipt();
     broker.kill();
-    let (exit, said) = publisher.ends_while_fed();
+    let (exit, said) = publisher.feed_until_exit();
     assert_eq!((exit, said.matches("error: ").count()), (Some(3), 1), "{said}");
 }
 
 #[test]
-fn a_publisher_comes_back_after_a_lost_connection_and_loses_nothing_that_was_not_on_its_way() {
+fn a_publisher_reconnects_and_publishes_later_lines() {
     let broker = Broker::start(&[]);
-    let road = Road::to(broker.address);
-    let mut publisher = Publisher::start(road.address, &[]);
-    let mut connection = road.next();
+    let proxy = Proxy::to(broker.address);
+    let mut publisher = Publisher::start(proxy.address, &[]);
+    let mut connection = proxy.next();
     for line in ["first\n", "second\n"] {
-        publisher.says(line);
+        publisher.write_line(line);
         publisher.receipt();
         cut(connection);
         // What is written before the loss is noticed may be lost with it.
-        connection = road.next();
+        connection = proxy.next();
     }
-    publisher.says("third\n");
+    publisher.write_line("third\n");
     publisher.receipt();
-    assert_eq!(publisher.ends(), (Some(0), String::new()));
+    assert_eq!(publisher.close_and_wait(), (Some(0), String::new()));
     assert_eq!(json_lines(&broker, &["peek", "-q", "q"]).len(), 3);
 }
 
@@ -193,7 +193,7 @@ fn interrupt(child: &Child) {
 fn a_consumer_ends_soon_after_ctrl_c_although_its_broker_hangs() {
     let (_broker, consumer) = consumer_of_a_broker_that_hangs();
     interrupt(&consumer);
-    let (exit, said) = ended(consumer);
+    let (exit, said) = wait_for_exit(consumer);
     // Without that it would end when it has heard nothing for two heartbeats, and say so.
     assert!(
         exit == Some(1)
@@ -211,7 +211,7 @@ fn a_second_ctrl_c_ends_a_consumer_at_once() {
     // Two signals of a kind that come together are one.
     until("the first one was taken", || !is_pending(&consumer));
     interrupt(&consumer);
-    let (exit, said) = ended(consumer);
+    let (exit, said) = wait_for_exit(consumer);
     assert!(exit == Some(1) && said.contains("interrupted"), "{exit:?}: {said}");
 }
 

@@ -20,7 +20,7 @@ fn feed(broker: &Broker, line: &str, input: &str) -> String {
 }
 
 #[test]
-fn lines_are_numbered_parts_and_show_says_how_many_have_ended() {
+fn stdin_lines_become_numbered_parts_and_show_reports_their_progress() {
     let broker = Broker::start(&[]);
     let open = "publish reports may --delay 1d --delay-key 2026/05 --parts 4";
     run(&broker, open);
@@ -75,7 +75,7 @@ fn lines_are_numbered_parts_and_show_says_how_many_have_ended() {
 }
 
 #[test]
-fn a_part_needs_the_right_to_publish_to_both_queues() {
+fn a_part_needs_the_publish_permission_for_both_queues() {
     let broker = Broker::protected(&[]);
     run(&broker, "publish reports may --delay 1d --delay-key may --parts 1");
     run(&broker, "queue create pages");

@@ -28,7 +28,7 @@ fn publish(
 }
 
 #[test]
-fn a_lane_goes_with_its_delayed_and_leased_messages_and_their_keys() {
+fn purging_a_lane_removes_its_delayed_and_leased_messages_and_their_keys() {
     let mut broker = Broker::start(&["--visibility-timeout", "1h"]);
     let mut raw = Raw::hello(broker.address);
     let with_keys = || {
@@ -77,7 +77,7 @@ fn a_lane_goes_with_its_delayed_and_leased_messages_and_their_keys() {
 }
 
 #[test]
-fn a_purge_leaves_what_is_published_after_its_first_step() {
+fn a_purge_keeps_messages_published_after_its_first_step() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     publish(&mut raw, (0..1_500).map(|_| item("acme", "", Some(3_600_000))));
@@ -102,7 +102,7 @@ fn a_purge_leaves_what_is_published_after_its_first_step() {
 }
 
 #[test]
-fn a_filter_selects_alone_or_within_a_lane() {
+fn a_purge_filter_works_alone_or_within_a_lane() {
     let broker = Broker::start(&[]);
     register(&broker, "orders", "", &[]);
     for (id, flags) in
@@ -132,7 +132,7 @@ fn a_filter_selects_alone_or_within_a_lane() {
 }
 
 #[test]
-fn a_purge_that_selects_nothing_by_mistake_is_refused() {
+fn a_purge_with_a_missing_empty_or_inapplicable_selection_is_refused() {
     let broker = Broker::start(&[]);
     run_ok(&broker, &words("queue create log --mode stream"));
     run_ok(&broker, &words("publish log kept"));

@@ -42,7 +42,7 @@ fn readable(text: &str) -> u64 {
 }
 
 /// What is left, and how much of it is leased.
-fn left(broker: &Broker) -> (u64, u64) {
+fn depth_and_in_flight(broker: &Broker) -> (u64, u64) {
     let queue = json_lines(broker, &["queue", "info", "jobs", "--json"]).remove(0);
     let number = |name: &str| queue[name].as_u64().expect("a number");
     (number("depth"), number("in_flight"))
@@ -81,32 +81,32 @@ fn head(broker: &Broker, args: &[&str], lines: usize) -> (Output, u64) {
 }
 
 #[test]
-fn what_head_does_not_show_stays_in_the_queue() {
+fn messages_that_head_does_not_read_stay_in_the_queue() {
     let broker = broker();
     let mut consumed = 0;
     for (args, lines) in [(&[][..], 1), (&[], 7), (&["-n", "50"], 3), (&["--wait", "1h"], 1)] {
         let (ended, taken) = head(&broker, args, lines);
         assert_eq!((ended.status.code(), stderr(&ended).as_str()), (Some(0), ""), "{args:?}");
         consumed += taken;
-        assert_eq!(left(&broker), (MESSAGES - consumed, 0), "{args:?}");
+        assert_eq!(depth_and_in_flight(&broker), (MESSAGES - consumed, 0), "{args:?}");
     }
 }
 
 #[test]
-fn a_reader_that_has_read_much_gets_all_and_loses_nothing_when_it_leaves() {
+fn closing_the_pipe_after_thousands_of_lines_loses_no_message() {
     const MANY: u64 = 5_000;
     let broker = Broker::start(&[]);
     let lines: String = (0..MANY).map(|number| format!("{number}\n")).collect();
     assert!(with_stdin(&broker, &["publish", "jobs"], &lines).status.success());
     let (first, taken) = head(&broker, &[], 2_000);
     assert_eq!(first.status.code(), Some(0));
-    let (depth, in_flight) = left(&broker);
+    let (depth, in_flight) = depth_and_in_flight(&broker);
     assert_eq!((depth, in_flight), (MANY - taken, 0));
     assert_eq!(
         run_ok(&broker, &["consume", "jobs", "-n", &depth.to_string()]).lines().count() as u64,
         depth
     );
-    assert_eq!(left(&broker), (0, 0));
+    assert_eq!(depth_and_in_flight(&broker), (0, 0));
 }
 
 #[test]
@@ -125,19 +125,19 @@ fn a_reader_gets_all_messages_of_one_ordering_key_in_order() {
             .map(|line| line["payload_text"].as_str())
             .eq(numbers.iter().map(|number| Some(number.as_str())))
     );
-    assert_eq!(left(&broker), (0, 0));
+    assert_eq!(depth_and_in_flight(&broker), (0, 0));
 }
 
 #[test]
-fn what_head_does_not_show_is_not_left_leased() {
+fn consume_leave_releases_messages_that_head_does_not_read() {
     let broker = broker();
     let (ended, taken) = head(&broker, &["--leave"], 2);
     assert_eq!(ended.status.code(), Some(0));
-    assert_eq!(left(&broker), (MESSAGES, taken));
+    assert_eq!(depth_and_in_flight(&broker), (MESSAGES, taken));
 }
 
 /// A consumer whose reader has read nothing for so long that many lines lie in the pipe.
-fn unread(broker: &Broker, args: &[&str]) -> Child {
+fn consumer_with_unread_output(broker: &Broker, args: &[&str]) -> Child {
     let consumer = consumer(broker, args);
     let stdout = consumer.stdout.as_ref().expect("stdout is piped");
     until("more lines are in the pipe than the first ones", || {
@@ -147,10 +147,10 @@ fn unread(broker: &Broker, args: &[&str]) -> Child {
 }
 
 #[test]
-fn what_lies_in_the_pipe_goes_back_when_its_reader_is_interrupted_too() {
+fn unread_lines_are_released_when_consumer_and_reader_are_both_interrupted() {
     loop {
         let broker = broker();
-        let mut consumer = unread(&broker, &[]);
+        let mut consumer = consumer_with_unread_output(&broker, &[]);
         let interrupted = Instant::now();
         signal(&consumer, Signal::INT);
         // A reader needs a moment to end.
@@ -160,30 +160,30 @@ fn what_lies_in_the_pipe_goes_back_when_its_reader_is_interrupted_too() {
         assert_eq!(consumer.finish().status.code(), Some(0));
         // A reader that ends later may have read everything, for all that the consumer knows.
         if is_together {
-            return assert_eq!(left(&broker), (MESSAGES, 0));
+            return assert_eq!(depth_and_in_flight(&broker), (MESSAGES, 0));
         }
     }
 }
 
 #[test]
-fn a_late_reader_s_consumer_takes_no_more_than_it_was_asked_for() {
+fn a_consumer_with_a_slow_reader_takes_no_more_than_its_count() {
     let broker = Broker::start(&[]);
     assert!(with_stdin(&broker, &["publish", "jobs"], &"x\n".repeat(2_000)).status.success());
-    let mut consumer = unread(&broker, &["-n", "500"]);
+    let mut consumer = consumer_with_unread_output(&broker, &["-n", "500"]);
     let mut stdout = consumer.stdout.take().expect("stdout is piped");
     // The pipe has no room for all, so that the last ones come when the reader takes the others.
     until("the pipe is nearly full", || ioctl_fionread(&stdout).expect("it is a pipe") > 50_000);
     let mut text = String::new();
     stdout.read_to_string(&mut text).expect("text");
     assert_eq!(
-        (consumer.finish().status.code(), text.lines().count(), left(&broker)),
+        (consumer.finish().status.code(), text.lines().count(), depth_and_in_flight(&broker)),
         (Some(0), 500, (1_500, 0))
     );
     assert_eq!(broker.metric("qwerq_messages_consumed_total"), 500.0, "others may want the rest");
 }
 
 #[test]
-fn a_reader_that_waits_for_the_end_gets_all_lines() {
+fn a_reader_that_starts_after_the_consumer_exits_gets_all_lines() {
     let broker = broker();
     let mut consumer = consumer(&broker, &["-n", "90"]);
     let mut stdout = consumer.stdout.take().expect("stdout is piped");
@@ -192,11 +192,11 @@ fn a_reader_that_waits_for_the_end_gets_all_lines() {
     });
     let mut text = String::new();
     stdout.read_to_string(&mut text).expect("text");
-    assert_eq!((text.lines().count(), left(&broker)), (90, (MESSAGES - 90, 0)));
+    assert_eq!((text.lines().count(), depth_and_in_flight(&broker)), (90, (MESSAGES - 90, 0)));
 }
 
 #[test]
-fn a_reader_that_waits_for_the_end_gets_lines_of_many_pages() {
+fn a_reader_that_starts_after_the_consumer_exits_gets_long_lines_whole() {
     let broker = Broker::start(&[]);
     publish(&broker, 3, 10_000);
     let mut consumer = consumer(&broker, &["-n", "2"]);
@@ -206,17 +206,17 @@ fn a_reader_that_waits_for_the_end_gets_lines_of_many_pages() {
     });
     let mut text = String::new();
     stdout.read_to_string(&mut text).expect("text");
-    assert_eq!((readable(&text), left(&broker)), (2, (1, 0)));
+    assert_eq!((readable(&text), depth_and_in_flight(&broker)), (2, (1, 0)));
 }
 
 #[test]
-fn a_reader_that_waits_for_an_interrupted_consumer_gets_what_has_come() {
+fn an_interrupted_consumer_prints_its_received_messages_for_a_late_reader() {
     let broker = Broker::start(&[]);
     let mut consumer = consumer(&broker, &[]);
     // Scripts start a consumer, publish, end it, and then look at what it has said.
     for number in 1..=3 {
         run_ok(&broker, &["publish", "jobs", "x"]);
-        until("the message is with the consumer", || left(&broker).1 == number);
+        until("the message is with the consumer", || depth_and_in_flight(&broker).1 == number);
     }
     signal(&consumer, Signal::TERM);
     let ended = consumer.finish();
@@ -224,11 +224,11 @@ fn a_reader_that_waits_for_an_interrupted_consumer_gets_what_has_come() {
         (ended.status.code(), ended.stdout.iter().filter(|byte| **byte == b'\n').count()),
         (Some(0), 3)
     );
-    assert_eq!(left(&broker), (0, 0));
+    assert_eq!(depth_and_in_flight(&broker), (0, 0));
 }
 
 #[test]
-fn nothing_is_printed_behind_a_line_that_an_interrupt_has_cut() {
+fn nothing_is_printed_after_a_line_truncated_by_an_interrupt() {
     // A line of this takes more than a pipe has room for.
     const BYTES: usize = 40_000;
     let broker = Broker::start(&[]);
@@ -237,7 +237,7 @@ fn nothing_is_printed_behind_a_line_that_an_interrupt_has_cut() {
     let mut stdout = consumer.stdout.take().expect("stdout is piped");
     until("the first line has begun", || ioctl_fionread(&stdout).expect("it is a pipe") > 0);
     publish(&broker, 1, BYTES);
-    until("the second message is with the consumer", || left(&broker).1 == 2);
+    until("the second message is with the consumer", || depth_and_in_flight(&broker).1 == 2);
     signal(&consumer, Signal::TERM);
 
     // This reader comes when the consumer has given up the line and may still print. What must
@@ -246,7 +246,11 @@ fn nothing_is_printed_behind_a_line_that_an_interrupt_has_cut() {
     let mut text = String::new();
     stdout.read_to_string(&mut text).expect("text");
     assert_eq!(consumer.finish().status.code(), Some(0));
-    assert_eq!(left(&broker), (2 - readable(&text), 0), "what nobody could read comes again");
+    assert_eq!(
+        depth_and_in_flight(&broker),
+        (2 - readable(&text), 0),
+        "what nobody could read comes again"
+    );
 }
 
 #[test]
@@ -262,11 +266,11 @@ fn an_interrupt_in_the_middle_loses_nothing() {
     let printed = 1 + stdout.lines().count() as u64;
     let ended = consumer.finish();
     assert_eq!((ended.status.code(), stderr(&ended).as_str()), (Some(0), ""));
-    assert_eq!(left(&broker), (MESSAGES - printed, 0));
+    assert_eq!(depth_and_in_flight(&broker), (MESSAGES - printed, 0));
 }
 
 #[test]
-fn what_a_full_disk_does_not_take_stays_in_the_queue() {
+fn messages_stay_in_the_queue_when_stdout_is_a_full_disk() {
     let broker = broker();
     let full = std::fs::File::options().write(true).open("/dev/full").expect("Linux has one");
     let ended = broker
@@ -278,6 +282,6 @@ fn what_a_full_disk_does_not_take_stays_in_the_queue() {
         .finish();
     assert_eq!(ended.status.code(), Some(1));
     contains_all(&stderr(&ended), &["error: cannot write to stdout: No space left on device"]);
-    assert_eq!(left(&broker), (MESSAGES, 0));
+    assert_eq!(depth_and_in_flight(&broker), (MESSAGES, 0));
     assert_eq!(run_ok(&broker, &["consume", "jobs", "-n", "100"]).lines().count(), 100);
 }

@@ -87,7 +87,7 @@ fn a_lane_also_selects_the_records_that_a_filter_cannot_evaluate() {
 }
 
 #[test]
-fn a_queue_without_records_keeps_its_messages() {
+fn purging_records_of_a_queue_without_any_keeps_its_messages() {
     let broker = Broker::start(&[]);
     run_ok(&broker, &words("publish q hello --lane acme"));
     assert_eq!(

@@ -86,7 +86,7 @@ fn bill(broker: &Broker, worker: &mut Raw, order: &Value, errors: &[&str]) -> St
 }
 
 #[test]
-fn find_tells_what_happened_to_an_order_in_all_queues_oldest_first() {
+fn find_prints_a_timeline_across_queues_oldest_first() {
     let (broker, mut worker) = shop();
     let id = bill(
         &broker,
@@ -164,7 +164,7 @@ fn a_dead_letter_is_found_once_also_when_its_queue_is_deleted() {
 }
 
 #[test]
-fn not_found_says_how_far_back_the_records_reach_or_how_to_switch_them_on() {
+fn a_failed_find_reports_the_oldest_record_or_how_to_enable_records() {
     contains_all(
         &fails(&Broker::start(&[]), 1, &words("find 4711")),
         &["message-not-found", "no queue"],
@@ -204,7 +204,7 @@ fn not_found_says_how_far_back_the_records_reach_or_how_to_switch_them_on() {
 }
 
 #[test]
-fn a_queue_that_cannot_keep_records_is_not_told_to_switch_them_on() {
+fn streams_and_dead_letter_queues_get_no_hint_to_enable_records() {
     let broker = Broker::start(&[]);
     for line in [
         "queue create log --mode stream",
@@ -281,7 +281,7 @@ fn finished_messages_are_listed_searched_shown_and_explained() {
 }
 
 #[test]
-fn a_record_without_its_payload_shows_no_empty_one() {
+fn an_omitted_payload_is_not_shown_as_empty() {
     let (broker, mut worker) = shop();
     let id = bill(&broker, &mut worker, &json!({"id": "big", "note": "x".repeat(20_000)}), &[]);
     contains_all(&run(&broker, "find big"), &["(a payload of "]);
@@ -317,7 +317,7 @@ fn progress_shows_on_a_message_in_flight() {
 }
 
 #[test]
-fn whatever_erases_records_says_so_and_a_plain_purge_leaves_them() {
+fn commands_that_erase_records_report_it_and_a_plain_purge_keeps_them() {
     let (broker, mut worker) = shop();
     let records =
         || json(&broker, "queue info orders")[0]["records"]["count"].as_u64().unwrap_or(0);
@@ -386,7 +386,7 @@ fn a_contract_with_a_result_is_registered_checked_and_listed() {
 }
 
 #[test]
-fn find_says_when_it_searched_a_field_instead_of_the_ordering_key() {
+fn find_notes_that_it_searched_a_field_instead_of_the_ordering_key() {
     let (broker, _) = shop();
     run(&broker, r#"publish orders {"id":"4711"} --key chen"#);
     let searched = [

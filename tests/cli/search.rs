@@ -30,7 +30,7 @@ fn seqs(lines: &str) -> Vec<u64> {
 }
 
 #[test]
-fn peek_searches_in_bounded_steps_and_says_what_it_could_not_evaluate() {
+fn peek_searches_in_bounded_steps_and_counts_unevaluated_messages() {
     let (broker, mut raw) = with_orders(40_000);
     let peek =
         |args: &[&str]| seqs(&run_ok(&broker, &[&["peek", "orders", "--where"], args].concat()));
@@ -57,7 +57,7 @@ fn peek_searches_in_bounded_steps_and_says_what_it_could_not_evaluate() {
 }
 
 #[test]
-fn a_wrong_expression_is_refused_with_its_place_and_an_empty_one_selects_nothing() {
+fn an_invalid_or_empty_expression_is_refused_by_every_command() {
     let (broker, _raw) = with_orders(0);
     run_ok(&broker, &["queue", "create", "plain"]);
     let commands: [&[&str]; 5] = [
@@ -188,7 +188,7 @@ fn dead_letters_are_listed_counted_redriven_and_purged_by_their_payloads() {
 }
 
 #[test]
-fn a_redrive_with_a_filter_does_not_take_its_own_new_failures() {
+fn a_filtered_redrive_skips_messages_that_fail_again_during_it() {
     let (broker, mut raw) = with_orders(1_500);
     reject_all(&mut raw, "orders", "billing");
     let mut next = Some(0);

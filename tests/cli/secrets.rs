@@ -25,13 +25,13 @@ const ADMIN: &str = "Adm1nZm9vYmFy/YmF6MDEy+MzQ1Njc4OQ";
 const OTHER: &str = "0therUGFzc3dvcmQ5ODc2NTQzMjEw";
 
 /// A folder for brokers and their logs, and all that was said.
-struct Scene {
+struct Fixture {
     folder: TempDir,
     said: Vec<(String, String)>,
     brokers: Vec<Child>,
 }
 
-impl Scene {
+impl Fixture {
     /// The binary with these words. A word such as `NAME=value` is a variable.
     fn command(&self, words: &[&str]) -> Command {
         let mut command = Command::new(binary());
@@ -101,7 +101,7 @@ impl Scene {
     }
 }
 
-impl Drop for Scene {
+impl Drop for Fixture {
     fn drop(&mut self) {
         for broker in &mut self.brokers {
             let _ = broker.kill().and_then(|()| broker.wait());
@@ -130,11 +130,11 @@ fn collector() -> SocketAddr {
 }
 
 /// Starts that are refused.
-fn wrong_settings(scene: &mut Scene, files: &Certificates, key: &str) {
+fn wrong_settings(fixture: &mut Fixture, files: &Certificates, key: &str) {
     let certificate = files.text("broker.test.pem");
     let file = files.text("given");
     let mut refused = |words: &[&str], part: &str| {
-        scene.run(
+        fixture.run(
             &[&["serve", "--port", "0", "--metrics-port", "0", "--data-dir", "refused"], words]
                 .concat(),
             false,
@@ -196,36 +196,36 @@ fn wrong_settings(scene: &mut Scene, files: &Certificates, key: &str) {
 }
 
 /// Commands that reach no broker.
-fn wrong_commands(scene: &mut Scene) {
+fn wrong_commands(fixture: &mut Fixture) {
     for address in [
         format!("qwerqs://me:{OTHER}@localhost"),
         format!("amqp://me:a/{OTHER}@localhost"),
         format!("{OTHER}@localhost:1"),
     ] {
-        scene.run(&["queue", "list", "--broker", &address], false, "no user, password");
-        scene.run(
+        fixture.run(&["queue", "list", "--broker", &address], false, "no user, password");
+        fixture.run(
             &["queue", "list", &format!("QWERQ_BROKER={address}")],
             false,
             "(from QWERQ_BROKER)",
         );
-        scene.run(&["health", "--address", &address], false, "HOST:PORT");
+        fixture.run(&["health", "--address", &address], false, "HOST:PORT");
     }
 
-    scene.run(
+    fixture.run(
         &["queue", "list", "--broker", &format!("localhost:1?token={OTHER}")],
         false,
         "QWERQ_AUTH_TOKEN",
     );
-    scene.run(
+    fixture.run(
         &["cluster", "add", &format!("2=me:{OTHER}@localhost:1")],
         false,
         "no user, password",
     );
     let variable = format!("QWERQ_AUTH_TOKEN={ADMIN}");
-    scene.run(&["queue", "list", ADMIN, &variable], false, "unexpected argument");
-    scene.run(&["token", "hash", ADMIN, &variable], false, "not a secret");
+    fixture.run(&["queue", "list", ADMIN, &variable], false, "unexpected argument");
+    fixture.run(&["token", "hash", ADMIN, &variable], false, "not a secret");
     for command in [&["serve"][..], &["queue", "list"], &["bench"], &["health"]] {
-        scene.run(
+        fixture.run(
             &[command, &["--help", &variable, &format!("QWERQ_BROKER={OTHER}@localhost")]].concat(),
             true,
             "Usage",
@@ -240,11 +240,11 @@ fn wrong_commands(scene: &mut Scene) {
         tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     let Err(error) = runtime.block_on(builder.connect()) else { panic!("the address is taken") };
     contains_all(&error.to_string(), &["no user, password"]);
-    scene.said.push(("the Rust client".to_owned(), format!("{debug} {error} {error:?}")));
+    fixture.said.push(("the Rust client".to_owned(), format!("{debug} {error} {error:?}")));
 }
 
 /// Requests to a running broker. Gives the secrets that it has made.
-fn wrong_requests(scene: &mut Scene, files: &Certificates, key: &str) -> Vec<String> {
+fn wrong_requests(fixture: &mut Fixture, files: &Certificates, key: &str) -> Vec<String> {
     fs::write(files.path("token"), format!("{ADMIN}\n")).expect("written");
     let token = files.text("token");
     let endpoint = format!("http://{}/v1/traces?key={OTHER}", collector());
@@ -253,18 +253,20 @@ fn wrong_requests(scene: &mut Scene, files: &Certificates, key: &str) -> Vec<Str
     let flags =
         ["--auth-token-file", &token, "--otlp-endpoint", &endpoint, &headers, "--tls", "optional"];
     let ports =
-        scene.serve("alone", &tls.iter().map(String::as_str).chain(flags).collect::<Vec<_>>());
+        fixture.serve("alone", &tls.iter().map(String::as_str).chain(flags).collect::<Vec<_>>());
     let broker = format!("QWERQ_BROKER={}", ports[0]);
     let admin = format!("QWERQ_AUTH_TOKEN={ADMIN}");
     let create = |name: &str| {
-        stdout(&scene.command(&["token", "create", name, "--look", "*", &broker, &admin]).finish())
-            .trim()
-            .to_owned()
+        stdout(
+            &fixture.command(&["token", "create", name, "--look", "*", &broker, &admin]).finish(),
+        )
+        .trim()
+        .to_owned()
     };
     let valid = create("ci");
     let revoked = create("gone");
     let mut run = |words: &[&str], succeeds, part: &str| {
-        scene.run(&[&[broker.as_str(), &admin], words].concat(), succeeds, part)
+        fixture.run(&[&[broker.as_str(), &admin], words].concat(), succeeds, part)
     };
     run(&["token", "revoke", "gone", "--yes"], true, "revoked");
     run(&["token", "revoke", &valid, "--yes"], false, "the secret of the token `ci`");
@@ -305,7 +307,7 @@ fn wrong_requests(scene: &mut Scene, files: &Certificates, key: &str) -> Vec<Str
     run(&["consume", "orders", "-n", "1"], true, "seq");
     run(&["token", "list", "--json"], true, "ci");
     run(&["audit", "--json"], true, "token-not-found");
-    scene.until_logged("alone", "/v1/traces?[hidden]");
+    fixture.until_logged("alone", "/v1/traces?[hidden]");
 
     // The answer goes to whoever has sent the token, and may quote it. The audit trail must not.
     let as_queue = format!("/api/v1/queues/{}", ADMIN.replace('/', "%2F"));
@@ -333,22 +335,22 @@ fn wrong_requests(scene: &mut Scene, files: &Certificates, key: &str) -> Vec<Str
             [("authorization", &*format!("Bearer {token}")), ("content-type", "application/json")];
         let answer = ask(ports[1], method, &path, &headers, body.as_bytes());
         assert_eq!(answer.status, status, "{method} {path}: {}", answer.text());
-        scene.said.push((
+        fixture.said.push((
             format!("{method} {path}"),
             format!("{} {:?}", answer.text(), answer.header("set-cookie")),
         ));
     }
 
     fs::write(files.path("broker.test.key"), key.replace("-----END", "-----")).expect("written");
-    signal(scene.brokers.last().expect("it runs"), Signal::HUP);
-    scene.until_logged("alone", "the old one stays in use");
+    signal(fixture.brokers.last().expect("it runs"), Signal::HUP);
+    fixture.until_logged("alone", "the old one stays in use");
     vec![valid, revoked]
 }
 
 /// Two nodes that have different tokens.
-fn wrong_nodes(scene: &mut Scene) {
+fn wrong_nodes(fixture: &mut Fixture) {
     let bind = ["--cluster-bind", "127.0.0.1:0"];
-    let ports = scene
+    let ports = fixture
         .serve("two", &[&bind[..], &["--cluster-node-id", "2", "--auth-token", ADMIN]].concat());
     let peer = format!("2={}", ports[2]);
     let flags = [
@@ -360,29 +362,29 @@ fn wrong_nodes(scene: &mut Scene) {
         "--auth-token",
         OTHER,
     ];
-    scene.serve("one", &[&bind[..], &flags].concat());
+    fixture.serve("one", &[&bind[..], &flags].concat());
     for name in ["one", "two"] {
-        scene.until_logged(name, "the token does not match this cluster's");
+        fixture.until_logged(name, "the token does not match this cluster's");
     }
 }
 
 #[test]
 fn no_secret_reaches_a_log_the_audit_trail_a_data_directory_or_any_output() {
-    let mut scene = Scene {
+    let mut fixture = Fixture {
         folder: tempfile::tempdir().expect("a folder"),
         said: Vec::new(),
         brokers: Vec::new(),
     };
     let files = Certificates::new();
     let key = fs::read_to_string(files.path("broker.test.key")).expect("a key");
-    wrong_settings(&mut scene, &files, &key);
-    wrong_commands(&mut scene);
-    let made = wrong_requests(&mut scene, &files, &key);
-    wrong_nodes(&mut scene);
-    scene.stop();
+    wrong_settings(&mut fixture, &files, &key);
+    wrong_commands(&mut fixture);
+    let made = wrong_requests(&mut fixture, &files, &key);
+    wrong_nodes(&mut fixture);
+    fixture.stop();
 
     assert!(
-        scene
+        fixture
             .said
             .iter()
             .any(|(place, said)| place.contains("alone/") && said.contains("token.revoke")),
@@ -396,7 +398,7 @@ fn no_secret_reaches_a_log_the_audit_trail_a_data_directory_or_any_output() {
         // A part is too much already, and so are its bytes as `Debug` prints them.
         let part = &secret[secret.len() - 16..];
         let numbers = format!("{:?}", part.as_bytes());
-        for (place, said) in &scene.said {
+        for (place, said) in &fixture.said {
             let line = said.lines().find(|line| {
                 line.contains(part) || line.contains(numbers.trim_matches(['[', ']']))
             });

@@ -110,7 +110,7 @@ fn a_message_that_is_dead_in_one_group_and_waits_in_another_is_shown_with_both()
 }
 
 #[test]
-fn the_messages_of_a_queue_without_groups_wait_also_beyond_one_request() {
+fn message_list_pages_through_waiting_messages_of_a_queue_without_groups() {
     let broker = Broker::start(&[]);
     assert!(with_stdin(&broker, &["publish", "orders"], &"x\n".repeat(70)).status.success());
     let positions: Vec<Value> = json(&broker, "message list orders --state waiting")

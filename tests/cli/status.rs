@@ -21,14 +21,14 @@ use crate::support::signal::signal;
 /// It would run a command in a shell, act on a terminal, and add a line.
 const HOSTILE: &str = "it's $(exit 7) `exit 7`; \"\u{1b}[2J\nnext: forged";
 
-fn troubles(broker: &Broker) -> Vec<Value> {
+fn problems(broker: &Broker) -> Vec<Value> {
     json_lines(broker, &["status", "--json"])[0]["troubles"].as_array().expect("a list").clone()
 }
 
 fn kinds(broker: &Broker) -> Vec<String> {
-    troubles(broker)
+    problems(broker)
         .iter()
-        .map(|trouble| format!("{} {}", text(&trouble["queue"]), text(&trouble["kind"])))
+        .map(|problem| format!("{} {}", text(&problem["queue"]), text(&problem["kind"])))
         .collect()
 }
 
@@ -40,7 +40,7 @@ fn text(value: &Value) -> &str {
 /// Runs a command line in a shell, which must succeed. Only the line says where the broker is,
 /// unless there is a `broker`.
 #[track_caller]
-fn paste(broker: Option<&Broker>, line: &str) {
+fn run_in_shell(broker: Option<&Broker>, line: &str) {
     let mut shell = Command::new("/bin/sh");
     shell
         .args(["-c", line])
@@ -62,7 +62,7 @@ fn next_step(broker: &Broker, args: &[&str]) -> String {
         .to_owned()
 }
 
-fn named(broker: &Broker, client: &str) -> Raw {
+fn connect_named(broker: &Broker, client: &str) -> Raw {
     let mut raw = Raw::connect(broker.address);
     let hello = wire::Hello {
         min_protocol: 1,
@@ -75,9 +75,9 @@ fn named(broker: &Broker, client: &str) -> Raw {
 }
 
 #[test]
-fn each_trouble_of_the_demo_has_its_queue_its_age_its_cause_and_a_remedy() {
+fn each_problem_of_the_demo_has_a_queue_an_age_a_cause_and_a_remedy() {
     let demo = Broker::demo(&[]);
-    let found = troubles(&demo);
+    let found = problems(&demo);
     let printed = run_ok(&demo, &["status"]);
     let of_rest = ask(demo.http, "GET", "/api/v1/status", &[], b"").ok();
     for (queue, kind, minutes, cause, remedy) in [
@@ -125,19 +125,19 @@ fn each_trouble_of_the_demo_has_its_queue_its_age_its_cause_and_a_remedy() {
         ),
     ] {
         for found in [&found, of_rest["troubles"].as_array().expect("a list")] {
-            let [trouble] =
-                found.iter().filter(|trouble| trouble["queue"] == queue).collect::<Vec<_>>()[..]
+            let [problem] =
+                found.iter().filter(|problem| problem["queue"] == queue).collect::<Vec<_>>()[..]
             else {
-                panic!("{queue} has one trouble: {printed}")
+                panic!("{queue} has one problem: {printed}")
             };
-            assert_eq!(trouble["kind"], kind, "{printed}");
+            assert_eq!(problem["kind"], kind, "{printed}");
             assert!(
-                trouble["age_ms"].as_u64().expect("an age") >= minutes * 60_000
-                    && trouble["since"].is_string(),
-                "{trouble}"
+                problem["age_ms"].as_u64().expect("an age") >= minutes * 60_000
+                    && problem["since"].is_string(),
+                "{problem}"
             );
-            contains_all(text(&trouble["text"]), &[&[queue, " min"], cause].concat());
-            assert!(text(&trouble["remedies"][0]["command"]).starts_with(remedy), "{trouble}");
+            contains_all(text(&problem["text"]), &[&[queue, " min"], cause].concat());
+            assert!(text(&problem["remedies"][0]["command"]).starts_with(remedy), "{problem}");
         }
         contains_all(&printed, &[&[&*format!("next: {remedy}")], cause].concat());
         if kind != "dead-letters" {
@@ -153,7 +153,7 @@ fn each_trouble_of_the_demo_has_its_queue_its_age_its_cause_and_a_remedy() {
 
     assert_eq!(found.len(), 6, "{printed}");
     assert!(
-        found.is_sorted_by_key(|trouble| text(&trouble["severity"])),
+        found.is_sorted_by_key(|problem| text(&problem["severity"])),
         "bad stands before warn: {printed}"
     );
     assert_eq!(demo.run(&["status", "--check"]).status.code(), Some(4));
@@ -180,28 +180,28 @@ fn each_trouble_of_the_demo_has_its_queue_its_age_its_cause_and_a_remedy() {
     };
     assert!(settled("count") > 800.0 && settled("sum") > settled("count"));
 
-    // The first remedy that acts on a message ends its trouble, so the other ones of that trouble
+    // The first remedy that acts on a message ends its problem, so the other ones of that problem
     // no longer apply.
-    for trouble in &found {
-        let remedies = trouble["remedies"].as_array().expect("a list").iter();
+    for problem in &found {
+        let remedies = problem["remedies"].as_array().expect("a list").iter();
         let acts = |remedy: &&Value| {
             ["message-retry", "message-reject", "message-drop"].contains(&text(&remedy["action"]))
         };
         for remedy in
             remedies.clone().filter(|remedy| !acts(remedy)).chain(remedies.clone().find(acts))
         {
-            paste(Some(&demo), text(&remedy["command"]));
+            run_in_shell(Some(&demo), text(&remedy["command"]));
         }
     }
 
     let ended = ["stock stuck-keys", "invoices handler-hangs", "refunds dead-letters"];
-    until("three troubles have ended", || {
+    until("three problems have ended", || {
         !kinds(&demo).iter().any(|kind| ended.contains(&kind.as_str()))
     });
 }
 
 #[test]
-fn a_healthy_broker_says_so_and_an_unknown_queue_is_an_error() {
+fn a_healthy_broker_reports_no_problems_and_an_unknown_queue_is_an_error() {
     let broker = Broker::start(&[]);
     run_ok(&broker, &words("queue create orders"));
     run_ok(&broker, &words("group create billing -q orders"));
@@ -226,7 +226,7 @@ fn a_healthy_broker_says_so_and_an_unknown_queue_is_an_error() {
 }
 
 #[test]
-fn a_delayed_message_does_not_wait_for_a_consumer() {
+fn delayed_messages_without_a_consumer_are_not_a_problem() {
     let broker = Broker::start(&[]);
     run_ok(&broker, &words("publish reminders {} --delay 1h"));
     run_ok(&broker, &["status", "--check"]);
@@ -238,7 +238,7 @@ fn a_delayed_message_does_not_wait_for_a_consumer() {
 }
 
 #[test]
-fn a_dead_letter_queue_has_the_troubles_of_its_source() {
+fn a_dead_letter_queue_shows_the_problems_of_its_source() {
     let broker = Broker::start(&[]);
     run_ok(&broker, &words("publish orders {}"));
     run_ok(&broker, &words("consume orders -n 1 --reject broken"));
@@ -248,7 +248,7 @@ fn a_dead_letter_queue_has_the_troubles_of_its_source() {
 }
 
 #[test]
-fn a_token_sees_only_the_troubles_of_its_queues() {
+fn a_token_sees_only_the_problems_of_its_queues() {
     let broker = Broker::protected(&[]);
     for queue in ["orders", "secret"] {
         run_ok(&broker, &["publish", queue, "{}"]);
@@ -266,13 +266,13 @@ fn a_token_sees_only_the_troubles_of_its_queues() {
 }
 
 #[test]
-fn each_remedy_ends_a_blocked_key_whatever_its_key_its_error_and_its_consumer_are_called() {
+fn each_remedy_unblocks_a_key_despite_shell_characters_in_names_and_errors() {
     let broker = Broker::start(&[]);
     for (at, queue) in ["rejected", "retried", "dropped"].into_iter().enumerate() {
         for _ in 0..3 {
             run_ok(&broker, &["publish", queue, "{}", "--key", HOSTILE]);
         }
-        let mut worker = named(&broker, HOSTILE);
+        let mut worker = connect_named(&broker, HOSTILE);
         worker.consume(queue, "workers", 1);
         let first = worker.take_one();
         worker.settle(
@@ -284,12 +284,12 @@ fn each_remedy_ends_a_blocked_key_whatever_its_key_its_error_and_its_consumer_ar
                 ..wire::Settle::default()
             },
         );
-        let trouble = json_lines(&broker, &["status", queue, "--json"])[0]["troubles"][0].clone();
+        let problem = json_lines(&broker, &["status", queue, "--json"])[0]["troubles"][0].clone();
         let details = json!({"key": HOSTILE, "error": HOSTILE, "client": HOSTILE, "behind": "2", "keys": "1", "seq": "0"});
-        assert_eq!((&trouble["kind"], &trouble["details"]), (&json!("stuck-keys"), &details));
+        assert_eq!((&problem["kind"], &problem["details"]), (&json!("stuck-keys"), &details));
         assert_eq!(
             next_step(&broker, &[queue, "--key", HOSTILE]),
-            text(&trouble["remedies"][0]["command"])
+            text(&problem["remedies"][0]["command"])
         );
 
         // The address is a flag here, so the suggested commands need it too.
@@ -307,14 +307,14 @@ fn each_remedy_ends_a_blocked_key_whatever_its_key_its_error_and_its_consumer_ar
         let commands: Vec<_> = commands.collect();
         assert_eq!(commands.len(), 3, "{said}");
 
-        paste(None, commands[at]);
+        run_in_shell(None, commands[at]);
         assert_eq!(worker.take_one().seq, u64::from(queue != "retried"));
         assert!(!kinds(&broker).contains(&format!("{queue} stuck-keys")));
     }
 }
 
 #[test]
-fn the_next_step_of_a_paused_lane_works_whatever_the_lane_is_called() {
+fn the_suggested_command_for_a_paused_lane_runs_with_any_lane_name() {
     let broker = Broker::start(&[]);
     let lanes = [
         ("acme", true),
@@ -335,7 +335,7 @@ fn the_next_step_of_a_paused_lane_works_whatever_the_lane_is_called() {
         run_ok(&broker, &["group", "create", "senders", "-q", queue]);
         run_ok(&broker, &["lane", "pause", "-q", queue, "--", lane]);
         let next = next_step(&broker, &[queue]);
-        paste(Some(&broker), &next);
+        run_in_shell(Some(&broker), &next);
         let is_resumed =
             json_lines(&broker, &["explain", queue, "--json"])[0]["cause"] == "no-consumer";
         assert_eq!(is_resumed, can_be_typed, "{next}");
@@ -343,7 +343,7 @@ fn the_next_step_of_a_paused_lane_works_whatever_the_lane_is_called() {
 }
 
 #[test]
-fn the_next_step_of_a_limit_doubles_it() {
+fn the_suggested_command_doubles_the_reached_limit() {
     let broker = Broker::start(&[]);
     for (queue, limit, doubled) in
         [("few", "--max-in-flight 1", "--max-in-flight 2"), ("seldom", "--rate 1/m", "--rate 2/m")]
@@ -355,12 +355,12 @@ fn the_next_step_of_a_limit_doubles_it() {
         worker.take_one();
         let next = next_step(&broker, &[queue]);
         assert_eq!(next, format!("qwer-q group update crm -q {queue} {doubled}"));
-        paste(Some(&broker), &next);
+        run_in_shell(Some(&broker), &next);
     }
 }
 
 #[test]
-fn a_pause_comes_after_serious_troubles_and_each_remedy_ends_its_trouble() {
+fn pauses_are_listed_after_serious_problems_and_each_remedy_works() {
     let broker = Broker::start(&[]);
     for line in [
         "queue create asleep",
@@ -377,20 +377,20 @@ fn a_pause_comes_after_serious_troubles_and_each_remedy_ends_its_trouble() {
     worker.publish_payloads("tight", &[b"1", b"2"]);
     worker.consume("tight", "crm", 9);
     assert_eq!(kinds(&broker), ["tight near-full", "asleep paused", "half paused"]);
-    for trouble in troubles(&broker) {
-        paste(Some(&broker), text(&trouble["remedies"][0]["command"]));
+    for problem in problems(&broker) {
+        run_in_shell(Some(&broker), text(&problem["remedies"][0]["command"]));
     }
     run_ok(&broker, &["status", "--check"]);
 }
 
 #[test]
-fn a_publisher_without_its_queue_or_its_contract_is_a_trouble_until_they_are_there() {
+fn publishing_to_a_missing_queue_or_contract_is_a_problem_until_it_exists() {
     let broker = Broker::start(&["--auto-create", "false"]);
     let folder = tempfile::tempdir().expect("a temporary directory");
     let file = folder.path().join("shop.proto");
     std::fs::write(&file, "syntax = \"proto3\";\nmessage Order { string id = 1; }\n")
         .expect("writable");
-    let mut shop = named(&broker, "shop-1");
+    let mut shop = connect_named(&broker, "shop-1");
     let publish = wire::Publish {
         queue: "orders".to_owned(),
         items: vec![wire::PublishItem::default()],
@@ -398,13 +398,13 @@ fn a_publisher_without_its_queue_or_its_contract_is_a_trouble_until_they_are_the
         ..Default::default()
     };
     shop.publish(&publish);
-    let missing = troubles(&broker).remove(0);
+    let missing = problems(&broker).remove(0);
     contains_all(
         text(&missing["text"]),
         &["orders does not exist, and has refused 1 message from shop-1"],
     );
     for remedy in missing["remedies"].as_array().expect("a list") {
-        paste(Some(&broker), text(&remedy["command"]));
+        run_in_shell(Some(&broker), text(&remedy["command"]));
     }
     run_ok(&broker, &["status", "--check"]);
 
@@ -426,7 +426,7 @@ fn a_publisher_without_its_queue_or_its_contract_is_a_trouble_until_they_are_the
 }
 
 #[test]
-fn watch_shows_changes_and_outlasts_the_end_of_the_broker() {
+fn status_watch_prints_changes_and_survives_a_broker_kill() {
     let mut broker = Broker::start(&[]);
     let mut watch = broker
         .command(&words("status --watch --json"))
@@ -447,7 +447,7 @@ fn watch_shows_changes_and_outlasts_the_end_of_the_broker() {
     assert_eq!(total(), 0);
 
     run_ok(&broker, &words("publish orders {}"));
-    until("the trouble is shown", || total() == 1);
+    until("the problem is shown", || total() == 1);
     broker.kill();
     let mut errors = BufReader::new(TimeoutReader::new(
         "the loss is reported",
@@ -462,7 +462,7 @@ fn watch_shows_changes_and_outlasts_the_end_of_the_broker() {
 /// `QWERQ_HEALTHY_SECONDS=600` runs it for ten minutes. `broker/core/tests/rules/symptoms.rs` has
 /// the same with time as an argument.
 #[test]
-fn healthy_traffic_with_bursts_and_a_rolling_restart_shows_no_trouble() {
+fn healthy_traffic_with_bursts_and_a_rolling_restart_shows_no_problem() {
     let seconds = std::env::var("QWERQ_HEALTHY_SECONDS")
         .map_or(3, |seconds| seconds.parse().expect("a number of seconds"));
     let broker = Broker::start(&[]);

@@ -61,7 +61,7 @@ fn a_narrow_table_names_the_columns_that_it_leaves_out() {
 }
 
 #[test]
-fn a_mistyped_name_that_made_a_queue_is_noticed() {
+fn the_first_publish_to_a_new_queue_prints_a_note() {
     let broker = broker();
     let said = |queue: &str| {
         shown(broker.command(&["publish", "-q", queue, "--body", "{}"]), 200).join("\n")
@@ -82,7 +82,7 @@ fn a_mistyped_name_that_made_a_queue_is_noticed() {
 }
 
 #[test]
-fn a_consumer_says_what_it_has_made_and_how_to_remove_it() {
+fn consume_reports_a_created_queue_or_group_and_how_to_delete_it() {
     let broker = broker();
     let said = |args: &[&str]| {
         shown(broker.command(&[&["consume"], args, &["--wait", "1ms"]].concat()), 300).join("\n")
@@ -123,7 +123,7 @@ fn a_consumer_says_what_it_has_made_and_how_to_remove_it() {
 }
 
 #[test]
-fn what_is_piped_is_whole_and_plain() {
+fn piped_tables_have_no_truncation_or_colour() {
     let broker = broker();
     for args in TABLES {
         let piped = stdout(&broker.run(args));

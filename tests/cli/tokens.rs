@@ -30,7 +30,7 @@ fn refused(broker: &Broker, secret: &str, args: &[&str], parts: &[&str]) {
 }
 
 #[test]
-fn the_first_token_closes_the_broker_and_others_give_each_service_what_it_needs() {
+fn the_first_token_enables_authentication_and_later_ones_limit_each_service() {
     let mut broker = Broker::start(&[]);
     run_ok(&broker, &["publish", "orders", "before"]);
     let mut without = Raw::hello(broker.address);
@@ -122,7 +122,7 @@ fn the_first_token_closes_the_broker_and_others_give_each_service_what_it_needs(
 }
 
 #[test]
-fn tokens_of_the_settings_file_are_changed_there_only() {
+fn tokens_from_the_settings_file_cannot_be_changed_by_commands() {
     let hashed =
         std::process::Command::new(binary()).args(["token", "hash", "billing", "--json"]).finish();
     let made: Value = serde_json::from_str(&stdout(&hashed)).expect("one object");

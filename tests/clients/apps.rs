@@ -40,27 +40,27 @@ struct Quote {
 
 /// What handlers tell the test, and what they wait for.
 #[derive(Clone)]
-struct Bench {
+struct Probe {
     seen: mpsc::UnboundedSender<String>,
     open: Arc<Semaphore>,
 }
 
-impl Bench {
-    fn new() -> (Bench, mpsc::UnboundedReceiver<String>) {
+impl Probe {
+    fn new() -> (Probe, mpsc::UnboundedReceiver<String>) {
         let (seen, told) = mpsc::unbounded_channel();
-        (Bench { seen, open: Arc::new(Semaphore::new(0)) }, told)
+        (Probe { seen, open: Arc::new(Semaphore::new(0)) }, told)
     }
 
-    fn tell(&self, what: String) {
+    fn record(&self, what: String) {
         self.seen.send(what).expect("the test listens");
     }
 
-    async fn pass(&self) {
+    async fn wait_for_permit(&self) {
         self.open.acquire().await.expect("it is never closed").forget();
     }
 }
 
-async fn told(seen: &mut mpsc::UnboundedReceiver<String>, count: usize) -> Vec<String> {
+async fn next_events(seen: &mut mpsc::UnboundedReceiver<String>, count: usize) -> Vec<String> {
     let mut all = Vec::new();
     for _ in 0..count {
         all.push(awaited("a handler runs", seen.recv()).await.expect("handlers run"));
@@ -75,8 +75,8 @@ async fn told(seen: &mut mpsc::UnboundedReceiver<String>, count: usize) -> Vec<S
     concurrency = 4,
     schema = "sdk-templates/rust/runtime/tests/contracts"
 )]
-async fn bill(order: Order, ctx: Ctx, State(bench): State<Bench>) -> Result<(), Failure> {
-    bench.tell(format!("{} #{}", order.id, ctx.attempt()));
+async fn bill(order: Order, ctx: Ctx, State(probe): State<Probe>) -> Result<(), Failure> {
+    probe.record(format!("{} #{}", order.id, ctx.attempt()));
     match (order.id.as_str(), ctx.attempt()) {
         ("hopeless", _) => Err(Failure::reject("no such customer")),
         ("later", 1) => Err(Failure::retry_after(Duration::ZERO, "not now")),
@@ -95,9 +95,9 @@ async fn bill(order: Order, ctx: Ctx, State(bench): State<Bench>) -> Result<(), 
     concurrency = 2,
     schema = "sdk-templates/rust/runtime/tests/contracts"
 )]
-async fn slow(order: Order, ctx: Ctx, State(bench): State<Bench>) -> Result<(), Failure> {
-    bench.tell(format!("{} #{}", order.id, ctx.attempt()));
-    bench.pass().await;
+async fn slow(order: Order, ctx: Ctx, State(probe): State<Probe>) -> Result<(), Failure> {
+    probe.record(format!("{} #{}", order.id, ctx.attempt()));
+    probe.wait_for_permit().await;
     Ok(())
 }
 
@@ -170,7 +170,7 @@ async fn letters(client: &Client) -> Vec<(String, String)> {
 }
 
 #[tokio::test]
-async fn each_outcome_becomes_of_the_message_what_the_handler_said() {
+async fn each_handler_outcome_acks_retries_or_dead_letters_its_message() {
     awaited("the next answer comes", async {
         let broker = broker_with_orders();
         let updated = broker.run(&[
@@ -185,8 +185,8 @@ async fn each_outcome_becomes_of_the_message_what_the_handler_said() {
         assert!(updated.status.success(), "{updated:?}");
 
         let client = connect(&broker).await;
-        let (bench, mut seen) = Bench::new();
-        let app = Running::start(App::new(connect(&broker).await).state(bench).worker(bill)).await;
+        let (probe, mut seen) = Probe::new();
+        let app = Running::start(App::new(connect(&broker).await).state(probe).worker(bill)).await;
         publish(&client, &["good", "hopeless", "later", "number", "panic"]).await;
         let expected = [
             "good #1",
@@ -198,7 +198,7 @@ async fn each_outcome_becomes_of_the_message_what_the_handler_said() {
             "panic #1",
             "panic #2",
         ];
-        assert_eq!(told(&mut seen, 8).await, expected);
+        assert_eq!(next_events(&mut seen, 8).await, expected);
 
         // Closing has the settlements confirmed.
         app.stop().await;
@@ -217,16 +217,16 @@ async fn each_outcome_becomes_of_the_message_what_the_handler_said() {
 }
 
 #[tokio::test]
-async fn an_app_that_stops_loses_nothing_and_what_it_did_not_begin_is_not_counted() {
+async fn a_stopping_app_releases_unstarted_messages_without_using_an_attempt() {
     awaited("the next answer comes", async {
         let broker = broker_with_orders();
         let client = connect(&broker).await;
-        let (bench, mut seen) = Bench::new();
+        let (probe, mut seen) = Probe::new();
         let app =
-            Running::start(App::new(connect(&broker).await).state(bench.clone()).worker(slow))
+            Running::start(App::new(connect(&broker).await).state(probe.clone()).worker(slow))
                 .await;
         publish(&client, &["a", "b", "c", "d", "e"]).await;
-        assert_eq!(told(&mut seen, 2).await, ["a #1", "b #1"]);
+        assert_eq!(next_events(&mut seen, 2).await, ["a #1", "b #1"]);
 
         app.stop.send(()).expect("the app runs");
         // Only what runs is held still: the rest has come back, while two handlers have not
@@ -252,7 +252,7 @@ async fn an_app_that_stops_loses_nothing_and_what_it_did_not_begin_is_not_counte
         );
         assert!(!app.app.is_finished(), "two handlers run");
 
-        bench.open.add_permits(2);
+        probe.open.add_permits(2);
         app.app.await.expect("it does not panic").expect("it ends well");
         for delivery in back {
             delivery.ack_confirmed().await.expect("the lease is good");
@@ -269,23 +269,23 @@ async fn an_app_that_stops_loses_nothing_and_what_it_did_not_begin_is_not_counte
 }
 
 #[tokio::test]
-async fn handlers_that_are_cut_short_have_their_attempts_counted() {
+async fn handlers_cancelled_at_shutdown_use_up_an_attempt() {
     awaited("the next answer comes", async {
         let broker = broker_with_orders();
         let client = connect(&broker).await;
-        let (bench, mut seen) = Bench::new();
+        let (probe, mut seen) = Probe::new();
         let app = App::new(connect(&broker).await)
-            .state(bench.clone())
+            .state(probe.clone())
             .worker(slow)
             .grace(Duration::ZERO);
         let app = Running::start(app).await;
         publish(&client, &["a"]).await;
-        assert_eq!(told(&mut seen, 1).await, ["a #1"]);
+        assert_eq!(next_events(&mut seen, 1).await, ["a #1"]);
 
         app.stop().await;
-        bench.open.add_permits(1);
-        let app = Running::start(App::new(connect(&broker).await).state(bench).worker(slow)).await;
-        assert_eq!(told(&mut seen, 1).await, ["a #2"]);
+        probe.open.add_permits(1);
+        let app = Running::start(App::new(connect(&broker).await).state(probe).worker(slow)).await;
+        assert_eq!(next_events(&mut seen, 1).await, ["a #2"]);
         app.stop().await;
         assert_eq!(broker.metric("qwerq_queue_depth{queue=\"orders.created\"}"), 0.0);
     })
@@ -297,13 +297,13 @@ async fn every_group_of_an_app_gets_every_message_and_the_broker_knows_their_con
     awaited("the next answer comes", async {
         let broker = broker_with_orders();
         let client = connect(&broker).await;
-        let (bench, mut seen) = Bench::new();
-        bench.open.add_permits(2);
+        let (probe, mut seen) = Probe::new();
+        probe.open.add_permits(2);
         let app =
-            Running::start(App::new(connect(&broker).await).state(bench).worker(bill).worker(slow))
+            Running::start(App::new(connect(&broker).await).state(probe).worker(bill).worker(slow))
                 .await;
         publish(&client, &["a", "b"]).await;
-        assert_eq!(told(&mut seen, 4).await, ["a #1", "a #1", "b #1", "b #1"]);
+        assert_eq!(next_events(&mut seen, 4).await, ["a #1", "a #1", "b #1", "b #1"]);
 
         let clients = client.schema_clients("orders.created").await.expect("it has a contract");
         let consumers = clients.iter().filter(|client| client.role == "consume");
@@ -317,7 +317,7 @@ async fn every_group_of_an_app_gets_every_message_and_the_broker_knows_their_con
 }
 
 #[tokio::test]
-async fn what_does_not_decode_is_a_dead_letter_that_says_why() {
+async fn an_undecodable_message_is_dead_lettered_with_the_reason() {
     awaited("the next answer comes", async {
         let broker = Broker::start(&[]);
         let client = connect(&broker).await;
@@ -326,10 +326,10 @@ async fn what_does_not_decode_is_a_dead_letter_that_says_why() {
             .publish("orders.created", Message::new(&b"\x0a\xff"[..]))
             .await
             .expect("the queue takes it");
-        let (bench, mut seen) = Bench::new();
-        let app = Running::start(App::new(connect(&broker).await).state(bench).worker(bill)).await;
+        let (probe, mut seen) = Probe::new();
+        let app = Running::start(App::new(connect(&broker).await).state(probe).worker(bill)).await;
         publish(&client, &["good"]).await;
-        assert_eq!(told(&mut seen, 1).await, ["good #1"]);
+        assert_eq!(next_events(&mut seen, 1).await, ["good #1"]);
 
         app.stop().await;
         let letters = letters(&client).await;
@@ -341,15 +341,15 @@ async fn what_does_not_decode_is_a_dead_letter_that_says_why() {
 }
 
 #[tokio::test]
-async fn a_worker_can_look_after_dead_letters() {
+async fn a_worker_can_consume_a_dead_letter_queue() {
     awaited("the next answer comes", async {
         #[qwerq::consumer(
             "orders.created.dlq",
             group = "repair",
             schema = "sdk-templates/rust/runtime/tests/contracts"
         )]
-        async fn repair(order: Order, ctx: Ctx, State(bench): State<Bench>) -> Result<(), Failure> {
-            bench.tell(format!(
+        async fn repair(order: Order, ctx: Ctx, State(probe): State<Probe>) -> Result<(), Failure> {
+            probe.record(format!(
                 "{}: {}",
                 order.id,
                 ctx.headers().get("qwerq-error").unwrap_or_default()
@@ -359,24 +359,24 @@ async fn a_worker_can_look_after_dead_letters() {
 
         let broker = broker_with_orders();
         let client = connect(&broker).await;
-        let (bench, mut seen) = Bench::new();
+        let (probe, mut seen) = Probe::new();
         publish(&client, &["hopeless"]).await;
         let app =
-            Running::start(App::new(connect(&broker).await).state(bench.clone()).worker(bill))
+            Running::start(App::new(connect(&broker).await).state(probe.clone()).worker(bill))
                 .await;
-        assert_eq!(told(&mut seen, 1).await, ["hopeless #1"]);
+        assert_eq!(next_events(&mut seen, 1).await, ["hopeless #1"]);
 
         app.stop().await;
         let app =
-            Running::start(App::new(connect(&broker).await).state(bench).worker(repair)).await;
-        assert_eq!(told(&mut seen, 1).await, ["hopeless: no such customer"]);
+            Running::start(App::new(connect(&broker).await).state(probe).worker(repair)).await;
+        assert_eq!(next_events(&mut seen, 1).await, ["hopeless: no such customer"]);
         app.stop().await;
     })
     .await;
 }
 
 #[tokio::test]
-async fn what_the_broker_refuses_at_the_start_is_the_apps_error() {
+async fn a_subscription_refused_at_startup_fails_the_app() {
     awaited("the next answer comes", async {
         #[qwerq::consumer("untyped")]
         async fn untyped(Raw(_): Raw) -> Result<(), Failure> {
@@ -406,15 +406,15 @@ trait Pricing {
     async fn quote(&self, request: QuoteRequest) -> Result<Quote, Status>;
 }
 
-struct Desk(Bench);
+struct Desk(Probe);
 
 impl Pricing for Desk {
     async fn quote(&self, request: QuoteRequest) -> Result<Quote, Status> {
         match request.article.as_str() {
             "" => return Err(Status::new(ErrorCode::InvalidArgument, "which article?")),
             "slow" => {
-                self.0.tell("slow".to_owned());
-                self.0.pass().await;
+                self.0.record("slow".to_owned());
+                self.0.wait_for_permit().await;
             }
             "panic" => panic!("out of paper"),
             _ => {}
@@ -424,7 +424,7 @@ impl Pricing for Desk {
 }
 
 #[tokio::test]
-async fn a_service_is_called_by_its_client_and_finishes_what_it_has_begun() {
+async fn a_service_answers_calls_and_finishes_running_ones_at_shutdown() {
     awaited("the next answer comes", async {
         let broker = Broker::start(&["--schema-mode", "strict"]);
         register(&broker, &["shop/v1/pricing.proto", "--service", "shop.v1.Pricing"]);
@@ -434,9 +434,9 @@ async fn a_service_is_called_by_its_client_and_finishes_what_it_has_begun() {
         let closed = pricing.quote(ask("tea")).await.expect_err("nobody answers");
         assert_eq!(closed.code(), Some(ErrorCode::NoResponders));
 
-        let (bench, mut seen) = Bench::new();
+        let (probe, mut seen) = Probe::new();
         let app = Running::start(
-            App::new(connect(&broker).await).service(PricingServer::new(Desk(bench.clone()))),
+            App::new(connect(&broker).await).service(PricingServer::new(Desk(probe.clone()))),
         )
         .await;
         assert_eq!(
@@ -456,14 +456,14 @@ async fn a_service_is_called_by_its_client_and_finishes_what_it_has_begun() {
             let pricing = pricing.clone();
             async move { pricing.quote(ask("slow")).await }
         });
-        assert_eq!(told(&mut seen, 1).await, ["slow"]);
+        assert_eq!(next_events(&mut seen, 1).await, ["slow"]);
 
         app.stop.send(()).expect("the app runs");
         until_awaited("the app takes no more calls", async || {
             pricing.quote(ask("tea")).await.is_err()
         })
         .await;
-        bench.open.add_permits(1);
+        probe.open.add_permits(1);
         assert_eq!(
             begun.await.expect("it does not panic").expect("what has begun is finished"),
             Quote { cents: 990 }
@@ -477,16 +477,16 @@ async fn a_service_is_called_by_its_client_and_finishes_what_it_has_begun() {
 }
 
 #[qwerq::consumer("videos", concurrency = 8)]
-async fn transcode(_: Raw, ctx: Ctx, State(bench): State<Bench>) -> Result<(), Failure> {
-    bench.tell(ctx.queue().to_owned());
-    bench.pass().await;
-    bench.tell("done".to_owned());
+async fn transcode(_: Raw, ctx: Ctx, State(probe): State<Probe>) -> Result<(), Failure> {
+    probe.record(ctx.queue().to_owned());
+    probe.wait_for_permit().await;
+    probe.record("done".to_owned());
     Ok(())
 }
 
 #[qwerq::consumer("scans")]
-async fn scan(job: Raw, ctx: Ctx, bench: State<Bench>) -> Result<(), Failure> {
-    transcode(job, ctx, bench).await
+async fn scan(job: Raw, ctx: Ctx, probe: State<Probe>) -> Result<(), Failure> {
+    transcode(job, ctx, probe).await
 }
 
 #[tokio::test]
@@ -497,15 +497,15 @@ async fn the_concurrency_of_an_app_covers_all_of_its_queues() {
         client.publish(queue, Message::new("job")).await.expect("the queue takes it");
     }
 
-    let (bench, mut seen) = Bench::new();
-    let app = App::new(client).state(bench.clone()).worker(transcode).concurrency(1).worker(scan);
+    let (probe, mut seen) = Probe::new();
+    let app = App::new(client).state(probe.clone()).worker(transcode).concurrency(1).worker(scan);
     let app = Running::start(app).await;
 
     let mut started = Vec::new();
     for _ in 0..6 {
-        started.extend(told(&mut seen, 1).await);
-        bench.open.add_permits(1);
-        assert_eq!(told(&mut seen, 1).await, ["done"], "a second job ran after {started:?}");
+        started.extend(next_events(&mut seen, 1).await);
+        probe.open.add_permits(1);
+        assert_eq!(next_events(&mut seen, 1).await, ["done"], "a second job ran after {started:?}");
     }
     assert_eq!(started.iter().filter(|queue| *queue == "scans").count(), 3);
     app.stop().await;

@@ -19,7 +19,7 @@ use crate::support::broker::Broker;
 use crate::support::child::Finish;
 use crate::support::conversation::{LANGUAGES, broker, data};
 use crate::support::patience::{TimeoutReader, awaited};
-use crate::support::report::say;
+use crate::support::report::print_uncaptured;
 use crate::support::{go, node, python};
 use prost_reflect::{
     DescriptorPool, DynamicMessage, MapKey, MessageDescriptor, ReflectMessage, Value,
@@ -30,7 +30,7 @@ use qwerq::{Client, FetchOptions, Message};
 const LIMIT: usize = 1 << 20;
 
 #[test]
-fn every_language_understands_every_language() {
+fn messages_and_calls_pass_unchanged_between_all_four_languages() {
     let (Some(modules), Some(interpreter)) = (node::node_modules(), python::interpreter()) else {
         return;
     };
@@ -119,7 +119,7 @@ fn every_language_understands_every_language() {
     }
 
     serving.stop(&runtime);
-    say(&format!(
+    print_uncaptured(&format!(
         "conversation: {} cases and a message of {LIMIT} bytes; {consumed} messages between \
          {languages} publishers and {languages} consumers, each published again; {answered} calls \
          between {languages} callers and {languages} responders",

@@ -71,11 +71,11 @@ impl Orders {
     /// Listens until so many orders were acknowledged.
     fn until_acked(&mut self, count: usize, said: &Receiver<String>) {
         while self.acked.len() < count {
-            self.hear(&next("another order is handled", said).expect("a worker runs"));
+            self.record(&next("another order is handled", said).expect("a worker runs"));
         }
     }
 
-    fn hear(&mut self, line: &str) {
+    fn record(&mut self, line: &str) {
         let words: Vec<&str> = line.split(' ').collect();
         let [what, order, time] = words[..] else { panic!("the worker said {line:?}") };
         let times = if what == "acked" { &mut self.acked } else { &mut self.worked };
@@ -138,7 +138,7 @@ pub(crate) fn survives(worker: impl Fn() -> Command) {
 
     // The word that an order was acknowledged may be lost with a connection.
     until_count("every order is settled", u64::MAX, || {
-        said.try_iter().for_each(|line| orders.hear(&line));
+        said.try_iter().for_each(|line| orders.record(&line));
         if broker.metric("qwerq_queue_depth{queue=\"orders\"}") == 0.0 {
             u64::MAX
         } else {
@@ -147,7 +147,7 @@ pub(crate) fn survives(worker: impl Fn() -> Command) {
     });
     current.stop();
     drop(say);
-    said.iter().for_each(|line| orders.hear(&line));
+    said.iter().for_each(|line| orders.record(&line));
     assert_eq!(orders.worked.len(), ORDERS + 1, "each order was handled, and the poison tried");
     for (order, acked) in &orders.acked {
         assert!(

@@ -78,7 +78,7 @@ fn module(broker: &Broker) -> (tempfile::TempDir, PathBuf) {
 }
 
 #[test]
-fn a_go_program_holds_every_conversation_with_the_broker() {
+fn the_generated_go_client_passes_its_tests_against_a_broker() {
     if go::is_missing() {
         return;
     }
@@ -290,7 +290,7 @@ fn without_a_go_mod_gen_asks_for_the_import_path() {
 
 /// Go's protobuf library takes a file once in a program.
 #[test]
-fn gen_warns_of_outputs_that_exclude_each_other_and_says_what_helps() {
+fn gen_warns_of_go_outputs_that_register_the_same_file_and_suggests_a_mapping() {
     const OUTPUTS: &str = "from = \"protos\"\n\n[[queue]]\nname = \"orders\"\nmessage = \
         \"shop.v1.Order\"\n\n[[output]]\nlang = \"go\"\nout = \"billing\"\n\n[[output]]\nlang = \
         \"go\"\nout = \"shipping\"\n";
@@ -308,7 +308,7 @@ fn gen_warns_of_outputs_that_exclude_each_other_and_says_what_helps() {
         fs::copy(module.path().join(name), project.path(name)).expect("copied");
     }
 
-    let warned = project.ends(0, NOBODY, &[]);
+    let warned = project.exits_with(0, NOBODY, &[]);
     let what = "warning: a Go program with both billing and shipping panics when it starts: both \
         have shop/v1/order.proto\n";
     let line = "files = { \"shop/v1/order.proto\" = \"example.com/shop/billing/shop/v1;shopv1\" }";
@@ -324,7 +324,7 @@ fn gen_warns_of_outputs_that_exclude_each_other_and_says_what_helps() {
     assert!(!start().status.success(), "the warning is right");
 
     project.write("qwerq.toml", &format!("{OUTPUTS}{line}\n"));
-    let said = project.ends(0, NOBODY, &[]);
+    let said = project.exits_with(0, NOBODY, &[]);
     assert!(!said.contains("warning"), "{said}");
     let started = start();
     assert!(started.status.success(), "{}", String::from_utf8_lossy(&started.stderr));
@@ -334,6 +334,6 @@ fn gen_warns_of_outputs_that_exclude_each_other_and_says_what_helps() {
     for folder in ["billing", "shipping"] {
         project.write(&format!("{folder}/go.mod"), &format!("module example.com/{folder}\n"));
     }
-    let said = project.ends(0, NOBODY, &[]);
+    let said = project.exits_with(0, NOBODY, &[]);
     assert!(!said.contains("warning"), "{said}");
 }

@@ -72,7 +72,7 @@ impl Project {
 }
 
 #[test]
-fn a_program_runs_on_the_module_and_does_not_compile_with_one_that_does_not_fit() {
+fn a_program_runs_on_the_packed_module_and_fails_to_compile_with_an_incompatible_one() {
     if go::is_missing() {
         return;
     }

@@ -17,7 +17,7 @@ const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/python/ty
 fn generated() -> Project {
     let project = Project::new("");
     copy_sources(Path::new(SOURCES), project.folder.path());
-    project.ends(0, NOBODY, &[]);
+    project.exits_with(0, NOBODY, &[]);
     project
 }
 
@@ -64,7 +64,7 @@ fn mapped_files_are_imported_and_a_useless_mapping_is_reported() {
     assert!(project.read("queues/shop_pb2.py").contains("from acme_types.acme import money_pb2"));
 
     project.edit("qwerq.toml", r#""acme/" = "acme_types""#, r#""acme/" = "./gen", "x/" = """#);
-    let said = project.ends(0, NOBODY, &[]);
+    let said = project.exits_with(0, NOBODY, &[]);
     assert!(said.contains("no Python package") && said.contains("matches no .proto"), "{said}");
     assert!(project.path("queues/acme/money_pb2.py").exists());
 }

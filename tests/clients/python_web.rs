@@ -56,22 +56,22 @@ fn each_answered_order_is_stored_once(server: &str) {
 }
 
 #[test]
-fn django_under_gunicorn() {
+fn django_under_gunicorn_stores_each_order_once() {
     each_answered_order_is_stored_once(GUNICORN);
 }
 
 #[test]
-fn django_under_gunicorn_with_threads_and_preload() {
+fn django_with_threads_and_preload_stores_each_order_once() {
     each_answered_order_is_stored_once(&format!("{GUNICORN} --threads 8 --preload"));
 }
 
 #[test]
-fn django_under_gunicorn_with_gevent() {
+fn django_with_gevent_stores_each_order_once() {
     each_answered_order_is_stored_once(&format!("{GUNICORN} --worker-class gevent"));
 }
 
 #[test]
-fn fastapi_under_uvicorn() {
+fn fastapi_under_uvicorn_stores_each_order_once() {
     each_answered_order_is_stored_once("uvicorn fastapi_shop:app --fd {fd} --no-access-log");
 }
 

@@ -48,7 +48,7 @@ fn passes(command: &mut Command, folder: &Path, broker: &Broker) {
 }
 
 #[test]
-fn typescript_follows_messages_to_their_end() {
+fn typescript_reads_status_progress_and_results() {
     let Some(modules) = node_modules() else { return };
     let folder = project(&modules);
     let broker = prepare("typescript", &folder.path().join("src"), "results.test.ts");
@@ -57,7 +57,7 @@ fn typescript_follows_messages_to_their_end() {
 }
 
 #[test]
-fn python_follows_messages_to_their_end() {
+fn python_reads_status_progress_and_results() {
     let Some(python) = interpreter() else { return };
     let folder = tempfile::tempdir().expect("a temporary directory");
     let broker = prepare("python", folder.path(), "test_results.py");

@@ -90,7 +90,7 @@ async fn a_rust_router_is_paused_counted_and_run() {
 fn go_project(broker: &Broker) -> Project {
     let project = Project { folder: go::module("example.com/shop") };
     examples::copy_sources(&root().join("tests/data/go/router"), project.folder.path());
-    let warnings = project.ends(0, &broker.broker(), &[]);
+    let warnings = project.exits_with(0, &broker.broker(), &[]);
     assert!(warnings.contains("is emitted as `pause_job`"), "{warnings}");
     project.write("address", &broker.broker());
     project

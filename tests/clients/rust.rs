@@ -46,7 +46,7 @@ fn stream() -> QueueOptions {
 }
 
 #[tokio::test]
-async fn messages_that_wait_behind_a_long_one_go_to_an_idle_consumer() {
+async fn prefetched_messages_behind_a_slow_one_move_to_an_idle_consumer() {
     let broker = Broker::start(&[]);
     let busy = connect(&broker).await;
     let idle = connect(&broker).await;
@@ -80,7 +80,7 @@ async fn messages_that_wait_behind_a_long_one_go_to_an_idle_consumer() {
 }
 
 #[tokio::test]
-async fn every_way_to_settle_does_what_it_says() {
+async fn ack_nack_reject_and_release_each_have_their_effect() {
     awaited("the next answer comes", async {
         let broker = Broker::start(&[]);
         let client = connect(&broker).await;
@@ -134,7 +134,7 @@ async fn every_way_to_settle_does_what_it_says() {
 }
 
 #[tokio::test]
-async fn a_detached_lease_outlives_its_connection_and_whoever_has_its_id_settles_it() {
+async fn a_detached_lease_outlives_its_connection_and_is_settled_by_id() {
     awaited("the next answer comes", async {
         let broker = Broker::start(&[]);
         let client = connect(&broker).await;
@@ -228,7 +228,7 @@ async fn a_reader_without_a_group_is_never_starved_of_credit() {
 }
 
 #[tokio::test]
-async fn groups_are_made_moved_committed_and_deleted() {
+async fn groups_are_created_moved_committed_and_deleted() {
     awaited("the next answer comes", async {
         let broker = Broker::start(&[]);
         let client = connect(&broker).await;
@@ -266,7 +266,7 @@ async fn groups_are_made_moved_committed_and_deleted() {
 }
 
 #[tokio::test]
-async fn what_a_publisher_asks_for_is_kept() {
+async fn publish_options_take_effect_on_the_broker() {
     awaited("the next answer comes", async {
         let broker = Broker::start(&[]);
         let client = connect(&broker).await;
@@ -303,7 +303,7 @@ async fn what_a_publisher_asks_for_is_kept() {
 }
 
 #[tokio::test]
-async fn dead_letters_are_redriven_and_purged_by_what_they_say() {
+async fn dead_letters_are_redriven_and_purged_by_filter() {
     awaited("the next answer comes", async {
         let broker = Broker::start(&[]);
         let client = connect(&broker).await;

@@ -92,7 +92,7 @@ fn month(month: &str) -> ReportRequest {
 }
 
 #[test]
-fn the_fixture_is_what_gen_makes_of_its_files() {
+fn the_fixtures_generated_files_are_up_to_date() {
     let checked = Command::new(binary()).args(["gen", "--check"]).current_dir(fixture()).finish();
     assert!(checked.status.success(), "{}", stderr(&checked));
 }
@@ -160,7 +160,7 @@ async fn another_client_sees_the_progress_and_gets_the_result_or_the_error() {
 }
 
 #[tokio::test]
-async fn a_wait_ends_however_its_message_does() {
+async fn wait_returns_for_every_outcome_of_a_message() {
     awaited("the next answer comes", async {
         let broker = broker();
         let client = connect(&broker).await;

@@ -38,7 +38,7 @@ async fn work() -> Result<(), Error> {
     let address = std::env::var("QWERQ_BROKER").expect("the test names the broker");
     let client = Client::builder(address).wait(Duration::from_secs(60)).connect().await?;
     client.close_on_signals().expect("signals can be heard");
-    say("ready");
+    print_line("ready");
     let mut orders =
         client.consume("orders", ConsumeOptions::new().group("billing").concurrency(16)).await?;
     let free = Arc::new(Semaphore::new(16));
@@ -60,12 +60,12 @@ async fn work() -> Result<(), Error> {
 
 async fn handle(order: Delivery) {
     let id = Order::decode(order.payload.clone()).expect("the broker checks the contract").id;
-    say_when("works", &id);
+    print_event("works", &id);
     if id == "poison" {
         let settlement = Settlement::Nack { delay: None, reason: "no such customer".to_owned() };
         order.settle(settlement).expect("an ended lease is no error");
     } else if order.ack_confirmed().await.is_ok() {
-        say_when("acked", &id);
+        print_event("acked", &id);
     }
 }
 
@@ -76,12 +76,12 @@ struct Order {
     id: String,
 }
 
-fn say_when(what: &str, id: &str) {
+fn print_event(what: &str, id: &str) {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("the clock is right").as_micros();
-    say(&format!("{what} {id} {now}"));
+    print_line(&format!("{what} {id} {now}"));
 }
 
 /// `println!` would be kept back by the test runner.
-fn say(line: &str) {
+fn print_line(line: &str) {
     writeln!(std::io::stdout(), "{line}").expect("the test reads");
 }

@@ -88,7 +88,7 @@ fn check(spans: &Receiver<Span>) {
 
 /// Runs a program that says where it takes HTTP, publishes an order for every request and bills it;
 /// sends a request that is traced.
-fn follows(program: impl FnOnce(&Broker) -> Command) {
+fn assert_trace_propagates(program: impl FnOnce(&Broker) -> Command) {
     let (collector, spans) = collector();
     let mut broker = broker(collector);
     let mut command = program(&broker);
@@ -106,12 +106,12 @@ fn follows(program: impl FnOnce(&Broker) -> Command) {
 }
 
 #[test]
-fn a_trace_goes_on_through_a_program_in_go() {
+fn a_trace_propagates_through_a_go_program() {
     if go::is_missing() {
         return;
     }
     let module = tempfile::tempdir().expect("a temporary directory");
-    follows(|broker| {
+    assert_trace_propagates(|broker| {
         let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/go/traced");
         for name in ["go.mod", "go.sum", "main.go"] {
             fs::copy(source.join(name), module.path().join(name)).expect("copied");
@@ -131,10 +131,10 @@ fn a_trace_goes_on_through_a_program_in_go() {
 }
 
 #[test]
-fn a_trace_goes_on_through_a_program_in_typescript() {
+fn a_trace_propagates_through_a_typescript_program() {
     let Some(modules) = node::node_modules() else { return };
     let project = node::project(&modules);
-    follows(|broker| {
+    assert_trace_propagates(|broker| {
         let src = project.path().join("src");
         let generated = broker
             .command(&["gen", "--lang", "typescript", "--out", "src/queues"])
@@ -217,7 +217,7 @@ async fn take_order(listener: TcpListener, client: Client) {
 }
 
 #[test]
-fn a_trace_goes_on_through_a_program_in_rust() {
+fn a_trace_propagates_through_a_rust_program() {
     let (collector, spans) = collector();
     let mut broker = broker(collector);
     global::set_tracer_provider(

@@ -43,7 +43,7 @@ fn generate(broker: &Broker, token: &str, out: &Path, further: &[&str]) -> std::
 }
 
 #[test]
-fn generated_clients_and_a_broker_understand_each_other() {
+fn the_generated_typescript_client_passes_its_tests_against_a_broker() {
     let Some(modules) = node_modules() else { return };
     let token = "s3cret";
     let broker = Broker::start_with(&[], &[("QWERQ_AUTH_TOKEN", token)]);
@@ -76,7 +76,7 @@ fn generated_clients_and_a_broker_understand_each_other() {
 }
 
 #[test]
-fn a_second_run_writes_nothing_and_check_says_so() {
+fn a_second_run_writes_nothing_and_check_passes() {
     let broker = Broker::start(&[]);
     register(&broker, "", &["-q", "everything", "-m", "kitchen.v1.Everything"]);
     let folder = tempfile::tempdir().expect("a temporary directory");
@@ -335,7 +335,7 @@ fn a_consumer_bills_published_orders_and_retries_a_failure() {
 }
 
 #[test]
-fn a_worker_survives_brokers_that_are_killed_connections_that_break_and_new_versions_of_itself() {
+fn a_worker_survives_broker_kills_lost_connections_and_redeployments() {
     let Some(modules) = node_modules() else { return };
     let broker = broker_with_contract();
     let project = project(&modules);

@@ -42,7 +42,7 @@ fn breaking(folder: &Path, exit: i32, args: &[&str]) -> String {
 }
 
 #[test]
-fn a_break_has_the_words_of_schema_check_and_an_exit_code() {
+fn a_break_is_reported_as_by_contract_check_and_exits_with_1() {
     let repository = of_orders();
     contains_all(
         &breaking(repository.path(), 0, &["--against", "main"]),
@@ -121,7 +121,7 @@ fn annotations_name_the_file_of_the_repository() {
 }
 
 #[test]
-fn files_may_move_and_queues_come_and_go() {
+fn moved_files_and_added_or_removed_queues_are_not_breaks() {
     let repository = of_orders();
     repository.git(&["mv", "proto", "contracts"]);
     repository.git(&["mv", "contracts/shop/v1/order.proto", "contracts/purchase.proto"]);
@@ -147,7 +147,7 @@ fn files_may_move_and_queues_come_and_go() {
 }
 
 #[test]
-fn what_came_to_the_branch_since_is_not_this_ones_break() {
+fn later_commits_on_the_base_branch_are_not_breaks() {
     let repository = of_orders();
     repository.git(&["switch", "--quiet", "main"]);
     repository.edit("proto/shop/v1/order.proto", "}\n", "  string note = 3;\n}\n");
@@ -165,7 +165,7 @@ fn what_came_to_the_branch_since_is_not_this_ones_break() {
 }
 
 #[test]
-fn a_clone_in_ci_says_how_to_fetch_the_branch_and_finds_it_at_origin() {
+fn a_shallow_clone_gets_a_fetch_hint_and_then_uses_the_origin_branch() {
     let repository = of_orders();
     repository.edit("proto/shop/v1/order.proto", "int32 qty", "string qty");
     repository.commit();
@@ -298,7 +298,7 @@ fn a_repository_that_follows_a_broker_compares_its_lock() {
 }
 
 #[test]
-fn what_cannot_be_compared_is_no_break_and_no_pass() {
+fn unreadable_contracts_or_bad_arguments_exit_with_2() {
     let repository = of_orders();
     repository.edit("proto/shop/v1/order.proto", "string id", "text id");
     repository.commit();
@@ -335,7 +335,7 @@ fn what_cannot_be_compared_is_no_break_and_no_pass() {
 }
 
 #[test]
-fn what_gen_leaves_out_breaks_nothing() {
+fn files_that_gen_skips_are_not_compared() {
     let repository = Repository::new(&[
         ("qwerq.toml", "from = \"proto\"\nexclude = [\"old\"]\n"),
         ("proto/qwerq.toml", "[[queue]]\nname = \"orders\"\nmessage = \"shop.v1.Order\"\n"),
@@ -355,7 +355,7 @@ fn what_gen_leaves_out_breaks_nothing() {
 }
 
 #[test]
-fn a_commit_that_is_not_here_is_told_with_what_brings_it() {
+fn a_missing_commit_is_reported_with_the_command_that_fetches_it() {
     let repository = of_orders();
     let said =
         |folder: &Path, against: &str| breaking(folder, 2, &[&format!("--against={against}")]);
@@ -394,7 +394,7 @@ fn a_commit_that_is_not_here_is_told_with_what_brings_it() {
 }
 
 #[test]
-fn a_default_value_stays_on_the_line_that_tells_it() {
+fn a_line_break_in_a_default_value_cannot_forge_an_annotation() {
     let order = "syntax = \"proto2\";\npackage shop.v1;\nmessage Order {\n  optional string id = 1 [default = \"a\\n::error::b\"];\n}\n";
     let repository = Repository::new(&[("qwerq.toml", CONFIG), ("proto/order.proto", order)]);
     repository.edit("proto/order.proto", "error::b", "error::c");

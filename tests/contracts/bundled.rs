@@ -27,14 +27,14 @@ message Order {
 }
 "#;
 
-fn said(broker: &Broker, args: &[&str]) -> String {
+fn stdout_of(broker: &Broker, args: &[&str]) -> String {
     let output = broker.run(args);
     assert!(output.status.success(), "{args:?}: {}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).expect("text")
 }
 
 fn register(broker: &Broker, queue: &str, file: &Path) -> String {
-    said(
+    stdout_of(
         broker,
         &["schema", "register", "-q", queue, "-p", &file.display().to_string(), "-m", "shop.Order"],
     )
@@ -52,11 +52,11 @@ fn add_copy(folder: &Path, text: &str) {
 }
 
 #[test]
-fn rules_register_without_the_file_and_come_back_from_text_and_from_descriptors() {
+fn rules_register_without_validate_proto_and_round_trip_as_text_and_descriptors() {
     let broker = Broker::start(&[]);
     let folder = folder(ORDER);
     register(&broker, "orders", &folder.path().join("order.proto"));
-    assert_eq!(said(&broker, &["schema", "get", "orders"]), ORDER);
+    assert_eq!(stdout_of(&broker, &["schema", "get", "orders"]), ORDER);
 
     let set = broker.run(&["schema", "get", "orders", "--format", "descriptor"]).stdout;
     assert!(set.len() < 100_000, "the descriptors have {} bytes", set.len());
@@ -70,14 +70,14 @@ fn rules_register_without_the_file_and_come_back_from_text_and_from_descriptors(
 
     fs::write(folder.path().join("order.binpb"), set).expect("the folder takes files");
     register(&broker, "bare", &folder.path().join("order.binpb"));
-    let text = said(&broker, &["schema", "get", "bare"]);
+    let text = stdout_of(&broker, &["schema", "get", "bare"]);
     assert!(text.lines().count() < 30, "{text}");
     let again = register(&broker, "orders", &self::folder(&text).path().join("order.proto"));
     assert!(again.contains("is version 1 (known before"), "{again}\n{text}");
 }
 
 #[test]
-fn an_own_copy_comes_first_has_the_same_fingerprint_and_is_not_printed() {
+fn a_local_validate_proto_takes_precedence_keeps_the_fingerprint_and_is_not_printed() {
     let broker = Broker::start(&[]);
     let folder = folder(ORDER);
     let root = folder.path().join("order.proto");
@@ -103,12 +103,12 @@ fn an_own_copy_comes_first_has_the_same_fingerprint_and_is_not_printed() {
     assert!(String::from_utf8_lossy(&output.stderr).contains("`--output DIR` writes it"));
 
     let out = folder.path().join("out");
-    said(&broker, &["schema", "get", "own", "--output", &out.display().to_string()]);
+    stdout_of(&broker, &["schema", "get", "own", "--output", &out.display().to_string()]);
     assert_eq!(fs::read_to_string(out.join(bundled::VALIDATE)).expect("the copy"), copy);
 }
 
 #[test]
-fn a_diff_does_not_show_a_copy() {
+fn a_diff_omits_a_local_validate_proto() {
     let plain = "syntax = \"proto3\";\npackage shop;\nmessage Order { string id = 1; }\n";
     let broker = Broker::start(&[]);
     let folder = folder(plain);
@@ -119,6 +119,6 @@ fn a_diff_does_not_show_a_copy() {
     fs::write(&root, ruled.replace("= 1;", "= 1 [(buf.validate.field).string.uuid = true];"))
         .expect("a file");
     register(&broker, "orders", &root);
-    let diff = said(&broker, &["schema", "diff", "orders", "--from", "1"]);
+    let diff = stdout_of(&broker, &["schema", "diff", "orders", "--from", "1"]);
     assert!(diff.contains("string.uuid") && diff.lines().count() < 30, "{diff}");
 }

@@ -143,7 +143,7 @@ fn every_case_of_evolution_is_registered_or_refused_as_stated() {
 }
 
 #[test]
-fn a_refusal_names_every_break_with_place_before_after_side_and_what_to_do_instead() {
+fn a_refusal_lists_each_break_with_its_location_and_a_remedy() {
     let broker = Broker::start(&[]);
     register(
         &broker,
@@ -193,7 +193,7 @@ fn a_refusal_names_every_break_with_place_before_after_side_and_what_to_do_inste
 }
 
 #[test]
-fn the_brokers_default_the_queues_option_and_the_direction_decide() {
+fn compatibility_follows_the_queues_rule_and_direction_or_else_the_brokers_default() {
     let broker = Broker::start(&["--compatibility", "source"]);
     let plain = Protos::order("message Order { string id = 1; }");
     let optional = Protos::order("message Order { optional string id = 1; }");
@@ -228,7 +228,7 @@ fn the_brokers_default_the_queues_option_and_the_direction_decide() {
 }
 
 #[test]
-fn against_all_checks_by_every_version_that_is_not_retired() {
+fn the_rule_all_compares_with_every_unretired_version() {
     let broker = Broker::start(&["--compatibility", "wire-json,full,all"]);
     let first = Protos::order("message Order { string id = 1; int32 a = 2; }");
     let second = Protos::order("message Order { string id = 1; reserved 2; reserved \"a\"; }");
@@ -255,7 +255,7 @@ fn against_all_checks_by_every_version_that_is_not_retired() {
 }
 
 #[test]
-fn known_content_becomes_active_again_after_the_check_with_its_names_and_text_refreshed() {
+fn registering_a_known_version_is_checked_and_updates_its_text() {
     let mut broker = Broker::start(&[]);
     let first = Protos::order("message Order { string id = 1; int32 qty = 2; }");
     let second = Protos::order("message Order { string id = 1; reserved 2; reserved \"qty\"; }");
@@ -284,7 +284,7 @@ fn known_content_becomes_active_again_after_the_check_with_its_names_and_text_re
 }
 
 #[test]
-fn a_refusal_names_the_clients_that_it_would_hit() {
+fn a_refusal_names_the_affected_clients() {
     let broker = Broker::start(&[]);
     register(&broker, &Protos::order("message Order { string id = 1; int32 qty = 2; }"));
     let mut consumer = Raw::hello(broker.address);

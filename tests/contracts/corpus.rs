@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use crate::support::broker::Broker;
 use crate::support::corpus;
 use crate::support::raw::Raw;
-use crate::support::report::say;
+use crate::support::report::print_uncaptured;
 use bytes::Bytes;
 use prost_reflect::prost::Message as _;
 use qwerq_codegen::compile::compile;
@@ -100,7 +100,7 @@ fn register_all(broker: &Broker, files: &[PathBuf], includes: &[PathBuf], done: 
 }
 
 #[test]
-fn real_schemas_come_back_as_they_went_in_and_shared_files_are_stored_once() {
+fn public_schemas_round_trip_and_shared_files_are_stored_once() {
     let Some(packages) = corpus::packages() else { return };
     let sample = |files| if corpus::is_full() { usize::MAX } else { files };
     let mut broker = Broker::start(&[]);
@@ -119,7 +119,7 @@ fn real_schemas_come_back_as_they_went_in_and_shared_files_are_stored_once() {
     let sum: u64 = google.distinct.iter().map(|bytes| bytes.len() as u64).sum();
     let Registered { contracts, sent, distinct } = &google;
     let name = packages[0].name;
-    say(&format!(
+    print_uncaptured(&format!(
         "{name}: {contracts} contracts, {sent} bytes sent, {sum} in {} distinct files, {grown} \
          stored",
         distinct.len()
@@ -133,7 +133,7 @@ fn real_schemas_come_back_as_they_went_in_and_shared_files_are_stored_once() {
     for package in &packages[1..] {
         let before = all.contracts;
         register_all(&broker, &files(package, SAMPLE_OF_OTHERS), &package.includes, &mut all);
-        say(&format!("{}: {} contracts", package.name, all.contracts - before));
+        print_uncaptured(&format!("{}: {} contracts", package.name, all.contracts - before));
         assert!(all.contracts > before, "none of {}", package.name);
     }
 }

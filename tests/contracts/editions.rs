@@ -32,7 +32,7 @@ fn file(broker: &Broker, name: &str, content: impl AsRef<[u8]>) -> String {
 }
 
 #[test]
-fn text_is_the_version_that_protoc_and_buf_make_of_it() {
+fn edition_text_has_the_same_version_as_descriptors_from_protoc_and_buf() {
     let broker = Broker::start(&[]);
     let register = |path: String| {
         run_ok(&broker, &["schema", "register", "orders", "-p", &path, "-m", "ed.Doc"])
@@ -44,7 +44,7 @@ fn text_is_the_version_that_protoc_and_buf_make_of_it() {
 }
 
 #[test]
-fn text_over_http_checks_messages_by_its_features_and_comes_back() {
+fn edition_text_registered_over_rest_round_trips_and_enforces_its_features() {
     let broker = Broker::start(&[]);
     let body = json!({"files": {"order.proto": ORDER}, "message_type": "shop.Order"}).to_string();
     ask(
@@ -70,7 +70,7 @@ fn text_over_http_checks_messages_by_its_features_and_comes_back() {
 }
 
 #[test]
-fn what_editions_have_removed_is_refused_with_its_place_and_what_to_write() {
+fn syntax_that_editions_forbid_is_refused_with_its_location_and_a_replacement() {
     let broker = Broker::start(&[]);
     for (field, parts) in [
         ("optional string id = 1;", ["order.proto:3:3", "presence by default"]),

@@ -51,7 +51,7 @@ fn infer(broker: &Broker, args: &[&str]) -> Output {
 
 /// Infers a contract, registers it on a new queue, and publishes the samples there. Gives what
 /// `--json` says, and the bodies that come back.
-fn tried(broker: &Broker, queue: &str, samples: &str) -> (Value, Vec<Value>) {
+fn infer_and_publish(broker: &Broker, queue: &str, samples: &str) -> (Value, Vec<Value>) {
     let inferred =
         json_lines(broker, &["schema", "infer", &file(broker, "samples.jsonl", samples), "--json"])
             .remove(0);
@@ -81,7 +81,7 @@ fn tried(broker: &Broker, queue: &str, samples: &str) -> (Value, Vec<Value>) {
 }
 
 #[test]
-fn the_messages_of_a_queue_give_a_contract_and_stay_where_they_are() {
+fn a_contract_is_inferred_from_a_queue_without_consuming_it() {
     let broker = Broker::start(&[]);
     assert!(with_stdin(&broker, &["publish", "orders"], ORDERS).status.success());
     for queue in [&["-q", "orders"][..], &["orders"]] {
@@ -107,7 +107,7 @@ fn the_messages_of_a_queue_give_a_contract_and_stay_where_they_are() {
 }
 
 #[test]
-fn a_file_gives_the_same_contract_however_it_was_saved() {
+fn any_encoding_or_layout_of_the_samples_infers_the_same_contract() {
     let broker = Broker::start(&[]);
     let lines = || ORDERS.lines().filter(|line| !line.is_empty());
     let forms = [
@@ -127,7 +127,7 @@ fn a_file_gives_the_same_contract_however_it_was_saved() {
         );
         // `publish` reads the same forms.
         if let Ok(form) = String::from_utf8(form) {
-            let ids: Vec<_> = tried(&broker, &format!("q{at}"), &form)
+            let ids: Vec<_> = infer_and_publish(&broker, &format!("q{at}"), &form)
                 .1
                 .iter()
                 .map(|body| body["id"].clone())
@@ -143,7 +143,7 @@ fn a_file_gives_the_same_contract_however_it_was_saved() {
 }
 
 #[test]
-fn any_key_and_any_shape_comes_back_as_it_was() {
+fn any_json_key_and_shape_round_trips_through_the_inferred_contract() {
     let broker = Broker::start(&[]);
     let keys = [
         "userId",
@@ -192,7 +192,8 @@ fn any_key_and_any_shape_comes_back_as_it_was() {
         (json!("alone"), "Use the type google.protobuf.Value"),
     ];
     for (at, (sample, part)) in cases.into_iter().enumerate() {
-        let (inferred, bodies) = tried(&broker, &format!("q{at}"), &format!("{sample}\n"));
+        let (inferred, bodies) =
+            infer_and_publish(&broker, &format!("q{at}"), &format!("{sample}\n"));
         let proto = inferred["proto"].as_str().expect("a text");
         assert!(proto.contains(part) && !proto.contains(['\u{1b}', '\u{202e}']), "{proto}");
         assert_eq!((bodies, &inferred["differences"]), (vec![sample], &json!([])), "{proto}");
@@ -205,7 +206,7 @@ fn large_numbers_keep_their_digits_or_are_named_as_rounded() {
     let samples = r#"{"id": 9007199254740993, "hash": 18446744073709551615, "huge": 18446744073709551617, "mixed": 9007199254740993, "wide": -1}
 {"id": -1, "hash": 1, "mixed": 0.5, "wide": 18446744073709551615}
 "#;
-    let (inferred, bodies) = tried(&broker, "numbers", samples);
+    let (inferred, bodies) = infer_and_publish(&broker, "numbers", samples);
     assert_eq!(
         (&bodies[0]["id"], &bodies[0]["hash"]),
         (&json!("9007199254740993"), &json!("18446744073709551615"))
@@ -224,7 +225,7 @@ fn large_numbers_keep_their_digits_or_are_named_as_rounded() {
 }
 
 #[test]
-fn a_sample_that_no_contract_takes_is_named_and_can_be_left_out() {
+fn an_invalid_sample_is_reported_and_can_be_skipped() {
     let broker = Broker::start(&[]);
     let deep = format!("{}1{}", "{\"a\":".repeat(150), "}".repeat(150));
     let endless = "[".repeat(100_000);
@@ -253,7 +254,7 @@ fn a_sample_that_no_contract_takes_is_named_and_can_be_left_out() {
         &fails(&broker, 1, &["schema", "infer", "-q", "bytes", "--skip-invalid"]),
         &["position 0 of bytes: not JSON"],
     );
-    tried(&broker, "typed", "{\"id\": \"a\"}\n");
+    infer_and_publish(&broker, "typed", "{\"id\": \"a\"}\n");
     contains_all(
         &fails(&broker, 1, &["schema", "infer", "-q", "typed"]),
         &["is protobuf", "qwer-q contract get typed"],

@@ -11,7 +11,7 @@ use crate::support::broker::Broker;
 use crate::support::corpus::{self, Package, hash};
 use crate::support::payloads::{Invalid, Payloads, payloads};
 use crate::support::raw::Raw;
-use crate::support::report::say;
+use crate::support::report::print_uncaptured;
 use bytes::Bytes;
 use prost_reflect::MessageDescriptor;
 use qwerq_codegen::compile::{Compiled, compile};
@@ -165,7 +165,7 @@ fn queue_name(message_type: &str) -> String {
 }
 
 #[test]
-fn a_type_that_no_queue_can_be_named_after_gets_a_name_of_its_own() {
+fn a_type_name_that_is_no_valid_queue_name_gets_a_unique_substitute() {
     assert_eq!(queue_name("shop.v1.Order"), "shop.v1.Order");
     let long = format!("{}.Message", "package.".repeat(40));
     let odd = ["_Hidden", "", "größe.Order", "shop.dlq", &long];
@@ -257,7 +257,7 @@ fn consume(raw: &mut Raw, subject: &Subject) {
 }
 
 #[test]
-fn contracts_that_nobody_here_wrote_check_payloads_as_their_generator_knows() {
+fn contracts_that_nobody_here_wrote_accept_valid_and_refuse_corrupted_payloads() {
     let Some(packages) = corpus::packages() else { return };
     let sample = Sample::take(&packages);
     let mut broker = Broker::start(&["--schema-mode", "strict"]);
@@ -331,7 +331,7 @@ fn report(sample: &Sample, refusals: &BTreeMap<&'static str, usize>) {
         sample.refused.values().sum::<usize>()
     ));
     lines.extend(sample.refused.iter().map(|(why, files)| format!("    {files}: {why}")));
-    say(&lines.join("\n"));
+    print_uncaptured(&lines.join("\n"));
 }
 
 /// Why the compiler may refuse files of the corpus: protoc would refuse them too, or they are tests

@@ -112,7 +112,7 @@ fn sixty_four_different_parallel_registrations_make_sixty_four_versions_without_
 }
 
 #[test]
-fn parallel_registrations_that_build_on_each_other_are_all_checked_by_what_is_active_then() {
+fn parallel_registrations_are_each_checked_against_the_then_active_version() {
     let broker = Broker::start(&["--compatibility", "wire-json"]);
     let order = |fields: i32| {
         let fields = (1..=fields)
@@ -151,7 +151,7 @@ fn parallel_registrations_that_build_on_each_other_are_all_checked_by_what_is_ac
 }
 
 #[test]
-fn bundles_with_the_same_file_names_do_not_mix_and_diamonds_hold_together() {
+fn equal_file_names_stay_separate_and_diamond_imports_resolve() {
     let mut broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     let line = |kind| file("line.proto", &[], "Line", vec![field("n", 1, kind, None)]);
@@ -214,7 +214,7 @@ fn bundles_with_the_same_file_names_do_not_mix_and_diamonds_hold_together() {
 }
 
 #[test]
-fn no_bytes_that_are_registered_stop_the_broker() {
+fn registering_arbitrary_bytes_never_crashes_the_broker() {
     let broker = Broker::start(&[]);
     let good =
         set(vec![file("order.proto", &[], "Order", vec![field("id", 1, Type::String, None)])])

@@ -230,7 +230,7 @@ fn a_strict_queue_keeps_the_added_fields_of_a_worker_that_is_ahead_of_its_contra
 }
 
 #[test]
-fn a_result_needs_one_lease_that_is_in_force() {
+fn a_result_needs_exactly_one_live_lease() {
     let (_broker, mut raw) = start(record_options());
     let ids = [1, 2].map(|number| publish(&mut raw, "q", order(number)));
     let delivered = fetch(&mut raw, "q", "g");
@@ -250,7 +250,7 @@ fn a_result_needs_one_lease_that_is_in_force() {
 }
 
 #[test]
-fn a_queue_without_records_says_that_it_drops_results() {
+fn a_queue_without_records_warns_that_it_drops_results() {
     let (_broker, mut raw) = start(wire::QueueOptions::default());
     contains_all(
         &register(&mut raw, "q").notes.concat(),

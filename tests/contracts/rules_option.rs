@@ -47,7 +47,7 @@ fn with_file(broker: &Broker, verb: &str, queue: &str, text: &str, flags: &[&str
 }
 
 #[track_caller]
-fn said(output: &Output, exit: i32) -> String {
+fn expect_exit(output: &Output, exit: i32) -> String {
     let said = stdout(output) + &stderr(output);
     assert_eq!(output.status.code(), Some(exit), "{said}");
     said
@@ -55,7 +55,7 @@ fn said(output: &Output, exit: i32) -> String {
 
 #[track_caller]
 fn register(broker: &Broker, queue: &str, fields: &str, flags: &[&str]) -> String {
-    said(&with_file(broker, "register", queue, &text(fields), flags), 0)
+    expect_exit(&with_file(broker, "register", queue, &text(fields), flags), 0)
 }
 
 /// An order with a good address, and a total below 128.
@@ -182,7 +182,7 @@ fn enforce_refuses_with_path_rule_and_message_also_after_a_kill() {
 }
 
 #[test]
-fn a_refusal_names_all_broken_rules_until_the_errors_of_its_batch_are_long() {
+fn a_refusal_lists_all_broken_rules_until_the_batchs_errors_reach_their_size_limit() {
     let broker = Broker::start(&["--rules", "enforce"]);
     register(&broker, "orders", ORDER, &[]);
     let mut payloads = vec![b"\x0a\x01a".to_vec(); 5_000];
@@ -257,7 +257,7 @@ fn the_rules_of_the_active_version_hold_for_the_publishers_of_every_version() {
 }
 
 #[test]
-fn a_publish_that_follows_the_update_is_refused_although_its_connection_saw_the_old_option() {
+fn a_publish_pipelined_after_enforce_is_refused() {
     let broker = Broker::start(&[]);
     register(&broker, "orders", ORDER, &[]);
     let mut raw = Raw::hello(broker.address);
@@ -308,12 +308,12 @@ fn a_repeated_publish_is_a_duplicate_although_it_breaks_a_rule_by_now() {
 }
 
 #[test]
-fn a_time_that_the_publisher_has_just_read_is_in_the_past() {
+fn lt_now_accepts_the_publishers_current_time() {
     let broker = Broker::start(&[]);
     let file =
         text("google.protobuf.Timestamp at = 1 [(buf.validate.field).timestamp.lt_now = true];");
     let file = file.replace("message", "import \"google/protobuf/timestamp.proto\"; message");
-    said(&with_file(&broker, "register", "orders", &file, &["--rules", "enforce"]), 0);
+    expect_exit(&with_file(&broker, "register", "orders", &file, &["--rules", "enforce"]), 0);
     let mut raw = Raw::hello(broker.address);
     let mut publish_in = |ahead: u64| {
         let at = qwerq::prost_types::Timestamp::from(
@@ -331,7 +331,7 @@ fn a_time_that_the_publisher_has_just_read_is_in_the_past() {
 }
 
 #[test]
-fn requests_and_replies_of_calls_keep_the_rules() {
+fn value_rules_apply_to_requests_and_replies() {
     let broker = Broker::start(&[]);
     register(&broker, "quotes", ORDER, &["--reply", "Order"]);
     let mut caller = Raw::hello(broker.address);
@@ -372,7 +372,7 @@ fn requests_and_replies_of_calls_keep_the_rules() {
 }
 
 #[test]
-fn no_change_makes_the_queue_refuse_the_message_of_a_schedule() {
+fn a_change_that_would_invalidate_a_schedules_message_is_refused() {
     let broker = Broker::start(&[]);
     register(&broker, "orders", ORDER, &[]);
     let create = [
@@ -395,7 +395,7 @@ fn no_change_makes_the_queue_refuse_the_message_of_a_schedule() {
         &["schedule tick", "total_cents"],
     );
     contains_all(
-        &said(
+        &expect_exit(
             &with_file(
                 &broker,
                 "register",
@@ -411,7 +411,7 @@ fn no_change_makes_the_queue_refuse_the_message_of_a_schedule() {
 
     register(&broker, "orders", PLAIN, &["--rules", "enforce"]);
     contains_all(
-        &said(&with_file(&broker, "register", "orders", &text(ORDER), &["--force"]), 1),
+        &expect_exit(&with_file(&broker, "register", "orders", &text(ORDER), &["--force"]), 1),
         &["schedule tick"],
     );
     contains_all(
@@ -426,10 +426,10 @@ fn no_change_makes_the_queue_refuse_the_message_of_a_schedule() {
 }
 
 #[test]
-fn a_senseless_rule_is_a_warning_and_never_comes_into_force() {
+fn an_invalid_rule_is_a_warning_and_cannot_be_enforced() {
     let broker = Broker::start(&[]);
     let senseless = ORDER.replace("string.email = true", "int64.gte = 1");
-    let refused = said(
+    let refused = expect_exit(
         &with_file(
             &broker,
             "register",
@@ -476,14 +476,14 @@ fn a_predefined_rule_keeps_the_expression_that_its_queue_got_first() {
         )
     };
     let mut broker = Broker::start(&[]);
-    said(&with_file(&broker, "register", "narrow", &file(10), &[]), 0);
-    said(&with_file(&broker, "register", "wide", &file(100), &["--rules", "enforce"]), 0);
+    expect_exit(&with_file(&broker, "register", "narrow", &file(10), &[]), 0);
+    expect_exit(&with_file(&broker, "register", "wide", &file(100), &["--rules", "enforce"]), 0);
     contains_all(
-        &said(&with_file(&broker, "register", "narrow", &file(100), &[]), 0),
+        &expect_exit(&with_file(&broker, "register", "narrow", &file(100), &[]), 0),
         &["(small)", "no effect"],
     );
     contains_all(
-        &said(&with_file(&broker, "register", "wide", &file(10), &["--force"]), 1),
+        &expect_exit(&with_file(&broker, "register", "wide", &file(10), &["--force"]), 1),
         &["(small)", "another field number"],
     );
     run_ok(&broker, &["queue", "update", "narrow", "--rules", "enforce"]);
@@ -496,7 +496,7 @@ fn a_predefined_rule_keeps_the_expression_that_its_queue_got_first() {
     }
 
     contains_all(
-        &said(
+        &expect_exit(
             &with_file(
                 &broker,
                 "register",
@@ -571,7 +571,7 @@ fn a_stricter_rule_is_reported_and_refuses_a_version_only_under_enforce() {
         "2 of 3 messages would break a value rule",
     ];
     contains_all(
-        &said(&with_file(&broker, "check", "orders", &stricter, &["--last", "10"]), 0),
+        &expect_exit(&with_file(&broker, "check", "orders", &stricter, &["--last", "10"]), 0),
         &report,
     );
     let checked =
@@ -583,14 +583,14 @@ fn a_stricter_rule_is_reported_and_refuses_a_version_only_under_enforce() {
 
     run_ok(&broker, &["queue", "update", "orders", "--rules", "enforce"]);
     contains_all(
-        &said(&with_file(&broker, "check", "orders", &stricter, &["--last", "10"]), 1),
+        &expect_exit(&with_file(&broker, "check", "orders", &stricter, &["--last", "10"]), 1),
         &report,
     );
     contains_all(
-        &said(&with_file(&broker, "register", "orders", &stricter, &[]), 1),
+        &expect_exit(&with_file(&broker, "register", "orders", &stricter, &[]), 1),
         &["schema-incompatible", "value-rule-stricter"],
     );
-    said(&with_file(&broker, "register", "orders", &stricter, &["--force"]), 0);
+    expect_exit(&with_file(&broker, "register", "orders", &stricter, &["--force"]), 0);
 
     // It is stricter than the first version too, whose rules hold for nobody now.
     assert!(
@@ -605,7 +605,7 @@ fn a_stricter_rule_is_reported_and_refuses_a_version_only_under_enforce() {
 }
 
 #[test]
-fn breaking_marks_a_stricter_rule_and_passes() {
+fn contract_breaking_warns_of_a_stricter_rule_and_exits_with_0() {
     let home = tempfile::tempdir().expect("a temporary directory");
     for (folder, fields) in [("old", PLAIN), ("new", ORDER)] {
         fs::create_dir(home.path().join(folder)).expect("the folder takes folders");
@@ -616,7 +616,7 @@ fn breaking_marks_a_stricter_rule_and_passes() {
         ["schema", "breaking", "--from", "new", "--against", "./old", "--annotations", "github"];
     let output = Command::new(binary()).args(args).current_dir(home.path()).finish();
     contains_all(
-        &said(&output, 0),
+        &expect_exit(&output, 0),
         &["::warning ", "line=5,", "value-rule-stricter", "string.email = true"],
     );
 }
@@ -635,7 +635,7 @@ fn slow_rules_do_not_hold_up_another_client() {
 }
 
 #[test]
-fn a_publish_with_slow_rules_gives_up_memory_that_another_client_needs() {
+fn a_publish_with_slow_rules_yields_memory_to_another_client() {
     let broker = Broker::start(&["--memory-budget", "32MiB"]);
     for (rules, last) in [("warn", ""), ("enforce", "overloaded")] {
         register(&broker, "slow", SLOW, &["--rules", rules]);
@@ -653,7 +653,7 @@ fn a_publish_with_slow_rules_gives_up_memory_that_another_client_needs() {
 }
 
 #[test]
-fn a_redrive_with_slow_rules_goes_in_steps_and_ends() {
+fn a_redrive_with_slow_rules_completes_in_steps() {
     let broker = Broker::start(&["--on-invalid", "dlq"]);
     register(&broker, "slow", "string numbers = 1;", &[]);
     let mut raw = Raw::hello(broker.address);
@@ -671,7 +671,7 @@ fn a_redrive_with_slow_rules_goes_in_steps_and_ends() {
     };
     let first: wire::Redriven = raw.ask(Opcode::Redrive, &redrive, Opcode::Redriven);
     assert_eq!(first.next_seq, Some(first.redriven), "{first:?}");
-    said(&broker.run(&["dlq", "redrive", "slow"]), 0);
+    expect_exit(&broker.run(&["dlq", "redrive", "slow"]), 0);
     assert_eq!(raw.info("slow").depth, 200);
 }
 
@@ -728,7 +728,7 @@ fn contracts_of_an_older_version_load_as_before_and_only_enforce_needs_a_new_for
 }
 
 #[test]
-fn registration_warns_of_a_loop_in_a_loop_unless_the_list_is_short() {
+fn registration_warns_of_nested_loops_unless_the_list_is_bounded() {
     let broker = Broker::start(&[]);
     contains_all(
         &register(&broker, "slow", SLOW, &["--rules", "enforce"]),

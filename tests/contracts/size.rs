@@ -38,7 +38,7 @@ fn files(
 }
 
 #[test]
-fn a_chain_of_imports_may_be_long() {
+fn a_long_import_chain_is_accepted_up_to_the_file_limit() {
     let broker = Broker::start(&[]);
     let chain = |count: usize| {
         files(count, move |at| {
@@ -54,7 +54,7 @@ fn a_chain_of_imports_may_be_long() {
 }
 
 #[test]
-fn public_imports_may_fan_out_and_lead_far() {
+fn public_imports_are_followed_transitively() {
     let broker = Broker::start(&[]);
     let fan = files(40, |at| {
         (at + 1..(at + 12).min(40))
@@ -153,7 +153,7 @@ fn an_option_that_nests_too_deep_is_refused() {
 }
 
 #[test]
-fn types_that_refer_to_each_other_in_rings_are_compared_or_refused() {
+fn cyclic_types_are_compared_or_refused_when_the_cycle_is_too_large() {
     let broker = Broker::start(&[]);
     let ring = |length: usize| {
         let messages =
@@ -176,7 +176,7 @@ fn types_that_refer_to_each_other_in_rings_are_compared_or_refused() {
 }
 
 #[test]
-fn queues_that_share_a_contract_start_like_one() {
+fn queues_that_share_a_contract_add_little_startup_cpu() {
     const QUEUES: usize = 40;
     let mut broker = Broker::start(&["--durability", "none"]);
     let fields: String =

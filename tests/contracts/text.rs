@@ -82,7 +82,7 @@ fn run(broker: &Broker, args: &[&str]) -> Vec<u8> {
 }
 
 /// `schema get --output` into a new folder.
-fn gotten(broker: &Broker, queue: &str) -> tempfile::TempDir {
+fn download(broker: &Broker, queue: &str) -> tempfile::TempDir {
     let folder = tempfile::tempdir().expect("a temporary directory");
     run(broker, &["schema", "get", "-q", queue, "--output", &folder.path().display().to_string()]);
     folder
@@ -110,7 +110,7 @@ fn the_text_of_a_contract_compiles_with_protoc_to_equal_descriptors() {
                 "shop.Order",
             ],
         );
-        let again = gotten(&broker, queue);
+        let again = download(&broker, queue);
         let text =
             std::fs::read_to_string(again.path().join("order.proto")).expect("the root file");
         assert!(compiled(&python, again.path()) == original, "{queue}: {text}");
@@ -172,7 +172,7 @@ fn the_text_of_a_contract_in_an_edition_compiles_with_protoc_to_equal_descriptor
         let original = compiled(&python, folder.path());
         let set = folder.path().join("set.binpb").display().to_string();
         run(&broker, &["schema", "register", "-q", queue, "-p", &set, "-m", "shop.Order"]);
-        let again = gotten(&broker, queue);
+        let again = download(&broker, queue);
         let text =
             std::fs::read_to_string(again.path().join("order.proto")).expect("the root file");
         assert!(compiled(&python, again.path()) == original, "{queue}: {text}");
@@ -198,7 +198,7 @@ fn visibility_option_imports_and_options_of_ranges_come_back_as_text() {
         let original = compiled(&python, folder.path());
         let set = folder.path().join("set.binpb").display().to_string();
         run(&broker, &["schema", "register", "-q", queue, "-p", &set, "-m", "shop.Order"]);
-        let again = gotten(&broker, queue);
+        let again = download(&broker, queue);
         assert!(compiled(&python, again.path()) == original, "{queue}");
         for file in [folder.path().join("order.proto"), again.path().join("order.proto")] {
             let said = run(
@@ -223,7 +223,7 @@ fn visibility_option_imports_and_options_of_ranges_come_back_as_text() {
 }
 
 #[test]
-fn what_text_cannot_say_is_refused_with_the_reason() {
+fn an_unknown_feature_cannot_be_printed_as_text_and_the_error_names_it() {
     let broker = Broker::start(&[]);
     let folder = written(&[]);
     // File `a`, edition 2023, message `A`, and in the file's options the feature 9000, which nobody
@@ -243,7 +243,7 @@ fn what_text_cannot_say_is_refused_with_the_reason() {
 }
 
 #[test]
-fn what_schema_get_gives_back_registers_as_the_same_version() {
+fn the_output_of_contract_get_registers_as_the_same_version() {
     let broker = Broker::start(&[]);
     let folder = written(&[("order.proto", LEGACY), ("options.proto", OPTIONS)]);
     let root = |folder: &tempfile::TempDir| folder.path().join("order.proto").display().to_string();
@@ -254,7 +254,7 @@ fn what_schema_get_gives_back_registers_as_the_same_version() {
         run(&broker, &["schema", "get", "-q", "orders", "--format", "descriptor"]),
     )
     .expect("the folder takes files");
-    let texts = gotten(&broker, "orders");
+    let texts = download(&broker, "orders");
 
     // From descriptors alone the text is written anew, on a queue of its own; that text is the same
     // contract as well.
@@ -262,7 +262,7 @@ fn what_schema_get_gives_back_registers_as_the_same_version() {
         &broker,
         &["schema", "register", "-q", "bare", "-p", &set.display().to_string(), "-m", "shop.Order"],
     );
-    let anew = gotten(&broker, "bare");
+    let anew = download(&broker, "bare");
     for file in [set.display().to_string(), root(&texts), root(&anew)] {
         let said =
             run(&broker, &["schema", "register", "-q", "orders", "-p", &file, "-m", "shop.Order"]);

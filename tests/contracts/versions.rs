@@ -78,7 +78,7 @@ fn publish(raw: &mut Raw, contract: &Bytes) -> Result<u32, String> {
 }
 
 #[test]
-fn a_consumer_hears_that_the_broker_does_not_know_its_contract() {
+fn consume_ack_reports_an_unknown_contract() {
     let broker = Broker::start(&[]);
     register(&broker, FIRST);
     register(&broker, SECOND);
@@ -217,7 +217,7 @@ fn a_deleted_contract_leaves_the_messages_and_its_numbers_are_not_used_again() {
 }
 
 #[test]
-fn a_diff_shows_the_text_and_what_breaks_at_which_level() {
+fn a_diff_shows_changed_lines_and_the_level_of_each_break() {
     let broker = Broker::start(&["--compatibility", "none"]);
     register(
         &broker,

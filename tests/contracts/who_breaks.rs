@@ -125,21 +125,21 @@ const CHANGES: [(&str, &str, &str); 50] = [
 ];
 
 /// A broker with the order's contract on the queue `orders`, and a folder for candidates.
-struct Scene {
+struct Fixture {
     broker: Broker,
     folder: tempfile::TempDir,
 }
 
-impl Scene {
-    fn new(args: &[&str]) -> Scene {
-        let scene =
-            Scene { broker: Broker::start(args), folder: tempfile::tempdir().expect("a folder") };
-        let path = scene.candidate(ORDER);
+impl Fixture {
+    fn new(args: &[&str]) -> Fixture {
+        let fixture =
+            Fixture { broker: Broker::start(args), folder: tempfile::tempdir().expect("a folder") };
+        let path = fixture.candidate(ORDER);
         run_ok(
-            &scene.broker,
+            &fixture.broker,
             &["schema", "register", "orders", "-p", &path, "-m", "shop.v1.Order"],
         );
-        scene
+        fixture
     }
 
     fn candidate(&self, text: &str) -> String {
@@ -219,16 +219,16 @@ fn broken(verdict: &Value) -> String {
 }
 
 #[test]
-fn each_break_names_the_service_and_the_field_and_what_breaks_nobody_passes() {
-    let scene = Scene::new(&["--clients-known-after", "0"]);
-    let _consumers = CONSUMERS.map(|(name, reads)| scene.consumer(name, Some(reads)));
+fn each_break_names_the_affected_services_and_unread_changes_pass() {
+    let fixture = Fixture::new(&["--clients-known-after", "0"]);
+    let _consumers = CONSUMERS.map(|(name, reads)| fixture.consumer(name, Some(reads)));
     let mut wrong = Vec::new();
     let mut needless = 0;
     let mut passed = 0;
     for (from, to, expected) in CHANGES {
         let text = ORDER.replacen(from, to, 1);
         assert_ne!(text, ORDER, "{from:?} is there");
-        let checked = scene.check(&text, &["--json"]);
+        let checked = fixture.check(&text, &["--json"]);
         let verdict: Value = serde_json::from_slice(&checked.stdout)
             .unwrap_or_else(|_| panic!("{from:?}: {}", stderr(&checked)));
         assert_eq!(verdict["allowed"], false, "the rule refuses {from:?} -> {to:?}");
@@ -239,7 +239,8 @@ fn each_break_names_the_service_and_the_field_and_what_breaks_nobody_passes() {
             ));
         }
 
-        let passes = scene.check(&text, &["--compatibility-for", "known-clients"]).status.success();
+        let passes =
+            fixture.check(&text, &["--compatibility-for", "known-clients"]).status.success();
         needless += usize::from(expected.is_empty());
         passed += usize::from(passes && expected.is_empty());
         if passes && !expected.is_empty() {
@@ -255,12 +256,13 @@ fn each_break_names_the_service_and_the_field_and_what_breaks_nobody_passes() {
 }
 
 #[test]
-fn a_check_says_it_in_one_line_and_a_registration_names_whom_it_trusted() {
-    let scene = Scene::new(&["--clients-known-after", "0"]);
+fn check_and_register_name_the_known_clients() {
+    let fixture = Fixture::new(&["--clients-known-after", "0"]);
     let _consumers =
         [("billing", &["total_cents"]), ("mailer", &["email"]), ("search", &["customer"])]
-            .map(|(name, reads)| scene.consumer(name, Some(reads)));
-    let said = stdout(&scene.check(&ORDER.replace("int64 total_cents", "string total_cents"), &[]));
+            .map(|(name, reads)| fixture.consumer(name, Some(reads)));
+    let said =
+        stdout(&fixture.check(&ORDER.replace("int64 total_cents", "string total_cents"), &[]));
     contains_all(
         &said,
         &["\n    clients: breaks `billing` 1.4 (reads `total_cents`, connected); `mailer` and \
@@ -269,21 +271,23 @@ fn a_check_says_it_in_one_line_and_a_registration_names_whom_it_trusted() {
 
     // The rule allows what is reserved, and somebody still reads it.
     let reserved = ORDER.replace("  string email = 6;\n", "  reserved 6;\n  reserved \"email\";\n");
-    let checked = scene.check(&reserved, &[]);
+    let checked = fixture.check(&reserved, &[]);
     assert!(checked.status.success(), "{}", stderr(&checked));
     contains_all(
         &stdout(&checked),
         &["warning: shop.v1.Order.email: ", "breaks `mailer` 1.4 (reads `email`, connected)"],
     );
-    let refused = scene.check(&reserved, &["--compatibility-for", "known-clients"]);
+    let refused = fixture.check(&reserved, &["--compatibility-for", "known-clients"]);
     assert_eq!(refused.status.code(), Some(1));
     contains_all(&stderr(&refused), &["the candidate breaks clients that the broker knows"]);
 
-    let path = scene.candidate(&ORDER.replace("  string note = 8;\n", ""));
+    let path = fixture.candidate(&ORDER.replace("  string note = 8;\n", ""));
     let register = ["schema", "register", "orders", "-p", &path, "-m", "shop.v1.Order"];
-    assert!(!scene.broker.run(&register).status.success(), "the rule refuses it");
-    let said =
-        run_ok(&scene.broker, &[&register[..], &["--compatibility-for", "known-clients"]].concat());
+    assert!(!fixture.broker.run(&register).status.success(), "the rule refuses it");
+    let said = run_ok(
+        &fixture.broker,
+        &[&register[..], &["--compatibility-for", "known-clients"]].concat(),
+    );
     contains_all(
         &said,
         &[
@@ -296,16 +300,16 @@ fn a_check_says_it_in_one_line_and_a_registration_names_whom_it_trusted() {
 
 #[test]
 fn a_new_oneof_member_names_the_readers_of_that_oneof_and_is_allowed() {
-    let scene = Scene::new(&["--clients-known-after", "0"]);
-    let _consumers = CONSUMERS.map(|(name, reads)| scene.consumer(name, Some(reads)));
-    let _reads_all = scene.consumer("audit", None);
+    let fixture = Fixture::new(&["--clients-known-after", "0"]);
+    let _consumers = CONSUMERS.map(|(name, reads)| fixture.consumer(name, Some(reads)));
+    let _reads_all = fixture.consumer("audit", None);
     for (after, added, expected) in [
         ("coupon = 14;", "string gift = 20;", "audit.gift billing.gift"),
         ("phone = 15;", "optional string gift = 20;", ""),
         ("phone = 15;", "oneof extra { string gift = 20; }", ""),
     ] {
         let text = ORDER.replace(after, &format!("{after} {added}"));
-        let checked = scene.check(&text, &["--json", "--compatibility-for", "known-clients"]);
+        let checked = fixture.check(&text, &["--json", "--compatibility-for", "known-clients"]);
         assert!(checked.status.success(), "{}", stderr(&checked));
         let verdict = serde_json::from_slice(&checked.stdout).expect("JSON");
         assert_eq!(broken(&verdict), expected, "{added}");
@@ -313,25 +317,26 @@ fn a_new_oneof_member_names_the_readers_of_that_oneof_and_is_allowed() {
 }
 
 #[test]
-fn who_does_not_say_what_it_reads_reads_everything() {
-    let scene = Scene::new(&["--clients-known-after", "0"]);
-    let _silent = scene.consumer("audit", None);
-    let _wrong = scene.consumer("typo", Some(&["totalcents"]));
+fn a_consumer_without_a_valid_field_list_counts_as_reading_every_field() {
+    let fixture = Fixture::new(&["--clients-known-after", "0"]);
+    let _silent = fixture.consumer("audit", None);
+    let _wrong = fixture.consumer("typo", Some(&["totalcents"]));
     let many: Vec<String> = (0..101).map(|number| format!("f{number}")).collect();
-    let _many = scene.consumer("many", Some(&many.iter().map(String::as_str).collect::<Vec<_>>()));
-    let _none = scene.consumer("counter", Some(&[]));
-    let verdict = scene.check(&ORDER.replace("  string note = 8;\n", ""), &["--json"]);
+    let _many =
+        fixture.consumer("many", Some(&many.iter().map(String::as_str).collect::<Vec<_>>()));
+    let _none = fixture.consumer("counter", Some(&[]));
+    let verdict = fixture.check(&ORDER.replace("  string note = 8;\n", ""), &["--json"]);
     let verdict: Value = serde_json::from_slice(&verdict.stdout).expect("JSON");
     assert_eq!(broken(&verdict), "audit.note many.note typo.note");
 }
 
 #[test]
-fn clients_are_known_after_a_restart_and_decide_only_when_they_are_known_for_long_enough() {
-    let mut scene = Scene::new(&[]);
-    drop(scene.consumer("billing", Some(&["total_cents"])));
+fn known_clients_survive_a_restart_and_decide_only_after_the_observation_period() {
+    let mut fixture = Fixture::new(&[]);
+    drop(fixture.consumer("billing", Some(&["total_cents"])));
     let without_note = ORDER.replace("  string note = 8;\n", "");
     let known = ["--compatibility-for", "known-clients"];
-    let refused = scene.check(&without_note, &known);
+    let refused = fixture.check(&without_note, &known);
     assert_eq!(refused.status.code(), Some(1), "the rule decides");
 
     contains_all(
@@ -342,13 +347,13 @@ fn clients_are_known_after_a_restart_and_decide_only_when_they_are_known_for_lon
             "after 30d",
         ],
     );
-    scene.broker.terminate();
-    scene.broker.restart();
+    fixture.broker.terminate();
+    fixture.broker.restart();
     contains_all(
-        &run_ok(&scene.broker, &["schema", "clients", "orders"]),
+        &run_ok(&fixture.broker, &["schema", "clients", "orders"]),
         &["READS\n", " total_cents\n"],
     );
-    let clients = run_ok(&scene.broker, &["schema", "clients", "orders", "--json"]);
+    let clients = run_ok(&fixture.broker, &["schema", "clients", "orders", "--json"]);
     let client: Value =
         serde_json::from_str(clients.lines().next().expect("a client")).expect("JSON");
     assert_eq!(
@@ -356,16 +361,17 @@ fn clients_are_known_after_a_restart_and_decide_only_when_they_are_known_for_lon
         (&"billing".into(), &"1.4".into(), &false.into())
     );
     assert_eq!((&client["reads"][0], &client["version"]), (&"total_cents".into(), &1.into()));
-    let said = stdout(&scene.check(&ORDER.replace("int64 total_cents", "string total_cents"), &[]));
+    let said =
+        stdout(&fixture.check(&ORDER.replace("int64 total_cents", "string total_cents"), &[]));
     contains_all(&said, &["breaks `billing` 1.4 (reads `total_cents`, last seen "]);
 }
 
 #[test]
-fn whoever_has_looked_with_the_command_line_holds_no_change_up() {
-    let scene = Scene::new(&["--clients-known-after", "0"]);
-    run_ok(&scene.broker, &["publish", "orders", "{\"id\": \"o-1\"}"]);
-    run_ok(&scene.broker, &["consume", "orders", "-g", "a-look", "-n", "1"]);
-    let checked = scene.check(
+fn the_command_line_does_not_count_as_a_known_client() {
+    let fixture = Fixture::new(&["--clients-known-after", "0"]);
+    run_ok(&fixture.broker, &["publish", "orders", "{\"id\": \"o-1\"}"]);
+    run_ok(&fixture.broker, &["consume", "orders", "-g", "a-look", "-n", "1"]);
+    let checked = fixture.check(
         &ORDER.replace("  string note = 8;\n", ""),
         &["--compatibility-for", "known-clients"],
     );

@@ -14,7 +14,7 @@ use crate::support::broker::Broker;
 use crate::support::memory::{SmallMemory, own_bytes};
 use crate::support::patience::{connect, next, until};
 use crate::support::raw::Raw;
-use crate::support::report::say;
+use crate::support::report::print_uncaptured;
 
 /// The memory growth that the tests allow: the smallest budget, plus the batch being written,
 /// recent batches, and one reply being built. The clients of a test request several times as much.
@@ -222,7 +222,7 @@ fn a_broker_with_512_mib_serves_others_while_a_thousand_clients_flood_it_and_do_
         go_on();
     }
     assert!(broker.is_running());
-    say(&format!("Publishes of another client waited {longest:.1?} at most"));
+    print_uncaptured(&format!("Publishes of another client waited {longest:.1?} at most"));
 }
 
 #[test]

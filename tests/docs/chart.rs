@@ -285,7 +285,7 @@ fn one_broker_becomes_a_cluster_with_its_messages() {
 }
 
 #[test]
-fn the_job_keeps_the_newest_whole_backups_and_the_page_restores_one() {
+fn the_backup_job_keeps_the_newest_backups_and_the_documented_restore_works() {
     let Some(chart) = Chart::new() else { return };
     let Some(mut pods) = chart.install("mq", &everything()) else { return };
     start_all(&mut pods);
@@ -329,7 +329,7 @@ fn the_job_keeps_the_newest_whole_backups_and_the_page_restores_one() {
 }
 
 #[test]
-fn the_pods_of_backups_get_no_clients_and_do_not_count_as_nodes() {
+fn services_and_the_disruption_budget_do_not_select_backup_pods() {
     let Some(chart) = Chart::new() else { return };
     let objects = chart.render("mq", &everything());
     let set = &object(&objects, "StatefulSet")["spec"];
@@ -348,7 +348,7 @@ fn the_pods_of_backups_get_no_clients_and_do_not_count_as_nodes() {
 }
 
 #[test]
-fn an_upgrade_changes_no_field_that_kubernetes_keeps_fixed() {
+fn an_upgrade_changes_no_immutable_field() {
     let Some(chart) = Chart::new() else { return };
     let fixed = |values: &Value| {
         let objects = chart.render("mq", values);
@@ -368,7 +368,7 @@ fn an_upgrade_changes_no_field_that_kubernetes_keeps_fixed() {
 }
 
 #[test]
-fn an_upgrade_is_refused_if_its_first_restart_would_take_the_majority() {
+fn an_upgrade_is_refused_if_its_first_restart_would_lose_the_quorum() {
     for (down, is_refused) in
         [("", false), ("mq-1", true), ("mq-2", true), ("mq-3", false), ("mq-1 mq-2", false)]
     {
@@ -407,7 +407,7 @@ fn the_port_of_sqs_reaches_the_broker_and_the_service() {
 }
 
 #[test]
-fn odd_values_arrive_as_they_are_and_wrong_ones_are_refused() {
+fn special_characters_in_values_are_preserved_and_invalid_values_are_refused() {
     let Some(chart) = Chart::new() else { return };
     let odd = "a\"b': #c\n$(POD_INDEX)$$";
     let settings =

@@ -63,7 +63,7 @@ fn values<'a>(service: &'a Value, list: &str, key: &str) -> Vec<&'a str> {
 }
 
 #[test]
-fn the_broker_of_the_compose_file_is_the_one_of_the_image() {
+fn the_compose_file_matches_the_images_ports_volume_and_name() {
     let Some(project) = project(&["compose.yaml"]) else { return };
     let service = &project["services"]["qwer-q"];
     let exposed = image("EXPOSE");
@@ -204,7 +204,7 @@ fn other_services_reach_rest_by_the_service_s_name_and_wait_until_the_broker_is_
 }
 
 #[test]
-fn a_token_is_handed_on_and_without_one_the_broker_is_open() {
+fn the_auth_token_is_empty_by_default() {
     let Some(project) = project(&["compose.yaml"]) else { return };
     assert_eq!(project["services"]["qwer-q"]["environment"]["QWERQ_AUTH_TOKEN"], "");
 }
@@ -237,7 +237,7 @@ fn prometheus_can_scrape_with_and_without_a_token() {
 }
 
 #[test]
-fn the_monitoring_finds_its_files_and_the_broker() {
+fn the_monitoring_services_refer_to_existing_files_and_ports() {
     let Some(project) = project(&["compose.yaml", "compose.monitoring.yaml"]) else { return };
     let services = project["services"].as_object().expect("services");
     let mut mounted = BTreeSet::new();

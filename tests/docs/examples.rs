@@ -50,7 +50,7 @@ fn build(package: &str) {
 }
 
 #[test]
-fn the_consumer_bills_what_the_publisher_sent_and_what_failed_comes_again() {
+fn the_orders_example_bills_each_order_and_retries_a_failure() {
     let services = services("example-orders");
     for start in START_MODES {
         let broker = with_contract(start);
@@ -114,7 +114,7 @@ fn the_quickstart_program_publishes_an_order_and_bills_it() {
 }
 
 #[test]
-fn the_desk_answers_whoever_asks_and_finishes_when_it_closes() {
+fn the_pricing_example_answers_calls_until_it_is_interrupted() {
     let services = services("example-pricing");
     for start in START_MODES {
         let broker = with_service(start);
@@ -141,7 +141,7 @@ fn the_desk_answers_whoever_asks_and_finishes_when_it_closes() {
 }
 
 #[test]
-fn two_groups_handle_what_was_ordered_at_the_price_that_a_service_said() {
+fn the_macros_example_prices_bills_and_audits_orders() {
     let services = services("example-shop-consumer");
     build("example-shop-publisher");
     for start in START_MODES {

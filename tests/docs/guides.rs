@@ -42,7 +42,7 @@ fn the_examples_in_the_guides_compile_and_print_what_the_pages_show() {
     let project = Project { folder: project(&modules) };
     let folder = project.folder.path();
     copy_sources(&root().join("tests/data/guides"), folder);
-    project.ends(0, NOBODY, &[]);
+    project.exits_with(0, NOBODY, &[]);
     write_programs(&project);
     compile(&modules, folder);
 

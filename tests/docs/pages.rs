@@ -203,7 +203,7 @@ fn the_code_of_the_rust_page_is_compiled_and_tested() {
 }
 
 #[test]
-fn the_first_five_minutes_go_as_the_quickstart_shows() {
+fn every_command_does_what_the_quickstart_shows() {
     let Some(modules) = node_modules() else { return };
     if go::is_missing() {
         return;
@@ -222,7 +222,7 @@ fn the_first_five_minutes_go_as_the_quickstart_shows() {
 }
 
 #[test]
-fn the_first_five_minutes_in_python_go_as_their_page_shows() {
+fn every_command_does_what_the_python_quickstart_shows() {
     if python::interpreter().is_none() {
         return;
     }
@@ -237,7 +237,7 @@ fn the_first_five_minutes_in_python_go_as_their_page_shows() {
 }
 
 #[test]
-fn the_pages_install_what_the_tests_bring_along() {
+fn the_pages_install_the_package_versions_that_the_tests_use() {
     let pinned = fs::read_to_string(root().join("sdk-templates/typescript/runtime/package.json"))
         .expect("the runtime is there");
     let check = |source: &str, name: &str, major: &str| {

@@ -86,14 +86,14 @@ impl Shop {
         );
         let mut shop = Shop { child, lines: BufReader::new(stdout).lines(), said: Vec::new() };
         for beginning in ["open ", "the backend is ready", "the mailer is ready"] {
-            shop.says(beginning);
+            shop.wait_for_line(beginning);
         }
         shop
     }
 
     /// The rest of the line that has this beginning. The services write in any order, so it may be
     /// an earlier line.
-    fn says(&mut self, beginning: &str) -> String {
+    fn wait_for_line(&mut self, beginning: &str) -> String {
         loop {
             if let Some(rest) = self.said.iter().find_map(|line| line.strip_prefix(beginning)) {
                 return rest.to_owned();
@@ -106,7 +106,7 @@ impl Shop {
     }
 
     fn ask(&mut self, method: &str, path: &str, body: &str) -> Answer {
-        let address: SocketAddr = self.says("open http://").parse().expect("an address");
+        let address: SocketAddr = self.wait_for_line("open http://").parse().expect("an address");
         ask(address, method, path, &[], body.as_bytes())
     }
 
@@ -144,14 +144,14 @@ impl Drop for Shop {
 fn one_command_starts_a_shop_that_bills_mails_and_reports() {
     let Some(project) = copy().filter(|_| Postgres::is_installed()) else { return };
     let mut shop = Shop::start(&mut shell(&project, "exec ./run.sh"));
-    let broker = shop.says("export QWERQ_BROKER=");
+    let broker = shop.wait_for_line("export QWERQ_BROKER=");
     let run = |args: &[&str]| {
         stdout(&Command::new(binary()).args(args).env("QWERQ_BROKER", &broker).finish())
     };
 
     assert_eq!(shop.order(4711, 990).ok()["placed"], "4711");
-    assert_eq!(shop.says("mailed "), "Invoice 1 to ada@example.com");
-    assert_eq!(shop.says("snoozed "), "the mail of 4711");
+    assert_eq!(shop.wait_for_line("mailed "), "Invoice 1 to ada@example.com");
+    assert_eq!(shop.wait_for_line("snoozed "), "the mail of 4711");
     until("support finds that order and mail were handled", || {
         run(&["find", "4711"]).matches("acknowledged").count() == 2
     });
@@ -170,7 +170,7 @@ fn one_command_starts_a_shop_that_bills_mails_and_reports() {
 }
 
 #[test]
-fn the_shop_bills_what_it_saves_once_also_while_the_broker_is_down_and_its_page_follows_a_report() {
+fn the_shop_bills_each_saved_order_once_across_a_broker_outage() {
     let Some(project) = copy().filter(|_| browser::is_ready()) else { return };
     let Some(postgres) = Postgres::start() else { return };
     postgres.sql(
@@ -215,7 +215,7 @@ fn the_shop_bills_what_it_saves_once_also_while_the_broker_is_down_and_its_page_
     shop.order(3, 500).ok();
     broker.restart();
     link.forward_to(broker.address);
-    shop.says("billed 3");
+    shop.wait_for_line("billed 3");
     until("the relay has sent the mails", || postgres.count("qwerq_outbox") == 0);
     assert_eq!(run_ok(&broker, &["find", "1", "-q", "mails"]).matches("published").count(), 1);
     assert_eq!(shop.stop(), ["1: 990 cents", "3: 500 cents"]);

@@ -20,7 +20,7 @@ fn notice(socket: &UnixDatagram) -> String {
     String::from_utf8_lossy(&bytes[..length]).into_owned()
 }
 
-fn says_ready_and_stopping(socket: &UnixDatagram, name: &str) {
+fn assert_ready_and_stopping(socket: &UnixDatagram, name: &str) {
     let mut broker = Broker::start_with(&[], &[("NOTIFY_SOCKET", name)]);
     assert_eq!(notice(socket), "READY=1");
     assert_eq!(broker.get("/readyz").0, 200);
@@ -115,9 +115,9 @@ fn the_default_directory_of_older_releases_leads_to_that_of_the_unit() {
 }
 
 #[test]
-fn the_broker_says_that_it_is_ready_and_that_it_stops() {
+fn the_broker_notifies_systemd_of_readiness_and_shutdown() {
     let (_folder, socket, path) = socket();
-    says_ready_and_stopping(&socket, &path);
+    assert_ready_and_stopping(&socket, &path);
 }
 
 #[test]
@@ -126,14 +126,14 @@ fn the_socket_may_have_an_abstract_name() {
     use std::os::linux::net::SocketAddrExt;
     let name = format!("qwerq-test-{}", std::process::id());
     let address = std::os::unix::net::SocketAddr::from_abstract_name(&name).expect("a short name");
-    says_ready_and_stopping(
+    assert_ready_and_stopping(
         &UnixDatagram::bind_addr(&address).expect("the name is ours"),
         &format!("@{name}"),
     );
 }
 
 #[test]
-fn a_broker_that_cannot_start_does_not_say_that_it_is_ready() {
+fn a_failed_startup_sends_no_ready_notification() {
     let (_folder, socket, path) = socket();
     let first = Broker::start(&[]);
     let mut second = Command::new(binary());
@@ -147,7 +147,7 @@ fn a_broker_that_cannot_start_does_not_say_that_it_is_ready() {
 }
 
 #[test]
-fn a_node_that_waits_for_others_says_that_it_is_ready() {
+fn a_node_that_waits_for_its_peers_notifies_systemd_of_readiness() {
     let (_folder, socket, path) = socket();
     let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
     let peers = format!("2={}", silent.local_addr().expect("bound"));
@@ -165,7 +165,7 @@ fn a_node_that_waits_for_others_says_that_it_is_ready() {
 }
 
 #[test]
-fn the_broker_serves_although_nobody_hears_its_notices() {
+fn an_unusable_notify_socket_does_not_stop_the_broker() {
     let (_folder, socket, path) = socket();
     drop(socket);
     for name in [path.clone(), path + &"x".repeat(200), String::new()] {

@@ -223,7 +223,7 @@ fn files(data: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 #[test]
 fn an_older_version_refuses_format_4_and_changes_nothing() {
     let Ok(older) = std::env::var(OLDER) else {
-        return crate::support::report::say(
+        return crate::support::report::print_uncaptured(
             "Skipped: it needs a release from before format 4; `cargo xtask older BINARY` runs it",
         );
     };

@@ -84,7 +84,7 @@ fn the_code_and_locks_of_the_examples_are_current() {
 }
 
 #[test]
-fn the_code_of_an_example_is_what_its_broker_gives() {
+fn an_examples_code_matches_the_code_generated_from_its_broker() {
     for (broker, example) in [
         (broker_with_contract(), orders_fixture("rust")),
         (with_service(Broker::start), folder("request-reply")),

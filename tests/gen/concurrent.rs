@@ -29,7 +29,7 @@ fn concurrent_runs_succeed_and_leave_the_output_of_one_of_them() {
         thread::scope(|scope| {
             for run in 0..RUNS {
                 let project = &project;
-                scope.spawn(move || project.ends(0, NOBODY, &["--config", &config(run)]));
+                scope.spawn(move || project.exits_with(0, NOBODY, &["--config", &config(run)]));
             }
         });
 

@@ -29,21 +29,24 @@ fn the_newest_contract_wins_and_the_lock_repeats_the_choice() {
     let broker = broker();
     let project = Project::new(OUTPUT);
     contains_all(
-        &project.ends(0, &broker.broker(), &[]),
+        &project.exits_with(0, &broker.broker(), &[]),
         &["warning: out has no client for abandoned: shop.v1.Order is not the same", "for audit"],
     );
     assert_eq!(clients(&project), ["orders"]);
-    project.ends(0, NOBODY, &["--check"]);
+    project.exits_with(0, NOBODY, &["--check"]);
 
     fs::remove_dir_all(project.path("out")).expect("it was generated");
-    project.ends(0, NOBODY, &["--locked"]);
+    project.exits_with(0, NOBODY, &["--locked"]);
     assert_eq!(clients(&project), ["orders"]);
 
     // A skipped contract cannot break the code, and a newer one takes no client away.
     register(&broker, "audit", "bool total = 2;", &["--force"]);
-    assert_eq!(project.ends(0, &broker.broker(), &["verify"]), "orders: the same, version 1\n");
+    assert_eq!(
+        project.exits_with(0, &broker.broker(), &["verify"]),
+        "orders: the same, version 1\n"
+    );
     register(&broker, "newest", "double total = 2;", &[]);
-    project.ends(0, &broker.broker(), &[]);
+    project.exits_with(0, &broker.broker(), &[]);
     assert_eq!(clients(&project), ["orders"]);
 }
 
@@ -51,9 +54,9 @@ fn the_newest_contract_wins_and_the_lock_repeats_the_choice() {
 fn a_named_queue_is_never_skipped() {
     let broker = broker();
     let project = Project::new(&format!("[[queue]]\nname = 'audit'\n{OUTPUT}"));
-    contains_all(&project.ends(0, &broker.broker(), &[]), &["no client for orders"]);
+    contains_all(&project.exits_with(0, &broker.broker(), &[]), &["no client for orders"]);
     assert_eq!(clients(&project), ["abandoned", "audit"]);
 
     project.write("qwerq.toml", &format!("{OUTPUT}queues = ['audit', 'ord*']\n"));
-    contains_all(&project.ends(1, &broker.broker(), &[]), &["shop.v1.Order is not the same"]);
+    contains_all(&project.exits_with(1, &broker.broker(), &[]), &["shop.v1.Order is not the same"]);
 }

@@ -43,7 +43,7 @@ fn saves_are_applied_and_generated_despite_mistakes_and_breaks() {
 }
 
 #[test]
-fn it_starts_with_an_invalid_file_and_ignores_the_settings_of_other_brokers() {
+fn dev_starts_with_an_invalid_file_and_ignores_the_settings_of_other_brokers() {
     let project = shop();
     project.write("qwerq.toml", "[[queue");
     let other = Broker::start(&[]);

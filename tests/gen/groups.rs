@@ -34,10 +34,10 @@ fn the_lock_has_the_groups_in_comments_and_check_sees_a_changed_list() {
 
     project.write("qwerq.toml", &format!("{RUST_FROM_PROTO}{}", tables(&["mailer", "billing"])));
     contains_all(
-        &project.ends(1, NOBODY, &["--check"]),
+        &project.exits_with(1, NOBODY, &["--check"]),
         &["+# group billing of queue orders", "pub const BILLING"],
     );
-    project.ends(1, NOBODY, &["--locked"]);
+    project.exits_with(1, NOBODY, &["--locked"]);
     project.ok(NOBODY, &[]);
     let added = "\n# The declared consumer groups:\n# group billing of queue orders\n# group \
         mailer of queue orders\n";
@@ -49,13 +49,16 @@ fn the_lock_has_the_groups_in_comments_and_check_sees_a_changed_list() {
     fs::remove_dir_all(project.path("other")).expect("it was written");
 
     project.write("qwerq.toml", RUST_FROM_PROTO);
-    contains_all(&project.ends(1, NOBODY, &["--check"]), &["-# group mailer of queue orders"]);
+    contains_all(
+        &project.exits_with(1, NOBODY, &["--check"]),
+        &["-# group mailer of queue orders"],
+    );
     project.ok(NOBODY, &[]);
     assert_eq!(project.files(), before);
 }
 
 #[test]
-fn a_broker_gives_the_groups_of_queues_with_declared_groups_unless_the_file_names_its_own() {
+fn declared_groups_come_from_the_broker_unless_the_file_lists_its_own() {
     let broker = broker_with_orders();
     let project = Project::new(RUST);
     register(&broker, "mails", "", &[]);
@@ -80,12 +83,12 @@ fn a_broker_gives_the_groups_of_queues_with_declared_groups_unless_the_file_name
         "qwerq.toml",
         &format!("{RUST}\n[[queue]]\nname = \"orders\"\n{}", tables(&["audit"])),
     );
-    project.ends(1, NOBODY, &["--check"]);
+    project.exits_with(1, NOBODY, &["--check"]);
     project.ok(&broker.broker(), &[]);
     assert_eq!(groups(), "# group audit of queue orders");
 
     project.write("qwerq.toml", RUST);
-    project.ends(1, NOBODY, &["--check"]);
+    project.exits_with(1, NOBODY, &["--check"]);
     project.ok(&broker.broker(), &[]);
 
     let admin = run_ok(&broker, &["token", "create", "ops", "--admin", "--yes"]);
@@ -94,7 +97,7 @@ fn a_broker_gives_the_groups_of_queues_with_declared_groups_unless_the_file_name
         &["token", "create", "billing", "--consume", "*:billing", "--auth-token", admin.trim()],
     );
     contains_all(
-        &project.ends(0, &broker.broker(), &["--auth-token", token.trim()]),
+        &project.exits_with(0, &broker.broker(), &["--auth-token", token.trim()]),
         &["lacks the `look` permission for orders", "0 written"],
     );
 }
@@ -114,7 +117,7 @@ fn a_constant_never_stands_for_another_group_than_before() {
         &format!("{RUST_FROM_PROTO}{}", tables(&["billing.eu", "billing-eu"])),
     );
     contains_all(
-        &project.ends(0, NOBODY, &[]),
+        &project.exits_with(0, NOBODY, &[]),
         &["billing.eu is `billing_eu_x", "billing-eu is `billing_eu_x"],
     );
     assert!(!project.read("src/queues/clients.rs").contains("BILLING_EU:"));
@@ -159,7 +162,7 @@ fn run(program: &mut Command, folder: &Path) {
 }
 
 #[test]
-fn typescript_takes_the_constants() {
+fn typescript_group_constants_compile_and_run() {
     let Some(modules) = node::node_modules() else { return };
     let folder = node::project(&modules);
     generate("typescript", &folder.path().join("src/queues"));
@@ -180,7 +183,7 @@ fn typescript_takes_the_constants() {
 }
 
 #[test]
-fn python_takes_the_constants() {
+fn python_group_constants_type_check_and_run() {
     let Some(python) = python::interpreter() else { return };
     let folder = tempfile::tempdir().expect("a temporary directory");
     generate("python", &folder.path().join("queues"));
@@ -208,7 +211,7 @@ except Exception as error:
 }
 
 #[test]
-fn go_takes_the_constants() {
+fn go_group_constants_compile_and_run() {
     if go::is_missing() {
         return;
     }

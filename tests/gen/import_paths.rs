@@ -69,7 +69,7 @@ fn a_new_go_output_imports_the_packages_that_its_module_resolves() {
 #[test]
 fn a_new_go_output_copies_a_published_package_that_go_mod_lacks() {
     let project = go_project(GO_MOD, GENPROTO);
-    contains_all(&project.ends(0, NOBODY, &[]), &["warning", "money.proto"]);
+    contains_all(&project.exits_with(0, NOBODY, &[]), &["warning", "money.proto"]);
     assert!(project.path(COPY).exists());
 }
 
@@ -88,7 +88,7 @@ fn a_program_written_for_a_copy_runs_with_the_imported_package() {
 
     // This output stands in for the code of protoc-gen-go.
     project.write("existing/money.proto", &project.read("proto/money.proto"));
-    project.ends(0, NOBODY, &["--lang", "go", "--out", "gen", "--from", "existing"]);
+    project.exits_with(0, NOBODY, &["--lang", "go", "--out", "gen", "--from", "existing"]);
     project.write(
         "main.go",
         r#"package main
@@ -109,7 +109,7 @@ func main() {
 "#,
     );
     project.ok(NOBODY, &[]);
-    project.ends(0, NOBODY, &["--check"]);
+    project.exits_with(0, NOBODY, &["--check"]);
 
     let mut run = Command::new("go");
     run.args(["run", "."]).current_dir(project.folder.path()).env("GOFLAGS", go::FLAGS);
@@ -125,7 +125,10 @@ func main() {
 fn an_existing_go_output_keeps_its_copy_and_gets_the_fix() {
     let project = go_project(GO_MOD, "example.com/types/money");
     let keeps_copy = || {
-        contains_all(&project.ends(0, NOBODY, &[]), &["money.proto", "go_packages = \"import\""]);
+        contains_all(
+            &project.exits_with(0, NOBODY, &[]),
+            &["money.proto", "go_packages = \"import\""],
+        );
         assert!(project.path(COPY).exists());
     };
     keeps_copy();
@@ -157,7 +160,7 @@ fn go_files_with_the_same_name_are_decided_separately() {
         owner.write("events.proto", &(text + &option));
         owner.run_in(".", 0, &["apply", "--broker", &broker.broker()]);
         consumer.write("go.mod", go_mod);
-        consumer.ends(0, &broker.broker(), &[]);
+        consumer.exits_with(0, &broker.broker(), &[]);
     }
     let imports = ["example.com/shop/queues/first", "example.com/types/second"];
     contains_all(&consumer.read("queues/queues.go"), &imports);
@@ -200,7 +203,7 @@ fn a_copy_of_what_managed_mode_generates_gets_a_warning_with_the_fix() {
         - { file_option: go_package_prefix, value: example.com/shop/gen }\r\n";
     project.write("buf.gen.yaml", template);
     let fix = r#"files = { "shop/" = "example.com/shop/gen" }"#;
-    contains_all(&project.ends(0, NOBODY, &[]), &["shop/v1/order.proto", "panics", fix]);
+    contains_all(&project.exits_with(0, NOBODY, &[]), &["shop/v1/order.proto", "panics", fix]);
 
     project.write("qwerq.toml", &(project.read("qwerq.toml") + fix));
     project.ok(NOBODY, &[]);

@@ -60,14 +60,17 @@ fn modules_come_from_buf_or_from_a_list() {
 fn mistakes_in_a_workspace_name_their_files() {
     let project = modules("");
     project.write("buf.yaml", "version: v2\nmodules: [\n");
-    contains_all(&project.ends(1, NOBODY, &[]), &["buf.yaml:", "invalid YAML"]);
+    contains_all(&project.exits_with(1, NOBODY, &[]), &["buf.yaml:", "invalid YAML"]);
 
     project.write("buf.yaml", &format!("{BUF_V2}- path: billing\n"));
-    contains_all(&project.ends(0, NOBODY, &[]), &["warning", "billing does not exist"]);
+    contains_all(&project.exits_with(0, NOBODY, &[]), &["warning", "billing does not exist"]);
 
     project.write("buf.yaml", BUF_V2);
     project.write("orders/acme/money.proto", "syntax = 'proto3';");
-    contains_all(&project.ends(1, NOBODY, &[]), &["common/acme/money.proto", "same import path"]);
+    contains_all(
+        &project.exits_with(1, NOBODY, &[]),
+        &["common/acme/money.proto", "same import path"],
+    );
 }
 
 #[test]
@@ -76,9 +79,9 @@ fn an_existing_output_keeps_paths_that_buf_would_change() {
         let config = if args.is_empty() { CONFIG } else { "" };
         let project = Project::new(config);
         project.write("proto/shop/order.proto", &order(""));
-        project.ends(0, NOBODY, args);
+        project.exits_with(0, NOBODY, args);
         project.write("buf.yaml", "version: v2\nmodules:\n  - path: proto\n");
-        contains_all(&project.ends(0, NOBODY, args), &["buf.yaml is ignored", "`from`"]);
+        contains_all(&project.exits_with(0, NOBODY, args), &["buf.yaml is ignored", "`from`"]);
         assert_eq!(generated(&project), ["proto/shop/order"]);
 
         project.write("qwerq.toml", &format!("from = ['proto']\n{CONFIG}"));
@@ -109,7 +112,7 @@ fn an_existing_output_keeps_the_files_that_buf_excludes() {
         // The draft was never generated, so it stays out.
         project.write("buf.yaml", EXCLUDES_INTERNAL);
         project.write("internal/draft.proto", "syntax = 'proto3'; package draft; message Draft {}");
-        let printed = project.ends(0, NOBODY, &["--check"]);
+        let printed = project.exits_with(0, NOBODY, &["--check"]);
         contains_all(&printed, &["warning", "kept", "internal/mark.proto, internal/step.proto"]);
 
         project.write(
@@ -125,7 +128,7 @@ fn an_existing_output_keeps_the_files_that_buf_excludes() {
 fn a_new_output_names_the_files_that_buf_excludes() {
     let project = with_internal_files("typescript");
     project.write("buf.yaml", EXCLUDES_INTERNAL);
-    contains_all(&project.ends(0, NOBODY, &[]), &["warning", "internal/mark.proto"]);
+    contains_all(&project.exits_with(0, NOBODY, &[]), &["warning", "internal/mark.proto"]);
     assert_eq!(generated(&project), ["order"]);
     project.ok(NOBODY, &["--check"]);
 }
@@ -140,7 +143,7 @@ fn an_excluded_file_is_not_kept_if_it_would_make_gen_fail() {
         project.ok(NOBODY, &[]);
         project.write("buf.yaml", EXCLUDES_INTERNAL);
         project.write("internal/mark.proto", &text);
-        project.ends(0, NOBODY, &[]);
+        project.exits_with(0, NOBODY, &[]);
         assert_eq!(generated(&project), expected);
     }
 }
@@ -243,11 +246,11 @@ fn a_rule_that_does_not_fit_its_field_is_reported() {
     let project = Project::new(CONFIG);
     let text = order("int64 total = 2 [(buf.validate.field).int32.gt = 0];");
     project.write("order.proto", &(text + "import 'buf/validate/validate.proto';"));
-    contains_all(&project.ends(0, NOBODY, &[]), &["warning", "order.proto:7", "Order.total"]);
+    contains_all(&project.exits_with(0, NOBODY, &[]), &["warning", "order.proto:7", "Order.total"]);
 }
 
 #[test]
-fn a_stale_output_of_another_version_gets_one_line() {
+fn a_stale_output_of_another_version_is_reported_in_one_line() {
     let project = Project::new(CONFIG);
     project.write("order.proto", &order(""));
     project.ok(NOBODY, &[]);
@@ -262,7 +265,7 @@ fn a_stale_output_of_another_version_gets_one_line() {
 }
 
 #[test]
-fn an_import_that_the_project_compiles_under_another_path_gets_the_advice_from() {
+fn an_import_under_another_root_gets_a_hint_to_set_from() {
     for (buf, root) in [(None, "api/proto"), (Some("version: v2\nmodules: [{path: proto}]"), "api")]
     {
         let project = Project::new(CONFIG);
@@ -270,7 +273,7 @@ fn an_import_that_the_project_compiles_under_another_path_gets_the_advice_from()
         project.write("api/proto/acme/money.proto", "syntax = 'proto3'; message Money {}");
         project.write("api/proto/shop/order.proto", &(order("") + "import 'acme/money.proto';"));
         let from = format!("from = \"{root}\"");
-        contains_all(&project.ends(1, NOBODY, &[]), &[&from]);
+        contains_all(&project.exits_with(1, NOBODY, &[]), &[&from]);
 
         project.write("qwerq.toml", &format!("{from}\n{CONFIG}"));
         project.ok(NOBODY, &[]);

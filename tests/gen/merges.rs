@@ -99,7 +99,7 @@ impl Teams {
     }
 
     fn generate_and_commit(&self) {
-        self.service.ends(0, &self.broker.broker(), &[]);
+        self.service.exits_with(0, &self.broker.broker(), &[]);
         self.commit();
     }
 
@@ -137,7 +137,7 @@ impl Teams {
 
     /// Checks that the lock and the output agree, and that no conflict marker is left.
     fn assert_resolved(&self) {
-        self.service.ends(0, NOBODY, &["--check"]);
+        self.service.exits_with(0, NOBODY, &["--check"]);
         for (path, bytes) in self.service.files() {
             let is_history = path.contains("/.git/") || path.contains("/.hidden/");
             let has_marker = String::from_utf8_lossy(&bytes).contains("<<<<<<<");
@@ -170,13 +170,13 @@ fn gen_resolves_a_conflict_without_a_broker_but_locked_and_check_refuse_it() {
         let mut teams = Teams::new(owns_queues);
         teams.merge_refunds();
         contains_all(&teams.service.read(LOCK), &["<<<<<<<"]);
-        teams.service.ends(1, NOBODY, &["--check"]);
-        teams.service.ends(1, NOBODY, &["--locked"]);
+        teams.service.exits_with(1, NOBODY, &["--check"]);
+        teams.service.exits_with(1, NOBODY, &["--locked"]);
 
-        teams.service.ends(0, NOBODY, &[]);
+        teams.service.exits_with(0, NOBODY, &[]);
         teams.assert_resolved();
         contains_all(&teams.service.read("out/clients.rs"), &["fn orders", "fn refunds"]);
-        contains_all(&teams.service.ends(0, &teams.broker.broker(), &[]), &["0 written"]);
+        contains_all(&teams.service.exits_with(0, &teams.broker.broker(), &[]), &["0 written"]);
     }
 }
 
@@ -188,7 +188,7 @@ fn a_contract_that_cannot_be_recovered_fails_the_run_and_changes_nothing() {
         teams.resolve(Resolution::LoseHistory);
 
         let before = teams.service.files();
-        let printed = teams.service.ends(1, NOBODY, &[]);
+        let printed = teams.service.exits_with(1, NOBODY, &[]);
         contains_all(&printed, &["the client of refunds would be removed"]);
         assert_eq!(teams.service.files(), before);
     }
@@ -200,7 +200,7 @@ fn taking_our_side_of_everything_keeps_the_incoming_client() {
     teams.merge_refunds();
     teams.git(&["checkout", "HEAD", "--", LOCK, DESCRIPTORS, "out"]);
 
-    teams.service.ends(0, NOBODY, &[]);
+    teams.service.exits_with(0, NOBODY, &[]);
     contains_all(&teams.service.read("out/clients.rs"), &["fn refunds"]);
 }
 
@@ -211,7 +211,7 @@ fn deleting_the_lock_drops_a_contract_that_the_broker_has_deleted() {
     teams.owner.run_in(".", 0, &["contract", "delete", "orders", "--broker", &address]);
     teams.resolve(Resolution::Delete);
 
-    contains_all(&teams.service.ends(0, &address, &[]), &["out loses the client of orders"]);
+    contains_all(&teams.service.exits_with(0, &address, &[]), &["out loses the client of orders"]);
     assert!(!teams.locked().contains_key("orders"));
 }
 
@@ -219,12 +219,12 @@ fn deleting_the_lock_drops_a_contract_that_the_broker_has_deleted() {
 fn a_queue_that_never_had_a_contract_gets_a_warning_without_a_broker() {
     let teams = Teams::new(true);
     teams.service.ok(&teams.broker.broker(), &[]);
-    let printed = teams.service.ends(0, NOBODY, &[]);
+    let printed = teams.service.exits_with(0, NOBODY, &[]);
     contains_all(&printed, &["warning: found no contract for refunds, stock"]);
 
     // Dropping `message` makes a queue untyped on purpose, or hands it to another team.
     teams.service.edit("qwerq.toml", "message = 'left.Event'\n", "");
-    let printed = teams.service.ends(0, &teams.broker.broker(), &[]);
+    let printed = teams.service.exits_with(0, &teams.broker.broker(), &[]);
     contains_all(&printed, &["warning: found no contract for left:"]);
 }
 
@@ -267,7 +267,7 @@ fn merge_round(teams: &mut Teams, rng: &mut Rng, owns_queues: bool, resolution: 
         // A stale checkout misses what the owner has registered since.
         let is_stale = owns_queues && rng.percent(30);
         let address = if is_stale { NOBODY.to_owned() } else { teams.broker.broker() };
-        teams.service.ends(0, &address, &[]);
+        teams.service.exits_with(0, &address, &[]);
         teams.commit();
 
         for (queue, version) in teams.locked() {
@@ -294,7 +294,7 @@ fn merge_round(teams: &mut Teams, rng: &mut Rng, owns_queues: bool, resolution: 
     if !output.status.success() {
         assert!(!keeps_both_sides && !is_online, "{output:?}");
         assert_eq!(teams.service.files(), before, "a failed run changes nothing");
-        teams.service.ends(0, &teams.broker.broker(), &[]);
+        teams.service.exits_with(0, &teams.broker.broker(), &[]);
     }
 
     teams.assert_resolved();

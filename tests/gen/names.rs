@@ -37,7 +37,7 @@ fn members(project: &Project) -> [String; 2] {
 }
 
 #[test]
-fn a_new_queue_takes_no_name_away_whatever_is_left_to_remember_it_by() {
+fn a_new_queue_renames_no_member_if_the_lock_or_the_manifest_remains() {
     let expected = ["orders.created", "orders-created"].map(str::to_owned);
     // The manifest and the lock; the lock alone; the manifest alone, as for an output that flags
     // ask for.
@@ -51,19 +51,19 @@ fn a_new_queue_takes_no_name_away_whatever_is_left_to_remember_it_by() {
 
         add(&project, "orders-created");
         contains_all(
-            &project.ends(0, NOBODY, &[]),
+            &project.exits_with(0, NOBODY, &[]),
             &["queue orders-created is emitted as `orders_created_queue`"],
         );
         assert_eq!(members(&project), expected, "without {forgotten:?}");
 
-        project.ends(0, NOBODY, &["--check"]);
+        project.exits_with(0, NOBODY, &["--check"]);
         // The names stand in the lock now, since the queues alone would give others.
         contains_all(
             &project.read("qwerq.lock"),
             &["# orders_created is queue orders.created in src/queues\n"],
         );
         fs::remove_dir_all(project.path("src")).expect("it was written");
-        project.ends(0, NOBODY, &["--locked"]);
+        project.exits_with(0, NOBODY, &["--locked"]);
         assert_eq!(members(&project), expected, "without {forgotten:?}, from the lock");
     }
 }
@@ -82,17 +82,17 @@ fn save_all(project: &Project, saved: impl Fn(&str) -> Vec<u8>) {
 fn a_checkout_with_other_line_ends_or_byte_order_marks_is_up_to_date() {
     let project = repository();
     add(&project, "orders-created");
-    project.ends(0, NOBODY, &[]);
+    project.exits_with(0, NOBODY, &[]);
     save_all(&project, |text| text.replace('\n', "\r\n").into_bytes());
-    project.ends(0, NOBODY, &["--check"]);
-    contains_all(&project.ends(0, NOBODY, &[]), &["0 written, 0 removed"]);
+    project.exits_with(0, NOBODY, &["--check"]);
+    contains_all(&project.exits_with(0, NOBODY, &[]), &["0 written, 0 removed"]);
     save_all(&project, |text| format!("\u{feff}{text}").into_bytes());
-    project.ends(0, NOBODY, &["--check"]);
-    contains_all(&project.ends(0, NOBODY, &[]), &["0 written, 0 removed"]);
+    project.exits_with(0, NOBODY, &["--check"]);
+    contains_all(&project.exits_with(0, NOBODY, &[]), &["0 written, 0 removed"]);
 
     // What differs in more than that is still seen, and nothing else is shown.
     project.edit("src/queues/shop/v1/mod.rs", "pub id:", "pub nr:");
-    let said = project.ends(1, NOBODY, &["--check"]);
+    let said = project.exits_with(1, NOBODY, &["--check"]);
     contains_all(&said, &["-    pub nr:", "+    pub id:"]);
     assert!(!said.contains("clients.rs"), "{said}");
 
@@ -100,12 +100,15 @@ fn a_checkout_with_other_line_ends_or_byte_order_marks_is_up_to_date() {
     let clients = project.read("src/queues/clients.rs");
     let utf16: Vec<u8> = clients.encode_utf16().flat_map(u16::to_le_bytes).collect();
     fs::write(project.path("src/queues/clients.rs"), utf16).expect("it can be written");
-    contains_all(&project.ends(1, NOBODY, &["--check"]), &["clients.rs: stale\n", "it is UTF-16"]);
-    contains_all(&project.ends(0, NOBODY, &[]), &[" in src/queues"]);
+    contains_all(
+        &project.exits_with(1, NOBODY, &["--check"]),
+        &["clients.rs: stale\n", "it is UTF-16"],
+    );
+    contains_all(&project.exits_with(0, NOBODY, &[]), &[" in src/queues"]);
 }
 
 #[test]
-fn a_new_field_takes_no_name_away_wherever_it_stands() {
+fn a_new_field_renames_no_existing_member() {
     let outputs = format!("{OUTPUT}\n[[output]]\nlang = \"typescript\"\nout = \"web\"\n");
     let project = Project::new(&format!("from = \"proto\"\n\n{outputs}{}", queue("orders")));
     let message = |before: &str| {
@@ -118,7 +121,7 @@ fn a_new_field_takes_no_name_away_wherever_it_stands() {
     project.ok(NOBODY, &[]);
     project.write("proto/shop/v1/order.proto", &message("  optional int32 toPay = 8;\n"));
     contains_all(
-        &project.ends(0, NOBODY, &[]),
+        &project.exits_with(0, NOBODY, &[]),
         &["shop.v1.Order.toPay is emitted as `to_pay_2`", "Order.toPay is emitted as `toPay2`"],
     );
     let rust = project.read("src/queues/shop/v1/mod.rs");
@@ -134,15 +137,15 @@ fn names_survive_another_folder_and_a_lock_that_was_merged_badly() {
     let expected = ["orders.created", "orders-created"].map(str::to_owned);
     let project = repository();
     add(&project, "orders-created");
-    project.ends(0, NOBODY, &[]);
+    project.exits_with(0, NOBODY, &[]);
     // Generated code that is not committed is gone in the next clone.
     fs::remove_dir_all(project.path("src")).expect("it was written");
     project.edit("qwerq.lock", "[[contract]]", "<<<<<<< HEAD\n[[contract]]");
-    project.ends(0, NOBODY, &[]);
+    project.exits_with(0, NOBODY, &[]);
     assert_eq!(members(&project), expected, "after a merge");
 
     project.edit("qwerq.toml", "src/queues", "src/other");
-    project.ends(0, NOBODY, &[]);
+    project.exits_with(0, NOBODY, &[]);
     fs::remove_dir_all(project.path("src/queues")).expect("it was written");
     fs::rename(project.path("src/other"), project.path("src/queues")).expect("it was written");
     assert_eq!(members(&project), expected, "in another folder");

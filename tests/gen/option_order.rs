@@ -128,9 +128,9 @@ fn generated_code_does_not_depend_on_the_process() {
         &format!("{QUEUE}{outputs}module = 'example.com/queues'\n"),
         &format!("syntax = 'proto3';{order}"),
     );
-    project.ends(0, NOBODY, &[]);
+    project.exits_with(0, NOBODY, &[]);
     for _ in 0..3 {
-        contains_all(&project.ends(0, NOBODY, &[]), &["0 written, 0 removed"]);
+        contains_all(&project.exits_with(0, NOBODY, &[]), &["0 written, 0 removed"]);
     }
 }
 
@@ -140,7 +140,7 @@ fn with_reversed_map(broker: Option<&Broker>) -> Project {
     let order = "syntax = 'proto3'; package shop; import 'meta.proto';\nmessage Order { option \
         (acme.meta) = { labels { key: 'key-1' value: 'v' } labels { key: 'key-2' value: 'v' } }; }";
     let project = project(&format!("{QUEUE}{OUTPUT}"), order);
-    project.ends(0, NOBODY, &[]);
+    project.exits_with(0, NOBODY, &[]);
 
     let mut image = fs::read(project.path("qwerq.descriptors.binpb")).expect("it was written");
     let find =
@@ -150,7 +150,7 @@ fn with_reversed_map(broker: Option<&Broker>) -> Project {
     fs::write(project.path("image.bin"), image).expect("it can be written");
 
     project.write("qwerq.toml", &format!("from = 'image.bin'\n{QUEUE}{OUTPUT}"));
-    project.ends(0, NOBODY, &[]);
+    project.exits_with(0, NOBODY, &[]);
     if let Some(broker) = broker {
         project.run_in(".", 0, &["apply", "--broker", &broker.broker()]);
     }
@@ -162,22 +162,22 @@ fn with_reversed_map(broker: Option<&Broker>) -> Project {
 fn a_lock_in_another_order_stays_valid_until_gen_sorts_it() {
     let project = with_reversed_map(None);
     let reversed = fingerprint(&project);
-    project.ends(0, NOBODY, &["--check"]);
-    contains_all(&project.ends(0, NOBODY, &["--locked"]), &["0 written"]);
+    project.exits_with(0, NOBODY, &["--check"]);
+    contains_all(&project.exits_with(0, NOBODY, &["--locked"]), &["0 written"]);
 
     // A strict queue refuses a fingerprint that it never stored. Other queues accept it.
     let broker = Broker::start(&[]);
     project.run_in(".", 0, &["apply", "--broker", &broker.broker()]);
     contains_all(
-        &project.ends(5, &broker.broker(), &["verify"]),
+        &project.exits_with(5, &broker.broker(), &["verify"]),
         &["the queue is strict", "run `qwer-q gen`"],
     );
     run_ok(&broker, &["queue", "update", "orders", "--schema-mode", "permissive"]);
-    project.ends(0, &broker.broker(), &["verify"]);
+    project.exits_with(0, &broker.broker(), &["verify"]);
 
-    project.ends(0, NOBODY, &[]);
+    project.exits_with(0, NOBODY, &[]);
     assert_ne!(fingerprint(&project), reversed);
-    project.ends(0, NOBODY, &["--check"]);
+    project.exits_with(0, NOBODY, &["--check"]);
 }
 
 #[tokio::test]
@@ -189,11 +189,11 @@ async fn a_version_in_another_order_matches_a_fresh_client() {
     broker.restart();
     let address = broker.broker();
 
-    project.ends(0, NOBODY, &[]);
+    project.exits_with(0, NOBODY, &[]);
     project.run_in(".", 0, &["apply", "--broker", &address]);
     project.run_in(".", 0, &["apply", "--dry-run", "--broker", &address]);
-    project.ends(0, &address, &["push"]);
-    assert_eq!(project.ends(0, &address, &["verify"]), "orders: the same, version 1\n");
+    project.exits_with(0, &address, &["push"]);
+    assert_eq!(project.exits_with(0, &address, &["verify"]), "orders: the same, version 1\n");
 
     let history = json_lines(&broker, &["contract", "history", "orders", "--json"]);
     assert_eq!(history.len(), 1, "{history:?}");
@@ -212,8 +212,8 @@ async fn a_version_in_another_order_matches_a_fresh_client() {
 
     // The stored descriptors still have the stored fingerprint.
     let consumer = Project::new(OUTPUT);
-    consumer.ends(0, &address, &[]);
-    consumer.ends(0, NOBODY, &["--check"]);
+    consumer.exits_with(0, &address, &[]);
+    consumer.exits_with(0, NOBODY, &["--check"]);
 
     // A new queue with the sorted contract may use the old one for its dead letters.
     let source = "[[queue]]\nname = 'new'\nmessage = 'shop.Order'\ndead_letter_queue = 'orders'\n";

@@ -68,7 +68,7 @@ fn only_a_program_that_uses_an_outbox_with_unchecked_rules_is_warned() {
         project.write(source, &format!("\n{}", publish.replace("QUEUE", "orders")));
         let place = format!("{source}:2");
         contains_all(
-            &project.ends(0, NOBODY, &[]),
+            &project.exits_with(0, NOBODY, &[]),
             &["the outbox of orders does not check value rules", &place, "with = [\"validate\"]"],
         );
 

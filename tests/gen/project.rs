@@ -10,7 +10,7 @@ use crate::support::project::{
 };
 
 #[test]
-fn a_repository_is_generated_from_the_broker_and_checked_and_made_again_without_one() {
+fn code_generated_from_a_broker_is_checked_and_reproduced_from_the_lock() {
     let broker = broker_with_orders();
     register(&broker, "stock", "", &[]);
     let project = Project::new(TWO_OUTPUTS);
@@ -55,14 +55,14 @@ fn a_repository_is_generated_from_the_broker_and_checked_and_made_again_without_
 }
 
 #[test]
-fn check_shows_what_is_stale_line_by_line_and_writes_nothing() {
+fn check_prints_a_diff_of_stale_files_and_writes_nothing() {
     let broker = broker_with_orders();
     let project = Project::new(TWO_OUTPUTS);
     project.ok(&broker.broker(), &[]);
     project.edit("src/queues/shop/v1/mod.rs", "pub id:", "pub nr:");
     fs::remove_file(project.path("web/queues/queues.ts")).expect("it was written");
     let before = project.files();
-    let said = project.ends(1, NOBODY, &["--check"]);
+    let said = project.exits_with(1, NOBODY, &["--check"]);
     contains_all(
         &said,
         &[
@@ -101,7 +101,7 @@ fn a_lock_that_was_edited_merged_badly_or_is_missing_is_refused_with_the_next_st
     let broker = broker_with_orders();
     let project = Project::new(TWO_OUTPUTS);
     contains_all(
-        &project.ends(1, NOBODY, &["--check"]),
+        &project.exits_with(1, NOBODY, &["--check"]),
         &["there is no ./qwerq.lock", "next: run `qwer-q gen`"],
     );
     project.ok(&broker.broker(), &[]);
@@ -120,18 +120,18 @@ fn a_lock_that_was_edited_merged_badly_or_is_missing_is_refused_with_the_next_st
         &format!("fingerprint = \"{other}"),
     );
     contains_all(
-        &project.ends(1, NOBODY, &["--check"]),
+        &project.exits_with(1, NOBODY, &["--check"]),
         &["the fingerprint of orders does not match its descriptors", "next: restore"],
     );
     project.write("qwerq.lock", &lock.replace("version = 1", "<<<<<<< ours"));
     contains_all(
-        &project.ends(1, NOBODY, &["--locked"]),
+        &project.exits_with(1, NOBODY, &["--locked"]),
         &["qwerq.lock: TOML parse error at line", "next: restore both files"],
     );
     project.write("qwerq.lock", &lock);
     fs::write(project.path("qwerq.descriptors.binpb"), b"\x0a\x00").expect("it can be written");
     contains_all(
-        &project.ends(1, NOBODY, &["--check"]),
+        &project.exits_with(1, NOBODY, &["--check"]),
         &["is not the one that it was written with"],
     );
 
@@ -141,7 +141,7 @@ fn a_lock_that_was_edited_merged_badly_or_is_missing_is_refused_with_the_next_st
 }
 
 #[test]
-fn verify_tells_same_from_compatible_from_breaking_by_its_exit_code() {
+fn verify_has_distinct_exit_codes_for_same_compatible_and_breaking() {
     let broker = broker_with_orders();
     let project = Project::new(TWO_OUTPUTS);
     project.ok(&broker.broker(), &[]);
@@ -160,13 +160,13 @@ fn verify_tells_same_from_compatible_from_breaking_by_its_exit_code() {
     );
 
     register(&broker, "orders", "  string note = 2;\n", &[]);
-    let newer = json(&project.ends(4, &broker.broker(), &["verify", "--json"]));
+    let newer = json(&project.exits_with(4, &broker.broker(), &["verify", "--json"]));
     assert_eq!(
         (&newer["standing"], &newer["lock_version"], &newer["broker_version"]),
         (&"compatible".into(), &1.into(), &2.into())
     );
 
-    let said = project.ends(4, &broker.broker(), &["verify"]);
+    let said = project.exits_with(4, &broker.broker(), &["verify"]);
     contains_all(
         &said,
         &[
@@ -176,17 +176,17 @@ fn verify_tells_same_from_compatible_from_breaking_by_its_exit_code() {
     );
 
     register(&broker, "orders", "  int64 note = 2;\n", &["--force"]);
-    project.ends(4, &broker.broker(), &["verify"]);
+    project.exits_with(4, &broker.broker(), &["verify"]);
     project.ok(&broker.broker(), &[]);
     assert_eq!(project.ok(&broker.broker(), &["verify"]), "orders: the same, version 3\n");
     register(&broker, "orders", "  string note = 2;\n", &["--force"]);
-    let breaking = json(&project.ends(5, &broker.broker(), &["verify", "--json"]));
+    let breaking = json(&project.exits_with(5, &broker.broker(), &["verify", "--json"]));
     assert_eq!(
         (&breaking["standing"], &breaking["breaks"][0]["path"]),
         (&"breaking".into(), &"shop.v1.Order.note".into())
     );
 
-    let said = project.ends(5, &broker.broker(), &["verify"]);
+    let said = project.exits_with(5, &broker.broker(), &["verify"]);
     contains_all(
         &said,
         &[
@@ -196,17 +196,17 @@ fn verify_tells_same_from_compatible_from_breaking_by_its_exit_code() {
         ],
     );
 
-    project.ends(3, NOBODY, &["verify"]);
+    project.exits_with(3, NOBODY, &["verify"]);
 }
 
 #[test]
-fn a_queue_that_allows_everything_can_still_break_code() {
+fn verify_reports_a_break_even_under_compatibility_none() {
     let broker = broker_with_orders();
     let project = Project::new(TWO_OUTPUTS);
     project.ok(&broker.broker(), &[]);
     run_ok(&broker, &["queue", "update", "orders", "--compatibility", "none"]);
     register(&broker, "orders", "  reserved 9;\n", &[]);
-    project.ends(4, &broker.broker(), &["verify"]);
+    project.exits_with(4, &broker.broker(), &["verify"]);
     let folder = tempfile::tempdir().expect("a temporary directory");
     let path = folder.path().join("order.proto");
     fs::write(&path, order("").replace("string id", "bytes id")).expect("the file can be written");
@@ -223,11 +223,14 @@ fn a_queue_that_allows_everything_can_still_break_code() {
             "shop.v1.Order",
         ],
     );
-    contains_all(&project.ends(5, &broker.broker(), &["verify"]), &["break: shop.v1.Order.id:"]);
+    contains_all(
+        &project.exits_with(5, &broker.broker(), &["verify"]),
+        &["break: shop.v1.Order.id:"],
+    );
 }
 
 #[test]
-fn verify_tells_of_queues_that_came_and_went() {
+fn verify_reports_added_queues_and_deleted_contracts() {
     let broker = broker_with_orders();
     let all = Project::new("[[output]]\nlang = \"rust\"\nout = \"queues\"\n");
     let some =
@@ -237,14 +240,17 @@ fn verify_tells_of_queues_that_came_and_went() {
     }
 
     register(&broker, "stock", "", &[]);
-    contains_all(&all.ends(4, &broker.broker(), &["verify"]), &["stock: not in the lock yet"]);
+    contains_all(
+        &all.exits_with(4, &broker.broker(), &["verify"]),
+        &["stock: not in the lock yet"],
+    );
     some.ok(&broker.broker(), &["verify"]);
     some.ok(&broker.broker(), &[]);
     assert!(!some.read("qwerq.lock").contains("stock"));
 
     run_ok(&broker, &["schema", "delete", "-q", "orders"]);
     contains_all(
-        &some.ends(5, &broker.broker(), &["verify"]),
+        &some.exits_with(5, &broker.broker(), &["verify"]),
         &["orders: the broker has no contract, the lock has version 1"],
     );
 }
@@ -260,7 +266,7 @@ fn a_schema_first_repository_needs_no_broker_and_pushes_what_it_has() {
 
     let broker = Broker::start(&["--schema-mode", "strict"]);
     contains_all(
-        &project.ends(5, &broker.broker(), &["verify"]),
+        &project.exits_with(5, &broker.broker(), &["verify"]),
         &["orders: not registered yet; the queue is strict", "next: register"],
     );
     assert_eq!(
@@ -268,9 +274,12 @@ fn a_schema_first_repository_needs_no_broker_and_pushes_what_it_has() {
         "orders: shop.v1.Order would be version 1 (new)\n"
     );
 
-    contains_all(&project.ends(5, &broker.broker(), &["verify"]), &["not registered yet"]);
+    contains_all(&project.exits_with(5, &broker.broker(), &["verify"]), &["not registered yet"]);
     let permissive = Broker::start(&[]);
-    contains_all(&project.ends(4, &permissive.broker(), &["verify"]), &["not registered yet"]);
+    contains_all(
+        &project.exits_with(4, &permissive.broker(), &["verify"]),
+        &["not registered yet"],
+    );
     assert_eq!(
         project.ok(&broker.broker(), &["push"]),
         "orders: shop.v1.Order is version 1 (new)\n"
@@ -295,9 +304,9 @@ fn a_schema_first_repository_needs_no_broker_and_pushes_what_it_has() {
     // A field that is added here is not one that the broker has removed.
     project.write("proto/shop/v1/order.proto", &order("  string note = 2;\n"));
     project.ok(NOBODY, &[]);
-    contains_all(&project.ends(5, &broker.broker(), &["verify"]), &["the queue is strict"]);
+    contains_all(&project.exits_with(5, &broker.broker(), &["verify"]), &["the queue is strict"]);
     run_ok(&broker, &["queue", "update", "orders", "--schema-mode", "permissive"]);
-    let ahead = project.ends(4, &broker.broker(), &["verify"]);
+    let ahead = project.exits_with(4, &broker.broker(), &["verify"]);
     contains_all(
         &ahead,
         &[
@@ -313,7 +322,7 @@ fn a_schema_first_repository_needs_no_broker_and_pushes_what_it_has() {
 }
 
 #[test]
-fn a_pull_request_that_forgets_to_generate_or_would_break_somebody_is_stopped() {
+fn stale_code_fails_check_and_a_breaking_change_fails_push() {
     let broker = Broker::start(&[]);
     let project = Project::new(RUST_FROM_PROTO);
     project.write("proto/shop/v1/order.proto", &order("  string note = 2;\n"));
@@ -321,7 +330,7 @@ fn a_pull_request_that_forgets_to_generate_or_would_break_somebody_is_stopped() 
     project.ok(&broker.broker(), &["push"]);
 
     project.write("proto/shop/v1/order.proto", &order("  int64 note = 2;\n"));
-    let said = project.ends(1, NOBODY, &["--check"]);
+    let said = project.exits_with(1, NOBODY, &["--check"]);
     contains_all(
         &said,
         &[
@@ -332,11 +341,11 @@ fn a_pull_request_that_forgets_to_generate_or_would_break_somebody_is_stopped() 
             "next: run the same command",
         ],
     );
-    contains_all(&project.ends(1, NOBODY, &["--locked"]), &["qwerq.lock would change"]);
+    contains_all(&project.exits_with(1, NOBODY, &["--locked"]), &["qwerq.lock would change"]);
     project.ok(NOBODY, &[]);
     project.ok(NOBODY, &["--check"]);
     for args in [&["push", "--check"][..], &["push"]] {
-        let said = project.ends(1, &broker.broker(), args);
+        let said = project.exits_with(1, &broker.broker(), args);
         contains_all(
             &said,
             &[
@@ -348,7 +357,7 @@ fn a_pull_request_that_forgets_to_generate_or_would_break_somebody_is_stopped() 
         );
     }
 
-    let said = project.ends(5, &broker.broker(), &["verify"]);
+    let said = project.exits_with(5, &broker.broker(), &["verify"]);
     contains_all(
         &said,
         &["the lock has a contract that is not registered, the broker version 1: breaking"],
@@ -356,7 +365,7 @@ fn a_pull_request_that_forgets_to_generate_or_would_break_somebody_is_stopped() 
 }
 
 #[test]
-fn the_same_contracts_can_be_had_as_proto_files() {
+fn emit_proto_writes_files_with_the_same_contracts() {
     let broker = broker_with_orders();
     let project = Project::new(TWO_OUTPUTS);
     project.ok(&broker.broker(), &[]);
@@ -435,7 +444,7 @@ fn check_warns_of_code_that_no_output_names() {
     let (rust, _) = TWO_OUTPUTS.split_once("\n\n").expect("two outputs");
     for (config, unnamed) in [(rust, &["web/queues"][..]), ("", &["src/queues", "web/queues"])] {
         project.write("qwerq.toml", config);
-        let said = project.ends(0, NOBODY, &["--check"]);
+        let said = project.exits_with(0, NOBODY, &["--check"]);
         let warnings = unnamed.iter().map(|out| {
             format!("warning: {out} has generated code, and no [[output]] of qwerq.toml names it")
         });
@@ -460,7 +469,7 @@ fn flags_work_without_a_qwerq_toml_and_leave_no_lock() {
     project.ok(&broker.broker(), &["--lang", "rust", "--out", "queues"]);
     project.ok(&broker.broker(), &["--lang", "rust", "--out", "queues", "--check"]);
     assert!(!project.path("qwerq.lock").exists());
-    let said = project.ends(2, NOBODY, &[]);
+    let said = project.exits_with(2, NOBODY, &[]);
     contains_all(
         &said,
         &["there is no qwerq.toml, and no output was specified", "next: give --lang and --out"],
@@ -468,7 +477,7 @@ fn flags_work_without_a_qwerq_toml_and_leave_no_lock() {
 }
 
 #[test]
-fn what_is_wrong_in_qwerq_toml_is_said_with_its_place() {
+fn errors_in_qwerq_toml_are_reported_with_their_location() {
     let output = |rest: &str| format!("[[output]]\nlang = \"rust\"\nout = \"a\"\n{rest}");
     let cases = [
         (
@@ -508,7 +517,7 @@ fn what_is_wrong_in_qwerq_toml_is_said_with_its_place() {
                 &(config + "\n[[output]]\nlang = \"typescript\"\nout = \"b\"\n"),
             );
         }
-        contains_all(&project.ends(exit, &broker.broker(), &[]), &[expected, "error: "]);
+        contains_all(&project.exits_with(exit, &broker.broker(), &[]), &[expected, "error: "]);
     }
 }
 
@@ -516,7 +525,7 @@ fn what_is_wrong_in_qwerq_toml_is_said_with_its_place() {
 fn a_broker_without_contracts_gives_untyped_clients_and_types_come_later() {
     let broker = Broker::start(&[]);
     let project = Project::new(TWO_OUTPUTS);
-    let said = project.ends(0, &broker.broker(), &[]);
+    let said = project.exits_with(0, &broker.broker(), &[]);
     contains_all(
         &said,
         &[
@@ -537,7 +546,7 @@ fn a_broker_without_contracts_gives_untyped_clients_and_types_come_later() {
         &["export async function connect", "readonly client: Client"],
     );
     contains_all(
-        &project.ends(0, NOBODY, &["--check"]),
+        &project.exits_with(0, NOBODY, &["--check"]),
         &["qwerq.lock is up to date", "src/queues is up to date"],
     );
     register(&broker, "orders", "", &[]);
@@ -549,7 +558,7 @@ fn a_broker_without_contracts_gives_untyped_clients_and_types_come_later() {
 }
 
 #[test]
-fn a_broker_that_has_lost_its_contracts_takes_no_types_away() {
+fn an_empty_broker_does_not_replace_a_typed_client_with_an_untyped_one() {
     let broker = broker_with_orders();
     let empty = Broker::start(&[]);
     let project = Project::new(TWO_OUTPUTS);
@@ -557,7 +566,7 @@ fn a_broker_that_has_lost_its_contracts_takes_no_types_away() {
     let before = project.files();
     let flags = ["--lang", "rust", "--out", "src/queues"];
     for args in [&[][..], &["--dry-run"], &flags] {
-        let said = project.ends(1, &empty.broker(), args);
+        let said = project.exits_with(1, &empty.broker(), args);
         contains_all(
             &said,
             &[
@@ -574,14 +583,14 @@ fn a_broker_that_has_lost_its_contracts_takes_no_types_away() {
     fs::remove_dir_all(project.path("web/queues")).expect("it was written");
     fs::remove_file(project.path("qwerq.lock")).expect("it was written");
     contains_all(
-        &project.ends(0, &empty.broker(), &[]),
+        &project.exits_with(0, &empty.broker(), &[]),
         &["so the client in src/queues is untyped"],
     );
-    contains_all(&project.ends(0, &empty.broker(), &[]), &["0 written, 0 removed"]);
+    contains_all(&project.exits_with(0, &empty.broker(), &[]), &["0 written, 0 removed"]);
 }
 
 #[test]
-fn a_pattern_that_fits_nothing_takes_no_types_away() {
+fn a_pattern_without_matches_does_not_replace_a_typed_client() {
     let config = |pattern: &str| {
         let queue = "[[queue]]\nname = \"orders\"\nmessage = \"shop.v1.Order\"\n\n";
         format!("{queue}[[output]]\nlang = \"rust\"\nout = \"queues\"\nqueues = [\"{pattern}\"]\n")
@@ -591,7 +600,7 @@ fn a_pattern_that_fits_nothing_takes_no_types_away() {
     project.ok(NOBODY, &[]);
     project.write("qwerq.toml", &config("order.*"));
     let before = project.files();
-    let said = project.ends(1, NOBODY, &[]);
+    let said = project.exits_with(1, NOBODY, &[]);
     contains_all(
         &said,
         &[
@@ -603,17 +612,17 @@ fn a_pattern_that_fits_nothing_takes_no_types_away() {
 }
 
 #[test]
-fn a_queue_that_is_named_and_has_no_contract_is_an_error_whatever_else_there_is() {
+fn a_named_queue_without_a_contract_is_an_error() {
     let config = "[[output]]\nlang = \"rust\"\nout = \"queues\"\nqueues = [\"orderz\"]\n";
     let project = Project::new(config);
     for broker in [Broker::start(&[]), broker_with_orders()] {
-        let said = project.ends(1, &broker.broker(), &[]);
+        let said = project.exits_with(1, &broker.broker(), &[]);
         contains_all(
             &said,
             &["queues: there is no contract for the queue orderz", "next: register one"],
         );
         contains_all(
-            &project.ends(1, &broker.broker(), &["--emit-proto", "proto"]),
+            &project.exits_with(1, &broker.broker(), &["--emit-proto", "proto"]),
             &["there is no contract, so there is nothing to write"],
         );
     }

@@ -94,7 +94,7 @@ fn unchanged_files_are_not_rewritten() {
 }
 
 #[test]
-fn what_is_not_ours_is_neither_deleted_nor_overwritten() {
+fn user_files_are_neither_deleted_nor_overwritten() {
     let project = project();
     let own = ["src/queues/mine.rs", "web/queues/shop/v1/mine.ts", "go/queues/qwerq/mine.go"];
     for file in own {
@@ -113,7 +113,7 @@ fn what_is_not_ours_is_neither_deleted_nor_overwritten() {
     // Also where a file of somebody's stands in the way.
     fs::remove_file(project.path("web/queues/queues.ts")).expect("it was written");
     project.write("web/queues/queues.ts", "mine");
-    let said = project.ends(1, NOBODY, &[]);
+    let said = project.exits_with(1, NOBODY, &[]);
     contains_all(
         &said,
         &["queues.ts exists and was not written by qwer-q gen", "move it, or choose another"],
@@ -151,7 +151,7 @@ fn imports_have_the_suffix_that_bundlers_and_node_want() {
 }
 
 #[test]
-fn code_and_lock_say_which_runtime_they_work_with() {
+fn code_and_lock_state_their_runtime_version_range() {
     let project = project();
     project.ok(NOBODY, &[]);
     let version = env!("CARGO_PKG_VERSION");
@@ -216,13 +216,13 @@ fn check_needs_no_server() {
     drop(broker);
     project.ok(NOBODY, &["--check"]);
     project.edit("queues/shop/v1/mod.rs", "pub id:", "pub nr:");
-    contains_all(&project.ends(1, NOBODY, &["--check"]), &["+    pub id:"]);
+    contains_all(&project.exits_with(1, NOBODY, &["--check"]), &["+    pub id:"]);
     // And who wants to know whether the lock is what the server has asks by another command.
-    project.ends(3, NOBODY, &["verify"]);
+    project.exits_with(3, NOBODY, &["verify"]);
 }
 
 #[test]
-fn output_goes_where_it_was_said_and_nowhere_else() {
+fn gen_writes_only_its_outputs_and_the_lock() {
     let project = project();
     project.write("node_modules/@bufbuild/protobuf/package.json", "{}");
     let before: BTreeSet<String> = project.files().into_iter().map(|(path, _)| path).collect();
@@ -260,7 +260,7 @@ fn watch_reruns_what_changed_and_follows_the_configuration() {
 }
 
 #[test]
-fn nothing_is_installed_and_nobody_is_told() {
+fn gen_needs_no_tools_or_broker_and_its_code_imports_only_protobuf() {
     let project = project();
     // No PATH: no protoc, Node or Go could be found. A broker that is asked would fail the run.
     let mut command = Command::new(binary());
@@ -367,7 +367,7 @@ fn a_legal_schema_never_gives_code_that_does_not_compile() {
 }
 
 #[test]
-fn types_are_stated_where_an_ide_would_have_to_infer_them() {
+fn exported_typescript_constants_have_explicit_types() {
     let project = project();
     project.ok(NOBODY, &[]);
     for (path, text) in
@@ -385,7 +385,7 @@ fn types_are_stated_where_an_ide_would_have_to_infer_them() {
 }
 
 #[test]
-fn all_clients_are_made_from_one_schema() {
+fn all_languages_and_the_broker_get_the_same_fingerprint() {
     let project = project();
     project.ok(NOBODY, &[]);
     let lock = project.read("qwerq.lock");

@@ -38,7 +38,7 @@ fn a_text_and_a_descriptor_set_may_come_from_a_pipe() {
 }
 
 #[test]
-fn a_descriptor_set_is_known_by_its_content() {
+fn a_descriptor_set_is_detected_by_content_not_by_file_name() {
     let broker = Broker::start(&[]);
     let folder = tempfile::tempdir().expect("a temporary directory");
     for name in ["image.bin", "image", "order.proto", "order.binpb"] {
@@ -84,7 +84,7 @@ fn a_service_keeps_its_unary_rpcs_when_another_one_streams() {
 }
 
 #[test]
-fn a_character_that_protobuf_does_not_know_is_refused_with_its_place() {
+fn an_invalid_character_is_refused_with_its_location() {
     let broker = Broker::start(&[]);
     let folder = tempfile::tempdir().expect("a temporary directory");
     let path = folder.path().join("order.proto");
@@ -114,26 +114,26 @@ fn a_character_that_protobuf_does_not_know_is_refused_with_its_place() {
 }
 
 #[test]
-fn a_rule_that_was_not_known_is_a_warning_for_contracts_of_the_lock_and_an_error_for_new_ones() {
+fn a_newly_checked_protobuf_error_only_warns_for_locked_contracts() {
     let project = Project::new(RUST_FROM_PROTO);
     project.write("proto/order.proto", &order(""));
     project.ok(NOBODY, &[]);
     let broken = "message Draft {\n  reserved 1 to 5, 3;\n}\n";
     project.write("proto/order.proto", &(order("") + broken));
-    contains_all(&project.ends(0, NOBODY, &[]), &["warning: ", "proto/order.proto:9:20: "]);
+    contains_all(&project.exits_with(0, NOBODY, &[]), &["warning: ", "proto/order.proto:9:20: "]);
     let config = project.read("qwerq.toml");
     project.write(
         "qwerq.toml",
         &format!("{config}\n[[queue]]\nname = \"drafts\"\nmessage = \"shop.v1.Draft\"\n"),
     );
-    contains_all(&project.ends(1, NOBODY, &[]), &["error: ", "proto/order.proto:9:20: "]);
+    contains_all(&project.exits_with(1, NOBODY, &[]), &["error: ", "proto/order.proto:9:20: "]);
 
     // No queue needs the file, but an output without `queues` holds its types.
     project.write("qwerq.toml", &config);
     project.write("proto/order.proto", &order(""));
     project.write("proto/draft.proto", &format!("syntax = \"proto3\";\n{broken}"));
     contains_all(
-        &project.ends(1, NOBODY, &[]),
+        &project.exits_with(1, NOBODY, &[]),
         &["error: ", "proto/draft.proto:3:20: ", "`exclude = "],
     );
     project.edit(
@@ -141,7 +141,7 @@ fn a_rule_that_was_not_known_is_a_warning_for_contracts_of_the_lock_and_an_error
         "out = \"src/queues\"",
         "out = \"src/queues\"\nqueues = [\"orders\"]",
     );
-    contains_all(&project.ends(0, NOBODY, &[]), &["warning: ", "proto/draft.proto:3:20: "]);
+    contains_all(&project.exits_with(0, NOBODY, &[]), &["warning: ", "proto/draft.proto:3:20: "]);
 }
 
 #[test]

@@ -14,7 +14,7 @@ fn project(lang: &str, subset: &str) -> Project {
 }
 
 #[test]
-fn the_contract_of_a_generated_consumer_lists_what_it_reads() {
+fn a_generated_consumer_lists_the_fields_of_its_subset() {
     for (lang, file, expected) in [
         ("go", "queues/queues.go", "Reads:       []string{\"id\"},"),
         ("python", "queues/__init__.py", "reads=(\"id\",))"),
@@ -27,17 +27,17 @@ fn the_contract_of_a_generated_consumer_lists_what_it_reads() {
 }
 
 #[test]
-fn a_subset_that_says_nothing_to_anybody_is_refused() {
+fn a_subset_for_rust_or_with_an_unknown_queue_or_field_is_refused() {
     contains_all(
-        &project("rust", "orders = [\"id\"]").ends(2, NOBODY, &[]),
+        &project("rust", "orders = [\"id\"]").exits_with(2, NOBODY, &[]),
         &["`subset` applies only to lang = \"go\"", "next: in Rust, put `subset`"],
     );
     contains_all(
-        &project("go", "order = [\"id\"]").ends(1, NOBODY, &[]),
+        &project("go", "order = [\"id\"]").exits_with(1, NOBODY, &[]),
         &["`subset` names the queue order, which has no client here"],
     );
     contains_all(
-        &project("go", "orders = [\"id\", \"nota\"]").ends(1, NOBODY, &[]),
+        &project("go", "orders = [\"id\", \"nota\"]").exits_with(1, NOBODY, &[]),
         &[
             "`subset` of orders names `nota`, which is not a field of shop.v1.Order",
             "next: use the field name from the .proto file",

@@ -15,7 +15,7 @@ fn empty_project() -> Project {
 /// Runs a command in the project, which must exit with the code `exit`. Returns its stdout and
 /// stderr.
 #[track_caller]
-fn ends(exit: i32, broker: &Broker, project: &Project, args: &[&str]) -> String {
+fn exits_with(exit: i32, broker: &Broker, project: &Project, args: &[&str]) -> String {
     let output = broker.command(args).current_dir(project.folder.path()).finish();
     assert_eq!(output.status.code(), Some(exit), "{args:?}: {output:?}");
     stdout(&output) + &stderr(&output)
@@ -37,8 +37,8 @@ fn export_and_apply_carry_attributes_and_tags() {
     let orders = from.create_fifo("orders.fifo", failed.as_target(3));
     orders.ok("TagQueue", json!({"Tags": {"team": "a \"shop\"\n", "cost center": ""}}));
     from.create("plain", json!({"VisibilityTimeout": "0", "ReceiveMessageWaitTimeSeconds": "5", "DelaySeconds": "2"}));
-    ends(0, &old, &project, &["export"]);
-    ends(0, &new, &project, &["apply"]);
+    exits_with(0, &old, &project, &["export"]);
+    exits_with(0, &new, &project, &["apply"]);
     for name in ["failed.fifo", "orders.fifo", "plain"] {
         assert_eq!(
             settings(&to.queue(name)),
@@ -49,8 +49,8 @@ fn export_and_apply_carry_attributes_and_tags() {
     }
 
     to.queue("orders.fifo").send_with("one", json!({"MessageGroupId": "g"}));
-    ends(0, &old, &project, &["apply", "--dry-run"]);
-    ends(0, &new, &project, &["apply", "--dry-run", "--prune"]);
+    exits_with(0, &old, &project, &["apply", "--dry-run"]);
+    exits_with(0, &new, &project, &["apply", "--dry-run", "--prune"]);
 }
 
 #[test]
@@ -60,7 +60,7 @@ fn a_file_declares_attributes_and_tags_and_prune_removes_them() {
     let bare = "[[queue]]\nname = \"jobs\"\n";
     let wait = || sqs.queue("jobs").attributes()["ReceiveMessageWaitTimeSeconds"].take();
     project.write("qwerq.toml", &format!("{bare}sqs_attributes = {{ DelaySeconds = 5 }}\n"));
-    contains_all(&ends(1, &broker, &project, &["apply"]), &["set `delay` instead"]);
+    contains_all(&exits_with(1, &broker, &project, &["apply"]), &["set `delay` instead"]);
     project.write(
         "qwerq.toml",
         &format!(
@@ -68,10 +68,10 @@ fn a_file_declares_attributes_and_tags_and_prune_removes_them() {
             team = \"shop\" }}\n"
         ),
     );
-    ends(0, &broker, &project, &["apply"]);
+    exits_with(0, &broker, &project, &["apply"]);
     project.write("qwerq.toml", bare);
     contains_all(
-        &ends(0, &broker, &project, &["apply"]),
+        &exits_with(0, &broker, &project, &["apply"]),
         &["ReceiveMessageWaitTimeSeconds", "team"],
     );
     assert_eq!(
@@ -79,7 +79,7 @@ fn a_file_declares_attributes_and_tags_and_prune_removes_them() {
         (json!("5"), &json!("shop"))
     );
 
-    ends(0, &broker, &project, &["apply", "--prune"]);
+    exits_with(0, &broker, &project, &["apply", "--prune"]);
     assert_eq!(
         (wait(), &settings(&sqs.queue("jobs")).1["Tags"]["team"]),
         (json!("0"), &Value::Null)

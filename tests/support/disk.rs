@@ -10,7 +10,7 @@ use rustix::ioctl::{Setter, ioctl, opcode};
 
 use super::broker::Broker;
 use super::child::Finish;
-use super::report::{say, skipped};
+use super::report::{print_uncaptured, skipped};
 use super::tool;
 
 /// The tools that mounting requires.
@@ -166,7 +166,7 @@ impl CutDisk {
 
         let mount = CutDisk::mounted(&image, &at);
         if mount.is_none() {
-            say("Skipped: this user cannot mount an ext4 file system in a file");
+            print_uncaptured("Skipped: this user cannot mount an ext4 file system in a file");
         }
         Some(CutDisk { image, mount: mount? })
     }

@@ -99,7 +99,7 @@ impl Project {
     }
 
     /// Runs `qwer-q gen`, which must exit with the code `exit`. Returns its stdout and stderr.
-    pub fn ends(&self, exit: i32, broker: &str, args: &[&str]) -> String {
+    pub fn exits_with(&self, exit: i32, broker: &str, args: &[&str]) -> String {
         let output = self.command(broker, args);
         assert_eq!(output.status.code(), Some(exit), "{args:?}: {output:?}");
         stdout(&output) + &stderr(&output)

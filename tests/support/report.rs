@@ -6,7 +6,7 @@ use std::io::Write;
 use std::path::PathBuf;
 
 /// Prints a line even if the test passes. The harness would capture `println!`.
-pub fn say(line: &str) {
+pub fn print_uncaptured(line: &str) {
     let mut stdout = std::io::stdout().lock();
     // Nothing depends on the line being read.
     let _ = writeln!(stdout, "\n{line}");
@@ -20,7 +20,7 @@ pub fn say(line: &str) {
 pub fn skipped(missing: &str) -> bool {
     let in_ci = std::env::var_os("CI").is_some_and(|value| !value.is_empty() && value != "false");
     assert!(!in_ci, "{missing}");
-    say(&format!("Skipped: {missing}"));
+    print_uncaptured(&format!("Skipped: {missing}"));
     false
 }
 

@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn every_patch_applies_to_the_sources_of_today() {
+    fn every_patch_applies_to_the_sources() {
         if !is_installed("git") {
             assert!(!in_ci(), "`git` is not installed");
             return;
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn every_patch_says_what_is_wrong_and_which_test_notices_it() {
+    fn every_patch_has_a_description_and_names_a_test() {
         for fault in all().unwrap() {
             let patch = fs::read_to_string(&fault.patch).unwrap();
             assert!(

@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_that_no_runner_counted_counts_as_one() {
+    fn a_failed_runner_without_a_failure_count_counts_as_one_failure() {
         let failing = "echo 'test result: FAILED. 1 passed; 2 failed; 0 ignored'; exit 1";
         for (script, outcome, passed, failed) in [
             ("exit 0", Outcome::Failed, 0, 1),
@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn a_runner_that_hangs_is_killed_with_what_it_started_and_counts_as_one_failure() {
+    fn a_hung_runner_is_killed_with_its_children_and_counts_as_one_failure() {
         let ran = shell("cat /dev/zero | cat >/dev/null")
             .run_tests_within(Some(Duration::from_millis(100)));
         assert_eq!((ran.outcome, ran.tally.failed), (Outcome::Failed, 1));

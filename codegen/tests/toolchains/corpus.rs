@@ -28,7 +28,7 @@ use qwerq_codegen::{
     generate,
     output::Output,
 };
-use qwerq_test_support::report::say;
+use qwerq_test_support::report::print_uncaptured;
 
 /// Decides which files are taken.
 const SEED: u64 = 7;
@@ -242,7 +242,7 @@ impl Comparison {
     }
 
     fn end(self, plugin: &str, sample: &Sample) {
-        say(&format!(
+        print_uncaptured(&format!(
             "{plugin}: {} files of {} roots in {} runs, {} differ, {} have names that it cannot \
              emit, {} roots do not compile",
             self.compared,
@@ -307,7 +307,7 @@ fn typescript_compiles_at_its_strictest() {
         let settings = r#""module": "nodenext", "lib": ["es2022"], "types": []"#;
         errors.extend(es::compile(&modules, project.path(), settings).err());
     }
-    say(&format!("tsc: {files} files, {} runs failed", errors.len()));
+    print_uncaptured(&format!("tsc: {files} files, {} runs failed", errors.len()));
     assert!(errors.is_empty(), "{}", errors.join("\n"));
 }
 
@@ -369,7 +369,7 @@ fn gofmt_leaves_go_as_it_is_and_go_vet_finds_nothing() {
         );
         errors.extend(gen_go::run(module.path(), "go", &["vet", "./..."]).err());
     }
-    say(&format!("gofmt and go vet: {files} files, {} runs failed", errors.len()));
+    print_uncaptured(&format!("gofmt and go vet: {files} files, {} runs failed", errors.len()));
     assert!(errors.is_empty(), "{}", errors.join("\n"));
 }
 
@@ -406,7 +406,7 @@ fn rust_is_as_rustfmt_leaves_it_and_compiles_without_a_warning() {
         .filter_map(|name| rustfmt(&workspace.path().join(name).join("src/plain/mod.rs")).err())
         .collect();
     errors.extend(cargo_check(workspace.path(), &crates).err());
-    say(&format!(
+    print_uncaptured(&format!(
         "Rust: {} packages with {types} types in {} crates, {} of them refused",
         packages.len(),
         crates.len(),
@@ -531,7 +531,7 @@ fn mypy_and_pyright_accept_python_in_strict_mode() {
     }
     python::check_types(&interpreter, &pyright, project.path())
         .unwrap_or_else(|said| panic!("{said}"));
-    say(&format!("mypy and pyright: {files} files"));
+    print_uncaptured(&format!("mypy and pyright: {files} files"));
 }
 
 /// protoc makes the modules from the texts, with the includes of each package.
@@ -580,7 +580,7 @@ fn python_has_the_names_and_descriptors_of_protoc() {
         };
         differing.extend(found.into_iter().filter(differs).map(|(module, _)| module));
     }
-    say(&format!(
+    print_uncaptured(&format!(
         "protoc's Python: {compared} modules in {} runs, {} differ, left out: {:?}",
         emitted.runs.len(),
         differing.len(),

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::Scene;
+use super::Fixture;
 use crate::support::child::Finish;
 use crate::support::cli::{contains_all, stderr, stdout};
 use crate::support::postgres::{PASSWORD, Postgres};
@@ -22,25 +22,25 @@ pub(super) fn fails(url: &str, exit: i32, args: &[&str]) -> String {
 }
 
 #[test]
-fn status_shows_what_waits_and_retry_sends_refused_rows_again() {
-    let Some(scene) = Scene::new() else { return };
-    scene.tell("queue create a --max-message-bytes 3");
-    scene.insert("a", &["ok", "large", "larger", "largest"]);
-    scene.postgres.sql("update qwerq_outbox set created_at = now() - interval '1 hour'");
-    let url = scene.postgres.url();
+fn status_shows_waiting_rows_and_retry_resends_refused_rows() {
+    let Some(fixture) = Fixture::new() else { return };
+    fixture.run_on_broker("queue create a --max-message-bytes 3");
+    fixture.insert("a", &["ok", "large", "larger", "largest"]);
+    fixture.postgres.sql("update qwerq_outbox set created_at = now() - interval '1 hour'");
+    let url = fixture.postgres.url();
     contains_all(
         &fails(&url, 4, &["status", "--check"]),
         &["waiting: 4 rows", "No relay is active", "A row of a has waited for"],
     );
     assert!(!fails(&url, 0, &["status", "--max-age", "2h"]).contains("has waited"));
 
-    let relay = scene.relay();
-    scene.until_left(&relay, 0);
+    let relay = fixture.relay();
+    fixture.until_outbox_has(&relay, 0);
     contains_all(
         &fails(&url, 4, &["status", "--check"]),
         &["a has 3 refused rows", "message-too-large", "qwer-q outbox retry"],
     );
-    let status = scene.status();
+    let status = fixture.status();
     assert_eq!(
         json!([
             status["waiting"],
@@ -52,40 +52,40 @@ fn status_shows_what_waits_and_retry_sends_refused_rows_again() {
     );
 
     let retry = |args: &[&str]| {
-        let output = scene.run(&[&["retry"], args].concat());
+        let output = fixture.run(&[&["retry"], args].concat());
         assert!(output.status.success(), "{}", stderr(&output));
         stdout(&output)
     };
 
     // The cause is still there.
     assert_eq!(retry(&["--json"]), "{\"retried\":3}\n");
-    scene.until_left(&relay, 0);
-    let ids = scene
+    fixture.until_outbox_has(&relay, 0);
+    let ids = fixture
         .postgres
         .sql("select replace(message_id::text, '-', '') from qwerq_outbox_refused order by id");
-    scene.tell("queue update a --max-message-bytes 100");
+    fixture.run_on_broker("queue update a --max-message-bytes 100");
     for other in [&["b"][..], &["--code", "invalid-name"]] {
         assert_eq!(retry(other), "moved 0 refused rows back to the outbox\n");
     }
 
     contains_all(&fails(&url, 1, &["retry", "--id", "999"]), &["no refused row"]);
-    let first = scene.postgres.sql("select min(id) from qwerq_outbox_refused");
+    let first = fixture.postgres.sql("select min(id) from qwerq_outbox_refused");
     assert_eq!(retry(&["--id", &first]), "moved 1 refused row back to the outbox\n");
     assert_eq!(
         retry(&["a", "--code", "message-too-large"]),
         "moved 2 refused rows back to the outbox\n"
     );
 
-    scene.until_left(&relay, 0);
-    assert_eq!(scene.texts("a"), ["ok", "large", "larger", "largest"]);
+    fixture.until_outbox_has(&relay, 0);
+    assert_eq!(fixture.texts("a"), ["ok", "large", "larger", "largest"]);
     let arrived: Vec<String> =
-        scene.messages("a")[1..].iter().map(|message| hex::encode(message.id.0)).collect();
+        fixture.messages("a")[1..].iter().map(|message| hex::encode(message.id.0)).collect();
     assert_eq!(arrived.join("\n"), ids);
-    relay.until("all is well", || scene.run(&["status", "--check"]).status.success());
+    relay.until("all is well", || fixture.run(&["status", "--check"]).status.success());
 }
 
 #[test]
-fn each_thing_that_the_database_lacks_is_named_with_what_to_do() {
+fn missing_tables_credentials_and_grants_are_reported_with_a_remedy() {
     let Some(postgres) = Postgres::empty() else { return };
     let url = postgres.url();
     for command in ["relay", "status", "retry"] {
@@ -124,9 +124,9 @@ fn each_thing_that_the_database_lacks_is_named_with_what_to_do() {
 }
 
 #[test]
-fn a_relay_with_the_least_rights_works_in_another_schema_and_notices_row_security() {
-    let Some(scene) = Scene::new() else { return };
-    scene.postgres.sql(&format!(
+fn a_relay_with_minimal_grants_works_in_another_schema_and_detects_row_security() {
+    let Some(fixture) = Fixture::new() else { return };
+    fixture.postgres.sql(&format!(
         r#"create schema "My shop"; set search_path = "My shop"; {}
         create user clerk password '{PASSWORD}'; grant usage on schema "My shop" to clerk;
         grant select, update, delete on qwerq_outbox to clerk; grant insert on qwerq_outbox_refused to clerk;
@@ -135,13 +135,13 @@ fn a_relay_with_the_least_rights_works_in_another_schema_and_notices_row_securit
         qwerq_outbox::TABLES
     ));
     let outbox = r#""My shop".qwerq_outbox"#;
-    let relay = scene.relay_at(
-        &(scene.postgres.url().replace("//shop", "//clerk")
+    let relay = fixture.relay_at(
+        &(fixture.postgres.url().replace("//shop", "//clerk")
             + "?schema=My%20shop&connection_limit=1&colour=red"),
     );
-    relay.until("the rows have left", || scene.postgres.count(outbox) == 0);
+    relay.until("the rows have left", || fixture.postgres.count(outbox) == 0);
     contains_all(
-        &fails(&scene.postgres.url(), 0, &["status", "--schema", "My shop"]),
+        &fails(&fixture.postgres.url(), 0, &["status", "--schema", "My shop"]),
         &["refused: 1 row"],
     );
     assert!(
@@ -150,14 +150,14 @@ fn a_relay_with_the_least_rights_works_in_another_schema_and_notices_row_securit
         relay.log()
     );
 
-    scene.postgres.sql(&format!(
+    fixture.postgres.sql(&format!(
         "alter table {outbox} enable row level security; insert into \
         {outbox} (queue, payload) values ('a', '2')"
     ));
     relay.until_logged("alter role clerk bypassrls");
     assert_eq!(relay.get("/readyz").0, 503);
 
-    scene.postgres.sql("alter role clerk bypassrls");
-    relay.until("the row has left", || scene.postgres.count(outbox) == 0);
-    assert_eq!(scene.texts("a"), ["1", "2"]);
+    fixture.postgres.sql("alter role clerk bypassrls");
+    relay.until("the row has left", || fixture.postgres.count(outbox) == 0);
+    assert_eq!(fixture.texts("a"), ["1", "2"]);
 }

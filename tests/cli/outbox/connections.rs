@@ -3,7 +3,7 @@
 use std::fs;
 
 use super::commands::fails;
-use super::{Scene, assert_numbers, insert_numbers, messages};
+use super::{Fixture, assert_numbers, insert_numbers, messages};
 use crate::support::broker::Broker;
 use crate::support::certificates::Certificates;
 use crate::support::child::Finish;
@@ -15,8 +15,8 @@ use crate::support::relay::{Relay, outbox_command};
 
 #[test]
 fn each_sslmode_checks_what_it_promises() {
-    let Some(mut scene) = Scene::new() else { return };
-    let url = scene.postgres.url();
+    let Some(mut fixture) = Fixture::new() else { return };
+    let url = fixture.postgres.url();
     let ours = Certificates::new();
     let other = Certificates::new();
     let (ca, other_ca) = (ours.text("ca.pem"), other.text("ca.pem"));
@@ -35,20 +35,20 @@ fn each_sslmode_checks_what_it_promises() {
     contains_all(&status(&url, "channel_binding=require", 1), &["channel binding"]);
 
     let copy = |name: &str| {
-        scene
+        fixture
             .postgres
             .write(name, &fs::read_to_string(ours.path(name)).expect("a file"))
             .display()
             .to_string()
     };
     let rules =
-        scene.postgres.write("rules", "local all all trust\nhostssl all all all scram-sha-256\n");
+        fixture.postgres.write("rules", "local all all trust\nhostssl all all all scram-sha-256\n");
     let settings = [
         format!("ssl_cert_file={}", copy("broker.test.pem")),
         format!("ssl_key_file={}", copy("broker.test.key")),
         format!("hba_file={}", rules.display()),
     ];
-    scene.postgres.restart(&["ssl=on", &settings[0], &settings[1], &settings[2]]);
+    fixture.postgres.restart(&["ssl=on", &settings[0], &settings[1], &settings[2]]);
     for query in ["sslmode=allow", "", "sslmode=require", "sslmode=require&channel_binding=require"]
     {
         status(&url, query, 0);
@@ -80,13 +80,13 @@ fn each_sslmode_checks_what_it_promises() {
     }
 
     // The certificate does not name this address.
-    let port = scene.postgres.port();
+    let port = fixture.postgres.port();
     let listen = "listen_addresses=127.0.0.1,127.0.0.2";
-    scene.postgres.restart(&[
+    fixture.postgres.restart(&[
         listen,
         &format!(
             "ssl_ca_file={}",
-            scene.postgres.write("ca.pem", &fs::read_to_string(&ca).expect("a file")).display()
+            fixture.postgres.write("ca.pem", &fs::read_to_string(&ca).expect("a file")).display()
         ),
     ]);
     let unnamed = url_at(port).replace("127.0.0.1", "127.0.0.2");
@@ -100,25 +100,25 @@ fn each_sslmode_checks_what_it_promises() {
         &["not for 127.0.0.2"],
     );
 
-    scene.postgres.write(
+    fixture.postgres.write(
         "rules",
         "local all all trust\nhostssl all all all scram-sha-256 clientcert=verify-ca\n",
     );
-    scene.postgres.restart(&[]);
+    fixture.postgres.restart(&[]);
     let query = format!("sslmode=verify-full&sslrootcert={ca}");
     contains_all(&status(&url, &query, 1), &["client certificate"]);
-    scene.insert("a", &["1"]);
+    fixture.insert("a", &["1"]);
     let own =
         format!("sslcert={}&sslkey={}", ours.text("broker.test.pem"), ours.text("broker.test.key"));
-    scene.until_left(&scene.relay_at(&format!("{url}?{query}&{own}")), 0);
-    assert_numbers(&scene.texts("a"), 1);
+    fixture.until_outbox_has(&fixture.relay_at(&format!("{url}?{query}&{own}")), 0);
+    assert_numbers(&fixture.texts("a"), 1);
 
     // A socket has no TLS.
     status(
         "postgres:///shop",
         &format!(
             "user=shop&port={port}&sslmode=require&host={}",
-            scene.postgres.socket_folder().display()
+            fixture.postgres.socket_folder().display()
         ),
         0,
     );
@@ -126,78 +126,78 @@ fn each_sslmode_checks_what_it_promises() {
 
 #[test]
 fn all_commands_work_behind_pgbouncer_in_transaction_mode() {
-    let Some(mut scene) = Scene::new() else { return };
-    let Some(pooler) = PgBouncer::before(&scene.postgres) else { return };
+    let Some(mut fixture) = Fixture::new() else { return };
+    let Some(pooler) = PgBouncer::before(&fixture.postgres) else { return };
     let url = pooler.url() + "?pgbouncer=true&schema=public";
-    let relays = [scene.relay_at(&url), scene.relay_at(&url)];
-    scene.postgres.sql(&(insert_numbers("a", 1_200) + &insert_numbers("no name", 1)));
-    scene.until_left(&relays[0], 0);
+    let relays = [fixture.relay_at(&url), fixture.relay_at(&url)];
+    fixture.postgres.sql(&(insert_numbers("a", 1_200) + &insert_numbers("no name", 1)));
+    fixture.until_outbox_has(&relays[0], 0);
     contains_all(&fails(&url, 4, &["status", "--check"]), &["refused: 1 row"]);
     contains_all(&fails(&url, 0, &["retry"]), &["moved 1"]);
     contains_all(
         &fails(&url.replace(PASSWORD, "wrong"), 1, &["relay"]),
         &["check the user, the password"],
     );
-    scene.postgres.restart(&[]);
-    scene.insert("a", &["1201"]);
-    scene.until_left(&relays[0], 0);
-    assert_numbers(&scene.texts("a"), 1_201);
+    fixture.postgres.restart(&[]);
+    fixture.insert("a", &["1201"]);
+    fixture.until_outbox_has(&relays[0], 0);
+    assert_numbers(&fixture.texts("a"), 1_201);
 }
 
 #[test]
 fn a_relay_outlasts_a_database_that_is_down_silent_locked_or_read_only() {
-    let Some(mut scene) = Scene::new() else { return };
+    let Some(mut fixture) = Fixture::new() else { return };
     let link = Link::new();
-    link.forward_to(([127, 0, 0, 1], scene.postgres.port()).into());
+    link.forward_to(([127, 0, 0, 1], fixture.postgres.port()).into());
     let url = url_at(link.address.port()) + "?connect_timeout=2";
-    scene.postgres.kill();
+    fixture.postgres.kill();
     contains_all(
-        &fails(&scene.postgres.url(), 3, &["status"]),
-        &["cannot reach the database", &format!(":{}", scene.postgres.port())],
+        &fails(&fixture.postgres.url(), 3, &["status"]),
+        &["cannot reach the database", &format!(":{}", fixture.postgres.port())],
     );
-    let mut relay = scene.relay_at(&url);
+    let mut relay = fixture.relay_at(&url);
     relay.until_logged("cannot reach the database");
     assert_eq!(relay.get("/readyz"), (503, "no connection to the database\n".to_owned()));
 
-    scene.postgres.restart(&["default_transaction_read_only=on"]);
+    fixture.postgres.restart(&["default_transaction_read_only=on"]);
     relay.until_logged("the database is read-only");
-    scene.postgres.restart(&["default_transaction_read_only=off"]);
-    scene.insert("a", &["1"]);
-    scene.until_left(&relay, 0);
+    fixture.postgres.restart(&["default_transaction_read_only=off"]);
+    fixture.insert("a", &["1"]);
+    fixture.until_outbox_has(&relay, 0);
 
     let silences = |relay: &Relay| relay.log().matches("did not respond within 3s").count();
-    let locker = scene.session();
+    let locker = fixture.session();
     let before = silences(&relay);
     locker.run("begin; lock qwerq_outbox_lease");
     relay.until("a statement has taken too long", || silences(&relay) > before);
     relay.until("no statement is left behind", || {
-        scene.postgres.count("pg_locks where not granted") == 0
+        fixture.postgres.count("pg_locks where not granted") == 0
     });
     locker.run("commit");
-    scene.insert("a", &["2"]);
-    scene.until_left(&relay, 0);
+    fixture.insert("a", &["2"]);
+    fixture.until_outbox_has(&relay, 0);
 
     link.cut();
     relay.until("it has given the socket up", || relay.get("/readyz").0 == 503);
     link.heal();
-    scene.insert("a", &["3"]);
-    scene.until_left(&relay, 0);
-    assert_numbers(&scene.texts("a"), 3);
+    fixture.insert("a", &["3"]);
+    fixture.until_outbox_has(&relay, 0);
+    assert_numbers(&fixture.texts("a"), 3);
     assert!(relay.terminate().success() && !relay.log().contains(PASSWORD), "{}", relay.log());
 }
 
 #[test]
-fn of_several_hosts_the_relay_uses_the_one_that_takes_writes() {
-    let (Some(scene), Some(mut standby)) = (Scene::new(), Postgres::start()) else { return };
+fn the_relay_picks_the_writable_host_among_several() {
+    let (Some(fixture), Some(mut standby)) = (Fixture::new(), Postgres::start()) else { return };
     standby.restart(&["default_transaction_read_only=on"]);
-    scene.insert("a", &["1"]);
-    let url = scene.postgres.url().replace('@', &format!("@127.0.0.1:{},", standby.port()));
-    scene.until_left(&scene.relay_at(&url), 0);
-    assert_numbers(&scene.texts("a"), 1);
+    fixture.insert("a", &["1"]);
+    let url = fixture.postgres.url().replace('@', &format!("@127.0.0.1:{},", standby.port()));
+    fixture.until_outbox_has(&fixture.relay_at(&url), 0);
+    assert_numbers(&fixture.texts("a"), 1);
 }
 
 #[test]
-fn a_token_needs_only_the_right_to_publish_and_a_wrong_one_ends_the_start() {
+fn the_relay_needs_only_the_publish_permission_and_exits_on_a_wrong_token() {
     let Some(postgres) = Postgres::start() else { return };
     let broker = Broker::protected(&[]);
     let command = || {

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use tempfile::TempDir;
 
-use super::Scene;
+use super::Fixture;
 use super::commands::fails;
 use super::libpq::status_with;
 use crate::support::certificates::Certificates;
@@ -74,21 +74,21 @@ fn a_version_1_certificate_encrypts_with_a_warning_unless_it_must_be_verified() 
 
 #[test]
 fn every_fallback_to_plain_text_is_logged_with_its_reason() {
-    let Some(mut scene) = Scene::new() else { return };
-    let url = scene.postgres.url();
+    let Some(mut fixture) = Fixture::new() else { return };
+    let url = fixture.postgres.url();
     contains_all(&fails(&url, 0, &["retry"]), &[PLAIN_TEXT, "does not offer TLS"]);
-    scene.relay().until_logged(PLAIN_TEXT);
+    fixture.relay().until_logged(PLAIN_TEXT);
     assert!(!fails(&format!("{url}?sslmode=disable"), 0, &["status"]).contains(PLAIN_TEXT));
 
     let ours = Certificates::new();
     let certificate = read(ours.path("broker.test.pem"));
     let key = read(ours.path("broker.test.key"));
-    enable_tls(&mut scene.postgres, &certificate, &key, "host all all all scram-sha-256");
+    enable_tls(&mut fixture.postgres, &certificate, &key, "host all all all scram-sha-256");
     let other_ca = home_with(&[("root.crt", V1_ROOT)]);
     contains_all(&status_at(&other_ca, &url, 0), &[PLAIN_TEXT, "not trusted"]);
     assert_eq!(status_at(&home_with(&[("root.crt", &read(ours.path("ca.pem")))]), &url, 0), "");
 
-    enable_tls(&mut scene.postgres, &certificate, &key, "hostnossl all all all scram-sha-256");
+    enable_tls(&mut fixture.postgres, &certificate, &key, "hostnossl all all all scram-sha-256");
     contains_all(&fails(&url, 0, &["status"]), &[PLAIN_TEXT, "pg_hba.conf"]);
 }
 

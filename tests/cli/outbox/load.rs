@@ -15,11 +15,11 @@ use rustix::process::Signal;
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 
-use super::{Scene, assert_numbers, connect, insert, insert_numbers};
+use super::{Fixture, assert_numbers, connect, insert, insert_numbers};
 use crate::support::patience::{awaited, until, until_count};
 use crate::support::postgres::PgBouncer;
 use crate::support::relay::Relay;
-use crate::support::report::say;
+use crate::support::report::print_uncaptured;
 
 const WRITERS: usize = 16;
 
@@ -42,8 +42,8 @@ struct Writers {
 
 impl Writers {
     /// An account's messages go to the queue that `queue`, an expression of its `id`, names.
-    fn start(scene: &Scene, queue: &'static str) -> Writers {
-        scene.postgres.sql(&format!(
+    fn start(fixture: &Fixture, queue: &'static str) -> Writers {
+        fixture.postgres.sql(&format!(
             "create table account (id int primary key, version int); insert into account select \
              generate_series(0, {ACCOUNTS} - 1), 0"
         ));
@@ -51,11 +51,11 @@ impl Writers {
         let begun = Arc::new(AtomicU64::new(0));
         let ended = Arc::new(AtomicU64::new(0));
         let writer = |_| {
-            let url = scene.postgres.url();
+            let url = fixture.postgres.url();
             let allowed = Arc::clone(&allowed);
             let begun = Arc::clone(&begun);
             let ended = Arc::clone(&ended);
-            scene.runtime.spawn(async move {
+            fixture.runtime.spawn(async move {
                 let mut client = connect_again(&url).await;
                 while let Ok(permit) = allowed.acquire().await {
                     permit.forget();
@@ -103,7 +103,7 @@ async fn connect_again(url: &str) -> tokio_postgres::Client {
     }
 }
 
-impl Scene {
+impl Fixture {
     /// Waits until no row of `table` is left, which a `where` may follow.
     fn until_drained(&self, table: &str) {
         let all = self.postgres.count(table);
@@ -180,56 +180,59 @@ impl Scene {
 
 #[test]
 fn each_committed_row_arrives_once_and_in_order_through_kills_of_relay_broker_and_database() {
-    let Some(mut scene) = Scene::new() else { return };
+    let Some(mut fixture) = Fixture::new() else { return };
     // A crash then takes back commits that the relay could see.
-    scene.postgres.restart(&["synchronous_commit=off"]);
-    let Some(pooler) = PgBouncer::before(&scene.postgres) else { return };
-    let writers = Writers::start(&scene, "case id % 2 when 0 then 'even' else 'odd' end");
-    let _relays = scene.write_with_kills(&pooler, &writers, transactions(), 16);
-    scene.until_drained("qwerq_outbox");
-    let arrived = scene.check_accounts(&["even", "odd"]);
+    fixture.postgres.restart(&["synchronous_commit=off"]);
+    let Some(pooler) = PgBouncer::before(&fixture.postgres) else { return };
+    let writers = Writers::start(&fixture, "case id % 2 when 0 then 'even' else 'odd' end");
+    let _relays = fixture.write_with_kills(&pooler, &writers, transactions(), 16);
+    fixture.until_drained("qwerq_outbox");
+    let arrived = fixture.check_accounts(&["even", "odd"]);
     assert!(arrived > transactions() * 2 / 3, "{arrived}");
-    say(&format!("{arrived} rows of {} transactions arrived once and in order", transactions()));
+    print_uncaptured(&format!(
+        "{arrived} rows of {} transactions arrived once and in order",
+        transactions()
+    ));
 }
 
 #[test]
-fn the_same_holds_with_ten_keys_a_full_queue_and_a_backlog_under_an_old_snapshot() {
-    let Some(mut scene) = Scene::with(&["--dedup-max-keys", "10"]) else { return };
-    scene.postgres.restart(&["max_prepared_transactions=1"]);
-    let Some(pooler) = PgBouncer::before(&scene.postgres) else { return };
-    scene.tell("queue create full --max-messages 50");
+fn rows_arrive_once_despite_few_dedup_keys_a_full_queue_and_an_old_snapshot() {
+    let Some(mut fixture) = Fixture::with(&["--dedup-max-keys", "10"]) else { return };
+    fixture.postgres.restart(&["max_prepared_transactions=1"]);
+    let Some(pooler) = PgBouncer::before(&fixture.postgres) else { return };
+    fixture.run_on_broker("queue create full --max-messages 50");
     // It keeps all dead rows, and outlasts a crash.
-    scene.postgres.sql(
+    fixture.postgres.sql(
         "begin isolation level repeatable read; select txid_current(); prepare transaction 'old'",
     );
-    scene.postgres.sql(&insert_numbers("backlog", transactions() / 2));
-    let writers = Writers::start(&scene, "case id % 4 when 0 then 'full' else 'healthy' end");
-    let _relays = scene.write_with_kills(&pooler, &writers, transactions() / 5, 4);
-    scene.until_drained("qwerq_outbox where queue <> 'full'");
-    assert_numbers(&scene.texts("backlog"), transactions() / 2);
-    assert_eq!(scene.messages("full").len(), 50);
+    fixture.postgres.sql(&insert_numbers("backlog", transactions() / 2));
+    let writers = Writers::start(&fixture, "case id % 4 when 0 then 'full' else 'healthy' end");
+    let _relays = fixture.write_with_kills(&pooler, &writers, transactions() / 5, 4);
+    fixture.until_drained("qwerq_outbox where queue <> 'full'");
+    assert_numbers(&fixture.texts("backlog"), transactions() / 2);
+    assert_eq!(fixture.messages("full").len(), 50);
 
-    scene.tell("queue update full --max-messages 1000000");
-    scene.until_drained("qwerq_outbox");
-    scene.check_accounts(&["full", "healthy"]);
+    fixture.run_on_broker("queue update full --max-messages 1000000");
+    fixture.until_drained("qwerq_outbox");
+    fixture.check_accounts(&["full", "healthy"]);
 }
 
 #[test]
-fn a_backlog_is_read_once_although_the_statistics_say_that_the_table_is_empty() {
-    let Some(scene) = Scene::new() else { return };
+fn stale_table_statistics_do_not_cause_repeated_scans_of_a_backlog() {
+    let Some(fixture) = Fixture::new() else { return };
     let rows = transactions() / 2;
-    scene
+    fixture
         .postgres
         .sql("alter table qwerq_outbox set (autovacuum_enabled = false); analyze qwerq_outbox");
-    scene.postgres.sql(&insert_numbers("a", rows));
-    let mut relay = scene.relay();
+    fixture.postgres.sql(&insert_numbers("a", rows));
+    let mut relay = fixture.relay();
     until_count("rows were sent", rows, || {
         format!("{:.0}", relay.metric("sent_rows_total")).parse().expect("a number")
     });
     assert!(relay.terminate().success());
 
     let figure = |sum: &str| {
-        scene
+        fixture
             .postgres
             .sql(&format!("select {sum} from pg_stat_user_tables where relname = 'qwerq_outbox'"))
     };
@@ -247,20 +250,20 @@ fn peak_bytes(relay: &Relay) -> u64 {
 }
 
 #[test]
-fn large_rows_go_in_small_batches() {
-    let Some(scene) = Scene::new() else { return };
-    let relay = scene.relay();
+fn large_rows_keep_the_relays_memory_bounded() {
+    let Some(fixture) = Fixture::new() else { return };
+    let relay = fixture.relay();
     let rows = transactions() / 200;
-    scene.insert("a", &["1"]);
-    scene.until_left(&relay, 0);
+    fixture.insert("a", &["1"]);
+    fixture.until_outbox_has(&relay, 0);
     let before = peak_bytes(&relay);
     // The database stores each in a hundredth of its size.
-    scene.postgres.sql(&format!(
+    fixture.postgres.sql(&format!(
         "insert into qwerq_outbox (queue, body) select 'a', to_json(repeat('x', \
             1048570)) from generate_series(1, {rows})"
     ));
-    scene.until_drained("qwerq_outbox");
-    assert_eq!(scene.broker.metric("qwerq_queue_depth{queue=\"a\"}"), (rows + 1) as f64);
+    fixture.until_drained("qwerq_outbox");
+    assert_eq!(fixture.broker.metric("qwerq_queue_depth{queue=\"a\"}"), (rows + 1) as f64);
     let grown = peak_bytes(&relay) - before;
     assert!(grown < 48 << 20, "{grown} bytes for {rows} rows of 1 MiB");
 }
@@ -268,10 +271,10 @@ fn large_rows_go_in_small_batches() {
 /// Prints the figures of docs/operations/performance.md. It asserts those that do not depend on the
 /// speed of the machine.
 #[test]
-fn benchmark() {
-    let Some(mut scene) = Scene::new() else { return };
-    scene.postgres.restart(&["fsync=on"]);
-    let writers = Writers::start(&scene, "'a'");
+fn the_relay_outpaces_the_writers_and_its_memory_does_not_grow_with_the_backlog() {
+    let Some(mut fixture) = Fixture::new() else { return };
+    fixture.postgres.restart(&["fsync=on"]);
+    let writers = Writers::start(&fixture, "'a'");
     let written = transactions() / 5;
     writers.allow(200);
     writers.until_ended(200);
@@ -280,12 +283,12 @@ fn benchmark() {
     writers.until_ended(200 + written);
     let write_rate = (written * 9 / 10) as f64 / began.elapsed().as_secs_f64();
 
-    let relay = Relay::start(&scene.postgres.url(), &scene.broker.broker(), &[]);
-    scene.until_drained("qwerq_outbox");
+    let relay = Relay::start(&fixture.postgres.url(), &fixture.broker.broker(), &[]);
+    fixture.until_drained("qwerq_outbox");
     let small_peak = peak_bytes(&relay);
     let rows = transactions();
     let sent = relay.metric("sent_rows_total");
-    scene.postgres.sql(&format!(
+    fixture.postgres.sql(&format!(
         "insert into qwerq_outbox (queue, payload, options)
         select 'a', repeat('x', 256)::bytea, json_build_object('ordering_key', n::text) from generate_series(1, {rows}) n"
     ));
@@ -299,12 +302,12 @@ fn benchmark() {
     let large_peak = peak_bytes(&relay);
 
     // Autovacuum would do this within a minute.
-    scene.postgres.sql("vacuum qwerq_outbox");
-    let mut latencies = scene.runtime.block_on(latencies(&scene));
+    fixture.postgres.sql("vacuum qwerq_outbox");
+    let mut latencies = fixture.runtime.block_on(latencies(&fixture));
     latencies.sort_unstable();
     let p50 = latencies[latencies.len() / 2];
     let p99 = latencies[latencies.len() * 99 / 100];
-    say(&format!(
+    print_uncaptured(&format!(
         "commit to delivery: p50 {p50:.1?} (target: 30 ms), p99 {p99:.1?}\n{WRITERS} writers: \
          {write_rate:.0} rows/s; the relay: {relay_rate:.0} rows/s\nmemory of the relay: {} MiB \
          after a backlog of {written} rows, {} MiB after one of {rows}",
@@ -316,9 +319,9 @@ fn benchmark() {
 }
 
 /// The times from sending a commit until a consumer has the message.
-async fn latencies(scene: &Scene) -> Vec<Duration> {
-    let database = connect(&scene.postgres.url()).await.expect("the database runs");
-    let broker = Client::connect(scene.broker.broker()).await.expect("the broker runs");
+async fn latencies(fixture: &Fixture) -> Vec<Duration> {
+    let database = connect(&fixture.postgres.url()).await.expect("the database runs");
+    let broker = Client::connect(fixture.broker.broker()).await.expect("the broker runs");
     let mut consumer =
         broker.consume("latency", ConsumeOptions::new()).await.expect("it creates the queue");
     let mut latencies = Vec::new();

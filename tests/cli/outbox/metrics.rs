@@ -1,19 +1,19 @@
 //! The metrics that the alert rules depend on, during outages and after a restart.
 
-use super::Scene;
+use super::Fixture;
 
 #[test]
 fn a_restarted_relay_without_a_broker_reports_waiting_and_refused_rows() {
-    let Some(scene) = Scene::new() else { return };
-    scene.insert("no name", &["1", "2"]);
-    scene.until_left(&scene.relay(), 0);
+    let Some(fixture) = Fixture::new() else { return };
+    fixture.insert("no name", &["1", "2"]);
+    fixture.until_outbox_has(&fixture.relay(), 0);
 
-    scene.link.cut();
-    let relay = scene.relay();
+    fixture.link.cut();
+    let relay = fixture.relay();
     relay.until("it counts the refused rows", || {
         relay.get("/metrics").1.contains("\nqwerq_relay_refused_backlog_rows 2\n")
     });
-    scene.postgres.sql(
+    fixture.postgres.sql(
         "insert into qwerq_outbox (queue, payload, created_at)
         values ('a', '', now()), ('b', '', now() - interval '1 hour'), ('c', '', now())",
     );

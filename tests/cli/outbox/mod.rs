@@ -39,7 +39,7 @@ use crate::support::postgres::Postgres;
 use crate::support::relay::{Relay, outbox_command};
 
 /// A database and a broker.
-struct Scene {
+struct Fixture {
     postgres: Postgres,
     broker: Broker,
     /// Leads to the broker, also after a restart.
@@ -47,26 +47,26 @@ struct Scene {
     runtime: Runtime,
 }
 
-impl Scene {
-    fn new() -> Option<Scene> {
-        Scene::with(&[])
+impl Fixture {
+    fn new() -> Option<Fixture> {
+        Fixture::with(&[])
     }
 
     /// With flags of the broker.
-    fn with(flags: &[&str]) -> Option<Scene> {
+    fn with(flags: &[&str]) -> Option<Fixture> {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
             .enable_all()
             .build()
             .expect("a runtime");
-        let scene = Scene {
+        let fixture = Fixture {
             postgres: Postgres::start()?,
             broker: Broker::start(flags),
             link: Link::new(),
             runtime,
         };
-        scene.link.forward_to(scene.broker.address);
-        Some(scene)
+        fixture.link.forward_to(fixture.broker.address);
+        Some(fixture)
     }
 
     fn relay(&self) -> Relay {
@@ -94,7 +94,7 @@ impl Scene {
     }
 
     /// Runs a command of the broker, whose words have no spaces.
-    fn tell(&self, command: &str) -> String {
+    fn run_on_broker(&self, command: &str) -> String {
         run_ok(&self.broker, &command.split(' ').collect::<Vec<_>>())
     }
 
@@ -115,7 +115,7 @@ impl Scene {
 
     /// Waits until the outbox has so many rows.
     #[track_caller]
-    fn until_left(&self, relay: &Relay, rows: u64) {
+    fn until_outbox_has(&self, relay: &Relay, rows: u64) {
         relay.until(&format!("the outbox has {rows} rows"), || {
             self.postgres.count("qwerq_outbox") == rows
         });

@@ -2,7 +2,7 @@
 
 use rustix::process::Signal;
 
-use super::{Scene, assert_numbers, insert, insert_numbers};
+use super::{Fixture, assert_numbers, insert, insert_numbers};
 use crate::support::child::Finish;
 use crate::support::relay::Relay;
 
@@ -12,28 +12,28 @@ const KEEP_ROWS: &str = "create function keep() returns trigger language plpgsql
 
 #[test]
 fn a_lower_id_that_commits_late_arrives_and_an_open_transaction_delays_nothing() {
-    let Some(scene) = Scene::new() else { return };
-    let relay = scene.relay();
-    let late = scene.session();
-    let undone = scene.session();
+    let Some(fixture) = Fixture::new() else { return };
+    let relay = fixture.relay();
+    let late = fixture.session();
+    let undone = fixture.session();
     late.run(&format!("begin; {}", insert("a", &["late", "later"])));
     undone.run(&format!("begin; {}", insert("a", &["rolled back"])));
-    scene.insert("a", &["early"]);
-    scene.until_left(&relay, 0);
-    assert_eq!(scene.texts("a"), ["early"]);
+    fixture.insert("a", &["early"]);
+    fixture.until_outbox_has(&relay, 0);
+    assert_eq!(fixture.texts("a"), ["early"]);
     late.run(&format!("savepoint s; {} rollback to s; commit", insert("a", &["rolled back"])));
     undone.run("rollback");
-    scene.until_left(&relay, 0);
-    assert_eq!(scene.texts("a"), ["early", "late", "later"]);
+    fixture.until_outbox_has(&relay, 0);
+    assert_eq!(fixture.texts("a"), ["early", "late", "later"]);
 }
 
 #[test]
 fn writers_that_lock_the_business_row_first_keep_their_order_whoever_began_first() {
-    let Some(scene) = Scene::new() else { return };
-    scene.tell("queue create a");
-    scene.postgres.sql("create table account (version int); insert into account values (0)");
-    let first = scene.session();
-    let second = scene.session();
+    let Some(fixture) = Fixture::new() else { return };
+    fixture.run_on_broker("queue create a");
+    fixture.postgres.sql("create table account (version int); insert into account values (0)");
+    let first = fixture.session();
+    let second = fixture.session();
     let publish =
         "insert into qwerq_outbox (queue, body) select 'a', to_json(version) from account";
 
@@ -46,20 +46,20 @@ fn writers_that_lock_the_business_row_first_keep_their_order_whoever_began_first
     }
 
     second.run("commit");
-    scene.until_left(&scene.relay(), 0);
-    assert_numbers(&scene.texts("a"), 2);
+    fixture.until_outbox_has(&fixture.relay(), 0);
+    assert_numbers(&fixture.texts("a"), 2);
 }
 
 #[test]
 fn polls_make_no_serializable_writer_fail() {
-    let Some(scene) = Scene::new() else { return };
-    scene.postgres.sql("create table price (cents int); insert into price values (1)");
-    scene.postgres.sql("alter database shop set default_transaction_isolation = serializable");
-    let relay = scene.relay();
-    let writer = scene.session();
+    let Some(fixture) = Fixture::new() else { return };
+    fixture.postgres.sql("create table price (cents int); insert into price values (1)");
+    fixture.postgres.sql("alter database shop set default_transaction_isolation = serializable");
+    let relay = fixture.relay();
+    let writer = fixture.session();
     writer.run("begin; select cents from price");
-    scene.postgres.sql("update price set cents = 2");
-    let lease = || scene.postgres.sql("select until from qwerq_outbox_lease");
+    fixture.postgres.sql("update price set cents = 2");
+    let lease = || fixture.postgres.sql("select until from qwerq_outbox_lease");
 
     // The relay polls between two renewals.
     for _ in 0..2 {
@@ -68,125 +68,130 @@ fn polls_make_no_serializable_writer_fail() {
     }
 
     writer.run(&format!("{} commit", insert("a", &["1"])));
-    scene.until_left(&relay, 0);
-    assert_numbers(&scene.texts("a"), 1);
+    fixture.until_outbox_has(&relay, 0);
+    assert_numbers(&fixture.texts("a"), 1);
 }
 
 #[test]
-fn a_row_that_was_published_and_not_deleted_is_stored_once_through_crashes_of_all_three() {
-    let Some(mut scene) = Scene::with(&["--dedup-max-keys", "10"]) else { return };
-    scene.postgres.sql(&format!("{KEEP_ROWS} {}", insert_numbers("a", 700)));
-    scene.postgres.restart(&["synchronous_commit=off", "wal_writer_delay=10s"]);
-    let relay = scene.relay();
+fn a_published_but_undeleted_row_is_stored_once_after_relay_broker_and_database_crash() {
+    let Some(mut fixture) = Fixture::with(&["--dedup-max-keys", "10"]) else { return };
+    fixture.postgres.sql(&format!("{KEEP_ROWS} {}", insert_numbers("a", 700)));
+    fixture.postgres.restart(&["synchronous_commit=off", "wal_writer_delay=10s"]);
+    let relay = fixture.relay();
     relay.until_logged("rows are kept");
     drop(relay);
-    assert_numbers(&scene.texts("a"), 500);
+    assert_numbers(&fixture.texts("a"), 500);
 
-    scene.crash_broker();
-    scene.postgres.restart(&[]);
+    fixture.crash_broker();
+    fixture.postgres.restart(&[]);
     assert_eq!(
-        scene.postgres.count("qwerq_outbox where sent_as is not null"),
+        fixture.postgres.count("qwerq_outbox where sent_as is not null"),
         500,
         "the claim has waited for the disk"
     );
 
-    scene.postgres.sql("drop trigger keep on qwerq_outbox");
-    scene.until_left(&scene.relay(), 0);
-    assert_numbers(&scene.texts("a"), 700);
+    fixture.postgres.sql("drop trigger keep on qwerq_outbox");
+    fixture.until_outbox_has(&fixture.relay(), 0);
+    assert_numbers(&fixture.texts("a"), 700);
 }
 
 #[test]
-fn nothing_depends_on_the_ids_before_a_restore() {
-    let Some(scene) = Scene::new() else { return };
+fn rows_with_reused_ids_arrive_after_a_database_restore() {
+    let Some(fixture) = Fixture::new() else { return };
     let dump = tempfile::NamedTempFile::new().expect("a temporary file");
     let run = |program: &str, flags: &[&str]| {
-        let output = scene.postgres.client(program).args(flags).arg(dump.path()).finish();
+        let output = fixture.postgres.client(program).args(flags).arg(dump.path()).finish();
         assert!(output.status.success(), "{output:?}");
     };
     run("pg_dump", &["--clean", "--file"]);
-    let relay = scene.relay();
-    scene.insert("a", &["1", "2", "3"]);
-    scene.until_left(&relay, 0);
+    let relay = fixture.relay();
+    fixture.insert("a", &["1", "2", "3"]);
+    fixture.until_outbox_has(&relay, 0);
 
     // The lease in the dump of another machine may end far in the future.
     run("psql", &["-Xq", "-v", "ON_ERROR_STOP=1", "--file"]);
-    scene.postgres.sql(
+    fixture.postgres.sql(
         "insert into qwerq_outbox_lease values (true, 'gone', now() + '1 day', '')
         on conflict (only_row) do update set holder = 'gone', until = excluded.until",
     );
     assert_eq!(
-        scene
+        fixture
             .postgres
             .sql("insert into qwerq_outbox (queue, payload) values ('a', '4') returning id"),
         "1"
     );
 
-    scene.until_left(&relay, 0);
+    fixture.until_outbox_has(&relay, 0);
     relay.until("it has the lease again", || {
-        scene.postgres.count("qwerq_outbox_lease where holder = 'gone'") == 0
+        fixture.postgres.count("qwerq_outbox_lease where holder = 'gone'") == 0
     });
-    assert_numbers(&scene.texts("a"), 4);
+    assert_numbers(&fixture.texts("a"), 4);
 }
 
 #[test]
-fn one_relay_works_and_the_next_takes_over_at_once_after_a_clean_stop() {
-    let Some(scene) = Scene::new() else { return };
+fn one_relay_is_active_and_the_standby_takes_over_after_a_graceful_shutdown() {
+    let Some(fixture) = Fixture::new() else { return };
     let start = |lease: &str| {
-        Relay::start(&scene.postgres.url(), &scene.broker.broker(), &["--lease", lease])
+        Relay::start(&fixture.postgres.url(), &fixture.broker.broker(), &["--lease", lease])
     };
     let mut first = start("1m");
     first.until_logged("this relay is active");
     let second = start("1s");
     second.until_logged("stands by");
-    scene.insert("a", &["1"]);
+    fixture.insert("a", &["1"]);
     first.until("it has sent the row", || first.metric("sent_rows_total") == 1.0);
     assert_eq!(
         (first.metric("working"), second.metric("working"), second.get("/readyz").0),
         (1.0, 0.0, 200)
     );
     assert!(
-        scene.status()["relay"]
+        fixture.status()["relay"]
             .as_str()
             .is_some_and(|name| name.contains(&format!("process {} ", first.pid())))
     );
     assert!(first.terminate().success());
-    assert_eq!(scene.postgres.count("qwerq_outbox_lease where until > now() + '2s'"), 0);
+    assert_eq!(fixture.postgres.count("qwerq_outbox_lease where until > now() + '2s'"), 0);
 
-    scene.insert("a", &["2"]);
-    scene.until_left(&second, 0);
-    assert_numbers(&scene.texts("a"), 2);
+    fixture.insert("a", &["2"]);
+    fixture.until_outbox_has(&second, 0);
+    assert_numbers(&fixture.texts("a"), 2);
 }
 
 #[test]
 fn a_relay_that_was_frozen_is_replaced_and_stands_by_when_it_wakes() {
-    let Some(scene) = Scene::new() else { return };
-    let first = scene.relay();
+    let Some(fixture) = Fixture::new() else { return };
+    let first = fixture.relay();
     first.until_logged("this relay is active");
-    scene.postgres.sql(&insert_numbers("a", 3_000));
+    fixture.postgres.sql(&insert_numbers("a", 3_000));
     first.signal(Signal::STOP);
-    let second = Relay::start(&scene.postgres.url(), &scene.broker.broker(), &["--lease", "1m"]);
+    let second =
+        Relay::start(&fixture.postgres.url(), &fixture.broker.broker(), &["--lease", "1m"]);
     second.until_logged("this relay is active");
-    scene.until_left(&second, 0);
+    fixture.until_outbox_has(&second, 0);
     first.signal(Signal::CONT);
     first.until_logged("stands by");
-    assert_numbers(&scene.texts("a"), 3_000);
+    assert_numbers(&fixture.texts("a"), 3_000);
 }
 
 #[test]
 fn a_relay_that_cannot_reach_the_broker_leaves_the_work_to_one_that_can() {
-    let Some(scene) = Scene::new() else { return };
-    let first =
-        Relay::start(&scene.postgres.url(), &scene.link.address.to_string(), &["--lease", "1m"]);
+    let Some(fixture) = Fixture::new() else { return };
+    let first = Relay::start(
+        &fixture.postgres.url(),
+        &fixture.link.address.to_string(),
+        &["--lease", "1m"],
+    );
     first.until_logged("this relay is active");
-    let second = Relay::start(&scene.postgres.url(), &scene.broker.broker(), &["--lease", "1s"]);
+    let second =
+        Relay::start(&fixture.postgres.url(), &fixture.broker.broker(), &["--lease", "1s"]);
     // It ends the connections, and no new one passes.
-    scene.link.forward_to(second.http);
-    scene.link.heal();
+    fixture.link.forward_to(second.http);
+    fixture.link.heal();
     first.until("it is not ready", || {
         first.get("/readyz") == (503, "no connection to the broker\n".to_owned())
     });
     assert_eq!(first.get("/healthz").0, 200);
-    scene.insert("a", &["1"]);
-    scene.until_left(&second, 0);
-    assert_numbers(&scene.texts("a"), 1);
+    fixture.insert("a", &["1"]);
+    fixture.until_outbox_has(&second, 0);
+    assert_numbers(&fixture.texts("a"), 1);
 }

@@ -59,7 +59,11 @@ impl Shop {
         };
         shop.postgres.sql(&stdout(&outbox_command("", &["sql", "--schema", schema]).finish()));
         copy_sources(Path::new(DATA), shop.project.folder.path());
-        shop.project.ends(0, &shop.broker.broker(), &["push", "--config", "proto/qwerq.toml"]);
+        shop.project.exits_with(
+            0,
+            &shop.broker.broker(),
+            &["push", "--config", "proto/qwerq.toml"],
+        );
         Some(shop)
     }
 
@@ -126,7 +130,7 @@ impl Shop {
 }
 
 #[tokio::test]
-async fn typescript_with_drivers_and_orms() {
+async fn typescript_drivers_and_orms_publish_only_committed_valid_rows() {
     let Some(modules) = installed(Path::new(DATA).join("typescript/node_modules")) else { return };
     let Some(shop) = Shop::open(OWN_SCHEMA) else { return };
     std::os::unix::fs::symlink(&modules, shop.project.path("typescript/node_modules"))
@@ -137,7 +141,7 @@ async fn typescript_with_drivers_and_orms() {
 }
 
 #[tokio::test]
-async fn python_with_psycopg_asyncpg_sqlalchemy_and_django() {
+async fn python_drivers_and_orms_publish_only_committed_valid_rows() {
     let Some(python) = installed(in_target("python-drivers/bin/python")) else { return };
     let Some(shop) = Shop::open(OWN_SCHEMA) else { return };
     shop.generate("python", "python/queues");
@@ -145,7 +149,7 @@ async fn python_with_psycopg_asyncpg_sqlalchemy_and_django() {
 }
 
 #[tokio::test]
-async fn go_with_database_sql_pgx_sqlx_and_gorm() {
+async fn go_drivers_and_orms_publish_only_committed_valid_rows() {
     if go::is_missing() {
         return;
     }
@@ -160,7 +164,7 @@ async fn go_with_database_sql_pgx_sqlx_and_gorm() {
 }
 
 #[tokio::test]
-async fn rust_with_tokio_postgres() {
+async fn tokio_postgres_publishes_only_committed_valid_rows() {
     let Some(shop) = Shop::open("public") else { return };
     shop.expect(&rust::publish(&shop.postgres.url(), &shop.broker.broker()).await, 1).await;
 }

@@ -16,7 +16,7 @@ use crate::support::broker::Broker;
 use crate::support::memory::anonymous_bytes;
 use crate::support::patience::until;
 use crate::support::raw::Raw;
-use crate::support::report::say;
+use crate::support::report::print_uncaptured;
 use crate::support::rng::Rng;
 
 /// Connections that stay open, and publish a little, while the loads run.
@@ -170,7 +170,7 @@ fn stays_within(limit: u64, seed: u64) {
     let peak = watch(&pid_file);
     let check_peak = |phase: &str| {
         let peak = peak.swap(0, Ordering::Relaxed);
-        say(&format!("{phase}: {} of {} MiB at most", peak >> 20, limit >> 20));
+        print_uncaptured(&format!("{phase}: {} of {} MiB at most", peak >> 20, limit >> 20));
         assert!(peak < limit, "seed {seed}: {peak} bytes {phase}");
         peak
     };

@@ -2,7 +2,7 @@
 
 use qwerq_proto::{Opcode, wire};
 
-use super::{apply, ends, queue, shop};
+use super::{apply, exits_with, queue, shop};
 use crate::support::broker::Broker;
 use crate::support::cli::contains_all;
 use crate::support::project::Project;
@@ -46,27 +46,30 @@ fn an_approval_lets_one_fingerprint_pass_both_checks() {
     let breaking = ["contract", "breaking", "--against", &against, "--annotations", "github"];
 
     let text = "string total_cents = 3;";
-    let said = ends(1, &broker, &orders("", "", text), &breaking);
+    let said = exits_with(1, &broker, &orders("", "", text), &breaking);
     let line = approval(&said);
-    assert_eq!(approval(&ends(1, &broker, &orders("", "", text), &["apply"])), line);
+    assert_eq!(approval(&exits_with(1, &broker, &orders("", "", text), &["apply"])), line);
 
     let other = orders("", line, "double total_cents = 3;");
-    ends(1, &broker, &other, &breaking);
-    ends(1, &broker, &other, &["apply"]);
+    exits_with(1, &broker, &other, &breaking);
+    exits_with(1, &broker, &other, &["apply"]);
 
     let approved = orders("", line, text);
-    let verdict = ends(0, &broker, &approved, &breaking);
+    let verdict = exits_with(0, &broker, &approved, &breaking);
     assert!(verdict.contains("which is approved") && !verdict.contains("::error"), "{verdict}");
     contains_all(&apply(&broker, &approved, &[]), &["the file approves this break"]);
 
     // The approval of a stale checkout does not undo a later break.
     apply(&broker, &other, &["--force", "orders"]);
-    contains_all(&ends(1, &broker, &approved, &["apply"]), &["a stale checkout of version 2"]);
-    let revert = ends(1, &broker, &main, &["apply"]);
+    contains_all(
+        &exits_with(1, &broker, &approved, &["apply"]),
+        &["a stale checkout of version 2"],
+    );
+    let revert = exits_with(1, &broker, &main, &["apply"]);
     apply(&broker, &orders("", approval(&revert), TOTAL), &[]);
 
     let short = orders("", "approve_break = ['abc']", text);
-    contains_all(&ends(2, &broker, &short, &["apply"]), &["`abc` is not a fingerprint"]);
+    contains_all(&exits_with(2, &broker, &short, &["apply"]), &["`abc` is not a fingerprint"]);
 }
 
 #[test]
@@ -93,14 +96,14 @@ fn protected_readers_stop_a_change_under_every_rule() {
             orders(protects, &keys, reserved),
             orders("", &format!("{keys}\n{protects}"), reserved),
         ] {
-            let said = ends(1, &broker, &project, &["apply"]);
+            let said = exits_with(1, &broker, &project, &["apply"]);
             contains_all(
                 &said,
                 &["breaks `billing` at shop.v1.Order.total_cents", "--force orders"],
             );
         }
         let exempt = orders(protects, &format!("{keys}\nprotect_readers = false"), reserved);
-        ends(4, &broker, &exempt, &["apply", "--dry-run"]);
+        exits_with(4, &broker, &exempt, &["apply", "--dry-run"]);
 
         apply(&broker, &orders(protects, &keys, &format!("{TOTAL} string note = 9;")), &[]);
         apply(&broker, &orders(protects, &keys, reserved), &["--force", "orders"]);
@@ -112,10 +115,10 @@ fn an_approved_break_waits_for_protected_readers() {
     let broker = Broker::start(&[]);
     apply(&broker, &orders("", "", TOTAL), &[]);
     let text = "string total_cents = 3;";
-    let said = ends(1, &broker, &orders("", "", text), &["apply"]);
+    let said = exits_with(1, &broker, &orders("", "", text), &["apply"]);
     let approved = orders("protect_readers = true", approval(&said), text);
-    ends(4, &broker, &approved, &["apply", "--dry-run"]);
+    exits_with(4, &broker, &approved, &["apply", "--dry-run"]);
 
     let _billing = reader(&broker);
-    contains_all(&ends(1, &broker, &approved, &["apply"]), &["breaks `billing`"]);
+    contains_all(&exits_with(1, &broker, &approved, &["apply"]), &["breaks `billing`"]);
 }

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{apply, ends, setup, shop, trail};
+use super::{apply, exits_with, setup, shop, trail};
 use crate::support::broker::Broker;
 use crate::support::cli::{contains_all, json_lines, run_ok};
 use crate::support::project::{NOBODY, Project, order};
@@ -31,7 +31,7 @@ fn the_plan_is_a_diff_and_a_second_run_changes_nothing() {
         contract of orders\n+   message = \"shop.v1.Order\"\n+ group billing of orders\n+   rate \
         = \"100/s\"\n+ schedule nightly of orders\n+   cron = \"0 3 * * *\"\n+   body = { id = \
         \"close-the-day\" }\n";
-    assert!(ends(4, &broker, &project, &["apply", "--dry-run"]).starts_with(plan));
+    assert!(exits_with(4, &broker, &project, &["apply", "--dry-run"]).starts_with(plan));
     assert_eq!(setup(&broker).len(), 0);
     assert_eq!(apply(&broker, &project, &[]), format!("{plan}made 4 changes\n"));
 
@@ -74,11 +74,11 @@ fn other_spellings_of_a_value_are_no_difference() {
     let project = shop(&first);
     apply(&broker, &project, &[]);
     project.write("qwerq.toml", &format!("\u{feff}{}", second.replace('\n', "\r\n")));
-    ends(0, &broker, &project, &["apply", "--dry-run"]);
+    exits_with(0, &broker, &project, &["apply", "--dry-run"]);
 }
 
 #[test]
-fn pauses_positions_times_and_what_the_file_does_not_name_stay() {
+fn apply_keeps_pauses_positions_due_times_and_undeclared_settings() {
     let broker = Broker::start(&[]);
     let project = shop(&format!(
         "{FILE}\n[[queue.schedule]]\nname = \"often\"\nevery = \"1d\"\nbody = {{ id = \"a\" \
@@ -155,11 +155,11 @@ fn pauses_positions_times_and_what_the_file_does_not_name_stay() {
 }
 
 #[test]
-fn programs_and_pull_requests_get_changes_and_mistakes_with_their_lines() {
+fn json_and_annotations_locate_each_change_and_error() {
     let broker = Broker::start(&[]);
     let project = shop(FILE);
     let objects = |exit| -> Vec<Value> {
-        ends(exit, &broker, &project, &["apply", "--dry-run", "--json"])
+        exits_with(exit, &broker, &project, &["apply", "--dry-run", "--json"])
             .lines()
             .map_while(|line| serde_json::from_str(line).ok())
             .collect()
@@ -170,8 +170,9 @@ fn programs_and_pull_requests_get_changes_and_mistakes_with_their_lines() {
     });
     assert_eq!((objects(4).len(), &objects(4)[2]), (4, &group));
 
-    let annotated =
-        |exit| ends(exit, &broker, &project, &["apply", "--dry-run", "--annotations", "github"]);
+    let annotated = |exit| {
+        exits_with(exit, &broker, &project, &["apply", "--dry-run", "--annotations", "github"])
+    };
     contains_all(
         &annotated(4),
         &["\n::notice file=qwerq.toml,line=8,col=8,title=create group billing of orders::+   \
@@ -202,7 +203,8 @@ fn a_break_needs_force_for_its_own_queue() {
     for command in [&["apply"][..], &["gen", "push"]] {
         let broker = Broker::start(&[]);
         let project = shop(file);
-        let run = |exit, flags: &[&str]| ends(exit, &broker, &project, &[command, flags].concat());
+        let run =
+            |exit, flags: &[&str]| exits_with(exit, &broker, &project, &[command, flags].concat());
         run(0, &[]);
         project.edit("order.proto", "int64 total_cents", "string total_cents");
         let before = setup(&broker);
@@ -211,12 +213,12 @@ fn a_break_needs_force_for_its_own_queue() {
         run(1, &["--force", "a"]);
         assert_eq!(setup(&broker), before);
         run(0, &["--force", "a", "--force", "orders"]);
-        ends(0, &broker, &project, &["apply", "--dry-run"]);
+        exits_with(0, &broker, &project, &["apply", "--dry-run"]);
     }
 }
 
 #[test]
-fn the_rule_of_the_file_judges_the_contract_of_the_file() {
+fn a_contract_is_checked_by_the_compatibility_rule_in_its_own_file() {
     let file =
         "[[queue]]\nname = \"orders\"\nmessage = \"shop.v1.Order\"\ncompatibility = \"none\"\n";
     let broker = Broker::start(&[]);
@@ -225,15 +227,18 @@ fn the_rule_of_the_file_judges_the_contract_of_the_file() {
     apply(&broker, &project, &[]);
     project.edit("order.proto", "int64 total_cents", "string total_cents");
     let against = earlier.folder.path().to_str().expect("a path in UTF-8");
-    ends(0, &broker, &project, &["schema", "breaking", "--against", against]);
-    ends(
+    exits_with(0, &broker, &project, &["schema", "breaking", "--against", against]);
+    exits_with(
         1,
         &broker,
         &project,
         &["schema", "breaking", "--against", against, "--compatibility", "wire"],
     );
     project.edit("qwerq.toml", "none", "wire");
-    contains_all(&ends(1, &broker, &project, &["apply"]), &["breaks the rule wire,full,last"]);
+    contains_all(
+        &exits_with(1, &broker, &project, &["apply"]),
+        &["breaks the rule wire,full,last"],
+    );
     apply(&broker, &project, &["--force", "orders"]);
     contains_all(
         &apply(&broker, &earlier, &[]),
@@ -290,12 +295,12 @@ fn services_queues_without_contracts_and_an_inner_file_work_with_apply_and_gen()
     contains_all(&all["queue desk.tell"], &["max_deliveries: Some(2)", "shop.v1.Order"]);
     contains_all(&all["queue orders"], &["shop.v1.Order"]);
     for args in [&[][..], &["--check"], &["push", "--check"]] {
-        project.ends(0, &broker.broker(), args);
+        project.exits_with(0, &broker.broker(), args);
     }
 }
 
 #[test]
-fn a_missing_right_is_found_before_the_first_change_and_a_dry_run_only_looks() {
+fn a_missing_permission_fails_before_any_change_and_a_dry_run_needs_only_look() {
     let broker = Broker::protected(&[]);
     let project = shop(&format!("[[queue]]\nname = \"first\"\n{FILE}"));
     for rights in [
@@ -306,7 +311,7 @@ fn a_missing_right_is_found_before_the_first_change_and_a_dry_run_only_looks() {
     ] {
         broker.limit(&rights.split(' ').collect::<Vec<_>>());
         contains_all(
-            &ends(1, &broker, &project, &["apply"]),
+            &exits_with(1, &broker, &project, &["apply"]),
             &["nothing is changed", "qwerq.toml:4:8: ", "help: use a token"],
         );
         assert_eq!(run_ok(&broker, &["queue", "list", "--json"]), "", "{rights:?}");
@@ -318,10 +323,10 @@ fn a_missing_right_is_found_before_the_first_change_and_a_dry_run_only_looks() {
     project.write("qwerq.toml", FILE);
     project.edit("order.proto", "int64 total_cents", "string total_cents");
     contains_all(
-        &ends(1, &broker, &project, &["apply", "--dry-run"]),
+        &exits_with(1, &broker, &project, &["apply", "--dry-run"]),
         &["field-type-incompatible"],
     );
-    ends(0, &broker, &project, &["export", "-o", "seen"]);
+    exits_with(0, &broker, &project, &["export", "-o", "seen"]);
     assert!(
         project.read("seen/qwerq.toml").contains("orders")
             && !project.read("seen/qwerq.toml").contains("first")
@@ -364,7 +369,7 @@ fn the_plan_names_an_expiry_and_a_filter_that_make_a_group_miss_messages() {
 }
 
 #[test]
-fn prune_resets_what_was_taken_out_of_the_file_and_deletes_no_message() {
+fn prune_resets_removed_settings_and_deletes_no_message() {
     let bare = "[[queue]]\nname = \"orders\"\nmessage = \"shop.v1.Order\"\n[[queue.group]]\nname \
         = \"billing\"\n";
     let file = FILE
@@ -380,7 +385,7 @@ fn prune_resets_what_was_taken_out_of_the_file_and_deletes_no_message() {
         &apply(&broker, &project, &[]),
         &["? lane_by = ", "? rate = ", "? filter of", "? schedule nightly", "--prune"],
     );
-    ends(4, &broker, &project, &["apply", "--prune", "--dry-run"]);
+    exits_with(4, &broker, &project, &["apply", "--prune", "--dry-run"]);
     contains_all(
         &apply(&broker, &project, &["--prune"]),
         &["- schedule nightly", "? on_expiry = ", "could delete messages"],

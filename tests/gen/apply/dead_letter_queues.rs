@@ -1,6 +1,6 @@
 //! `dead_letter_queue` joins two queues, whatever their order in the file.
 
-use super::{apply, ends, export_and_compare, shop};
+use super::{apply, exits_with, export_and_compare, shop};
 use crate::support::broker::Broker;
 use crate::support::cli::{contains_all, run_ok};
 
@@ -17,7 +17,7 @@ fn file(queues: &[(&str, &str, &str)]) -> String {
 }
 
 #[test]
-fn a_chain_is_created_gets_its_contracts_and_is_turned_around_in_one_run_each() {
+fn a_dead_letter_chain_is_created_typed_and_reversed_in_one_run_each() {
     let broker = Broker::start(&[]);
     apply(&broker, &shop(&file(&[("a", "b", ""), ("b", "c", ""), ("c", "none", "")])), &[]);
     apply(
@@ -35,7 +35,7 @@ fn a_chain_is_created_gets_its_contracts_and_is_turned_around_in_one_run_each() 
 }
 
 #[test]
-fn a_target_that_the_broker_would_refuse_is_a_mistake_and_nothing_is_changed() {
+fn an_invalid_dead_letter_target_is_an_error_and_changes_nothing() {
     let broker = Broker::start(&[]);
     run_ok(&broker, &["queue", "create", "events", "--mode", "stream"]);
     for (queues, says) in [
@@ -45,7 +45,7 @@ fn a_target_that_the_broker_would_refuse_is_a_mistake_and_nothing_is_changed() {
         (&[("a", "b", ""), ("b", "none", TYPED)], "a different contract"),
     ] {
         contains_all(
-            &ends(1, &broker, &shop(&file(queues)), &["apply"]),
+            &exits_with(1, &broker, &shop(&file(queues)), &["apply"]),
             &[says, "qwerq.toml:3", "nothing is changed"],
         );
     }

@@ -3,7 +3,7 @@
 use qwerq::Client;
 use qwerq_proto::wire;
 
-use super::{ORDER, apply, ends, queue, setup, shop};
+use super::{ORDER, apply, exits_with, queue, setup, shop};
 use crate::support::broker::Broker;
 use crate::support::cli::{contains_all, run_ok, stdout};
 
@@ -25,13 +25,13 @@ fn the_previous_file_rolls_back_and_waiting_messages_stay_readable() {
     contains_all(&run_ok(&broker, &["peek", "orders"]), &["fragile"]);
 
     project.write("order.proto", &with_field("int64 weight = 5"));
-    contains_all(&ends(1, &broker, &project, &["apply"]), &["version 2: string note = 5"]);
+    contains_all(&exits_with(1, &broker, &project, &["apply"]), &["version 2: string note = 5"]);
     project.write("order.proto", &with_field("int64 weight = 6"));
     apply(&broker, &project, &[]);
 }
 
 #[test]
-fn a_start_skips_only_what_has_drifted_and_status_shows_it() {
+fn serve_apply_skips_only_drifted_settings_and_status_reports_them() {
     let file = queue("orders", "shop.v1.Order")
         + "max_messages = 1\non_full = 'drop-oldest'\n\
            [[queue.group]]\nname = 'big'\nwhere = 'total_cents > 100'\n";
@@ -81,6 +81,9 @@ fn schedules_from_code_are_neither_pruned_nor_exported() {
     assert!(!apply(&broker, &project, &[]).contains("tenant"));
     apply(&broker, &project, &["--prune"]);
     assert_eq!(Vec::from_iter(setup(&broker).keys()), ["queue jobs", "schedule tenant of jobs"]);
-    contains_all(&ends(0, &broker, &project, &["export", "-o", "copy"]), &["left out 1 schedule"]);
+    contains_all(
+        &exits_with(0, &broker, &project, &["export", "-o", "copy"]),
+        &["left out 1 schedule"],
+    );
     assert!(!project.read("copy/qwerq.toml").contains("tenant"));
 }

@@ -1,7 +1,7 @@
 //! Three owners evolve their files at random. Each has an `events.proto` with two queues, and its
 //! own version of a shared `money.proto`. `QWERQ_SEED` runs one other seed.
 
-use super::{all_outputs, command, ends, queue};
+use super::{all_outputs, command, exits_with, queue};
 use crate::support::broker::Broker;
 use crate::support::child::Finish;
 use crate::support::cli::run_ok;
@@ -108,7 +108,7 @@ fn check(seed: u64) {
     let mut histories =
         TEAMS.map(|_| vec![Revision { members: members.clone(), ..Revision::default() }]);
     for (team, history) in TEAMS.iter().zip(&histories) {
-        ends(0, &broker, &history[0].check_out(team), &["apply"]);
+        exits_with(0, &broker, &history[0].check_out(team), &["apply"]);
         // The offline check assumes that a queue has held messages, which fixes its mode.
         let created = format!("{team}.Created");
         run_ok(&broker, &["publish", &created, "--body", "{}"]);
@@ -141,9 +141,9 @@ fn check(seed: u64) {
 
         let revision = &history[history.len() - 1];
         let owner = revision.check_out(team);
-        ends(0, &broker, &owner, &["apply", "--prune"]);
+        exits_with(0, &broker, &owner, &["apply", "--prune"]);
         owner.ok(NOBODY, &[]);
-        consumer.ends(0, &broker.broker(), &[]);
+        consumer.exits_with(0, &broker.broker(), &[]);
         compare_types(&consumer, &owner, at);
         let money = consumer.read("python/money_pb2.pyi");
         for version in 0..number {
@@ -154,7 +154,7 @@ fn check(seed: u64) {
 }
 
 #[test]
-fn the_broker_gives_the_types_of_the_files_and_the_verdict_of_the_offline_check() {
+fn random_changes_get_the_same_types_and_verdicts_online_and_offline() {
     let seeds = std::env::var("QWERQ_SEED")
         .map_or(0..3, |seed| seed.parse().map(|seed: u64| seed..seed + 1).expect("a number"));
     for seed in seeds {

@@ -2,7 +2,7 @@
 
 use qwerq::{Client, NewSchema, SourceFile};
 
-use super::{apply, ends, export_and_compare, setup, shop};
+use super::{apply, exits_with, export_and_compare, setup, shop};
 use crate::support::broker::Broker;
 use crate::support::cli::{contains_all, run_ok};
 use crate::support::project::{Project, broker_with_examples};
@@ -41,7 +41,7 @@ fn contracts_with_the_same_names_and_other_content_stay_apart() {
 }
 
 #[test]
-fn text_that_is_missing_wrong_or_outside_of_the_folder_is_written_anew() {
+fn missing_wrong_or_escaping_sources_are_regenerated_from_descriptors() {
     let broker = Broker::start(&[]);
     let project = Project::new("");
     let runtime =
@@ -89,7 +89,7 @@ fn text_that_is_missing_wrong_or_outside_of_the_folder_is_written_anew() {
 }
 
 #[test]
-fn odd_messages_of_schedules_keep_their_bytes() {
+fn schedule_messages_are_exported_byte_for_byte() {
     let broker = Broker::start(&[]);
     let project = shop("[[queue]]\nname = \"typed\"\nmessage = \"shop.v1.Order\"\n");
     apply(&broker, &project, &[]);
@@ -148,33 +148,33 @@ fn the_defaults_of_both_brokers_do_not_change_the_options() {
     run_ok(&broker, &["queue", "create", "jobs"]);
     run_ok(&broker, &["queue", "create", "events", "--mode", "stream", "--on-full", "reject"]);
     let (export, _) = export_and_compare(&broker);
-    ends(0, &broker, &export, &["export", "--all-options", "--force"]);
+    exits_with(0, &broker, &export, &["export", "--all-options", "--force"]);
     apply(&other, &export, &[]);
     assert_eq!(setup(&other), setup(&broker));
 }
 
 #[test]
-fn files_with_other_content_stay_unless_it_is_forced() {
+fn export_overwrites_differing_files_only_with_force() {
     let broker = broker_with_examples("orders");
     let project = Project::new("# ours\n");
     let before = project.files();
     contains_all(
-        &ends(1, &broker, &project, &["export"]),
+        &exits_with(1, &broker, &project, &["export"]),
         &["qwerq.toml", "nothing is written", "--force"],
     );
     contains_all(
-        &ends(1, &broker, &project, &["export", "--force", "-q", "order"]),
+        &exits_with(1, &broker, &project, &["export", "--force", "-q", "order"]),
         &["there is no queue `order`"],
     );
     assert_eq!(project.files(), before);
 
-    ends(0, &broker, &project, &["export", "--force", "-q", "ord*"]);
+    exits_with(0, &broker, &project, &["export", "--force", "-q", "ord*"]);
     assert_eq!(
         project.read("qwerq.toml"),
         "from = \"proto\"\n\n[[queue]]\nname = \"orders\"\nmessage = \"shop.v1.Order\"\n"
     );
     assert_eq!(
-        ends(0, &broker, &project, &["export", "-q", "orders"]),
+        exits_with(0, &broker, &project, &["export", "-q", "orders"]),
         "the files are up to date\n"
     );
 }
@@ -188,9 +188,9 @@ fn a_file_of_an_earlier_export_does_not_hide_the_active_contract() {
         "copy/proto/old.proto",
         "syntax = \"proto3\"; package shop.v1; message Order { int64 id = 1; }",
     );
-    ends(0, &broker, &project, &["export", "-o", "copy"]);
+    exits_with(0, &broker, &project, &["export", "-o", "copy"]);
     contains_all(&project.read("copy/qwerq.toml"), &["proto = \"order.proto\""]);
-    ends(0, &broker, &project, &["apply", "--dry-run", "--config", "copy/qwerq.toml"]);
+    exits_with(0, &broker, &project, &["apply", "--dry-run", "--config", "copy/qwerq.toml"]);
 }
 
 #[test]
@@ -208,18 +208,18 @@ fn export_and_apply_see_the_expression_of_a_predefined_rule() {
             "[[queue]]\nname = \"{queue}\"\nmessage = \"Item\"\nrules = \"{rules}\"\n"
         ));
         project.write("item.proto", &item(&format!("this == '{queue}'")));
-        ends(0, &broker, &project, &["apply"]);
+        exits_with(0, &broker, &project, &["apply"]);
         project.write("item.proto", &item(&format!("this=='{queue}'")));
-        ends(0, &broker, &project, &["apply", "--dry-run"]);
+        exits_with(0, &broker, &project, &["apply", "--dry-run"]);
         project.write("item.proto", &item("this == 'other'"));
         contains_all(
-            &ends(1, &broker, &project, &["apply"]),
+            &exits_with(1, &broker, &project, &["apply"]),
             &["(ours) has a different expression", "another field number"],
         );
     }
 
     let export = Project { folder: tempfile::tempdir().expect("a temporary directory") };
-    ends(0, &broker, &export, &["export"]);
+    exits_with(0, &broker, &export, &["export"]);
     contains_all(&export.read("proto/item.proto"), &["this == 'a'"]);
     contains_all(&export.read("proto/b/item.proto"), &["this == 'b'"]);
 }

@@ -1,6 +1,6 @@
 //! A file with one mistake changes nothing, and the error has the file, the line and what to do.
 
-use super::{apply, ends, shop, trail};
+use super::{apply, exits_with, shop, trail};
 use crate::support::broker::Broker;
 use crate::support::cli::{contains_all, run_ok};
 
@@ -101,7 +101,7 @@ fn each_mistake_has_its_line_and_advice_and_changes_nothing() {
 }
 
 #[test]
-fn what_the_file_does_not_name_can_forbid_a_contract_even_with_force() {
+fn undeclared_lanes_filters_and_schedules_block_a_contract_even_with_force() {
     let broker = Broker::start(&[]);
     let project = shop(TYPED);
     apply(&broker, &project, &[]);
@@ -116,7 +116,7 @@ fn what_the_file_does_not_name_can_forbid_a_contract_even_with_force() {
     project.write("qwerq.toml", &format!("{TYPED}{GOOD}"));
     project.edit("order.proto", "Customer customer = 2;\n  int64 total_cents", "string total");
     let before = trail(&broker);
-    let said = ends(1, &broker, &project, &["apply", "--force", "typed"]);
+    let said = exits_with(1, &broker, &project, &["apply", "--force", "typed"]);
     contains_all(
         &said,
         &[
@@ -138,7 +138,7 @@ fn a_filter_that_would_misread_stored_messages_waits_for_an_empty_queue() {
     project.edit("order.proto", "int64 total_cents", "sint64 total_cents");
     project.edit("qwerq.toml", "> 1", "> 2");
     contains_all(
-        &ends(1, &broker, &project, &["apply", "--force", "typed"]),
+        &exits_with(1, &broker, &project, &["apply", "--force", "typed"]),
         &["qwerq.toml:6:9: ", "would misread", "when the queue is empty"],
     );
     run_ok(&broker, &["queue", "purge", "typed", "--yes"]);

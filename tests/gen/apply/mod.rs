@@ -73,7 +73,7 @@ fn command(broker: &Broker, project: &Project, args: &[&str]) -> Command {
 
 /// Runs a command in the repository, which must end with this code. Returns all that it says.
 #[track_caller]
-fn ends(exit: i32, broker: &Broker, project: &Project, args: &[&str]) -> String {
+fn exits_with(exit: i32, broker: &Broker, project: &Project, args: &[&str]) -> String {
     let output = command(broker, project, args).finish();
     let said = stdout(&output) + &stderr(&output);
     assert_eq!(output.status.code(), Some(exit), "{args:?}: {said}");
@@ -83,8 +83,8 @@ fn ends(exit: i32, broker: &Broker, project: &Project, args: &[&str]) -> String 
 /// Applies the file, and checks that nothing differs afterwards.
 #[track_caller]
 fn apply(broker: &Broker, project: &Project, flags: &[&str]) -> String {
-    let said = ends(0, broker, project, &[&["apply"], flags].concat());
-    ends(0, broker, project, &["apply", "--dry-run"]);
+    let said = exits_with(0, broker, project, &[&["apply"], flags].concat());
+    exits_with(0, broker, project, &["apply", "--dry-run"]);
     said
 }
 
@@ -94,10 +94,10 @@ fn apply(broker: &Broker, project: &Project, flags: &[&str]) -> String {
 fn export_and_compare(broker: &Broker) -> (Project, String) {
     let project = Project { folder: tempfile::tempdir().expect("a temporary directory") };
     let empty = Broker::start(&[]);
-    let said = ends(0, broker, &project, &["export"]);
+    let said = exits_with(0, broker, &project, &["export"]);
     apply(&empty, &project, &[]);
     assert_eq!(setup(&empty), setup(broker), "{}", project.read("qwerq.toml"));
-    ends(0, broker, &project, &["apply", "--dry-run"]);
+    exits_with(0, broker, &project, &["apply", "--dry-run"]);
     (project, said)
 }
 

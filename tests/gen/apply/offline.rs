@@ -1,6 +1,6 @@
 //! `contract breaking` reports what `apply` would refuse after the merge.
 
-use super::{apply, ends, queue, shop};
+use super::{apply, exits_with, queue, shop};
 use crate::support::broker::Broker;
 use crate::support::cli::{contains_all, run_ok};
 use crate::support::project::Project;
@@ -25,7 +25,7 @@ fn the_offline_check_reports_the_same_errors_as_apply() {
     run_ok(&broker, &["publish", "log", "--body", "a"]);
     let against = base.path("").display().to_string();
     let check = ["contract", "breaking", "--against", &against, "--annotations", "github"];
-    ends(0, &broker, &project(), &check);
+    exits_with(0, &broker, &project(), &check);
     for (file, from, to, exit, says) in [
         ("qwerq.toml", "total_cents", "totl_cents", 1, "totl_cents"),
         ("qwerq.toml", "1s..1h", "soon", 2, "retry_backoff"),
@@ -37,8 +37,11 @@ fn the_offline_check_reports_the_same_errors_as_apply() {
     ] {
         let branch = project();
         branch.edit(file, from, to);
-        contains_all(&ends(1, &broker, &branch, &check), &[says, "::error file=qwerq.toml,line="]);
-        contains_all(&ends(exit, &broker, &branch, &["apply"]), &[says]);
+        contains_all(
+            &exits_with(1, &broker, &branch, &check),
+            &[says, "::error file=qwerq.toml,line="],
+        );
+        contains_all(&exits_with(exit, &broker, &branch, &["apply"]), &[says]);
     }
 }
 
@@ -52,21 +55,21 @@ fn an_undeclared_dead_letter_queue_is_a_warning_because_another_team_may_own_it(
     let check = ["contract", "breaking", "--against", &against, "--annotations", "github"];
 
     contains_all(
-        &ends(0, &broker, &branch, &check),
+        &exits_with(0, &broker, &branch, &check),
         &["`shared` is not declared here", "::warning file=qwerq.toml,line="],
     );
-    contains_all(&ends(1, &broker, &branch, &["apply"]), &["there is no such queue"]);
+    contains_all(&exits_with(1, &broker, &branch, &["apply"]), &["there is no such queue"]);
 
-    ends(0, &broker, &branch, &["queue", "create", "shared"]);
+    exits_with(0, &broker, &branch, &["queue", "create", "shared"]);
     apply(&broker, &branch, &[]);
 
     // The file alone shows that a stream cannot take dead letters.
     branch.edit("qwerq.toml", "'shared'", "'log'");
-    contains_all(&ends(1, &broker, &branch, &check), &["it is a stream"]);
+    contains_all(&exits_with(1, &broker, &branch, &check), &["it is a stream"]);
 }
 
 #[test]
-fn a_setting_that_leaves_the_file_still_counts_unless_it_is_pruned() {
+fn a_setting_removed_from_the_file_still_applies_until_it_is_pruned() {
     let broker = Broker::start(&[]);
     let base = project();
     let branch = project();
@@ -75,8 +78,8 @@ fn a_setting_that_leaves_the_file_still_counts_unless_it_is_pruned() {
     branch.edit("order.proto", "Customer customer = 2;", WITHOUT_CUSTOMER);
     let against = base.path("").display().to_string();
     for command in [&["contract", "breaking", "--against", &against][..], &["apply"]] {
-        contains_all(&ends(1, &broker, &branch, command), &["takes its lanes from"]);
-        ends(0, &broker, &branch, &[command, &["--prune"]].concat());
+        contains_all(&exits_with(1, &broker, &branch, command), &["takes its lanes from"]);
+        exits_with(0, &broker, &branch, &[command, &["--prune"]].concat());
     }
 }
 
@@ -90,9 +93,12 @@ fn a_filter_on_a_foreign_queue_is_checked_against_the_lock() {
     let branch = shop(&(own + foreign));
     let against = base.path("").display().to_string();
     let check = ["contract", "breaking", "--against", &against];
-    contains_all(&ends(0, &broker, &branch, &check), &["the contract of `orders` is unknown"]);
-    ends(0, &broker, &branch, &["gen"]);
-    contains_all(&ends(1, &broker, &branch, &check), &["totl"]);
+    contains_all(
+        &exits_with(0, &broker, &branch, &check),
+        &["the contract of `orders` is unknown"],
+    );
+    exits_with(0, &broker, &branch, &["gen"]);
+    contains_all(&exits_with(1, &broker, &branch, &check), &["totl"]);
     branch.edit("qwerq.toml", "totl", "total_cents");
-    ends(0, &broker, &branch, &check);
+    exits_with(0, &broker, &branch, &check);
 }

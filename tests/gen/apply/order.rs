@@ -8,7 +8,7 @@ use std::{io, thread};
 
 use qwerq_proto::{FRAME_HEADER_BYTES, Opcode};
 
-use super::{apply, command, ends, setup, shop};
+use super::{apply, command, exits_with, setup, shop};
 use crate::support::broker::Broker;
 use crate::support::child::Finish;
 use crate::support::cli::{contains_all, json_lines, run_ok};
@@ -17,7 +17,7 @@ use crate::support::project::Project;
 
 /// Leads one connection to a broker, and ends it before the request that would begin change number
 /// `changes + 1`.
-fn ending_after(changes: usize, broker: SocketAddr) -> (String, thread::JoinHandle<()>) {
+fn proxy_that_cuts_after(changes: usize, broker: SocketAddr) -> (String, thread::JoinHandle<()>) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = listener.local_addr().expect("it has one").to_string();
     let reading = [
@@ -70,7 +70,7 @@ fn interrupt_everywhere(
     for requests in 0.. {
         let queue = format!("q{requests}");
         let project = prepare(&queue);
-        let (address, link) = ending_after(requests, broker.address);
+        let (address, link) = proxy_that_cuts_after(requests, broker.address);
         let first =
             command(broker, &project, &["apply", "--force", &queue, "--broker", &address]).finish();
         link.join().expect("the link ends");
@@ -94,7 +94,7 @@ fn project(proto: &str, file: &str) -> Project {
 }
 
 /// A queue whose lanes, filters and schedules use the fields `lane` and `other`.
-fn using(queue: &str, lane: &str, other: &str, value: &str) -> String {
+fn config_with_fields(queue: &str, lane: &str, other: &str, value: &str) -> String {
     format!(
         "[[queue]]\nname = \"{queue}\"\nmessage = \"M\"\nschema_mode = \"strict\"\nlane_by = \
          \"{lane}\"\n[[queue.group]]\nname = \"g\"\nwhere = \"{other} == {value}\"\n\
@@ -103,12 +103,17 @@ fn using(queue: &str, lane: &str, other: &str, value: &str) -> String {
 }
 
 #[test]
-fn the_old_lane_field_filter_and_body_make_way_for_a_contract_that_the_new_ones_need() {
+fn a_contract_changes_together_with_its_lane_field_filter_and_schedule_despite_interruptions() {
     let broker = Broker::start(&[]);
-    apply(&broker, &project(NEW, &using("fresh", "account", "note", "'a'")), &[]);
+    apply(&broker, &project(NEW, &config_with_fields("fresh", "account", "note", "'a'")), &[]);
     let prepare = |queue: &str| {
-        ends(0, &broker, &project(OLD, &using(queue, "tenant", "cents", "1")), &["apply"]);
-        project(NEW, &using(queue, "account", "note", "'a'"))
+        exits_with(
+            0,
+            &broker,
+            &project(OLD, &config_with_fields(queue, "tenant", "cents", "1")),
+            &["apply"],
+        );
+        project(NEW, &config_with_fields(queue, "account", "note", "'a'"))
     };
     let check = |queue: &str| {
         let all = setup(&broker);
@@ -134,19 +139,23 @@ fn the_old_lane_field_filter_and_body_make_way_for_a_contract_that_the_new_ones_
 #[test]
 fn a_schedule_is_updated_in_place_if_both_contracts_accept_its_new_message() {
     let broker = Broker::start(&[]);
-    apply(&broker, &project(OLD, &using("q", "tenant", "cents", "1")), &[]);
+    apply(&broker, &project(OLD, &config_with_fields("q", "tenant", "cents", "1")), &[]);
     let next =
         || json_lines(&broker, &["schedule", "info", "s", "-q", "q", "--json"])[0]["next"].clone();
     let before = next();
     assert!(
-        !apply(&broker, &project(NEW, &using("q", "id", "id", "'a'")), &["--force", "q"])
-            .contains("note: the group is paused")
+        !apply(
+            &broker,
+            &project(NEW, &config_with_fields("q", "id", "id", "'a'")),
+            &["--force", "q"]
+        )
+        .contains("note: the group is paused")
     );
     assert_eq!(next(), before);
 }
 
 #[test]
-fn value_rules_are_enforced_after_the_schedules_keep_them_and_end_before_they_do_not() {
+fn value_rules_and_schedule_messages_change_in_a_valid_order() {
     let file = |rules: &str, id: &str| {
         let queue =
             format!("[[queue]]\nname = \"q\"\nmessage = \"shop.v1.Order\"\nrules = \"{rules}\"\n");
@@ -166,7 +175,7 @@ fn the_first_groups_of_a_queue_miss_no_message_that_waits() {
     let prepare = |queue: &str| {
         let head = format!("[[queue]]\nname = \"{queue}\"\nmessage = \"M\"\n");
         let project = project(OLD, &head);
-        ends(0, &broker, &project, &["apply"]);
+        exits_with(0, &broker, &project, &["apply"]);
         run_ok(&broker, &["publish", queue, r#"{"tenant": "us"}"#]);
         let group =
             |name| format!("[[queue.group]]\nname = \"{name}\"\nwhere = \"tenant == '{name}'\"\n");
@@ -195,9 +204,10 @@ fn the_first_groups_of_a_queue_miss_no_message_that_waits() {
 }
 
 #[test]
-fn runs_at_the_same_time_all_succeed() {
+fn concurrent_applies_all_succeed() {
     let queue = |number| {
-        using(&format!("q{number}"), "tenant", "cents", "1") + "[[queue.group]]\nname = \"all\"\n"
+        config_with_fields(&format!("q{number}"), "tenant", "cents", "1")
+            + "[[queue.group]]\nname = \"all\"\n"
     };
     let broker = Broker::start(&[]);
     let alone = Broker::start(&[]);
@@ -223,15 +233,15 @@ fn gen_push_creates_a_declared_stream_as_a_stream_or_not_at_all() {
     let project =
         project(OLD, "[[queue]]\nname = \"events\"\nmessage = \"M\"\nmode = \"stream\"\n");
     broker.limit(&["--contract", "*", "--look", "*"]);
-    ends(0, &broker, &project, &["gen", "push", "--check"]);
+    exits_with(0, &broker, &project, &["gen", "push", "--check"]);
     contains_all(
-        &ends(1, &broker, &project, &["gen", "push"]),
+        &exits_with(1, &broker, &project, &["gen", "push"]),
         &["`manage`", "must be created as a stream"],
     );
     assert_eq!(run_ok(&broker, &["queue", "list", "--json"]), "");
     broker.limit(&["--contract", "*", "--manage", "*"]);
-    ends(0, &broker, &project, &["gen", "push"]);
-    ends(0, &broker, &project, &["apply", "--dry-run"]);
+    exits_with(0, &broker, &project, &["gen", "push"]);
+    exits_with(0, &broker, &project, &["apply", "--dry-run"]);
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::{apply, ends, export_and_compare, queue, setup, shop, trail};
+use super::{apply, exits_with, export_and_compare, queue, setup, shop, trail};
 use crate::support::broker::Broker;
 use crate::support::cli::{contains_all, fails, json_lines, run_ok, words};
 use crate::support::project::Project;
@@ -40,7 +40,7 @@ fn info(broker: &Broker, name: &str) -> Value {
 /// The settings of a protected broker.
 fn exported(broker: &Broker) -> String {
     let project = Project::empty();
-    ends(0, broker, &project, &["export"]);
+    exits_with(0, broker, &project, &["export"]);
     project.read("qwerq.toml")
 }
 
@@ -62,7 +62,7 @@ fn a_consumer_prunes_only_its_own_groups() {
     contains_all(&said, &["-   max_in_flight", "warning: --prune leaves", "made 1 change"]);
     consumer.write("qwerq.lock", "<<<<<<< HEAD\n");
     apply(&broker, &consumer, &["--prune"]);
-    ends(0, &broker, &owner, &["apply", "--dry-run"]);
+    exits_with(0, &broker, &owner, &["apply", "--dry-run"]);
 }
 
 #[test]
@@ -83,7 +83,7 @@ fn the_owner_declares_a_stream_after_a_worker_has_created_its_queue() {
     worker.ack(&delivered);
     contains_all(&run_ok(&broker, &["peek", "orders"]), &["\"a\""]);
     owner.edit("qwerq.toml", "'stream'", "'queue'");
-    contains_all(&ends(1, &broker, &owner, &["apply"]), &["cannot become a queue"]);
+    contains_all(&exits_with(1, &broker, &owner, &["apply"]), &["cannot become a queue"]);
 }
 
 #[test]
@@ -98,16 +98,16 @@ fn another_owner_is_refused_until_it_takes_the_queue_over() {
 
     let before = setup(&broker);
     contains_all(
-        &ends(1, &broker, &second, &["apply"]),
+        &exits_with(1, &broker, &second, &["apply"]),
         &["owned by `shop`", "--take-over orders"],
     );
-    ends(1, &broker, &orders("owner = 'sales'", SETTINGS), &["apply"]);
-    ends(2, &broker, &second, &["apply", "--take-over", "order"]);
+    exits_with(1, &broker, &orders("owner = 'sales'", SETTINGS), &["apply"]);
+    exits_with(2, &broker, &second, &["apply", "--take-over", "order"]);
     assert_eq!(setup(&broker), before);
 
     let plan = apply(&broker, &second, &["--take-over", "orders"]);
     contains_all(&plan, &["-   owner = \"shop\"", "+   owner = \"sales\""]);
-    contains_all(&ends(1, &broker, &first, &["apply"]), &["owned by `sales`"]);
+    contains_all(&exits_with(1, &broker, &first, &["apply"]), &["owned by `sales`"]);
     assert_eq!(info(&broker, "orders")["groups"][0]["owner"], "billing");
     contains_all(&trail(&broker), &["\"owner\"", "sales"]);
 }
@@ -151,8 +151,8 @@ fn a_router_of_the_same_name_is_refused_or_warned_of() {
     apply(&broker, &mail, &[]);
 
     let media = router("owner = 'media'", "media", "Resize");
-    contains_all(&ends(1, &broker, &media, &["apply"]), &["jobs.cleanup is owned by `mail`"]);
-    ends(0, &broker, &mail, &["apply", "--dry-run"]);
+    contains_all(&exits_with(1, &broker, &media, &["apply"]), &["jobs.cleanup is owned by `mail`"]);
+    exits_with(0, &broker, &mail, &["apply", "--dry-run"]);
 
     let said = apply(&broker, &router("", "media", "Resize"), &[]);
     contains_all(&said, &["warning: media.Jobs replaces mail.Jobs", "router jobs, which `mail`"]);
@@ -181,7 +181,7 @@ fn merely_naming_a_queue_or_a_declared_group_claims_neither() {
     let consumer = Project::new(&format!("owner = 'billing'\n{CONSUMER}"));
     apply(&broker, &consumer, &[]);
     apply(&broker, &owner, &["--prune"]);
-    ends(0, &broker, &consumer, &["apply", "--dry-run"]);
+    exits_with(0, &broker, &consumer, &["apply", "--dry-run"]);
 }
 
 #[test]
@@ -190,7 +190,7 @@ fn a_token_for_one_group_applies_that_group_and_nothing_else() {
     let token = token(&broker, "--manage orders:billing");
     let with_token = |command: &str| format!("{command} --auth-token {token}");
     let consumer = Project::new(&format!("owner = 'billing'\n{CONSUMER}"));
-    ends(0, &broker, &consumer, &words(&with_token("apply")));
+    exits_with(0, &broker, &consumer, &words(&with_token("apply")));
     apply(&broker, &orders("owner = 'shop'", "group = [{ name = 'audit' }]"), &[]);
     contains_all(&run_ok(&broker, &["status"]), &["data: format 11, for release 0.1.3"]);
 
@@ -210,7 +210,7 @@ fn a_token_for_one_group_applies_that_group_and_nothing_else() {
     }
 
     consumer.edit("qwerq.toml", "3 }", "4 }, { name = 'other' }");
-    let said = ends(1, &broker, &consumer, &words(&with_token("apply")));
+    let said = exits_with(1, &broker, &consumer, &words(&with_token("apply")));
     contains_all(&said, &["may manage only the group `billing`", "nothing is changed"]);
     assert_eq!(exported(&broker), before);
 
@@ -224,7 +224,8 @@ fn a_token_with_only_contract_registers_under_its_name_but_records_no_owner() {
     let broker = Broker::protected(&[]);
     let token = token(&broker, "--contract orders --look orders");
 
-    let said = ends(0, &broker, &orders("owner = 'shop'", ""), &["apply", "--auth-token", &token]);
+    let said =
+        exits_with(0, &broker, &orders("owner = 'shop'", ""), &["apply", "--auth-token", &token]);
     contains_all(&said, &["warning: queue orders gets no owner"]);
     let version = json_lines(&broker, &words("contract history orders --json")).remove(0);
     assert_eq!(version["token"], "ci");
@@ -240,7 +241,8 @@ fn a_prune_without_publish_changes_nothing() {
     apply(&broker, &orders("", SETTINGS), &[]);
 
     let before = exported(&broker);
-    let said = ends(1, &broker, &orders("", ""), &["apply", "--prune", "--auth-token", &token]);
+    let said =
+        exits_with(1, &broker, &orders("", ""), &["apply", "--prune", "--auth-token", &token]);
     contains_all(&said, &["`publish`", "nothing is changed"]);
     assert_eq!(exported(&broker), before);
 }

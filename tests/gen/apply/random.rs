@@ -2,7 +2,7 @@
 
 use qwerq_proto::queue_option::{QueueOption, Scope, ValueKind};
 
-use super::{apply, command, ends, export_and_compare, setup, trail};
+use super::{apply, command, exits_with, export_and_compare, setup, trail};
 use crate::support::broker::Broker;
 use crate::support::child::Finish;
 use crate::support::cli::{contains_all, stderr};
@@ -187,7 +187,7 @@ fn check(seed: u64) {
         assert_eq!(trail(&broker), before);
 
         project.write("qwerq.toml", &writer.lines.join("\n"));
-        ends(4, &broker, &project, &[&["apply", "--dry-run"], &force[..]].concat());
+        exits_with(4, &broker, &project, &[&["apply", "--dry-run"], &force[..]].concat());
         apply(&broker, &project, &force);
         assert_eq!(
             setup(&broker).len(),
@@ -198,7 +198,7 @@ fn check(seed: u64) {
 }
 
 #[test]
-fn after_apply_nothing_differs_and_an_export_gives_the_same_on_an_empty_broker() {
+fn random_files_apply_idempotently_and_round_trip_through_export() {
     let seeds = std::env::var("QWERQ_SEED")
         .map_or(0..6, |seed| seed.parse().map(|seed: u64| seed..seed + 1).expect("a number"));
     for seed in seeds {

@@ -1,6 +1,6 @@
 //! Records, the field of `find` and a result type in the file.
 
-use super::{apply, ends, export_and_compare, shop};
+use super::{apply, exits_with, export_and_compare, shop};
 use crate::support::broker::Broker;
 use crate::support::cli::{contains_all, json_lines, run_ok};
 
@@ -28,11 +28,14 @@ fn records_and_results_are_applied_and_exported() {
     let exported = export_and_compare(&broker).0.read("qwerq.toml");
     contains_all(&exported, &FILE.lines().skip(2).collect::<Vec<_>>());
     project.edit("qwerq.toml", "customer.id", "customer.di");
-    contains_all(&ends(1, &broker, &project, &["apply"]), &["find_by cannot be `customer.di`"]);
+    contains_all(
+        &exits_with(1, &broker, &project, &["apply"]),
+        &["find_by cannot be `customer.di`"],
+    );
 }
 
 #[test]
-fn a_plan_says_that_it_erases_records_and_prune_erases_none() {
+fn a_plan_warns_that_it_erases_records_and_prune_erases_none() {
     let broker = Broker::start(&[]);
     let project = shop(FILE);
     apply(&broker, &project, &[]);
@@ -40,7 +43,7 @@ fn a_plan_says_that_it_erases_records_and_prune_erases_none() {
     run_ok(&broker, &["consume", "orders", "-n", "1"]);
     project.edit("qwerq.toml", "\"7d\"", "\"none\"");
     contains_all(
-        &ends(4, &broker, &project, &["apply", "--dry-run"]),
+        &exits_with(4, &broker, &project, &["apply", "--dry-run"]),
         &["erases the queue's 1 record"],
     );
     project.edit("qwerq.toml", "keep_finished = \"none\"\n", "");

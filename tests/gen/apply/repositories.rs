@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use super::{all_outputs, apply, ends, queue, shop};
+use super::{all_outputs, apply, exits_with, queue, shop};
 use crate::support::broker::Broker;
 use crate::support::cli::{contains_all, run_ok};
 use crate::support::project::{NOBODY, Project};
@@ -52,7 +52,7 @@ fn one_lock_holds_own_and_foreign_contracts() {
     apply(&broker, &owner, &[]);
     let output = "[[output]]\nlang = 'python'\nout = 'out'\nqueues = ['billing', 'aud*']\n";
     service.write("qwerq.toml", &(queue("billing", "billing.Event") + output));
-    contains_all(&service.ends(0, NOBODY, &[]), &["found no contract for aud*"]);
+    contains_all(&service.exits_with(0, NOBODY, &[]), &["found no contract for aud*"]);
     service.ok(&broker.broker(), &[]);
     contains_all(&service.read("qwerq.lock"), &["audit.Event", "billing.Event"]);
     service.ok(NOBODY, &["--check"]);
@@ -60,9 +60,12 @@ fn one_lock_holds_own_and_foreign_contracts() {
     owner.edit("events.proto", "= 1;", "= 1; string actor = 2;");
     apply(&broker, &owner, &[]);
     assert!(!service.ok(&broker.broker(), &["push"]).contains("audit"));
-    contains_all(&service.ends(4, &broker.broker(), &["verify"]), &["next: run `qwer-q gen`"]);
     contains_all(
-        &service.ends(0, NOBODY, &[]),
+        &service.exits_with(4, &broker.broker(), &["verify"]),
+        &["next: run `qwer-q gen`"],
+    );
+    contains_all(
+        &service.exits_with(0, NOBODY, &[]),
         &["using the locked contract of audit", "0 written"],
     );
     service.ok(&broker.broker(), &[]);
@@ -77,7 +80,12 @@ fn verify_follows_subsets_and_retirement_with_a_consumers_token() {
     apply(&broker, &owner, &[]);
     let token = run_ok(&broker, &["token", "create", "billing", "--consume", "orders"]);
     let run = |exit, project: &Project, args: &[&str]| {
-        ends(exit, &broker, project, &[&["gen"], args, &["--auth-token", token.trim()]].concat())
+        exits_with(
+            exit,
+            &broker,
+            project,
+            &[&["gen"], args, &["--auth-token", token.trim()]].concat(),
+        )
     };
     let [reads_id, reads_total] = ["id", "total_cents"].map(|field| {
         let output =
@@ -110,6 +118,6 @@ fn versions_of_a_shared_file_may_have_different_paths() {
         owner.edit("events.proto", "string", "common.Money");
         apply(&broker, &owner, &[]);
     }
-    consumer.ends(0, &broker.broker(), &[]);
+    consumer.exits_with(0, &broker.broker(), &[]);
     contains_all(&consumer.read("go/common/money.pb.go"), &["Nanos", "Unit_EUR"]);
 }

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{all_outputs, apply, ends, export_and_compare, queue};
+use super::{all_outputs, apply, exits_with, export_and_compare, queue};
 use crate::support::broker::Broker;
 use crate::support::cli::{contains_all, fails, json_lines, run_ok, stderr, words};
 use crate::support::project::{NOBODY, Project};
@@ -72,7 +72,7 @@ fn locked_jobs(project: &Project) -> Vec<String> {
 #[test]
 fn overrides_apply_key_by_key_in_either_order_and_survive_an_export() {
     let (broker, _) = applied(&[ROUTER, SHARED, OVERRIDE].concat());
-    ends(
+    exits_with(
         0,
         &broker,
         &photos(&[OVERRIDE, ROUTER, SHARED].concat()),
@@ -99,7 +99,10 @@ fn overrides_apply_key_by_key_in_either_order_and_survive_an_export() {
     );
 
     let part = Project::empty();
-    contains_all(&ends(0, &broker, &part, &words("export -q photos.erase")), &["separate queues"]);
+    contains_all(
+        &exits_with(0, &broker, &part, &words("export -q photos.erase")),
+        &["separate queues"],
+    );
     apply(&broker, &part, &[]);
     assert_eq!(jobs(&broker), "erase resize sweep");
 }
@@ -111,7 +114,7 @@ fn a_renamed_rpc_keeps_its_jobs_and_a_rollback_restores_it() {
     run_ok(&broker, &words("publish photos.erase {} --delay 1h"));
     project.edit("photos.proto", "Erase", "Destroy");
     let warning = "photos.erase has no rpc any more, but still has 2 waiting jobs and 1 active";
-    let plan = ends(4, &broker, &project, &words("apply --dry-run"));
+    let plan = exits_with(4, &broker, &project, &words("apply --dry-run"));
     contains_all(&plan, &[warning, "`photos.erase` matches no rpc", "1 more job type of photos"]);
     contains_all(&plan, &["stop the old workers and run `qwer-q queue delete photos.erase`"]);
     assert_eq!(jobs(&broker), "erase resize sweep");
@@ -138,7 +141,7 @@ fn a_renamed_service_keeps_its_queues_if_it_keeps_the_prefix() {
     project.edit("photos.proto", "rpc Sweep", "//");
     project.edit("qwerq.toml", "Photos", "Pictures");
     contains_all(
-        &ends(4, &broker, &project, &words("apply --dry-run")),
+        &exits_with(4, &broker, &project, &words("apply --dry-run")),
         &["router photos is not in qwerq.toml, and stays with 1 waiting job"],
     );
 
@@ -161,7 +164,7 @@ fn other_repositories_and_outdated_start_files_remove_no_job_type() {
     broker.restart();
     assert_eq!(jobs(&broker), "erase resize sweep");
     let exported = Project::empty();
-    ends(0, &broker, &exported, &["export"]);
+    exits_with(0, &broker, &exported, &["export"]);
     assert_eq!(exported.read("proto/photos.proto"), SERVICE);
 
     let other = Project::new("[[queue]]\njobs = 'Photos'\n[[queue]]\nname = 'photos.erase'\n");
@@ -179,12 +182,15 @@ fn switching_between_jobs_and_calls_must_be_forced() {
     let (broker, project) = applied(ROUTER);
     let force = words("--force photos.erase --force photos.resize --force photos.sweep");
     project.edit("qwerq.toml", "jobs", "service");
-    contains_all(&ends(1, &broker, &project, &["apply"]), &["`photos.erase` would become a call"]);
+    contains_all(
+        &exits_with(1, &broker, &project, &["apply"]),
+        &["`photos.erase` would become a call"],
+    );
     apply(&broker, &project, &force);
     contains_all(&fails(&broker, 1, &words("queue info photos --router")), &["no router"]);
 
     project.write("qwerq.toml", ROUTER);
-    contains_all(&ends(1, &broker, &project, &["apply"]), &["reply-type-removed"]);
+    contains_all(&exits_with(1, &broker, &project, &["apply"]), &["reply-type-removed"]);
     apply(&broker, &project, &force);
     assert_eq!(jobs(&broker), "erase resize sweep");
 }
@@ -193,25 +199,28 @@ fn switching_between_jobs_and_calls_must_be_forced() {
 fn another_repository_generates_the_same_router_with_a_publishers_token() {
     let broker = Broker::protected(&[]);
     let owner = photos(&(all_outputs() + ROUTER));
-    ends(0, &broker, &owner, &words("gen push --record"));
+    exits_with(0, &broker, &owner, &words("gen push --record"));
     let token = run_ok(&broker, &words("token create web --publish photos.*"));
     let user = Project::new(&all_outputs());
-    ends(0, &broker, &user, &["gen", "--auth-token", token.trim()]);
+    exits_with(0, &broker, &user, &["gen", "--auth-token", token.trim()]);
     assert_eq!(locked_jobs(&user).len(), 3);
     assert_eq!(user.read("rust/clients.rs"), owner.read("rust/clients.rs"));
     user.ok(NOBODY, &["--check"]);
 
     owner.edit("photos.proto", "Erase", "Pause");
-    contains_all(&ends(0, &broker, &owner, &["gen"]), &["emitted as `pause_job`"]);
+    contains_all(&exits_with(0, &broker, &owner, &["gen"]), &["emitted as `pause_job`"]);
     apply(&broker, &owner, &[]);
-    contains_all(&ends(4, &broker, &user, &words("gen verify")), &["router lacks this job type"]);
-    ends(0, &broker, &user, &["gen"]);
+    contains_all(
+        &exits_with(4, &broker, &user, &words("gen verify")),
+        &["router lacks this job type"],
+    );
+    exits_with(0, &broker, &user, &["gen"]);
     assert_eq!(locked_jobs(&user), locked_jobs(&owner));
 
     let output = "[[output]]\nlang = 'rust'\nout = 'q'\nqueues = ['own', 'photos.*']\n";
     let mixed = Project::new(&(queue("own", "Own") + output));
     mixed.write("own.proto", "syntax = 'proto3'; message Own {}");
-    ends(0, &broker, &mixed, &["gen"]);
+    exits_with(0, &broker, &mixed, &["gen"]);
     let dev = Broker::dev(mixed.folder.path(), &[]);
     assert_eq!(locked_jobs(&mixed), locked_jobs(&owner));
     assert_eq!(jobs(&dev), "pause resize sweep");
@@ -274,9 +283,9 @@ fn mistakes_are_reported_before_a_broker_is_needed() {
 
     let project =
         photos(&(all_outputs() + ROUTER + "[[queue]]\nname = 'photos.erse'\nrate = '1/s'"));
-    contains_all(&project.ends(0, NOBODY, &[]), &["did you mean `photos.erase`?"]);
+    contains_all(&project.exits_with(0, NOBODY, &[]), &["did you mean `photos.erase`?"]);
     project.edit("photos.proto", "Sweep", "Dlq");
-    contains_all(&project.ends(1, NOBODY, &[]), &["`photos.dlq` cannot be"]);
+    contains_all(&project.exits_with(1, NOBODY, &[]), &["`photos.dlq` cannot be"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -302,7 +311,7 @@ async fn apply_names_the_consumers_that_cannot_read_a_new_oneof_member() {
 }
 
 #[test]
-fn a_plan_states_what_job_types_share_once() {
+fn a_plan_prints_a_change_shared_by_job_types_once() {
     let (broker, project) = applied(&[ROUTER, SHARED].concat());
     for job in ["resize", "erase", "sweep"] {
         run_ok(&broker, &["group", "create", "extra", "-q", &format!("photos.{job}")]);
@@ -310,12 +319,12 @@ fn a_plan_states_what_job_types_share_once() {
     project.edit("qwerq.toml", "max_deliveries = 10", "max_deliveries = 11");
     project.edit("messages.proto", "string id = 1;", "string id = 1; string album = 2;");
 
-    let plan = ends(4, &broker, &project, &["apply", "--dry-run"]);
+    let plan = exits_with(4, &broker, &project, &["apply", "--dry-run"]);
     for part in ["max_deliveries = 11", "string album", "group extra"] {
         assert_eq!(plan.matches(part).count(), 1, "{part}: {plan}");
     }
     contains_all(&plan, &["the same for 2 more job types of photos", "of 3 job types of photos"]);
-    let json = ends(0, &broker, &project, &["apply", "--json"]);
+    let json = exits_with(0, &broker, &project, &["apply", "--json"]);
     assert_eq!(json.matches("max_deliveries").count(), 3, "{json}");
 }
 

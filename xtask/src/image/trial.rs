@@ -61,7 +61,7 @@ impl Trial<'_> {
             starts_as_its_user(&first, &self.image.config),
         )?;
         self.kept("its health check finds it healthy", is_healthy(&first, &self.image.config))?;
-        self.kept("it takes a message and gives it back", self.takes_and_gives(&first))?;
+        self.kept("it takes a message and gives it back", self.round_trips_a_message(&first))?;
         output_of(
             &mut first.client(self.client, &["publish", "-q", "kept", "--body", "still here"])?,
         )?;
@@ -91,7 +91,7 @@ impl Trial<'_> {
         Ok(value)
     }
 
-    fn takes_and_gives(&self, container: &Container) -> Result<()> {
+    fn round_trips_a_message(&self, container: &Container) -> Result<()> {
         output_of(
             &mut container.client(self.client, &["publish", "-q", "first", "--body", "hello"])?,
         )?;

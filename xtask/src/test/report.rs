@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_end_names_the_slowest_steps_and_what_was_skipped_and_why() {
+    fn the_summary_lists_the_slowest_steps_and_skip_reasons() {
         let passed = "test result: ok. 1 passed; 0 failed; 0 ignored";
         let mut report = Report::new();
         for (name, seconds, output) in [

@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_whose_tests_no_binary_has_is_an_error() {
+    fn a_test_file_that_no_binary_includes_is_an_error() {
         let folder = tempfile::tempdir().unwrap();
         let main = folder.path().join("main.rs");
         fs::write(&main, "mod a;\n#[cfg(feature = \"b\")]\nmod b;\n").unwrap();

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use std::{env, thread};
 
 use super::{ORDER, SAMPLE, errors::MISTAKES, meaning, target::expression};
-use crate::{report::say, rng::Rng};
+use crate::{report::print_uncaptured, rng::Rng};
 
 /// Decides what is mutated how, unless `QWERQ_FUZZ_SEED` does.
 const SEED: u64 = 20_261_226;
@@ -58,7 +58,7 @@ fn no_mutated_expression_panics_or_hangs() {
         worker.join().unwrap_or_else(|_| panic!("seed {seed}: this expression panics: {last:?}"));
     assert!(compiled > tried / 50 && compiled < tried / 2, "{compiled} of {tried} compiled");
     if end.is_some() {
-        say(&format!("{tried} expressions, of which {compiled} compiled"));
+        print_uncaptured(&format!("{tried} expressions, of which {compiled} compiled"));
     }
 }
 

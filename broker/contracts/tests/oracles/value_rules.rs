@@ -8,7 +8,7 @@ use std::{env, fs};
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 
-use crate::report::{in_target, installed, say};
+use crate::report::{in_target, installed, print_uncaptured};
 use crate::support::rules::broken;
 use crate::support::seeded;
 
@@ -69,5 +69,5 @@ fn violations_are_those_of_bufs_python_package() {
 
     let valid = answers.iter().filter(|violations| violations.is_empty()).count();
     assert!(valid > count / 5 && valid < count * 4 / 5, "{valid} of {count} are valid");
-    say(&format!("{count} messages have the same violations; {valid} are valid"));
+    print_uncaptured(&format!("{count} messages have the same violations; {valid} are valid"));
 }

@@ -199,7 +199,7 @@ fn are_installed(tools: &[&str]) -> bool {
 }
 
 #[test]
-fn a_release_goes_on_after_429_and_after_a_stop_and_publishes_nothing_twice() {
+fn a_release_resumes_after_429_or_a_failure_and_publishes_nothing_twice() {
     if !are_installed(&["npm", "git", "curl", "python3", &python::twine().to_string_lossy()]) {
         return;
     }
@@ -294,7 +294,7 @@ fn a_release_shows_its_page_after_the_files_and_a_prerelease_is_not_the_latest()
 }
 
 #[test]
-fn a_release_that_is_limited_for_good_ends() {
+fn a_release_gives_up_under_a_permanent_rate_limit() {
     let uploader = Uploader { pause: Duration::ZERO, ..Uploader::new(false) };
     let tries = Cell::new(0);
     let ended = uploader.retry_while_limited(|| {
@@ -363,7 +363,7 @@ fn a_release_has_tags_by_which_the_go_modules_install() {
 }
 
 #[test]
-fn a_release_goes_on_after_the_tags_of_go_were_pushed_by_hand() {
+fn a_release_resumes_after_the_go_tags_were_pushed_by_hand() {
     if !are_installed(&["git"]) {
         return;
     }
@@ -397,7 +397,7 @@ fn a_release_has_a_workflow_that_actionlint_accepts_and_that_needs_no_stored_tok
 }
 
 #[test]
-fn notes_are_the_versions_own_section() {
+fn release_notes_are_the_versions_changelog_section() {
     let changelog = format!(
         "# Changelog\n\n## Unreleased\n- c\n\n## {VERSION} (2026-12-24)\n\n- b\n\n## 0.0.1\n- a\n"
     );

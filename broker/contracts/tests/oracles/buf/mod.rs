@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use verdicts::{Disagreement, documented};
 
-use crate::report::{in_target, installed, say};
+use crate::report::{in_target, installed, print_uncaptured};
 
 /// Decides which files are taken and how they are mutated.
 const SEED: u64 = 20_261_201;
@@ -46,7 +46,7 @@ fn buf_agrees_but_for_what_the_reference_explains() {
         }
     }
 
-    say(&format!(
+    print_uncaptured(&format!(
         "{} pairs at 3 levels: buf agrees {agreed} times, {} kinds of disagreement",
         pairs.len(),
         shown.len()
