@@ -238,6 +238,16 @@ fn delayed_messages_without_a_consumer_are_not_a_problem() {
 }
 
 #[test]
+fn a_remedy_prints_the_contract_command_and_keeps_its_schema_action() {
+    let broker = Broker::start(&[]);
+    run_ok(&broker, &words("publish reminders {}"));
+
+    let remedy = &problems(&broker)[0]["remedies"][1];
+    assert_eq!(remedy["command"], "qwer-q contract clients reminders");
+    assert_eq!(remedy["action"], "schema-clients");
+}
+
+#[test]
 fn a_dead_letter_queue_shows_the_problems_of_its_source() {
     let broker = Broker::start(&[]);
     run_ok(&broker, &words("publish orders {}"));

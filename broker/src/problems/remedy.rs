@@ -14,9 +14,11 @@ use qwerq_text::shell_word;
 struct Line(wire::Remedy);
 
 impl Line {
-    /// `action` is the command's words, joined by dashes.
+    /// `action` is the command's words, joined by dashes. Scripts match on it, so it keeps the
+    /// alias `schema` where the command has the manual's word, `contract`.
     fn new(action: &str, label: &str) -> Line {
-        let command = format!("qwer-q {}", action.replace('-', " "));
+        let command =
+            format!("qwer-q {}", action.replace("schema-", "contract-").replace('-', " "));
         Line(wire::Remedy {
             action: action.to_owned(),
             label: label.to_owned(),

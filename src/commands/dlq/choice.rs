@@ -36,7 +36,7 @@ pub(crate) struct ChoiceArgs {
     #[arg(long, value_name = "ID")]
     id: Option<MessageId>,
     /// Only dead letters with this reason
-    #[arg(long, value_name = "max-deliveries|rejected|invalid|expired|damaged|unmatched", value_parser = |text: &str| setting::one_of(text, REASONS))]
+    #[arg(long, value_name = "max-deliveries|rejected|invalid|expired|damaged|unmatched|parts-failed", value_parser = |text: &str| setting::one_of(text, REASONS))]
     reason: Option<String>,
     /// Only dead letters with this kind of error, as `dlq list --by-error` prints it; <*> stands
     /// for any number or id
