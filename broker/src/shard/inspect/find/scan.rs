@@ -275,7 +275,8 @@ impl Reader<'_> {
                 Stage::Delayed(after) => self.scan_delayed(&mut job, after, meter)?,
                 Stage::DelayedById(id, end) => self.scan_delayed_block(&mut job, id, end, meter)?,
                 Stage::Before(source) if source < SOURCES.len() => {
-                    let end = self.view.source(&job, SOURCES[source]).map_or(0, Queue::next_seq);
+                    let end =
+                        self.view.source_queue(&job, SOURCES[source]).map_or(0, Queue::next_seq);
                     let start = std::mem::replace(&mut job.covered[source], end);
                     job.stage = Stage::Within(source, start..end);
                     continue;
@@ -398,7 +399,7 @@ impl Reader<'_> {
         let newest = job.hits.first().filter(|_| matches!(job.purpose, Purpose::Status { .. }));
         let since = newest
             .map_or(0, |hit| self.view.clock.since(hit.published_at).saturating_sub(SLACK_MS));
-        let found = self.view.source(job, source).and_then(|queue| {
+        let found = self.view.source_queue(job, source).and_then(|queue| {
             let candidates = match (&job.purpose, job.id) {
                 (Purpose::Status { .. }, Some(id)) => {
                     self.id_cache.candidates(queue, Space::Live, seqs.clone(), since, id)
@@ -497,7 +498,7 @@ impl Reader<'_> {
 
 impl<'a> View<'a> {
     /// Returns the queue that currently holds the messages of a source, if any.
-    fn source(&self, job: &FindJob, source: Source) -> Option<&'a Queue> {
+    fn source_queue(&self, job: &FindJob, source: Source) -> Option<&'a Queue> {
         let state = self.state;
         let queue = self.state.queue(job.queue)?;
         match source {
