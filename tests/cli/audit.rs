@@ -1,5 +1,5 @@
-//! `qwer-q audit`: who has changed what, from where, and what came of it; the same over REST and on
-//! the dashboard.
+//! `qwer-q audit`: the author, address and outcome of each change, also over REST and on the
+//! dashboard.
 
 use serde_json::Value;
 
@@ -9,7 +9,7 @@ use crate::support::cli::{contains_all, stderr, stdout};
 use crate::support::http::ask;
 use crate::support::patience::until;
 
-/// What the trail has, the newest first.
+/// Returns the audit records, newest first.
 fn audit_records(broker: &Broker, args: &[&str]) -> Vec<Value> {
     let output = broker.run(&[&["audit", "--json"][..], args].concat());
     assert!(output.status.success(), "{}", stderr(&output));

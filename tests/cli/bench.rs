@@ -7,9 +7,9 @@ use crate::support::child::Finish;
 use crate::support::cli::{stderr, stdout};
 use serde_json::Value;
 
-/// Runs a bench and gives the value of each figure.
+/// Runs `bench`, and returns a function that looks up a metric by name.
 fn run_bench(args: &[&str]) -> impl Fn(&str) -> f64 + use<> {
-    // It says nothing until it has measured everything, however long that takes.
+    // `bench` prints nothing until it has finished, so this wait has no timeout.
     let output = Command::new(binary())
         .args(["bench", "--json"])
         .args(args)
@@ -30,7 +30,7 @@ fn run_bench(args: &[&str]) -> impl Fn(&str) -> f64 + use<> {
 
 #[test]
 fn the_stalls_scenario_reports_latency_during_each_operation() {
-    // The scenario before it has a broker of its own, on other ports.
+    // Each scenario starts its own broker, on different ports.
     let value = run_bench(&[
         "--scenario",
         "publish",
@@ -214,7 +214,7 @@ fn the_tls_scenario_measures_publishes_alone_and_during_handshakes() {
     ] {
         assert!(value(&format!("tls.{name}")) > 0.0, "{name}");
     }
-    // By how much it is slower may be nothing.
+    // The added latency may be zero or negative.
     assert!(value("tls.latency.p50_more_us").is_finite());
 }
 

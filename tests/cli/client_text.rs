@@ -1,5 +1,5 @@
-//! Names, reasons and errors that clients choose stay text in what the commands print. Payloads,
-//! contracts and JSON stay as they are.
+//! Commands escape control characters in names, reasons and errors that clients choose. Payloads,
+//! contracts and JSON are printed unchanged.
 
 use std::process::{Output, Stdio};
 
@@ -11,10 +11,10 @@ use crate::support::cli::{json_lines, run_ok, stderr, stdout};
 use crate::support::raw::Raw;
 use crate::support::terminal::shown;
 
-/// One character of each kind, and a row of its own.
+/// One control character of each kind, followed by a forged line.
 const TEXT: &str = "a\u{1b}[2J\u{7}\r\u{7f}\u{9b}\u{2028}\u{202e}\u{2066}\nforged";
 
-/// The command has shown [`TEXT`], and nothing of it acts.
+/// Asserts that the command printed [`TEXT`] with all control characters escaped.
 #[track_caller]
 fn assert_escaped(output: &Output) {
     let said = stdout(output) + &stderr(output);
@@ -136,7 +136,7 @@ fn a_responders_error_is_escaped_and_its_reply_is_printed_unchanged() {
         caller.finish()
     };
 
-    // A responder cannot pass its error off as the one that has several lines.
+    // A responder must not be able to inject lines by using the code of a multi-line error.
     let error = qwerq_proto::ErrorCode::SchemaIncompatible
         .with(TEXT.replace('\n', "\n  "))
         .detail(TEXT, TEXT);

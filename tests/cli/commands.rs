@@ -1,7 +1,6 @@
-//! The command line as users meet it: the real binary against a real broker, its output, exit codes
-//! and errors.
+//! Output, exit codes and errors of the real binary against a real broker.
 //!
-//! What the broker decides is tested elsewhere; here counts what a person or a script sees of it.
+//! These tests cover what a person or a script sees. The broker's rules are tested elsewhere.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -197,7 +196,8 @@ fn a_refused_line_is_explained_and_the_other_lines_are_published() {
     );
     contains_all(&said, &["`qwer-q contract get -q legacy`"]);
 
-    // The second is no R, the third is one that lacks a required field, which only the broker sees.
+    // The second line is not a `t2.R`. The third lacks a required field, which only the broker
+    // detects.
     let input = "{\"id\": \"a\"}\n{\"idd\": \"b\"}\n{\"nums\": [1]}\n{\"id\": \"d\"}\n";
     let output = with_stdin(&broker, &["publish", "-q", "legacy"], input);
     assert_eq!(
@@ -407,7 +407,7 @@ fn a_closed_pipe_is_not_an_error() {
             .stderr(Stdio::piped())
             .spawn()
             .expect("the binary starts");
-        // As `| head -1` does: one line, then nobody reads.
+        // Read one line and close the pipe, like `| head -1`.
         let mut line = String::new();
         let stdout = TimeoutReader::new(
             "the command says a line",
@@ -441,7 +441,7 @@ fn an_unusable_data_directory_is_reported_with_a_remedy() {
     let file = directory.path().join("file");
     fs::write(&file, "").expect("the directory is ours");
     let uid = rustix::process::geteuid().as_raw();
-    // Nobody makes a directory in /sys, not even root.
+    // Not even root can create a directory in /sys.
     for (data_dir, parts) in [
         (
             "/sys/qwerq".to_owned(),
@@ -478,7 +478,8 @@ fn a_data_directory_without_permissions_gets_a_recursive_chown_or_chmod_hint() {
     fs::create_dir_all(data.join("store")).expect("the directory is ours");
     rights(directory.path(), 0o755);
 
-    // Root has every right, so it takes somebody else; whoever is not root takes the rights away.
+    // Root ignores permissions, so it runs the broker as another user. Other users remove their own
+    // write permission.
     let (mut serve, remedy) = if rustix::process::geteuid().is_root() {
         let copy = directory.path().join("qwer-q");
         fs::copy(binary(), &copy).expect("copied");
@@ -565,7 +566,7 @@ fn sigterm_exits_with_0_and_loses_no_acknowledged_message() {
                 Some(ack) if ack.results[0].error.is_none() => acknowledged.insert(number),
                 _ => break,
             };
-            // The main thread listens only until it has heard enough.
+            // The main thread stops receiving after the first acknowledgements.
             let _ = first.send(number);
         }
         acknowledged
@@ -584,7 +585,8 @@ fn sigterm_exits_with_0_and_loses_no_acknowledged_message() {
     assert!(acknowledged.len() > 20);
 }
 
-/// The next PUBLISH_ACK; none when the broker refuses or is gone. It may say before that it drains.
+/// Returns the next PUBLISH_ACK, or `None` if the broker refuses or has disconnected. Skips other
+/// frames, such as the announcement of a shutdown.
 fn answer(raw: &mut Raw) -> Option<wire::PublishAck> {
     loop {
         let Frame { opcode, payload, .. } = raw.next()?;
@@ -656,8 +658,8 @@ fn each_of_two_groups_receives_every_message_once() {
         consumers.push((child, reader));
     }
 
-    // A group sees what is published after its making, and what is older only if no other group has
-    // finished it.
+    // A new group gets older messages only if no other group has settled them, so wait for both
+    // groups before publishing.
     let consumers_of = |info: &Value| -> Option<u64> {
         let groups = info["groups"].as_array()?;
         groups.iter().map(|group| group["consumers"].as_u64()).sum()

@@ -1,7 +1,7 @@
-//! `QWERQ_TEST_COMMITS` forces the way in which the broker commits, whatever the speed of its disk.
+//! `QWERQ_TEST_COMMITS` forces the broker's commit mode, regardless of the speed of its disk.
 //!
-//! A broker starts a pool of threads with its first overlapped commit and keeps it. The names of
-//! its threads therefore show the way.
+//! The first overlapped commit starts a thread pool that is never stopped, so the thread names
+//! reveal the mode.
 
 use std::fs;
 use std::process::{Command, Stdio};
@@ -13,7 +13,8 @@ use crate::support::patience::until;
 
 const VARIABLE: &str = "QWERQ_TEST_COMMITS";
 
-/// Whether a process has the pool. A single thread of that name syncs for a checkpoint.
+/// Returns whether the process has the sync thread pool. A checkpoint uses a single thread of the
+/// same name.
 fn has_overlapped(pid: u32) -> bool {
     let threads = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
     threads
@@ -25,8 +26,8 @@ fn has_overlapped(pid: u32) -> bool {
         > 1
 }
 
-/// Whether commits overlap during two seconds of publishing to a disk whose syncs take 20 ms.
-/// `bench` runs that broker in its own process.
+/// Returns whether commits overlap during two seconds of publishing to a disk whose syncs take 20
+/// ms. `bench` runs the broker inside its own process.
 fn overlaps_on_a_slow_disk(mode: &str) -> bool {
     let mut command = Command::new(binary());
     command.args([
@@ -62,7 +63,8 @@ fn the_test_variable_forces_inline_or_overlapped_commits() {
     assert!(overlaps_on_a_slow_disk(""), "without a value the broker decides");
     assert!(!overlaps_on_a_slow_disk("inline"));
 
-    // The first commits of a broker are too few to make a usual disk count as slow.
+    // So few commits never make a normal disk count as slow, so only the variable can cause an
+    // overlap.
     let broker = Broker::start_with(&[], &[(VARIABLE, "overlapped")]);
     // The first message creates the queue, and that commit never overlaps.
     for _ in 0..2 {

@@ -1,5 +1,5 @@
-//! `qwer-q demo`: a shop with a past, on a folder that it removes. The dashboard's tests look at
-//! its troubles.
+//! `qwer-q demo`: a shop with simulated history, in a temporary directory. The dashboard's tests
+//! check its problems.
 
 use std::io::{BufRead, BufReader};
 use std::net::TcpListener;

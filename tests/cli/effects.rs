@@ -1,4 +1,4 @@
-//! A change of a group or of options says what it does to the messages that are stored.
+//! Commands that change a group or an option report the effect on stored messages.
 
 use qwerq_proto::{Opcode, wire};
 use serde_json::{Value, json};
@@ -8,7 +8,7 @@ use crate::support::cli::{contains_all, json_lines, run_ok};
 use crate::support::patience::until;
 use crate::support::raw::Raw;
 
-/// Ten messages. `billing` has settled 0 and 2, and `mail` waits for the last four.
+/// Publishes ten messages. `billing` has settled 0 and 2, and `mail` starts at the last four.
 fn with_backlog(broker: &Broker) -> Raw {
     let mut raw = Raw::hello(broker.address);
     raw.publish_payloads("orders", &[&b"x"[..]; 10]);
@@ -44,7 +44,7 @@ fn count(name: &str, count: &str) -> Value {
 fn a_deletion_of_a_group_counts_its_messages_and_a_dry_run_changes_nothing() {
     let broker = Broker::start(&[]);
     let mut raw = with_backlog(&broker);
-    // The wait grows by itself.
+    // Ignore the wait time, which grows between calls.
     let mut info = || wire::QueueInfo { oldest_wait_ms: None, ..raw.info("orders") };
     let before = info();
     assert_eq!(

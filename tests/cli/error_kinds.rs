@@ -11,7 +11,7 @@ use crate::support::child::Finish;
 use crate::support::cli::{contains_all, fails, json_lines, run_ok, stdout, words};
 use crate::support::raw::Raw;
 
-/// Gives `orders` a dead letter of the group `billing` for each error.
+/// Creates one dead letter of the group `billing` in `orders` for each error.
 fn reject(broker: &Broker, errors: &[String]) {
     let mut raw = Raw::hello(broker.address);
     raw.publish_payloads("orders", &vec![b"x".as_slice(); errors.len()]);

@@ -1,5 +1,4 @@
-//! Text in the forms in which people save it: with a byte order mark, in UTF-16, with the line ends
-//! of Windows. It means what the clean text means.
+//! Text with a byte order mark, in UTF-16 or with Windows line endings is read like plain UTF-8.
 
 use std::fs;
 use std::io::Write;
@@ -10,7 +9,7 @@ use crate::support::child::Finish;
 use crate::support::cli::{contains_all, data, fails, json_lines, run_ok, stderr};
 use serde_json::json;
 
-/// What Notepad, Excel and PowerShell make of a text.
+/// Returns the text as Notepad, Excel and PowerShell would save it.
 fn forms(text: &str) -> Vec<Vec<u8>> {
     let windows = text.replace('\n', "\r\n");
     let utf16 = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>();
@@ -32,7 +31,7 @@ fn with_bytes(broker: &Broker, args: &[&str], input: &[u8]) -> Output {
         .stderr(Stdio::piped())
         .spawn()
         .expect("the binary starts");
-    // A command that refuses to read more has said why.
+    // The command may stop reading early. The caller checks its error.
     let _ = child.stdin.take().expect("stdin is piped").write_all(input);
     child.finish()
 }
@@ -114,7 +113,7 @@ fn settings_and_token_files_are_read_in_every_encoding() {
             &write("token", &token),
         ]);
         run_ok(&broker, &["queue", "create", "q", "--auth-token", "s3cret"]);
-        // As `$(cat token)` gives it.
+        // The value that `$(cat token)` would produce.
         let variable = String::from_utf8(token).unwrap_or_else(|_| "s3cret".to_owned());
         let mut info = broker.command(&["queue", "info", "q"]);
         if !variable.contains('\0') {

@@ -43,7 +43,7 @@ fn json(broker: &Broker, line: &str) -> Vec<Value> {
     json_lines(broker, &words(&format!("{line} --json")))
 }
 
-/// These fields of each object.
+/// Returns the values of the named fields for each object.
 fn fields(objects: &[Value], names: &[&str]) -> Value {
     objects
         .iter()

@@ -1,41 +1,41 @@
-//! The command line as people and scripts use it: output, exit codes, errors. What the broker
-//! decides is tested in the other areas.
+//! The command line as people and scripts use it: output, exit codes and errors. The broker's rules
+//! are tested in the other areas.
 
-// Who has changed what.
+// The audit trail.
 mod audit;
 // `bench` starts brokers of its own.
 mod bench;
-// Names, reasons and errors from clients stay text.
+// Escaping of names, reasons and errors from clients.
 mod client_text;
-// What holds for every command, and `serve` as a command.
+// Behaviour common to all commands, and `serve`.
 mod commands;
-// The variable by which tests choose how the broker commits.
+// The variable with which tests force the broker's commit mode.
 mod commit_modes;
-// Pauses, and the own options of groups.
+// Pauses and per-group options.
 mod controls;
 // `demo`: its shop, its ports and its folder.
 mod demo;
-// What commands say about the messages that a change concerns.
+// How commands report their effect on stored messages.
 mod effects;
 // Dead letters by their error, and redrives at a rate.
 mod error_kinds;
-// Text, addresses and variables in the forms in which people have them.
+// Text encodings, malformed addresses and environment variables.
 mod forms;
 // `message`: looking at single messages, and retrying, rejecting or dropping one.
 mod interventions;
 // The objects that `--json` and REST have in common.
 mod json_objects;
-// `lane`: the list, exceptions and pauses.
+// `lane`: listing, overrides and pauses.
 mod lanes;
 // The options of `publish` and `consume`.
 mod messages;
-// Dumps and loads, and what an operator does to delayed messages.
+// Dumps and loads, and listing and cancelling delayed messages.
 mod moving;
-// What an operator does to queues, groups and dead letters.
+// Managing queues, groups and dead letters.
 mod operator;
-// Commands that go on for long, when their broker goes away.
+// Long-running commands during a broker outage.
 mod outages;
-// Sets of parts: their flags, their rights, and their way through a dump.
+// Fan-in: flags, permissions and dumps.
 mod parts;
 // A purge of one lane, or by a filter.
 mod purges;
@@ -43,7 +43,7 @@ mod purges;
 mod outbox;
 // The commands of the outbox without a database.
 mod outbox_usage;
-// Who reads what `consume` prints.
+// `consume` with pipe readers that are slow, late or exit early.
 mod readers;
 // Erasing some records.
 mod record_purges;
@@ -59,7 +59,7 @@ mod status;
 mod states;
 // Tables that fit the terminal.
 mod terminal;
-// Tokens with rights.
+// Tokens and their permissions.
 mod tokens;
 
 use qwerq_test_support as support;

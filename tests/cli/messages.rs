@@ -1,5 +1,4 @@
-//! What a person says about messages: the options of `publish`, and what `consume` makes of each
-//! message.
+//! The options of `publish`, and how `consume` settles each message.
 
 use std::process::Stdio;
 
@@ -124,7 +123,8 @@ fn atomic_lines_are_stored_all_or_none() {
         &["schema", "register", "-q", "legacy", "-p", &data("legacy.proto"), "-m", "t2.R"],
     );
 
-    // The second is no R; the third of the next lacks a required field, which only the broker sees.
+    // In the first input, line 2 is not a `t2.R`. In the second, line 4 lacks a required field,
+    // which only the broker detects.
     for (lines, parts) in [
         (
             "{\"id\": \"a\"}\n{\"idd\": \"b\"}\n",
@@ -203,7 +203,7 @@ fn a_nack_uses_its_delay_flag_or_else_the_queues_backoff() {
 fn from_decides_where_a_new_group_begins_and_is_ignored_for_one_that_exists() {
     let broker = Broker::start(&[]);
     assert_eq!(with_stdin(&broker, &["publish", "-q", "q"], "a\nb\nc\n").status.code(), Some(0));
-    // Without it the messages go when the first group is done.
+    // Without this group, the messages would be deleted once the first group has settled them.
     run_ok(&broker, &["group", "create", "keeper", "-q", "q"]);
     let from = |group: &'static str, from: &'static str, n: &'static str| {
         ["consume", "-q", "q", "-g", group, "--from", from, "-n", n]
@@ -331,7 +331,7 @@ fn a_tail_prints_new_messages_without_a_group_or_lease() {
             .spawn()
             .expect("the binary starts");
 
-        // It may not follow yet when the first ones are published.
+        // Keep publishing, because the tail may not have subscribed yet.
         until("the tail has shown one and ended", || {
             let has_ended = tail.try_wait().expect("it is ours").is_some();
             if !has_ended {

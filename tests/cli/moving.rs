@@ -33,7 +33,7 @@ fn expect_exit(output: &Output, exit: i32) -> String {
     said
 }
 
-/// The messages of a dump, without the time of their publish.
+/// Returns the messages of a dump, without their publish times.
 fn messages(dump: &str) -> Vec<Value> {
     let lines = dump.lines().map(|line| serde_json::from_str::<Value>(line).expect("JSON"));
     lines
@@ -146,8 +146,8 @@ fn a_refused_load_stops_and_can_be_resumed_without_duplicates() {
         );
     }
 
-    // A load takes only half of the idempotency keys, and does not guess what an earlier load did
-    // beyond them.
+    // A load uses at most half of the queue's idempotency keys. It does not guess what an earlier
+    // load stored beyond those.
     run(&broker, "queue create small --dedup-max-keys 10");
     contains_all(&expect_exit(&load(&broker, "small", &dump), 0), &["loaded 2100 messages"]);
     contains_all(

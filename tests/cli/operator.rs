@@ -1,8 +1,7 @@
-//! What an operator does to queues, consumer groups and dead letters: the real binary against a
-//! real broker.
+//! Managing queues, consumer groups and dead letters, with the real binary against a real broker.
 //!
-//! The rules are the broker's and tested with it; here counts that every command reaches them and
-//! says what happened.
+//! The broker's rules have their own tests. These check that each command reaches them and reports
+//! the result.
 
 use crate::support::broker::Broker;
 use crate::support::child::Finish;
@@ -31,7 +30,7 @@ fn texts(messages: &[Value]) -> Vec<String> {
     messages.iter().map(|message| String::from_utf8(payload(message)).expect("text")).collect()
 }
 
-/// An option as its flag is given first, as it is changed to, and the fact that `queue info` shows.
+/// A queue option: its flag, its initial and updated values, and its name in `queue info`.
 struct Case {
     flag: &'static str,
     first: &'static str,
@@ -71,7 +70,7 @@ const OPTIONS: &[Case] = &[
     case("max-unsettled", "1000", "2000", "max_unsettled"),
 ];
 
-/// The facts of `queue info`, as a person reads them.
+/// Returns the names and values that `queue info` prints as text.
 fn shown(broker: &Broker, queue: &str) -> Vec<(String, String)> {
     let text = run_ok(broker, &["queue", "info", queue]);
     text.lines()
@@ -109,7 +108,7 @@ fn every_option_is_set_shown_changed_and_kept() {
     assert_eq!(run(&broker, "create", &flags), "queue jobs is ready\n");
     assert_shown(&broker, "jobs", OPTIONS.iter().map(|option| (option.fact, option.first)));
 
-    // What is not named stays.
+    // An update leaves the other options unchanged.
     for Case { flag, changed, fact, .. } in OPTIONS {
         assert_eq!(
             run(&broker, "update", &[format!("--{flag}"), (*changed).to_owned()]),
@@ -400,7 +399,7 @@ fn dlq_list_shows_failure_details_and_filters_by_them() {
         &["REASON", "ATTEMPTS", "FAILED AT", id, "billing", "no such customer", "out of stock"],
     );
 
-    // By their source queue's contract, whichever way they are read.
+    // Every command decodes dead letters with the contract of their source queue.
     let shown = json_lines(&broker, &["dlq", "peek", "-q", "orders", "-n", "1"]).remove(0);
     assert_eq!((&shown["body"], &shown["queue"]), (&json!({"id": "o-1"}), &json!("orders.dlq")));
     assert_eq!(shown["headers"]["qwerq-reason"], "rejected");
@@ -539,11 +538,11 @@ fn the_queue_list_is_paged_and_filtered_by_mode_and_name() {
         with_setup: false,
     };
     for (list, names, next) in [
-        // What clients from before there were parts ask for.
+        // The request of a client that predates paging.
         (wire::QueueList::default(), "a b log orders.eu", ""),
         (part("", 2, "", ""), "a b", "b"),
         (part("b", 2, "", ""), "log orders.eu", ""),
-        // Behind a name, whether there is such a queue or not.
+        // `after` need not name an existing queue.
         (part("c", 1, "", ""), "log", "log"),
         (part("", 0, "queue", ""), "a b orders.eu", ""),
         (part("", 1, "stream", ""), "log", ""),

@@ -1,5 +1,4 @@
-//! What commands that go on for long do when their broker goes away under them: come back, or end
-//! and say so.
+//! When their broker goes away, long-running commands either reconnect or exit with an error.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -55,15 +54,15 @@ impl Publisher {
         assert!(line.contains("\"id\""), "{line:?} is a receipt");
     }
 
-    /// Its pipe goes on for as long as it reads; its exit code and what it said aside.
+    /// Keeps writing lines until the publisher exits. Returns its exit code and stderr.
     fn feed_until_exit(mut self) -> (Option<i32>, String) {
         std::thread::spawn(move || while self.stdin.write_all(b"one more\n").is_ok() {});
-        // Nobody must wait for room in a pipe that is not read.
+        // Drain stdout, so that the publisher does not block on a full pipe.
         std::thread::spawn(move || std::io::copy(&mut self.stdout, &mut std::io::sink()));
         wait_for_exit(self.child)
     }
 
-    /// The pipe is closed.
+    /// Closes stdin and waits. Returns the exit code and stderr.
     fn close_and_wait(self) -> (Option<i32>, String) {
         drop(self.stdin);
         wait_for_exit(self.child)
@@ -75,10 +74,10 @@ fn wait_for_exit(mut child: Child) -> (Option<i32>, String) {
     (output.status.code(), stderr(&output))
 }
 
-/// An address behind which the broker is, until its connections are cut.
+/// A TCP proxy to the broker, whose connections the test can cut.
 struct Proxy {
     address: SocketAddr,
-    /// Both ends of each connection, as they are made.
+    /// Receives both sockets of each new connection.
     made: Receiver<[TcpStream; 2]>,
 }
 
@@ -157,7 +156,8 @@ fn a_publisher_reconnects_and_publishes_later_lines() {
         publisher.write_line(line);
         publisher.receipt();
         cut(connection);
-        // What is written before the loss is noticed may be lost with it.
+        // Wait for the reconnect. A line written before the publisher notices the disconnect may be
+        // lost.
         connection = proxy.next();
     }
     publisher.write_line("third\n");
@@ -166,7 +166,7 @@ fn a_publisher_reconnects_and_publishes_later_lines() {
     assert_eq!(json_lines(&broker, &["peek", "-q", "q"]).len(), 3);
 }
 
-/// A consumer that has shown a message, and whose broker hangs from then on.
+/// Returns a frozen broker, and a consumer that has printed one of its messages.
 fn consumer_of_a_broker_that_hangs() -> (Broker, Child) {
     let broker = Broker::start(&[]);
     let mut consumer = broker
@@ -194,7 +194,7 @@ fn a_consumer_ends_soon_after_ctrl_c_although_its_broker_hangs() {
     let (_broker, consumer) = consumer_of_a_broker_that_hangs();
     interrupt(&consumer);
     let (exit, said) = wait_for_exit(consumer);
-    // Without that it would end when it has heard nothing for two heartbeats, and say so.
+    // Without the interrupt, it would exit after two missed heartbeats, with a different error.
     assert!(
         exit == Some(1)
             && said.contains(
@@ -208,14 +208,14 @@ fn a_consumer_ends_soon_after_ctrl_c_although_its_broker_hangs() {
 fn a_second_ctrl_c_ends_a_consumer_at_once() {
     let (_broker, consumer) = consumer_of_a_broker_that_hangs();
     interrupt(&consumer);
-    // Two signals of a kind that come together are one.
+    // Two pending signals of the same kind are merged into one.
     until("the first one was taken", || !is_pending(&consumer));
     interrupt(&consumer);
     let (exit, said) = wait_for_exit(consumer);
     assert!(exit == Some(1) && said.contains("interrupted"), "{exit:?}: {said}");
 }
 
-/// Whether a signal waits for the process.
+/// Returns whether the process has a pending signal.
 fn is_pending(child: &Child) -> bool {
     let status =
         std::fs::read_to_string(format!("/proc/{}/status", child.id())).unwrap_or_default();

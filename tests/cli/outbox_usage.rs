@@ -1,4 +1,5 @@
-//! What `qwer-q outbox` says before it reaches a database. The tests with one are in `outbox/`.
+//! The output of `qwer-q outbox` before it connects to a database. The tests with a database are in
+//! `outbox/`.
 
 use crate::support::child::Finish;
 use crate::support::cli::{stderr, stdout};

@@ -1,5 +1,5 @@
-//! The flags for sets of parts, unique keys and latest times: what they print, which rights they
-//! need, and what a dump keeps of them.
+//! The flags for fan-in, unique keys and maximum delays: their output, their permissions, and how a
+//! dump preserves them.
 
 use crate::support::broker::Broker;
 use crate::support::cli::{contains_all, fails, json_lines, run_ok, stderr, with_stdin};
@@ -12,7 +12,7 @@ fn run(broker: &Broker, line: &str) -> String {
     run_ok(broker, &words(line))
 }
 
-/// Runs a command that must succeed with this input. Gives what it says aside.
+/// Runs a command with `input` on stdin, asserts that it succeeds, and returns its stderr.
 fn feed(broker: &Broker, line: &str, input: &str) -> String {
     let output = with_stdin(broker, &words(line), input);
     assert!(output.status.success(), "{line}: {}", stderr(&output));
@@ -147,7 +147,7 @@ fn a_due_message_of_a_dump_does_not_replace_the_message_that_waits_under_its_del
     run(&old, "queue create reminders --dead-letter-queue jobs");
     run(&old, "publish jobs report --delay 1d --delay-key may --parts 1");
     run(&old, "publish jobs page --part-of jobs/may --part 0");
-    // The dead letter keeps its delay key, and stands behind the part. The dump has the waiting
+    // The dead letter keeps its delay key and is stored after the part. The dump lists the waiting
     // message before both.
     run(&old, "publish reminders pay --delay 1ms --delay-key may");
     run(&old, "consume reminders -n 1 --reject broken");

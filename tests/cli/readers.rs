@@ -1,5 +1,5 @@
-//! Who reads what `consume` prints may leave, come late or read slowly. A message counts as
-//! consumed once its line was read.
+//! The reader of `consume`'s output may exit early, start late or read slowly. A message counts as
+//! consumed once its line has been read.
 
 use std::io::{BufRead, BufReader, Read};
 use std::process::{Child, Output, Stdio};
@@ -16,10 +16,10 @@ use serde_json::Value;
 
 const MESSAGES: u64 = 100;
 
-/// So many lines are printed one by one.
+/// The number of lines that `consume` prints one at a time.
 const SINGLE_LINES: usize = 1_000;
 
-/// After so long a reader is taken for a late one.
+/// A reader that takes longer than this for a line counts as late.
 const READER_TIMEOUT: Duration = Duration::from_secs(1);
 
 fn broker() -> Broker {
@@ -30,18 +30,18 @@ fn broker() -> Broker {
     broker
 }
 
-/// Publishes so many messages of that size.
+/// Publishes `messages` messages of `bytes` bytes each.
 fn publish(broker: &Broker, messages: usize, bytes: usize) {
     let line = format!("{}\n", "x".repeat(bytes));
     assert!(with_stdin(broker, &["publish", "jobs"], &line.repeat(messages)).status.success());
 }
 
-/// How many messages can be read in what a consumer has printed.
+/// Counts the complete JSON lines in a consumer's output.
 fn readable(text: &str) -> u64 {
     text.lines().filter(|line| serde_json::from_str::<Value>(line).is_ok()).count() as u64
 }
 
-/// What is left, and how much of it is leased.
+/// Returns the queue's backlog, and how many of those messages are leased.
 fn depth_and_in_flight(broker: &Broker) -> (u64, u64) {
     let queue = json_lines(broker, &["queue", "info", "jobs", "--json"]).remove(0);
     let number = |name: &str| queue[name].as_u64().expect("a number");
@@ -53,9 +53,11 @@ fn consumer(broker: &Broker, args: &[&str]) -> Child {
     command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the binary starts")
 }
 
-/// Starts a consumer, reads so many lines and leaves, as `head` does. Gives the consumer's end and
-/// how many lines were taken out of the pipe: no more than were wanted, unless this machine kept
-/// the reader from a line for so long that the consumer took it for a late one.
+/// Starts a consumer, reads `lines` lines and closes the pipe, like `head`. Returns the consumer's
+/// output and the number of lines read.
+///
+/// That number can exceed `lines` if the machine delayed the reader for so long that the consumer
+/// treated it as late.
 fn head(broker: &Broker, args: &[&str], lines: usize) -> (Output, u64) {
     let mut last = Instant::now();
     let mut consumer = consumer(broker, args);
@@ -136,7 +138,7 @@ fn consume_leave_releases_messages_that_head_does_not_read() {
     assert_eq!(depth_and_in_flight(&broker), (MESSAGES, taken));
 }
 
-/// A consumer whose reader has read nothing for so long that many lines lie in the pipe.
+/// Starts a consumer, and waits until many unread lines have built up in its pipe.
 fn consumer_with_unread_output(broker: &Broker, args: &[&str]) -> Child {
     let consumer = consumer(broker, args);
     let stdout = consumer.stdout.as_ref().expect("stdout is piped");
@@ -153,12 +155,13 @@ fn unread_lines_are_released_when_consumer_and_reader_are_both_interrupted() {
         let mut consumer = consumer_with_unread_output(&broker, &[]);
         let interrupted = Instant::now();
         signal(&consumer, Signal::INT);
-        // A reader needs a moment to end.
+        // A real reader takes a moment to exit.
         std::thread::sleep(Duration::from_millis(50));
         drop(consumer.stdout.take());
         let is_together = interrupted.elapsed() < Duration::from_millis(200);
         assert_eq!(consumer.finish().status.code(), Some(0));
-        // A reader that ends later may have read everything, for all that the consumer knows.
+        // If the reader exits later, the consumer must assume that it has read everything. Try
+        // again in that case.
         if is_together {
             return assert_eq!(depth_and_in_flight(&broker), (MESSAGES, 0));
         }
@@ -171,7 +174,7 @@ fn a_consumer_with_a_slow_reader_takes_no_more_than_its_count() {
     assert!(with_stdin(&broker, &["publish", "jobs"], &"x\n".repeat(2_000)).status.success());
     let mut consumer = consumer_with_unread_output(&broker, &["-n", "500"]);
     let mut stdout = consumer.stdout.take().expect("stdout is piped");
-    // The pipe has no room for all, so that the last ones come when the reader takes the others.
+    // The pipe cannot hold all lines, so the last ones are printed only once the reader starts.
     until("the pipe is nearly full", || ioctl_fionread(&stdout).expect("it is a pipe") > 50_000);
     let mut text = String::new();
     stdout.read_to_string(&mut text).expect("text");
@@ -213,7 +216,7 @@ fn a_reader_that_starts_after_the_consumer_exits_gets_long_lines_whole() {
 fn an_interrupted_consumer_prints_its_received_messages_for_a_late_reader() {
     let broker = Broker::start(&[]);
     let mut consumer = consumer(&broker, &[]);
-    // Scripts start a consumer, publish, end it, and then look at what it has said.
+    // Scripts often start a consumer, publish, stop it, and only then read its output.
     for number in 1..=3 {
         run_ok(&broker, &["publish", "jobs", "x"]);
         until("the message is with the consumer", || depth_and_in_flight(&broker).1 == number);
@@ -229,7 +232,7 @@ fn an_interrupted_consumer_prints_its_received_messages_for_a_late_reader() {
 
 #[test]
 fn nothing_is_printed_after_a_line_truncated_by_an_interrupt() {
-    // A line of this takes more than a pipe has room for.
+    // The line of such a message is larger than the pipe's buffer.
     const BYTES: usize = 40_000;
     let broker = Broker::start(&[]);
     publish(&broker, 1, BYTES);
@@ -240,8 +243,8 @@ fn nothing_is_printed_after_a_line_truncated_by_an_interrupt() {
     until("the second message is with the consumer", || depth_and_in_flight(&broker).1 == 2);
     signal(&consumer, Signal::TERM);
 
-    // This reader comes when the consumer has given up the line and may still print. What must
-    // hold, holds for one that comes earlier or later too.
+    // Start reading after the consumer has abandoned the line, while it could still print. The
+    // assertions also hold for an earlier or later reader.
     std::thread::sleep(Duration::from_millis(750));
     let mut text = String::new();
     stdout.read_to_string(&mut text).expect("text");

@@ -33,7 +33,7 @@ fn with_records(orders: &[wire::PublishItem]) -> (Broker, Raw) {
 
 #[test]
 fn a_filter_erases_the_records_of_one_customer_for_good_and_leaves_waiting_messages() {
-    // More than one step reads.
+    // Enough records that the purge takes several steps.
     let orders: Vec<_> =
         (0..1_100).map(|number| order(["chen", "diaz"][number % 2], "", 0)).collect();
     let (mut broker, _) = with_records(&orders);

@@ -20,7 +20,7 @@ fn json(broker: &Broker, line: &str) -> Vec<Value> {
     json_lines(broker, &words(&format!("{line} --json")))
 }
 
-/// The values at a JSON pointer.
+/// Returns the value at a JSON pointer in each object.
 fn each(objects: &[Value], pointer: &str) -> Value {
     objects.iter().map(|object| object.pointer(pointer).cloned().unwrap_or_default()).collect()
 }

@@ -114,7 +114,7 @@ fn a_tail_gets_only_matches_and_the_others_cost_no_credit() {
         broker.command(&["consume", "orders", "--tail", "-n", "3", "--where", DIVIDING]);
     let mut tail =
         command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the binary starts");
-    // It may not follow yet when the first ones are published.
+    // Keep publishing, because the tail may not have subscribed yet.
     until("the tail has shown three and ended", || {
         publish(&mut raw, "orders", 2..5);
         tail.try_wait().expect("it is ours").is_some()

@@ -1,6 +1,5 @@
-//! Known secrets go into each place that takes one, and into the places beside it where people put
-//! one by mistake. Then the test searches the logs, the audit trail, the data directories and all
-//! output for them.
+//! Passes known secrets to every input that takes one, and to the inputs where people put one by
+//! mistake. Then searches the logs, the audit trail, the data directories and all output for them.
 
 use std::fs::{self, File};
 use std::io::{Read, Write};
@@ -24,7 +23,7 @@ const ADMIN: &str = "Adm1nZm9vYmFy/YmF6MDEy+MzQ1Njc4OQ";
 /// A password in an address, and a token that no broker knows.
 const OTHER: &str = "0therUGFzc3dvcmQ5ODc2NTQzMjEw";
 
-/// A folder for brokers and their logs, and all that was said.
+/// A directory for brokers and their logs, and all output collected so far.
 struct Fixture {
     folder: TempDir,
     said: Vec<(String, String)>,
@@ -32,7 +31,7 @@ struct Fixture {
 }
 
 impl Fixture {
-    /// The binary with these words. A word such as `NAME=value` is a variable.
+    /// Builds a `qwer-q` command. A word such as `NAME=value` sets an environment variable.
     fn command(&self, words: &[&str]) -> Command {
         let mut command = Command::new(binary());
         command.current_dir(self.folder.path()).env_remove("QWERQ_AUTH_TOKEN");
@@ -48,7 +47,8 @@ impl Fixture {
         command
     }
 
-    /// Runs a command that must end so, and say `part`.
+    /// Runs a command, asserts whether it succeeds and that it prints `part`, and collects its
+    /// output.
     #[track_caller]
     fn run(&mut self, words: &[&str], succeeds: bool, part: &str) {
         let output = self.command(words).finish();
@@ -60,8 +60,8 @@ impl Fixture {
         self.said.push((format!("{words:?}"), said));
     }
 
-    /// Starts a broker that logs all that it can. The addresses of its ready line: protocol, HTTP,
-    /// and that for nodes.
+    /// Starts a broker with trace logging. Returns the addresses in its ready line: protocol, HTTP
+    /// and cluster.
     fn serve(&mut self, name: &str, words: &[&str]) -> Vec<SocketAddr> {
         let log = File::create(self.folder.path().join(format!("{name}.log"))).expect("a file");
         let mut command = self.command(
@@ -85,7 +85,7 @@ impl Fixture {
         log()
     }
 
-    /// Stops the brokers, and takes their logs and data directories as said.
+    /// Stops the brokers, and adds their logs and data directories to the collected output.
     fn stop(&mut self) {
         for mut broker in self.brokers.drain(..) {
             signal(&broker, Signal::TERM);
@@ -129,7 +129,7 @@ fn collector() -> SocketAddr {
     address
 }
 
-/// Starts that are refused.
+/// Starts brokers with invalid settings.
 fn wrong_settings(fixture: &mut Fixture, files: &Certificates, key: &str) {
     let certificate = files.text("broker.test.pem");
     let file = files.text("given");
@@ -195,7 +195,7 @@ fn wrong_settings(fixture: &mut Fixture, files: &Certificates, key: &str) {
     }
 }
 
-/// Commands that reach no broker.
+/// Runs commands that fail before they reach a broker.
 fn wrong_commands(fixture: &mut Fixture) {
     for address in [
         format!("qwerqs://me:{OTHER}@localhost"),
@@ -243,7 +243,7 @@ fn wrong_commands(fixture: &mut Fixture) {
     fixture.said.push(("the Rust client".to_owned(), format!("{debug} {error} {error:?}")));
 }
 
-/// Requests to a running broker. Gives the secrets that it has made.
+/// Sends requests to a running broker. Returns the secrets of the tokens that it creates.
 fn wrong_requests(fixture: &mut Fixture, files: &Certificates, key: &str) -> Vec<String> {
     fs::write(files.path("token"), format!("{ADMIN}\n")).expect("written");
     let token = files.text("token");
@@ -309,7 +309,7 @@ fn wrong_requests(fixture: &mut Fixture, files: &Certificates, key: &str) -> Vec
     run(&["audit", "--json"], true, "token-not-found");
     fixture.until_logged("alone", "/v1/traces?[hidden]");
 
-    // The answer goes to whoever has sent the token, and may quote it. The audit trail must not.
+    // The response may quote the token, because it goes to its sender. The audit trail must not.
     let as_queue = format!("/api/v1/queues/{}", ADMIN.replace('/', "%2F"));
     assert_eq!(
         ask(ports[1], "DELETE", &as_queue, &[("authorization", &*format!("Bearer {ADMIN}"))], b"")
@@ -395,7 +395,7 @@ fn no_secret_reaches_a_log_the_audit_trail_a_data_directory_or_any_output() {
     for secret in
         [ADMIN, OTHER].into_iter().chain(made.iter().map(String::as_str)).chain(lines_of_key)
     {
-        // A part is too much already, and so are its bytes as `Debug` prints them.
+        // Even part of a secret is a leak, also as the byte list that `Debug` prints.
         let part = &secret[secret.len() - 16..];
         let numbers = format!("{:?}", part.as_bytes());
         for (place, said) in &fixture.said {

@@ -18,7 +18,7 @@ use crate::support::patience::{TimeoutReader, until};
 use crate::support::raw::Raw;
 use crate::support::signal::signal;
 
-/// It would run a command in a shell, act on a terminal, and add a line.
+/// Text that, unescaped, would run a shell command, control a terminal and add a line.
 const HOSTILE: &str = "it's $(exit 7) `exit 7`; \"\u{1b}[2J\nnext: forged";
 
 fn problems(broker: &Broker) -> Vec<Value> {
@@ -37,8 +37,8 @@ fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_else(|| panic!("{value} is no text"))
 }
 
-/// Runs a command line in a shell, which must succeed. Only the line says where the broker is,
-/// unless there is a `broker`.
+/// Runs a command line in a shell, and asserts that it succeeds. Without `broker`, the line itself
+/// must name the broker.
 #[track_caller]
 fn run_in_shell(broker: Option<&Broker>, line: &str) {
     let mut shell = Command::new("/bin/sh");
@@ -524,7 +524,7 @@ fn healthy_traffic_with_bursts_and_a_rolling_restart_shows_no_problem() {
 
         let status = broker.run(&["status", "--check"]);
         assert!(status.status.success(), "round {round}: {}", stdout(&status));
-        // It sets the pace of the traffic.
+        // Paces the traffic.
         std::thread::sleep((length / 30).min(Duration::from_secs(2)));
     }
     workers.into_iter().flatten().for_each(stop);

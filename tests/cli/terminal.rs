@@ -1,4 +1,4 @@
-//! What the commands show on a terminal: tables that fit it. What goes elsewhere is whole.
+//! Tables are narrowed to fit a terminal. Piped output is complete.
 
 use crate::support::broker::Broker;
 use crate::support::cli::{contains_all, run_ok, stdout, with_stdin};

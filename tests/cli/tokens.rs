@@ -1,5 +1,5 @@
-//! `qwer-q token`: an admin lets services in, each to what it needs, on a broker that was open
-//! before.
+//! `qwer-q token`: an admin enables authentication on an open broker, and grants each service the
+//! permissions that it needs.
 
 use crate::support::broker::{Broker, binary};
 use crate::support::child::Finish;
@@ -9,7 +9,7 @@ use crate::support::patience::until;
 use crate::support::raw::Raw;
 use serde_json::Value;
 
-/// Runs a command with a token; its exit code, and what it says on stdout and stderr.
+/// Runs a command with a token. Returns its exit code, stdout and stderr.
 fn run(broker: &Broker, secret: &str, args: &[&str]) -> (i32, String, String) {
     let output = broker.command(args).env("QWERQ_AUTH_TOKEN", secret).finish();
     (output.status.code().expect("it ends by itself"), stdout(&output), stderr(&output))
@@ -43,7 +43,7 @@ fn the_first_token_enables_authentication_and_later_ones_limit_each_service() {
         &["the first token", "must be an admin token"],
     );
 
-    // It asks, and there is no terminal to ask on.
+    // The command needs confirmation, and there is no terminal.
     contains_all(
         &fails(&broker, 2, &["token", "create", "ops", "--admin"]),
         &["refuse all clients without a token", "--yes"],

@@ -1,8 +1,8 @@
-//! Apps of the Rust client against the real broker: what becomes of messages and calls that
-//! handlers under `#[qwerq::consumer]` and `#[qwerq::service]` work on.
+//! Apps of the Rust client against the real broker: the outcome of messages and calls handled under
+//! `#[qwerq::consumer]` and `#[qwerq::service]`.
 //!
-//! What reaches the wire is tested in the crate against a scripted broker; here counts what the
-//! broker makes of it.
+//! The crate's own tests check the frames against a scripted broker. These check their effect on a
+//! real one.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -18,7 +18,7 @@ use qwerq::{
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::task::JoinHandle;
 
-/// As much of an order as the handlers here read.
+/// The fields of an order that these handlers read.
 #[derive(Clone, PartialEq)]
 #[qwerq::queue("orders.created", subset, schema = "sdk-templates/rust/runtime/tests/contracts")]
 struct Order {
@@ -38,7 +38,7 @@ struct Quote {
     cents: i64,
 }
 
-/// What handlers tell the test, and what they wait for.
+/// Lets handlers report events to the test, and wait for its permits.
 #[derive(Clone)]
 struct Probe {
     seen: mpsc::UnboundedSender<String>,
@@ -200,7 +200,7 @@ async fn each_handler_outcome_acks_retries_or_dead_letters_its_message() {
         ];
         assert_eq!(next_events(&mut seen, 8).await, expected);
 
-        // Closing has the settlements confirmed.
+        // Stopping waits until the broker has confirmed the settlements.
         app.stop().await;
         let expected = [
             ("max-deliveries", "ParseIntError: invalid digit found in string"),
@@ -229,8 +229,8 @@ async fn a_stopping_app_releases_unstarted_messages_without_using_an_attempt() {
         assert_eq!(next_events(&mut seen, 2).await, ["a #1", "b #1"]);
 
         app.stop.send(()).expect("the app runs");
-        // Only what runs is held still: the rest has come back, while two handlers have not
-        // finished.
+        // The three unstarted messages are released while the two running handlers keep their
+        // leases.
         let options = || FetchOptions {
             group: "slow".to_owned(),
             max: 9,
@@ -321,7 +321,7 @@ async fn an_undecodable_message_is_dead_lettered_with_the_reason() {
     awaited("the next answer comes", async {
         let broker = Broker::start(&[]);
         let client = connect(&broker).await;
-        // Before there is a contract the broker takes everything.
+        // A queue without a contract accepts any payload.
         client
             .publish("orders.created", Message::new(&b"\x0a\xff"[..]))
             .await

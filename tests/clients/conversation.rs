@@ -1,11 +1,13 @@
-//! Every language talks to every language: programs in Rust, TypeScript, Go and Python, each on
-//! code that `gen` made, hold one conversation through one broker.
+//! Programs in Rust, TypeScript, Go and Python, each on generated code, exchange messages through
+//! one broker.
 //!
-//! Each publishes all cases, each reads what each has published and publishes it again, each
-//! answers and each calls. Each uses lanes, priorities and delay keys. The programs compare what
-//! they decode with what they build by hand; this file compares every payload, with a decoder that
-//! is none of theirs, with `conversation/cases.json`. Rust runs in this process, on committed code
-//! (`gen/committed.rs` holds it to the contracts); the others are built here.
+//! Each program publishes all cases, consumes and republishes those of every language, serves calls
+//! and makes calls. Each uses lanes, priorities and delay keys. The programs compare what they
+//! decode with hand-built values. This file compares every payload with `conversation/cases.json`,
+//! using an independent decoder.
+//!
+//! Rust runs in this process, on committed code that `gen/committed.rs` keeps current. The other
+//! programs are built here.
 
 mod rust;
 
@@ -26,7 +28,7 @@ use prost_reflect::{
 };
 use qwerq::{Client, FetchOptions, Message};
 
-/// A queue's max_message_bytes, which the broker's default is too.
+/// The queues' `max_message_bytes`, which is the broker's default.
 const LIMIT: usize = 1 << 20;
 
 #[test]
@@ -197,7 +199,7 @@ impl Python {
     }
 }
 
-/// What talks, and the broker between.
+/// The programs and their broker.
 struct Programs {
     broker: Broker,
     typescript: Typescript,
@@ -206,7 +208,7 @@ struct Programs {
 }
 
 impl Programs {
-    /// Has each language play the role, one after the other; what each says.
+    /// Runs `role` in each language in turn, and returns the lines that each one prints.
     fn each(
         &self,
         runtime: &tokio::runtime::Runtime,
@@ -245,7 +247,7 @@ impl Programs {
         rust::queues::connect(&self.broker.broker()).await.expect("the broker is there")
     }
 
-    /// Has each language serve; returns when all of them do.
+    /// Starts a responder in each language, and waits until all are serving.
     fn serve(&self, runtime: &tokio::runtime::Runtime) -> Serving {
         let (ready, is_ready) = tokio::sync::oneshot::channel();
         let (stop, stopped) = tokio::sync::oneshot::channel();
@@ -300,7 +302,7 @@ impl Drop for Serving {
     }
 }
 
-/// All payloads of a queue, as a group of the test's own sees them.
+/// Returns all payloads of a queue, fetched by the test's own group.
 async fn payloads(broker: &Broker, queue: &str) -> Vec<Vec<u8>> {
     let client = Client::connect(broker.broker()).await.expect("the broker is there");
     let mut payloads = Vec::new();
@@ -320,9 +322,9 @@ async fn payloads(broker: &Broker, queue: &str) -> Vec<Vec<u8>> {
     payloads
 }
 
-/// What the messages must be, in a form that no language under test has made.
+/// The expected messages, in a form that none of the clients produced.
 struct Table {
-    /// Of a later contract, which has fields that the programs do not know.
+    /// The message type in a later contract, with fields that the programs do not know.
     message: MessageDescriptor,
     names: Vec<String>,
     expected: BTreeMap<String, String>,
@@ -366,7 +368,7 @@ impl Table {
         table
     }
 
-    /// `least`, with fields that the contract of the programs has not.
+    /// Encodes the case `least` with extra fields that the programs' contract lacks.
     fn of_the_future(&self) -> Vec<u8> {
         let later = serde_json::json!({
             "name": "least", "laterText": "\u{1f600}", "laterList": ["-9223372036854775808", "0"], "laterMessage": { "laterInt64": "-1" },
@@ -401,8 +403,8 @@ impl Table {
         client.close().await.expect("connected");
     }
 
-    /// Every case so often, the largest message so often, and where there are several the one from
-    /// the future once.
+    /// Asserts that every case and the largest message occur `times` times. If `times` is above 1,
+    /// the message with unknown fields must occur once.
     fn check(&self, payloads: &[Vec<u8>], times: usize, what: &str) {
         let decode = |payload: &[u8]| {
             DynamicMessage::decode(self.message.clone(), payload).expect("a payload that decodes")
@@ -441,7 +443,7 @@ impl Table {
     }
 }
 
-/// All of a message, maps in order and floats bit by bit.
+/// Formats a whole message for comparison, with sorted maps and the exact bits of floats.
 fn canonical(message: &DynamicMessage) -> String {
     let descriptor = message.descriptor();
     let fields =

@@ -1,9 +1,9 @@
-//! What a worker of any language must survive: brokers that are killed and restarted, connections
-//! that break, and new versions of itself.
+//! The failures that a worker in any language must survive: broker kills and restarts, lost
+//! connections, and its own redeployment.
 //!
-//! The worker is a program that handles `orders` until SIGTERM. It says `ready`, and for each order
-//! `works ID TIME`, then `acked ID TIME` once the broker has confirmed that. The order `poison` it
-//! fails to handle.
+//! The worker is a program that handles `orders` until SIGTERM. It prints `ready`, then for each
+//! order `works ID TIME`, and `acked ID TIME` once the broker has confirmed the ack. Its handler
+//! fails for the order `poison`.
 
 use std::collections::HashMap;
 use std::fmt::Write as _;
@@ -23,7 +23,7 @@ use crate::support::signal::signal;
 const ORDERS: usize = 50_000;
 const DISTURBANCES: usize = 20;
 
-/// A worker that runs; its lines go to whoever counts.
+/// A running worker, whose lines are sent to a channel.
 struct Worker(Child);
 
 impl Worker {
@@ -45,7 +45,7 @@ impl Worker {
         Worker(child)
     }
 
-    /// SIGTERM: it finishes what it has begun and ends well.
+    /// Sends SIGTERM, and asserts that the worker exits successfully.
     fn stop(mut self) {
         signal(&self.0, Signal::TERM);
         assert!(self.0.finish().status.success());
@@ -60,7 +60,7 @@ impl Drop for Worker {
     }
 }
 
-/// What has happened to the orders, and when, by the words of the workers.
+/// When each order was last handled and acknowledged, according to the workers' output.
 #[derive(Default)]
 struct Orders {
     acked: HashMap<String, u64>,
@@ -68,7 +68,7 @@ struct Orders {
 }
 
 impl Orders {
-    /// Listens until so many orders were acknowledged.
+    /// Reads lines until `count` orders have been acknowledged.
     fn until_acked(&mut self, count: usize, said: &Receiver<String>) {
         while self.acked.len() < count {
             self.record(&next("another order is handled", said).expect("a worker runs"));
@@ -98,8 +98,8 @@ fn publish(broker: &Broker) {
     assert!(publisher.wait().expect("it was ours").success());
 }
 
-/// Each order is handled, none comes again after a confirmed acknowledgement, no worker ends by
-/// itself, and only the poison becomes a dead letter.
+/// Asserts that each order is handled, that none is redelivered after a confirmed ack, that no
+/// worker exits by itself, and that only `poison` becomes a dead letter.
 pub(crate) fn survives(worker: impl Fn() -> Command) {
     let mut broker = broker_with_contract();
     assert!(
@@ -118,7 +118,7 @@ pub(crate) fn survives(worker: impl Fn() -> Command) {
     for number in 0..DISTURBANCES {
         orders.until_acked((number + 1) * ORDERS / (DISTURBANCES + 2), &said);
         match number % 4 {
-            // Mending ends the connections that are open.
+            // Healing the link closes its open connections.
             0 => link.heal(),
             1 => {
                 let newer = Worker::start(worker(), &link, &say);
@@ -136,7 +136,7 @@ pub(crate) fn survives(worker: impl Fn() -> Command) {
         }
     }
 
-    // The word that an order was acknowledged may be lost with a connection.
+    // The confirmation of an ack can be lost with its connection, so check the broker's backlog.
     until_count("every order is settled", u64::MAX, || {
         said.try_iter().for_each(|line| orders.record(&line));
         if broker.metric("qwerq_queue_depth{queue=\"orders\"}") == 0.0 {

@@ -1,8 +1,6 @@
-//! The generated Go client against a real broker: contracts are registered, `gen` writes the
-//! client, and a Go program talks.
+//! Runs a Go program on a generated client against a real broker.
 //!
-//! What the generated text must be is decided in `codegen/tests/go.rs`; how the client behaves when
-//! connections break, in its own tests.
+//! `codegen/tests/go.rs` checks the generated text. The runtime's own tests cover lost connections.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -108,7 +106,8 @@ fn the_generated_go_client_passes_its_tests_against_a_broker() {
     assert!(output.status.success() && text.contains("--- PASS: "), "{text}");
 }
 
-/// Code of a page in a function that has a client, and whose errors it does not look at.
+/// Wraps a snippet from the page in a function that provides a client and marks its variables as
+/// used.
 fn in_a_program(code: &str) -> String {
     const BEFORE: &str = "package main\n\nimport \
         (\n\t\"context\"\n\t\"errors\"\n\t\"fmt\"\n\t\"log/slog\"\n\t\"time\"\n\n\t\"example.com/shop/queues\"\n\t\"example.com/shop/queues/qwerq\"\n\tshopv1 \
@@ -123,7 +122,7 @@ fn in_a_program(code: &str) -> String {
     format!("{BEFORE}{code}{used}\treturn nil\n}}\n\n{main}\n")
 }
 
-/// Whether a line of Go that stands in no block declares the variable.
+/// Returns whether a Go line outside any block declares the variable.
 fn declares(line: &str, name: &str) -> bool {
     let declared = line.split_once(" := ").map_or("", |(names, _)| names);
     !line.starts_with(['\t', ' '])
@@ -237,7 +236,7 @@ fn a_consumer_bills_published_orders_and_retries_a_failure() {
 
         consumer.interrupt();
         assert_eq!(consumer.rest(), ["stopped"]);
-        // Closing has the acks confirmed, so nothing is left.
+        // Closing waits for the acks to be confirmed, so the queue is empty.
         assert_eq!(broker.metric("qwerq_queue_depth{queue=\"orders\"}"), 0.0);
     }
 }
@@ -288,7 +287,7 @@ fn without_a_go_mod_gen_asks_for_the_import_path() {
     assert!(same.status.success(), "{}", String::from_utf8_lossy(&same.stderr));
 }
 
-/// Go's protobuf library takes a file once in a program.
+/// Go's protobuf library panics if a program registers the same file twice.
 #[test]
 fn gen_warns_of_go_outputs_that_register_the_same_file_and_suggests_a_mapping() {
     const OUTPUTS: &str = "from = \"protos\"\n\n[[queue]]\nname = \"orders\"\nmessage = \
@@ -329,7 +328,7 @@ fn gen_warns_of_go_outputs_that_register_the_same_file_and_suggests_a_mapping() 
     let started = start();
     assert!(started.status.success(), "{}", String::from_utf8_lossy(&started.stderr));
 
-    // Programs of other modules are other programs.
+    // Outputs in different modules are assumed to belong to different programs.
     project.write("qwerq.toml", OUTPUTS);
     for folder in ["billing", "shipping"] {
         project.write(&format!("{folder}/go.mod"), &format!("module example.com/{folder}\n"));

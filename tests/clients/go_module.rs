@@ -1,5 +1,5 @@
-//! The Go runtime as a module that programs depend on: packed as a proxy hands it out, and
-//! installed into an empty project.
+//! The Go runtime as a module: packed in the layout of a module proxy, and installed into an empty
+//! project.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -38,7 +38,7 @@ impl Project {
         self.folder.path().join(name)
     }
 
-    /// The module in a folder, as a proxy hands it out under that version.
+    /// Adds the module in a folder to the proxy, under `version`.
     fn pack(&self, module: &Path, version: &str) {
         let packer = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/go/pack/main.go");
         let mut pack = Command::new("go");
@@ -47,7 +47,8 @@ impl Project {
         assert!(packed.status.success(), "{packed:?}");
     }
 
-    /// Go in the project, with a module cache of its own: what is packed here stays here.
+    /// Runs `go` in the project. A private module cache keeps the packed module out of the
+    /// machine's cache.
     fn go(&self, args: &[&str]) -> Output {
         let known = Command::new("go").args(["env", "GOMODCACHE", "GOPROXY"]).finish();
         let known = String::from_utf8(known.stdout).expect("text");
@@ -61,7 +62,7 @@ impl Project {
             .current_dir(self.path("shop"))
             .env("GOMODCACHE", self.path("modules"))
             .env("GOPROXY", proxies);
-        // The database of checksums does not know what nobody has published.
+        // The checksum database does not know unpublished modules.
         go.env("GOSUMDB", "off").env("GOFLAGS", "-modcacherw -buildvcs=false").finish()
     }
 

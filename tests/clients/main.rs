@@ -1,11 +1,11 @@
-//! The clients in Rust, TypeScript, Go and Python against a real broker. How they behave when
-//! connections break is in the tests of each runtime.
+//! The Rust, TypeScript, Go and Python clients against a real broker. Each runtime's own tests
+//! cover lost connections.
 
 // Rust: apps with `#[qwerq::consumer]` and `#[qwerq::service]`.
 mod apps;
 // Every language talks to every language.
 mod conversation;
-// What a worker of any language must survive.
+// The failures that a worker in any language must survive.
 mod disturbances;
 // Go: the generated client.
 mod go;
@@ -31,11 +31,11 @@ mod rust;
 mod rust_crate;
 // Rust: status, progress, results, unique keys and parts.
 mod rust_results;
-// Rust: a worker that survives all of that.
+// Rust: a worker under the failures of `disturbances`.
 mod rust_worker;
 // A trace from an HTTP request over a publish to the handler.
 mod traces;
-// TypeScript: the generated client, in Node. In a browser it is in `http`.
+// TypeScript: the generated client in Node. The browser tests are in `http`.
 mod typescript;
 // TypeScript: an output with `strict = true`, and the messages of the compiler.
 mod typescript_strict;

@@ -1,8 +1,8 @@
-//! The generated Python client against a real broker: `tests/data/python/shop.py` does with it what
-//! a service does.
+//! Runs `tests/data/python/shop.py`, which uses the generated Python client as a service would,
+//! against a real broker.
 //!
-//! What the generated text must be is decided in `codegen/tests/python.rs`; how the client behaves
-//! when connections break, in its own tests.
+//! `codegen/tests/python.rs` checks the generated text. The runtime's own tests cover lost
+//! connections.
 
 use std::fs;
 use std::path::Path;
@@ -130,7 +130,7 @@ answer(wrong)  # type: ignore[arg-type]
 
 #[test]
 fn the_commands_of_the_page_run_and_its_code_has_the_right_types() {
-    // What the text calls by name; the first block is the module `worker`.
+    // Declares the names that the snippets use. The page's first block is the module `worker`.
     const GIVEN: &str = "import functools
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager

@@ -1,8 +1,8 @@
-//! The Rust client against the real broker: pulling, leases, readers, groups and dead letters, as a
-//! service uses them.
+//! The Rust client against the real broker: fetching, leases, stream readers, groups and dead
+//! letters.
 //!
-//! What reaches the wire is tested in the crate against a scripted broker; here counts that the two
-//! understand each other.
+//! The crate's own tests check the frames against a scripted broker. These check that the client
+//! and a real broker work together.
 
 use std::time::Duration;
 
@@ -51,8 +51,8 @@ async fn prefetched_messages_behind_a_slow_one_move_to_an_idle_consumer() {
     let busy = connect(&broker).await;
     let idle = connect(&broker).await;
     publish(&busy, "q", 4).await;
-    // The client renews them every 3 s, and the broker then recalls half of what waits, or the
-    // rest.
+    // The client renews the leases every 3 s. Each time, the broker recalls half of the waiting
+    // messages, or the last one.
     let mut held = busy
         .consume("q", ConsumeOptions::new().visibility_timeout(Duration::from_secs(18)))
         .await
@@ -114,8 +114,8 @@ async fn ack_nack_reject_and_release_each_have_their_effect() {
             .letters;
         assert_eq!((letters.len(), letters[0].headers.get("qwerq-error")), (1, Some("hopeless")));
 
-        // What was taken and not settled costs an attempt when the subscription ends, and there is
-        // nothing left to say about it.
+        // When the subscription ends, each received but unsettled message uses up an attempt and
+        // loses its lease.
         subscription.close().await.expect("connected");
         let [first, second] = again;
         first.ack().expect("an ended lease is no error");
@@ -182,8 +182,8 @@ async fn a_lease_is_extended_and_renewed_for_as_long_as_the_delivery_lives() {
         held[0].extend(Duration::from_secs(3600)).await.expect("the lease is good");
         drop(dropped);
 
-        // The dropped one runs out and comes again, which takes longer than the first lease would
-        // have lasted.
+        // The dropped lease expires and its message is redelivered. By then the other lease would
+        // have expired too, had it not been extended.
         let options = FetchOptions { wait: Duration::from_secs(3600), ..FetchOptions::default() };
         let again = fetch(&client, "q", options).await;
         assert_eq!((text(&again[0]), again[0].attempt), ("m1", 2));

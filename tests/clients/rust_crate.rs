@@ -1,5 +1,5 @@
-//! The crate `qwerq` as programs outside of this repository depend on it: packed as for crates.io,
-//! and installed into an empty project.
+//! The `qwerq` crate as an external dependency: packed as for crates.io, and installed into an
+//! empty project.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -77,14 +77,14 @@ fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
-/// Where crates are unpacked. Always the same place, so that what a run compiles takes the place of
-/// what the last one did.
+/// Where the crates are unpacked. The path is fixed, so that each run's build artifacts replace the
+/// previous ones.
 fn unpacked() -> PathBuf {
     Path::new(env!("CARGO_TARGET_TMPDIR")).join("packed-crates")
 }
 
 fn cargo(folder: &Path, arguments: &[&str]) {
-    // The folder in which this repository is compiled, for all that both depend on.
+    // Use this repository's target directory, so that shared dependencies are compiled once.
     let target = Path::new(env!("CARGO_TARGET_TMPDIR")).parent().expect("target/tmp is in target");
     let mut cargo = crate::support::cargo::command();
     cargo
@@ -92,7 +92,7 @@ fn cargo(folder: &Path, arguments: &[&str]) {
         .current_dir(folder)
         .env("CARGO_TARGET_DIR", target)
         .env("CARGO_INCREMENTAL", "0");
-    // A compiler may be silent for long, and always ends.
+    // The compiler can be silent for a long time, so this wait has no timeout.
     let done = cargo.output().expect("cargo starts");
     assert!(
         done.status.success(),
@@ -104,7 +104,7 @@ fn cargo(folder: &Path, arguments: &[&str]) {
 /// Packs the crates and unpacks them again.
 fn pack() {
     let folder = unpacked();
-    // Of an earlier run there may be some.
+    // The folder may be left from an earlier run.
     let _ = fs::remove_dir_all(&folder);
     fs::create_dir_all(&folder).expect("cargo's own folder is writable");
     let packages = CRATES.iter().flat_map(|name| ["--package", name]);
@@ -116,7 +116,7 @@ fn pack() {
         let file = folder
             .join("../../package")
             .join(format!("{name}-{}.crate", env!("CARGO_PKG_VERSION")));
-        // With the time of today: cargo compiles again what is newer than what it has.
+        // `-m` sets the files' times to now, so that cargo recompiles them.
         let unpacked = Command::new("tar").arg("-xzmf").arg(file).arg("-C").arg(&folder).finish();
         assert!(unpacked.status.success(), "{unpacked:?}");
     }
@@ -141,7 +141,7 @@ fn project(broker: &Broker) -> tempfile::TempDir {
         fs::write(project.path().join(name), text).expect("the folder is ours");
     }
 
-    // The versions that are here already.
+    // Use the dependency versions that are already downloaded.
     fs::copy(root().join("Cargo.lock"), project.path().join("Cargo.lock")).expect("copied");
     let generated = broker.command(&["gen"]).current_dir(project.path()).finish();
     assert!(generated.status.success(), "{generated:?}");
@@ -167,6 +167,6 @@ fn the_packed_crate_publishes_and_consumes_in_an_empty_project() {
 
     consumer.interrupt();
     assert_eq!(consumer.rest(), ["stopped"]);
-    // The next run has another project, and would leave its programs beside these.
+    // Each run has a new project, so its build artifacts would pile up.
     cargo(project.path(), &["clean", "--package", "billing"]);
 }

@@ -36,7 +36,8 @@ struct Page {
     number: u32,
 }
 
-/// Goes on when the test lets it. The result of a set says how its parts have ended.
+/// Finishes when the test adds a permit. For a fan-in, the result encodes the outcomes of the
+/// parts.
 #[qwerq::consumer("reports", schema = "sdk-templates/rust/runtime/tests/reports")]
 async fn build(
     request: ReportRequest,
@@ -204,8 +205,7 @@ async fn wait_returns_for_every_outcome_of_a_message() {
             );
         }
 
-        // A result that is too large makes a dead letter also where failed messages are retried for
-        // ever.
+        // An oversized result causes a dead letter even under `retry-forever`.
         run_ok(&broker, &["queue", "update", "reports", "--on-failure", "retry-forever"]);
         let (id, request) = next().await;
         request.delivery.ack_with(vec![0; 70_000]).expect_err("it is too large");

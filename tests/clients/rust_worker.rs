@@ -1,5 +1,5 @@
-//! A worker with the Rust client, which must survive what workers of the other languages do. The
-//! test starts itself anew as the worker.
+//! A Rust worker under the same failures as the workers of the other languages. The test binary
+//! runs itself again as the worker.
 
 use std::io::Write as _;
 use std::process::Command;
@@ -12,7 +12,7 @@ use tokio::sync::Semaphore;
 
 use crate::disturbances;
 
-/// Set for the process that is the worker.
+/// This variable is set in the worker process.
 const IS_WORKER: &str = "QWERQ_TEST_IS_WORKER";
 
 #[test]
@@ -22,7 +22,7 @@ fn a_worker_survives_every_disturbance_and_loses_nothing() {
             .expect("threads are left")
             .block_on(work())
             .expect("a worker ends well");
-        // The test runner's own last lines are none of the worker's.
+        // Exit before the test harness prints its summary, which is not worker output.
         std::process::exit(0);
     }
     disturbances::survives(|| {
@@ -51,7 +51,7 @@ async fn work() -> Result<(), Error> {
         });
     }
 
-    // The connection may be cut in the middle of this too.
+    // The connection may also be cut during the close.
     match client.close().await {
         Err(Error::Disconnected { .. }) | Ok(()) => Ok(()),
         Err(error) => Err(error),
@@ -69,7 +69,7 @@ async fn handle(order: Delivery) {
     }
 }
 
-/// The field of the contract that counts here.
+/// The only field of the contract that this worker reads.
 #[derive(prost::Message)]
 struct Order {
     #[prost(string, tag = "1")]
@@ -81,7 +81,7 @@ fn print_event(what: &str, id: &str) {
     print_line(&format!("{what} {id} {now}"));
 }
 
-/// `println!` would be kept back by the test runner.
+/// Prints a line directly, because the test harness would capture `println!`.
 fn print_line(line: &str) {
     writeln!(std::io::stdout(), "{line}").expect("the test reads");
 }

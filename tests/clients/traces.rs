@@ -1,5 +1,5 @@
-//! A trace from an HTTP request over a publish to the handler, as a collector sees it: one trace in
-//! every language, the broker's spans among them.
+//! In every language, an HTTP request, its publish and the handler form one trace that includes the
+//! broker's spans.
 
 use std::collections::HashMap;
 use std::fs;
@@ -32,7 +32,7 @@ use crate::support::{go, http, node};
 const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
 const CALLER: &str = "00f067aa0ba902b7";
 
-/// Each span, and the one that it belongs to.
+/// The service, name and parent of each expected span.
 const SPANS: [(&str, &str, &str); 6] = [
     ("shop", "POST /orders", ""),
     ("shop", "send orders", "POST /orders"),
@@ -49,7 +49,7 @@ fn broker(collector: SocketAddr) -> Broker {
     broker
 }
 
-/// A traced request to a program that publishes an order for it.
+/// Sends a traced request, for which the program publishes an order.
 fn ask(server: SocketAddr) {
     let answer = http::ask(
         server,
@@ -61,7 +61,7 @@ fn ask(server: SocketAddr) {
     assert_eq!(answer.status, 200, "{}", answer.text());
 }
 
-/// Compares what the collector has with what belongs together.
+/// Asserts that the collected spans form the trace in [`SPANS`].
 fn check(spans: &Receiver<Span>) {
     let spans: Vec<Span> = spans.try_iter().collect();
     let named = |name: &str| {
@@ -86,8 +86,8 @@ fn check(spans: &Receiver<Span>) {
     assert!(ids.iter().all(|id| *id == ids[0]), "{ids:?}");
 }
 
-/// Runs a program that says where it takes HTTP, publishes an order for every request and bills it;
-/// sends a request that is traced.
+/// Runs a program, sends it a traced request, and checks the spans. The program prints its HTTP
+/// address, and publishes and bills an order for each request.
 fn assert_trace_propagates(program: impl FnOnce(&Broker) -> Command) {
     let (collector, spans) = collector();
     let mut broker = broker(collector);
@@ -98,7 +98,7 @@ fn assert_trace_propagates(program: impl FnOnce(&Broker) -> Command) {
     let mut program = Program::start(&mut command, &broker);
     ask(program.line().parse().expect("an address"));
     assert_eq!(program.line(), "billed o-1");
-    // Both send what they have when they stop.
+    // The program and the broker flush their spans at shutdown.
     program.terminate();
     program.rest();
     assert!(broker.terminate().success());
@@ -153,7 +153,7 @@ fn a_trace_propagates_through_a_typescript_program() {
     });
 }
 
-/// Hands spans on to the collector.
+/// Exports spans to the collector.
 #[derive(Debug)]
 struct Exporter(SocketAddr);
 
@@ -190,7 +190,7 @@ async fn bill(_order: Raw, State(billed): State<mpsc::UnboundedSender<()>>) -> R
     Ok(())
 }
 
-/// Takes one request over HTTP, and publishes an order in its trace.
+/// Accepts one HTTP request, and publishes an order in its trace.
 async fn take_order(listener: TcpListener, client: Client) {
     let (stream, _) = tokio::task::spawn_blocking(move || listener.accept())
         .await

@@ -1,9 +1,8 @@
-//! Generated TypeScript against a real broker: `tests/data/typescript/conversation.test.ts` is
-//! compiled with what `gen` makes of the broker's contracts, and run by Node; so are the services
-//! of the example.
+//! Generated TypeScript against a real broker. `tests/data/typescript/conversation.test.ts` and the
+//! example's services are compiled with a generated client and run by Node.
 //!
-//! tsc and Node's types are those that sdk-templates/typescript/runtime pins. Without them the
-//! tests are skipped by name; in CI they fail.
+//! sdk-templates/typescript/runtime pins tsc and Node's types. Without them the tests are skipped,
+//! or fail in CI.
 
 use std::fs;
 use std::path::Path;
@@ -92,7 +91,7 @@ fn a_second_run_writes_nothing_and_check_passes() {
         );
     }
 
-    // A project that wants another suffix gets it everywhere.
+    // The suffix also applies to the runtime's imports.
     let done = generate(&broker, "", folder.path(), &["--import-suffix", "ts"]);
     assert!(done.status.success());
     for entry in fs::read_dir(folder.path().join("qwerq")).expect("the runtime") {
@@ -159,7 +158,7 @@ fn an_existing_output_keeps_its_import_suffix_unless_a_flag_changes_it() {
 
 #[test]
 fn the_commands_of_the_page_run_and_its_code_compiles() {
-    // What the first block has made, for the others; and what the text calls by name.
+    // Declares the connection from the first block, and the other names that later blocks use.
     const GIVEN: &str = "import { connect } from \"./queues/index.js\";\nawait using q = await \
         connect(\"localhost:9876\");\ndeclare const orders: \
         { id: string; customer: string; totalCents: bigint }[];\n";
@@ -182,7 +181,7 @@ fn the_commands_of_the_page_run_and_its_code_compiles() {
     compile(&modules, folder.path());
 }
 
-/// As a team does that has an output for each part of a program.
+/// A team may generate a separate output for each part of a program.
 #[test]
 fn two_outputs_of_one_program_share_a_connection_and_errors() {
     const PROGRAM: &str = r#"
@@ -210,7 +209,7 @@ fn two_outputs_of_one_program_share_a_connection_and_errors() {
     assert_eq!(program.rest(), ["0n", "id"]);
 }
 
-/// The runtime as a package: installed from the packed file, and used by both kinds of modules.
+/// Installs the runtime from its packed file, and uses it from ES modules and CommonJS.
 #[test]
 fn the_packed_runtime_works_in_an_empty_project() {
     const PUBLISHER: &str = r#"
@@ -278,7 +277,7 @@ fn the_packed_runtime_works_in_an_empty_project() {
     assert_eq!(run("build/consumer.js"), ["5"]);
     assert_eq!(run("src/common.cjs"), ["true"]);
 
-    // Code that another line of runtimes would fit does not compile.
+    // Code generated for an incompatible runtime version does not compile.
     let queues = src.join("queues/queues.ts");
     let text = fs::read_to_string(&queues).expect("it was written");
     fs::write(&queues, text.replace("ClientFor<\"", "ClientFor<\"0.9.0\">; // "))
@@ -329,7 +328,7 @@ fn a_consumer_bills_published_orders_and_retries_a_failure() {
 
         consumer.interrupt();
         assert_eq!(consumer.rest(), ["stopped"]);
-        // Closing has the acks confirmed, so nothing is left.
+        // Closing waits for the acks to be confirmed, so the queue is empty.
         assert_eq!(broker.metric("qwerq_queue_depth{queue=\"orders\"}"), 0.0);
     }
 }

@@ -1,5 +1,5 @@
-//! `schema breaking` in repositories as teams have them: with a qwerq.toml, with .proto files
-//! alone, with nothing but a lock.
+//! `contract breaking` in repositories with a qwerq.toml, with only .proto files, and with only a
+//! lock.
 
 use std::fs;
 use std::path::Path;
@@ -25,7 +25,7 @@ fn of_orders() -> Repository {
 
 fn run(folder: &Path, args: &[&str]) -> Output {
     let mut command = Command::new(binary());
-    // A broker that is asked all the same is not there.
+    // Any attempt to use a broker fails at this address.
     command
         .args(["schema", "breaking"])
         .args(args)
@@ -64,7 +64,7 @@ fn a_break_is_reported_as_by_contract_check_and_exits_with_1() {
         ],
     );
 
-    // The same change at the same rule, as a broker checks it.
+    // A broker reports the same change in the same words.
     let broker = Broker::start(&[]);
     let old = tempfile::tempdir().expect("a folder");
     fs::write(old.path().join("order.proto"), ORDER).expect("the file can be written");
@@ -156,7 +156,7 @@ fn later_commits_on_the_base_branch_are_not_breaks() {
     repository.edit("proto/shop/v1/order.proto", "}\n", "  string comment = 4;\n}\n");
     repository.commit();
     contains_all(&breaking(repository.path(), 0, &["--against", "main"]), &["nothing breaks"]);
-    // A commit that is named is compared as it is.
+    // An explicit commit is compared directly, without looking for a merge base.
     let tip = repository.git(&["rev-parse", "main"]);
     contains_all(
         &breaking(repository.path(), 1, &["--against", tip.trim()]),
@@ -204,14 +204,14 @@ fn a_folder_without_qwerq_toml_has_a_contract_for_each_type() {
     let said = breaking(repository.path(), 1, &["--from", "proto", "--against", "main"]);
     contains_all(&said, &["break: shop.v1.Order.qty", "shop.v1.Order: breaks the rule"]);
 
-    // Queues that are named since find their types among the earlier files.
+    // A queue that was declared later is compared with its type in the earlier files.
     repository.write("qwerq.toml", CONFIG);
     contains_all(
         &breaking(repository.path(), 1, &["--against", "main"]),
         &["break: shop.v1.Order.qty", "\norders: breaks the rule"],
     );
 
-    // Another folder does as well as a commit.
+    // `--against` also accepts a directory.
     repository.write("old/shop/v1/order.proto", ORDER);
     contains_all(
         &breaking(repository.path(), 1, &["--against", "old"]),
@@ -276,7 +276,7 @@ fn a_repository_that_follows_a_broker_compares_its_lock() {
     );
     contains_all(&breaking(repository.path(), 1, &args), &["break: shop.v1.Order.qty"]);
 
-    // The lock alone will do, and so will another one.
+    // A lock alone is enough, and `--against` may name another lock.
     fs::remove_file(repository.path().join("qwerq.toml")).expect("it is there");
     fs::create_dir(repository.path().join("old")).expect("the folder can be made");
     for file in ["qwerq.lock", "qwerq.descriptors.binpb"] {
@@ -359,7 +359,7 @@ fn a_missing_commit_is_reported_with_the_command_that_fetches_it() {
     let repository = of_orders();
     let said =
         |folder: &Path, against: &str| breaking(folder, 2, &[&format!("--against={against}")]);
-    // One commit alone would make a clone shallow that has all of them.
+    // In a full clone the hint omits `--depth`, which would make it shallow.
     contains_all(
         &said(repository.path(), "v1.4"),
         &["git cannot find the commit `v1.4`", "`git fetch origin v1.4:v1.4`"],

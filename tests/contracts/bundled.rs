@@ -1,4 +1,5 @@
-//! `buf/validate/validate.proto` is imported without the file at hand, and nobody has to read it.
+//! `buf/validate/validate.proto` is bundled: contracts import it without a copy, and commands do
+//! not print it.
 
 use std::fs;
 use std::path::Path;

@@ -1,5 +1,4 @@
-//! The compatibility check through the command line: what is refused, what it says, and what of it
-//! is only said.
+//! The compatibility check on the command line: refusals, their text, and warnings.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -99,7 +98,7 @@ fn every_case_of_evolution_is_registered_or_refused_as_stated() {
         let old = protos("old");
         let new = protos("new");
 
-        // Where the type is gone, the message that is there takes the queue.
+        // If the new files lack `Order`, the queue is registered with `Other`.
         let taken =
             !std::fs::read_to_string(new.root()).expect("a root file").contains("message Order");
         let new_type = if taken { "shop.Other" } else { "shop.Order" };
@@ -373,7 +372,7 @@ fn a_refusal_names_callers_and_responders_too() {
             .collect()
     };
 
-    // The caller hears of the loss before the list does.
+    // The caller may receive the error before the client list shows the disconnect.
     let wanted = [("call".into(), 1.into(), true.into()), ("serve".into(), 1.into(), false.into())];
     assert!((0..100).any(|_| roles() == wanted), "{:?}", roles());
 }
@@ -413,7 +412,8 @@ fn the_shadow_check_checks_dead_letters_too() {
     let broker = Broker::start(&["--compatibility", "none"]);
     assert!(broker.run(&["queue", "create", "orders", "--on-invalid", "dlq"]).status.success());
     register(&broker, &Protos::order("message Order { string id = 1; }"));
-    // No text, so it is a dead letter now; as bytes it would be welcome.
+    // The first payload is invalid UTF-8, so it becomes a dead letter. A `bytes` field would accept
+    // it.
     assert!(broker.run(&["publish", "-q", "orders", "--hex", "0a01ff"]).status.success());
     assert!(broker.run(&["publish", "-q", "orders", "--hex", "0801"]).status.success());
 

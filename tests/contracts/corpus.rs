@@ -1,8 +1,8 @@
-//! Real schemas through a broker and back: what was registered comes back byte for byte, and what
-//! contracts share is stored once.
+//! Registers public schemas and reads them back. Each must be unchanged, and files that contracts
+//! share must be stored once.
 //!
-//! A seeded sample of the public files of `cargo xtask corpus`; `QWERQ_CORPUS=full` takes all of
-//! them.
+//! The test uses a seeded sample of the files from `cargo xtask corpus`. `QWERQ_CORPUS=full` uses
+//! all of them.
 
 use std::collections::HashSet;
 use std::fs;
@@ -17,21 +17,21 @@ use prost_reflect::prost::Message as _;
 use qwerq_codegen::compile::compile;
 use qwerq_proto::{Opcode, wire};
 
-/// Decides which files are taken.
+/// Selects the sample.
 const SEED: u64 = 20_261_204;
-/// Files of a sample, spread over all folders.
+/// The number of files sampled from the first package, spread over all folders.
 const SAMPLE: usize = 400;
-/// Files of the sample of each further package.
+/// The number of files sampled from each other package.
 const SAMPLE_OF_OTHERS: usize = 60;
 
-/// The files of a set as they are in it, byte for byte.
+/// A descriptor set whose files stay undecoded.
 #[derive(Clone, PartialEq, prost_reflect::prost::Message)]
 struct RawSet {
     #[prost(bytes = "bytes", repeated, tag = "1")]
     file: Vec<Bytes>,
 }
 
-/// What is on the disk below a folder.
+/// Returns the disk usage of a folder, in bytes.
 fn bytes_below(folder: &Path) -> u64 {
     use std::os::unix::fs::MetadataExt as _;
     let entries = fs::read_dir(folder)
@@ -40,13 +40,13 @@ fn bytes_below(folder: &Path) -> u64 {
     entries
         .map(|path| match fs::metadata(&path).expect("the file is there") {
             facts if facts.is_dir() => bytes_below(&path),
-            // A sparse file takes what was written of it.
+            // Count allocated blocks, because files may be sparse.
             facts => facts.blocks() * 512,
         })
         .sum()
 }
 
-/// What registering all that was asked for came to.
+/// Totals over all registrations.
 #[derive(Default)]
 struct Registered {
     contracts: u64,
@@ -68,7 +68,7 @@ fn register_all(broker: &Broker, files: &[PathBuf], includes: &[PathBuf], done: 
             .map(|(path, text)| wire::SourceFile { path, text })
             .collect();
 
-        // Copies of their own, since a part keeps the whole set in memory.
+        // Copy the bytes, because a slice would keep the whole set in memory.
         done.distinct.extend(files.iter().map(|file| Bytes::copy_from_slice(file)));
         done.distinct
             .extend(sources.iter().map(|source| Bytes::copy_from_slice(source.text.as_bytes())));
@@ -84,7 +84,7 @@ fn register_all(broker: &Broker, files: &[PathBuf], includes: &[PathBuf], done: 
             ..wire::SchemaRegister::default()
         };
 
-        // Compiling may take longer than a silent connection lasts.
+        // Connect for each file, because compiling can outlast the idle timeout.
         let mut raw = Raw::hello(broker.address);
         raw.send(Opcode::SchemaRegister, None, &register);
         let registered: wire::SchemaResponse = raw.expect(Opcode::SchemaResponse);
@@ -111,7 +111,8 @@ fn public_schemas_round_trip_and_shared_files_are_stored_once() {
     };
     register_all(&broker, &files(&packages[0], SAMPLE), &packages[0].includes, &mut google);
     assert!(google.contracts > 100, "only {} contracts", google.contracts);
-    // An end writes a checkpoint, after which the store holds everything and the journal is free.
+    // A graceful shutdown writes a checkpoint, which moves everything from the journal to the
+    // store.
     assert!(broker.terminate().success());
 
     broker.restart();

@@ -1,5 +1,5 @@
-//! A file in an edition is an ordinary file. `codegen/tests/toolchains/verdicts` compares the
-//! compiler with protoc.
+//! Protobuf editions work wherever .proto text is accepted. `codegen/tests/toolchains/verdicts`
+//! compares the compiler with protoc.
 
 use std::fs;
 

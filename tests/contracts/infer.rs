@@ -1,5 +1,5 @@
-//! `schema infer`: what it prints registers and takes the samples, and it says what readers will
-//! see differently.
+//! `contract infer`: the printed contract registers and accepts the samples, and the command
+//! reports values that readers will see differently.
 
 use std::fs;
 use std::process::Output;
@@ -49,8 +49,8 @@ fn infer(broker: &Broker, args: &[&str]) -> Output {
     output
 }
 
-/// Infers a contract, registers it on a new queue, and publishes the samples there. Gives what
-/// `--json` says, and the bodies that come back.
+/// Infers a contract, registers it on a new queue, and publishes the samples there. Returns the
+/// `--json` output of `infer`, and the stored bodies.
 fn infer_and_publish(broker: &Broker, queue: &str, samples: &str) -> (Value, Vec<Value>) {
     let inferred =
         json_lines(broker, &["schema", "infer", &file(broker, "samples.jsonl", samples), "--json"])

@@ -1,17 +1,17 @@
-//! Contracts as a running broker keeps them: registered, compared, enforced, read back. The rules
+//! Contracts on a running broker: registration, comparison, enforcement and retrieval. The rules
 //! themselves are tested in `broker/contracts`.
 
-// What `schema breaking` says of a repository, without a broker.
+// `contract breaking` on a repository, without a broker.
 mod breaking;
 // The bundled `validate.proto`.
 mod bundled;
-// Which new versions are refused, and what is said about them.
+// Which new versions are refused, and the text of the refusal.
 mod compatibility;
-// Public schemas come back as they were registered, and what they share is stored once.
+// Public schemas round-trip, and shared files are stored once.
 mod corpus;
-// Text in editions, wherever text is taken.
+// Protobuf editions.
 mod editions;
-// `schema infer`.
+// `contract infer`.
 mod infer;
 // Valid and broken payloads of public schemas.
 mod real_schemas;
@@ -19,15 +19,15 @@ mod real_schemas;
 mod registration;
 // The result type of a contract, and the results in acks.
 mod results;
-// What the option `rules` does with the value rules of a contract.
+// How the option `rules` applies a contract's value rules.
 mod rules_option;
-// Contracts that are large, deep or tangled.
+// Large, deeply nested or cyclic contracts.
 mod size;
-// `schema get` gives text that compiles to the same contract.
+// `contract get` prints text that compiles to the same contract.
 mod text;
 // History, rollback, retirement, deletion, diff.
 mod versions;
-// Whom new versions break, by what clients read.
+// Which clients a new version breaks, based on the fields that they read.
 mod who_breaks;
 
 use qwerq_test_support as support;

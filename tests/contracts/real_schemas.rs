@@ -1,8 +1,7 @@
-//! Schemas that nobody here wrote, through a running broker: hundreds of message types become
-//! contracts, each gets a valid payload and three that break it, and the broker must name what the
-//! generator of the payloads knows.
+//! Registers hundreds of public message types on a running broker. Each gets one valid and three
+//! corrupted payloads, and the broker's errors must match the corruption that the generator made.
 //!
-//! The generator is `support/payloads.rs`; the schemas are those of `cargo xtask corpus`.
+//! The generator is `support/payloads.rs`. The schemas come from `cargo xtask corpus`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -18,17 +17,17 @@ use qwerq_codegen::compile::{Compiled, compile};
 use qwerq_contracts::descriptor_pool;
 use qwerq_proto::{Opcode, name, wire};
 
-/// Decides which files and types are taken, and the payloads of each.
+/// Selects the files, the types and their payloads.
 const SEED: u64 = 20_261_201;
-/// So many types must have a payload of every kind of breakage.
+/// The minimum number of types for each kind of corruption.
 const TYPES_PER_KIND: usize = 300;
-/// From one file, so that many files have a say.
+/// The maximum number of types from one file, so that the sample covers many files.
 const TYPES_PER_FILE: usize = 2;
-/// Payloads differ in which fields they have; so many are tried for one with a nested message to
-/// break.
+/// The number of payloads tried per type. They set different fields, and some have no nested
+/// message to corrupt.
 const TRIES: u64 = 16;
 
-/// The three kinds of breakage, as the generator names them.
+/// The three kinds of corruption, in the generator's order.
 const KINDS: [&str; 3] = ["wrong wire type", "length past the end, nested", "bad UTF-8 or bad tag"];
 
 /// One message type with its payloads.
@@ -50,14 +49,14 @@ struct Source {
 struct Sample {
     sources: Vec<Source>,
     queues: BTreeSet<String>,
-    /// Types that have a payload of that kind.
+    /// The number of types with a payload of each kind.
     by_kind: BTreeMap<&'static str, usize>,
-    /// Why the compiler refused files, and how many.
+    /// The number of files that the compiler refused, by reason.
     refused: BTreeMap<&'static str, usize>,
 }
 
 impl Sample {
-    /// Takes types from the packages' files in turn, until every kind of breakage has enough.
+    /// Takes types from each package in turn, until there are enough for every kind of corruption.
     fn take(packages: &[Package]) -> Sample {
         let mut sample = Sample::default();
         let mut orders: Vec<_> =
@@ -129,7 +128,8 @@ impl Sample {
     }
 }
 
-/// The first payloads of a type that have all three kinds of breakage, or its first ones.
+/// Returns the first generated payloads that have all three kinds of corruption, or else the first
+/// ones.
 fn best_payloads(message: &MessageDescriptor) -> Payloads {
     let seed = hash(message.full_name(), SEED);
     let mut tries = (0..TRIES).map(|attempt| payloads(message, seed ^ attempt));
@@ -139,8 +139,8 @@ fn best_payloads(message: &MessageDescriptor) -> Payloads {
     if complete(&first) { first } else { tries.find(complete).unwrap_or(first) }
 }
 
-/// The kind of breakage that the invalid payload at a position has, if its type has the fields for
-/// it.
+/// Returns the kind of corruption of the invalid payload at index `at`, or `None` if its type lacks
+/// the fields for that kind.
 fn kind_of(at: usize, invalid: &Invalid) -> Option<&'static str> {
     let fits = match at {
         0 => invalid.kind == "wire-type",
@@ -150,8 +150,8 @@ fn kind_of(at: usize, invalid: &Invalid) -> Option<&'static str> {
     fits.then(|| KINDS[at])
 }
 
-/// The type's own name where a queue may be called so; otherwise what may be kept of it, told apart
-/// by a hash.
+/// Returns the type's name if it is a valid queue name. Otherwise returns a sanitized name with a
+/// hash.
 fn queue_name(message_type: &str) -> String {
     if name::is_valid(message_type) && !name::is_dlq(message_type) {
         return message_type.to_owned();
@@ -278,7 +278,7 @@ fn contracts_that_nobody_here_wrote_accept_valid_and_refuse_corrupted_payloads()
         "only the valid ones are published"
     );
 
-    // What is consumed comes from what a killed broker left behind.
+    // Consume after a kill, so that the payloads come from disk.
     broker.kill();
     broker.restart();
     let mut raw = Raw::hello(broker.address);
@@ -334,8 +334,8 @@ fn report(sample: &Sample, refusals: &BTreeMap<&'static str, usize>) {
     print_uncaptured(&lines.join("\n"));
 }
 
-/// Why the compiler may refuse files of the corpus: protoc would refuse them too, or they are tests
-/// of protobuf itself.
+/// The accepted reasons for refusing a corpus file. Either protoc refuses it too, or it is one of
+/// protobuf's own tests.
 const REFUSALS: [(&str, &str); 3] = [
     ("' not found", "an import is not in the package"),
     ("unknown edition", "an edition that is not released"),
@@ -345,10 +345,10 @@ const REFUSALS: [(&str, &str); 3] = [
     ),
 ];
 
-/// The reason behind what the compiler says.
+/// Classifies a compiler error.
 ///
 /// # Panics
-/// When it is none of those known: the compiler refuses what it should take.
+/// If the error is not in [`REFUSALS`], which means that the compiler refused a valid file.
 fn refusal(error: &str) -> &'static str {
     let known = REFUSALS.iter().find(|(part, _)| error.contains(part));
     known.unwrap_or_else(|| panic!("should this be refused? {error}")).1

@@ -1,5 +1,5 @@
-//! Registration under load and with unusual input: parallel registrations, bundles that share file
-//! names, diamonds, bytes that are none.
+//! Registration under load and with unusual input: parallel registrations, equal file names,
+//! diamond imports and malformed bytes.
 
 use std::cell::{Cell, RefCell};
 use std::net::SocketAddr;
@@ -51,7 +51,7 @@ fn set(files: Vec<FileDescriptorProto>) -> Bytes {
     FileDescriptorSet { file: files }.encode_to_vec().into()
 }
 
-/// Registers `shop.Order`; the version, or the refusal's name.
+/// Registers `shop.Order`. Returns the version, or the name of the error.
 fn register(raw: &mut Raw, queue: &str, descriptor_set: Bytes) -> Result<u32, String> {
     let message_type = "shop.Order".to_owned();
     let register = wire::SchemaRegister {
@@ -78,7 +78,7 @@ fn in_parallel(address: SocketAddr, sets: Vec<Bytes>) -> Vec<u32> {
         std::thread::spawn(move || {
             let mut raw = Raw::hello(address);
             let version = register(&mut raw, "orders", set).expect("registered");
-            // Registered is in force: the next publish is checked by a contract.
+            // A registration takes effect at once, so the next publish is validated.
             let error =
                 raw.publish_payloads("orders", &[&[0x08, 1]]).remove(0).error.expect("judged");
             assert_eq!(error.name, "schema-violation");
@@ -91,8 +91,8 @@ fn in_parallel(address: SocketAddr, sets: Vec<Bytes>) -> Vec<u32> {
 
 #[test]
 fn sixty_four_different_parallel_registrations_make_sixty_four_versions_without_gaps() {
-    // Each has a field of its own, so that against another one it is a field removed: the rule must
-    // not stand in the way.
+    // Each version has a unique field that the next one removes, so the compatibility check must be
+    // off.
     let broker = Broker::start(&["--compatibility", "none"]);
     let order = |number: i32| {
         file(
@@ -219,7 +219,7 @@ fn registering_arbitrary_bytes_never_crashes_the_broker() {
     let good =
         set(vec![file("order.proto", &[], "Order", vec![field("id", 1, Type::String, None)])])
             .to_vec();
-    // Bytes as they come, and a good set with some of its bytes changed, cut or repeated.
+    // Random bytes, and a valid set with some bytes changed, cut or repeated.
     let noise = prop::collection::vec(any::<u8>(), 0..200);
     let length = good.len();
     let damaged = prop::collection::vec((0..length, any::<u8>()), 1..6).prop_map(move |changes| {

@@ -1,4 +1,4 @@
-//! The option `rules`: what `off`, `warn` and `enforce` do on every way in. The rules themselves
+//! The effect of `rules = off`, `warn` and `enforce` on every way to publish. The rules themselves
 //! are tested in `broker/contracts`.
 
 use std::fs;
@@ -21,7 +21,7 @@ const ORDER: &str = "string email = 1 [(buf.validate.field).string.email = true]
 
 const PLAIN: &str = "string email = 1; int64 total_cents = 2;";
 
-/// Its cost grows with the square of the list.
+/// A rule whose cost is quadratic in the length of the list.
 const SLOW: &str = r#"repeated int32 numbers = 1 [(buf.validate.field).cel = { id: "sums", expression: "this.all(a, this.all(b, a + b >= 0))" }];"#;
 
 /// A file whose message `Order` begins on line 3, and has these fields from line 4 on.
@@ -58,7 +58,7 @@ fn register(broker: &Broker, queue: &str, fields: &str, flags: &[&str]) -> Strin
     expect_exit(&with_file(broker, "register", queue, &text(fields), flags), 0)
 }
 
-/// An order with a good address, and a total below 128.
+/// Encodes an order with a valid email address. `total_cents` must be below 128.
 fn order(total_cents: u8) -> Vec<u8> {
     [b"\x0a\x05a@b.c\x10", &[total_cents][..]].concat()
 }
@@ -80,7 +80,7 @@ fn publish(queue: &str, payloads: &[Vec<u8>]) -> wire::Publish {
     }
 }
 
-/// The name of each item's error; empty: it was accepted.
+/// Returns the name of each item's error, or an empty string if it was accepted.
 fn errors(results: &[wire::PublishResult]) -> Vec<&str> {
     results.iter().map(|result| result.error.as_ref().map_or("", |error| &error.name)).collect()
 }
@@ -446,7 +446,8 @@ fn an_invalid_rule_is_a_warning_and_cannot_be_enforced() {
         &["warning: order.proto:4", "1 value rule;"],
     );
 
-    // Another queue has the same contract on other lines, and this one gets a new text.
+    // Errors use each queue's own, newest text, even if the same contract is on other lines
+    // elsewhere.
     register(&broker, "others", &format!("\n\n{senseless}"), &[]);
     contains_all(
         &fails(&broker, 1, &["queue", "update", "others", "--rules", "enforce"]),
@@ -592,7 +593,7 @@ fn a_stricter_rule_is_reported_and_refuses_a_version_only_under_enforce() {
     );
     expect_exit(&with_file(&broker, "register", "orders", &stricter, &["--force"]), 0);
 
-    // It is stricter than the first version too, whose rules hold for nobody now.
+    // This is still stricter than the first version, but that version's rules no longer apply.
     assert!(
         !register(&broker, "orders", &ORDER.replace("gt = 0", "gt = 5"), &[])
             .contains("value-rule-stricter")

@@ -1,5 +1,5 @@
-//! Contracts that are large, deep or tangled: taken or refused with a reason, soon, and the broker
-//! goes on.
+//! Large, deeply nested or cyclic contracts are accepted or refused with a reason, without hanging
+//! or crashing the broker.
 
 use std::fmt::Write as _;
 
@@ -27,7 +27,8 @@ fn register(
     http::ask(broker.http, "POST", &format!("/api/v1/schemas/{queue}"), &headers, body.as_bytes())
 }
 
-/// `count` files, of which each has a message and imports what `imports` says.
+/// Returns `count` files with one message each. `imports` returns the import statements for a
+/// file's index.
 fn files(
     count: usize,
     imports: impl Fn(usize) -> String,
@@ -75,7 +76,7 @@ fn public_imports_are_followed_transitively() {
         http::ask(broker.http, "GET", "/api/v1/schemas/far/versions/1?format=proto", &[], b"");
     assert!(text.text().contains("import public \"2.proto\""), "{}", text.text());
 
-    // The type is not passed on by an import that is not public.
+    // An import that is not public does not re-export the type.
     let hidden = ["import \"1.proto\"; message Root { M2 far = 1; }", "import \"2.proto\";", ""];
     let refused = register(&broker, "hidden", files(3, |at| hidden[at].to_owned()), "Root")
         .problem(422, "schema-invalid");
@@ -166,7 +167,7 @@ fn cyclic_types_are_compared_or_refused_when_the_cycle_is_too_large() {
     register(&broker, "small", ring(30), "M0").ok();
     register(&broker, "small", ring(31), "M0").ok();
 
-    // Each type of one ring meets each of the other.
+    // The ring lengths are coprime, so the comparison pairs every old type with every new one.
     register(&broker, "large", ring(10_000), "M0").ok();
     let refused = register(&broker, "large", ring(10_001), "M0").problem(422, "schema-invalid");
     assert!(
@@ -208,7 +209,7 @@ fn queues_that_share_a_contract_add_little_startup_cpu() {
     };
     let mut raw = Raw::hello(broker.address);
     for number in 1..QUEUES {
-        // Every other one has another type of the same files.
+        // Every second queue uses a different type from the same files.
         let message_type =
             if number % 2 == 0 { "M0".to_owned() } else { format!("M{}", 300 - number) };
         let _: wire::SchemaResponse = raw.ask(
@@ -222,7 +223,7 @@ fn queues_that_share_a_contract_add_little_startup_cpu() {
     broker.restart();
     let many = broker.cpu();
     assert!(many < 3 * one, "{many:?} of CPU until it is ready, {one:?} with one queue");
-    // Each checks by its own type.
+    // Each queue still validates against its own type.
     let mut raw = Raw::hello(broker.address);
     let next = [0xa2, 0x01, 0x00];
     assert!(raw.publish_payloads("shared.2", &[&next])[0].error.is_none());

@@ -1,5 +1,5 @@
-//! What becomes of a contract's versions: history, rollback, retirement, deletion, diff, and what
-//! survives a restart.
+//! The versions of a contract: history, rollback, retirement, deletion, diff, and persistence
+//! across restarts.
 
 use std::process::Output;
 
@@ -31,7 +31,7 @@ fn try_run(broker: &Broker, args: &[&str]) -> Output {
     broker.run(&[&["schema", args[0], "-q", "orders"], &args[1..]].concat())
 }
 
-/// What a refused command says.
+/// Runs a command that must exit with 1, and returns its stderr.
 fn refusal(broker: &Broker, args: &[&str]) -> String {
     let output = try_run(broker, args);
     assert_eq!(output.status.code(), Some(1), "{args:?}");
@@ -63,8 +63,8 @@ fn fingerprint(raw: &mut Raw, version: u32) -> Bytes {
         .fingerprint
 }
 
-/// Publishes an empty message as a client of that contract: the version that took it, or the
-/// refusal's name.
+/// Publishes an empty message under `contract`. Returns the version that accepted it, or the name
+/// of the error.
 fn publish(raw: &mut Raw, contract: &Bytes) -> Result<u32, String> {
     let item = wire::PublishItem { payload: Bytes::new(), ..wire::PublishItem::default() };
     let publish = wire::Publish {
@@ -128,7 +128,7 @@ fn a_retired_version_refuses_its_publishers_until_it_is_active_again() {
         "who declares nothing is judged by the active one"
     );
 
-    // The journal first, then the store: both remember.
+    // After a kill the state comes from the journal, and after a graceful shutdown from the store.
     for graceful in [false, true] {
         if graceful {
             assert!(broker.terminate().success());

@@ -1,5 +1,5 @@
-//! Whom a new version breaks: each consumer says what it reads, and the broker names those that
-//! read what changes.
+//! Each consumer declares the fields that it reads, and the broker names the consumers that a new
+//! version would break.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -67,10 +67,10 @@ const CONSUMERS: [(&str, &[&str]); 5] = [
     ("stats", &["total_cents", "status"]),
 ];
 
-/// What a change replaces, by what, and whom it breaks: service and field. The queue's rule refuses
-/// each of them.
+/// Each change as old text, new text, and the `service.field` pairs that it breaks. The queue's
+/// rule refuses all of them.
 const CHANGES: [(&str, &str, &str); 50] = [
-    // Nobody reads what these change.
+    // No consumer reads these fields.
     ("  string note = 8;\n", "", ""),
     ("  map<string, int32> labels = 9;\n", "", ""),
     ("  bytes receipt = 10;\n", "", ""),
@@ -100,7 +100,7 @@ const CHANGES: [(&str, &str, &str); 50] = [
     ("  CHANNEL_SHOP = 2;\n", "", ""),
     ("CHANNEL_WEB", "CHANNEL_SITE", ""),
     ("CHANNEL_SHOP = 2", "CHANNEL_SHOP = 3", ""),
-    // Somebody does.
+    // At least one consumer reads these.
     ("  int64 total_cents = 4;\n", "", "billing.total_cents stats.total_cents"),
     ("int64 total_cents", "string total_cents", "billing.total_cents stats.total_cents"),
     ("int64 total_cents", "int64 total", "billing.total_cents stats.total_cents"),
@@ -148,7 +148,7 @@ impl Fixture {
         path.display().to_string()
     }
 
-    /// A consumer that was generated from the contract, and that says what it reads.
+    /// Connects a consumer of the active contract that declares `reads`.
     fn consumer(&self, name: &str, reads: Option<&[&str]>) -> Raw {
         let mut raw = Raw::connect(self.broker.address);
         let client_name = name.to_owned();
@@ -197,7 +197,7 @@ impl Fixture {
     }
 }
 
-/// Whom a verdict says that it breaks: `service.field`, in order.
+/// Returns the sorted `service.field` pairs that a verdict reports as broken.
 fn broken(verdict: &Value) -> String {
     let findings = ["breaks", "warnings"]
         .into_iter()
@@ -269,7 +269,7 @@ fn check_and_register_name_the_known_clients() {
              `search` do not read it\n"],
     );
 
-    // The rule allows what is reserved, and somebody still reads it.
+    // The rule allows removing a field that is then reserved, but a consumer still reads it.
     let reserved = ORDER.replace("  string email = 6;\n", "  reserved 6;\n  reserved \"email\";\n");
     let checked = fixture.check(&reserved, &[]);
     assert!(checked.status.success(), "{}", stderr(&checked));

@@ -1,5 +1,5 @@
-//! The Helm chart: helm renders it, the types of Kubernetes decode it (`tests/docs/kubernetes`),
-//! and [`Pods`] runs what it says.
+//! The Helm chart: helm renders it, the Kubernetes API types decode it (`tests/docs/kubernetes`),
+//! and [`Pods`] runs the result.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -44,7 +44,7 @@ impl Chart {
         fs::write(path, text.replace(from, to)).expect("the copy is ours");
     }
 
-    /// Neither `lint` nor `template` asks a cluster.
+    /// Runs helm. Neither `lint` nor `template` contacts a cluster.
     fn helm(&self, arguments: &[&str], values: &Value) -> Output {
         fs::write(self.folder.path().join("values.json"), values.to_string())
             .expect("the folder is ours");
@@ -78,7 +78,7 @@ impl Chart {
     /// The pods of a release, with the secrets of docs/operations/kubernetes.md.
     fn install(&self, release: &str, values: &Value) -> Option<Pods> {
         let pods = Pods::new(self.render(release, values))?;
-        // `--from-file` keeps the end of the line.
+        // `--from-file` keeps the trailing newline.
         pods.write(&format!("secrets/{release}-token/token"), b"the-token-of-the-admin\n");
         let service = format!("{release}.shop.svc.cluster.local");
         let hosts = format!("{service},*.{release}-nodes.shop.svc.cluster.local");
@@ -215,7 +215,8 @@ fn three_pods_form_a_cluster_that_survives_a_rolling_update_and_a_lost_volume() 
         return;
     };
     assert_eq!(object(&pods.objects, "StatefulSet")["spec"]["podManagementPolicy"], "Parallel");
-    // The names of the others are not in DNS yet. The pod waits, and is not killed for it.
+    // The other pods are not in DNS yet. This pod must wait for them and still pass its liveness
+    // probe.
     pods.start(3);
     until("the pod lives", || pods.passes(3, "livenessProbe"));
     assert!(!pods.passes(3, "readinessProbe"));
@@ -251,7 +252,8 @@ fn three_pods_form_a_cluster_that_survives_a_rolling_update_and_a_lost_volume() 
 #[test]
 fn one_broker_becomes_a_cluster_with_its_messages() {
     let Some(chart) = Chart::new() else { return };
-    // Kubernetes makes variables such as QWERQ_PORT of this name, unless service links are off.
+    // For this release name, Kubernetes would inject variables such as QWERQ_PORT unless service
+    // links are off.
     let Some(mut pods) =
         chart.install("qwerq", &json!({ "settings": { "max_messages": 10_000_000 } }))
     else {
@@ -301,8 +303,8 @@ fn the_backup_job_keeps_the_newest_backups_and_the_documented_restore_works() {
     let kept = ["mq-backup-29001440.qwerq", "mq-backup-29002880.qwerq", "mq-backup-by-hand.qwerq"];
     assert_eq!(files(&backups), kept);
 
-    // A job that fails deletes no backup, and no file that another job is writing. It makes room
-    // where a killed job has left its file.
+    // A failing job deletes no backup, and no file that another job is writing. It does delete the
+    // partial file of a killed job.
     let left = ".qwerq-backup-left.part";
     let written = ".qwerq-backup-written.part";
     fs::File::create(backups.join(left))
@@ -360,7 +362,7 @@ fn an_upgrade_changes_no_immutable_field() {
     chart.edit("Chart.yaml", env!("CARGO_PKG_VERSION"), "99.0.0");
     assert_eq!(fixed(&everything()), before);
 
-    // Without a cluster `lookup` finds nothing, so its answer stands in its place.
+    // Without a cluster `lookup` finds nothing, so replace it with a fixed result.
     let lookup = r#"lookup "apps/v1" "StatefulSet" .Release.Namespace $name"#;
     chart.edit("templates/statefulset.yaml", lookup, r#"dict "spec" (dict "replicas" 3)"#);
     contains_all(&chart.refusal("mq", &json!({})), &["set replicas to 3"]);

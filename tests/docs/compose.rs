@@ -1,6 +1,6 @@
-//! The compose files, read as Docker Compose reads them, by its own library (`tests/docs/compose`):
-//! what they name is there, and fits what the image, the binary and the configuration of the
-//! monitoring say. Whether an engine starts them is not tried here.
+//! Loads the compose files with Docker Compose's own library (`tests/docs/compose`). Everything
+//! that they refer to must exist, and match the image, the binary and the monitoring configuration.
+//! No container is started.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -24,12 +24,12 @@ fn text(file: &str) -> String {
     fs::read_to_string(root().join(file)).unwrap_or_else(|error| panic!("{file}: {error}"))
 }
 
-/// The project that the files make together; none, and said so, without Go.
+/// Loads the files as one project. Without Go, reports a skip and returns `None`.
 fn project(files: &[&str]) -> Option<Value> {
     project_with(files, &[])
 }
 
-/// The same with these variables in the environment of Compose.
+/// Like [`project`], with these variables in Compose's environment.
 fn project_with(files: &[&str], variables: &[(&str, &str)]) -> Option<Value> {
     if go::is_missing() {
         return None;
@@ -48,7 +48,7 @@ fn project_with(files: &[&str], variables: &[(&str, &str)]) -> Option<Value> {
     Some(serde_json::from_slice(&read.stdout).expect("it prints JSON"))
 }
 
-/// The words behind an instruction of the Dockerfile's last stage.
+/// Returns the arguments of an instruction in the Dockerfile's last stage.
 fn image(instruction: &str) -> Vec<String> {
     let dockerfile = text("Dockerfile");
     let (_, last_stage) =
@@ -106,7 +106,7 @@ fn the_compose_file_matches_the_images_ports_volume_and_name() {
     }
 }
 
-/// What `serve` says of itself, on one line.
+/// Returns the help of `serve` as one line.
 fn help() -> String {
     let help = Command::new(binary()).args(["serve", "--help"]).finish().stdout;
     String::from_utf8(help).expect("help is text").split_whitespace().collect::<Vec<_>>().join(" ")
@@ -140,7 +140,7 @@ fn the_nodes_of_the_cluster_find_each_other() {
         }
     }
 
-    // One begins the cluster, and names the others.
+    // One node bootstraps the cluster and lists the others.
     let beginners = nodes
         .iter()
         .filter(|(_, node)| node["environment"].get("QWERQ_CLUSTER_BOOTSTRAP").is_some());
@@ -183,7 +183,7 @@ fn other_services_reach_rest_by_the_service_s_name_and_wait_until_the_broker_is_
         .collect();
     let running = Broker::start_with(&[], &variables);
 
-    // As an engine runs it: with the image's variables, too.
+    // Run the health check as a container engine would, including the image's variables.
     let port = running.http.port().to_string();
     let [kind, _, command] = check[..] else { panic!("{check:?}") };
     let mut health = Command::new(binary());

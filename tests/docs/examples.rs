@@ -1,5 +1,5 @@
-//! The example services do what they say, against a real broker. That their generated code is
-//! current is tested in `gen/committed.rs`.
+//! Runs the example services against a real broker. `gen/committed.rs` checks that their generated
+//! code is current.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -89,7 +89,7 @@ fn the_orders_example_bills_each_order_and_retries_a_failure() {
         consumer.interrupt();
         assert_eq!(consumer.rest(), ["stopped"]);
 
-        // Closing has the acks confirmed, so nothing is left.
+        // Closing waits for the acks to be confirmed, so the queue is empty.
         assert_eq!(broker.metric("qwerq_queue_depth{queue=\"orders\"}"), 0.0);
         assert_eq!(broker.metric("qwerq_messages_nacked_total"), 1.0);
     }
@@ -130,7 +130,7 @@ fn the_pricing_example_answers_calls_until_it_is_interrupted() {
         );
         assert_eq!(desk.line(), "the desk is open");
 
-        // It says so just before it serves.
+        // The desk prints that line just before it starts serving.
         until("the desk says what tea costs", || ask(&["tea", "2"]) == ["2 x tea: 990 cents"]);
         assert_eq!(ask(&["coffee", "10"]), ["10 x coffee: 8055 cents, bulk discount"]);
         assert_eq!(ask(&["milk", "1"]), ["no quote: nobody knows what \"milk\" costs"]);
@@ -181,7 +181,8 @@ fn the_macros_example_prices_bills_and_audits_orders() {
             assert!(said.iter().any(|line| line.starts_with(&expected)), "{expected}: {said:?}");
         }
 
-        // The order that is given up is the last of its group; nobody says so but the broker.
+        // The shop prints nothing for the dead-lettered order, which is its group's last, so poll
+        // the broker.
         until("every order is handled or given up", || {
             broker.metric("qwerq_queue_depth{queue=\"orders.created\"}") == 0.0
         });
@@ -246,7 +247,7 @@ fn a_service_that_was_compiled_against_other_contracts_does_not_start() {
 
 #[test]
 fn the_services_in_python_take_orders_over_http_and_bill_them() {
-    // As uvicorn runs it, but for the socket.
+    // Runs the app as uvicorn would, but without a socket.
     const ORDER: &str = r#"
 from fastapi.testclient import TestClient
 
@@ -294,7 +295,7 @@ fn the_pipeline_ships_every_order_though_two_are_too_large() {
         return;
     }
     let script = folder("dead-letter-repair").join("run.sh");
-    // It starts a broker of its own, or uses one that the environment names.
+    // The script starts its own broker unless the environment names one.
     let on_its_own = Command::new(&script)
         .env("PATH", tool::path())
         .env_remove("QWERQ_BROKER")

@@ -1,5 +1,5 @@
-//! The documentation says what happens: pages are run, examples are built and used, and what
-//! several files say is compared.
+//! Checks the documentation: runs its pages, builds and runs the examples, and compares files that
+//! must agree.
 
 // The Helm chart.
 mod chart;
@@ -17,7 +17,7 @@ mod pods;
 mod several_clusters;
 // The shop in three languages, with PostgreSQL.
 mod shop;
-// The unit for systemd, and the notices of the broker.
+// The systemd unit, and the broker's notifications.
 mod systemd;
 
 use qwerq_test_support as support;

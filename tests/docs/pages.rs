@@ -1,7 +1,7 @@
-//! The pages say what happens: README, quickstart and the examples that are made of commands are
-//! run, and what they print is compared.
+//! Runs the commands of the README, the quickstarts and the examples, and compares their output
+//! with the pages.
 //!
-//! How a page says what is run is in `support/page.rs`.
+//! `support/page.rs` describes how a page marks the blocks to run.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -64,7 +64,8 @@ fn the_rust_code_in_the_readme_comes_from_the_macros_example() {
     }
 }
 
-/// The packages that the pages install with npm. `None`: the test is skipped.
+/// Returns the folder with the npm packages that the pages install, or `None` if the test is
+/// skipped.
 fn node_modules() -> Option<PathBuf> {
     let modules = root().join("sdk-templates/typescript/runtime/node_modules");
     let installed = || {
@@ -174,8 +175,8 @@ fn the_rust_quickstart_shows_the_tested_program() {
 fn the_code_of_the_rust_page_is_compiled_and_tested() {
     let compiled = fs::read_to_string(root().join("sdk-templates/rust/runtime/tests/page.rs"))
         .expect("the test is there");
-    // The page's reader has the lock above, the test has it elsewhere, and modules that see each
-    // other.
+    // The page omits `schema`, because a reader's lock is in a parent folder, and it omits the
+    // test's `pub(super)`.
     let compiled = compiled
         .replace(", schema = \"tests/contracts\"", "")
         .replace("schema = \"tests/contracts\"", "");
@@ -269,7 +270,7 @@ fn the_pages_install_the_package_versions_that_the_tests_use() {
     }
 }
 
-/// What the blocks that need the network would have installed.
+/// Provides the packages that the page's skipped blocks would download.
 fn bring_packages(folder: &Path, modules: &Path) {
     bring_node_packages(&folder.join("shop"), modules);
     let billing = folder.join("billing");

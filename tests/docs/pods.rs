@@ -26,7 +26,7 @@ const ENTER: &str =
 
 /// A namespace of Kubernetes. Its pods are killed when it is dropped.
 pub(crate) struct Pods {
-    /// The objects of the release. Pods that run keep what they were started with.
+    /// The objects of the release. Changing them does not affect running pods.
     pub(crate) objects: Vec<Value>,
     /// The process and the address of each pod of the StatefulSet, by its ordinal.
     running: BTreeMap<u64, (Child, String)>,
@@ -61,7 +61,7 @@ pub(crate) fn text(value: &Value) -> &str {
 }
 
 impl Pods {
-    /// `None`, and said so, if this user cannot run pods.
+    /// If this user cannot run pods, reports a skip and returns `None`.
     pub(crate) fn new(objects: Vec<Value>) -> Option<Pods> {
         let is_root = || {
             rustix::process::geteuid().is_root()
@@ -125,7 +125,7 @@ impl Pods {
         self.publish_names();
     }
 
-    /// Deletes a pod, which must stop in order.
+    /// Deletes a pod, and asserts that it shuts down gracefully.
     pub(crate) fn delete(&mut self, ordinal: u64) {
         let (mut child, _) = self.running.remove(&ordinal).expect("the pod runs");
         signal(&child, Signal::TERM);
@@ -203,8 +203,8 @@ impl Pods {
         )
     }
 
-    /// A headless service names each pod. Another service leads to the last pod, which does not
-    /// lead a new cluster.
+    /// Writes `/etc/hosts`. A headless service has a name for each pod. Any other service resolves
+    /// to the last pod, which is not the leader of a new cluster.
     fn publish_names(&self) {
         let set = self.set();
         let mut hosts = String::new();
@@ -288,7 +288,7 @@ impl Pods {
         command.arg(binary()).arg(root.join("qwer-q")).arg("/dev/null").arg(root.join("dev/null"));
         let user = format!("--userspec={}:{}", security["runAsUser"], security["runAsGroup"]);
         command.args(["--", "chroot", &user, &format!("--groups={group}")]).arg(root);
-        // What the image and the defaults set, but for the address.
+        // The image's variables, with the pod's own address instead of the default.
         command.args(["/usr/bin/env", "-i", "PATH=/usr/bin:/bin", "QWERQ_DATA_DIR=/data"]);
         command
             .arg(format!("QWERQ_BIND={address}"))

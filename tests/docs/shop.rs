@@ -1,5 +1,5 @@
-//! The shop of `examples/shop` does what its page says: by its `run.sh`, with a real PostgreSQL,
-//! and with its page in a browser.
+//! Tests `examples/shop` as its README describes: through `run.sh`, with a real PostgreSQL, and in
+//! a browser.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Lines};
@@ -46,7 +46,7 @@ fn copy() -> Option<TempDir> {
     Some(project)
 }
 
-/// A line of the shell in the copy, on free ports.
+/// Builds a shell command that runs in the copy and uses free ports.
 fn shell(project: &TempDir, line: &str) -> Command {
     let mut command = Command::new("sh");
     command
@@ -65,7 +65,7 @@ fn succeeds(command: &mut Command) -> String {
     stdout(&ended)
 }
 
-/// A `run.sh` that runs. It is killed with all its programs when dropped.
+/// A running `run.sh`. If the test panics, it is killed with all its programs.
 struct Shop {
     child: Child,
     lines: Lines<BufReader<TimeoutReader<ChildStdout>>>,
@@ -91,8 +91,8 @@ impl Shop {
         shop
     }
 
-    /// The rest of the line that has this beginning. The services write in any order, so it may be
-    /// an earlier line.
+    /// Waits for a line with this beginning, and returns the rest. The services print in any order,
+    /// so earlier lines count too.
     fn wait_for_line(&mut self, beginning: &str) -> String {
         loop {
             if let Some(rest) = self.said.iter().find_map(|line| line.strip_prefix(beginning)) {
@@ -114,7 +114,7 @@ impl Shop {
         self.ask("POST", "/orders", &format!(r#"{{"id": {id}, "tenant": "acme", "email": "ada@example.com", "totalCents": {cents}}}"#))
     }
 
-    /// Stops it, and gives the orders that it has billed. No program stays behind.
+    /// Stops the shop, waits for all its programs to exit, and returns the billed orders.
     fn stop(mut self) -> Vec<String> {
         signal(&self.child, Signal::TERM);
         self.said.extend(self.lines.by_ref().map(|line| line.expect("stdout is text")));
@@ -198,7 +198,7 @@ fn the_shop_bills_each_saved_order_once_across_a_broker_outage() {
     shop.order(1, 990).ok();
     assert_eq!(shop.order(1, 5).text(), "order 1 exists already\n");
 
-    // As if its ack had been lost.
+    // Simulate a redelivery after a lost ack.
     run_ok(
         &broker,
         &[

@@ -1,5 +1,5 @@
-//! The unit of `examples/deploy/systemd`, and what the broker tells systemd. No test starts
-//! systemd: a socket of the test stands in for it.
+//! The units in `examples/deploy/systemd`, and the broker's notifications. A socket stands in for
+//! systemd, which no test starts.
 
 use std::fs;
 use std::os::unix::net::UnixDatagram;
@@ -77,7 +77,8 @@ fn the_data_directory_of_a_settings_file_wins_over_that_of_the_unit() {
     let home = tempfile::tempdir().expect("a temporary directory");
     let file = home.path().join("settings.toml");
 
-    // No directory can be made below a file, so the broker ends and names its choice.
+    // A directory cannot be created below a file, so the broker exits with an error that names its
+    // choice.
     for (settings, chosen) in [
         (String::new(), "of-unit"),
         (format!("data_dir = \"{}/of-file\"", file.display()), "of-file"),

@@ -1,4 +1,4 @@
-//! docs/guides/ci.md: its jobs do what the page says, run as they stand there.
+//! Runs the jobs of docs/guides/ci.md verbatim, and checks that they behave as the page describes.
 
 use std::fs;
 use std::path::Path;
@@ -14,8 +14,8 @@ use crate::support::repository::{Repository, git};
 const ORDER: &str = "syntax = \"proto3\";\npackage shop.v1;\nmessage Order {\n  string id = 1;\n  \
     string note = 2;\n}\n";
 
-/// The commands of the page's jobs, each as a script: that of a pull request, that after the merge,
-/// and that of a consumer.
+/// Returns the page's three jobs as scripts: for a pull request, after the merge, and for a
+/// consumer.
 fn jobs() -> [String; 3] {
     let script = |workflow: &str| {
         let commands = workflow.lines().filter_map(|line| line.split_once("run: qwer-q "));
@@ -71,7 +71,7 @@ fn a_pull_request_is_checked_by_one_job_that_asks_no_broker() {
         repository.edit("proto/order.proto", from, to);
         passes(repository.path(), &broker, "qwer-q gen");
         repository.commit();
-        // As GitHub merges a pull request, and as its checkout clones that.
+        // Merge and clone as GitHub does for a pull request.
         repository.git(&["switch", "--quiet", "--force-create", "pull", "main"]);
         repository.git(&["merge", "--quiet", "--no-ff", "--no-edit", "change"]);
         let clone = tempfile::tempdir().expect("a folder");

@@ -1,5 +1,5 @@
-//! The generated code that this repository keeps is what the compiler makes today.
-//! `cargo xtask bless` rewrites it.
+//! The generated code in this repository must match the compiler's current output. `cargo xtask
+//! bless` rewrites it.
 
 use std::path::Path;
 use std::process::Command;
@@ -31,7 +31,7 @@ fn gen_in(broker: &Broker, project: &Path, arguments: &[&str]) {
     );
 }
 
-/// An example's code and lock: current without a broker, and its broker has the same contracts.
+/// Asserts that an example's code and lock are current, and that its broker has the same contracts.
 fn check(broker: &Broker, example: &Path, expected: &str) {
     if bless() {
         gen_in(broker, example, &[]);
@@ -96,7 +96,7 @@ fn an_examples_code_matches_the_code_generated_from_its_broker() {
             Command::new("cp").arg("-R").arg(example.join("src/queues")).arg(&out).finish();
         assert!(copied.status.success(), "{copied:?}");
 
-        // Only qwerq.toml tells a strict output that a queue keeps no records.
+        // Remove the strict output's `WithoutRecords` wrapper, which only qwerq.toml can produce.
         let clients = out.join("clients.rs");
         let plain = std::fs::read_to_string(&clients)
             .expect("the example has clients")

@@ -39,7 +39,8 @@ fn the_newest_contract_wins_and_the_lock_repeats_the_choice() {
     project.exits_with(0, NOBODY, &["--locked"]);
     assert_eq!(clients(&project), ["orders"]);
 
-    // A skipped contract cannot break the code, and a newer one takes no client away.
+    // A skipped contract cannot break the code, and a newer contract does not displace an existing
+    // client.
     register(&broker, "audit", "bool total = 2;", &["--force"]);
     assert_eq!(
         project.exits_with(0, &broker.broker(), &["verify"]),

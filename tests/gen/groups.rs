@@ -123,8 +123,8 @@ fn a_constant_never_stands_for_another_group_than_before() {
     assert!(!project.read("src/queues/clients.rs").contains("BILLING_EU:"));
 }
 
-/// Generates the queue `orders` and queues without a contract into `out`. Their groups are
-/// keywords, begin with a digit, or are alike.
+/// Generates the queue `orders` and some untyped queues into `out`. Their group names are keywords,
+/// begin with a digit, or differ only in punctuation or case.
 fn generate(lang: &str, out: &Path) {
     let groups = tables(&["billing", "1st", "class", "constructor", "None", "a-b", "a.b", "A_B"]);
     let others = ["2fa", "x2fa", "none", "final", "groups", "a-b", "a.b"]

@@ -1,5 +1,5 @@
-//! `qwer-q gen` as a project uses it. What the generated text is, is compared in `codegen/tests`;
-//! how it behaves is in `clients`.
+//! `qwer-q gen` as a project uses it. `codegen/tests` checks the generated text, and `clients`
+//! checks its behaviour.
 
 // `apply` and `export`.
 mod apply;
@@ -25,11 +25,11 @@ mod init;
 mod inputs;
 // Declared groups in the lock, and their constants in each language.
 mod groups;
-// What people complain of in code generators, a test for each.
+// Common complaints about code generators, with a test for each.
 mod refusals;
 // Branches whose locks conflict, with and without a broker.
 mod merges;
-// Members keep their names, and files their line ends.
+// Stable member names, and files with other line endings.
 mod names;
 // Maps in custom options, and versions and locks that have them in another order.
 mod option_order;
@@ -41,9 +41,9 @@ mod project;
 mod router_rollout;
 // The setup action, action.yml, with a mock of the release downloads.
 mod setup_action;
-// Where the contracts come from that `schema register` takes.
+// The inputs that `contract register` accepts.
 mod sources;
-// What generated consumers say that they read.
+// The fields that generated consumers declare they read.
 mod subset;
 
 use qwerq_test_support as support;

@@ -1,5 +1,5 @@
-//! Members keep their names: a program that publishes to one queue never comes to publish to
-//! another because a queue was added.
+//! Generated members keep their names, so adding a queue never redirects existing code to another
+//! queue.
 
 use std::fs;
 
@@ -39,8 +39,8 @@ fn members(project: &Project) -> [String; 2] {
 #[test]
 fn a_new_queue_renames_no_member_if_the_lock_or_the_manifest_remains() {
     let expected = ["orders.created", "orders-created"].map(str::to_owned);
-    // The manifest and the lock; the lock alone; the manifest alone, as for an output that flags
-    // ask for.
+    // With both the manifest and the lock, with only the lock, and with only the manifest, as for
+    // an output chosen by flags.
     for forgotten in [None, Some("src"), Some("qwerq.lock")] {
         let project = repository();
         match forgotten {
@@ -57,7 +57,7 @@ fn a_new_queue_renames_no_member_if_the_lock_or_the_manifest_remains() {
         assert_eq!(members(&project), expected, "without {forgotten:?}");
 
         project.exits_with(0, NOBODY, &["--check"]);
-        // The names stand in the lock now, since the queues alone would give others.
+        // The lock now records the names, because the queues alone would produce different ones.
         contains_all(
             &project.read("qwerq.lock"),
             &["# orders_created is queue orders.created in src/queues\n"],
@@ -68,7 +68,7 @@ fn a_new_queue_renames_no_member_if_the_lock_or_the_manifest_remains() {
     }
 }
 
-/// Writes every text of the repository anew.
+/// Rewrites every text file of the repository through `saved`.
 fn save_all(project: &Project, saved: impl Fn(&str) -> Vec<u8>) {
     for (path, bytes) in project.files() {
         let text = String::from_utf8(bytes).ok().filter(|text| !text.contains('\0'));
@@ -90,7 +90,7 @@ fn a_checkout_with_other_line_ends_or_byte_order_marks_is_up_to_date() {
     project.exits_with(0, NOBODY, &["--check"]);
     contains_all(&project.exits_with(0, NOBODY, &[]), &["0 written, 0 removed"]);
 
-    // What differs in more than that is still seen, and nothing else is shown.
+    // A real difference is still detected, and only that file is reported.
     project.edit("src/queues/shop/v1/mod.rs", "pub id:", "pub nr:");
     let said = project.exits_with(1, NOBODY, &["--check"]);
     contains_all(&said, &["-    pub nr:", "+    pub id:"]);

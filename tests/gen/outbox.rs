@@ -11,8 +11,8 @@ const WITH_RULES: &str = "syntax = \"proto3\";\npackage shop.v1;\nimport \
     \"buf/validate/validate.proto\";\nmessage Order { int64 total_cents = 1 \
     [(buf.validate.field).int64.gt = 0]; }\nmessage Note { string text = 1; }\n";
 
-/// A language, the generated file with its clients, what checks rules there, a source file, and how
-/// that publishes to `QUEUE`.
+/// For each language: its name, the generated client file, its validation library, a source file,
+/// and a statement that publishes to `QUEUE`.
 const LANGUAGES: [(&str, &str, &str, &str, &str); 4] = [
     (
         "go",

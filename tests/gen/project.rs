@@ -1,5 +1,5 @@
-//! `qwer-q gen` in a repository: qwerq.toml says what to generate, qwerq.lock from which contracts,
-//! and CI can tell whether they agree, with a broker and without one.
+//! `qwer-q gen` in a repository: qwerq.toml lists the outputs, qwerq.lock pins the contracts, and
+//! CI checks that they agree, with or without a broker.
 
 use std::fs;
 
@@ -135,7 +135,7 @@ fn a_lock_that_was_edited_merged_badly_or_is_missing_is_refused_with_the_next_st
         &["is not the one that it was written with"],
     );
 
-    // Asking the broker heals it.
+    // Generating from the broker repairs the lock.
     project.ok(&broker.broker(), &[]);
     project.ok(NOBODY, &["--check"]);
 }
@@ -288,7 +288,7 @@ fn a_schema_first_repository_needs_no_broker_and_pushes_what_it_has() {
         project.ok(&broker.broker(), &["push"]),
         "orders: shop.v1.Order is version 1 (known)\n"
     );
-    // Fingerprints are the registry's own, before it has seen anything.
+    // The fingerprint that was computed offline equals the broker's.
     assert_eq!(project.ok(&broker.broker(), &["verify"]), "orders: the same, version 1\n");
     assert_eq!(run_ok(&broker, &["schema", "get", "-q", "orders"]), order(""));
     project.ok(NOBODY, &["--check"]);
@@ -301,7 +301,7 @@ fn a_schema_first_repository_needs_no_broker_and_pushes_what_it_has() {
     contains_all(&project.read("src/queues/clients.rs"), &["VERSION: u32 = 1;"]);
     project.ok(NOBODY, &["--check"]);
 
-    // A field that is added here is not one that the broker has removed.
+    // A field added locally must not be reported as one that the broker removed.
     project.write("proto/shop/v1/order.proto", &order("  string note = 2;\n"));
     project.ok(NOBODY, &[]);
     contains_all(&project.exits_with(5, &broker.broker(), &["verify"]), &["the queue is strict"]);
@@ -384,7 +384,7 @@ fn emit_proto_writes_files_with_the_same_contracts() {
     again.write("order.proto", &fs::read_to_string(proto).expect("it is text"));
     again.ok(NOBODY, &[]);
 
-    // A folder that holds its own lock and descriptors gives the same again.
+    // A second run ignores the lock's descriptors in the same folder, and changes nothing.
     contains_all(&again.ok(NOBODY, &[]), &["0 written, 0 removed"]);
     assert_eq!(again.ok(&broker.broker(), &["verify"]), "orders: the same, version 1\n");
 }
@@ -401,7 +401,7 @@ fn watch_follows_the_registry_and_qwerq_toml_and_survives_mistakes() {
     assert!(!said.contains("wrote 4 files in src/queues"), "only what changed: {said}");
     project.write("qwerq.toml", "[[output]\n");
     project.write("qwerq.toml", "[[output]]\nlang = \"rust\"\nout = \"elsewhere\"\n");
-    // A file is seen empty while it is written, so that there may be a run in between.
+    // The watcher may see the file empty during a write, so there may be an extra run.
     watch.until(" in elsewhere");
 }
 
@@ -440,7 +440,7 @@ fn check_warns_of_code_that_no_output_names() {
     let broker = broker_with_orders();
     let project = Project::new(TWO_OUTPUTS);
     project.ok(&broker.broker(), &[]);
-    // What a bad merge leaves.
+    // A bad merge can drop `[[output]]` tables.
     let (rust, _) = TWO_OUTPUTS.split_once("\n\n").expect("two outputs");
     for (config, unnamed) in [(rust, &["web/queues"][..]), ("", &["src/queues", "web/queues"])] {
         project.write("qwerq.toml", config);
@@ -455,7 +455,7 @@ fn check_warns_of_code_that_no_output_names() {
         assert_eq!(said.matches("warning: ").count(), unnamed.len(), "{said}");
     }
 
-    // That of another qwerq.toml is checked there.
+    // Code below another qwerq.toml belongs to that file.
     project.write("src/qwerq.toml", "");
     fs::remove_dir_all(project.path("web")).expect("it was written");
     project.ok(NOBODY, &["--check"]);
@@ -511,7 +511,7 @@ fn errors_in_qwerq_toml_are_reported_with_their_location() {
     for (config, exit, expected) in cases {
         let project = Project::new(&config);
         if exit == 1 {
-            // Some other output wants what there is.
+            // Add an output that selects the existing queue.
             project.write(
                 "qwerq.toml",
                 &(config + "\n[[output]]\nlang = \"typescript\"\nout = \"b\"\n"),
@@ -578,7 +578,7 @@ fn an_empty_broker_does_not_replace_a_typed_client_with_an_untyped_one() {
         assert!(project.files() == before, "{args:?} changes files");
     }
 
-    // Whoever wants it so can have it.
+    // Deleting the outputs and the lock allows an untyped client.
     fs::remove_dir_all(project.path("src/queues")).expect("it was written");
     fs::remove_dir_all(project.path("web/queues")).expect("it was written");
     fs::remove_file(project.path("qwerq.lock")).expect("it was written");

@@ -1,4 +1,4 @@
-//! What contracts are registered from: texts, descriptor sets and services, as people have them.
+//! The inputs from which contracts are registered: .proto text, descriptor sets and services.
 
 use std::fs;
 
@@ -8,7 +8,7 @@ use crate::support::project::{NOBODY, Project, RUST_FROM_PROTO, order};
 
 const ORDER: &str = "syntax = \"proto3\"; package shop.v1; message Order { string id = 1; }";
 
-/// The same as a descriptor set. A small one without source locations is text to the last byte.
+/// [`ORDER`] as a descriptor set. A small set without source locations is also valid UTF-8.
 const ORDER_SET: &str =
     "\n3\n\x0border.proto\x12\x07shop.v1\"\x13\n\x05Order\x12\n\n\x02id\x18\x01 \x01(\tb\x06proto3";
 
@@ -98,7 +98,7 @@ fn an_invalid_character_is_refused_with_its_location() {
         "Order",
     ];
 
-    // The first is what copying from a web page leaves.
+    // The first case has a no-break space, as left by copying from a web page.
     for (line, place) in [
         ("reserved 2,\u{a0}3;", "3:14"),
         ("reserved \u{e9}t\u{e9};", "3:12"),

@@ -1,8 +1,8 @@
-//! The areas of the tests: a folder of `tests/`, and the tests of crates that are about the same.
-//! The table below says which.
+//! The test areas. Each is a folder of `tests/`, plus the crates and broker modules on the same
+//! subject.
 //!
 //! `cargo xtask test AREA` runs one of them. Every crate and every module of the broker belongs to
-//! an area, so that nothing is tested by a full run alone.
+//! an area, so that no test requires a full run.
 
 use anyhow::Result;
 
@@ -12,7 +12,7 @@ use crate::{
     typescript,
 };
 
-/// What tests need beside cargo.
+/// A tool or package that tests need in addition to cargo.
 pub(crate) struct Need {
     pub(crate) name: &'static str,
     /// The suites whose tests need it.
@@ -68,7 +68,7 @@ pub(crate) struct Area {
     pub(crate) crates: &'static [&'static str],
     /// Modules of the broker whose unit tests belong to it.
     pub(crate) broker_modules: &'static [&'static str],
-    /// The broker's own test binaries that do.
+    /// The broker's test binaries that belong to it.
     pub(crate) broker_tests: &'static [&'static str],
     pub(crate) needs: &'static [Need],
 }
@@ -182,7 +182,7 @@ pub(crate) const AREAS: &[Area] = &[
 ];
 
 impl Area {
-    /// Whether it has the test `path` of a test binary of a package.
+    /// Returns whether the area includes the test `path` in a package's test binary.
     pub(crate) fn has(&self, package: &str, binary: &str, path: &str) -> bool {
         match (package, binary) {
             ("qwer-q", "qwer_q") => self.name == "cli",

@@ -1,4 +1,4 @@
-//! What the test of the AsyncAPI document needs: the parser that tests/http/asyncapi pins.
+//! Installs the AsyncAPI parser that tests/http/asyncapi pins.
 
 use anyhow::Result;
 

@@ -1,8 +1,8 @@
-//! `cargo xtask bless`: runs the tests that compare committed files with fresh ones, and lets them
-//! write the fresh ones.
+//! `cargo xtask bless`: runs the tests that compare committed files with generated ones, and lets
+//! them update the files.
 //!
-//! Such a test rewrites its file when `QWERQ_BLESS` is set; insta's snapshots follow
-//! `INSTA_UPDATE`, the messages of the compiler `TRYBUILD`. Read the diff before committing it.
+//! Such a test rewrites its file when `QWERQ_BLESS` is set. insta's snapshots use `INSTA_UPDATE`,
+//! and the expected compiler messages use `TRYBUILD`. Read the diff before committing it.
 
 use anyhow::Result;
 
@@ -10,8 +10,8 @@ use crate::step::run_all;
 use crate::test::cargo_test;
 use crate::{python, typescript};
 
-/// What is made of what comes before it: sources that are made of the protocol are compiled into
-/// the compiler, whose binary makes the rest.
+/// The steps, in dependency order. Sources generated from the protocol are built into the compiler,
+/// which then generates the rest.
 const STEPS: [(&str, &[&str]); 9] = [
     ("the protocol", &["--test", "protocol"]),
     ("the protocol for clients", &["--lib", "--test", "codegen", "--", "runtimes_wire"]),

@@ -1,9 +1,8 @@
-//! `cargo xtask book`: the documentation as a site with a search, made by mdBook in
-//! `target/book/html`.
+//! `cargo xtask book`: builds the documentation as a searchable mdBook site in `target/book/html`.
 //!
-//! docs/README.md is its table of contents: each part there is a part of the book, and each table
-//! row a chapter. A chapter that is itself an index, such as that of the errors, has its pages
-//! below it. mdBook is compiled at the first run, unless it is installed.
+//! docs/README.md is the table of contents: each section is a part of the book, and each table row
+//! is a chapter. A chapter that is itself an index, such as the list of errors, gets its pages as
+//! subchapters. The first run compiles mdBook unless it is installed.
 
 use std::fmt::Write;
 use std::fs;
@@ -18,7 +17,7 @@ const MDBOOK: &str = "0.5.4";
 const SETTINGS: &str = "[book]\ntitle = \"QWER-Q\"\n\n[build]\nbuild-dir = \"html\"\n\n\
     [output.html.fold]\nenable = true\n";
 
-/// Where files are that are not in docs/.
+/// The base URL for files outside docs/.
 const FILES: &str = concat!(env!("CARGO_PKG_REPOSITORY"), "/blob/main");
 
 /// Makes the site.
@@ -82,8 +81,8 @@ fn copy(from: &Path, to: &Path, place: &str) -> Result<()> {
     Ok(())
 }
 
-/// A page whose links work in the book: those out of docs/ lead to the repository, and mdBook calls
-/// a README index.
+/// Rewrites a page's links for the book. Links that leave docs/ point to the repository, and
+/// README.md becomes index.md.
 fn with_links(text: &str, place: &str) -> String {
     let mut parts = text.split("](");
     let mut page = parts.next().unwrap_or_default().to_owned();
@@ -103,7 +102,7 @@ fn with_links(text: &str, place: &str) -> String {
     page
 }
 
-/// The table of contents, as mdBook wants it.
+/// Builds mdBook's SUMMARY.md.
 fn summary() -> Result<String> {
     let index = fs::read_to_string(root().join("docs/README.md"))?;
     let mut summary = "# Summary\n\n[Documentation](README.md)\n".to_owned();
@@ -124,11 +123,11 @@ fn summary() -> Result<String> {
     Ok(summary)
 }
 
-/// The pages of docs/ that a row of a table leads to: title and path. What a row says of them may
-/// have links, too.
+/// Returns the title and path of each page that a table row lists. Links in the row's description
+/// are ignored.
 fn chapters(line: &str) -> Vec<(&str, &str)> {
     let Some(row) = line.strip_prefix("| ") else { return Vec::new() };
-    // An error has its number in front of its name.
+    // In the table of errors, the number comes before the linked name.
     let cells = row.split(" | ").find(|cell| cell.starts_with('['));
     let links =
         cells.unwrap_or_default().split('[').skip(1).filter_map(|link| {

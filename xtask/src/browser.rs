@@ -1,5 +1,5 @@
-//! What the tests in a browser need: the packages that tests/http/browser pins. Chromium itself is
-//! the system's (`.ci/run`).
+//! Installs the packages that tests/http/browser pins. Chromium itself comes from the system
+//! (`.ci/run`).
 
 use anyhow::Result;
 

@@ -1,4 +1,4 @@
-//! `cargo xtask check`: formatting, lints and dependencies. What it refuses, CI refuses.
+//! `cargo xtask check`: formatting, lints and dependencies. CI runs the same checks.
 
 use anyhow::Result;
 
@@ -14,7 +14,8 @@ pub(crate) fn run() -> Result<()> {
         .and_then(|()| pyright::install())
         .and_then(|()| typescript::install_for_checks())
     {
-        // The step that needs it says so again, and fails in CI; the others run.
+        // The step that needs the missing tool reports it again, and fails in CI. The other steps
+        // still run.
         eprintln!("xtask: {error:#}");
     }
 

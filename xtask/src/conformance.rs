@@ -1,5 +1,5 @@
-//! `cargo xtask conformance`: protovalidate's conformance suite on the broker's validator, and its
-//! verdicts beside those of Buf's own.
+//! `cargo xtask conformance`: runs protovalidate's conformance suite on the broker's validator, or
+//! compares it with Buf's validator.
 //!
 //! The harness is a Go program. It starts `broker/contracts/examples/conformance.rs` for each suite
 //! of cases.
@@ -18,7 +18,7 @@ use crate::test::cargo_test;
 const MODULE: &str = "github.com/bufbuild/protovalidate/tools";
 const VERSION: &str = "v1.2.2";
 
-/// The cases of that version.
+/// The number of cases in that version.
 const CASES: u64 = 2_872;
 
 /// Arguments of `conformance`.
@@ -28,7 +28,7 @@ pub(crate) struct Args {
     /// Python package protovalidate.
     #[arg(long, value_name = "MESSAGES")]
     python: Option<u64>,
-    /// Decides which messages.
+    /// The seed for those messages.
     #[arg(long, requires = "python", default_value_t = 1)]
     seed: u64,
 }

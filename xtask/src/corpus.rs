@@ -1,10 +1,9 @@
-//! `cargo xtask corpus`: public .proto files that nobody here wrote, as input for tests of
-//! registry, validator and compiler.
+//! `cargo xtask corpus`: downloads public .proto files as input for tests of the registry, the
+//! validator and the compiler.
 //!
-//! They come from npm and PyPI by pinned version and are checked against a pinned digest, since a
-//! corpus that changes under a test proves nothing. They land in
-//! `target/corpus/<package>-<version>/` and are downloaded once; of wheels only the .proto files
-//! are kept. Tests skip by name without them, except in CI.
+//! They come from npm and PyPI, pinned by version and digest so that test results are reproducible.
+//! Each package is downloaded once, into `target/corpus/<package>-<version>/`. Only the .proto
+//! files of a wheel are kept. Without the corpus its tests are skipped, or fail in CI.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -20,8 +19,8 @@ use crate::test::cargo_test;
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Registry {
     Npm,
-    /// The wheel for Linux on x86-64 or for any platform, whatever this machine is: nothing in it
-    /// is run.
+    /// Always downloads the x86-64 Linux or platform-independent wheel, because nothing in it is
+    /// run.
     PyPi,
 }
 
@@ -83,9 +82,9 @@ const PACKAGES: &[Package] = &[
 /// Arguments of `corpus`.
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// Also try every file of the corpus, where the tests take a sample: the text of TypeScript and
-    /// Go, compilers of all three languages, and a broker that each is registered with. Takes an
-    /// hour and 12 GB of memory.
+    /// Also tests every file of the corpus instead of a sample: compares the generated TypeScript
+    /// and Go, compiles the generated code, and registers each file with a broker. Takes an hour
+    /// and 12 GB of memory.
     #[arg(long)]
     full: bool,
 }
@@ -117,11 +116,10 @@ pub(crate) fn run_task(args: &Args) -> Result<()> {
     ])
 }
 
-/// Downloads what is not there yet. Without its tools it says so and leaves the corpus out; in CI
-/// that is an error.
+/// Downloads the missing packages. If a tool is missing, skips the corpus, or fails in CI.
 ///
 /// # Errors
-/// When a package cannot be downloaded, or is not the one that was pinned.
+/// When a package cannot be downloaded, or does not match its digest.
 pub(crate) fn run() -> Result<()> {
     let corpus = target_dir().join("corpus");
     for package in PACKAGES {
@@ -145,7 +143,7 @@ pub(crate) fn run() -> Result<()> {
 }
 
 impl Registry {
-    /// What a download takes.
+    /// The tools that a download needs.
     fn tools(self) -> &'static [&'static str] {
         match self {
             Registry::Npm => &["npm", "tar"],

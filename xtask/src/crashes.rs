@@ -1,8 +1,7 @@
-//! `cargo xtask crashes`: a real broker that is killed, loses its power and finds its files
-//! damaged, as often as wanted.
+//! `cargo xtask crashes`: repeatedly kills a real broker, cuts its power and damages its files.
 //!
-//! The tests themselves are `kill`, `power`, `any_damage` and `backup_load` in `tests/durability`;
-//! CI runs a few rounds of each.
+//! The tests are `kill`, `power`, `any_damage` and `backup_load` in `tests/durability`. CI runs a
+//! few rounds of each.
 
 use std::path::PathBuf;
 
@@ -26,19 +25,18 @@ pub(crate) struct Args {
     /// How many backups are taken under load and restored, of one broker and of three nodes.
     #[arg(long, default_value_t = 50)]
     backups: u64,
-    /// Decides what happens, as far as processes are on time [default: another one each time].
+    /// The seed for the failures; process timing still varies [default: a new one each run].
     #[arg(long)]
     seed: Option<u64>,
-    /// Another `qwer-q` than a release build of these sources.
+    /// The `qwer-q` binary to test, instead of a release build of these sources.
     #[arg(long)]
     binary: Option<PathBuf>,
 }
 
-/// Runs them one after the other, also after one has failed.
+/// Runs the tests in turn, also after one has failed.
 ///
 /// # Errors
-/// Names what the broker did not survive. The output has the seed, and the folder in which the
-/// files are.
+/// Names the failed tests. Their output has the seed and the data directory.
 pub(crate) fn run(args: &Args) -> Result<()> {
     let tests = [
         (

@@ -1,15 +1,15 @@
-//! What the tests of the outbox with PostgreSQL's drivers need: the packages that the folders of
-//! tests/data/outbox pin, and those for Python.
+//! Installs the PostgreSQL drivers for the outbox tests: the packages that tests/data/outbox pins,
+//! and those for Python.
 
 use anyhow::{Result, ensure};
 
 use crate::step::{Outcome, Step, root};
 use crate::{npm, python};
 
-/// Installs the packages of all three languages. Without a tool it says so; in CI that is an error.
+/// Installs the packages of all three languages. A missing tool is a skip, or an error in CI.
 ///
 /// # Errors
-/// When one of them cannot be installed.
+/// When a package cannot be installed.
 pub(crate) fn install() -> Result<()> {
     let programs = root().join("tests/data/outbox");
     npm::install("drivers for TypeScript", &programs.join("typescript"))?;

@@ -1,10 +1,10 @@
-//! `cargo xtask faults`: plants each known fault (`tests/faults/*.patch` of the broker and of its
-//! core) in a copy of the sources and expects a test to fail there. A test that no fault can fail
-//! proves nothing.
+//! `cargo xtask faults`: applies each known fault (`tests/faults/*.patch` of the broker and its
+//! core) to a copy of the sources, and expects a test to fail. This shows that the tests can detect
+//! real bugs.
 //!
-//! A patch begins with what it breaks and a line `Caught by: <arguments of cargo test>`; a line
-//! `With: NAME=VALUE` sets a variable for it. The sources themselves have no switches for faults; a
-//! patch that does not apply any more is an error.
+//! A patch begins with a description and a line `Caught by: <arguments of cargo test>`. A line
+//! `With: NAME=VALUE` sets an environment variable for that test. The sources have no fault
+//! switches, and a patch that no longer applies is an error.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -21,21 +21,21 @@ struct Fault {
     patch: PathBuf,
     /// Arguments of the `cargo test` that must fail.
     caught_by: Vec<String>,
-    /// A variable for that.
+    /// An environment variable for that test.
     with: Option<(String, String)>,
 }
 
 /// Arguments of `faults`.
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// Only those whose name has this in it.
+    /// Only faults whose name contains this text.
     name: Option<String>,
 }
 
 /// Plants every fault, also after one went unnoticed.
 ///
 /// # Errors
-/// Names the faults that no test noticed, or says why one could not be planted.
+/// When no test noticed a fault, or a fault could not be planted.
 pub(crate) fn run(args: &Args) -> Result<()> {
     let mut unnoticed = Vec::new();
     let mut faults = all()?;
@@ -82,7 +82,7 @@ fn all() -> Result<Vec<Fault>> {
         ensure!(faults.len() > before, "no *.patch in {}", folder.display());
     }
 
-    // Folder by folder: after each fault of the core, the broker would be compiled again.
+    // Sort by folder, because each fault in the core also recompiles the broker.
     faults.sort_by(|a, b| a.patch.cmp(&b.patch));
     Ok(faults)
 }
@@ -100,19 +100,19 @@ fn read(patch: PathBuf) -> Result<Fault> {
     Ok(Fault { name, patch, caught_by, with })
 }
 
-/// Applies the patch to the copy, or takes it back.
+/// Applies or reverts the patch in the copy.
 fn apply(fault: &Fault, copy: &Path, how: &[&str]) -> Result<()> {
     let patch = fault.patch.to_string_lossy();
     let arguments: Vec<_> =
         ["apply"].into_iter().chain(how.iter().copied()).chain([patch.as_ref()]).collect();
-    // The copy lies inside the repository; git is to take it for a folder of its own.
+    // The copy is inside the repository, so keep git from finding the enclosing one.
     let outcome = Step::new("plant", "git", &arguments)
         .directory(copy)
         .env("GIT_CEILING_DIRECTORIES", target_dir())
         .run()?;
     ensure!(
         outcome == Outcome::Passed,
-        "{} does not apply: renew it for the sources of today",
+        "{} does not apply: update it for the current sources",
         fault.patch.display()
     );
     Ok(())
@@ -125,8 +125,8 @@ fn is_noticed(fault: &Fault, copy: &Path) -> Result<bool> {
         let arguments =
             ["test", OPTIMISED_CORE].into_iter().chain(fault.caught_by.iter().map(String::as_str));
         let arguments: Vec<_> = arguments.chain(more.iter().copied()).collect();
-        // One folder for all faults, so that dependencies are built once; not the workspace's own,
-        // where cargo would take what it built from a copy for what it builds from the sources.
+        // All faults share one target directory, so that dependencies are built once. In the
+        // workspace's own, cargo would confuse the copy's crates with the originals.
         let step = Step::cargo(name, &arguments).directory(copy).env("CARGO_TARGET_DIR", &build);
         fault.with.iter().fold(step, |step, (name, value)| step.env(name, value))
     };
@@ -145,7 +145,7 @@ mod tests {
     use super::*;
     use crate::step::{in_ci, is_installed};
 
-    /// `git apply` in a folder that belongs to no repository; what is wrong.
+    /// Runs `git apply` in a folder outside any repository. The error is its stderr.
     fn git_apply(sources: &Path, arguments: &[&str], fault: &Fault) -> Result<(), String> {
         let mut git = Command::new("git");
         git.arg("apply")
@@ -167,8 +167,8 @@ mod tests {
             assert!(!in_ci(), "`git` is not installed");
             return;
         }
-        // What the patches change, in a folder of its own: it is all the same whether this is a
-        // clone, an archive, or a copy with a fault.
+        // Copy the patched files to a new folder, so that the test does not depend on running in a
+        // clone.
         let sources = tempfile::tempdir().unwrap();
         let faults = all().unwrap();
         for fault in &faults {
@@ -176,7 +176,7 @@ mod tests {
             for file in patch.lines().filter_map(|line| line.strip_prefix("--- a/")) {
                 let copy = sources.path().join(file);
                 fs::create_dir_all(copy.parent().unwrap()).unwrap();
-                // A file that is gone is what the patch then complains of.
+                // If the file is missing, `git apply` reports it.
                 let _ = fs::copy(root().join(file), copy);
             }
         }
@@ -189,7 +189,7 @@ mod tests {
             ))
         });
         let stale: Vec<String> = stale.collect();
-        assert!(stale.is_empty(), "renew these for the sources of today:\n{}", stale.concat());
+        assert!(stale.is_empty(), "update these for the current sources:\n{}", stale.concat());
     }
 
     #[test]

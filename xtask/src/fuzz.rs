@@ -1,8 +1,8 @@
-//! `cargo xtask fuzz`: mutated descriptor sets against registration, or mutated expressions, by
-//! seed. docs/contributing/testing.md says what is tried.
+//! `cargo xtask fuzz`: registers mutated descriptor sets, or evaluates mutated expressions.
+//! docs/contributing/testing.md describes the mutations.
 //!
-//! The tests (`registration` and `expressions` in `broker/contracts/tests`) run some thousand
-//! mutants in CI; this runs many more.
+//! The tests (`registration` and `expressions` in `broker/contracts/tests`) run a few thousand
+//! mutants in CI. This command runs many more.
 
 use anyhow::Result;
 
@@ -19,7 +19,7 @@ pub(crate) struct Args {
     /// Instead of descriptor sets, mutates the expressions of filters for this long.
     #[arg(long, value_name = "SECONDS", conflicts_with = "mutants")]
     expressions: Option<u64>,
-    /// Decides what is mutated how [default: a number from the commit].
+    /// The seed for the mutations [default: a number from the commit].
     #[arg(long)]
     seed: Option<u64>,
 }

@@ -1,5 +1,4 @@
-//! The Go client's runtime and its hooks for OpenTelemetry, Go modules with tests of their own, and
-//! a tool that comes as a Go module.
+//! Steps for the Go client, its OpenTelemetry hooks, and `actionlint`, which is a Go module.
 
 use std::process::Command;
 
@@ -21,18 +20,18 @@ pub(crate) fn download_modules() -> Result<()> {
     output_of(Command::new("go").args(["mod", "download"]).current_dir(root().join(OTEL))).map(drop)
 }
 
-/// What Go itself finds wrong with the client.
+/// Runs `go vet` on the client.
 pub(crate) fn vet() -> Step {
     Step::new("go vet", "go", &["vet", "./..."]).directory(&root().join(RUNTIME))
 }
 
-/// What Go itself finds wrong with the hooks.
+/// Runs `go vet` on the hooks.
 pub(crate) fn vet_otel() -> Step {
     Step::new("go vet of the hooks", "go", &["vet", "./..."]).directory(&root().join(OTEL))
 }
 
-/// What `actionlint` finds wrong with the workflows that GitHub runs, by itself: not every machine
-/// has the tools that it would call. Without `files` it reads those of this repository.
+/// Runs `actionlint` on `files`, or on this repository's workflows if there are none. shellcheck
+/// and pyflakes are disabled, because not every machine has them.
 pub(crate) fn lint_workflows(name: &str, files: &[&str]) -> Step {
     let command =
         ["run", "github.com/rhysd/actionlint/cmd/actionlint@v1.7.11", "-shellcheck=", "-pyflakes="];

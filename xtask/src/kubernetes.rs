@@ -1,5 +1,5 @@
-//! The tools that judge the Helm chart: helm from conda-forge, and the decoder in
-//! `tests/docs/kubernetes`, which has the types of Kubernetes.
+//! The tools that check the Helm chart: helm from conda-forge, and the decoder in
+//! `tests/docs/kubernetes`, which uses the Kubernetes API types.
 
 use std::fs;
 
@@ -9,8 +9,8 @@ use crate::step::{Outcome, Step, root, target_dir};
 
 const HELM: &str = "kubernetes-helm=4.2.0";
 
-/// Installs helm into `target/helm`, and builds `target/kubernetes/decode`. Without micromamba or
-/// Go it says so; in CI that is an error.
+/// Installs helm into `target/helm`, and builds `target/kubernetes/decode`. Missing micromamba or
+/// Go is a skip, or an error in CI.
 ///
 /// # Errors
 /// When one of them cannot be installed.

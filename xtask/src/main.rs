@@ -1,8 +1,8 @@
-//! `cargo xtask`: the development tasks, one command and one file each. CI calls the same commands
+//! `cargo xtask`: the development tasks, with one command per file. CI calls the same commands
 //! (`.ci/run`).
 //!
-//! This crate knows how tools are started and how their results are counted; it knows nothing of
-//! the broker. Read on in [`step`], which every command is made of.
+//! This crate starts tools and counts their results, and does not depend on the broker. Every
+//! command is built from the steps in [`step`].
 
 mod areas;
 mod asyncapi;
@@ -57,40 +57,39 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Task {
-    /// Formatting, lints and dependencies, warnings refused.
+    /// Checks formatting, lints and dependencies. Warnings are errors.
     Check,
     /// Runs the tests in all four languages, or those of one area; with --full also the slow ones.
     Test(test::Args),
     /// Rewrites the committed files that tests compare with (golden output, snapshots).
     Bless,
-    /// Makes a site with a search of the documentation, in target/book/html.
+    /// Builds the documentation as a searchable site, in target/book/html.
     Book,
     /// Downloads the public schemas that corpus tests read, into target/corpus.
     Corpus(corpus::Args),
     /// Plants each known fault in a copy of the sources and expects a test to notice it.
     Faults(faults::Args),
-    /// Mutated descriptor sets against registration, or mutated expressions: nothing may panic.
+    /// Fuzzes registration with mutated descriptor sets, or filters with mutated expressions.
     Fuzz(fuzz::Args),
-    /// Small .proto texts, valid and not: the compiler's verdicts against protoc's.
+    /// Compares the compiler with protoc on small valid and invalid .proto files.
     Verdicts,
-    /// The conformance suite of protovalidate on the broker's validator, or a comparison with Buf's
+    /// Runs protovalidate's conformance suite on the broker's validator, or compares it with Buf's
     /// Python package.
     Conformance(conformance::Args),
-    /// The seeded simulation of the core, or of a cluster: many seeds, or one with its steps.
+    /// Runs the seeded simulation of the core or a cluster, with many seeds or one traced seed.
     Simulate(simulate::Args),
-    /// A cluster of real processes under load while they are killed, paused and cut off, for as
-    /// long as wanted.
+    /// Runs a real cluster under load while its nodes are killed, paused and partitioned.
     Soak(soak::Args),
-    /// How long clients of a cluster wait when its leader is killed, paused or cut off.
+    /// Measures how long clients wait when a cluster's leader is killed, paused or partitioned.
     Takeover(takeover::Args),
-    /// Kills a broker under load, cuts its power and damages its files, as often as wanted.
+    /// Repeatedly kills a broker under load, cuts its power and damages its files.
     Crashes(crashes::Args),
     /// Measures QWER-Q beside Redis, NATS and RabbitMQ, and renews the table and the chart of
     /// docs/operations/performance.md.
     Peers(peers::Args),
-    /// Has an older version's binary open what today's broker has stored.
+    /// Checks that an older binary opens the data that the current broker has stored.
     Older(older::Args),
-    /// Builds the container image without a container engine and tries what it promises.
+    /// Builds and tests the container image without a container engine.
     Image(image::Args),
     /// Packs the binary for archives, npm and PyPI, and publishes a release.
     Release(release::Args),

@@ -1,5 +1,5 @@
-//! Folders whose package.json pins tools for tests: installed when their lock is newer than what is
-//! there.
+//! Installs the test tools that a folder's package.json pins, whenever its lock file is newer than
+//! the installation.
 
 use std::path::Path;
 
@@ -15,7 +15,7 @@ use crate::step::{Outcome, Step};
 pub(crate) fn install(name: &'static str, folder: &Path) -> Result<()> {
     let changed =
         |file: &str| folder.join(file).metadata().and_then(|metadata| metadata.modified()).ok();
-    // npm writes the first when it has installed the second.
+    // npm writes node_modules/.package-lock.json at the end of an installation.
     if changed("node_modules/.package-lock.json") >= changed("package-lock.json") {
         return Ok(());
     }

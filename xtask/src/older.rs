@@ -1,6 +1,6 @@
-//! `cargo xtask older BINARY`: whether an older version's binary opens a directory that today's
-//! broker has written with the features of that version, and today's broker what the older one has
-//! written to it. The older one must refuse format 4.
+//! `cargo xtask older BINARY`: checks that an older binary opens a directory that the current
+//! broker wrote using only that version's features, and that the current broker reads the older
+//! one's writes. The older binary must refuse format 4.
 
 use std::path::PathBuf;
 
@@ -19,7 +19,7 @@ pub(crate) struct Args {
 /// Runs the tests of `tests/durability` that use the binary.
 ///
 /// # Errors
-/// When it does not open the directory, or finds something else in it.
+/// When the binary cannot open the directory, or reads different data from it.
 pub(crate) fn run(args: &Args) -> Result<()> {
     let binary = args
         .binary

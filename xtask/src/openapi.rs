@@ -1,5 +1,5 @@
-//! What the test of the OpenAPI document needs: the generator of TypeScript clients that
-//! tests/http/openapi pins. That of Python clients is `python.rs`'s.
+//! Installs the TypeScript client generator that tests/http/openapi pins. `python.rs` installs the
+//! one for Python.
 
 use anyhow::Result;
 

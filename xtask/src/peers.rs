@@ -1,5 +1,5 @@
-//! `cargo xtask peers`: hands over to the crate in `xtask/peers`, which is outside the workspace
-//! and has the flags.
+//! `cargo xtask peers`: forwards its flags to the crate in `xtask/peers`, which is outside the
+//! workspace.
 
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt;

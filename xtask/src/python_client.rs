@@ -1,16 +1,16 @@
-//! The Python client's runtime: its types and its lints, by the tools that `python` installs.
+//! Lints and type checks of the Python runtime, with the tools that `python` installs.
 
 use crate::python::tool;
 use crate::step::{Step, root};
 
-/// Where it is.
+/// The runtime's folder.
 pub(crate) const RUNTIME: &str = "sdk-templates/python/runtime";
 
 fn step(name: &'static str, program: &str, arguments: &[&str]) -> Step {
     Step::new(name, &tool(program).to_string_lossy(), arguments).directory(&root().join(RUNTIME))
 }
 
-/// What ruff, mypy and pyright find wrong with it.
+/// Runs ruff, mypy and pyright on the runtime.
 pub(crate) fn checks() -> [Step; 4] {
     [
         step("python format", "ruff", &["format", "--check"]),
@@ -21,8 +21,8 @@ pub(crate) fn checks() -> [Step; 4] {
     ]
 }
 
-/// What ruff finds wrong with the shop's mailer and the packer of the Rust example. Their tests run
-/// mypy, which needs the generated code.
+/// Runs ruff on the shop's mailer and the Rust example's packer. Their tests run mypy, because it
+/// needs the generated code.
 pub(crate) fn example_checks() -> [Step; 4] {
     let mailer = root().join("examples/shop/mailer");
     let packer = root().join("examples/rust-macros/packer");

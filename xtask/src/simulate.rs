@@ -1,8 +1,8 @@
-//! `cargo xtask simulate`: a seeded simulation by itself, of the core or of a whole cluster, with
-//! many seeds, or one seed with its steps printed.
+//! `cargo xtask simulate`: runs the seeded simulation of the core or a cluster, with many seeds, or
+//! with one seed and its steps printed.
 //!
-//! `cargo xtask test` has fixed seeds. Longer runs begin at a seed that comes from the commit, so
-//! each commit tries new ones. What a seed does is in docs/contributing/testing.md.
+//! `cargo xtask test` uses fixed seeds. Longer runs start at a seed derived from the commit, so
+//! each commit tries new ones. docs/contributing/testing.md describes the simulations.
 
 use std::ops::Range;
 use std::process::Command;
@@ -21,7 +21,7 @@ pub(crate) struct Args {
     /// Replays this seed and prints its steps.
     #[arg(long, conflicts_with = "seeds")]
     seed: Option<u64>,
-    /// Tries so many seeds [default: 10,000 of the core's, 500 of the cluster's].
+    /// The number of seeds [default: 10,000 for the core, 500 for the cluster].
     #[arg(long)]
     seeds: Option<u64>,
     /// The first of these seeds [default: a number from the commit].
@@ -46,18 +46,18 @@ pub(crate) const STANDARD_CLUSTER_SEEDS: Range<u64> = 4..40;
 /// only compile more slowly.
 pub(crate) const OPTIMISED_CORE: &str = "--config=profile.dev.package.qwerq-core.opt-level=1";
 
-/// So many of the cluster's that everything happens that may.
+/// Enough cluster seeds that every kind of event occurs.
 const CLUSTER_SEEDS: u64 = 500;
 
-/// Arguments of cargo for a long run of the cluster's. The build takes longer, each seed takes
-/// less, and debug assertions stay on.
+/// Cargo arguments for a long cluster simulation. They slow down the build and speed up each seed.
+/// Debug assertions stay on.
 const OPTIMISED: &[&str] =
     &[OPTIMISED_CORE, "--config", "profile.dev.package.qwerq-broker.opt-level=2"];
 
 /// Runs the simulation.
 ///
 /// # Errors
-/// When a seed breaks a rule; the output says which.
+/// When a seed violates an invariant. The output names the seed.
 pub(crate) fn run(args: &Args) -> Result<()> {
     let (arguments, seeds) = match args.cluster {
         false => (&[OPTIMISED_CORE, "--test", "simulation", "--", "--nocapture"][..], args.seeds),
@@ -83,7 +83,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     Ok(())
 }
 
-/// Has the step of a simulation try so many seeds from that of the commit on.
+/// Makes a simulation step try `seeds` seeds, starting at the commit's seed.
 pub(crate) fn with_new_seeds(step: Step, seeds: u64) -> Step {
     let first = seed_of_commit();
     with_seeds(step, first..first + seeds)

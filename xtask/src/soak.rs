@@ -1,6 +1,6 @@
-//! `cargo xtask soak`: a cluster of real processes under load while they are killed, paused and cut
-//! off from each other, for as long as wanted. Books outside of the brokers say whether anything
-//! acknowledged was lost, came twice or out of order (`tests/cluster/soak.rs`).
+//! `cargo xtask soak`: runs a real cluster under load while its nodes are killed, paused and
+//! partitioned. The test's own records detect acknowledged messages that are lost, duplicated or
+//! reordered (`tests/cluster/soak.rs`).
 
 use anyhow::{Result, ensure};
 
@@ -16,16 +16,15 @@ pub(crate) struct Args {
     /// Nodes of the cluster.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(3..=9))]
     nodes: u64,
-    /// What happens follows from it, as far as processes are on time [default: another one each
-    /// time].
+    /// The seed for the failures; process timing still varies [default: a new one each run].
     #[arg(long)]
     seed: Option<u64>,
 }
 
-/// Runs it on a release build.
+/// Runs the soak test on a release build.
 ///
 /// # Errors
-/// When the cluster broke its word; the output says how, with the nodes' logs.
+/// When the cluster violates a guarantee. The output has the details and the nodes' logs.
 pub(crate) fn run(args: &Args) -> Result<()> {
     let mut step =
         under_load("soak", "cluster", "soak::random_failures_under_load_lose_nothing", None)?
@@ -34,6 +33,6 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     if let Some(seed) = args.seed {
         step = step.env("QWERQ_SOAK_SEED", seed.to_string());
     }
-    ensure!(step.run()? == Outcome::Passed, "the cluster broke its word: see above");
+    ensure!(step.run()? == Outcome::Passed, "the cluster violated a guarantee: see above");
     Ok(())
 }

@@ -1,13 +1,12 @@
-//! What the tests of the SQS port with Amazon's SDKs need: the packages that the folders of
-//! tests/sqs/sdks pin.
+//! Installs the AWS SDKs that the folders of tests/sqs/sdks pin.
 
 use anyhow::{Result, ensure};
 
 use crate::npm;
 use crate::step::{Outcome, Step, root, target_dir};
 
-/// Installs the packages for JavaScript and Java, and builds the program in Go. Without a tool it
-/// says so; in CI that is an error.
+/// Installs the packages for JavaScript and Java, and builds the Go program. A missing tool is a
+/// skip, or an error in CI.
 ///
 /// # Errors
 /// When one of them cannot be installed.

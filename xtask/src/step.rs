@@ -1,8 +1,7 @@
-//! A step: a name, the tool that it needs, and the command that runs it, with the time that it
-//! took.
+//! A step is a named, timed command.
 //!
-//! On a laptop a missing tool skips the step by name; with `CI=true` it fails it, so that CI never
-//! leaves out a test unseen.
+//! If its tool is missing, the step is reported as skipped. With `CI=true` it fails instead, so
+//! that CI never silently omits a test.
 
 use std::ffi::OsStr;
 use std::io::{Read, Seek};
@@ -16,7 +15,7 @@ use anyhow::{Context, Result, ensure};
 
 use crate::tally::Tally;
 
-/// A test runner that takes so long in CI hangs.
+/// In CI, a test runner that takes longer than this is considered hung.
 const TEST_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
 /// The root of the workspace.
@@ -30,7 +29,8 @@ pub(crate) fn target_dir() -> PathBuf {
         .map_or_else(|| root().join("target"), |dir| root().join(dir))
 }
 
-/// Whether this is a CI run: nothing may be skipped, and Cargo.lock is law.
+/// Returns whether this is a CI run, in which nothing may be skipped and Cargo.lock must not
+/// change.
 pub(crate) fn in_ci() -> bool {
     std::env::var_os("CI").is_some_and(|value| !value.is_empty() && value != "false")
 }
@@ -157,10 +157,11 @@ impl Step {
         Ok(String::from_utf8(output.stdout)?)
     }
 
-    /// Runs a test runner without showing its output, and counts its tests. A failure that the
-    /// runner did not count (it did not compile, it was killed) counts as one failed test, and so
-    /// does a success of a runner that prints no count. In CI a runner that hangs is killed with
-    /// all that it started, so that the other steps still run.
+    /// Runs a test runner, captures its output, and counts its tests.
+    ///
+    /// A failure that the runner did not count, such as a compile error or a kill, counts as one
+    /// failed test. So does a success without any count. In CI, a hung runner is killed with its
+    /// children, so that the other steps still run.
     pub(crate) fn run_tests(self) -> Ran {
         self.run_tests_within(in_ci().then_some(TEST_TIMEOUT))
     }
@@ -184,11 +185,10 @@ impl Step {
     }
 
     fn capture(&mut self, timeout: Option<Duration>) -> Result<(Outcome, String)> {
-        // A pipe would stay open while a process that the test left behind runs.
+        // Use a file, because a process left behind by the test would keep a pipe open.
         let mut file = tempfile::tempfile()?;
         if timeout.is_some() {
-            // A group of its own, so that it can be killed as a whole. Ctrl-C does not reach such a
-            // group.
+            // A separate process group can be killed as a whole, but does not receive Ctrl-C.
             self.command.process_group(0);
         }
 
@@ -255,12 +255,12 @@ pub(crate) fn output_of(command: &mut Command) -> Result<String> {
     Ok(String::from_utf8(output.stdout)?)
 }
 
-/// Whether `tool` is a file or stands in one of PATH's folders.
+/// Returns whether `tool` is the path of a file, or is on the PATH.
 pub(crate) fn is_installed(tool: &str) -> bool {
     find(tool).is_some()
 }
 
-/// The file that `tool` is, itself or in one of PATH's folders.
+/// Resolves `tool` as a path, or looks it up on the PATH.
 pub(crate) fn find(tool: &str) -> Option<PathBuf> {
     let path = Path::new(tool);
     if path.components().count() > 1 {
@@ -309,7 +309,7 @@ mod tests {
         assert_eq!((ran.outcome, ran.tally.failed), (Outcome::Failed, 1));
     }
 
-    /// A command that nobody runs for weeks would be the last to notice that its test has moved.
+    /// Some commands are not run for weeks, so a moved test would otherwise go unnoticed.
     #[test]
     fn every_test_that_a_command_names_is_there() {
         let cargo = Command::new(env!("CARGO"))

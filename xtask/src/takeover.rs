@@ -9,7 +9,7 @@ use crate::test::under_load;
 /// Arguments of `takeover`.
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// How often.
+    /// The number of leader changes to measure.
     #[arg(long, default_value_t = 100)]
     tries: u64,
 }

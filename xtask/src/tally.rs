@@ -11,7 +11,7 @@ pub(crate) struct Tally {
     pub(crate) failed: u64,
     /// Tests that did not run.
     pub(crate) skipped: u64,
-    /// Why they did not run, as far as the runner says it.
+    /// The reasons for the skips, if the runner printed them.
     pub(crate) reasons: Vec<String>,
 }
 
@@ -65,7 +65,7 @@ impl Tally {
     }
 }
 
-/// The number that ends where `word` begins; 0 without one.
+/// Returns the number directly before `word`, or 0 if there is none.
 fn number_before(text: &str, word: &str) -> u64 {
     let Some((before, _)) = text.split_once(word) else {
         return 0;
@@ -74,7 +74,7 @@ fn number_before(text: &str, word: &str) -> u64 {
     digits.parse().unwrap_or(0)
 }
 
-/// The number that is all that follows `word`; 0 without one.
+/// Returns the number in a text of the form `word NUMBER`, or 0 for any other text.
 fn number_after(text: &str, word: &str) -> u64 {
     text.strip_prefix(word).and_then(|rest| rest.trim().parse().ok()).unwrap_or(0)
 }

@@ -1,7 +1,7 @@
-//! `cargo xtask verdicts`: thousands of small .proto texts, which the compiler must accept and
-//! refuse as protoc does.
+//! `cargo xtask verdicts`: checks that the compiler accepts and refuses thousands of small .proto
+//! files as protoc does.
 //!
-//! The test itself (`codegen/tests/toolchains/verdicts`) takes a part of them in CI.
+//! In CI, the test (`codegen/tests/toolchains/verdicts`) runs a subset of them.
 
 use anyhow::Result;
 
@@ -12,7 +12,7 @@ use crate::test::cargo_test;
 /// Compares all verdicts.
 ///
 /// # Errors
-/// When one differs that has no reason, or when protoc cannot be installed.
+/// When a verdict differs without a listed reason, or protoc cannot be installed.
 pub(crate) fn run() -> Result<()> {
     python::install_for_comparisons()?;
     let step = cargo_test(

@@ -1,4 +1,4 @@
-//! `sql`, `status` and `retry`, and what the commands say about a database that they cannot use.
+//! `sql`, `status` and `retry`, and the errors for an unusable database.
 
 use serde_json::json;
 
@@ -8,7 +8,7 @@ use crate::support::cli::{contains_all, stderr, stdout};
 use crate::support::postgres::{PASSWORD, Postgres};
 use crate::support::relay::outbox_command;
 
-/// Runs a command that must end with this code, and returns what it says.
+/// Runs a command, asserts its exit code, and returns its stdout and stderr.
 #[track_caller]
 pub(super) fn fails(url: &str, exit: i32, args: &[&str]) -> String {
     let output = outbox_command(url, args).env("QWERQ_METRICS_PORT", "0").finish();

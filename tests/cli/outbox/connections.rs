@@ -113,7 +113,7 @@ fn each_sslmode_checks_what_it_promises() {
     fixture.until_outbox_has(&fixture.relay_at(&format!("{url}?{query}&{own}")), 0);
     assert_numbers(&fixture.texts("a"), 1);
 
-    // A socket has no TLS.
+    // A Unix socket does not use TLS.
     status(
         "postgres:///shop",
         &format!(

@@ -31,8 +31,8 @@ fn transactions() -> u64 {
         .map_or(100_000, |count| count.parse().expect("a number of transactions"))
 }
 
-/// Writers that update an account and publish its new version. They roll a tenth of their
-/// transactions back, and outlast a crash.
+/// Writers that update an account and publish its new version. They roll back a tenth of their
+/// transactions, and reconnect after a database crash.
 struct Writers {
     /// A permit for each transaction that may begin.
     allowed: Arc<Semaphore>,
@@ -41,7 +41,7 @@ struct Writers {
 }
 
 impl Writers {
-    /// An account's messages go to the queue that `queue`, an expression of its `id`, names.
+    /// `queue` is an SQL expression of the account's `id` that names the queue for its messages.
     fn start(fixture: &Fixture, queue: &'static str) -> Writers {
         fixture.postgres.sql(&format!(
             "create table account (id int primary key, version int); insert into account select \
@@ -60,7 +60,8 @@ impl Writers {
                 while let Ok(permit) = allowed.acquire().await {
                     permit.forget();
                     let number = begun.fetch_add(1, SeqCst);
-                    // Neighbours often meet at one account, and each account has rollbacks.
+                    // Consecutive transactions often contend for one account, and every account has
+                    // rollbacks.
                     let id = number / 3 % ACCOUNTS;
                     let end = if number % 10 == 9 { "rollback" } else { "commit" };
                     let transaction = format!(
@@ -69,7 +70,8 @@ impl Writers {
                         select {queue}, (version || ' {end}')::bytea, json_build_object('ordering_key', id::text) from changed; {end}"
                     );
 
-                    // Whether it has committed before a crash, the account says.
+                    // A retry may repeat a committed transaction. The check uses the account's
+                    // version, which counts both.
                     while let Err(error) = client.batch_execute(&transaction).await {
                         assert!(error.code().is_none_or(|code| code.code().starts_with("57")), "{error:?}");
                         client = connect_again(&url).await;
@@ -104,7 +106,7 @@ async fn connect_again(url: &str) -> tokio_postgres::Client {
 }
 
 impl Fixture {
-    /// Waits until no row of `table` is left, which a `where` may follow.
+    /// Waits until `table` has no rows. It may include a `where` clause.
     fn until_drained(&self, table: &str) {
         let all = self.postgres.count(table);
         until_count("rows have left the outbox", all, || {
@@ -112,8 +114,8 @@ impl Fixture {
         });
     }
 
-    /// Each account's messages are its committed versions: each once, and in order. Returns their
-    /// number.
+    /// Asserts that each account's committed versions arrived once and in order. Returns the number
+    /// of messages.
     fn check_accounts(&self, queues: &[&str]) -> u64 {
         let mut versions: BTreeMap<u64, u64> = (0..ACCOUNTS).map(|id| (id, 0)).collect();
         for message in queues.iter().flat_map(|queue| self.messages(queue)) {
@@ -157,7 +159,7 @@ impl Fixture {
             let sent = |relays: &[Relay; 2]| {
                 relays.each_ref().map(|relay| relay.metric("sent_rows_total"))
             };
-            // Each kill meets a relay at work, and writers at work.
+            // Each kill happens while a relay and the writers are busy.
             let before = sent(&relays);
             writers.allow(share / 2);
             relays[0].until("a relay works", || sent(&relays) != before);
@@ -181,7 +183,7 @@ impl Fixture {
 #[test]
 fn each_committed_row_arrives_once_and_in_order_through_kills_of_relay_broker_and_database() {
     let Some(mut fixture) = Fixture::new() else { return };
-    // A crash then takes back commits that the relay could see.
+    // With this setting, a crash undoes commits that the relay could already see.
     fixture.postgres.restart(&["synchronous_commit=off"]);
     let Some(pooler) = PgBouncer::before(&fixture.postgres) else { return };
     let writers = Writers::start(&fixture, "case id % 2 when 0 then 'even' else 'odd' end");
@@ -201,7 +203,7 @@ fn rows_arrive_once_despite_few_dedup_keys_a_full_queue_and_an_old_snapshot() {
     fixture.postgres.restart(&["max_prepared_transactions=1"]);
     let Some(pooler) = PgBouncer::before(&fixture.postgres) else { return };
     fixture.run_on_broker("queue create full --max-messages 50");
-    // It keeps all dead rows, and outlasts a crash.
+    // A prepared transaction keeps vacuum from removing dead rows, and survives a crash.
     fixture.postgres.sql(
         "begin isolation level repeatable read; select txid_current(); prepare transaction 'old'",
     );
@@ -241,7 +243,7 @@ fn stale_table_statistics_do_not_cause_repeated_scans_of_a_backlog() {
     assert!(read < 10 * rows, "{read} rows were read for {rows}");
 }
 
-/// The most memory that a process has had, in bytes.
+/// Returns the relay's peak resident memory, in bytes.
 fn peak_bytes(relay: &Relay) -> u64 {
     let status =
         std::fs::read_to_string(format!("/proc/{}/status", relay.pid())).expect("the relay runs");
@@ -257,7 +259,7 @@ fn large_rows_keep_the_relays_memory_bounded() {
     fixture.insert("a", &["1"]);
     fixture.until_outbox_has(&relay, 0);
     let before = peak_bytes(&relay);
-    // The database stores each in a hundredth of its size.
+    // The database compresses each row to a hundredth of its size.
     fixture.postgres.sql(&format!(
         "insert into qwerq_outbox (queue, body) select 'a', to_json(repeat('x', \
             1048570)) from generate_series(1, {rows})"
@@ -268,8 +270,8 @@ fn large_rows_keep_the_relays_memory_bounded() {
     assert!(grown < 48 << 20, "{grown} bytes for {rows} rows of 1 MiB");
 }
 
-/// Prints the figures of docs/operations/performance.md. It asserts those that do not depend on the
-/// speed of the machine.
+/// A benchmark that prints the numbers for docs/operations/performance.md. It asserts only those
+/// that do not depend on the speed of the machine.
 #[test]
 fn the_relay_outpaces_the_writers_and_its_memory_does_not_grow_with_the_backlog() {
     let Some(mut fixture) = Fixture::new() else { return };
@@ -294,7 +296,7 @@ fn the_relay_outpaces_the_writers_and_its_memory_does_not_grow_with_the_backlog(
     ));
     let began = Instant::now();
     until_count("rows were sent", rows, || {
-        // Asking more often would take the processor from the relay.
+        // Polling more often would take CPU time from the relay.
         std::thread::sleep(Duration::from_millis(20));
         format!("{:.0}", relay.metric("sent_rows_total") - sent).parse().expect("a number")
     });
@@ -326,7 +328,7 @@ async fn latencies(fixture: &Fixture) -> Vec<Duration> {
         broker.consume("latency", ConsumeOptions::new()).await.expect("it creates the queue");
     let mut latencies = Vec::new();
     for number in 0..200 {
-        // Commits come at any moment between two polls.
+        // Spread the commits over the relay's polling interval.
         tokio::time::sleep(Duration::from_millis(number * 7 % 20)).await;
         database
             .batch_execute(&format!("begin; {}", insert("latency", &["x"])))

@@ -3,9 +3,9 @@
 
 // An outbox stays with its broker.
 mod binding;
-// `sql`, `status` and `retry`, and what is said about a database that cannot be used.
+// `sql`, `status` and `retry`, and the errors for an unusable database.
 mod commands;
-// TLS, PgBouncer, failovers, silent sockets, and a cluster.
+// TLS, PgBouncer, failovers, unresponsive sockets, and a cluster.
 mod connections;
 // Certificates that cannot be verified or used, and fallbacks to plain text.
 mod fallbacks;
@@ -17,7 +17,7 @@ mod load;
 mod metrics;
 // Each committed row arrives once and in order: late commits, crashes, several relays.
 mod once;
-// What a row can say, and which rows are refused or wait.
+// Row options, and rows that are refused or held.
 mod rows;
 // Old, migrated, published and misshapen tables.
 mod tables;
@@ -42,7 +42,7 @@ use crate::support::relay::{Relay, outbox_command};
 struct Fixture {
     postgres: Postgres,
     broker: Broker,
-    /// Leads to the broker, also after a restart.
+    /// Forwards to the broker, also after a restart.
     link: Link,
     runtime: Runtime,
 }
@@ -52,7 +52,7 @@ impl Fixture {
         Fixture::with(&[])
     }
 
-    /// With flags of the broker.
+    /// Passes `flags` to the broker.
     fn with(flags: &[&str]) -> Option<Fixture> {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
@@ -93,7 +93,7 @@ impl Fixture {
         self.link.heal();
     }
 
-    /// Runs a command of the broker, whose words have no spaces.
+    /// Runs a `qwer-q` command against the broker. The line is split at spaces.
     fn run_on_broker(&self, command: &str) -> String {
         run_ok(&self.broker, &command.split(' ').collect::<Vec<_>>())
     }
@@ -113,7 +113,7 @@ impl Fixture {
         self.postgres.sql(&insert(queue, payloads));
     }
 
-    /// Waits until the outbox has so many rows.
+    /// Waits until the outbox has exactly `rows` rows.
     #[track_caller]
     fn until_outbox_has(&self, relay: &Relay, rows: u64) {
         relay.until(&format!("the outbox has {rows} rows"), || {

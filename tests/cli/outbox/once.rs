@@ -6,7 +6,8 @@ use super::{Fixture, assert_numbers, insert, insert_numbers};
 use crate::support::child::Finish;
 use crate::support::relay::Relay;
 
-/// Makes each delete fail, so that a relay stays between the broker's answer and the delete.
+/// Makes every delete fail, which stops a relay between the broker's acknowledgement and the
+/// delete.
 const KEEP_ROWS: &str = "create function keep() returns trigger language plpgsql as $$ begin raise 'rows are kept'; end $$;
     create trigger keep before delete on qwerq_outbox for each statement execute function keep();";
 
@@ -37,8 +38,8 @@ fn writers_that_lock_the_business_row_first_keep_their_order_whoever_began_first
     let publish =
         "insert into qwerq_outbox (queue, body) select 'a', to_json(version) from account";
 
-    // An earlier start, a lower transaction id and earlier rows of its session give the second
-    // writer no earlier place.
+    // The second writer starts earlier, has a lower transaction id and has inserted before. None of
+    // that may put its row first.
     second.run(&format!("{publish} where false; {}", insert("other", &["x"])));
     second.run("begin; select txid_current()");
     for writer in [&first, &second] {
@@ -108,7 +109,7 @@ fn rows_with_reused_ids_arrive_after_a_database_restore() {
     fixture.insert("a", &["1", "2", "3"]);
     fixture.until_outbox_has(&relay, 0);
 
-    // The lease in the dump of another machine may end far in the future.
+    // A lease restored from another machine's dump may expire far in the future.
     run("psql", &["-Xq", "-v", "ON_ERROR_STOP=1", "--file"]);
     fixture.postgres.sql(
         "insert into qwerq_outbox_lease values (true, 'gone', now() + '1 day', '')
@@ -184,7 +185,7 @@ fn a_relay_that_cannot_reach_the_broker_leaves_the_work_to_one_that_can() {
     first.until_logged("this relay is active");
     let second =
         Relay::start(&fixture.postgres.url(), &fixture.broker.broker(), &["--lease", "1s"]);
-    // It ends the connections, and no new one passes.
+    // Drop the existing connections, and send new ones to a port that is not a broker.
     fixture.link.forward_to(second.http);
     fixture.link.heal();
     first.until("it is not ready", || {

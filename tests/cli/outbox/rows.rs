@@ -1,4 +1,4 @@
-//! What a row can say, and what becomes of one that the broker does not take.
+//! The options of a row, and what happens to a row that the broker refuses.
 
 use std::time::{Duration, SystemTime};
 

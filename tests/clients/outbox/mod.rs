@@ -28,7 +28,7 @@ use crate::support::relay::{Relay, outbox_command};
 use crate::support::report::{in_target, installed};
 use queues::shop::v1::Order;
 
-/// A header with what drivers take for a placeholder, and what JSON and SQL escape.
+/// A header value with SQL placeholders, and with characters that JSON and SQL must escape.
 const NOTE: &str = "it's \"%s\" $1 :rows \\ é😀\n";
 
 /// The options of the batch, as PostgreSQL prints `jsonb`.
@@ -72,7 +72,7 @@ impl Shop {
             .ok(&self.broker.broker(), &["--lang", lang, "--out", out, "--with", "validate"]);
     }
 
-    /// Runs a program in a folder of the project, and gives its stdout.
+    /// Runs a program in a folder of the project, and returns its stdout.
     fn run(&self, folder: &str, command: &mut Command) -> String {
         let ended = command
             .current_dir(self.project.path(folder))
@@ -83,8 +83,8 @@ impl Shop {
         stdout(&ended)
     }
 
-    /// Starts the relay. The broker must get the order of each of so many drivers, and no other
-    /// one.
+    /// Starts the relay, and asserts that the broker gets exactly one order from each of the
+    /// `drivers` drivers.
     async fn expect(&self, printed: &str, drivers: usize) {
         self.postgres.sql(&format!("alter database shop set search_path = \"{}\"", self.schema));
         let committed =

@@ -41,7 +41,7 @@ async fn execute_checked(client: &impl GenericClient, row: &OutboxInsert) -> Res
     Ok(())
 }
 
-/// Does what the other programs do, and gives what they print.
+/// Runs the same steps as the other programs, and returns the line that they print.
 pub(super) async fn publish(url: &str, broker: &str) -> String {
     let (mut database, connection) =
         tokio_postgres::connect(url, NoTls).await.expect("the database is there");

@@ -1,4 +1,4 @@
-//! The broker has moved on since the file was written.
+//! The broker's state has changed since the file was written.
 
 use qwerq::Client;
 use qwerq_proto::wire;

@@ -24,7 +24,7 @@ const GROUP_KEYS: [&str; 3] = ["", "max_in_flight = 2\n", "rate = '5/s'\n"];
 /// One `[[queue]]`.
 #[derive(Debug, Clone, Default)]
 struct Table {
-    /// The queue's own keys. `None`: the table has only groups, and no contract.
+    /// The queue's own keys, or `None` if the table has only groups and no contract.
     keys: Option<&'static str>,
     groups: BTreeMap<&'static str, &'static str>,
 }
@@ -70,7 +70,7 @@ impl Revision {
     }
 }
 
-/// What the broker has of one queue or group.
+/// The broker's state of one queue or group.
 #[derive(Debug, PartialEq, Eq)]
 struct Stored {
     owner: Option<String>,

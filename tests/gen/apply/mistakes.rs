@@ -1,4 +1,4 @@
-//! A file with one mistake changes nothing, and the error has the file, the line and what to do.
+//! A file with one mistake changes nothing, and the error names the file, the line and a remedy.
 
 use super::{apply, exits_with, shop, trail};
 use crate::support::broker::Broker;
@@ -14,7 +14,7 @@ const GROUP: &str = "[[queue.group]]\nname = \"g\"\n";
 const SCHEDULE: &str = "[[queue.schedule]]\nname = \"s\"\n";
 const DAILY: &str = "[[queue.schedule]]\nname = \"s\"\ncron = \"@daily\"\n";
 
-/// The parts of a file, of which the last line is wrong; and what the error says.
+/// The parts of a file whose last line is wrong, and a fragment of the expected error.
 const CASES: &[(&[&str], &str)] = &[
     (&[PLAIN, "max_delivery = 3"], "did you mean `max_deliveries`?"),
     (&[PLAIN, "max_deliveries = 0"], "positive whole number"),

@@ -1,9 +1,9 @@
-//! `qwer-q apply` and `qwer-q export` with a real broker. What a broker has is read here with the
-//! client, not with these commands.
+//! `qwer-q apply` and `qwer-q export` with a real broker. The tests read the broker's state with
+//! the client, independently of these commands.
 
 // Approved breaks, and protected readers.
 mod breaks;
-// Plans, a second run, flags, rights, and many queues.
+// Plans, repeated runs, flags, permissions, and many queues.
 mod changes;
 // Queues that name each other for their dead letters.
 mod dead_letter_queues;
@@ -11,7 +11,7 @@ mod dead_letter_queues;
 mod drift;
 // Three owners change their files at random.
 mod evolution;
-// Odd contracts and schedules, and a folder with files in it.
+// Exporting unusual contracts and schedules, also into a folder that has files.
 mod export;
 // Three owners prune, hand over and deploy stale checkouts at random.
 mod handovers;
@@ -71,7 +71,7 @@ fn command(broker: &Broker, project: &Project, args: &[&str]) -> Command {
     command
 }
 
-/// Runs a command in the repository, which must end with this code. Returns all that it says.
+/// Runs a command in the repository, asserts its exit code, and returns its stdout and stderr.
 #[track_caller]
 fn exits_with(exit: i32, broker: &Broker, project: &Project, args: &[&str]) -> String {
     let output = command(broker, project, args).finish();
@@ -88,8 +88,8 @@ fn apply(broker: &Broker, project: &Project, flags: &[&str]) -> String {
     said
 }
 
-/// Exports a broker, applies the result to an empty one, and compares both. Returns the export and
-/// what it has said.
+/// Exports a broker, applies the result to an empty one, and compares both. Returns the exported
+/// project and the output of `export`.
 #[track_caller]
 fn export_and_compare(broker: &Broker) -> (Project, String) {
     let project = Project { folder: tempfile::tempdir().expect("a temporary directory") };

@@ -1,5 +1,5 @@
-//! The order of the steps. A run that ends after any request is finished by the next one, and loses
-//! no message.
+//! The order of the steps. If a run is interrupted after any request, the next run completes it,
+//! and no message is lost.
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -15,8 +15,8 @@ use crate::support::cli::{contains_all, json_lines, run_ok};
 use crate::support::patience::until;
 use crate::support::project::Project;
 
-/// Leads one connection to a broker, and ends it before the request that would begin change number
-/// `changes + 1`.
+/// Proxies one connection to a broker, and closes it after `changes` requests that are not
+/// read-only.
 fn proxy_that_cuts_after(changes: usize, broker: SocketAddr) -> (String, thread::JoinHandle<()>) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = listener.local_addr().expect("it has one").to_string();
@@ -59,8 +59,8 @@ fn proxy_that_cuts_after(changes: usize, broker: SocketAddr) -> (String, thread:
     (address, thread::spawn(move || drop(pass())))
 }
 
-/// Interrupts a run after each number of requests, each time on a new queue that `prepare` makes,
-/// and lets another run finish. A whole run has `at_least` requests.
+/// Interrupts a run after 0, 1, 2 and more requests, and lets a second run finish. `prepare`
+/// creates a new queue each time. A complete run must take `at_least` requests.
 fn interrupt_everywhere(
     broker: &Broker,
     at_least: usize,
@@ -199,7 +199,7 @@ fn the_first_groups_of_a_queue_miss_no_message_that_waits() {
         until("the filter of eu has settled the message", || lags()[0] == Some(0));
         assert_eq!(lags(), [Some(0), Some(0), Some(1)], "{queue}");
     };
-    // The preview, the check of the rights, and one request for all groups.
+    // The preview, the permission check, and one request for all groups.
     interrupt_everywhere(&broker, 3, prepare, check);
 }
 

@@ -1,4 +1,4 @@
-//! Random files with the keys of the table of options. `QWERQ_SEED` runs one other seed.
+//! Random files with keys from the table of queue options. `QWERQ_SEED` runs one other seed.
 
 use qwerq_proto::queue_option::{QueueOption, Scope, ValueKind};
 
@@ -9,7 +9,7 @@ use crate::support::cli::{contains_all, stderr};
 use crate::support::project::Project;
 use crate::support::rng::Rng;
 
-/// Draws the lines of a file.
+/// Generates the lines of a random file.
 struct Writer {
     rng: Rng,
     lines: Vec<String>,
@@ -70,8 +70,8 @@ impl Writer {
         }
     }
 
-    /// The number decides the mode and whether it has a contract. Its lanes, filters and messages
-    /// use a field of this version only.
+    /// `number` determines the queue's mode and whether it has a contract. Its lanes, filters and
+    /// messages use a field that only `version` has.
     fn queue(&mut self, number: u32, version: usize) {
         let is_stream = number.is_multiple_of(3);
         let is_typed = number % 4 != 1;
@@ -159,7 +159,7 @@ fn check(seed: u64) {
         );
     }
 
-    // Each file meets what the one before has left.
+    // Each file is applied on top of the previous one.
     for _ in 0..3 {
         writer.lines.clear();
         let mut force = Vec::new();

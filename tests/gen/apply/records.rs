@@ -19,7 +19,7 @@ find_by = "customer.id"
 fn records_and_results_are_applied_and_exported() {
     let broker = Broker::start(&[]);
     let project = shop(FILE);
-    // The field can only be named after the contract.
+    // The queue exists already, so `apply` must register the contract before it sets `find_by`.
     run_ok(&broker, &["queue", "create", "orders"]);
     contains_all(
         &apply(&broker, &project, &[]),

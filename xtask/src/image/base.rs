@@ -15,7 +15,7 @@ use crate::step::root;
 /// Cargo's folder in the public image and in this one.
 pub(super) const CARGO_HOME: &str = "/usr/local/cargo";
 
-/// What the public image has of Debian, as far as a build needs it.
+/// The Debian packages of the public image that a build needs.
 const PACKAGES: &str = "gcc,libc6-dev,ca-certificates";
 
 /// Makes the image unless it is there.
@@ -27,7 +27,7 @@ pub(super) fn stand_in(buildah: &Buildah, folder: &Path) -> Result<()> {
     let (_, release) = name.rsplit_once('-').context("the name ends with the release of Debian")?;
     let files = folder.join("base");
     if files.exists() {
-        // One that was interrupted leaves its proc mounted.
+        // An interrupted debootstrap leaves its proc mounted.
         if files.join("proc/self").exists() {
             succeed(Command::new("umount").arg(files.join("proc")))?;
         }

@@ -1,7 +1,5 @@
-//! Buildah with a storage of its own under `target/`: images are built, mounted and described by
-//! it, without a daemon.
-//!
-//! It runs commands and reads their output; what an image is for is decided elsewhere.
+//! Runs Buildah, which builds, mounts and inspects images without a daemon. Its storage is under
+//! `target/`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,13 +10,13 @@ use serde::Deserialize;
 
 use crate::step::root;
 
-/// Buildah and where it stores.
+/// Buildah's storage location and driver.
 pub(super) struct Buildah {
     storage: PathBuf,
     driver: String,
 }
 
-/// What the image says about how it is started.
+/// The image's runtime configuration.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Config {
@@ -38,7 +36,7 @@ pub(super) struct Config {
     pub(super) labels: serde_json::Map<String, serde_json::Value>,
 }
 
-/// How the image is asked whether it is well.
+/// The image's health check.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Healthcheck {
@@ -66,8 +64,8 @@ impl Buildah {
     /// Builds the Dockerfile of the workspace; `options` are further ones of `buildah build`.
     pub(super) fn build(&self, tag: &str, options: &[String]) -> Result<()> {
         let mut command = self.command("bud");
-        // Docker's format is the one that knows health checks. Public images are neither there nor
-        // wanted: --pull-never.
+        // Only Docker's format supports health checks. `--pull-never` keeps the build from
+        // downloading public images.
         command
             .args(["--isolation", "chroot", "--pull-never", "--format", "docker", "--tag", tag])
             .args(options)
@@ -89,7 +87,7 @@ impl Buildah {
         Ok(self.command("inspect").args(["--type", "image", tag]).output()?.status.success())
     }
 
-    /// How the image wants to be started.
+    /// Returns the image's runtime configuration.
     pub(super) fn config(&self, tag: &str) -> Result<Config> {
         let json = self.output("inspect", &["--type", "image", tag])?;
         let inspected: Inspected =
@@ -97,7 +95,7 @@ impl Buildah {
         Ok(inspected.docker.config)
     }
 
-    /// Bytes of the image's layers, and nothing that they are built on: the image has no base.
+    /// Returns the size of the image's layers in bytes. The image has no base.
     pub(super) fn bytes(&self, tag: &str) -> Result<u64> {
         let json = self.output("images", &["--json", tag])?;
         let images: Vec<serde_json::Value> = serde_json::from_str(&json)?;
@@ -119,7 +117,8 @@ impl Buildah {
         Ok((number.parse::<f64>()? * unit) as u64)
     }
 
-    /// A container's name and the folder where its files are; removed by [`Buildah::remove`].
+    /// Creates and mounts a container. Returns its name and root folder. [`Buildah::remove`]
+    /// deletes it.
     pub(super) fn container(&self, tag: &str) -> Result<(String, PathBuf)> {
         let container = self.output("from", &["--pull-never", tag])?;
         let mounted = self.output("mount", &[&container])?;
@@ -163,8 +162,8 @@ impl Buildah {
     }
 }
 
-/// Whether the system mounts an overlay on this folder. Inside a container it often does not, since
-/// the folder is on one already.
+/// Returns whether an overlay can be mounted on this folder. Inside a container that often fails,
+/// because the folder is already on an overlay.
 pub(super) fn has_overlay(folder: &Path) -> Result<bool> {
     let probe = folder.join("probe");
     for part in ["lower", "upper", "work", "merged"] {

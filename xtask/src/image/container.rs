@@ -1,8 +1,7 @@
-//! A container without an engine: the image's files as the root, its user, its variables and its
-//! command as PID 1, in namespaces of its own for processes, mounts and network.
+//! A container without an engine. It runs the image's command as PID 1, with the image's root, user
+//! and variables, in new PID, mount and network namespaces.
 //!
-//! What an engine adds (limits, seccomp, port forwarding) is not here; clients come in through the
-//! network namespace.
+//! There are no resource limits, seccomp or port forwarding. Clients enter the network namespace.
 
 use std::ffi::OsString;
 use std::fs::{self, File};
@@ -17,10 +16,11 @@ use anyhow::{Context, Result, bail, ensure};
 use super::buildah::Config;
 use crate::step::find;
 
-/// What runs as root until the image's command takes its place: the network device, files and
-/// folders that every engine provides, and the volume; then the root is made read-only, if that is
-/// asked for. Arguments: root, volume, `ro` or `rw`, chroot and its arguments. The variables are
-/// the image's from the beginning, so what is needed here is looked up in a subshell.
+/// The script that runs as root before the image's command. It sets up the loopback device, the
+/// files that every engine provides, and the volume, and can make the root read-only.
+///
+/// Its arguments are the root, the volume, `ro` or `rw`, and the chroot command. It starts with the
+/// image's variables, so a subshell sets its own PATH.
 const SETUP: &str = r#"
 root=$1 volume=$2 access=$3; shift 3
 (
@@ -41,7 +41,7 @@ root=$1 volume=$2 access=$3; shift 3
 exec "$@"
 "#;
 
-/// What a container may do with its own files; the volume is another matter.
+/// Whether the container's root is writable. This does not affect the volume.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Access {
     ReadWrite,
@@ -49,24 +49,24 @@ pub(super) enum Access {
     ReadOnly,
 }
 
-/// The files of an image and how it wants to be started.
+/// The files and configuration of an image.
 pub(super) struct Image {
     /// Where the files are.
     pub(super) root: PathBuf,
-    /// What the image says.
+    /// The runtime configuration.
     pub(super) config: Config,
 }
 
 /// A running container; killed when dropped.
 pub(super) struct Container<'a> {
     image: &'a Image,
-    /// Outside; its one child is the container's PID 1.
+    /// The process outside the namespaces. Its only child is the container's PID 1.
     unshare: Child,
     pid: String,
 }
 
 impl Image {
-    /// The folder of a volume; a new one belongs to whom it belongs in the image, as engines do it.
+    /// Creates an empty volume with the owner of the image's /data, as container engines do.
     pub(super) fn volume(&self, folder: &Path) -> Result<PathBuf> {
         if folder.exists() {
             fs::remove_dir_all(folder)?;
@@ -77,7 +77,7 @@ impl Image {
         Ok(folder.to_owned())
     }
 
-    /// What `docker run` runs, with the volume at /data.
+    /// Builds the equivalent of `docker run`, with the volume at /data.
     pub(super) fn command(&self, volume: &Path, access: Access) -> Result<Command> {
         let mut command = self.tool("unshare")?;
         command.args(["--pid", "--mount", "--net", "--uts", "--ipc", "--fork", "--kill-child"]);
@@ -92,7 +92,7 @@ impl Image {
         Ok(command)
     }
 
-    /// The words that run a command of the image as the image's user.
+    /// Returns the chroot arguments that run a command of the image as the image's user.
     fn chroot<'a>(&self, mut words: impl Iterator<Item = &'a str>) -> Result<Vec<OsString>> {
         let program = words.next().context("the image has no command")?;
         let path = self
@@ -174,7 +174,7 @@ impl Container<'_> {
         Ok(command)
     }
 
-    /// The numbers that the container's PID 1 has for itself and its user.
+    /// Returns the PID and the user id of the container's main process.
     pub(super) fn identity(&self) -> Result<(String, String)> {
         let status = fs::read_to_string(format!("/proc/{}/status", self.pid))?;
         let field = |name: &str| {
@@ -189,9 +189,9 @@ impl Container<'_> {
         Ok((pid, uid))
     }
 
-    /// SIGTERM, as `docker stop`; how it ended and how long that took. What has not ended after
-    /// `patience` is an error.
-    pub(super) fn stop(mut self, patience: Duration) -> Result<(ExitStatus, Duration)> {
+    /// Sends SIGTERM, like `docker stop`. Returns the exit status and the time that the shutdown
+    /// took. Fails if it takes longer than `timeout`.
+    pub(super) fn stop(mut self, timeout: Duration) -> Result<(ExitStatus, Duration)> {
         let began = Instant::now();
         ensure!(
             Command::new("kill").args(["-TERM", &self.pid]).status()?.success(),
@@ -201,7 +201,7 @@ impl Container<'_> {
             if let Some(status) = self.unshare.try_wait()? {
                 return Ok((status, began.elapsed()));
             }
-            ensure!(began.elapsed() < patience, "it still runs {patience:?} after SIGTERM");
+            ensure!(began.elapsed() < timeout, "it still runs {timeout:?} after SIGTERM");
             std::thread::sleep(Duration::from_millis(5));
         }
     }
@@ -209,13 +209,13 @@ impl Container<'_> {
 
 impl Drop for Container<'_> {
     fn drop(&mut self) {
-        // It may have ended already; --kill-child takes what is inside along.
+        // It may have exited already. `--kill-child` also kills the processes inside.
         let _ = self.unshare.kill();
         let _ = self.unshare.wait();
     }
 }
 
-/// Where a tool of this machine is: the image's variables do not lead there.
+/// Finds a tool of this machine, which the image's PATH does not include.
 fn tool(name: &str) -> Result<PathBuf> {
     find(name).with_context(|| format!("`{name}` is not installed"))
 }

@@ -1,10 +1,9 @@
-//! `cargo xtask image`: builds the container image from the Dockerfile, without a container engine,
-//! and tries what it promises.
+//! `cargo xtask image`: builds the container image from the Dockerfile without a container engine,
+//! and tests it.
 //!
-//! By default the build stage is left out and its result, the static binary, is made here; `--full`
-//! runs it too, over a stand-in for the public Rust image. Nothing else differs from
-//! `docker build`. What is tried is in [`trial`]; docs/contributing/testing.md says what stands in
-//! for what.
+//! By default the static binary is built here, in place of the Dockerfile's build stage. `--full`
+//! runs that stage too, on a stand-in for the public Rust image. Nothing else differs from `docker
+//! build`. The checks are in [`trial`], and docs/contributing/testing.md lists the stand-ins.
 
 mod base;
 mod buildah;
@@ -22,7 +21,7 @@ use crate::step::{Outcome, Step, in_ci, is_installed, target_dir};
 use crate::tally::Tally;
 use buildah::Buildah;
 
-/// What builds the image, and what starts it as an engine would.
+/// The tools that build the image and start it as an engine would.
 const TOOLS: &[&str] = &["buildah", "unshare", "nsenter", "chroot", "mount", "ip"];
 
 /// Arguments of `image`.
@@ -34,8 +33,8 @@ pub(crate) struct Args {
     /// Runs the build stage of the Dockerfile too.
     #[arg(long)]
     full: bool,
-    /// Cargo's profile: by default what the Dockerfile says with `--full`, and `release`, which is
-    /// there from the tests, without.
+    /// Cargo's profile [default: the Dockerfile's with `--full`, otherwise `release`, which the
+    /// tests have already built].
     #[arg(long)]
     profile: Option<String>,
     /// How buildah stores layers: `vfs` copies every file for each; with `--full` it is `overlay`
@@ -50,10 +49,10 @@ impl Default for Args {
     }
 }
 
-/// Builds the image and tries it.
+/// Builds and tests the image.
 ///
 /// # Errors
-/// When a tool is missing, the build fails, or the image breaks a promise.
+/// When a tool is missing, or the build or a check fails.
 pub(crate) fn run_task(args: &Args) -> Result<()> {
     match run(args, &mut Tally::default())? {
         Outcome::Skipped => bail!("nothing was built"),
@@ -61,8 +60,7 @@ pub(crate) fn run_task(args: &Args) -> Result<()> {
     }
 }
 
-/// The same as one of the tests: each promise counts as one. Without the tools it is skipped by
-/// name, in CI that is an error.
+/// Like [`run_task`], but counts each check as a test. A missing tool is a skip, or an error in CI.
 ///
 /// # Errors
 /// As [`run_task`].
@@ -124,7 +122,7 @@ fn folder() -> PathBuf {
     target_dir().join("image")
 }
 
-/// What keeps this machine from building or starting containers.
+/// Returns the reason why this machine cannot build or start containers, if any.
 fn missing(args: &Args) -> Option<String> {
     let tools = TOOLS.iter().chain(if args.full { ["debootstrap"].iter() } else { [].iter() });
     if let Some(tool) = tools.into_iter().find(|tool| !is_installed(tool)) {
@@ -144,14 +142,14 @@ pub(crate) fn binary(profile: &str) -> Result<PathBuf> {
         "the binary cannot be linked statically"
     );
     let built = target_dir().join(if profile == "dev" { "debug" } else { profile }).join("qwer-q");
-    // Cargo puts another one in its place when the tests are built again.
+    // Keep a copy, because cargo overwrites the binary when the tests are rebuilt.
     let kept = folder().join("qwer-q");
     fs::create_dir_all(folder())?;
     fs::copy(&built, &kept).with_context(|| format!("copying {}", built.display()))?;
     Ok(kept)
 }
 
-/// What the Dockerfile's stage `build` leaves in its /out, made in `folder`.
+/// Creates in `folder` the /out that the Dockerfile's stage `build` would produce.
 pub(crate) fn build_stage(binary: &Path, folder: &Path) -> Result<PathBuf> {
     let context = folder.join("build");
     fs::create_dir_all(context.join("out/empty"))?;
@@ -165,7 +163,7 @@ fn cargo_home() -> Result<PathBuf> {
     home.context("neither CARGO_HOME nor HOME is set")
 }
 
-/// The crates that this machine has, where cargo looks for them in the image.
+/// Returns the `--volume` value that mounts this machine's crate registry into the image.
 fn mounted(registry: &Path) -> String {
     format!("{}:{}/registry", registry.display(), base::CARGO_HOME)
 }

@@ -1,6 +1,6 @@
-//! What the image promises, tried in the order in which an operator meets it: it starts as its
-//! user, is healthy, takes and gives messages, stops in time under load, has kept everything when
-//! it starts again, and says in one line that it cannot write.
+//! Tests the image as an operator would use it. It must start as its user, pass its health check,
+//! deliver messages, stop in time under load, keep its data across a restart, and report an
+//! unwritable volume in one line.
 
 use std::collections::HashSet;
 use std::io::{BufRead, BufReader, Write};
@@ -17,17 +17,18 @@ use super::folder;
 use crate::step::output_of;
 use crate::tally::Tally;
 
-/// Receipts that must have come before the broker is told to stop.
+/// The number of receipts to wait for before stopping the broker.
 const RECEIPTS_MIN: usize = 2_000;
 
-/// The promise of docs/operations/operating.md. An engine kills after 10 s, unless told otherwise.
+/// The shutdown time that docs/operations/operating.md promises. By default, an engine kills a
+/// container after 10 s.
 const STOP_MAX: Duration = Duration::from_secs(10);
 
 /// Where the image has its binary, from its root.
 const BINARY: &str = "usr/local/bin/qwer-q";
 
-/// Tries the image named `tag`; each promise that is kept counts as a test that passed. Its binary
-/// is the client too: it is static, so it runs outside as well.
+/// Tests the image named `tag`, counting each check as a test. The image's static binary also
+/// serves as the client outside the container.
 pub(super) fn run(buildah: &Buildah, tag: &str, tally: &mut Tally) -> Result<()> {
     let config = buildah.config(tag)?;
     let (container, root) = buildah.container(tag)?;
@@ -83,7 +84,7 @@ impl Trial<'_> {
         )
     }
 
-    /// Counts and prints a promise that was kept.
+    /// Counts and prints a passed check.
     fn kept<T>(&mut self, promise: &str, tried: Result<T>) -> Result<T> {
         let value = tried.with_context(|| format!("the image breaks its promise: {promise}"))?;
         println!("ok: {promise}");
@@ -102,8 +103,8 @@ impl Trial<'_> {
         Ok(())
     }
 
-    /// Tells the broker to stop while a client publishes without end; the ids that the client was
-    /// told.
+    /// Stops the broker while a client publishes continuously. Returns the ids of the acknowledged
+    /// messages.
     fn stop_under_load(&self, container: Container) -> Result<HashSet<String>> {
         let mut load =
             Load::start(&mut container.client(self.client, &["publish", "-q", "load", "--json"])?)?;
@@ -199,7 +200,7 @@ fn id(line: &str) -> Result<String> {
     line["id"].as_str().map(str::to_owned).with_context(|| format!("{line} has no id"))
 }
 
-/// A publisher that is fed for as long as it reads.
+/// A publisher that receives an endless stream of lines.
 struct Load {
     publisher: Child,
     receipts: Receiver<String>,
@@ -221,8 +222,8 @@ impl Load {
         Ok(Load { publisher, receipts })
     }
 
-    /// The receipts that are left. The publisher is ended: without its broker it would say of every
-    /// further message that it failed.
+    /// Kills the publisher, which would otherwise report every further message as failed. Returns
+    /// the remaining receipts.
     fn end(&mut self) -> Result<Vec<String>> {
         self.publisher.kill()?;
         let left = self.receipts.iter().collect();
@@ -239,7 +240,7 @@ impl Drop for Load {
     }
 }
 
-/// Ends when the publisher does not read any more.
+/// Writes lines until the publisher closes its stdin.
 fn feed(mut stdin: ChildStdin) {
     let lines: String = (0..1_000).map(|number| format!("message {number}\n")).collect();
     while stdin.write_all(lines.as_bytes()).is_ok() {}

@@ -1,4 +1,4 @@
-//! The binary as an archive with its checksum, for those who download it.
+//! Packs the binary as a downloadable archive with a checksum.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! The crates, each with licence and page.
+//! Lists and packs the published crates.
 
 use std::path::Path;
 
@@ -29,7 +29,7 @@ pub(super) fn index_path(name: &str) -> String {
     format!("{}/{}/{name}", &name[..2], &name[2..4])
 }
 
-/// Whether such a list, with a line of JSON for each version, has ours.
+/// Returns whether an index file, which has one JSON line per version, lists this version.
 pub(super) fn lists_this_version(list: &str) -> bool {
     list.lines()
         .filter_map(|line| serde_json::from_str::<Value>(line).ok())

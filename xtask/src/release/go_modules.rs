@@ -10,8 +10,8 @@ use anyhow::{Result, ensure};
 use super::VERSION;
 use crate::go::{OTEL, RUNTIME};
 
-/// Checks that the hooks need this version of the runtime. Their `replace` hides another version
-/// here, but does not count for users.
+/// Checks that the hooks require this version of the runtime. Their `replace` directive would hide
+/// a wrong version here, but Go ignores it for users.
 pub(super) fn check(workspace: &Path) -> Result<()> {
     let required = format!("/{RUNTIME} v{VERSION}");
     let module = fs::read_to_string(workspace.join(OTEL).join("go.mod"))?;
@@ -22,8 +22,8 @@ pub(super) fn check(workspace: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Pushes both tags or none. Git leaves a tag alone that names this commit, and refuses to move one
-/// that names another.
+/// Pushes both tags or neither. Git accepts a tag that already points to this commit, and refuses
+/// to move one that points elsewhere.
 pub(super) fn push_tags(workspace: &Path) -> Command {
     let mut git = Command::new("git");
     git.args(["push", "--atomic", "origin"])

@@ -30,7 +30,7 @@ use platform::Platform;
 /// The version of everything that is released together.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// What the registries say about the command.
+/// The command's description in the registries.
 const ABOUT: &str = "The typed message queue QWER-Q in one binary: broker, schema registry, \
     compiler of typed clients, and tools.";
 
@@ -67,7 +67,7 @@ enum Part {
 /// Runs one part of a release, or a dry run of all.
 ///
 /// # Errors
-/// Says what could not be built, packed or published.
+/// When building, packing or publishing fails.
 pub(crate) fn run(args: &Args) -> Result<()> {
     let binary = || args.binary.clone().map_or_else(|| build(&args.profile), Ok);
     match (&args.part, args.dry_run) {
@@ -96,7 +96,7 @@ fn folder() -> PathBuf {
     target_dir().join("packages")
 }
 
-/// The binary as it is handed out: static on Linux, so that it runs in every distribution.
+/// Builds the distributed binary. It is static on Linux, so that it runs on every distribution.
 fn build(profile: &str) -> Result<PathBuf> {
     if cfg!(target_os = "linux") {
         return image::binary(profile);
@@ -122,8 +122,8 @@ fn build_with_shared_libraries(profile: &str) -> Result<PathBuf> {
     Ok(target_dir().join(profile).join("qwer-q"))
 }
 
-/// Everything that holds this platform's binary. Returns the packages' files, of which no other
-/// platform packs one of the same name.
+/// Packs this platform's binary as an archive, an npm package and a wheel. Returns the files, whose
+/// names are unique to the platform.
 fn pack(binary: &Path, folder: &Path) -> Result<Vec<PathBuf>> {
     let platform = Platform::here()?;
     fs::create_dir_all(folder).with_context(|| format!("creating {}", folder.display()))?;
@@ -138,7 +138,7 @@ fn pack(binary: &Path, folder: &Path) -> Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-/// A folder that is empty, whatever an earlier run has left.
+/// Creates an empty folder, deleting any left by an earlier run.
 fn empty_folder(path: PathBuf) -> Result<PathBuf> {
     if path.exists() {
         fs::remove_dir_all(&path)?;

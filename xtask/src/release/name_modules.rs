@@ -1,7 +1,7 @@
-//! Tries that the static binary loads none of the host's name modules (`src/name_lookup.rs`).
+//! Checks that the static binary loads none of the host's NSS modules (`src/name_lookup.rs`).
 //!
-//! The binary runs in a mount namespace whose `/etc/nsswitch.conf` names a module that ends whoever
-//! loads it.
+//! The binary runs in a mount namespace whose `/etc/nsswitch.conf` names a module that exits the
+//! process when it is loaded.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
@@ -24,7 +24,7 @@ pub(super) fn can_be_tried() -> bool {
     unshare().arg("true").output().is_ok_and(|ran| ran.status.success())
 }
 
-/// Has the binary look up a name. `folder` is empty.
+/// Makes the binary resolve a host name. `folder` must be empty.
 pub(super) fn are_not_loaded(binary: &Path, folder: &Path) -> Result<()> {
     fs::write(folder.join("module.c"), MODULE)?;
     fs::write(folder.join("hosts"), format!("127.0.0.1 {HOST}\n"))?;

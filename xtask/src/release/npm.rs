@@ -12,10 +12,10 @@ use super::{ABOUT, VERSION, copy_from_root, empty_folder};
 use crate::step::{Outcome, Step, root};
 use crate::typescript;
 
-/// The package that users install. npm refuses `qwer-q` beside `qwerq`.
+/// The package that users install. npm refuses the name `qwer-q` as too similar to `qwerq`.
 pub(super) const COMMAND: &str = "qwerq-cli";
 
-/// The package that generated TypeScript needs where the runtime is no part of it.
+/// The package that generated TypeScript imports if it does not include the runtime.
 pub(super) const RUNTIME: &str = "qwerq";
 
 /// Finds the binary and runs it.
@@ -48,7 +48,7 @@ pub(super) fn pack_binary(platform: &Platform, binary: &Path, folder: &Path) -> 
     pack(&name, &about, json!({ "os": [os], "cpu": [cpu], "files": ["qwer-q"] }), staged, folder)
 }
 
-/// Packs the command, which needs one of the others.
+/// Packs the command, which depends on one of the binary packages.
 pub(super) fn pack_command(folder: &Path) -> Result<PathBuf> {
     let staged = empty_folder(folder.join(COMMAND))?;
     fs::write(staged.join("run.js"), RUN)?;

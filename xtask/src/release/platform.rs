@@ -56,7 +56,7 @@ pub(super) const PLATFORMS: [Platform; 4] = [
 ];
 
 impl Platform {
-    /// That of this machine.
+    /// Returns this machine's platform.
     pub(super) fn here() -> Result<&'static Platform> {
         let here = PLATFORMS.iter().find(|platform| platform.os == OS && platform.arch == ARCH);
         here.with_context(|| format!("no packages are made for {OS} on {ARCH}"))

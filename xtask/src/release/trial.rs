@@ -1,6 +1,6 @@
-//! What the packages promise: each is installed from its file into an empty project outside of the
-//! clone. There it generates a client, and a typed message passes through its broker.
-//! `tests/clients` tries the packages of the TypeScript, Go and Rust clients.
+//! Tests the packages. Each is installed from its file into an empty project outside the clone,
+//! where it generates a client and passes a typed message through its broker. `tests/clients` tests
+//! the packages of the TypeScript, Go and Rust clients.
 
 use std::fs;
 use std::io::{BufRead, BufReader};
@@ -35,11 +35,10 @@ with sync.connect(sys.argv[1]) as queues:
         print(message.body.id)
 "#;
 
-/// A broker that has not started or stopped after this time never will.
-const PATIENCE: Duration = Duration::from_secs(120);
+/// How long to wait for a broker to start or stop.
+const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Packs the binary and tries each package. Without npm or Python it is skipped by name; in CI that
-/// is an error.
+/// Packs the binary and tests each package. Missing npm or Python is a skip, or an error in CI.
 pub(super) fn run(binary: &Path, tally: &mut Tally) -> Result<()> {
     if let Some(tool) = ["npm", "python3", "tar"].into_iter().find(|tool| !is_installed(tool)) {
         ensure!(!in_ci(), "the packages cannot be tried: `{tool}` is not installed");
@@ -115,15 +114,15 @@ fn from_npm(project: &Path, binary: &Path, command: &Path) -> Result<()> {
     })
 }
 
-/// SIGUSR2 ends neither process. After SIGQUIT the broker stops in order, and the command ends with
-/// its exit code.
+/// SIGUSR2 must end neither process. After SIGQUIT the broker shuts down gracefully, and the
+/// command exits with its exit code.
 fn passes_signals_on(project: &Path) -> Result<()> {
     let (broker, mut node) =
         Broker::start(Command::new(project.join("node_modules/.bin/qwer-q")), project)?;
     output_of(
         Command::new("sh").args(["-c", &format!("kill -USR2 {0} && kill -QUIT {0}", node.id())]),
     )?;
-    let status = with_patience(move || node.wait()).context("the command has not ended")??;
+    let status = with_timeout(move || node.wait()).context("the command has not ended")??;
     ensure!(status.success(), "the command has ended with {status}");
     ensure!(!broker.kill(), "the broker has outlived the command");
     Ok(())
@@ -166,8 +165,8 @@ fn project(project: PathBuf) -> Result<PathBuf> {
     Ok(project)
 }
 
-/// The command tells its version and writes a typed client. Its broker delivers an order, and
-/// refuses other bytes.
+/// Checks that the command prints its version and generates a typed client, and that its broker
+/// delivers an order and refuses invalid bytes.
 fn works(project: &Path, command: impl Fn() -> Command) -> Result<()> {
     let version = output_of(command().arg("--version").current_dir(project))?;
     ensure!(version.contains(VERSION), "`--version` says {version:?}");
@@ -233,7 +232,7 @@ impl Broker {
             })
         };
         let log = || fs::read_to_string(broker.data.path().join("log")).unwrap_or_default();
-        broker.address = with_patience(address)
+        broker.address = with_timeout(address)
             .flatten()
             .with_context(|| format!("the broker is not ready: {}", log()))?;
         Ok((broker, process))
@@ -252,9 +251,9 @@ impl Drop for Broker {
     }
 }
 
-/// `None` if `wait` takes longer than [`PATIENCE`].
-fn with_patience<T: Send + 'static>(wait: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+/// Returns the result of `wait`, or `None` if it takes longer than [`TIMEOUT`].
+fn with_timeout<T: Send + 'static>(wait: impl FnOnce() -> T + Send + 'static) -> Option<T> {
     let (sender, done) = mpsc::channel();
     std::thread::spawn(move || drop(sender.send(wait())));
-    done.recv_timeout(PATIENCE).ok()
+    done.recv_timeout(TIMEOUT).ok()
 }

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 
-/// The registry of crates takes five new crates at once, and then one in ten minutes. So 19 new
-/// crates need about 140 pauses.
+/// crates.io accepts five new crates at once, and then one every ten minutes. So 19 new crates need
+/// about 140 pauses.
 const PAUSE: Duration = Duration::from_secs(60);
 pub(super) const PAUSES_MAX: u32 = 240;
 
@@ -29,7 +29,7 @@ impl fmt::Display for Limited {
 
 /// Runs tools.
 pub(super) struct Uploader {
-    /// Shows the commands, and asks nobody.
+    /// Prints the commands without contacting any registry.
     pub(super) dry_run: bool,
     /// The wait after a 429.
     pub(super) pause: Duration,
@@ -42,7 +42,7 @@ impl Uploader {
         Uploader { dry_run, pause: PAUSE, environment: Vec::new() }
     }
 
-    /// Calls `publish` again after each 429, so it must leave out what is published.
+    /// Calls `publish` again after each 429, so it must skip anything already published.
     pub(super) fn retry_while_limited(&self, publish: impl Fn() -> Result<()>) -> Result<()> {
         for pause in 1..=PAUSES_MAX {
             match publish() {
@@ -79,7 +79,7 @@ impl Uploader {
             .spawn()
             .with_context(|| format!("starting `{line}`"))?;
 
-        // The pipe ends only when the command has let go of it too.
+        // `command` still holds the pipe's write end. Replace it, or the reader never sees EOF.
         command.stdout(io::stdout()).stderr(io::stderr());
         let mut output = Vec::new();
         let mut chunk = [0; 4096];
@@ -97,7 +97,7 @@ impl Uploader {
         Ok(())
     }
 
-    /// The output of a tool that only asks, if it succeeds.
+    /// Runs a read-only query. Returns its stdout, or `None` if it fails.
     pub(super) fn ask(&self, command: &mut Command) -> Option<String> {
         if self.dry_run {
             return None;
@@ -110,8 +110,8 @@ impl Uploader {
         Some(String::from_utf8_lossy(&answer.stdout).into_owned())
     }
 
-    /// What a registry has at an address; empty for 404. Another status is an error, because it
-    /// does not say that something is missing.
+    /// Returns the body at `url`, or an empty string for 404. Any other failure is an error,
+    /// because it does not prove that the package is missing.
     pub(super) fn get(&self, url: &str) -> Result<String> {
         if self.dry_run {
             return Ok(String::new());

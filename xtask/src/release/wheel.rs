@@ -16,7 +16,7 @@ use crate::step::{Outcome, Step, root};
 /// The package that has the command.
 pub(super) const COMMAND: &str = "qwerq-cli";
 
-/// The package that generated Python needs where the runtime is no part of it.
+/// The package that generated Python imports if it does not include the runtime.
 pub(super) const RUNTIME: &str = "qwerq";
 
 /// The module that runs the binary.

@@ -61,7 +61,7 @@ impl Binary {
     }
 }
 
-/// What cargo says about a target that it has built.
+/// Cargo's JSON message for a built target.
 #[derive(Deserialize)]
 struct Artifact {
     package_id: String,
@@ -87,8 +87,8 @@ struct Profile {
 /// Builds the targets that each list of cargo arguments selects, and lists their tests. If two
 /// lists select a target, the first build is used.
 ///
-/// The binaries take turns in the result, so that tests that wait run beside tests that compute,
-/// and no long test begins last.
+/// The result interleaves the binaries, so that idle tests run beside CPU-heavy ones, and no long
+/// test starts last.
 ///
 /// # Errors
 /// When the build fails, a test binary has no tests, or a file has tests that no binary runs.

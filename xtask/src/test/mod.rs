@@ -27,8 +27,8 @@ use report::Report;
 use suites::Slow;
 pub(crate) use suites::Suite;
 
-/// The areas whose brokers commit in each way. Left alone, a broker chooses by the speed of its
-/// disk.
+/// The areas whose tests run once per commit mode. By default, a broker chooses its mode by the
+/// speed of its disk.
 const AREAS_IN_EACH_MODE: [&str; 2] = ["delivery", "durability"];
 
 /// The values of `QWERQ_TEST_COMMITS`.
@@ -73,7 +73,7 @@ impl Args {
         is_in_area && self.filter.as_ref().is_none_or(|filter| test.name().contains(filter))
     }
 
-    /// Whether the run has the steps of an area that are no Rust tests.
+    /// Returns whether the run includes an area's steps that are not Rust tests.
     fn has_all_of(&self, name: &str) -> bool {
         self.filter.is_none() && self.areas().any(|area| area.name == name)
     }
@@ -225,7 +225,7 @@ fn upgrade_steps(tests: &[&Test], report: &mut Report) -> Vec<Step> {
     steps
 }
 
-/// The tests of load and memory, after the release build that they get.
+/// Makes a release build, and returns the load and memory tests that use it.
 fn load_steps(tests: &[&Test], report: &mut Report) -> Result<Vec<Step>> {
     let tests = in_suite(tests, Suite::Release);
     if tests.is_empty() {
@@ -261,7 +261,7 @@ fn slow_steps(args: &Args, tests: &[&Test], report: &mut Report) -> Result<Vec<S
     Ok(steps)
 }
 
-/// The steps that run a test, with another `qwer-q` than that of the build if there is one.
+/// Returns the steps that run a test. `binary` replaces the build's own `qwer-q`.
 fn steps_of(test: &Test, binary: Option<&Path>) -> Vec<Step> {
     let steps = match AREAS_IN_EACH_MODE.contains(&test.binary.name.as_str()) {
         true => COMMIT_MODES
@@ -282,8 +282,8 @@ fn with_built_programs(step: Step) -> Step {
     step.env("QWERQ_SUITE", target_dir().join("debug/qwerq-suite")).env("QWERQ_EXAMPLES_BUILT", "1")
 }
 
-/// Runs something that is no test runner. It counts its own tests, and an error counts as one that
-/// failed.
+/// Runs a check that is not a test runner. It counts its own tests, and an error counts as one
+/// failure.
 fn trial(name: &str, run: impl FnOnce(&mut Tally) -> Result<()>) -> Ran {
     let began = Instant::now();
     let mut tally = Tally::default();
@@ -295,7 +295,8 @@ fn trial(name: &str, run: impl FnOnce(&mut Tally) -> Result<()>) -> Ran {
     Ran { name: name.to_owned(), outcome, tally, output, took: began.elapsed() }
 }
 
-/// `cargo test` for the long forms, in the build that all tests share.
+/// Builds a `cargo test` step for the long-running commands. It uses the build that all tests
+/// share.
 pub(crate) fn cargo_test(name: &str, arguments: &[&str]) -> Step {
     Step::cargo(name, &[&["test", "--workspace"], arguments].concat())
 }

@@ -1,4 +1,4 @@
-//! Runs steps side by side, in their order. It does not know what a step is about.
+//! Runs steps in parallel, starting them in order.
 
 use std::sync::Mutex;
 use std::sync::mpsc::channel;
@@ -7,8 +7,8 @@ use std::thread;
 use super::report::Report;
 use crate::step::Step;
 
-/// Steps at a time for each core. Tests of real brokers wait for timers and syncs about half of
-/// their time.
+/// Concurrent steps per core. Tests of real brokers spend about half their time waiting for timers
+/// and syncs.
 const STEPS_PER_CORE: usize = 2;
 
 /// Runs the steps, and reports each when it ends.

@@ -1,5 +1,5 @@
-//! What a run prints: a line for each step, the output of those that fail, and in the end the
-//! slowest, the skipped and the failed ones.
+//! The output of a run: a line for each step, the output of failed steps, and a summary of the
+//! slowest, skipped and failed ones.
 
 use std::cmp::Reverse;
 use std::fmt::Write as _;
@@ -10,7 +10,7 @@ use anyhow::{Result, ensure};
 use crate::step::{Outcome, Ran};
 use crate::tally::Tally;
 
-/// How many of the slowest steps the end names.
+/// How many of the slowest steps the summary lists.
 const SLOWEST: usize = 15;
 
 /// What ran so far.
@@ -34,7 +34,7 @@ impl Report {
         }
     }
 
-    /// Notes how long something takes that the tests need.
+    /// Runs a preparation, such as a build, and records its duration.
     pub(super) fn time<T>(&mut self, name: &str, run: impl FnOnce() -> T) -> T {
         let began = Instant::now();
         let result = run();

@@ -1,5 +1,5 @@
-//! Finds files whose tests do not run: no `mod` line names the file, or a `cfg` leaves it out.
-//! Cargo says nothing about either.
+//! Finds files whose tests do not run because no `mod` line names the file, or a `cfg` excludes it.
+//! Cargo reports neither.
 
 use std::fs;
 use std::path::{Path, PathBuf};

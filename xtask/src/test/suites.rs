@@ -53,7 +53,7 @@ pub(super) enum Slow {
     Packages,
     /// It reads the public schemas.
     Corpus,
-    /// Another tool judges what we make, or makes the same for a comparison.
+    /// It checks our output with a third-party tool, or compares it with that tool's output.
     Comparison,
     /// It runs a client in a web server.
     WebServer,
@@ -61,14 +61,14 @@ pub(super) enum Slow {
     Sdk,
     /// It starts PostgreSQL.
     Database,
-    /// It tries a way to deploy the broker, or a release.
+    /// It tests a deployment method or the release process.
     Shipping,
     /// It needs the binary of the last release.
     LastRelease,
 }
 
-/// The beginnings of the names of slow tests. A name is that of the test binary, its modules and
-/// its function.
+/// The name prefixes of slow tests. A name consists of the test binary, the modules and the
+/// function.
 const SLOW: &[(Slow, &[&str])] = &[
     (
         Slow::Load,

@@ -1,8 +1,7 @@
-//! The Rust part of the conversation. It says what it saw in lines of text, as the programs in the
-//! other languages do on stdout.
+//! The Rust program of the conversation. It returns its results as lines of text, which the other
+//! programs print to stdout.
 //!
-//! [`cases`] builds every case of cases.json by hand, so that the types of the generated code are
-//! what is tested.
+//! [`cases`] builds every case of cases.json by hand, in order to test the generated types.
 
 use std::collections::{HashMap, HashSet};
 
@@ -226,7 +225,7 @@ fn cases() -> Vec<Everything> {
     ]
 }
 
-/// A message of exactly so many bytes.
+/// Builds a message whose encoding has exactly `bytes` bytes.
 fn filled(name: &str, bytes: usize) -> Everything {
     let mut message =
         Everything { name: name.to_owned(), filling: vec![7; bytes], ..Everything::default() };
@@ -236,7 +235,7 @@ fn filled(name: &str, bytes: usize) -> Everything {
     message
 }
 
-/// All that can be seen of both; the order of maps is nobody's, and -0.0 is not 0.0.
+/// Compares two messages, ignoring the order of maps and distinguishing -0.0 from 0.0.
 fn same(a: &Everything, b: &Everything) -> bool {
     let without_maps = |of: &Everything| format!("{:?}", Everything { maps: None, ..of.clone() });
     a.maps == b.maps && without_maps(a) == without_maps(b)
@@ -270,8 +269,7 @@ pub(crate) async fn publish(queues: &Queues, limit: usize) -> Vec<String> {
     vec![format!("published {}", cases().len() + 1), format!("refused {}", code(&refused))]
 }
 
-/// Reads what each language published, publishes it again, and reads what a newer contract has
-/// more.
+/// Consumes and republishes the messages of each language, and one from a newer contract.
 pub(crate) async fn consume(queues: &Queues, limit: usize) -> Vec<String> {
     let mut lines = Vec::new();
     let expected = expected(limit);
@@ -304,7 +302,7 @@ async fn consume_all(
         let message = messages.next().await.expect("it is open").expect("a message that decodes");
         lines.push(compare(from, &message.body, expected));
         seen.insert(message.body.name.clone());
-        // prost drops unknown fields from what it decodes; what is passed on as it came has them.
+        // prost drops unknown fields when it decodes, so forward the original payload.
         let passed_on = if from == "future" {
             again.publisher().publish(Message::new(message.delivery.payload.clone())).await
         } else {
@@ -389,7 +387,7 @@ pub(crate) async fn serve(
     responder.close().await.expect("connected");
 }
 
-/// Calls whoever serves in each language, with every case, the largest message and a larger one.
+/// Calls each language's responder with every case, the largest message and an oversized one.
 pub(crate) async fn call(queues: &Queues, limit: usize) -> Vec<String> {
     let mut lines = Vec::new();
     let expected = expected(limit);

@@ -1,5 +1,5 @@
-//! The registries of crates, npm and PyPI as one server on loopback, with as much of each as cargo,
-//! npm and twine need to publish.
+//! A mock of crates.io, npm and PyPI on loopback. It implements only what cargo, npm and twine need
+//! to publish.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -24,7 +24,7 @@ pub(super) struct State {
     /// The statuses with which the next request for a path, or the next upload of something, is
     /// refused.
     pub(super) refusals: BTreeMap<String, u16>,
-    /// What GET answers, by path.
+    /// The response bodies for GET, by path.
     pages: BTreeMap<String, Vec<u8>>,
 }
 
@@ -118,10 +118,10 @@ impl State {
     }
 }
 
-/// The name of an upload, and what it adds to which pages.
+/// The name of an upload, and the content that it adds to each path.
 type Upload = (String, Vec<(String, Vec<u8>)>);
 
-/// The body has JSON and an archive, each behind its length.
+/// Parses a crate upload: length-prefixed JSON, then a length-prefixed archive.
 fn uploaded_crate(body: &[u8]) -> Upload {
     let (length, rest) = body.split_first_chunk().unwrap();
     let (about, rest) = rest.split_at(u32::from_le_bytes(*length) as usize);

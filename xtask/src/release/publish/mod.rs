@@ -1,7 +1,7 @@
-//! Publishes what the machines of all platforms have packed, to one destination after the other.
+//! Publishes the packages of all platforms to each destination in turn.
 //!
-//! It stops at the first failure. Each destination is asked what it has, so that the command can be
-//! run again. [`Uploader`] runs the tools.
+//! It stops at the first failure. It skips whatever a destination already has, so the command can
+//! be run again. [`Uploader`] runs the tools.
 
 #[cfg(test)]
 mod mock;
@@ -21,12 +21,12 @@ use super::{VERSION, archive, crates, empty_folder, go_modules, npm, wheel};
 use crate::step::root;
 use crate::{image, python};
 
-/// What nobody can do before the packages are there.
+/// A manual step that must wait until the packages are published.
 const LAST_STEP: &str = "last step: the clients' runtimes are in the registries. To have \
     generated code depend on them unless it is told otherwise, set `Runtime::DEFAULT` in \
     codegen/src/contract.rs to `Runtime::Package`";
 
-/// Where a release goes, in the order in which it goes there.
+/// The destinations of a release, in publishing order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum Destination {
     /// The crates.
@@ -100,7 +100,7 @@ fn downloads() -> impl Iterator<Item = String> {
     PLATFORMS.iter().map(archive::name).flat_map(|name| [format!("{name}.sha256"), name])
 }
 
-/// What the changelog says about this version.
+/// Returns this version's section of the changelog.
 fn notes(changelog: &str) -> Result<String> {
     let heading = format!("## {VERSION}");
     let lines = changelog
@@ -176,7 +176,8 @@ impl Publisher<'_> {
         })
     }
 
-    /// Cargo orders them by what needs what, and refuses all when one of them is published already.
+    /// Cargo publishes in dependency order. It refuses all crates if one is already published, so
+    /// those are excluded.
     fn crates(&self) -> Result<()> {
         // The job `crates` of the workflow has compiled them. A token of trusted publishing lasts
         // only 30 minutes.
@@ -208,7 +209,7 @@ impl Publisher<'_> {
     /// With trusted publishing, npm gets its token and adds the provenance by itself.
     fn npm(&self) -> Result<()> {
         let registry = &self.registries.npm;
-        // The command comes last: its binaries are there when users find it.
+        // The command comes last, so that its binaries exist when users can install it.
         for package in
             npm::binaries().iter().map(String::as_str).chain([npm::RUNTIME, npm::COMMAND])
         {
@@ -263,7 +264,7 @@ impl Publisher<'_> {
             return Ok(());
         }
 
-        // The version comes last, because it tells the next run that all is done.
+        // The version tag comes last, because the next run treats it as proof of completion.
         let mut join = self.tool("docker", &["buildx", "imagetools", "create"]);
         if !self.is_prerelease {
             join.args(["--tag", &latest]);
@@ -300,7 +301,7 @@ impl Publisher<'_> {
         self.uploader.run(&mut join)
     }
 
-    /// What the Dockerfile's stage `build` would leave, made of an archive.
+    /// Creates the output of the Dockerfile's stage `build` from an archive.
     fn build_stage(&self, archive: &str, processor: &str) -> Result<PathBuf> {
         let folder = empty_folder(self.folder.join("image").join(processor))?;
         let unpacked = self
@@ -345,7 +346,7 @@ impl Publisher<'_> {
         let missing: Vec<String> =
             downloads().filter(|file| !uploaded.lines().any(|line| line == file)).collect();
         if !missing.is_empty() {
-            // An upload that was cut leaves its name behind.
+            // An interrupted upload leaves an asset behind, so overwrite it.
             self.uploader
                 .run(self.tool("gh", &["release", "upload", &tag, "--clobber"]).args(missing))?;
         }
@@ -369,7 +370,7 @@ impl Publisher<'_> {
     }
 }
 
-/// Where the image is published: beside the repository.
+/// Returns the image's name in the repository's GitHub container registry.
 fn image_name() -> Result<String> {
     let repository = env!("CARGO_PKG_REPOSITORY");
     let path = repository

@@ -118,7 +118,7 @@ impl Release {
         );
     }
 
-    /// No tool sees the settings or the tokens of whoever runs the test.
+    /// Returns a publisher whose tools cannot see the user's settings or tokens.
     fn publisher(&self) -> Publisher<'_> {
         let url = &self.mock.url;
         let home = self.home.path().display();
@@ -220,7 +220,7 @@ fn a_release_resumes_after_429_or_a_failure_and_publishes_nothing_twice() {
 
     let stopped = format!("{:#}", release.publish().unwrap_err());
     assert!(stopped.contains("stopped at Npm") && stopped.contains("run it again"), "{stopped}");
-    // A registry that fails does not say that a crate is missing.
+    // A registry error must not be taken to mean that the crate is unpublished.
     release.mock.state().refusals.insert("/index/fi/rs/first".to_owned(), 503);
     let stopped = format!("{:#}", release.publish().unwrap_err());
     assert!(stopped.contains("stopped at Crates") && stopped.contains("503"), "{stopped}");
