@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn names_break_at_dots_dashes_and_underscores_and_are_parted() {
+    fn queue_names_become_distinct_snake_case_members() {
         let queues = ["A_b-C.9", "client", "orders", "orders-created", "orders.created", "type"];
         let (names, warnings) = names(&queues, &KnownMembers::default());
         assert_eq!(
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_queue_that_comes_later_takes_no_name_away() {
+    fn a_new_queue_renames_no_existing_member() {
         let queues = ["orders-created", "orders-created-queue", "orders.created"];
         let expected = ["orders_created_queue", "orders_created_queue_queue", "orders_created"];
         let name = |queue: &str, name: &str| (queue.to_owned(), name.to_owned());

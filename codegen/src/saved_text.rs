@@ -33,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn marks_and_line_ends_change_no_text_and_utf16_does() {
+    fn boms_and_crlf_compare_equal_but_utf16_does_not() {
         let utf16 = |unit: fn(u16) -> [u8; 2]| {
             "\u{feff}a\r\nä🧀".encode_utf16().flat_map(unit).collect::<Vec<u8>>()
         };

@@ -72,7 +72,7 @@ fn the_contract_type_carries_version_and_fingerprint() {
 }
 
 #[test]
-fn the_newer_of_two_texts_stands_for_both_where_it_only_adds() {
+fn of_two_versions_of_a_file_the_superset_is_emitted() {
     let old = proto3(
         "message Money { int64 units = 1; } message Order { Money total = 1; enum Kind { A = 0; } \
          Kind kind = 2; }",
@@ -135,7 +135,7 @@ fn texts_that_contradict_each_other_are_refused_with_both_queues() {
 }
 
 #[test]
-fn what_no_contract_reaches_is_left_out() {
+fn types_that_no_contract_references_are_omitted() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let write = |name: &str, text: &str| fs::write(dir.path().join(name), text).expect("write");
     write(
@@ -167,7 +167,7 @@ fn what_no_contract_reaches_is_left_out() {
 }
 
 #[test]
-fn everything_that_is_wrong_is_said_at_once() {
+fn all_errors_are_reported_together() {
     let good = contract("orders", 1, "shop.Order", &proto3("message Order {}"));
     let wrong_type = ContractSource {
         queue: "b".to_owned(),

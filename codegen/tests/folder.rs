@@ -133,7 +133,7 @@ fn contract_files(dir: &Path) -> Result<Vec<Vec<String>>, String> {
 }
 
 #[test]
-fn a_folder_that_is_not_there_is_not_taken_for_an_empty_one() {
+fn a_missing_folder_is_an_error() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let error =
         folder::read(&dir.path().join("prto"), &[]).expect_err("it is not there").to_string();
@@ -141,7 +141,7 @@ fn a_folder_that_is_not_there_is_not_taken_for_an_empty_one() {
 }
 
 #[test]
-fn definitions_that_say_the_same_are_one_and_the_files_own_place_counts() {
+fn equal_definitions_are_merged_under_the_files_own_path() {
     let image = image(NEW);
     let dir = written(&[
         ("image.binpb", &image),
@@ -248,7 +248,7 @@ fn types_that_no_queue_carries_may_grow_and_may_not_contradict_each_other() {
 }
 
 #[test]
-fn of_two_texts_of_a_file_one_must_hold_all_of_the_other() {
+fn two_versions_of_a_file_conflict_unless_one_is_a_superset() {
     let text = |a: &str, b: &str| {
         format!("syntax = \"proto3\"; package shop.v1; message A {{ {a} }} message B {{ {b} }}")
     };
@@ -278,7 +278,7 @@ fn of_two_texts_of_a_file_one_must_hold_all_of_the_other() {
 }
 
 #[test]
-fn what_no_queue_needs_may_be_broken_where_only_queues_count() {
+fn a_broken_file_that_no_queue_needs_is_a_warning_when_reading_only_queues() {
     let dir = written(&[
         ("order.proto", NEW.as_bytes()),
         ("draft.proto", b"syntax = \"proto3\"; mesage Draft {}"),
@@ -357,7 +357,7 @@ fn a_reply_may_be_anywhere_and_a_service_is_a_queue_for_each_rpc() {
 }
 
 #[test]
-fn files_that_import_each_other_in_a_row_are_not_compiled_again_and_again() {
+fn a_chain_of_imports_is_not_compiled_repeatedly() {
     const FILES: usize = 1_500;
     let dir = tempfile::tempdir().expect("a temporary directory");
     for at in 0..FILES {
@@ -376,7 +376,7 @@ fn files_that_import_each_other_in_a_row_are_not_compiled_again_and_again() {
 }
 
 #[test]
-fn a_contract_is_the_same_beside_a_file_that_keeps_the_others_from_being_compiled_together() {
+fn a_contract_is_unchanged_when_its_files_must_be_compiled_separately() {
     let order: &[u8] = b"syntax = \"proto3\";\npackage shop.v1;\nimport \"money.proto\";\n// An \
         order.\nmessage Order { Money total = 1 [deprecated = true]; }";
     let money: &[u8] =

@@ -12,7 +12,7 @@ use qwerq_codegen::{
 /// protoc-gen-go's option `M`: a package elsewhere is imported, one below the module is where its
 /// text goes.
 #[test]
-fn a_project_says_where_a_file_goes_and_which_are_somebody_elses() {
+fn the_files_setting_moves_a_file_or_imports_an_existing_package() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let write = |name: &str, text: &str| {
         fs::write(dir.path().join(name), format!("syntax = \"proto3\";\n{text}")).expect("written")
@@ -155,7 +155,7 @@ fn the_whole_runtime_is_part_of_the_output() {
 }
 
 #[test]
-fn names_that_cannot_be_parted_are_an_error_that_names_both() {
+fn colliding_names_are_an_error_that_names_both() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let text = "syntax = \"proto3\";\npackage p;\nmessage A {\n  enum Kind {\n    B = 0;\n  }\n}\n\
         message A_B {}\n";

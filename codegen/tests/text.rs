@@ -125,7 +125,7 @@ fn a_comment_keeps_its_words() {
 }
 
 #[test]
-fn a_comment_is_no_directive_and_no_test() {
+fn a_comment_never_becomes_a_directive_or_a_doc_test() {
     let [rust, go, _, typescript] = languages();
     for (language, comment, forbidden) in [
         (&go, "go:generate echo", "//go:generate"),
@@ -173,7 +173,7 @@ fn default_values_and_options_stay_text() {
 }
 
 #[test]
-fn a_file_s_name_with_a_control_character_is_refused_where_code_would_have_it() {
+fn a_control_character_in_a_file_name_is_refused_if_code_would_contain_it() {
     for language in languages() {
         for name in ["a\nforged.proto", "a\u{2028}forged.proto", "a\u{202e}forged.proto"] {
             match emitted(&language, |file| file.name = Some(name.to_owned())) {
@@ -191,7 +191,7 @@ fn a_file_s_name_with_a_control_character_is_refused_where_code_would_have_it() 
 }
 
 #[test]
-fn a_method_s_name_adds_no_line() {
+fn a_method_name_cannot_inject_a_line() {
     for language in languages() {
         let code = emitted(&language, |file| {
             file.service[0].method[0].name = Some("a\nforged".to_owned())

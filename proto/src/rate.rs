@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn a_step_takes_a_tenth_of_a_second_or_has_one_item() {
+    fn pacing_steps_take_at_most_100_ms_or_hold_one_item() {
         for (text, step, ms) in
             [("10/s", 1, 100), ("25/s", 2, 80), ("5000/s", 500, 100), ("2/m", 1, 30_000)]
         {

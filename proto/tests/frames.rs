@@ -51,7 +51,7 @@ fn a_length_above_the_limit_is_refused_from_the_header_alone() {
 }
 
 #[test]
-fn exactly_the_limit_works() {
+fn a_frame_of_exactly_the_limit_is_accepted() {
     for limit in [HELLO_LIMIT, FRAME_LIMIT] {
         for request_id in [None, Some(7)] {
             let payload = vec![0xab; limit as usize - if request_id.is_some() { 4 } else { 0 }];
@@ -79,7 +79,7 @@ fn the_limit_can_rise_between_two_frames() {
 }
 
 #[test]
-fn missing_counts_down_to_a_whole_frame() {
+fn missing_returns_the_bytes_left_once_the_header_is_complete() {
     let decoder = FrameDecoder::new(HELLO_LIMIT);
     let mut bytes = BytesMut::new();
     encode_payload_frame(&mut bytes, Opcode::Ack, Some(1), b"abc");

@@ -10,7 +10,7 @@ const MARK: &str = "<!-- Made from proto/src/queue_option.rs by `cargo xtask ble
 const HEAD: &str = "| flag | values | default | what it decides |\n|---|---|---|---|\n";
 
 #[test]
-fn every_field_of_the_wire_has_its_row() {
+fn every_queue_option_field_has_a_table_row() {
     let mut all = QueueOptions::default();
     for option in QUEUE_OPTIONS {
         let mut one = QueueOptions::default();
@@ -35,7 +35,7 @@ fn set(option: &QueueOption, options: &mut QueueOptions) {
 }
 
 #[test]
-fn the_page_for_users_has_every_flag() {
+fn the_manual_lists_every_option_flag() {
     let rows = QUEUE_OPTIONS.iter().filter_map(|option| {
         let words: Vec<String> = option.kind.words().map(|word| format!("`{word}`")).collect();
         let values = if words.is_empty() {

@@ -15,7 +15,7 @@ fn debug_shows_no_token() {
 }
 
 #[test]
-fn what_has_the_form_of_a_secret_is_hidden() {
+fn text_that_looks_like_a_secret_is_hidden() {
     let digits = "0a".repeat(24);
     let key = "MIGHAgEAMBMGByqGSM49AgEGCCqGSM49AwEHBG0wawIBAQQg";
     let pem = |body: &str| {

@@ -77,7 +77,7 @@ fn every_opcode_names_the_message_that_it_carries() {
 }
 
 #[test]
-fn every_opcode_has_a_vector_and_every_vector_is_what_the_code_speaks() {
+fn every_opcode_has_a_vector_and_every_vector_matches_the_codec() {
     let pool = support::pool();
     let mut seen = BTreeSet::new();
     let mut names = BTreeSet::new();

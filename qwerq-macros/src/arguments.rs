@@ -195,7 +195,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_argument_that_is_wrong_is_told() {
+    fn every_invalid_argument_is_reported() {
         let mut errors = Diagnostics::default();
         let tokens = quote!(
             "orders",

@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn values_lose_the_name_of_their_enum() {
+    fn enum_values_lose_their_enum_prefix() {
         for (enumeration, value, expected) in [
             ("Status", "STATUS_OPEN", "Open"),
             ("Status", "OPEN", "Open"),

@@ -89,7 +89,7 @@ mod tests {
     use super::is_match;
 
     #[test]
-    fn a_star_is_any_text() {
+    fn a_star_matches_any_text() {
         for (pattern, queue, expected) in [
             ("orders.*", "orders.created", true),
             ("*", "orders", true),

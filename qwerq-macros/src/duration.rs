@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_with_units_are_a_duration_and_nothing_else_is() {
+    fn a_duration_needs_a_number_and_a_unit() {
         for (text, ms) in [
             ("500ms", 500),
             ("30s", 30_000),

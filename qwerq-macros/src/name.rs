@@ -32,7 +32,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rule() {
+    fn only_names_that_follow_the_naming_rule_are_valid() {
         for good in ["a", "orders.created", "A_b-C.9", &"x".repeat(251)] {
             assert!(is_valid(good), "{good}");
         }

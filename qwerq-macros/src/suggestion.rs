@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_nearest_name_is_hinted_at_and_a_far_one_is_not() {
+    fn only_a_similar_name_is_suggested() {
         let queues = ["orders.created", "orders.paid", "pricing"];
         for (wrong, expected) in [
             ("order.created", "did you mean `orders.created`?"),

@@ -180,7 +180,7 @@ fn each_problem_of_the_demo_has_a_queue_an_age_a_cause_and_a_remedy() {
     };
     assert!(settled("count") > 800.0 && settled("sum") > settled("count"));
 
-    // The first remedy that acts on a message ends its problem, so the other ones of that problem
+    // The first remedy that acts on a message resolves its problem, so the other ones of that problem
     // no longer apply.
     for problem in &found {
         let remedies = problem["remedies"].as_array().expect("a list").iter();

@@ -466,12 +466,12 @@ mod tests {
     }
 
     #[test]
-    fn what_a_compiler_made_is_sound() {
+    fn compiler_output_passes_the_soundness_check() {
         assert_eq!(check(&[sound()]), Ok(()));
     }
 
     #[test]
-    fn names_are_names() {
+    fn invalid_file_names_and_identifiers_are_reported() {
         assert_eq!(
             report(|file| file.name = Some("../order.proto".to_owned())),
             "\"../order.proto\" is not a file name relative to a folder"
@@ -499,7 +499,7 @@ mod tests {
     }
 
     #[test]
-    fn references_lead_somewhere() {
+    fn unresolved_types_and_invalid_defaults_are_reported() {
         let line = "shop/order.proto: shop.v1.Line.count has an invalid type '' or default value \
             \"x\"";
         assert_eq!(
@@ -540,7 +540,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_and_shapes_are_possible() {
+    fn invalid_field_numbers_oneofs_and_map_entries_are_reported() {
         assert_eq!(
             report(|file| file.message_type[0].field[0].number = Some(0)),
             "shop/order.proto: shop.v1.Order.id has the invalid field number 0"

@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_have_a_place() {
+    fn errors_include_their_location() {
         let error = compile_texts(
             "a.proto",
             &files(&[("a.proto", "syntax = \"proto3\";\nmessage A { Nothing n = 1; }")]),

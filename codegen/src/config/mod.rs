@@ -356,7 +356,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_star_is_any_text() {
+    fn a_star_matches_any_text() {
         let cases = [
             ("orders", "orders", true),
             ("orders", "orders.created", false),

@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_cargo_has_built_is_left_out_and_only_what_is_hidden() {
+    fn hidden_files_and_build_folders_are_skipped() {
         let dir = folder(&[
             "._order.proto",
             ".#order.proto",
@@ -199,7 +199,7 @@ mod tests {
 
     #[cfg(unix)]
     #[test]
-    fn links_are_followed_once_and_not_when_they_lead_nowhere_or_up() {
+    fn links_are_followed_once_unless_dangling_or_to_an_ancestor() {
         use std::os::unix::fs::symlink;
         let outside = folder(&["money.proto"]);
         let dir = folder(&["v1/order.proto", "v2/order.proto"]);
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_excluded_is_a_file_a_folder_or_a_pattern() {
+    fn exclude_accepts_a_file_a_folder_or_a_pattern() {
         let excluded = |name: &str, pattern: &str| is_excluded(name, &[pattern.to_owned()]);
         for pattern in ["old", "old/", "./old", "old/order.proto", "*.proto", "*/order*"] {
             assert!(excluded("old/order.proto", pattern), "{pattern}");

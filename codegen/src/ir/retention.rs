@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_for_the_source_goes_and_all_else_stays() {
+    fn only_options_with_source_retention_are_stripped() {
         let inside = |number: u32, content: &[u8]| {
             let mut out = Vec::new();
             encode_key(number, WireType::LengthDelimited, &mut out);

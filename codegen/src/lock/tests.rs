@@ -36,7 +36,7 @@ fn written() -> tempfile::TempDir {
 }
 
 #[test]
-fn what_is_read_is_what_was_written() {
+fn a_lock_round_trips() {
     let folder = written();
     let read = Lock::read(folder.path()).expect("reads").expect("is there");
     let facts = |lock: &Lock| format!("{:?}", lock.contracts());
@@ -62,7 +62,7 @@ fn the_lock_is_sorted_text_and_shared_files_are_stored_once() {
 }
 
 #[test]
-fn without_a_lock_there_is_none() {
+fn a_missing_lock_reads_as_none() {
     let folder = tempfile::tempdir().expect("a temporary directory");
     assert!(Lock::read(folder.path()).expect("reads").is_none());
     assert_eq!(

@@ -49,7 +49,7 @@ fn only_what_changed_is_written() {
 }
 
 #[test]
-fn stale_own_files_go_and_foreign_files_stay() {
+fn stale_generated_files_are_removed_and_user_files_are_kept() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     output(&[("old/deep/mod.rs", "old"), ("edited.rs", "x"), ("mod.rs", "root")])
         .write(dir.path())
@@ -105,7 +105,7 @@ fn the_attributes_name_only_our_files_and_keep_what_the_user_has_written() {
 }
 
 #[test]
-fn a_manifest_does_not_reach_outside() {
+fn manifest_paths_cannot_leave_the_output_folder() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let inside = dir.path().join("out");
     let outside = dir.path().join("outside.rs");

@@ -59,7 +59,7 @@ fn the_faster_protoc_gen_es_emits_the_same() {
 
 /// A project may have the code of messages already: protoc-gen-es has made it, or another output.
 #[test]
-fn files_that_are_there_already_are_imported_and_not_emitted() {
+fn existing_files_are_imported_and_not_emitted() {
     let shop = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/shop");
     let with = |pattern: &str, place: &str| {
         let files = BTreeMap::from([(pattern.to_owned(), place.to_owned())]);

@@ -180,7 +180,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_and_days_agree() {
+    fn certificate_times_parse_to_the_right_instant_and_date() {
         for (tag, text, seconds, shown) in [
             (UTC_TIME, "700101000000Z", 0, "1970-01-01"),
             (UTC_TIME, "000229235959Z", 951_868_799, "2000-02-29"),

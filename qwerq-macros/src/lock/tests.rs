@@ -33,7 +33,7 @@ fn shown(message: &Message) -> Vec<String> {
 }
 
 #[test]
-fn types_are_read_as_proto3_says_them() {
+fn field_types_follow_proto3_rules() {
     let lock = Lock::read(fixture_place()).unwrap();
     let contract = lock.contract(&lit("orders.created")).unwrap();
     assert_eq!(
@@ -85,7 +85,7 @@ fn types_are_read_as_proto3_says_them() {
 }
 
 #[test]
-fn types_are_read_as_proto2_says_them() {
+fn field_types_follow_proto2_rules() {
     let lock = Lock::read(fixture_place()).unwrap();
     let contract = lock.contract(&lit("legacy.orders")).unwrap();
     assert_eq!(
@@ -102,7 +102,7 @@ fn types_are_read_as_proto2_says_them() {
 }
 
 #[test]
-fn types_are_read_as_an_edition_says_them() {
+fn field_types_follow_edition_features() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("../codegen/tests/golden/edition/in/edition.binpb");
     let bytes = fs::read(path).unwrap();
@@ -161,7 +161,7 @@ fn the_lock_is_looked_for_from_the_crate_upwards() {
 }
 
 #[test]
-fn a_queue_that_is_not_there_is_answered_with_the_one_that_was_meant() {
+fn an_unknown_queue_gets_a_suggestion() {
     let lock = Lock::read(fixture_place()).unwrap();
     let error = lock.contract(&lit("order.created")).unwrap_err().to_string();
     assert!(error.starts_with("no contract of queue `order.created` in qwerq.lock; "), "{error}");
@@ -214,7 +214,7 @@ fn a_lock_that_does_not_fit_its_descriptors_is_refused() {
 }
 
 #[test]
-fn a_lock_that_an_editor_has_saved_its_own_way_is_the_same() {
+fn a_lock_resaved_by_an_editor_reads_the_same() {
     let text = fs::read_to_string(fixture().join(LOCK)).unwrap();
     let saved = format!("\u{feff}{}", text.replace('\n', "\r\n"));
     assert_eq!(text::read(&saved), text::read(&text));
@@ -240,7 +240,7 @@ fn a_lock_is_read_again_when_it_has_changed() {
 }
 
 #[test]
-fn two_texts_of_one_file_are_told_apart() {
+fn two_versions_of_one_file_stay_separate() {
     let folder = tempfile::tempdir().unwrap();
     let bytes = fs::read(fixture().join(DESCRIPTORS)).unwrap();
     let mut files = FileDescriptorSet::decode(&*bytes).unwrap().file;

@@ -196,7 +196,7 @@ mod tests {
     const LOCK: &str = include_str!("../../../tests/data/orders/rust/qwerq.lock");
 
     #[test]
-    fn a_lock_of_gen_is_read() {
+    fn a_generated_lock_is_parsed() {
         let lock = read(LOCK).unwrap();
         assert_eq!((lock.descriptors.as_str(), lock.sha256.len()), ("qwerq.descriptors.binpb", 64));
         let [orders] = &*lock.contracts else { panic!("{lock:?}") };
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_said_with_its_line() {
+    fn parse_errors_include_their_line() {
         for (from, to, expected) in [
             ("format = 1", "format = 9", "has format 9, and this version of qwerq reads 1"),
             ("format = 1", "", "has no `format` key"),

@@ -161,7 +161,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn places_are_those_of_the_original() {
+    fn edited_columns_map_back_to_the_original_text() {
         let mut edits = Edits::default();
         edits.replace(3, 6, "abcde");
         edits.replace(8, 9, "");
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn places_count_from_one_and_in_characters() {
+    fn lines_and_columns_are_one_based_and_count_characters() {
         let lines = Lines::new("ab\n\u{e4}b\n");
         assert_eq!((lines.place(0), lines.place(5), lines.place(7)), ((1, 1), (2, 2), (3, 1)));
     }

@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn every_token_is_whole_characters() {
+    fn tokens_never_split_a_character() {
         for text in
             ["reserved 2,\u{a0}3;", "\u{e9}t\u{e9} = \"\\\u{e9}\" '\u{1f980}", "\u{200b}\\\u{feff}"]
         {

@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn a_size_out_of_proportion_begins_a_new_section() {
+    fn a_much_longer_or_shorter_key_starts_a_new_alignment_section() {
         let row = |size: usize| (cells(&["x"]), Some(size));
         let breaks = |sizes: &[usize]| {
             let rows = sections(sizes.iter().map(|size| row(*size)).collect());

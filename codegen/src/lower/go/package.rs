@@ -392,7 +392,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn packages_are_named_so_that_their_use_can_be_read() {
+    fn protobuf_packages_map_to_valid_go_folders_and_names() {
         for (package, folder, name) in [
             ("shop.v1", "shop/v1", "shopv1"),
             ("shop", "shop", "shop"),
@@ -411,7 +411,7 @@ mod tests {
     }
 
     #[test]
-    fn files_have_names_that_go_builds_everywhere_and_only_once() {
+    fn file_names_are_unique_and_imply_no_build_constraint() {
         let package =
             Package { folder: "p".to_owned(), import_path: "m/p".to_owned(), name: "p".to_owned() };
         let mut taken = BTreeSet::new();

@@ -127,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn json_names_that_go_without_saying_are_left_out() {
+    fn default_json_names_are_omitted() {
         let field =
             |name: &str, json: &str| [text(1, name.as_bytes()), text(10, json.as_bytes())].concat();
         let message = |fields: &[Vec<u8>]| {
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn files_are_called_as_the_pool_knows_them() {
+    fn descriptors_use_the_registered_file_names() {
         let file = [
             text(1, b"a.proto"),
             text(2, b"p"),
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_are_written_so_that_python_reads_them() {
+    fn bytes_are_escaped_as_a_python_literal() {
         assert_eq!(literal(b"a\"\\\n\x00\x7f\xff'"), r#"b"a\"\\\n\x00\x7f\xff'""#);
     }
 }

@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_are_sorted_and_what_goes_without_saying_is_left_out() {
+    fn fields_are_sorted_and_defaults_are_omitted() {
         // options (8) with an undeclared 1050 before a declared 1; message_type (4) with a field
         // named a_b; name (1); dependency (3).
         let field = [0x0a, 3, b'a', b'_', b'b', 0x52, 2, b'a', b'B'];

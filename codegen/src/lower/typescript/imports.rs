@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_of_the_file_moves_a_foreign_one_aside() {
+    fn an_import_that_collides_with_a_local_name_gets_an_alias() {
         let mut imports = Imports::new("./a_pb.js", ImportSuffix::Ts);
         let foreign = Symbol::new("Message", "@bufbuild/protobuf");
         imports.declare("Message");

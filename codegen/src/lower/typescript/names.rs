@@ -254,7 +254,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn file_constants_have_one_underscore_for_each_run_of_others() {
+    fn file_constants_collapse_punctuation_to_one_underscore() {
         assert_eq!(file_constant("shop/v1/order.proto"), "file_shop_v1_order");
         assert_eq!(file_constant("a-./b_c"), "file_a_b_c");
     }

@@ -47,7 +47,7 @@ fn refusal(input: &Input) -> Option<Diagnostic> {
 }
 
 #[test]
-fn the_compiler_says_what_protoc_says_and_where() {
+fn the_compiler_matches_protocs_verdicts_and_locations() {
     let (protoc, inputs) = (Verdicts::committed(), taken());
     let mut unexplained = Vec::new();
     let mut shown: BTreeMap<&str, usize> = BTreeMap::new();
@@ -100,7 +100,7 @@ fn the_verdicts_of_protoc_are_current() {
 }
 
 #[test]
-fn every_input_has_a_name_of_its_own() {
+fn input_names_are_unique() {
     let inputs = inputs::all();
     let names: BTreeSet<_> = inputs.iter().map(|input| &input.name).collect();
     assert_eq!(names.len(), inputs.len());

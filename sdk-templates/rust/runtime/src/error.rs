@@ -304,7 +304,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_class_decides_who_must_act() {
+    fn the_code_range_determines_the_error_variant_and_retryability() {
         let cases: &[(u32, &str, bool)] = &[
             (1007, "refused", false),
             (1999, "refused", false),

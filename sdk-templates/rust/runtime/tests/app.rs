@@ -150,7 +150,7 @@ async fn goodbye(peer: &mut Peer) -> Vec<(Opcode, Vec<u64>, String)> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_the_attribute_says_reaches_the_wire_and_can_be_changed() {
+async fn attribute_options_reach_the_wire_and_can_be_overridden() {
     let (client, mut peer, _broker) = connected().await;
     let app = App::new(client)
         .state(Gate::new())
@@ -178,7 +178,7 @@ async fn what_the_attribute_says_reaches_the_wire_and_can_be_changed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn no_more_messages_are_asked_for_than_the_broker_gives_whatever_concurrency_says() {
+async fn prefetch_is_capped_at_the_brokers_limit_for_any_concurrency() {
     let (client, mut peer, _broker) = connected().await;
     let app = App::new(client).worker_with(copy, |options| options.concurrency(u32::MAX));
     let mut app = Running::start(app);
@@ -190,7 +190,7 @@ async fn no_more_messages_are_asked_for_than_the_broker_gives_whatever_concurren
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_consumer_of_a_subset_says_what_it_reads() {
+async fn a_subset_consumer_declares_its_fields() {
     let (client, mut peer, _broker) = connected().await;
     let (ready, is_ready) = oneshot::channel();
     let mut app =
@@ -203,7 +203,7 @@ async fn a_consumer_of_a_subset_says_what_it_reads() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn each_outcome_is_said_to_the_broker() {
+async fn each_handler_outcome_is_sent_to_the_broker() {
     let (mut app, mut peer, _broker, number) = billing(&Gate::new()).await;
     for (seq, id, opcode, delay_ms, reason) in [
         (1, "good", Opcode::Ack, None, ""),
@@ -231,7 +231,7 @@ async fn each_outcome_is_said_to_the_broker() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn as_many_are_handled_at_once_as_the_attribute_says_and_their_leases_are_renewed() {
+async fn concurrency_limits_running_handlers_and_their_leases_are_renewed() {
     let gate = Gate::new();
     let (mut app, mut peer, _broker, number) = billing(&gate).await;
     send(&mut peer, number, &[(1, "wait"), (2, "wait"), (3, "wait")]).await;
@@ -258,7 +258,7 @@ async fn as_many_are_handled_at_once_as_the_attribute_says_and_their_leases_are_
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_app_that_stops_gives_back_what_waits_and_finishes_what_runs() {
+async fn a_stopping_app_releases_waiting_messages_and_finishes_running_ones() {
     let gate = Gate::new();
     let (mut app, mut peer, _broker, number) = billing(&gate).await;
     send(&mut peer, number, &[(1, "wait"), (2, "wait"), (3, "wait"), (4, "good")]).await;
@@ -351,7 +351,7 @@ async fn a_worker_that_cannot_subscribe_keeps_the_app_from_starting() {
 }
 
 #[tokio::test]
-async fn an_app_that_cannot_work_says_so_and_consumes_nothing() {
+async fn a_misconfigured_app_fails_before_it_consumes() {
     for (make, expected) in [
         (
             (|client| App::new(client)) as fn(Client) -> App,
@@ -375,7 +375,7 @@ async fn an_app_that_cannot_work_says_so_and_consumes_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lost_connection_ends_nothing() {
+async fn an_app_survives_a_lost_connection() {
     let (mut app, peer, mut broker, _) = billing(&Gate::new()).await;
     drop(peer);
     let mut peer = broker.accept().await;
@@ -389,7 +389,7 @@ async fn a_lost_connection_ends_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_app_stops_though_its_broker_is_away() {
+async fn an_app_stops_while_its_broker_is_unreachable() {
     let gate = Gate::new();
     let (mut app, mut peer, broker, number) = billing(&gate).await;
     send(&mut peer, number, &[(1, "wait")]).await;

@@ -94,7 +94,7 @@ async fn a_call_that_arrives_while_the_client_closes_is_answered() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_responder_that_leaves_says_what_it_has_not_begun() {
+async fn a_dropped_responder_reports_its_unstarted_calls() {
     let (client, mut peer, _broker) = connected().await;
     let (mut responder, number) = serve(&client, &mut peer).await;
     for id in ["1", "2"] {
@@ -141,7 +141,7 @@ fn call(subscription: u32, id: &'static str) -> wire::Call {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_responder_replies_fails_or_is_told_on() {
+async fn a_call_is_answered_when_it_is_replied_to_failed_or_dropped() {
     let (client, mut peer, _broker) = connected().await;
     let (mut responder, number) = serve(&client, &mut peer).await;
     for id in ["1", "2", "3"] {

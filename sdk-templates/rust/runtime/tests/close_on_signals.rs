@@ -8,7 +8,7 @@ use qwerq::{ConsumeOptions, Error};
 use support::{connected, message, signal};
 
 #[tokio::test]
-async fn close_tells_what_was_not_confirmed_when_a_signal_closed_the_client() {
+async fn close_reports_unconfirmed_work_after_a_signal_closed_the_client() {
     let (client, mut peer, _broker) = connected().await;
     client.close_on_signals().unwrap();
     let (subscription, _) =

@@ -48,7 +48,7 @@ fn key(publish: &wire::Publish, at: usize) -> &str {
 }
 
 #[tokio::test]
-async fn hello_asks_whether_there_is_a_cluster_and_any_node_only_when_told() {
+async fn hello_offers_the_cluster_feature_and_sets_any_node_only_on_request() {
     for (any_node, features) in [
         (
             false,
@@ -89,7 +89,7 @@ async fn hello_asks_whether_there_is_a_cluster_and_any_node_only_when_told() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_does_not_lead_sends_the_client_to_the_one_that_does() {
+async fn a_follower_redirects_the_client_to_the_leader() {
     let (dial, mut broker) = broker();
     let began = Instant::now();
     let builder = Client::builder("a:1, b:1").address("c:1").dial(dial);
@@ -127,7 +127,7 @@ async fn a_leader_that_is_gone_does_not_keep_the_client_from_the_other_nodes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn while_nobody_leads_the_first_connection_is_patient_and_says_at_the_end_what_it_tried() {
+async fn without_a_leader_the_first_connect_retries_and_then_lists_its_attempts() {
     let (dial, mut broker) = broker();
     let began = Instant::now();
     let nobody = async {
@@ -189,7 +189,7 @@ async fn a_publish_whose_leader_is_lost_is_sent_again_under_the_same_key() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_that_gives_up_says_of_what_it_has_sent_that_it_may_be_stored() {
+async fn a_client_that_gives_up_reports_sent_publishes_as_possibly_stored() {
     let (dial, mut broker) = broker();
     let builder = Client::builder("a:1").reconnect(Reconnect::never()).dial(dial);
     let (client, (_, mut peer)) = tokio::join!(builder.connect(), lead(&mut broker));
@@ -201,7 +201,7 @@ async fn a_client_that_gives_up_says_of_what_it_has_sent_that_it_may_be_stored()
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_refusal_by_a_node_that_leads_no_more_is_no_answer() {
+async fn a_publish_refused_as_not_leader_is_resent_to_the_new_leader() {
     for by_item in [false, true] {
         let (client, mut peer, mut broker) = connected().await;
         let receipt = client.submit("q", message("m")).await.unwrap();
@@ -247,7 +247,7 @@ async fn an_atomic_batch_is_sent_again_as_a_whole() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_the_broker_may_have_forgotten_is_not_sent_again() {
+async fn a_publish_outside_the_brokers_retry_window_is_not_resent() {
     let (client, mut peer, mut broker) = connected().await;
     let receipt = client.submit("q", message("m")).await.unwrap();
     peer.publish().await;
@@ -264,7 +264,7 @@ async fn what_the_broker_may_have_forgotten_is_not_sent_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_broker_that_runs_alone_is_sent_no_keys_of_the_clients_own() {
+async fn a_standalone_broker_gets_no_retry_keys() {
     let (dial, broker) = broker();
     let (client, mut peer, _broker) = connect(Client::builder("a:1").dial(dial), broker).await;
     let _receipt = client.submit("q", Message::new("m")).await.unwrap();
@@ -272,7 +272,7 @@ async fn a_broker_that_runs_alone_is_sent_no_keys_of_the_clients_own() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_call_whose_leader_is_lost_says_that_nobody_knows_whether_it_ran() {
+async fn a_call_whose_leader_is_lost_reports_an_unknown_outcome() {
     let (client, mut peer, mut broker) = connected().await;
     let caller = client.clone();
     let calling =
@@ -348,7 +348,7 @@ async fn any_node_answers_about_the_cluster_and_refuses_the_rest() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_change_that_costs_its_leader_the_lead_is_asked_of_the_next_one() {
+async fn a_cluster_change_that_deposes_its_leader_is_retried_on_the_next_one() {
     let (client, mut peer, mut broker) = connected().await;
     let transferring = tokio::spawn(async move { client.transfer_leadership(2).await });
     let (_, change) = peer.expect::<wire::ClusterChange>(Opcode::ClusterChange).await;
@@ -380,7 +380,7 @@ async fn tell_who_is_there(peer: &mut Peer) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_does_not_answer_is_left_for_the_one_that_leads_instead() {
+async fn the_client_leaves_an_unresponsive_leader_for_its_successor() {
     let (client, mut peer, mut broker) = connected().await;
     tell_who_is_there(&mut peer).await;
     let receipt = client.submit("q", message("m")).await.unwrap();
@@ -399,7 +399,7 @@ async fn a_leader_that_does_not_answer_is_left_for_the_one_that_leads_instead() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_that_cannot_reach_the_addresses_that_nodes_tell_tries_those_that_it_was_given() {
+async fn the_client_falls_back_to_its_seeds_if_advertised_addresses_are_unreachable() {
     let (dial, mut broker) = broker();
     let dial = Dial::new(move |address: String| {
         let dial = dial.clone();
@@ -439,7 +439,7 @@ async fn a_leader_that_answers_late_is_kept_while_nobody_else_leads() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_that_waits_for_nothing_only_sends_heartbeats() {
+async fn an_idle_client_only_sends_heartbeats() {
     let (_client, mut peer, _broker) = connected().await;
     tell_who_is_there(&mut peer).await;
     let began = Instant::now();
@@ -451,7 +451,7 @@ async fn a_client_that_waits_for_nothing_only_sends_heartbeats() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_takes_connections_and_says_nothing_keeps_nobody_from_the_leader() {
+async fn a_silent_node_does_not_keep_the_client_from_the_leader() {
     let (dial, mut broker) = broker();
     let began = Instant::now();
     let builder = Client::builder("a:1,b:1").connect_timeout(Duration::from_secs(3600)).dial(dial);

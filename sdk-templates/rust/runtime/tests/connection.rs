@@ -12,7 +12,7 @@ use qwerq::{Client, ConnectionState, ConsumeOptions, Dial, Error, Reconnect};
 use tokio::time::Instant;
 
 #[tokio::test]
-async fn hello_says_who_is_there() {
+async fn hello_identifies_the_client() {
     let (dial, mut broker) = broker();
     let builder = Client::builder("test").dial(dial).token("secret").name("billing").version("1.2");
     let (client, (address, hello)) = tokio::join!(builder.connect(), async {
@@ -29,7 +29,7 @@ async fn hello_says_who_is_there() {
 }
 
 #[tokio::test]
-async fn a_refused_or_senseless_hello_is_reported() {
+async fn a_refused_hello_or_a_malformed_reply_is_reported() {
     let refused = ErrorCode::Unauthorized.with("the token is wrong");
     let version = ErrorCode::VersionUnsupported.with("this broker speaks 7 to 9");
     let draining = ErrorCode::Draining.with("going down");
@@ -59,7 +59,7 @@ async fn a_refused_or_senseless_hello_is_reported() {
 }
 
 #[tokio::test]
-async fn a_broker_that_is_not_there_is_reported_with_what_was_tried() {
+async fn an_unreachable_broker_is_reported_with_the_attempts() {
     let nobody = Dial::new(|address: String| async move {
         let kind = if address == "b:2" {
             std::io::ErrorKind::TimedOut
@@ -122,7 +122,7 @@ async fn the_first_connect_waits_for_a_broker_that_is_not_there_yet() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_refusal_ends_the_wait() {
+async fn a_refused_hello_ends_the_wait_for_a_broker_at_once() {
     let (dial, mut broker) = broker();
     let began = Instant::now();
     let (client, ()) = tokio::join!(
@@ -140,7 +140,7 @@ async fn a_refusal_ends_the_wait() {
 /// What a client holds for calls that nobody waits for any more would be sent when the broker is
 /// back.
 #[tokio::test(start_paused = true)]
-async fn calls_that_time_out_while_the_broker_is_away_are_not_made() {
+async fn calls_that_time_out_while_disconnected_are_never_sent() {
     let (client, peer, mut broker) = connected().await;
     drop(peer);
     settle_down().await;
@@ -160,7 +160,7 @@ async fn calls_that_time_out_while_the_broker_is_away_are_not_made() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_subscription_ends_though_the_broker_is_away() {
+async fn a_subscription_can_end_while_disconnected() {
     let (client, mut peer, mut broker) = connected().await;
     let (gone, _) = tokio::join!(client.consume("gone", ConsumeOptions::new()), peer.consume_ack());
     let (stays, _) =
@@ -262,7 +262,7 @@ async fn an_atomic_batch_is_retried_as_a_whole_or_not_at_all() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn requests_that_change_nothing_twice_are_repeated_and_others_are_reported() {
+async fn idempotent_requests_are_resent_and_others_are_reported() {
     let (client, mut peer, mut broker) = connected().await;
     let (reader, writer) = (client.clone(), client.clone());
     let info = tokio::spawn(async move { reader.queue_info("q").await });
@@ -279,7 +279,7 @@ async fn requests_that_change_nothing_twice_are_repeated_and_others_are_reported
 }
 
 #[tokio::test(start_paused = true)]
-async fn subscriptions_come_back_and_leases_do_not() {
+async fn a_reconnect_restores_subscriptions_but_not_leases() {
     let (client, mut peer, mut broker) = connected().await;
     let (named, consume) =
         tokio::join!(client.consume("q", ConsumeOptions::new().group("g")), peer.consume_ack());
@@ -370,7 +370,7 @@ async fn a_reader_without_leases_loses_nothing_with_its_connection() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_confirmed_ack_that_was_lost_says_so() {
+async fn a_confirmed_ack_lost_with_its_connection_is_an_error() {
     let (client, mut peer, _broker) = connected().await;
     let (subscription, consume) =
         tokio::join!(client.consume("q", ConsumeOptions::new()), peer.consume_ack());
@@ -405,7 +405,7 @@ async fn a_subscription_that_is_refused_after_a_reconnect_ends_or_waits() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_out_of_patience_ends_everything() {
+async fn a_client_that_stops_reconnecting_fails_all_pending_work() {
     let (dial, broker) = broker();
     let policy = Reconnect { attempts: Some(3), ..Reconnect::default() };
     let (client, mut peer, broker) =
@@ -564,7 +564,7 @@ async fn close_lets_the_program_finish_what_it_has_taken() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_that_closes_comes_back_to_finish_its_work() {
+async fn a_closing_client_reconnects_to_finish_its_work() {
     for closed_before in [true, false] {
         let (client, mut peer, mut broker) = connected().await;
         let (subscription, consume) =
@@ -596,7 +596,7 @@ async fn a_client_that_closes_comes_back_to_finish_its_work() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn close_ends_though_the_program_does_not_and_the_broker_says_nothing() {
+async fn close_returns_despite_unfinished_work_and_a_silent_broker() {
     let (dial, broker) = broker();
     let (client, mut peer, _broker) =
         connect(Client::builder("test").dial(dial).grace(Duration::from_secs(3)), broker).await;
@@ -675,7 +675,7 @@ async fn a_dropped_client_still_sends_what_was_submitted() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn close_without_a_connection_says_what_is_lost() {
+async fn close_without_a_connection_reports_the_lost_work() {
     for unsent in [false, true] {
         let (client, peer, broker) = connected().await;
         drop((peer, broker));
@@ -690,7 +690,7 @@ async fn close_without_a_connection_says_what_is_lost() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn nonsense_from_the_broker_ends_the_connection() {
+async fn a_protocol_violation_by_the_broker_ends_the_connection() {
     let (_client, mut peer, mut broker) = connected().await;
     // A reply to nothing is ignored, an unknown opcode too; a MESSAGE that is none is not.
     peer.send(Opcode::Done, Some(999), &wire::Done::default()).await;
@@ -713,7 +713,7 @@ async fn nonsense_from_the_broker_ends_the_connection() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_refusal_of_what_wants_no_answer_does_not_end_the_connection() {
+async fn an_uncorrelated_refusal_does_not_end_the_connection() {
     let (client, mut peer, _broker) = connected().await;
     peer.error(None, ErrorCode::Unsupported.with("CREDIT is unknown to this broker")).await;
     let receipt = client.submit("q", message("m")).await.unwrap();

@@ -243,7 +243,7 @@ async fn a_message_that_a_loop_dropped_costs_an_attempt_when_the_loop_ends() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn of_a_batch_that_a_loop_dropped_the_oldest_message_costs_an_attempt() {
+async fn only_the_oldest_message_of_a_dropped_batch_costs_an_attempt() {
     let (client, mut peer, _broker) = connected().await;
     let (mut subscription, number) = consume(&client, &mut peer).await;
     peer.deliver(number, 0..4).await;
@@ -266,7 +266,7 @@ async fn of_a_batch_that_a_loop_dropped_the_oldest_message_costs_an_attempt() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_dropped_message_that_has_run_out_is_not_spoken_of_again() {
+async fn a_dropped_message_whose_lease_has_expired_is_not_settled_later() {
     let (client, mut peer, _broker) = connected().await;
     let (mut subscription, number) = consume(&client, &mut peer).await;
     peer.deliver(number, [0]).await;
@@ -280,7 +280,7 @@ async fn a_dropped_message_that_has_run_out_is_not_spoken_of_again() {
 }
 
 #[tokio::test]
-async fn as_many_messages_are_held_as_are_worked_on() {
+async fn prefetch_follows_concurrency_unless_it_is_set() {
     let (client, mut peer, _broker) = connected().await;
     for (options, prefetch) in [
         (ConsumeOptions::new(), 32),
@@ -314,7 +314,7 @@ async fn extend_asks_for_a_length_and_waits() {
 }
 
 #[tokio::test]
-async fn closing_a_subscription_counts_an_attempt_of_what_was_taken_and_gives_the_rest_back() {
+async fn closing_a_subscription_costs_taken_messages_an_attempt_and_releases_the_rest() {
     let (client, mut peer, _broker) = connected().await;
     let (mut subscription, number) = consume(&client, &mut peer).await;
     peer.deliver(number, 0..3).await;
@@ -558,7 +558,7 @@ async fn a_dropped_fetch_is_cancelled_and_a_late_answer_goes_back() {
 }
 
 #[tokio::test]
-async fn of_what_was_fetched_together_the_oldest_costs_an_attempt_and_detached_leases_run_on() {
+async fn close_costs_the_oldest_fetched_message_an_attempt_and_leaves_detached_leases() {
     let (client, mut peer, _broker) = connected().await;
     let mut held = Vec::new();
     for (detached, seqs) in [(false, 1..4), (true, 4..6)] {
@@ -607,7 +607,7 @@ async fn leases_can_be_settled_by_their_ids() {
 }
 
 #[tokio::test]
-async fn what_was_settled_by_its_id_is_not_given_back_whether_its_delivery_lives_or_not() {
+async fn a_lease_settled_by_id_is_not_released_afterwards() {
     let (client, mut peer, _broker) = connected().await;
     let (fetched, ()) = tokio::join!(
         client.fetch("q", FetchOptions { max: 4, ..FetchOptions::default() }),

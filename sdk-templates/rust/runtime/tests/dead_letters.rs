@@ -78,7 +78,7 @@ async fn every_part_of_a_filter_reaches_the_wire() {
 }
 
 #[tokio::test]
-async fn a_redrive_goes_on_where_the_broker_stopped_and_adds_up() {
+async fn a_redrive_continues_across_pages_and_sums_their_counts() {
     let (client, mut peer, _broker) = connected().await;
     let filter = DeadLetterFilter::default();
     let (total, asked) = tokio::join!(client.redrive("q", &filter, &RedriveTo::Group), async {
@@ -97,7 +97,7 @@ async fn a_redrive_goes_on_where_the_broker_stopped_and_adds_up() {
 }
 
 #[tokio::test]
-async fn a_redrive_says_where_to() {
+async fn a_redrive_sends_its_target() {
     let (client, mut peer, _broker) = connected().await;
     for (to, queue, all_groups) in [
         (RedriveTo::Group, "", false),
@@ -113,7 +113,7 @@ async fn a_redrive_says_where_to() {
 }
 
 #[tokio::test]
-async fn a_limit_counts_over_all_pieces() {
+async fn a_limit_applies_across_all_pages() {
     let (client, mut peer, _broker) = connected().await;
     let filter = DeadLetterFilter { max: Some(1500), ..DeadLetterFilter::default() };
     let (removed, asked) = tokio::join!(client.purge_dead_letters("q", &filter), async {
@@ -126,7 +126,7 @@ async fn a_limit_counts_over_all_pieces() {
 }
 
 #[tokio::test]
-async fn a_broker_that_does_not_move_on_is_not_asked_for_ever() {
+async fn paging_stops_if_the_broker_makes_no_progress() {
     let (client, mut peer, _broker) = connected().await;
     let filter = DeadLetterFilter::default();
     let (removed, _) =
@@ -145,7 +145,7 @@ impl Contract for Orders {
 }
 
 #[tokio::test]
-async fn letters_have_the_type_of_their_queue_and_say_what_happened() {
+async fn dead_letters_are_typed_and_carry_their_failure_details() {
     let (client, mut peer, _broker) = connected().await;
     let orders = client.queue::<Orders>();
     let order = wire::Header { name: "n".into(), value: "v".into() };

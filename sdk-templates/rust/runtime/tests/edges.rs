@@ -38,7 +38,7 @@ async fn a_fetch_that_is_dropped_after_its_answer_gives_the_messages_back() {
 }
 
 #[test]
-fn what_was_submitted_goes_out_when_the_runtime_ends() {
+fn submitted_publishes_are_sent_when_the_runtime_ends() {
     let brokers = runtime();
     let listener = brokers.block_on(tokio::net::TcpListener::bind("127.0.0.1:0")).unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -79,7 +79,7 @@ fn a_client_whose_runtime_has_ended_is_closed() {
 }
 
 #[test]
-fn a_loop_that_tries_again_with_such_a_client_lets_other_tasks_run() {
+fn a_retry_loop_on_a_closed_client_yields_to_other_tasks() {
     let (client, _peer, _broker) = runtime().block_on(connected());
     runtime().block_on(async {
         let publishing = async { while client.publish("orders", message("tea")).await.is_err() {} };
@@ -95,7 +95,7 @@ fn a_loop_that_tries_again_with_such_a_client_lets_other_tasks_run() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_urgent_message_passes_those_that_have_waited_since_before_it_came() {
+async fn a_high_priority_message_overtakes_prefetched_ones() {
     let (client, mut peer, _broker) = connected().await;
     let (orders, consume) =
         tokio::join!(client.consume("orders", ConsumeOptions::new()), peer.consume_ack());

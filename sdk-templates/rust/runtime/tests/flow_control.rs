@@ -20,7 +20,7 @@ async fn connected_to_a_new_broker() -> (Client, Peer) {
 }
 
 #[tokio::test]
-async fn options_are_no_headers_and_no_header_is_an_option() {
+async fn publish_options_and_headers_do_not_mix() {
     let (client, mut peer) = connected_to_a_new_broker().await;
     let mut options = PublishOptions::new()
         .lane("first")

@@ -95,7 +95,7 @@ async fn hooks_run_around_every_publish_the_first_ones_outermost() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn hooks_are_told_of_publishes_that_fail() {
+async fn hooks_see_failed_publishes() {
     let (a, _) = notes();
     let (dial, broker) = broker();
     let (client, mut peer, _broker) =

@@ -153,7 +153,7 @@ fn a_struct_without_numbers_has_the_wire_format_of_the_contract() {
 }
 
 #[test]
-fn the_contract_is_that_of_the_lock() {
+fn a_structs_contract_comes_from_the_lock() {
     let info = ContractInfo::of::<Order>();
     assert_eq!(
         (info.queue, info.message_type, info.version),

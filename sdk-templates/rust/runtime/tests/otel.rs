@@ -53,7 +53,7 @@ async fn bill(_order: Raw, ctx: Ctx) -> Result<(), Failure> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_handler_goes_on_with_the_trace_of_the_publish() {
+async fn a_handler_continues_the_trace_of_the_publish() {
     let spans = Spans::default();
     global::set_tracer_provider(
         SdkTracerProvider::builder().with_simple_exporter(spans.clone()).build(),

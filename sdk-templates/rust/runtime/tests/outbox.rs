@@ -33,7 +33,7 @@ fn a_row_has_the_queue_the_contract_the_id_the_payload_and_the_options() {
 }
 
 #[test]
-fn what_a_broker_or_postgresql_would_refuse_is_refused_before_the_insert() {
+fn a_row_that_the_broker_or_postgresql_would_refuse_fails_before_the_insert() {
     let (options, second) = (PublishOptions::new, Duration::from_secs(1));
     let cases = [
         (options().attachment(Bytes::from_static(b"a")), "no attachment"),

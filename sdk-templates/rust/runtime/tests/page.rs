@@ -260,7 +260,7 @@ mod with_numbers {
     }
 
     #[test]
-    fn a_subset_says_what_it_reads() {
+    fn a_subset_declares_its_fields() {
         assert_eq!(Order::READS, ["id", "total"]);
     }
 }

@@ -169,7 +169,7 @@ async fn the_window_counts_bytes_and_one_message_may_fill_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_brokers_window_is_kept_too() {
+async fn the_client_respects_the_brokers_publish_window() {
     let (dial, mut broker) = broker();
     let ack = wire::HelloAck { publish_window_requests: 1, ..hello_ack() };
     let (client, mut peer) =
@@ -222,7 +222,7 @@ async fn an_error_frame_fails_every_message_of_its_frame() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn overloaded_is_tried_again_when_the_broker_says() {
+async fn an_overloaded_publish_is_retried_after_the_brokers_delay() {
     let (client, mut peer, _broker) = connected().await;
     let batch = client.publisher("q").submit_many(["a", "b", "c"].map(message)).await;
     let overloaded = || ErrorCode::Overloaded.with("busy").retry_after_ms(200);
@@ -293,7 +293,7 @@ async fn an_atomic_batch_is_a_frame_of_its_own() {
 }
 
 #[tokio::test]
-async fn what_no_frame_can_carry_fails_alone_and_at_once() {
+async fn a_message_too_large_for_a_frame_fails_alone_and_at_once() {
     let (client, mut peer, _broker) = connected().await;
     let huge = Message::new(vec![0; 16 * 1024 * 1024]);
     let error = client.publish("q", huge.clone()).await.unwrap_err();
@@ -387,7 +387,7 @@ async fn a_batch_that_is_refused_in_part_is_an_error_with_all_results() {
 }
 
 #[tokio::test]
-async fn options_of_a_batch_hold_for_every_message_and_its_key_gets_their_places() {
+async fn batch_options_apply_to_every_message_and_its_key_gets_an_index() {
     let (client, mut peer, _broker) = connected().await;
     let orders = client.queue::<Orders>();
     let names =

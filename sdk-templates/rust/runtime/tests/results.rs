@@ -136,7 +136,7 @@ async fn progress_is_throttled_and_the_last_report_is_not_lost() {
 }
 
 #[tokio::test]
-async fn equal_results_have_an_ack_each() {
+async fn equal_results_are_acknowledged_separately() {
     let (client, mut peer, _broker) = connected_to_a_new_broker().await;
     let (subscription, consume) =
         tokio::join!(client.consume("q", ConsumeOptions::new()), peer.consume_ack());
@@ -152,7 +152,7 @@ async fn equal_results_have_an_ack_each() {
 }
 
 #[tokio::test]
-async fn a_worker_says_why_it_leaves_a_result_out() {
+async fn an_oversized_result_is_omitted_and_the_ack_has_the_reason() {
     let (client, mut peer, _broker) = connected_to_a_new_broker().await;
     tokio::spawn(App::new(client).worker(echo).run_until(std::future::pending()));
     let subscription = peer.consume_ack().await.subscription;

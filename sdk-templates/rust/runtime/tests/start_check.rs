@@ -44,7 +44,7 @@ async fn checked(
 }
 
 #[tokio::test]
-async fn what_the_broker_knows_is_no_difference() {
+async fn a_contract_that_the_broker_knows_passes_the_startup_check() {
     let (client, mut peer, _broker) = connected().await;
     let active = vec![version(&LOCKED[0], 1, 0x11, false), version(&PAID, 4, 0x22, false)];
     assert_eq!(
@@ -61,7 +61,7 @@ async fn what_the_broker_knows_is_no_difference() {
 }
 
 #[tokio::test]
-async fn every_difference_is_told_with_both_versions() {
+async fn every_difference_is_reported_with_both_versions() {
     let (client, mut peer, _broker) = connected().await;
     let active = vec![version(&PAID, 5, 0x33, false)];
     let versions = vec![version(&PAID, 3, 0x44, false), version(&PAID, 5, 0x33, false)];
@@ -90,7 +90,7 @@ async fn a_retired_version_is_a_difference_and_a_warning_lets_the_program_go_on(
 }
 
 #[tokio::test]
-async fn ignoring_asks_nothing() {
+async fn the_ignore_policy_sends_no_request() {
     let (client, mut peer, _broker) = connected().await;
     assert_eq!(checked(&client, &mut peer, ContractPolicy::Ignore, Vec::new()).await.unwrap(), []);
 }

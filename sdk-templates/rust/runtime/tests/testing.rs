@@ -34,7 +34,7 @@ async fn bill(order: Order) -> Result<(), Failure> {
 }
 
 #[tokio::test]
-async fn ok_acknowledges_and_an_error_says_what_becomes_of_the_message() {
+async fn ok_acknowledges_and_an_error_selects_the_settlement() {
     let billing = testing::worker(bill);
     let reject = Settlement::Reject { reason: "no such customer".to_owned() };
     let later =
@@ -60,7 +60,7 @@ async fn a_panic_is_a_failed_attempt_with_its_text() {
 }
 
 #[tokio::test]
-async fn the_function_can_still_be_called() {
+async fn a_consumer_can_still_be_called_as_a_function() {
     assert_eq!(bill(order("good")).await, Ok(()));
     assert_eq!(bill(order("hopeless")).await, Err(Failure::reject("no such customer")));
     let calling = bill(order("panic"));
@@ -138,7 +138,7 @@ impl IntoFailure for BillingError {
 }
 
 #[tokio::test]
-async fn an_error_speaks_for_itself_or_is_taken_by_its_text() {
+async fn an_error_selects_its_own_settlement_or_is_retried_with_its_text() {
     #[qwerq::consumer("orders.created", schema = "tests/contracts")]
     async fn speaks(order: Order) -> Result<(), BillingError> {
         Err(if order.id.is_empty() { BillingError::Unknown } else { BillingError::Busy })
@@ -245,7 +245,7 @@ async fn a_handler_can_take_the_bytes_and_sees_that_the_app_stops() {
 }
 
 #[test]
-fn the_attribute_is_what_the_worker_does() {
+fn attribute_arguments_become_the_workers_options() {
     #[qwerq::consumer(
         "orders.created",
         group = "billing",
@@ -302,7 +302,7 @@ fn request(article: &str) -> QuoteRequest {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_service_is_driven_by_its_queues() {
+async fn a_test_service_is_called_by_queue_name() {
     let desk =
         testing::service(PricingServer::new(Desk { cents: 5 })).within(Duration::from_secs(9));
     assert_eq!(desk.queues().collect::<Vec<_>>(), ["pricing.quote"]);

@@ -155,7 +155,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn two_sigterm_within_a_second_are_one() {
+    fn two_sigterms_within_a_second_count_as_one() {
         let began = Instant::now();
         let mut terminations = Terminations::default();
         let counts = [0, 5, 999, 1_000, 1_500, 2_000]

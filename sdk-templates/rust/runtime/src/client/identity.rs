@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_program_is_called_as_its_file_and_its_version_is_an_attribute() {
+    fn the_client_name_is_the_file_name_and_the_version_an_otel_attribute() {
         assert_eq!(file_name(Path::new("/srv/bin/billing")).as_deref(), Some("billing"));
         assert_eq!(file_name(Path::new("billing.exe")).as_deref(), Some("billing"));
         let attributes = "deployment.environment=live, service.version = 1.4.2 ,team=a";

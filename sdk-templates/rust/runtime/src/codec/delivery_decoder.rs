@@ -207,7 +207,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_prost_encodes_is_decoded_the_same(messages in prop::collection::vec(delivered(), 0..4), subscription: u32, next_seq: Option<u64>) {
+        fn deliveries_decode_as_with_prost(messages in prop::collection::vec(delivered(), 0..4), subscription: u32, next_seq: Option<u64>) {
             let expected: Vec<Arrival> = messages.iter().cloned().map(from_wire).collect();
             let fetched = wire::Fetched { messages: messages.clone(), next_seq, searched: None }.encode_to_vec().into();
             let fetched = Fetched::decode(&fetched).unwrap();

@@ -421,7 +421,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_publish_is_what_prost_would_send(
+        fn a_publish_encodes_as_with_prost(
             messages in prop::collection::vec(message(), 1..4),
             contract: Option<[u8; 32]>,
             queue in "[a-z]{1,250}",

@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_that_name_one_another_are_followed_only_so_far() {
+    fn circular_leader_hints_are_followed_a_bounded_number_of_times() {
         let mut route = Route::new(Some("0:1"), &[]);
         for hop in 1..10 {
             if route.next().is_none() {

@@ -237,7 +237,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_setting_has_the_last_word() {
+    fn the_environment_variable_overrides_the_contract_policy() {
         for (setting, expected) in [
             (None, ContractPolicy::Warn),
             (Some(""), ContractPolicy::Warn),

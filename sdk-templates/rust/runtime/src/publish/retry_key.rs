@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_names_its_client_its_number_and_how_far_back_the_oldest_open_one_is() {
+    fn a_retry_key_encodes_the_client_its_number_and_the_distance_to_the_oldest_open_key() {
         let keys = RetryKeys::new();
         let parts = |key: RetryKey| key.text[1 + CLIENT_CHARS..].to_owned();
         assert!(keys.take().text.starts_with(&format!("{MARK}{}", keys.client)));
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_broker_has_forgotten_is_not_retried() {
+    fn a_key_outside_the_brokers_retry_window_is_not_retried() {
         let keys = RetryKeys::new();
         let first = keys.take().number;
         (1..RETRY_NUMBERS_MAX).for_each(|_| drop(keys.take()));

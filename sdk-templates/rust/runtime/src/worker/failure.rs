@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn a_verdict_counts_inside_of_other_errors() {
+    fn a_failure_wrapped_in_another_error_still_decides_the_settlement() {
         #[derive(Debug, thiserror::Error)]
         #[error("cannot bill")]
         struct Outer(#[source] std::io::Error);
@@ -335,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_reason_is_cut_between_letters() {
+    fn a_long_reason_is_cut_at_a_character_boundary() {
         let Settlement::Reject { reason } =
             Failure::reject("ä".repeat(REASON_BYTES_MAX)).into_settlement()
         else {

@@ -84,7 +84,7 @@ fn host() -> String {
 }
 
 #[test]
-fn an_edit_of_the_lock_compiles_again_who_is_held_to_it() {
+fn editing_the_lock_recompiles_the_crates_that_use_it() {
     let compiled = "Checking held v0.0.0";
     let package = Package::new();
     let (succeeded, said) = package.check();

@@ -146,7 +146,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn ids_and_newtypes(
+    fn ids_and_newtypes_convert_to_and_from_the_wire(
         id in uuid(),
         raw_id: u128,
         parent in optional(uuid()),
@@ -187,7 +187,7 @@ proptest! {
     }
 
     #[test]
-    fn enums_maps_messages_and_oneofs(
+    fn enums_maps_messages_and_oneofs_convert_to_and_from_the_wire(
         status in status(),
         history in list(status()),
         review in status(),
@@ -224,7 +224,7 @@ proptest! {
     }
 
     #[test]
-    fn json_values(metadata in object(json()), extra in json(), tags in optional(array(json()))) {
+    fn json_values_convert_to_and_from_the_wire(metadata in object(json()), extra in json(), tags in optional(array(json()))) {
         let own = Entry { metadata: metadata.0, extra: extra.0, tags: tags.0, ..entry() };
         let generated = generated::Entry {
             metadata: Some(metadata.1),
@@ -236,7 +236,7 @@ proptest! {
     }
 
     #[test]
-    fn scalars(
+    fn scalars_convert_to_and_from_the_wire(
         small in prop_oneof![Just(0), any::<i32>()],
         large in prop_oneof![Just(0), any::<i64>()],
         unpacked in vec(any::<i32>(), 0..3),
@@ -291,7 +291,7 @@ proptest! {
     }
 
     #[test]
-    fn times(
+    fn times_convert_to_and_from_the_wire(
         // jiff's range ends about a day before that of the contract.
         seconds in prop_oneof![-1..=1_i64, -62_135_596_800..253_402_200_000_i64],
         length in prop_oneof![Just(0), 0..315_576_000_000_i64],
