@@ -1,9 +1,9 @@
-//! The executor for protovalidate's conformance suite: `cargo xtask conformance` gives it to the
+//! The executor for protovalidate's conformance suite. `cargo xtask conformance` passes it to the
 //! harness.
 //!
-//! It reads one `TestConformanceRequest` from stdin and writes the response to stdout. Contracts
-//! are compiled and payloads are judged by the functions that the broker calls. A case also fails
-//! if the fast walk and the exact walk disagree.
+//! It reads one `TestConformanceRequest` from stdin and writes the response to stdout. It compiles
+//! contracts and validates payloads with the same functions as the broker. A case also fails if the
+//! fast walk and the exact walk disagree.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -68,7 +68,8 @@ fn judge(files: &StoredFiles, pool: &DescriptorPool, case: &Any) -> Fallible<Ver
     })
 }
 
-/// The violations by the exact walk, if the broker's verdict and the fast walk agree with it.
+/// Returns the violations that the exact walk finds. Fails if the broker's result or the fast walk
+/// disagrees with it.
 fn violations(contract: &Contract, payload: &[u8]) -> Fallible<Vec<Violation>> {
     let now_ms = SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis().try_into()?;
     let violations = contract.rule_violations(payload, now_ms);
@@ -77,7 +78,7 @@ fn violations(contract: &Contract, payload: &[u8]) -> Fallible<Vec<Violation>> {
     {
         return Err("the verdict is not the first violation".into());
     }
-    // No case gives a field twice, so the fast walk has no reason to doubt a valid one.
+    // No case repeats a field, so the fast walk must accept every valid payload.
     if contract.value_rules().count() > 0
         && contract.certainly_keeps_rules(payload, Unknown::Accept, now_ms) != violations.is_empty()
     {
@@ -111,7 +112,7 @@ fn path(
                 .map(|field| (field.field_descriptor_proto().clone(), field.kind())),
         };
 
-        // A name that is no field is that of a oneof.
+        // A name that is not a field is a oneof.
         let mut element = Element { field_name: Some(name.to_owned()), ..Element::default() };
         if let Some((field, kind)) = field {
             (element.field_number, element.field_type, message) =

@@ -1,9 +1,9 @@
 //! [`Answer`]: a contract's reply or result type.
 //!
-//! Validation and compatibility treat both kinds alike. Only the fingerprint and the use differ: a
-//! reply makes a service.
+//! Validation and compatibility treat both kinds alike. They differ in the fingerprint, and in that
+//! a reply type makes the queue callable.
 
-/// What a handler returns, by the full name of its type.
+/// The full name of the type that a handler returns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Answer<'a> {
     /// Nothing.
@@ -15,8 +15,8 @@ pub enum Answer<'a> {
 }
 
 impl<'a> Answer<'a> {
-    /// The answer of a contract with these names. An empty name is none, and a reply type goes
-    /// first.
+    /// Chooses between the two type names. An empty name counts as absent, and a reply type takes
+    /// precedence.
     #[must_use]
     pub fn of(reply_type: &'a str, result_type: &'a str) -> Answer<'a> {
         match (reply_type, result_type) {
@@ -26,13 +26,13 @@ impl<'a> Answer<'a> {
         }
     }
 
-    /// The same for optional names.
+    /// Like [`Answer::of`], for optional names.
     #[must_use]
     pub fn either(reply_type: Option<&'a str>, result_type: Option<&'a str>) -> Answer<'a> {
         reply_type.map(Answer::Reply).or(result_type.map(Answer::Result)).unwrap_or(Answer::None)
     }
 
-    /// The name of its type.
+    /// Returns the full name of the type, if there is one.
     #[must_use]
     pub fn name(self) -> Option<&'a str> {
         match self {

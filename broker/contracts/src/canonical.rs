@@ -1,12 +1,14 @@
-//! The canonical form of a contract. It is equal for equivalent schemas, whichever compiler built
-//! them and however their files are named, ordered, commented or split.
+//! The canonical form of a contract. Equivalent schemas have the same form, whichever compiler
+//! built them and however their files are named, ordered, commented or split.
 //!
-//! In it: the types that the contract reaches, by full name, each with package, syntax, file
-//! options, fields by number, extensions, oneofs, ranges, reserved names, and all options, custom
-//! ones included. Not in it: files, source text, source locations, default `json_name`s, services,
-//! and everything that is not reached. The order of enum values is in it only where it means
-//! something: the first value of a closed enum is its default. A map in an option keeps its order,
-//! because stored fingerprints depend on it; see `descriptors/option_order.rs`.
+//! It covers the types that the contract reaches, sorted by full name. For each it includes the
+//! package, syntax, file options, fields by number, extensions, oneofs, ranges, reserved names, and
+//! all options, even custom ones. It omits file names, source text, source locations, default
+//! `json_name`s, services and unreachable types.
+//!
+//! The order of enum values matters only for the first value of a closed enum, which is its
+//! default. A map in an option keeps its order, because stored fingerprints depend on it; see
+//! `descriptors/option_order.rs`.
 
 use std::collections::{BTreeMap, HashMap};
 use std::rc::Rc;
@@ -23,11 +25,11 @@ use crate::raw_fields::{RawFields, RawValue, put, take_varint};
 /// The version tag of the canonical form. A change to the form changes every fingerprint.
 const FORM: &str = "qwerq-canonical-1";
 
-/// Options nest no deeper than this in the canonical form; what is deeper stays as it is.
+/// The maximum depth to which options are normalized. Deeper values are left unchanged.
 const DEPTH_MAX: u32 = 100;
 
-/// The fingerprint of a contract: SHA-256 of its canonical form. With `is_result`, `reply` is a
-/// result type.
+/// Returns a contract's fingerprint, the SHA-256 of its canonical form. If `is_result` is set,
+/// `reply` is a result type.
 pub(crate) fn fingerprint(
     schema: &LinkedFiles,
     message: u32,
@@ -55,15 +57,15 @@ pub(crate) fn fingerprint(
         closure.enums.iter().map(|index| schema.enumeration(*index)).collect();
     enums.sort_unstable_by_key(|enumeration| &enumeration.full_name);
     form.list(enums, |form, enumeration| form.enumeration(enumeration));
-    // It stands last, so that contracts without a result keep their fingerprints.
+    // This marker comes last, so that contracts without a result keep their fingerprints.
     if is_result {
         form.text("result");
     }
     form.hash.finalize().into()
 }
 
-/// The canonical form goes into the hash as it is written: it repeats the options of a file for
-/// each of its types.
+/// Streams the canonical form into the hash. The form can be large, because it repeats a file's
+/// options for each of its types.
 struct Form<'a> {
     schema: &'a LinkedFiles,
     option_types: OptionTypes<'a>,
@@ -232,12 +234,12 @@ impl Form<'_> {
 /// options.
 struct OptionTypes<'a> {
     schema: &'a LinkedFiles,
-    /// By the message's index.
+    /// Keyed by message index, then by field number.
     fields: HashMap<u32, HashMap<u32, &'a Field>>,
 }
 
 impl<'a> OptionTypes<'a> {
-    /// The options of that kind in their canonical form.
+    /// Returns the canonical form of options of type `google.protobuf.{kind}`.
     fn canonical(&mut self, kind: &str, options: &[u8]) -> Vec<u8> {
         let message = self.schema.find_message(&format!("google.protobuf.{kind}"));
         canonical_options(self, message, options, DEPTH_MAX)
@@ -251,9 +253,9 @@ impl<'a> OptionTypes<'a> {
     }
 }
 
-/// An options message with its fields ordered by number, parts of singular messages merged, the
-/// last of a singular scalar kept, and nothing packed: compilers disagree in all of these. What the
-/// schema does not know stays as it is.
+/// Normalizes an options message, because compilers encode options differently. It orders the
+/// fields by number, merges the parts of singular messages, keeps the last value of a singular
+/// scalar, and unpacks packed fields. Unknown fields keep their encoding.
 fn canonical_options(
     types: &mut OptionTypes<'_>,
     message: Option<u32>,
@@ -400,7 +402,7 @@ fn unescaped(text: &str) -> Vec<u8> {
     out
 }
 
-/// The JSON name that a field has without a `json_name` of its own.
+/// Returns the JSON name of a field that has no explicit `json_name`.
 #[must_use]
 pub fn default_json_name(name: &str) -> String {
     let mut json_name = String::with_capacity(name.len());

@@ -1,8 +1,8 @@
 //! A contract: the message type (and reply or result type) of a queue, compiled from a descriptor
 //! set.
 //!
-//! It holds what validation needs, the fingerprint, and the raw files for the store. It does not
-//! know queues, versions or which contract is active: that is `registry` and, durably, the core.
+//! It holds the validation tables, the fingerprint, and the raw files for the store. Queues,
+//! versions and the active contract are tracked by `registry`, and durably by the core.
 
 use std::sync::{Arc, OnceLock};
 
@@ -36,7 +36,8 @@ pub struct Contract {
     fingerprint: Fingerprint,
     sorted_fingerprint: Fingerprint,
     tables: Arc<Tables>,
-    /// They are not shared by fingerprint, which lacks the expressions of predefined rules.
+    /// These are not shared by fingerprint, because it does not cover the expressions of predefined
+    /// rules.
     value_rules: Arc<ValueRules>,
     /// The predefined rules that it uses, each with a hash of its expressions.
     predefined: Vec<(String, [u8; 32])>,
@@ -46,7 +47,7 @@ pub struct Contract {
     breach: Option<Arc<Breach>>,
 }
 
-/// Files that were accepted before, linked once for all contracts whose types they hold.
+/// Previously accepted files, linked once for all contracts whose types they define.
 #[derive(Debug)]
 pub struct StoredFiles {
     schema: LinkedFiles,
@@ -78,10 +79,10 @@ impl StoredFiles {
         self.schema.files.iter().map(|file| file.name.as_str())
     }
 
-    /// The fingerprint that the contract of these types has.
+    /// Returns the fingerprint of the contract with these types.
     ///
     /// # Errors
-    /// When the files do not define them.
+    /// Fails if the files do not define the types.
     pub fn fingerprint<'a>(
         &self,
         message_type: &str,
@@ -90,10 +91,11 @@ impl StoredFiles {
         fingerprint_in(&self.schema, message_type, answer.into())
     }
 
-    /// The [sorted fingerprint](Contract::sorted_fingerprint) of the contract of these types.
+    /// Returns the [sorted fingerprint](Contract::sorted_fingerprint) of the contract with these
+    /// types.
     ///
     /// # Errors
-    /// When the files do not define them.
+    /// Fails if the files do not define the types.
     pub fn sorted_fingerprint<'a>(
         &self,
         message_type: &str,
@@ -106,11 +108,12 @@ impl StoredFiles {
         self.sorted.get_or_init(|| link_sorted(&self.schema, &self.raw_files)).as_ref()
     }
 
-    /// What the fingerprint lacks: the name of each predefined rule that these types use, with a
-    /// hash of its expressions. Contracts with the same fingerprint list them in the same order.
+    /// Returns the name of each predefined rule that these types use, with a hash of its
+    /// expressions, which the fingerprint does not cover. Contracts with the same fingerprint list
+    /// the rules in the same order.
     ///
     /// # Errors
-    /// When the files do not define the types.
+    /// Fails if the files do not define the types.
     pub fn predefined_rules<'a>(
         &self,
         message_type: &str,
@@ -143,7 +146,7 @@ impl StoredFiles {
 pub struct ContractFile {
     /// The import path.
     pub name: String,
-    /// SHA-256 of `content`: files are stored once by it.
+    /// The SHA-256 of `content`, by which the store deduplicates files.
     pub hash: [u8; 32],
     /// The raw `google.protobuf.FileDescriptorProto`, custom options included.
     pub content: Bytes,
@@ -153,7 +156,7 @@ impl Contract {
     /// Compiles a contract from a `google.protobuf.FileDescriptorSet` that holds all imports.
     ///
     /// # Errors
-    /// Whatever the bytes are, the answer is a contract or an error, never a panic.
+    /// Fails if the set is invalid, exceeds a limit, or lacks the types. No input causes a panic.
     pub fn compile<'a>(
         descriptor_set: &[u8],
         message_type: &str,
@@ -178,7 +181,7 @@ impl Contract {
     /// `prost-reflect`.
     ///
     /// # Errors
-    /// As `compile`. A set that `compile` accepted gives no error.
+    /// As `compile`. It never fails for a set that `compile` accepted.
     pub fn restore<'a>(
         descriptor_set: &[u8],
         message_type: &str,
@@ -206,7 +209,7 @@ impl Contract {
         Ok(contract)
     }
 
-    /// A contract without its files; its fingerprint is made if it is not known.
+    /// Builds a contract without its files, and computes its fingerprint unless one is passed.
     fn of_types(
         files: &StoredFiles,
         message_type: &str,
@@ -241,15 +244,15 @@ impl Contract {
         })
     }
 
-    /// The first protoc rule that the contract breaks, although it links. That refuses a new
-    /// contract. `None` for a restored one.
+    /// Returns the first protoc rule that the contract violates although it links. The broker
+    /// refuses a new contract with such a violation. Always `None` for a restored contract.
     #[must_use]
     pub fn breach(&self) -> Option<&Breach> {
         self.breach.as_deref()
     }
 
-    /// Checks a payload as the contract's message type. It allocates only to say what is wrong, or
-    /// when message parts without their required fields may complete each other.
+    /// Validates a payload against the contract's message type. It allocates only to report a
+    /// violation, or to merge the parts of a message that each lack required fields.
     ///
     /// # Errors
     /// The first violation, with path and offset.
@@ -266,8 +269,8 @@ impl Contract {
         explain(&self.tables, 0, unknown == Unknown::Refuse, payload)
     }
 
-    /// Checks a payload as the contract's reply or result type. Without one there is nothing that a
-    /// reply could break.
+    /// Validates a payload against the contract's reply or result type. If there is none, every
+    /// payload is valid.
     ///
     /// # Errors
     /// The first violation, with path and offset.
@@ -278,7 +281,7 @@ impl Contract {
         }
     }
 
-    /// The rules of protovalidate that the contract has.
+    /// Returns the contract's protovalidate rules.
     #[must_use]
     pub fn value_rules(&self) -> &ValueRules {
         &self.value_rules
@@ -292,8 +295,8 @@ impl Contract {
         pairs.find(|((_, now), (_, before))| now != before).map(|((name, _), _)| name.as_str())
     }
 
-    /// Checks a payload as `validate` does, and against the value rules. `now_ms` is their `now`,
-    /// in milliseconds since 1970.
+    /// Like `validate`, but also checks the value rules. `now_ms` is the value of their `now`, in
+    /// milliseconds since 1970.
     ///
     /// # Errors
     /// The first violation of the wire format, or else the first broken rule. A rule that cannot be
@@ -308,7 +311,7 @@ impl Contract {
         self.value_rules.check(&self.tables, 0, payload, unknown, now_ms)
     }
 
-    /// The same for the reply type.
+    /// Like [`Contract::validate_with_rules`], for the reply or result type.
     ///
     /// # Errors
     /// As [`Contract::validate_with_rules`].
@@ -323,14 +326,14 @@ impl Contract {
         })
     }
 
-    /// All value rules that a payload breaks, up to 1,000, by the exact walk. If its wire format is
-    /// broken, that is the only violation.
+    /// Returns up to 1,000 value rule violations, using the exact walk. If the wire format is
+    /// invalid, that is the only violation.
     #[must_use]
     pub fn rule_violations(&self, payload: &[u8], now_ms: u64) -> Vec<Violation> {
         self.value_rules.violations(&self.tables, payload, now_ms)
     }
 
-    /// The same for a reply whose wire format is valid.
+    /// Like `rule_violations`, for a reply whose wire format is valid.
     pub(crate) fn reply_rule_violations(&self, payload: &[u8], now_ms: u64) -> Vec<Violation> {
         self.reply.map_or_else(Vec::new, |reply| {
             self.value_rules.broken(reply, payload, now_ms, crate::value_rules::VIOLATIONS_MAX)
@@ -362,8 +365,8 @@ impl Contract {
         self.answer_type.as_deref().filter(|_| self.has_result)
     }
 
-    /// SHA-256 of the canonical form: the same for the same content in other order, comments or
-    /// files.
+    /// The SHA-256 of the canonical form. It does not depend on declaration order, comments or file
+    /// layout.
     #[must_use]
     pub fn fingerprint(&self) -> &Fingerprint {
         &self.fingerprint
@@ -377,7 +380,7 @@ impl Contract {
         &self.sorted_fingerprint
     }
 
-    /// The raw files, in the order in which they came; empty after `take_files`.
+    /// The raw files in their original order. Empty after `take_files`.
     #[must_use]
     pub fn files(&self) -> &[ContractFile] {
         &self.files
@@ -388,30 +391,30 @@ impl Contract {
         std::mem::take(&mut self.files)
     }
 
-    /// Heap bytes of the tables; files not counted.
+    /// The heap size of the tables in bytes, excluding the files.
     #[must_use]
     pub fn table_bytes(&self) -> usize {
         self.tables.heap_bytes()
     }
 
-    /// The `prost-reflect` pool of the files, with editions lowered, for JSON. It is large, and
-    /// each call rebuilds it.
+    /// Builds the `prost-reflect` pool of the files, with editions lowered, for JSON. It is large,
+    /// and each call rebuilds it.
     ///
     /// # Errors
-    /// `Rejected` when the library refuses what we accept.
+    /// Returns `Rejected` if the library refuses files that our linker accepts.
     pub fn pool(&self) -> Result<DescriptorPool, SchemaError> {
         descriptor_pool(&descriptor_set(self.files.iter().map(|file| &file.content)))
             .map_err(refused)
     }
 
-    /// Whether two contracts have their tables in common, as those of one fingerprint in one
-    /// registry have.
+    /// Whether two contracts share their tables. Within one registry, contracts with the same
+    /// fingerprint do.
     #[must_use]
     pub fn shares_tables_with(&self, other: &Contract) -> bool {
         Arc::ptr_eq(&self.tables, &other.tables)
     }
 
-    /// Uses another contract's tables for this one's; both have the same fingerprint.
+    /// Replaces the tables with those of another contract that has the same fingerprint.
     pub(crate) fn share_tables(&mut self, tables: Arc<Tables>) {
         self.tables = tables;
     }

@@ -1,9 +1,8 @@
-//! `google/protobuf/descriptor.proto` as the registry reads it: structure decoded, options left as
-//! bytes.
+//! The messages of `google/protobuf/descriptor.proto`, with their options left as bytes.
 //!
-//! Options stay raw because custom options are extensions that a typed decode would drop; an
-//! options message that arrives in several parts is kept as its parts, whose concatenation is their
-//! merge. Names are checked in `schema.rs`.
+//! Options stay raw, because custom options are extensions that a typed decoder would drop. An
+//! options message that is encoded in several parts is kept as those parts; concatenating them
+//! merges it. Names are checked in `descriptors/link.rs`.
 
 use bytes::Bytes;
 use prost::Message;
@@ -137,7 +136,7 @@ pub(crate) struct ServiceDescriptor {
     pub(crate) name: String,
 }
 
-/// A service with what it refers to.
+/// A service with its methods and options.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct ServiceWithMethods {
     #[prost(message, repeated, tag = "2")]

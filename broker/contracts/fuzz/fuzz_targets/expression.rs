@@ -1,5 +1,5 @@
-//! Compiles whatever text libFuzzer thinks of as a filter, and runs it on the bytes after the first
-//! NUL. `broker/contracts/tests/expressions/fuzz.rs` does the same from seeds, without a nightly
+//! Compiles libFuzzer's input as a filter, and runs it on the bytes after the first NUL.
+//! `broker/contracts/tests/expressions/fuzz.rs` does the same from seeds, without a nightly
 //! compiler.
 
 #![no_main]

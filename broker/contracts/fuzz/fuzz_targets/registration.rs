@@ -1,4 +1,4 @@
-//! Registers whatever bytes libFuzzer thinks of. `broker/contracts/tests/registration` does the
+//! Registers libFuzzer's input as a descriptor set. `broker/contracts/tests/registration` does the
 //! same from seeds, without a nightly compiler.
 
 #![no_main]

@@ -13,7 +13,7 @@ const FIELD_STEPS: u64 = 6;
 #[derive(Clone, Copy)]
 pub(crate) struct Collection {
     pub(crate) is_map: bool,
-    /// The most elements that the rules allow.
+    /// The maximum number of elements that the rules allow.
     pub(crate) max: Option<u64>,
 }
 
@@ -27,15 +27,15 @@ impl Program {
 
 struct Estimate<'e> {
     collection: &'e dyn Fn(Option<u32>) -> Collection,
-    /// The maximum length of each enclosing loop's range. `None`: the range does not come from the
-    /// payload.
+    /// The maximum length of each enclosing loop's range, or `None` for a range that does not come
+    /// from the payload.
     lengths: Vec<Option<u64>>,
     nested: u64,
 }
 
 /// The elements that a loop or a search goes through.
 struct Range {
-    /// How many enclosing loops they depend on.
+    /// The number of enclosing loops that they depend on.
     loops: usize,
     collection: Collection,
 }
@@ -108,7 +108,8 @@ impl Estimate<'_> {
         }
     }
 
-    /// `None`: the elements do not come from the payload.
+    /// Returns the range that `node` evaluates to, or `None` if its elements do not come from the
+    /// payload.
     fn range(&self, node: &Node) -> Option<Range> {
         let unbounded = Collection { is_map: false, max: None };
         match node {

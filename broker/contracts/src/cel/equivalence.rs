@@ -1,8 +1,8 @@
-//! Checks that two programs, compiled for two versions of a contract, give the same results on the
-//! old version's payloads.
+//! Checks that two programs, compiled for two versions of a contract, return the same results on
+//! the old version's payloads.
 //!
-//! It walks both programs in lockstep. They no longer contain spelling or the names of fields and
-//! variables. `values/difference.rs` compares the fields that they read.
+//! It walks both programs in lockstep. Compiled programs no longer contain formatting or the names
+//! of fields and variables. `values/difference.rs` compares the fields that they read.
 
 use super::{
     program::{Constant, Loop, LoopKind, Node, Program},
@@ -15,8 +15,8 @@ use crate::values::difference::{Alike, Use, Versions};
 pub(crate) const OTHER_MEANING: &str = "a name or constant in the expression changes its meaning";
 
 impl Program {
-    /// Checks that `new` gives the same result. The caller compares `this`, for the use that is
-    /// returned.
+    /// Checks that `new` returns the same result. Returns how the program uses `this`, so that the
+    /// caller can compare that value.
     pub(crate) fn means_the_same(
         &self,
         new: &Program,
@@ -40,8 +40,8 @@ impl Program {
 pub(crate) struct Condition<'p>(&'p Node);
 
 impl Condition<'_> {
-    /// Checks that `new` accepts the same values. The caller compares `this`, for the use that is
-    /// returned.
+    /// Checks that `new` accepts the same values. Returns how the condition uses `this`, so that
+    /// the caller can compare that value.
     pub(crate) fn accepts_the_same(
         self,
         new: Condition<'_>,
@@ -57,8 +57,8 @@ struct EquivalenceWalk<'w, 't> {
     this: Use,
     /// How the variables of the loops are used, the outermost first.
     locals: Vec<Use>,
-    /// Two constants differ. The walk continues, because a changed field may give a more precise
-    /// reason.
+    /// Whether two constants differ. The walk continues, because a changed field may provide a more
+    /// precise reason.
     has_other_constant: bool,
 }
 

@@ -7,9 +7,9 @@ use std::fmt;
 pub struct ExpressionError {
     /// What is wrong.
     pub message: String,
-    /// The line of the expression, from 1.
+    /// The line in the expression, starting at 1.
     pub line: u32,
-    /// The character in that line, from 1.
+    /// The column in characters, starting at 1.
     pub column: u32,
     /// What to write instead, such as ``did you mean `total_cents`?``
     pub suggestion: Option<String>,

@@ -1,5 +1,5 @@
-//! Runs a program on a payload. Each node takes a step, and each operation takes more for the bytes
-//! and elements that it touches.
+//! Runs a program on a payload. Each node costs one step, and operations cost further steps for the
+//! bytes and elements that they touch.
 
 use std::{cmp::Ordering, rc::Rc};
 

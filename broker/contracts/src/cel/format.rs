@@ -14,10 +14,10 @@ use crate::values::{
 const BROKEN: EvaluationError =
     EvaluationError::Failed("the format string does not match its arguments");
 
-/// Most digits after the point.
+/// The maximum number of digits after the decimal point.
 const PRECISION_MAX: usize = 100;
 
-/// Steps for writing one number or time.
+/// The cost in steps of formatting one number or time.
 const SCALAR_STEPS: usize = 30;
 
 pub(super) fn format(template: &str, values: &[Value<'_>], steps: &mut Steps) -> Evaluated<String> {
@@ -61,7 +61,7 @@ pub(super) fn format(template: &str, values: &[Value<'_>], steps: &mut Steps) ->
     Ok(out + rest)
 }
 
-/// A value as `%s` writes it.
+/// Formats a value as `%s` does.
 pub(crate) fn text_of(value: &Value<'_>, steps: &mut Steps) -> Evaluated<String> {
     let mut out = String::new();
     write(&mut out, value, LEVELS_MAX, steps).map(|()| out)
@@ -108,7 +108,7 @@ fn write(out: &mut String, value: &Value<'_>, levels: u32, steps: &mut Steps) ->
     Ok(())
 }
 
-/// A value for one of the verbs `d`, `f`, `e`, `x`, `X`, `o` and `b`.
+/// Formats a value for one of the verbs `d`, `f`, `e`, `x`, `X`, `o` and `b`.
 fn number(verb: char, precision: usize, value: &Value<'_>) -> Evaluated<String> {
     let whole = if matches!(value, Value::Double(_)) { None } else { value.whole() };
     let real = if let Value::Double(number) = value {

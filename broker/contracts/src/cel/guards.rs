@@ -15,7 +15,8 @@ use super::{
     strings::quoted,
 };
 
-/// Most warnings for one expression, and most characters of each text that a warning quotes.
+/// The maximum number of warnings per expression, and of characters in each text that a warning
+/// quotes.
 const WARNINGS_MAX: usize = 10;
 const QUOTED_MAX: usize = 200;
 
@@ -44,7 +45,8 @@ struct Missing<'s> {
 enum Outcome<'s> {
     Is(bool),
     Unknown,
-    /// It can fail. This is the smallest condition around the read, once that is known.
+    /// Evaluation can fail. Holds the smallest condition that contains the read, once that is
+    /// known.
     Fails(Option<&'s Syntax<'s>>),
 }
 
@@ -234,8 +236,8 @@ impl<'s> Missing<'s> {
         }
     }
 
-    /// The possible orderings of the list's size and `other`. `None`: `size` is not the list's
-    /// size, or nothing is known.
+    /// Returns the possible orderings of the list's size and `other`, or `None` if `size` is not
+    /// the list's size or nothing is known.
     fn orders(&self, size: &Syntax<'_>, other: &Syntax<'_>) -> Option<Vec<Ordering>> {
         if self.size_max() == Some(0)
             && other.form == Form::List

@@ -17,7 +17,7 @@ pub(super) enum Token<'t> {
     End,
 }
 
-/// The longer ones come first.
+/// Longer symbols come first, so that they match before their prefixes.
 const SYMBOLS: [&str; 24] = [
     "==", "!=", "<=", ">=", "&&", "||", "<", ">", "!", "+", "-", "*", "/", "%", "?", ":", ".", ",",
     "(", ")", "[", "]", "{", "}",
@@ -186,7 +186,7 @@ fn string<'t>(rest: &str, prefix: &str, at: usize) -> Compiled<(Token<'t>, usize
     Ok((Token::Literal(constant), end + quote.len()))
 }
 
-/// Appends what the escape after a backslash stands for. Returns its length.
+/// Decodes the escape sequence after a backslash into `content`, and returns its length.
 fn escape(text: &str, is_bytes: bool, content: &mut Vec<u8>) -> Option<usize> {
     const PLAIN: &[u8] = b"abfnrtv\\'\"`?";
     const MEANT: &[u8] = b"\x07\x08\x0c\n\r\t\x0b\\'\"`?";

@@ -25,8 +25,9 @@ mod strings;
 mod time;
 pub(crate) mod types;
 
-/// Longest expression, in bytes.
+/// The maximum length of an expression, in bytes.
 pub const EXPRESSION_BYTES_MAX: usize = 4_096;
 
-/// How deep an expression nests at most. It bounds the recursion of parser, checker and evaluator.
+/// The maximum nesting depth of an expression. It bounds the recursion of the parser, checker and
+/// evaluator.
 const DEPTH_MAX: u32 = 50;

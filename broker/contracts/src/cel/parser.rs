@@ -13,7 +13,7 @@ pub(super) struct Syntax<'t> {
     /// The offset of its operator or name.
     pub(super) at: usize,
     pub(super) form: Form<'t>,
-    /// The operands. The first one of a method is its target. A map has each key before its value.
+    /// The operands. A method's receiver comes first, and a map's keys and values alternate.
     pub(super) parts: Vec<Syntax<'t>>,
     depth: u32,
 }

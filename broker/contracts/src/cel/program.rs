@@ -13,7 +13,7 @@ use crate::values::{
 #[derive(Debug)]
 pub(crate) struct Program {
     pub(super) root: Node,
-    /// How many nodes are `Memoized`.
+    /// The number of `Memoized` nodes.
     pub(super) memos: usize,
     pub(crate) uses_now: bool,
 }
@@ -44,7 +44,8 @@ pub(super) enum Node {
     Map(Vec<Node>),
     Not(Box<Node>),
     Negate(Box<Node>),
-    /// `||` if `true` decides, `&&` if `false` does.
+    /// `||` if `decides` is true, and `&&` otherwise. An operand equal to `decides` determines the
+    /// result.
     Logic {
         decides: bool,
         operands: Vec<Node>,
@@ -71,7 +72,7 @@ pub(super) enum LoopKind {
     All,
     Exists,
     ExistsOne,
-    /// `map` and `filter`: the list of what this node gives for each element that meets the
+    /// `map` and `filter`, which collect this node's value for each element that meets the
     /// condition.
     Collect(Node),
 }
@@ -129,7 +130,7 @@ impl Constant {
         }
     }
 
-    /// The constant of a scalar.
+    /// Converts a scalar value to a constant.
     pub(super) fn of(value: &Value<'_>) -> Option<Constant> {
         Some(match value {
             Value::Null => Constant::Null,

@@ -93,7 +93,7 @@ pub(super) struct Signature {
     result: &'static str,
 }
 
-/// Most operands of a function.
+/// The maximum number of operands of a function.
 pub(super) const OPERANDS_MAX: usize = 4;
 
 const fn function(

@@ -91,13 +91,13 @@ fn of_text<'a>(
     }
 }
 
-/// The byte at which a character begins. The end of the text is a position too.
+/// Converts a character position to a byte offset. The end of the text is a valid position.
 fn offset(text: &str, position: i64) -> Evaluated<usize> {
     let mut offsets = text.char_indices().map(|(at, _)| at).chain([text.len()]);
     usize::try_from(position).ok().and_then(|position| offsets.nth(position)).ok_or(OUT_OF_RANGE)
 }
 
-/// The last operand of `replace` and `split`. A negative number is no limit.
+/// Reads the optional limit of `replace` and `split`. A negative number means no limit.
 fn limit_of(operand: &[Value<'_>]) -> Evaluated<usize> {
     match operand {
         [] => Ok(usize::MAX),

@@ -16,7 +16,7 @@ use crate::values::{
     value::{SECOND, Value},
 };
 
-/// Steps for finding a time zone by its name.
+/// The cost in steps of looking up a time zone by name.
 const ZONE_STEPS: usize = 100;
 
 const UNITS: [(&str, i128); 8] = [
@@ -43,7 +43,7 @@ pub(super) fn duration<'a>(nanos: i128) -> Evaluated<Value<'a>> {
     }
 }
 
-/// The whole seconds of a timestamp of the years 1 to 9999.
+/// Returns a timestamp's whole seconds. Fails outside the years 1 to 9999.
 fn seconds_of(nanos: i128) -> Evaluated<i64> {
     i64::try_from(nanos.div_euclid(SECOND))
         .ok()
@@ -55,7 +55,7 @@ pub(super) fn parse_timestamp(text: &str) -> Option<i128> {
     Time::timestamp(text).map(|time| i128::from(time.seconds) * SECOND + i128::from(time.nanos))
 }
 
-/// Numbers with units, such as `1h30m` or `-0.5s`.
+/// Parses a duration such as `1h30m` or `-0.5s`.
 pub(super) fn parse_duration(text: &str) -> Option<i128> {
     let (sign, mut rest) = text
         .strip_prefix('-')

@@ -17,7 +17,7 @@ pub enum Layer {
     Source,
 }
 
-/// The lowest layer at which a side breaks; `None`: it does not.
+/// The lowest layer at which each direction breaks, or `None` if it does not break.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Breaks {
     /// New readers with old messages.
@@ -44,7 +44,7 @@ impl Breaks {
         }
     }
 
-    /// Which sides break at `level`: new readers with old messages, old readers with new messages.
+    /// Returns whether each direction breaks at `level`, as `(backward, forward)`.
     #[must_use]
     pub fn sides(&self, level: Level) -> (bool, bool) {
         let highest = match level {
@@ -70,25 +70,26 @@ impl Breaks {
 /// A difference between two versions that can affect clients.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Change {
-    /// Which rule.
+    /// The rule that the change falls under.
     pub rule: Rule,
     /// The full name of the field, enum value or type. It is the name in the old version, unless
     /// the definition was added.
     pub path: String,
-    /// The declaration as it was; empty when there was none.
+    /// The old declaration, or empty if there was none.
     pub before: String,
-    /// The declaration as it is; empty when there is none.
+    /// The new declaration, or empty if there is none.
     pub after: String,
     /// Which readers it breaks.
     pub breaks: Breaks,
     /// The symbol in the old version. For an added definition, the enclosing type.
     pub(super) old_symbol: String,
-    /// The same in the new version.
+    /// The symbol in the new version. For a removed definition, the enclosing type.
     pub(super) new_symbol: String,
 }
 
 impl Change {
-    /// Whether it is about a message as a whole: what was added to it, or may be added now.
+    /// Whether the change concerns a whole message: it gained a required field, or its reservations
+    /// or extension ranges changed.
     pub(super) fn is_about_message(&self) -> bool {
         match self.rule {
             Rule::ReservedNumberReleased
@@ -99,7 +100,7 @@ impl Change {
         }
     }
 
-    /// Whether readers of the old version no longer get the value.
+    /// Whether readers of the old version no longer receive the value.
     pub(super) fn takes_value(&self) -> bool {
         matches!(
             self.rule,

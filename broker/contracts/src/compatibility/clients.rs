@@ -3,7 +3,7 @@
 
 use qwerq_proto::{ONEOF_MEMBER_RULE, wire};
 
-/// Describes the clients of a finding. `None`: it has no known client.
+/// Describes the clients of a finding. Returns `None` if it has no known clients.
 pub(super) fn describe(finding: &wire::SchemaFinding) -> Option<String> {
     let (mut hit, others): (Vec<_>, Vec<_>) =
         finding.clients.iter().partition(|client| client.breaks);
@@ -57,7 +57,7 @@ fn broken(client: &wire::FindingClient, with_reads: bool) -> String {
     format!("`{}`{version} ({details})", client.client)
 }
 
-/// `a`, `a and b`, `a, b and c`.
+/// Joins names as `a`, `a and b`, or `a, b and c`.
 fn listed(names: &[String]) -> String {
     match names {
         [] => String::new(),
@@ -66,7 +66,7 @@ fn listed(names: &[String]) -> String {
     }
 }
 
-/// A time in its largest unit.
+/// Formats a duration in its largest unit.
 fn ago(ms: u64) -> String {
     const UNITS: [(u64, &str); 3] = [(24 * 60 * 60, "days"), (60 * 60, "h"), (60, "min")];
     let seconds = ms / 1_000;

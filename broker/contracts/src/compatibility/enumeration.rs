@@ -8,7 +8,7 @@ use super::rule::Rule;
 use super::walk::{ChangeText, SchemaWalk, Symbols};
 use crate::descriptors::schema::Enum;
 
-/// Number -> names, in the order of the file: the first is the one that JSON writes.
+/// The names of each number, in declaration order. JSON uses the first name.
 type ByNumber<'a> = BTreeMap<i32, Vec<&'a str>>;
 
 fn by_number(enumeration: &Enum) -> ByNumber<'_> {

@@ -16,15 +16,15 @@ use crate::raw_fields::varint;
 pub(super) const REQUIRED_ADDED: Breaks =
     Breaks { backward: Some(Layer::Wire), forward: Some(Layer::Source) };
 
-/// Old readers refuse what new writers may leave out.
+/// Old readers reject new messages that omit the field.
 pub(super) const REQUIRED_REMOVED: Breaks =
     Breaks { backward: Some(Layer::Source), forward: Some(Layer::Wire) };
 
 /// `jstype` in FieldOptions.
 const JSTYPE_OPTION: u32 = 6;
 
-/// Full name of the message plus the field; an extension in brackets. The key and the value of a
-/// map are the map's field.
+/// Returns a field's full name, with an extension's name in brackets. A map entry's key and value
+/// take the name of the map field.
 pub(super) fn path(schema: &LinkedFiles, message: &Message, field: &Field) -> String {
     if message.map_entry {
         return symbol(schema, message);
@@ -174,7 +174,7 @@ fn names(walk: &mut SchemaWalk<'_>, pair: &FieldPair<'_>) -> bool {
 }
 
 fn json_name(field: &Field) -> String {
-    // The JSON name of an extension is its full name in brackets, whatever the descriptor says.
+    // The JSON name of an extension is its full name in brackets, regardless of the descriptor.
     field
         .json_name
         .clone()
@@ -190,7 +190,7 @@ fn requirement(walk: &mut SchemaWalk<'_>, pair: &FieldPair<'_>) {
         (Label::Optional, Label::Required) => pair.add(walk, Rule::RequiredAdded, REQUIRED_ADDED),
         (Label::Optional, Label::Optional) => {
             let in_oneof = |message, field| oneof::of(message, field).is_some();
-            // A field that enters or leaves a oneof is reported as that.
+            // A field that enters or leaves a oneof is reported by the oneof rules instead.
             let moved = in_oneof(pair.old, pair.before) != in_oneof(pair.new.message, pair.after);
             let messages = matches!(pair.before.kind, FieldType::Message(_) | FieldType::Group(_))
                 || matches!(pair.after.kind, FieldType::Message(_) | FieldType::Group(_));

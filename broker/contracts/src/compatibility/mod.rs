@@ -49,7 +49,7 @@ pub struct Version {
     /// The reply type, or the result type.
     reply: Option<u32>,
     has_result: bool,
-    /// They are compiled when a comparison needs them.
+    /// The value rules, compiled when a comparison first needs them.
     rules: OnceLock<RulesOfVersion>,
 }
 
@@ -101,11 +101,11 @@ impl Version {
     }
 }
 
-/// Everything that changed from `old` to `new` and may break somebody, in the order of the old
+/// Returns all changes from `old` to `new` that may break a client, in the order of the old
 /// declarations.
 ///
 /// # Errors
-/// [`SchemaError::TooMuch`], when their types refer to each other in too many ways.
+/// Returns [`SchemaError::TooMuch`] if there are too many pairs of types to compare.
 pub fn compare(old: &Version, new: &Version) -> Result<Vec<Change>, SchemaError> {
     walk::walk(old, new).map(|(changes, _)| changes)
 }

@@ -13,7 +13,7 @@ use super::rule::Rule;
 use super::walk::{ChangeText, SchemaWalk, Symbols};
 use crate::descriptors::schema::{Field, Label, Message};
 
-/// The real oneof of a field.
+/// Returns the name of a field's oneof, unless that oneof is synthetic.
 pub(super) fn of<'a>(message: &'a Message, field: &Field) -> Option<&'a str> {
     let oneof = message.oneofs.get(usize::try_from(field.oneof?).ok()?)?;
     (!oneof.synthetic).then_some(oneof.name.as_str())

@@ -13,14 +13,15 @@ use super::rule::Rule;
 use crate::canonical::default_json_name;
 use crate::descriptors::schema::{Field, FieldType, LinkedFiles, Message};
 
-/// What is read of one version of a contract.
+/// The part of one contract version that a client reads.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Reader {
-    /// The version that the client was made for.
+    /// The version that the client was built for.
     pub version: u32,
-    /// It reads the replies, not the messages.
+    /// Whether the client reads replies instead of messages.
     pub replies: bool,
-    /// Paths such as `total_cents`, `lines.article` and `[shop.weight]`; `None`: everything.
+    /// Paths such as `total_cents`, `lines.article` and `[shop.weight]`, or `None` if the client
+    /// reads everything.
     pub fields: Option<Vec<String>>,
 }
 
@@ -53,7 +54,7 @@ impl Part {
     }
 }
 
-/// The names in a path. The dots of an extension's name are in its brackets.
+/// Splits a path into names. Dots inside the brackets of an extension name do not split it.
 fn steps(path: &str) -> Vec<&str> {
     let mut steps = Vec::new();
     let mut start = 0;
@@ -73,13 +74,13 @@ fn steps(path: &str) -> Vec<&str> {
     steps
 }
 
-/// The declarations that are read, each with whether all below it is.
+/// The declarations that a client reads.
 #[derive(Debug, Default)]
 pub(super) struct Read {
-    /// By full name, as changes name them.
+    /// Maps each full name, as used by `Change`, to whether everything below it is read too.
     declared: HashMap<String, bool>,
     enums: HashSet<String>,
-    /// Messages of which all is read.
+    /// The messages that are read completely.
     whole: HashSet<u32>,
 }
 

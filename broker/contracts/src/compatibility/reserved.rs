@@ -65,7 +65,7 @@ impl Numbers {
     }
 }
 
-/// As a .proto writes them: `2, 9 to 11`.
+/// Formats the ranges in .proto syntax, such as `2, 9 to 11`.
 impl fmt::Display for Numbers {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (at, (start, end)) in self.0.iter().enumerate() {

@@ -23,7 +23,7 @@ macro_rules! rules {
                 match self { $(Rule::$name => $id,)* }
             }
 
-            /// One sentence: what has changed.
+            /// Describes the change in one sentence.
             #[must_use]
             pub fn what(self) -> &'static str {
                 match self { $(Rule::$name => $what,)* }
@@ -154,7 +154,7 @@ rules! {
 }
 
 impl Rule {
-    /// Whether no level refuses it.
+    /// Whether the rule is only a warning, which no compatibility level refuses.
     #[must_use]
     pub fn is_warning(self) -> bool {
         matches!(

@@ -1,7 +1,7 @@
 //! Classifies changes of a field's type by wire and JSON compatibility.
 //!
-//! Source: the table of docs/reference/compatibility.md. Message and enum types by name are not
-//! decided here.
+//! It implements the table in docs/reference/compatibility.md. A change from one message or enum
+//! type to another is handled in `walk`.
 
 use super::change::{Breaks, Layer};
 use super::rule::Rule;
@@ -23,7 +23,7 @@ enum WireGroup {
     Group,
 }
 
-/// Types of one form write the same JSON.
+/// Types with the same form have the same JSON encoding.
 #[derive(PartialEq, Eq)]
 enum JsonForm {
     Number32,
@@ -80,8 +80,8 @@ fn same_kind(old: FieldType, new: FieldType) -> bool {
     std::mem::discriminant(&old) == std::mem::discriminant(&new)
 }
 
-/// The rule that a change of type falls under and whom it breaks; `None` when the type is of the
-/// same kind.
+/// Returns the rule for a type change and the readers that it breaks, or `None` if both types are
+/// of the same kind.
 pub(super) fn type_change(old: FieldType, new: FieldType) -> Option<(Rule, Breaks)> {
     if same_kind(old, new) {
         return None;

@@ -1,7 +1,7 @@
 //! The source locations of definitions, from the `source_code_info` of a descriptor set.
 //!
-//! It is read only when there is something to report. A set that was made without locations gives
-//! file names alone.
+//! They are read only when there is something to report. For a set without source info, only file
+//! names are available.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -15,7 +15,7 @@ use prost_types::{
 /// A position in a .proto file. Lines and columns start at 1.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SourceLocation {
-    /// The name that imports use.
+    /// The file's import path.
     pub file: String,
     /// Line and column.
     pub line_column: Option<(u32, u32)>,
@@ -76,7 +76,7 @@ impl SourceLocations {
     }
 }
 
-/// Path -> line and column.
+/// Maps each descriptor path to its line and column.
 fn locations(file: &FileDescriptorProto) -> HashMap<&[i32], (u32, u32)> {
     let mut found = HashMap::new();
     for location in file.source_code_info.iter().flat_map(|info| &info.location) {

@@ -1,10 +1,10 @@
 //! Finds the value rules of a new version that can refuse a payload which the old version's rules
 //! accept.
 //!
-//! Bounds, lengths, constants and lists are compared by the values that they let pass. A pattern
-//! counts as stricter whenever its text is new. `stated_rules.rs` reads these rules.
-//! `value_rules/stricter.rs` compares the rest as it is compiled: expressions, oneofs, and what
-//! each rule reads. The broker decides whether a finding refuses the version.
+//! Bounds, lengths, constants and lists are compared by the values that they accept. A changed
+//! pattern always counts as stricter. `stated_rules.rs` reads these rules.
+//! `value_rules/stricter.rs` compares the rest in compiled form: expressions, oneofs, and the
+//! fields that each rule reads. The broker decides whether a finding refuses the version.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +25,7 @@ const FALSE: Value = Value::Number(0);
 const IF_ZERO_VALUE: Value = Value::Number(1);
 const ALWAYS: Value = Value::Number(3);
 
-/// Formats, each with others that it includes.
+/// String formats, each with the narrower formats that it includes.
 const WIDER: [(&str, &[&str]); 5] = [
     ("ip", &["ipv4", "ipv6"]),
     ("address", &["hostname", "ip", "ipv4", "ipv6"]),
@@ -116,8 +116,8 @@ fn is_expression(rule: &Stated) -> bool {
     matches!(&*rule.name, "cel" | "cel_expression") || rule.name.starts_with('(')
 }
 
-/// The old and the new text of a finding in the compiled rules. `can_read` chooses the rules whose
-/// reading may have changed.
+/// Returns the old and new text for a finding in the compiled rules. `can_read` selects the rules
+/// to show if a field that they read has changed.
 fn worded(
     found: Stricter,
     old: &[Stated],
@@ -149,7 +149,7 @@ fn with_reason(rules: String, why: Option<String>) -> String {
     }
 }
 
-/// Leaves out examples, rules that are switched off, and all that `ignore` always skips.
+/// Removes examples, disabled rules, and rules that `ignore` always skips.
 fn in_force(mut rules: Vec<Stated>) -> Vec<Stated> {
     let ignored: Vec<String> = rules
         .iter()
@@ -169,8 +169,7 @@ fn is(rule: &Stated, name: &str, value: &Value) -> bool {
     rule.name == name && rule.values.contains_key(value)
 }
 
-/// Whether the rules of a scope skip what a payload leaves out. `own` says that of the field
-/// itself.
+/// Whether the rules of a scope skip unset values. `own` is the answer for the field itself.
 fn skips_unset(own: bool, rules: &[Stated], scope: &str) -> bool {
     if scope.is_empty() {
         own
@@ -179,8 +178,8 @@ fn skips_unset(own: bool, rules: &[Stated], scope: &str) -> bool {
     }
 }
 
-/// Compares the rules of a field that both versions have. `old_skips` and `new_skips`: the rules
-/// skip it when it is not set.
+/// Compares the rules of a field that both versions have. `old_skips` and `new_skips` are true if
+/// that version's rules skip the field when it is unset.
 fn of_changed_field(
     old: &[Stated],
     old_skips: bool,
@@ -202,8 +201,8 @@ fn of_changed_field(
     found
 }
 
-/// Publishers of the old version never set the field. With `is_skipped`, only `required` applies to
-/// it then.
+/// Finds the rules of a new field that refuse old publishers, which never set it. If `is_skipped`
+/// is true, only `required` applies to an unset field.
 fn of_added_field(is_skipped: bool, rules: &[Stated]) -> Vec<(String, String)> {
     let refuses = |rule: &&Stated| {
         rule.scope.is_empty()
@@ -255,8 +254,8 @@ fn stricter(old: &[Stated], new: &[Stated]) -> Vec<(String, String)> {
     stricter.map(|(_, [before, after])| (text(&before), text(&after))).collect()
 }
 
-/// Rules with the same subject are compared together. The type is no part of it, so `int32.gt` is
-/// compared with `int64.gt`.
+/// Returns the key by which rules are grouped for comparison. It excludes the type, so `int32.gt`
+/// is compared with `int64.gt`.
 fn subject(rule: &Stated) -> (&str, &str) {
     (&rule.scope, measure(&rule.name).unwrap_or(&rule.name))
 }
@@ -273,8 +272,8 @@ fn measure(name: &str) -> Option<&'static str> {
     })
 }
 
-/// Whether some value passes the old rules and not the new ones. Verdicts change only at the rules'
-/// own values, so it is enough to try these and their neighbours.
+/// Whether some value passes the old rules but not the new ones. The result can change only at the
+/// rules' own values, so it is enough to try these and their neighbours.
 fn narrows(old: &[&Stated], new: &[&Stated]) -> bool {
     let is_unsigned = new.iter().any(|rule| rule.is_unsigned || rule.name == "within");
     let values = || old.iter().chain(new).flat_map(|rule| rule.values.keys());
@@ -309,7 +308,7 @@ fn accepts(rules: &[&Stated], value: &Value) -> bool {
     }
 
     match (lower, upper) {
-        // An upper bound below the lower one asks for a value outside of the range.
+        // An upper bound below the lower one requires a value outside the range.
         (Some((low, is_above)), Some((high, is_below)))
             if high < low && measure(&rules[0].name) == Some("value") =>
         {

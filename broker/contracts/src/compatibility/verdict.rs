@@ -31,7 +31,7 @@ pub struct Candidate {
 }
 
 impl Candidate {
-    /// A compiled contract that still has its files, as the version with this number.
+    /// Creates a candidate from a compiled contract, which must still have its files.
     #[must_use]
     pub fn of(version: u32, contract: &Contract) -> Candidate {
         Candidate {
@@ -60,7 +60,7 @@ struct Finding {
     new_place: Option<SourceLocation>,
 }
 
-/// What a candidate would break, by the version that it was compared with.
+/// The changes in a candidate, for each version that it was compared with.
 #[derive(Debug, Clone, Default)]
 pub struct Verdict {
     compared: Vec<(u32, Vec<Finding>)>,
@@ -77,7 +77,7 @@ impl Verdict {
     /// other versions are skipped.
     ///
     /// # Errors
-    /// When one of them does not link, or as [`compare`](super::compare).
+    /// Fails if a version does not link, or as [`compare`](super::compare) does.
     pub fn check(
         candidate: &Candidate,
         bases: &[Candidate],
@@ -125,7 +125,7 @@ impl Verdict {
         Ok(Verdict { compared, noticed, added_fields, new_members })
     }
 
-    /// Whether it was compared with all of these versions, and for all of these readers.
+    /// Whether the verdict covers all of these versions and readers.
     #[must_use]
     pub fn covers(&self, versions: &[u32], readers: &[Reader]) -> bool {
         let compared = versions
@@ -210,7 +210,8 @@ fn field_paths(Version { schema, .. }: &Version) -> HashSet<String> {
 }
 
 impl Finding {
-    /// The finding as a protocol message. `None`: under `rule` it is neither a break nor a warning.
+    /// Converts the finding to a protocol message. Returns `None` if it is neither a break nor a
+    /// warning under `rule`.
     fn reported(&self, rule: Compatibility, version: u32) -> Option<wire::SchemaFinding> {
         let told = self.told(rule, version);
         (is_break(&told) || self.change.rule.is_warning()).then_some(told)
@@ -242,7 +243,7 @@ impl Finding {
     }
 }
 
-/// Whether somebody breaks; a finding that breaks nobody is a warning.
+/// Whether a finding breaks any reader. Otherwise it is a warning.
 #[must_use]
 pub fn is_break(finding: &wire::SchemaFinding) -> bool {
     finding.breaks_new_readers || finding.breaks_old_readers
@@ -276,8 +277,8 @@ pub fn is_stricter_rule(finding: &wire::SchemaFinding) -> bool {
     finding.rule == Rule::ValueRuleStricter.id()
 }
 
-/// A finding as people read it, on several lines. Names of clients and files cannot add lines to
-/// it.
+/// Formats a finding for people, on several lines. Control characters in client and file names are
+/// escaped, so they cannot add lines.
 #[must_use]
 pub fn describe(finding: &wire::SchemaFinding) -> String {
     let or = |text: &str, otherwise: &str| {
@@ -295,7 +296,7 @@ pub fn describe(finding: &wire::SchemaFinding) -> String {
         (false, false) => "nobody for sure",
     };
 
-    // A version that no broker has numbered is 0.
+    // Version 0 has not been registered with a broker.
     let version = if finding.version == 0 {
         "before".to_owned()
     } else {

@@ -34,7 +34,7 @@ pub(super) struct Symbols<'a> {
     pub(super) new: &'a str,
 }
 
-/// What a comparison finds, in order.
+/// An intermediate result of a comparison.
 enum Finding {
     Change(Change),
     /// The type's name changed. The changes inside the pair decide whether it counts as renamed or
@@ -55,7 +55,7 @@ struct Node {
 pub(super) struct SchemaWalk<'a> {
     pub(super) old: &'a LinkedFiles,
     pub(super) new: &'a LinkedFiles,
-    /// `None`: the new version does not import protovalidate.
+    /// `None` if the new version does not import protovalidate.
     pub(super) rules: Option<RuleComparison<'a>>,
     pub(super) new_members: Vec<NewMembers>,
     pairs: Vec<Pair>,
@@ -65,8 +65,9 @@ pub(super) struct SchemaWalk<'a> {
     current: usize,
 }
 
-/// The most fields and values that a comparison visits. Each pair of types counts as ten more, for
-/// its memory. Two cycles of types can produce as many pairs as the product of their lengths.
+/// The maximum number of fields and values that a comparison visits. Each pair of types counts as
+/// ten more, for its memory. Two cycles of types can produce as many pairs as the product of their
+/// lengths.
 const COMPARED_MAX: usize = 5_000_000;
 
 pub(super) fn walk(
@@ -150,7 +151,7 @@ impl<'a> SchemaWalk<'a> {
         self.new.enumeration(index)
     }
 
-    /// What a pair counts towards `COMPARED_MAX`.
+    /// Returns a pair's cost towards `COMPARED_MAX`.
     fn size(&self, pair: Pair) -> usize {
         match pair {
             Pair::Messages(old, new) => {

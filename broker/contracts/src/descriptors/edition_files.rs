@@ -35,22 +35,22 @@ pub(super) const DEPTH_MAX: u32 = 210;
 /// The files of one contract, imports included.
 #[derive(Debug)]
 pub struct EditionFiles {
-    /// In the order in which they came. The newer `descriptor.proto` replaces theirs, or is the
-    /// last.
+    /// The files in their original order. The newer `descriptor.proto` replaces theirs, or is
+    /// appended.
     pub(crate) raw_files: Vec<Bytes>,
     pub(crate) schema: LinkedFiles,
-    /// By the index of a message and the number of its field or extension.
+    /// Keyed by message index and field or extension number.
     declared: HashMap<(u32, u32), Declared>,
-    /// By the index of an enum and the number of its value.
+    /// Keyed by enum index and value number.
     values: HashMap<(u32, i32), Support>,
 }
 
-/// What the declaration of a field says about its use in options.
+/// The properties of a field's declaration that govern its use in options.
 #[derive(Debug)]
 pub(super) struct Declared {
     pub(super) name: String,
     pub(super) kind: FieldType,
-    /// A bit for each `OptionTargetType` that it can be set on; 0: all.
+    /// One bit for each `OptionTargetType` that it can be set on. 0 allows all targets.
     pub(super) targets: u64,
     pub(super) support: Support,
     is_for_the_source: bool,
@@ -66,7 +66,7 @@ pub(super) struct Support {
 }
 
 impl Support {
-    /// Reads `feature_support`, which has that number in these options.
+    /// Reads `feature_support`, which is field `number` of these options.
     fn read(options: &[u8], number: u32) -> Support {
         let support = RawFields::new(options).find_map(|field| match field.value {
             RawValue::Bytes(support) if field.number == number => Some(support),
@@ -106,7 +106,7 @@ impl EditionFiles {
     /// Links raw files.
     ///
     /// # Errors
-    /// When they do not link.
+    /// Fails if the files do not link.
     pub fn link(raw_files: &[Bytes]) -> Result<EditionFiles, SchemaError> {
         let is_descriptor = |raw: &Bytes| {
             RawFields::new(raw).any(|field| {
@@ -141,11 +141,11 @@ impl EditionFiles {
         Ok(EditionFiles { raw_files, schema, declared, values })
     }
 
-    /// The rules of editions that the files break. The files must still have their
+    /// Returns the violations of the rules of editions. The files must still have their
     /// `RETENTION_SOURCE` options.
     ///
     /// # Errors
-    /// Bytes that do not decode as files.
+    /// Fails if a file does not decode.
     pub fn breaches(&self) -> Result<Vec<Breach>, SchemaError> {
         editions::check(self).map(|report| report.breaches)
     }

@@ -10,7 +10,7 @@ pub enum SchemaError {
     /// The bytes do not decode as a `google.protobuf.FileDescriptorSet`.
     #[error("the bytes are not a google.protobuf.FileDescriptorSet: {reason}")]
     NotADescriptorSet {
-        /// What the decoder says.
+        /// The decoder's error message.
         reason: String,
     },
     /// The set holds no file.
@@ -114,7 +114,7 @@ pub enum SchemaError {
     /// The descriptor library that serves JSON refuses the set.
     #[error("the descriptor set is inconsistent: {reason}")]
     Rejected {
-        /// What the library says.
+        /// The library's error message.
         reason: String,
     },
 }

@@ -23,14 +23,14 @@ pub(crate) fn find_message(schema: &LinkedFiles, name: &str) -> Result<u32, Sche
     Err(SchemaError::NotAMessage { name, kind, suggestions })
 }
 
-/// How many names a did-you-mean offers.
+/// The maximum number of suggested names.
 const SUGGESTIONS_MAX: usize = 3;
 
-/// How many names are compared for it: each costs the product of two lengths.
+/// The maximum number of names to compare. Each comparison costs the product of the two lengths.
 const COMPARED_MAX: usize = 20_000;
 
-/// The messages that the name may have meant: the same short name in any package, then close
-/// spellings, then, when nothing is close, the first messages that are not protobuf's own.
+/// Suggests messages for an unknown name. It prefers the same short name in another package, then
+/// similar spellings, and falls back to the first messages outside `google.protobuf`.
 fn suggestions(schema: &LinkedFiles, name: &str) -> Vec<String> {
     let short = |name: &str| name.rsplit('.').next().unwrap_or_default().to_lowercase();
     let wanted = short(name);
@@ -69,7 +69,7 @@ fn suggestions(schema: &LinkedFiles, name: &str) -> Vec<String> {
         .collect()
 }
 
-/// Edit distance; names too long to be typed are far from everything.
+/// Returns the edit distance of the first 128 characters of two names.
 pub(crate) fn distance(a: &str, b: &str) -> usize {
     const CHARS_MAX: usize = 128;
     let [a, b] = [a, b].map(|name| name.chars().take(CHARS_MAX).collect::<String>());

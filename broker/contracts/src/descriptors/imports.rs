@@ -48,11 +48,11 @@ impl File {
     }
 }
 
-/// For each raw file, the files that it needs but does not import directly. `None`: no file has a
-/// public import.
+/// Returns, for each raw file, the files that it needs but does not import directly, or `None` if
+/// no file has a public import.
 ///
 /// # Errors
-/// On a cycle of public imports, and for bytes that do not decode as a file.
+/// Fails on a cycle of public imports, or if a file does not decode.
 pub fn needed_imports(raw_files: &[Bytes]) -> Result<Option<Vec<Vec<String>>>, SchemaError> {
     if !raw_files
         .iter()
@@ -122,7 +122,7 @@ fn public_imports(file: &File, indices: &HashMap<&str, usize>) -> Vec<usize> {
     names.filter_map(|name| indices.get(name.as_str()).copied()).collect()
 }
 
-/// A set of files: one bit each.
+/// A bit set of file indices.
 struct Set(Vec<u64>);
 
 impl Set {
@@ -143,8 +143,8 @@ impl Set {
     }
 }
 
-/// For each file, the files that it re-exports transitively through `import public`. `None`: it has
-/// no public import.
+/// Returns, for each file, the files that it re-exports transitively through `import public`, or
+/// `None` if it has no public import.
 fn reexports(files: &[File], public: &[Vec<usize>]) -> Result<Vec<Option<Set>>, SchemaError> {
     let mut reexports: Vec<Option<Set>> = files.iter().map(|_| None).collect();
     let mut state = vec![State::New; files.len()];
@@ -237,7 +237,7 @@ pub fn for_each_meaning(scope: &str, name: &str, mut each: impl FnMut(&str)) {
     each(name);
 }
 
-/// A walk over all names that a file refers to, with the scope that each stands in.
+/// A walk over all names that a file refers to, each with its enclosing scope.
 struct References<'a, F> {
     file: &'a File,
     each: &'a mut F,
@@ -285,7 +285,7 @@ impl<F: FnMut(&str, &str)> References<'_, F> {
         self.options(scope, &field.options);
     }
 
-    /// Options that are not interpreted yet name their extensions.
+    /// Visits the extension names in uninterpreted options.
     fn options(&mut self, scope: &str, parts: &[Bytes]) {
         for option in parts.iter().flat_map(|part| uninterpreted(part)) {
             for part in RawFields::new(option) {

@@ -1,8 +1,8 @@
 //! Size limits for a new contract. They bound the CPU time and the memory of a registration.
 //!
-//! The limits lie far above the largest public schemas. Contracts that are stored already are not
-//! measured. What is counted here are the things whose cost grows faster than the contract does, in
-//! our code or in `prost-reflect`; all else is linear, and bounded by the size of a frame.
+//! The limits are far above the largest public schemas, and do not apply to stored contracts. They
+//! cover everything whose cost grows faster than linearly, in our code or in `prost-reflect`.
+//! Linear costs are already bounded by the frame size.
 
 use std::collections::HashMap;
 
@@ -17,45 +17,45 @@ use super::{
 use crate::descriptor_proto::{EnumDescriptor, FieldDescriptor, FileDescriptor, MessageDescriptor};
 use crate::raw_fields::{RawField, RawFields, RawValue};
 
-/// Most files of a contract.
+/// The maximum number of files in a contract.
 pub const FILES_MAX: usize = 16_384;
 
-/// Most messages, fields, enums, values, imports, reservations and uninterpreted options of a
-/// contract, all together.
+/// The maximum total number of messages, fields, enums, values, imports, reservations and
+/// uninterpreted options in a contract.
 const DEFINITIONS_MAX: u64 = 1_000_000;
 
-/// Longest full name of a definition, and longest name of a file, in bytes.
+/// The maximum length of a full name or a file name, in bytes.
 const NAME_BYTES_MAX: usize = 4_096;
 
-/// Most bytes of all full names together, each with the name of its file: libraries keep them
-/// several times.
+/// The maximum total bytes of all full names, each counted with its file's name. Libraries keep
+/// several copies of them.
 const NAMES_BYTES_MAX: u64 = 128 << 20;
 
-/// How deep the value of an option may nest; protobuf's own libraries read no deeper.
+/// The maximum nesting depth of an option's value, as in protobuf's own libraries.
 const OPTION_DEPTH_MAX: usize = 100;
 
-/// How deep messages nest at most when they are decoded.
+/// The maximum nesting depth of descriptor messages during decoding.
 const NESTING_MAX: u32 = 100;
 
-/// Most comparisons of a number with a range, a default with a value, or a location with an option.
-/// `prost-reflect` searches linearly.
+/// The maximum number of comparisons of a number with a range, a default with a value, or a
+/// location with an option. `prost-reflect` searches linearly.
 const COMPARISONS_MAX: u64 = 100_000_000;
 
-/// Most custom options times the definitions that there are for their kind: `prost-reflect` looks
-/// through all of them for each option.
+/// The maximum product of custom option uses and option definitions of the same kind.
+/// `prost-reflect` searches all definitions for each use.
 const OPTION_LOOKUPS_MAX: u64 = 100_000_000;
 
-/// Custom options have numbers from here on.
+/// The lowest field number of a custom option.
 const CUSTOM_OPTIONS: u32 = 1_000;
 
-/// Most bytes of file options in the canonical form, which repeats them for each message and enum
-/// of the file.
+/// The maximum bytes of file options in the canonical form, which repeats them for each message and
+/// enum of the file.
 const REPEATED_OPTIONS_BYTES_MAX: u64 = 256 << 20;
 
-/// Measures the raw files of a new contract.
+/// Checks the raw files of a new contract against the limits.
 ///
 /// # Errors
-/// [`SchemaError::TooMuch`], and bytes that do not decode as files.
+/// Returns [`SchemaError::TooMuch`] if one is exceeded, and fails if a file does not decode.
 pub fn check_size(raw_files: &[Bytes]) -> Result<(), SchemaError> {
     if let Some(raw) = raw_files.get(FILES_MAX) {
         let file = name_of(raw);
@@ -63,7 +63,7 @@ pub fn check_size(raw_files: &[Bytes]) -> Result<(), SchemaError> {
         return Err(SchemaError::TooMuch { file, what, max: format!("{FILES_MAX} files") });
     }
 
-    // An empty definition has two bytes, and takes some hundred when it is decoded.
+    // Count before decoding: an empty definition takes two bytes encoded, but hundreds decoded.
     let mut counted = Size::default();
     for raw in raw_files {
         counted.definitions += definitions(raw, Part::File, NESTING_MAX);
@@ -93,7 +93,7 @@ pub fn check_size(raw_files: &[Bytes]) -> Result<(), SchemaError> {
     Ok(())
 }
 
-/// The name of a file that is not decoded, for an error.
+/// Reads the name of an undecoded file, for an error.
 fn name_of(raw: &[u8]) -> String {
     match RawFields::new(raw).filter(|field| field.number == 1).last().map(|field| field.value) {
         Some(RawValue::Bytes(name)) => shortened(&String::from_utf8_lossy(name)),
@@ -108,8 +108,7 @@ enum Part {
     Message,
     Enum,
     Service,
-    /// A field, a value, a method, a oneof or a range of extensions, with the number of its
-    /// options.
+    /// A field, enum value, method, oneof or extension range, with the field number of its options.
     Member(u32),
     Options,
     /// An option that is not interpreted.
@@ -164,11 +163,11 @@ struct Size<'a> {
     file_name: u64,
     /// Types of the current file.
     types: u64,
-    /// The most ranges that a message of that short name has; how a name resolves is not known yet.
+    /// The highest range count among the messages with each short name. Names are not resolved yet.
     ranges: HashMap<&'a str, u64>,
-    /// The most values that an enum of that short name has.
+    /// The highest value count among the enums with each short name.
     values: HashMap<&'a str, u64>,
-    /// How many fields are added to messages of that short name from outside.
+    /// The number of extensions of the messages with each short name.
     extensions: HashMap<&'a str, u64>,
 }
 
@@ -268,7 +267,8 @@ impl<'a> Size<'a> {
         self.comparisons += (enumeration.value.len() * enumeration.reserved_range.len()) as u64;
         let mut highest = i32::MIN;
         for (before, value) in (0u64..).zip(&enumeration.value) {
-            // Values are inserted by number, which moves those above.
+            // `prost-reflect` inserts values in order of their numbers, which shifts the higher
+            // ones.
             if value.number < highest {
                 self.comparisons += before;
             }
@@ -279,7 +279,7 @@ impl<'a> Size<'a> {
         self.check()
     }
 
-    /// Counts a definition, and gives the length of its full name.
+    /// Counts a definition, and returns the length of its full name.
     fn name(&mut self, scope: usize, name: &str) -> Result<usize, TooMuch> {
         let bytes = scope + 1 + name.len();
         if bytes > NAME_BYTES_MAX {
@@ -352,7 +352,7 @@ impl<'a> Size<'a> {
 /// Number of `aggregate_value` in an uninterpreted option: the text of a message.
 const AGGREGATE_VALUE: u32 = 8;
 
-/// How deep the messages in the text of an option nest.
+/// Checks the nesting depth of an option value in text format.
 pub(super) fn check_depth(text: &[u8]) -> Result<(), (String, String)> {
     let mut depth = 0usize;
     let mut quote = None;
@@ -394,7 +394,7 @@ fn locations(raw: &[u8]) -> u64 {
     infos.sum()
 }
 
-/// A name as errors show it.
+/// Truncates a name for an error.
 fn shortened(name: &str) -> String {
     const CHARS_MAX: usize = 200;
     if name.chars().count() <= CHARS_MAX {

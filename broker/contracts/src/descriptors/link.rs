@@ -695,7 +695,7 @@ pub(crate) fn join(scope: &str, name: &str) -> String {
     if scope.is_empty() { name.to_owned() } else { format!("{scope}.{name}") }
 }
 
-/// Counts come from bytes in memory, far below 2^32 of them.
+/// Converts an index. Indices count definitions in memory, so they are far below 2^32.
 fn to_u32(index: usize) -> u32 {
     u32::try_from(index).expect("a descriptor set holds fewer than 2^32 definitions")
 }

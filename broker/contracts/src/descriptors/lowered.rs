@@ -23,10 +23,10 @@ use crate::descriptor_proto::{FieldDescriptor, FileDescriptor, MessageDescriptor
 use crate::editions::{Presence, Syntax};
 use crate::raw_fields::{RawFields, RawValue, joined, put};
 
-/// A FileDescriptorSet without editions. A set that has none comes back as it is.
+/// Lowers the editions in a FileDescriptorSet. Files that need no lowering are returned unchanged.
 ///
 /// # Errors
-/// When the set does not link.
+/// Fails if the set does not link.
 pub fn lowered(set: &[u8]) -> Result<Vec<u8>, SchemaError> {
     let raw_files = split(Bytes::copy_from_slice(set))?;
     let schema = link::link(&raw_files)?;
@@ -54,7 +54,7 @@ pub fn lowered(set: &[u8]) -> Result<Vec<u8>, SchemaError> {
 
 struct Lower<'a> {
     schema: &'a LinkedFiles,
-    /// Of all files, by full name.
+    /// The extensions of all files, by full name.
     extensions: &'a HashMap<&'a str, &'a Field>,
     package: &'a str,
     /// The target syntax. Only proto3 has fields without presence, and only proto2 has enums that
@@ -166,7 +166,7 @@ impl<'a> Lower<'a> {
         }
     }
 
-    /// Whether the field's presence takes a proto3 `optional`.
+    /// Whether the field needs a proto3 `optional` to keep its presence.
     fn needs_oneof(&self, field: &Field, in_map_entry: bool) -> bool {
         self.proto3
             && !in_map_entry
@@ -177,8 +177,8 @@ impl<'a> Lower<'a> {
     }
 }
 
-/// The field with label, type, packing and presence as its features say; `oneof` is the index of
-/// its synthetic oneof.
+/// Rewrites a field with the label, type, packing and presence that its features specify. `oneof`
+/// is the index of its synthetic oneof.
 fn field_lowered(
     raw: &[u8],
     declared: &FieldDescriptor,
@@ -216,8 +216,8 @@ fn field_lowered(
     out
 }
 
-/// The name that protoc gives the oneof of a proto3 `optional`; `taken` are those that the message
-/// has.
+/// Returns the name that protoc chooses for the oneof of a proto3 `optional`. `taken` holds the
+/// message's existing oneof names.
 fn synthetic_name(field: &str, taken: &mut HashSet<String>) -> String {
     let mut name = format!("_{field}");
     while !taken.insert(name.clone()) {

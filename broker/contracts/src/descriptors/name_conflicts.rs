@@ -22,7 +22,7 @@ const FIELD: u32 = 2;
 const NESTED: u32 = 3;
 const JSON_NAME: u32 = 10;
 
-/// Whether the file has such names.
+/// Whether any message in the file has conflicting field names.
 pub(crate) fn has_name_conflict(file: &FileDescriptor) -> bool {
     let mut stack: Vec<&MessageDescriptor> = file.message_type.iter().collect();
     while let Some(message) = stack.pop() {
@@ -41,7 +41,8 @@ pub(crate) fn has_name_conflict(file: &FileDescriptor) -> bool {
     false
 }
 
-/// Rewrites a raw file so that `prost-reflect` accepts its names. `None`: it needs no rewriting.
+/// Rewrites a raw file so that `prost-reflect` accepts its names. Returns `None` if it needs no
+/// rewriting.
 #[must_use]
 pub fn told_apart(raw_file: &Bytes) -> Option<Bytes> {
     // Bytes that do not decode are reported by the linker.
@@ -92,8 +93,8 @@ fn names_apart(message: &MessageDescriptor) -> Vec<String> {
     }
 }
 
-/// The fields of a raw file, encoded one by one; `names` gives the names in JSON of a message's
-/// fields.
+/// Re-encodes each top-level field of a raw file. `names` returns the JSON names to use for a
+/// message's fields.
 fn rewritten(
     raw: &[u8],
     file: &FileDescriptor,

@@ -12,7 +12,7 @@ use super::{
 };
 use crate::raw_fields::{RawFields, RawValue, put};
 
-/// Why `prost-reflect` has no descriptors of a set, or not the one that was asked for.
+/// An error from building a `prost-reflect` pool, or from looking up a message in it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PoolError {
     /// The set does not link.
@@ -26,11 +26,11 @@ pub enum PoolError {
     NoMessage(String),
 }
 
-/// The descriptors of a `google.protobuf.FileDescriptorSet` that holds all imports. They are large
-/// and slow to make.
+/// Builds a pool from a `google.protobuf.FileDescriptorSet` that holds all imports. The pool is
+/// large and slow to build.
 ///
 /// # Errors
-/// A set that does not link, or that the library refuses.
+/// Fails if the set does not link, or if the library refuses it.
 pub fn descriptor_pool(descriptor_set: &[u8]) -> Result<DescriptorPool, PoolError> {
     pool(&split(lowered(descriptor_set)?.into())?, true)
 }
@@ -82,10 +82,10 @@ fn prepared(raw_files: &[Bytes], with_places: bool) -> Result<Vec<u8>, SchemaErr
     Ok(descriptor_set(&files))
 }
 
-/// A message of a descriptor set, by its full name; its `parent_pool` has all others.
+/// Looks up a message in a descriptor set by its full name. Its `parent_pool` has all other types.
 ///
 /// # Errors
-/// As [`descriptor_pool`], and when the set does not have it.
+/// As [`descriptor_pool`], and if the set does not define the message.
 pub fn message_descriptor(
     descriptor_set: &[u8],
     full_name: &str,

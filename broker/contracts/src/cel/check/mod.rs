@@ -28,7 +28,7 @@ use crate::values::{Evaluated, steps::Steps};
 /// The steps charged for each byte of an expression. They also cover the memory of its program.
 const BYTE_STEPS: usize = 100;
 
-/// What an expression is for, which decides its variables and its result.
+/// The purpose of an expression, which determines its variables and its result type.
 #[derive(Debug, Clone)]
 pub(crate) enum Purpose {
     /// The fields of the message with this index are variables. The result is a bool.
@@ -47,7 +47,7 @@ pub(crate) struct Predefined {
     pub(crate) field: u32,
 }
 
-/// An expression that compiles.
+/// A successfully compiled expression.
 pub(crate) struct Checked {
     pub(crate) program: Program,
     /// The paths of the fields that it reads.
@@ -203,7 +203,7 @@ impl Checker<'_> {
         Err(diagnostic(syntax.at, message).maybe_suggest(self.as_condition(&typed)))
     }
 
-    /// `like` is the value that the elements are compared with.
+    /// Checks a list literal. `like` is the value that its elements are compared with.
     fn list(&mut self, at: usize, parts: &[Syntax<'_>], like: Option<&Typed>) -> Compiled<Typed> {
         let mut nodes = Vec::new();
         let mut element = None::<Type>;
@@ -273,7 +273,8 @@ impl Checker<'_> {
     }
 }
 
-/// A chain of `map` can nest lists deeper than the expression is.
+/// Limits the nesting of list types. A chain of `map` calls can nest lists deeper than the
+/// expression itself.
 fn element_type(at: usize, element: Type) -> Compiled<Type> {
     if element.depth() < DEPTH_MAX {
         Ok(element)

@@ -10,11 +10,11 @@ use crate::cel::{
 };
 use crate::descriptors::find::distance;
 
-/// How many names are compared with a misspelt one, and how many an error lists.
+/// The maximum number of names to compare with a misspelt one, and to list in an error.
 const COMPARED_MAX: usize = 1_000;
 const LISTED_MAX: usize = 12;
 
-/// What other languages call the functions of CEL.
+/// Function names from other languages, each with its CEL equivalent.
 const FOREIGN: [(&str, &str); 12] = [
     ("len", "size"),
     ("length", "size"),

@@ -18,9 +18,9 @@ const SOURCE_CODE_INFO: u32 = 9;
 /// A rule of protobuf that a file breaks. Its text is `file:line:column: message`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Breach {
-    /// The name that imports use.
+    /// The file's import path.
     pub file: String,
-    /// Line and column, from 1. `None`: the descriptors have no source locations.
+    /// The line and column, starting at 1, or `None` if the descriptors have no source locations.
     pub place: Option<(usize, usize)>,
     /// What is wrong, and how to fix it.
     pub message: String,
@@ -48,7 +48,7 @@ pub fn place(info: &SourceCodeInfo, path: &[i32]) -> Option<(usize, usize)> {
     Some((usize::try_from(line).ok()? + 1, usize::try_from(column).ok()? + 1))
 }
 
-/// Most violations that are reported for one file.
+/// The maximum number of violations to report for one file.
 const BREACHES_MAX: usize = 100;
 
 /// The violations in one file, each with its descriptor path.
@@ -98,8 +98,8 @@ fn places(raw_file: &Bytes) -> Option<SourceCodeInfo> {
     })
 }
 
-/// Converts a linker error into a violation with a source location. `None`: the error is not about
-/// a definition.
+/// Converts a linker error into a violation with a source location. Returns `None` if the error is
+/// not about a definition.
 pub(super) fn of_error(raw_files: &[Bytes], error: &SchemaError) -> Option<Breach> {
     let (file, symbol, message) = match error {
         SchemaError::Invalid { file, symbol, reason } => {
@@ -124,7 +124,7 @@ pub(super) fn of_error(raw_files: &[Bytes], error: &SchemaError) -> Option<Breac
 /// Finds the lines of options. It decodes each file once.
 pub(crate) struct OptionLines<'a> {
     raw_files: &'a [Bytes],
-    /// The descriptor of each file that was asked for, and the line of each path in it.
+    /// A cache of each requested file's descriptor, and of the line of each path in it.
     files: HashMap<u32, Option<(FileDescriptor, Lines)>>,
 }
 

@@ -17,7 +17,7 @@ use crate::raw_fields::{flag, joined};
 struct RangeOptions {
     #[prost(message, repeated, tag = "2")]
     declaration: Vec<Declaration>,
-    /// 0: every extension is declared. 1: none needs to be.
+    /// 0 if every extension must be declared, and 1 if none needs to be.
     #[prost(int32, optional, tag = "3")]
     verification: Option<i32>,
 }
@@ -38,7 +38,7 @@ struct Declaration {
 
 fn options_of(range: &Range) -> RangeOptions {
     let options: Bytes = joined(&range.options);
-    // Options that cannot be read are not set.
+    // Malformed options count as unset.
     RangeOptions::decode(options).unwrap_or_default()
 }
 

@@ -18,8 +18,8 @@ pub(super) const UNVERIFIED_LAZY: u32 = 15;
 const MESSAGE_SET: u32 = 1;
 const MAP_ENTRY: u32 = 7;
 
-/// `around` is the full name of the message that the field belongs to, `syntax` that of the
-/// message's file.
+/// Checks a field. `around` is the full name of its message, and `syntax` is that of the message's
+/// file.
 pub(super) fn field(
     found: &mut Findings,
     schema: &LinkedFiles,
@@ -95,7 +95,7 @@ pub(super) fn field(
     }
 }
 
-/// The names of the entries that the compiler makes of a message's maps.
+/// Returns the names of the entry types that the compiler generates for a message's maps.
 pub(super) fn entries(message: &MessageDescriptor) -> HashSet<String> {
     let maps = message.field.iter().map(|field| (entry_name(&field.name), &field.type_name));
     maps.filter(|(entry, kind)| kind.rsplit('.').next() == Some(entry))
@@ -103,7 +103,8 @@ pub(super) fn entries(message: &MessageDescriptor) -> HashSet<String> {
         .collect()
 }
 
-/// `is_made`: the compiler generated the message as a map entry.
+/// Checks that only generated entries have `map_entry`. `is_made` is true if the compiler generated
+/// the message.
 pub(super) fn map_entry(found: &mut Findings, message: &Message, is_made: bool) {
     if varint(&message.options, MAP_ENTRY).is_some_and(|value| value == 0 || !is_made) {
         found.add(
@@ -113,7 +114,7 @@ pub(super) fn map_entry(found: &mut Findings, message: &Message, is_made: bool) 
     }
 }
 
-/// The name of the entry of a map: `line_items` has `LineItemsEntry`.
+/// Returns the name of a map's entry type, such as `LineItemsEntry` for `line_items`.
 fn entry_name(field: &str) -> String {
     let capital = |word: &str| {
         word.chars()
@@ -144,7 +145,7 @@ pub(super) fn message_set(
     }
 }
 
-/// Whether a message takes extensions of message types only.
+/// Whether a message is a MessageSet, whose extensions must be messages.
 pub(super) fn is_message_set(message: &Message) -> bool {
     flag(&message.options, MESSAGE_SET)
 }

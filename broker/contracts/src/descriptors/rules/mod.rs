@@ -79,10 +79,10 @@ struct Services {
     service: Vec<ServiceWithMethods>,
 }
 
-/// The violations in the raw files of a descriptor set, in file order.
+/// Returns the violations in the raw files of a descriptor set, in file order.
 ///
 /// # Errors
-/// When an import is missing, and for bytes that do not decode as files.
+/// Fails if an import is missing, or if a file does not decode.
 pub fn breaches(raw_files: &[Bytes]) -> Result<Vec<Breach>, SchemaError> {
     match link(raw_files) {
         Ok(schema) => of_schema(raw_files, &schema),
@@ -90,7 +90,7 @@ pub fn breaches(raw_files: &[Bytes]) -> Result<Vec<Breach>, SchemaError> {
     }
 }
 
-/// The same for files that are already linked.
+/// Like [`breaches`], for files that are already linked.
 pub(crate) fn of_schema(
     raw_files: &[Bytes],
     schema: &LinkedFiles,

@@ -10,7 +10,7 @@ use crate::raw_fields::{RawFields, RawValue};
 /// `targets` of a field of an options message.
 const TARGETS: u32 = 19;
 
-/// Custom options that name what they can be set on, by the options message and their number.
+/// The custom options that restrict their targets, keyed by target type and field number.
 pub(super) struct Targets(HashMap<(u32, u32), Target>);
 
 struct Target {

@@ -9,7 +9,7 @@ use crate::raw_fields::varint;
 const CTYPE: u32 = 1;
 const PACKED: u32 = 2;
 
-/// The entry of a field that is a map.
+/// Returns the entry type of a map field.
 pub(super) fn entry<'a>(schema: &'a LinkedFiles, field: &Field) -> Option<&'a Message> {
     match field.kind {
         FieldType::Message(at) => Some(schema.message(at)).filter(|message| message.map_entry),

@@ -240,7 +240,7 @@ impl EditionWalk<'_> {
         }
     }
 
-    /// Checks options, and says whether the names in their scope must be in style.
+    /// Checks options, and returns whether the names in their scope must follow the naming style.
     fn options(&mut self, place: i32, of: Options, parts: &[Bytes], styled: bool) -> bool {
         if !self.syntax.is_edition() {
             return false;
@@ -293,7 +293,8 @@ impl EditionWalk<'_> {
         }
     }
 
-    /// `namespace` is the message around an enum.
+    /// Checks that a nested type may be exported. For an enum, `namespace` is the enclosing
+    /// message.
     fn nested_export(&mut self, scope: &str, name: &str, namespace: Option<&Message>) {
         if !self.references.may_be_nested(self.at, &join(scope, name), namespace) {
             let what = format!(

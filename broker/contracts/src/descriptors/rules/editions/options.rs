@@ -6,7 +6,7 @@ use crate::descriptors::schema::FieldType;
 use crate::editions::{Feature, Options, Syntax};
 use crate::raw_fields::{RawFields, RawValue};
 
-/// What options are set on, in the order of `OptionTargetType`, from 1.
+/// The targets of options, in the order of `OptionTargetType`, starting at 1.
 const TARGETS: [&str; 9] = [
     "a file",
     "a range of extensions",

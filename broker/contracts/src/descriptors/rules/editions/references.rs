@@ -17,7 +17,7 @@ use crate::editions::{Additions, Options, Syntax, Visibility, own_feature};
 /// The end of `reserved 1 to max`.
 const NUMBERS_END: i32 = 1 << 29;
 
-/// One for each file, in their order.
+/// The visibility information of each file, in file order.
 pub(super) struct References<'a>(Vec<File<'a>>);
 
 struct File<'a> {
@@ -25,8 +25,8 @@ struct File<'a> {
     additions: Additions,
     /// The value of `features.default_symbol_visibility`.
     default: &'static str,
-    /// The files whose types it can use; `None`: it has no `import option`, so the compiler has
-    /// checked that.
+    /// The files whose types it can use. `None` if it has no `import option`, in which case the
+    /// compiler has already checked its imports.
     imports: Option<HashSet<String>>,
 }
 
@@ -74,8 +74,8 @@ impl<'a> References<'a> {
         }
     }
 
-    /// Whether a type may stand in a message. With `STRICT` the only nested type with `export` is
-    /// an enum in a `namespace`: a local message at the top level that reserves all numbers.
+    /// Whether a type may be nested in a message. With `STRICT`, the only nested type that may have
+    /// `export` is an enum in a `namespace`: a local top-level message that reserves all numbers.
     pub(super) fn may_be_nested(
         &self,
         at: usize,
