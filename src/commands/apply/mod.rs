@@ -11,6 +11,7 @@ pub(super) mod in_development;
 mod mistakes;
 pub(super) mod offline;
 mod plan;
+mod print_options;
 mod registry;
 mod repeats;
 mod report;
@@ -81,6 +82,9 @@ pub(crate) struct ApplyArgs {
     /// Print one JSON object per change or error
     #[arg(long)]
     json: bool,
+    /// Only print the declared options, without a broker
+    #[arg(long, hide = true, conflicts_with_all = ["json", "annotations"])]
+    print_options: bool,
     #[command(flatten)]
     broker: BrokerArgs,
 }
@@ -88,6 +92,10 @@ pub(crate) struct ApplyArgs {
 pub(crate) fn run(args: &ApplyArgs) -> Result<(), Failure> {
     let mut report = Report::new(args);
     let queues = read(&args.config, &mut report)?;
+    if args.print_options {
+        return print_options::run(&queues);
+    }
+
     args.force
         .check(queues.iter().filter(|queue| queue.contract.is_some()).map(|queue| &queue.name))?;
     let take_over = TakeOver(&args.take_over);
