@@ -343,7 +343,7 @@ pub struct Consume {
     /// reader without a group.
     #[prost(message, optional, tag = "8")]
     pub start_at: ::core::option::Option<StartAt>,
-    /// The role of a subscription: consuming, serving calls or tailing.
+    /// The role of a subscription: consuming, serving calls, tailing or handling dead letters.
     #[prost(enumeration = "Role", tag = "9")]
     pub role: i32,
     /// The fingerprint of the contract version that the consumer was generated from. Empty if there is
@@ -407,6 +407,10 @@ pub struct ConsumeAck {
     /// The queue has a contract, but no version with the consumer's fingerprint.
     #[prost(bool, tag = "5")]
     pub contract_unknown: bool,
+    /// Only for `ROLE_DEAD_LETTERS`: the queue's effective `on_failure`. Unless it is `dlq`, a message
+    /// that fails does not become a dead letter.
+    #[prost(string, tag = "6")]
+    pub on_failure: ::prost::alloc::string::String,
 }
 /// MESSAGE: deliveries to one subscription.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -3133,7 +3137,7 @@ impl Durability {
         }
     }
 }
-/// The role of a subscription: consuming, serving calls or tailing.
+/// The role of a subscription: consuming, serving calls, tailing or handling dead letters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum Role {
@@ -3143,6 +3147,10 @@ pub enum Role {
     Serve = 1,
     /// Observes newly published messages without a group or leases. The queue must exist.
     Tail = 2,
+    /// Consumes a report of each dead letter of the queue and group, under leases. The dead letters
+    /// themselves stay where they are. The first such subscription registers the group's dead letter
+    /// handler. Requires the `0.1.3` feature: an older broker would take it for `ROLE_CONSUME`.
+    DeadLetters = 3,
 }
 impl Role {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -3154,6 +3162,7 @@ impl Role {
             Self::Consume => "ROLE_CONSUME",
             Self::Serve => "ROLE_SERVE",
             Self::Tail => "ROLE_TAIL",
+            Self::DeadLetters => "ROLE_DEAD_LETTERS",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -3162,6 +3171,7 @@ impl Role {
             "ROLE_CONSUME" => Some(Self::Consume),
             "ROLE_SERVE" => Some(Self::Serve),
             "ROLE_TAIL" => Some(Self::Tail),
+            "ROLE_DEAD_LETTERS" => Some(Self::DeadLetters),
             _ => None,
         }
     }

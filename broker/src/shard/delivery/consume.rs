@@ -172,7 +172,7 @@ impl Shard {
             group,
             group_existed: !context.created_group,
             visibility_timeout_ms,
-            contract_unknown: false,
+            ..wire::ConsumeAck::default()
         })
     }
 
