@@ -180,8 +180,8 @@ fn each_problem_of_the_demo_has_a_queue_an_age_a_cause_and_a_remedy() {
     };
     assert!(settled("count") > 800.0 && settled("sum") > settled("count"));
 
-    // The first remedy that acts on a message resolves its problem, so the other ones of that problem
-    // no longer apply.
+    // The first remedy that acts on a message resolves the problem, so the other remedies that act
+    // on it no longer apply.
     for problem in &found {
         let remedies = problem["remedies"].as_array().expect("a list").iter();
         let acts = |remedy: &&Value| {

@@ -56,7 +56,7 @@ async fn failures_are_logged_with_their_type_and_repeats_are_counted() {
 
 #[test]
 fn without_a_subscriber_the_lines_go_to_stderr() {
-    let test = ["--exact", "app::each_outcome_is_said_to_the_broker"];
+    let test = ["--exact", "app::each_handler_outcome_is_sent_to_the_broker"];
     let output = std::process::Command::new(std::env::current_exe().unwrap())
         .args(test)
         .env(NO_SUBSCRIBER, "1")
