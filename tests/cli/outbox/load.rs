@@ -273,7 +273,7 @@ fn large_rows_keep_the_relays_memory_bounded() {
 /// A benchmark that prints the numbers for docs/operations/performance.md. It asserts only those
 /// that do not depend on the speed of the machine.
 #[test]
-fn the_relay_outpaces_the_writers_and_its_memory_does_not_grow_with_the_backlog() {
+fn benchmark_shows_that_the_relay_outpaces_the_writers_in_constant_memory() {
     let Some(mut fixture) = Fixture::new() else { return };
     fixture.postgres.restart(&["fsync=on"]);
     let writers = Writers::start(&fixture, "'a'");
