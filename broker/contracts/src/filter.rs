@@ -19,10 +19,10 @@ use crate::values::{
     value::Value,
 };
 
-/// Most steps for compiling a filter, with its patterns.
+/// The maximum steps for compiling a filter, including its patterns.
 const COMPILE_STEPS_MAX: u64 = 10_000_000;
 
-/// A compiled filter. A clone shares everything.
+/// A compiled filter. Clones are cheap, and share the compiled program.
 #[derive(Debug, Clone)]
 pub struct Filter(Arc<Compiled>);
 
@@ -34,22 +34,22 @@ struct Compiled {
     warnings: Vec<String>,
 }
 
-/// Why the filter of a group cannot go on under a new version.
+/// The reason why a group's filter is incompatible with a new contract version.
 #[derive(Debug, Clone)]
 pub struct FilterConflict {
     /// A human-readable explanation.
     pub message: String,
-    /// It compiles, and its fields keep their encoding. It reads only some values differently, as
-    /// the new version's consumers do.
+    /// Whether the conflict may be overridden. That is the case if the filter compiles and its
+    /// fields keep their encoding, so that it only reads some values differently, as the new
+    /// version's consumers do.
     pub can_be_forced: bool,
 }
 
 impl Contract {
-    /// Compiles a filter for the contract's message type. The fields of the payload are its
-    /// variables.
+    /// Compiles a filter for the contract's message type. The payload's fields are its variables.
     ///
     /// # Errors
-    /// What is wrong with the expression, with its position and often a suggestion.
+    /// Returns the error in the expression, with its position and often a suggestion.
     pub fn filter(&self, expression: &str) -> Result<Filter, ExpressionError> {
         let Checked { program, paths: fields, warnings } = compile(
             self.tables(),
@@ -65,9 +65,9 @@ impl Contract {
         })))
     }
 
-    /// Why the filter of a group cannot go on when this version replaces `active`. Either it does
-    /// not compile, or it would misread the payloads of `active`: these would seem not to match,
-    /// and the group would lose them.
+    /// Checks whether a group's filter still works when this version replaces `active`. Returns a
+    /// conflict if it does not compile, or if it would misread the payloads of `active`. Such
+    /// payloads might not match, and the group would lose them.
     #[must_use]
     pub fn filter_error_after(
         &self,
@@ -105,7 +105,7 @@ impl Contract {
     }
 }
 
-/// The fields on a path in two versions, as far as both have them.
+/// Returns the old and new index of each field on a path, as far as both versions have them.
 fn fields_on(before: &Tables, after: &Tables, path: &str) -> Vec<[u32; 2]> {
     let mut old_message = 0;
     let mut new_message = 0;
@@ -127,7 +127,7 @@ fn fields_on(before: &Tables, after: &Tables, path: &str) -> Vec<[u32; 2]> {
     fields
 }
 
-/// A field itself, or the value of a map.
+/// Returns a map's value field, or the field itself if it is not a map.
 fn element(tables: &Tables, index: u32) -> u32 {
     if tables.field(index).map { entry_fields(tables, index).1 } else { index }
 }
@@ -138,8 +138,8 @@ fn compare_path(versions: &mut Versions<'_>, path: &str) -> Alike {
         .try_for_each(|fields| versions.field(fields, Use::Selects))
 }
 
-/// Whether a field on a path gets another number or encoding, or a value of its enum another
-/// number. Then hardly a message reads as before.
+/// Whether a field on the path changes its number or encoding, or one of its enum values is
+/// renumbered. Almost every message would then be misread.
 fn is_encoded_differently(before: &Tables, after: &Tables, path: &str) -> bool {
     let is_zigzag = |kind: FieldKind| {
         matches!(kind, FieldKind::Varint(VarintKind::Sint32 | VarintKind::Sint64))
@@ -163,21 +163,21 @@ fn is_encoded_differently(before: &Tables, after: &Tables, path: &str) -> bool {
 }
 
 impl Filter {
-    /// Whether a payload meets the condition. `now_ms` is `now`, in milliseconds since 1970. The
-    /// payload need not be valid: only what the filter reads must be.
+    /// Whether a payload meets the condition. `now_ms` is the value of `now`, in milliseconds since
+    /// 1970. Only the parts of the payload that the filter reads must be valid.
     ///
     /// # Errors
-    /// When the expression has no value for this payload.
+    /// Fails if the expression cannot be evaluated for this payload.
     pub fn matches(&self, payload: &[u8], now_ms: u64) -> Result<bool, EvaluationError> {
         self.matches_counting(payload, now_ms, &mut 0)
     }
 
-    /// As [`Filter::matches`], and adds the steps that it took to `steps`. A step takes some
-    /// nanoseconds, and one payload takes a million at most. A caller that evaluates many payloads
-    /// can use the sum to let others have a turn.
+    /// Like [`Filter::matches`], but also adds the steps that it used to `steps`. A step takes a
+    /// few nanoseconds, and one payload uses at most a million. A caller that evaluates many
+    /// payloads can use the sum to decide when to yield.
     ///
     /// # Errors
-    /// When the expression has no value for this payload.
+    /// Fails if the expression cannot be evaluated for this payload.
     pub fn matches_counting(
         &self,
         payload: &[u8],
@@ -204,16 +204,16 @@ impl Filter {
         self.0.program.uses_now
     }
 
-    /// The paths of the fields that it reads, in order, without indices and keys:
-    /// `customer.country`, `lines.sku`.
+    /// The sorted paths of the fields that the filter reads, without indices and keys, such as
+    /// `customer.country` and `lines.sku`.
     #[must_use]
     pub fn fields(&self) -> &[String] {
         &self.0.fields
     }
 
-    /// A sentence for each key of a map and each index of a list that it reads without a guard,
-    /// with the guarded form; the first ten. A group gets the messages that lack such a key. The
-    /// sentences have no control characters.
+    /// Up to ten warnings about map keys and list indices that the filter reads without a guard,
+    /// each with the guarded form. A group receives the messages that lack such a key. The warnings
+    /// contain no control characters.
     #[must_use]
     pub fn warnings(&self) -> &[String] {
         &self.0.warnings

@@ -13,10 +13,11 @@ use crate::descriptors::schema::Label;
 use crate::raw_fields::{RawFields, RawValue};
 use crate::validator::tables::{FieldInfo, FieldKind, Tables, VarintKind};
 
-/// Fields that the search for a suggestion looks at. A type may contain itself.
+/// The maximum number of fields to examine for a suggestion. The limit is needed because a type may
+/// contain itself.
 const LOOKED_AT_MAX: usize = 500;
 
-/// Paths that an error lists when none is near.
+/// The maximum number of paths that an error lists if none is similar.
 const LISTED_MAX: usize = 5;
 
 /// A singular string, integer or enum field of a contract's message type, or of a message in it.
@@ -27,7 +28,7 @@ pub struct LaneField<'a> {
     steps: Vec<(u32, &'a FieldInfo)>,
 }
 
-/// Why a path gives no lane.
+/// The error for a path that cannot be used as a lane field.
 #[derive(Debug)]
 pub struct NoLaneField<'a> {
     tables: &'a Tables,
@@ -35,16 +36,16 @@ pub struct NoLaneField<'a> {
     /// The part of the path that leads to `message`.
     prefix: &'a str,
     message: u32,
-    /// The name that is wrong there, and the field that has it.
+    /// The name at which resolution failed, and the field with that name, if there is one.
     name: &'a str,
     field: Option<&'a FieldInfo>,
 }
 
 impl Contract {
-    /// Finds the field of a path such as `customer.id`. The names are those of the .proto file.
+    /// Resolves a path such as `customer.id`, which uses the names of the .proto file.
     ///
     /// # Errors
-    /// There is no such field, or it cannot give a lane.
+    /// Fails if there is no such field, or if it is not a singular string, integer or enum.
     pub fn lane_field<'a>(&'a self, path: &'a str) -> Result<LaneField<'a>, NoLaneField<'a>> {
         let tables: &Tables = self.tables();
         let mut steps = Vec::new();
@@ -94,15 +95,15 @@ fn gives_lane(field: &FieldInfo) -> bool {
 }
 
 impl LaneField<'_> {
-    /// The lane of a payload: the value that a decoder finds in the field, numbers in decimal. It
-    /// is empty if the field is absent, empty or zero, whatever default the field declares. A
-    /// payload that breaks the contract is read as far as that is possible.
+    /// Returns a payload's lane: the field's decoded value, with numbers in decimal, truncated to
+    /// `LANE_BYTES_MAX`. It is empty if the field is absent, empty or zero, regardless of a
+    /// declared default. An invalid payload is read as far as possible.
     #[must_use]
     pub fn lane(&self, payload: &[u8]) -> String {
         self.read(payload, LANE_BYTES_MAX)
     }
 
-    /// The same value, however long it is.
+    /// Like [`LaneField::lane`], but without the length limit.
     #[must_use]
     pub fn value(&self, payload: &[u8]) -> String {
         self.read(payload, usize::MAX)
@@ -121,8 +122,8 @@ impl LaneField<'_> {
         lane_of_number(number(field.kind, value))
     }
 
-    /// The lane that a person means by `name`: an enum's value by its name, a number however it is
-    /// written, or a text. `None`: no payload has such a lane.
+    /// Converts a user's name for a lane, such as an enum value's name or a number with leading
+    /// zeros, to the lane itself. Returns `None` if no payload can have such a lane.
     #[must_use]
     pub fn lane_named(&self, name: &str) -> Option<String> {
         if name.is_empty()
@@ -135,7 +136,7 @@ impl LaneField<'_> {
         value.or_else(|| name.parse().ok()).map(lane_of_number)
     }
 
-    /// The names and numbers of the field's values. A field that is no enum has none.
+    /// Returns the names and numbers of the field's enum values, or nothing if it is not an enum.
     pub fn values(&self) -> impl Iterator<Item = (&str, i32)> {
         let field =
             self.steps.last().map(|(_, field)| field).filter(|field| field.kind == FieldKind::Enum);
@@ -225,8 +226,8 @@ impl NoLaneField<'_> {
         self.cause_for("a lane")
     }
 
-    /// The same for another use of the field. `user` completes "... needs one string, integer or
-    /// enum".
+    /// Like [`NoLaneField::cause`], for another use of the field. `user` completes the sentence
+    /// "... needs one string, integer or enum".
     #[must_use]
     pub fn cause_for(&self, user: &str) -> String {
         let NoLaneField { tables, path, prefix, message, name, field } = *self;
@@ -247,7 +248,7 @@ impl NoLaneField<'_> {
         }
     }
 
-    /// The path that was probably meant, or else some that give a lane.
+    /// Suggests the path that was probably meant, or else lists some valid ones.
     #[must_use]
     pub fn suggestion(&self) -> String {
         let mut paths = match self.field.filter(|field| leads_on(field)) {
@@ -282,7 +283,7 @@ impl NoLaneField<'_> {
     }
 }
 
-/// The paths below a message that give a lane, the shallow ones first.
+/// Returns the valid lane paths below a message, shallowest first.
 fn lane_paths(tables: &Tables, prefix: String, message: u32) -> Vec<String> {
     let mut paths = Vec::new();
     let mut open = VecDeque::from([(prefix, message)]);
@@ -292,7 +293,7 @@ fn lane_paths(tables: &Tables, prefix: String, message: u32) -> Vec<String> {
             left -= 1;
             let path = format!("{prefix}{}", tables.field_name(field));
             match field {
-                // No path names an extension.
+                // Paths cannot refer to extensions.
                 _ if path.ends_with(']') || path.len() > qwerq_proto::LANE_BY_BYTES_MAX => {}
                 field if gives_lane(field) => paths.push(path),
                 field if leads_on(field) => open.push_back((path + ".", field.target)),

@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `contract` | one contract: message type, fingerprint, files |
 //! | `answer` | its second type: a reply or a result |
-//! | `descriptors` | descriptor sets: linked, looked up, lowered for libraries that know no editions |
+//! | `descriptors` | descriptor sets: linked, looked up, lowered for libraries without editions |
 //! | [`editions`] | syntaxes, editions and their features |
 //! | [`bundled`] | files of other projects that contracts can import |
 //! | `canonical` | the form of a contract whose hash is its fingerprint |
@@ -14,10 +14,10 @@
 //! | `cel`, `pattern`, `formats` | expressions, regular expressions, and formats such as email addresses |
 //! | `value_rules` | the rules of protovalidate, compiled, with a fast and an exact walk of their own |
 //! | `filter` | a condition over the fields of a payload |
-//! | `lane_field` | the field that gives a message its lane, and its value in a payload |
-//! | [`compatibility`] | what a new version breaks, and for whom |
-//! | `stated_rules` | the value rules in a contract's options, for comparing |
-//! | [`registry`] | the contracts of all queues, and which version checks |
+//! | `lane_field` | the field that determines a message's lane, and its value in a payload |
+//! | [`compatibility`] | the breaking changes in a new version, and the clients that they affect |
+//! | `stated_rules` | the value rules as declared in options, for comparing versions |
+//! | [`registry`] | the contracts of all queues, and the choice of the validating version |
 //! | [`json`] | payloads as JSON and back |
 //! | [`proto_text`] | descriptors as .proto text |
 //!

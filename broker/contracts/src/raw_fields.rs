@@ -12,14 +12,14 @@ pub(crate) struct RawField<'a> {
     pub(crate) value: RawValue<'a>,
 }
 
-/// A field's value as the wire shows it.
+/// A field's value in its wire representation.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum RawValue<'a> {
     Varint(u64),
     Fixed64([u8; 8]),
     Fixed32([u8; 4]),
     Bytes(&'a [u8]),
-    /// A group, its end tag cut off.
+    /// A group's content, without its end tag.
     Group(&'a [u8]),
 }
 
@@ -36,7 +36,7 @@ impl<'a> RawFields<'a> {
         RawFields { rest: bytes }
     }
 
-    /// What the walk has not read; empty after a clean end.
+    /// Returns the unread bytes, which are empty at the end of a well-formed message.
     pub(crate) fn rest(&self) -> &'a [u8] {
         self.rest
     }

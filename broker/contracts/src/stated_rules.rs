@@ -1,8 +1,8 @@
 //! Extracts the names and values of a contract's protovalidate rules, for comparing versions.
 //!
-//! It reads the options by the declarations that the contract imports, so it has no list of rules.
-//! It evaluates nothing, and does not know whether a rule makes sense. `compatibility/stricter.rs`
-//! compares.
+//! It interprets the options with the declarations that the contract imports, so it needs no list
+//! of rules. It neither evaluates nor validates them. `compatibility/stricter.rs` does the
+//! comparison.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +23,7 @@ const PREDEFINED_OPTION: u32 = 1160;
 const PREDEFINED_CEL: u32 = 1;
 const EXPRESSION: u32 = 3;
 
-/// The most levels of rules in rules, as in `map.values.string`. More make no sense.
+/// The maximum nesting depth of rules, as in `map.values.string`. No valid rule is deeper.
 const DEPTH_MAX: usize = 8;
 
 /// One rule with all its values.
@@ -31,15 +31,15 @@ const DEPTH_MAX: usize = 8;
 pub(crate) struct Stated {
     /// Its path among the options, such as `repeated.items.string.min_len`.
     pub(crate) id: String,
-    /// What it is about: empty for the field itself, else `items`, `keys` or `values`.
+    /// The rule's target: `items`, `keys`, `values`, or empty for the field itself.
     pub(crate) scope: String,
-    /// The last part of `id`. Of a predefined rule its full name in parentheses.
+    /// The last part of `id`. For a predefined rule, its full name in parentheses.
     pub(crate) name: String,
     /// Its field number.
     number: u32,
-    /// Each value, with the text that shows it.
+    /// Each value, with its display text.
     pub(crate) values: BTreeMap<Value, String>,
-    /// The expressions of a predefined rule, each in its normal spelling.
+    /// The expressions of a predefined rule, in normalized form.
     pub(crate) expressions: Vec<String>,
     /// Its values cannot be negative.
     pub(crate) is_unsigned: bool,
@@ -53,8 +53,8 @@ pub(crate) enum Value {
     Bytes(Vec<u8>),
 }
 
-/// The rules in the options of a field or a message. `kind` is `FieldRules` or `MessageRules`.
-/// Early versions of validate.proto say `Constraints` for `Rules`.
+/// Returns the rules in the options of a field or a message. `kind` is `FieldRules` or
+/// `MessageRules`. Early versions of validate.proto use `Constraints` instead of `Rules`.
 pub(crate) fn stated(schema: &LinkedFiles, kind: &str, options: &[u8]) -> Vec<Stated> {
     let rules = parts(options, RULES_OPTION).concat();
     let mut found = Vec::new();
@@ -68,9 +68,9 @@ pub(crate) fn stated(schema: &LinkedFiles, kind: &str, options: &[u8]) -> Vec<St
     found
 }
 
-/// The predefined rules that the types use, each with a hash of its expressions. A fingerprint has
-/// neither their names nor their expressions. Contracts with the same fingerprint list them in the
-/// same order.
+/// Returns the predefined rules that the types use, each with a hash of its expressions. A
+/// fingerprint covers neither their names nor their expressions. Contracts with the same
+/// fingerprint list them in the same order.
 pub(crate) fn predefined(schema: &LinkedFiles, roots: &[u32]) -> Vec<(String, [u8; 32])> {
     if schema.find_message("buf.validate.PredefinedRules").is_none() {
         return Vec::new();

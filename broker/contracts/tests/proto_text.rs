@@ -1,5 +1,5 @@
-//! Descriptors as text: what the text compiles to is the contract that was printed.
-//! `tests/contracts/text.rs` of the workspace asks protoc.
+//! Printed descriptors compile back to the same contract. The workspace's `tests/contracts/text.rs`
+//! checks this with protoc.
 
 use crate::compile;
 

@@ -1,5 +1,5 @@
-//! A valid payload is judged without an allocation, strict or not: also with standard rules, and by
-//! a filter of comparisons.
+//! Validating a valid payload allocates nothing, in either mode. Neither do standard rules or a
+//! filter of comparisons.
 
 #[expect(dead_code, reason = "the other tests use the rest")]
 #[path = "support/compile.rs"]

@@ -1,9 +1,8 @@
-//! The linked form of a descriptor set: messages and enums by index, every type name resolved,
-//! features decided.
+//! The linked form of a descriptor set, with indexed messages and enums, and all type names and
+//! features resolved.
 //!
-//! `link.rs` makes it; the validator's tables and the fingerprint are compiled from it. It lives
-//! while a contract is compiled or compared and is then dropped: what stays in memory are the
-//! tables.
+//! `link.rs` builds it, and the validator's tables and the fingerprint are computed from it. It
+//! exists only while a contract is compiled or compared. Only the tables stay in memory.
 
 use std::collections::HashMap;
 
@@ -29,7 +28,7 @@ pub(crate) struct LinkedFile {
     pub(crate) options: Bytes,
 }
 
-/// What a full name stands for, and in which file.
+/// The definition that a full name refers to, and its file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Symbol {
     pub(crate) file: u32,
@@ -49,7 +48,7 @@ pub(crate) enum SymbolKind {
 pub(crate) struct Message {
     pub(crate) full_name: String,
     pub(crate) file: u32,
-    /// In the order of the file.
+    /// The fields in declaration order.
     pub(crate) fields: Vec<Field>,
     /// Fields that any file of the set adds to this message.
     pub(crate) extensions: Vec<Field>,
@@ -64,14 +63,14 @@ pub(crate) struct Message {
 #[derive(Debug)]
 pub(crate) struct Oneof {
     pub(crate) name: String,
-    /// Made by the compiler for a proto3 `optional`; not a oneof in any other sense.
+    /// Whether the compiler generated this oneof for a proto3 `optional` field.
     pub(crate) synthetic: bool,
     pub(crate) options: Bytes,
 }
 
 #[derive(Debug)]
 pub(crate) struct Field {
-    /// The name; of an extension the full name.
+    /// The field's name, or the full name of an extension.
     pub(crate) name: String,
     pub(crate) number: u32,
     pub(crate) kind: FieldType,
@@ -83,7 +82,7 @@ pub(crate) struct Field {
     pub(crate) default: Option<String>,
     pub(crate) json_name: Option<String>,
     pub(crate) options: Bytes,
-    /// Whether it was added to its message from outside.
+    /// Whether the field is an extension.
     pub(crate) extension: bool,
 }
 
@@ -94,7 +93,7 @@ pub(crate) enum Label {
     Repeated,
 }
 
-/// A field's type; messages, groups and enums by index into the schema.
+/// A field's type. Messages, groups and enums are indices into the schema.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum FieldType {
     Double,
@@ -122,7 +121,7 @@ pub(crate) struct Enum {
     pub(crate) full_name: String,
     pub(crate) file: u32,
     pub(crate) closed: bool,
-    /// In the order of the file.
+    /// The values in declaration order.
     pub(crate) values: Vec<EnumValue>,
     pub(crate) reserved_ranges: Vec<Range>,
     pub(crate) reserved_names: Vec<String>,
@@ -136,8 +135,7 @@ pub(crate) struct EnumValue {
     pub(crate) options: Bytes,
 }
 
-/// The messages and enums that some messages reach through their fields and extensions, themselves
-/// included.
+/// The messages and enums that are reachable from a set of root messages, including the roots.
 #[derive(Debug)]
 pub(crate) struct Closure {
     /// The roots come first, in their own order.
@@ -158,7 +156,7 @@ impl LinkedFiles {
         &self.files[index as usize]
     }
 
-    /// The index of the message of that full name.
+    /// Returns the index of the message with this full name, unless it is a map entry.
     pub(crate) fn find_message(&self, name: &str) -> Option<u32> {
         match self.symbols.get(name)?.kind {
             SymbolKind::Message(index) if !self.message(index).map_entry => Some(index),
@@ -166,7 +164,7 @@ impl LinkedFiles {
         }
     }
 
-    /// What the roots reach, breadth first from the roots.
+    /// Returns the types that the roots reach, in breadth-first order.
     pub(crate) fn closure(&self, roots: &[u32]) -> Closure {
         let mut message_seen = vec![false; self.messages.len()];
         let mut enum_seen = vec![false; self.enums.len()];
@@ -212,7 +210,7 @@ impl Message {
 }
 
 impl FieldType {
-    /// The type's name as a .proto spells it; messages and enums by what they are.
+    /// Returns a scalar type's name in .proto syntax, or `message`, `group` or `enum`.
     pub(crate) fn name(self) -> &'static str {
         match self {
             FieldType::Double => "double",
@@ -236,7 +234,7 @@ impl FieldType {
         }
     }
 
-    /// The scalar type that a .proto spells so.
+    /// Returns the scalar type with this name in .proto syntax.
     pub(crate) fn named(name: &str) -> Option<FieldType> {
         const SCALARS: [FieldType; 15] = [
             FieldType::Double,

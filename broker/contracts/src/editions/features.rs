@@ -24,7 +24,7 @@ pub struct Feature {
     values: &'static [&'static str],
 }
 
-/// By number, from 1.
+/// The features in order of their numbers, starting at 1.
 const FEATURES: [Feature; 8] = [
     at_run_time(
         "field_presence",
@@ -86,8 +86,8 @@ fn set_in(feature_set: &[u8]) -> impl Iterator<Item = (u32, &'static str, &'stat
     })
 }
 
-/// Name and value of each known feature that a FeatureSet sets, in the order of their numbers; the
-/// last value of each counts.
+/// Returns the name and value of each known feature that a FeatureSet sets, ordered by number. The
+/// last value of a feature wins.
 #[must_use]
 pub fn settings(feature_set: &[u8]) -> Vec<(&'static str, &'static str)> {
     let by_number: BTreeMap<_, _> =
@@ -95,7 +95,7 @@ pub fn settings(feature_set: &[u8]) -> Vec<(&'static str, &'static str)> {
     by_number.into_values().collect()
 }
 
-/// The value that an options message gives a feature; `None`: it does not set it.
+/// Returns the value that an options message sets for a feature, if any.
 pub(crate) fn own_feature(options: &[u8], of: Options, feature: &str) -> Option<&'static str> {
     let sets = RawFields::new(options).filter_map(|field| match field.value {
         RawValue::Bytes(set) if field.number == of.features() => Some(set),
@@ -104,12 +104,12 @@ pub(crate) fn own_feature(options: &[u8], of: Options, feature: &str) -> Option<
     sets.flat_map(set_in).filter(|(_, name, _)| *name == feature).map(|(_, _, value)| value).last()
 }
 
-/// The features that decide what is on the wire, resolved for one scope.
+/// The features that affect the wire format, resolved for one scope.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Features {
     /// Field presence: whether an unset field differs from one that is set to its default.
     pub presence: Presence,
-    /// Numbers that the enum does not name are unknown fields.
+    /// Whether numbers that an enum does not define are treated as unknown fields.
     pub closed_enums: bool,
     /// Repeated scalars use the packed encoding.
     pub packed: bool,
@@ -156,7 +156,7 @@ impl Features {
 /// The resolved features of a file's fields. Messages are in declaration order.
 #[derive(Debug, PartialEq, Eq)]
 pub struct FileFeatures {
-    /// `google.protobuf.Edition`; 0 in a file that has a syntax.
+    /// The file's `google.protobuf.Edition`, or 0 for proto2 and proto3.
     pub edition: i32,
     /// One for each message.
     pub messages: Vec<MessageFeatures>,
@@ -179,7 +179,7 @@ impl FileFeatures {
     /// Reads a raw FileDescriptorProto. An unknown syntax or edition counts as the newest edition.
     ///
     /// # Errors
-    /// When the bytes do not decode.
+    /// Fails if the bytes do not decode.
     pub fn read(raw_file: Bytes) -> Result<FileFeatures, DecodeError> {
         let file = FileDescriptor::decode(raw_file)?;
         let syntax = Syntax::of(&file.syntax, file.edition).unwrap_or(Syntax::Edition2024);

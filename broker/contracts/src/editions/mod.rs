@@ -13,11 +13,11 @@ pub use self::features::{Feature, Features, FileFeatures, MessageFeatures, Prese
 pub use self::visibility::Visibility;
 pub(crate) use self::{features::own_feature, visibility::Additions};
 
-/// The newest `google.protobuf.Edition` that is known here: 2024.
+/// The newest supported `google.protobuf.Edition`, which is 2024.
 pub const EDITION_MAX: i32 = 1001;
 
-/// A comment with which a file in an edition keeps its options of `RETENTION_SOURCE`, as with
-/// `protoc --retain_options` and `buf build`.
+/// A comment that makes a file in an edition keep its `RETENTION_SOURCE` options, as `protoc
+/// --retain_options` and `buf build` do.
 pub const RETAIN_OPTIONS: &str = "// qwer-q: retain_options";
 
 /// The syntax or edition of a file.
@@ -34,7 +34,8 @@ pub enum Syntax {
 }
 
 impl Syntax {
-    /// By `syntax` and `edition` of a FileDescriptorProto; `None`: it is not known here.
+    /// Reads the `syntax` and `edition` of a FileDescriptorProto. Returns `None` if they are not
+    /// supported.
     #[must_use]
     pub fn of(syntax: &str, edition: i32) -> Option<Syntax> {
         match (syntax, edition) {
@@ -57,13 +58,13 @@ impl Syntax {
         }
     }
 
-    /// Whether it has features.
+    /// Whether this is an edition, and so supports features.
     #[must_use]
     pub fn is_edition(self) -> bool {
         matches!(self, Syntax::Edition2023 | Syntax::Edition2024)
     }
 
-    /// `proto3`, `edition 2023`.
+    /// Returns a name such as `proto3` or `edition 2023`.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -98,7 +99,7 @@ impl Syntax {
     }
 }
 
-/// The messages of options. Each has the field `features`, under a number of its own.
+/// The kinds of options message. Each has a `features` field, with a different number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Options {
     /// `google.protobuf.FileOptions`.
@@ -122,7 +123,7 @@ pub enum Options {
 }
 
 impl Options {
-    /// By full name.
+    /// Returns the kind with this full name.
     #[must_use]
     pub fn named(full_name: &str) -> Option<Options> {
         Some(match full_name.strip_prefix("google.protobuf.")? {

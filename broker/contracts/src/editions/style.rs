@@ -32,7 +32,7 @@ impl Style {
         }
     }
 
-    /// For an error.
+    /// Describes the style for an error message.
     pub(crate) fn described(self) -> &'static str {
         match self {
             Style::Title => "TitleCase",

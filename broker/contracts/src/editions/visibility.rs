@@ -54,7 +54,7 @@ struct EnumType {
 pub(crate) struct Additions {
     /// The files of `import option`.
     pub(crate) option_imports: Vec<String>,
-    /// By the full name of a type that has `export` or `local` before it.
+    /// The visibility of each type that is declared with `export` or `local`, by full name.
     pub(crate) visibility: HashMap<String, Visibility>,
 }
 

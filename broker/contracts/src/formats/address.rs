@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 
 use super::alphanumeric_or;
 
-/// The last label is not all digits. A dot may follow it.
+/// Checks a host name. Its last label must not be all digits, and may be followed by a dot.
 pub(crate) fn is_hostname(text: &[u8]) -> bool {
     let name = text.strip_suffix(b".").unwrap_or(text);
     let mut labels = name.rsplit(|byte| *byte == b'.');
@@ -23,7 +23,7 @@ pub(super) fn is_label(label: &[u8]) -> bool {
         && label.iter().all(|byte| LABEL[usize::from(*byte)])
 }
 
-/// An address of version 6 may have a zone: `fe80::1%en0`.
+/// Checks an IP address. An IPv6 address may have a zone, as in `fe80::1%en0`.
 pub(crate) fn is_ip(text: &[u8], version: i64) -> bool {
     let is_v6 = || match split_once(text, b'%') {
         Some((address, zone)) => !zone.is_empty() && v6(address).is_some(),
@@ -32,7 +32,7 @@ pub(crate) fn is_ip(text: &[u8], version: i64) -> bool {
     matches!(version, 0 | 4) && v4(text).is_some() || matches!(version, 0 | 6) && is_v6()
 }
 
-/// An address with the length of its prefix. With `strict`, all bits after the prefix are 0.
+/// Checks an address with a prefix length. With `strict`, all bits after the prefix must be 0.
 pub(crate) fn is_ip_prefix(text: &[u8], version: i64, strict: bool) -> bool {
     let Some((address, length)) = split_once(text, b'/') else { return false };
     let (bits, width) = match (v4(address), v6(address), version) {
@@ -45,7 +45,7 @@ pub(crate) fn is_ip_prefix(text: &[u8], version: i64, strict: bool) -> bool {
     })
 }
 
-/// A host name, an address of version 4, or one of version 6 in brackets; then a colon and a port.
+/// Checks a host name, IPv4 address or bracketed IPv6 address, followed by a colon and a port.
 pub(crate) fn is_host_and_port(text: &[u8], port_required: bool) -> bool {
     let (is_host, rest) = if text.starts_with(b"[") {
         let Some(end) = text.iter().rposition(|byte| *byte == b']') else { return false };

@@ -40,7 +40,7 @@ pub(crate) fn is_protobuf_name(text: &[u8]) -> bool {
     })
 }
 
-/// The name of an HTTP header. The comma is in it because the pattern in validate.proto has the
+/// Checks an HTTP header name. Commas are allowed, because the pattern in validate.proto has the
 /// range `+-.`.
 pub(crate) fn is_header_name(text: &[u8]) -> bool {
     const NAME: [bool; 256] = alphanumeric_or(b"!#$%&'*+,-.^_|~`");
@@ -57,8 +57,8 @@ pub(crate) fn is_loose_header(text: &[u8]) -> bool {
     !text.iter().any(|byte| matches!(byte, 0 | b'\n' | b'\r'))
 }
 
-/// Without a branch for each byte, which random digits would mispredict. The text has fewer than
-/// 256 bytes.
+/// Counts hex digits without branching, because random digits would cause mispredictions. The text
+/// must be shorter than 256 bytes.
 fn hex_digits(text: &[u8]) -> u8 {
     text.iter()
         .map(|byte| {
@@ -67,7 +67,7 @@ fn hex_digits(text: &[u8]) -> u8 {
         .sum()
 }
 
-/// For each byte, whether it is a letter or a digit of ASCII, or one of `others`.
+/// Builds a table that marks ASCII letters, digits and the bytes in `others`.
 const fn alphanumeric_or(others: &[u8]) -> [bool; 256] {
     let mut table = [false; 256];
     let mut byte = 0u8;

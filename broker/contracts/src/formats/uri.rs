@@ -9,8 +9,8 @@ const SCHEME: [bool; 256] = alphanumeric_or(b"+-.");
 const UNRESERVED: [bool; 256] = alphanumeric_or(b"-._~");
 const HOST: [bool; 256] = alphanumeric_or(b"-._~!$&'()*+,;=");
 const USER: [bool; 256] = alphanumeric_or(b"-._~!$&'()*+,;=:");
-/// A path, a query and a fragment have the same characters, once the first `?` and the first `#`
-/// have divided them.
+/// The characters of a path, a query or a fragment. They are the same once the URI is split at the
+/// first `?` and `#`.
 const PATH: [bool; 256] = alphanumeric_or(b"-._~!$&'()*+,;=:@/?");
 
 pub(crate) fn is_uri(text: &[u8]) -> bool {
@@ -21,7 +21,7 @@ pub(crate) fn is_uri(text: &[u8]) -> bool {
     })
 }
 
-/// A URI, or a reference that is relative. That has no colon in its first segment.
+/// Checks a URI or a relative reference. A relative reference has no colon in its first segment.
 pub(crate) fn is_uri_reference(text: &[u8]) -> bool {
     match text.iter().find(|byte| matches!(byte, b':' | b'/' | b'?' | b'#')) {
         Some(b':') => is_uri(text),
@@ -84,7 +84,7 @@ fn is_encoded(text: &[u8], allowed: &[bool; 256]) -> bool {
     decode(text, allowed, |_| {})
 }
 
-/// The same, and the escapes stand for UTF-8.
+/// Like `is_encoded`, but the decoded bytes must also be UTF-8.
 fn is_encoded_text(text: &[u8], allowed: &[bool; 256]) -> bool {
     if !text.contains(&b'%') {
         return is_encoded(text, allowed);

@@ -1,6 +1,6 @@
 //! Converts a JSON tree to wire bytes, ordering fields by number and map entries by key.
 //!
-//! `null` stands for a field that is not there, except where it is a value of its own.
+//! `null` leaves a field unset, except for types that have a null value.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -19,13 +19,13 @@ use super::wire::{Fields, put_bytes, put_double, put_group, put_time, put_varint
 /// The maximum nesting depth of messages, including the root.
 pub(super) const DEPTH_MAX: usize = 100;
 
-/// Most field names that an unknown-field error lists.
+/// The maximum number of field names that an unknown-field error lists.
 const NAMED_MAX: usize = 12;
 
 /// The key of an `Any` that names its type.
 const TYPE: &str = "@type";
 
-/// The bytes of a message, which is the `depth`th from the root.
+/// Encodes a message at nesting level `depth`. The root is at level 1.
 pub(super) fn message(
     descriptor: &MessageDescriptor,
     json: &Json,
@@ -119,7 +119,7 @@ fn unknown(descriptor: &MessageDescriptor) -> JsonError {
     JsonError::new(format!("{} has no such field; it has {has}", descriptor.full_name()))
 }
 
-/// Encodes a field with its tags. `None`: the field is absent.
+/// Encodes a field with its tags. Returns `None` if the field is unset.
 fn encoded(field: &Field, json: &Json, depth: usize) -> Result<Option<Vec<u8>>, JsonError> {
     if *json == Json::Null && !field.takes_null() {
         return Ok(None);
@@ -212,7 +212,7 @@ fn map(field: &Field, json: &Json, depth: usize) -> Result<Vec<u8>, JsonError> {
     Ok(out)
 }
 
-/// Key and value of a map's entry: both are written, defaults too.
+/// Encodes a map entry. Its key and value are written even if they are defaults.
 fn map_entry(
     key_kind: &Kind,
     key: &str,
@@ -248,8 +248,8 @@ fn mask(json: &Json) -> Result<Vec<u8>, JsonError> {
     Ok(out)
 }
 
-/// `{"@type": "prefix/full.Name", ...fields}`, or with one field `value` for a type that has a form
-/// of its own.
+/// Encodes `{"@type": "prefix/full.Name", ...fields}`. A type with a special JSON form is in a
+/// single field, `value`.
 fn any(descriptor: &MessageDescriptor, json: &Json, depth: usize) -> Result<Vec<u8>, JsonError> {
     let entries = object(json, || format!("an object with {TYPE:?}"))?;
     if entries.is_empty() {
@@ -294,7 +294,7 @@ fn any(descriptor: &MessageDescriptor, json: &Json, depth: usize) -> Result<Vec<
     Ok(out)
 }
 
-/// The type that an `Any` holds: one of the contract's own files.
+/// Looks up the type that an `Any` holds, which must be in the contract's own files.
 pub(super) fn any_type(
     descriptor: &MessageDescriptor,
     type_url: &str,
@@ -379,6 +379,6 @@ fn wrapper(descriptor: &MessageDescriptor, json: &Json) -> Result<Vec<u8>, JsonE
     let field = descriptor.get_field(1).ok_or_else(|| {
         JsonError::new(format!("{} differs from its standard definition", descriptor.full_name()))
     })?;
-    // It holds a scalar, so how deep it is does not matter.
+    // A wrapper holds a scalar, so the depth does not matter.
     Ok(single(&Field::of(&field), json, 0)?.unwrap_or_default())
 }

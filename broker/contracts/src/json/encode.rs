@@ -30,7 +30,7 @@ pub(super) fn payload(
     )
 }
 
-/// A message, which is the `depth`th from the root.
+/// Converts a message at nesting level `depth`. The root is at level 1.
 fn message(message: &DynamicMessage, depth: usize) -> Result<Json, JsonError> {
     if depth > DEPTH_MAX {
         return Err(JsonError::new(format!(
@@ -50,7 +50,7 @@ fn message(message: &DynamicMessage, depth: usize) -> Result<Json, JsonError> {
     }
 }
 
-/// The fields that are there, by their JSON names.
+/// Returns the fields that are set, with their JSON names.
 fn entries(message: &DynamicMessage, depth: usize) -> Result<Vec<(String, Json)>, JsonError> {
     let descriptor = message.descriptor();
     let mut numbered = Vec::new();
@@ -82,7 +82,8 @@ fn entries(message: &DynamicMessage, depth: usize) -> Result<Vec<(String, Json)>
     Ok(numbered.into_iter().map(|(_, entry)| entry).collect())
 }
 
-/// `None`: the field has no known value, for example a number that a closed enum does not define.
+/// Converts a field. Returns `None` if it has no known value, such as a number that a closed enum
+/// does not define.
 fn field_json(field: &Field, value: &Value, depth: usize) -> Result<Option<Json>, JsonError> {
     match (value, field.shape) {
         (Value::Map(entries), _) => map(field, entries, depth),

@@ -2,11 +2,11 @@
 
 use std::fmt;
 
-/// The first thing in a JSON text or a payload that the mapping cannot take.
+/// The first error in a JSON text, or the first value in a payload that JSON cannot represent.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JsonError {
-    /// The place in the JSON: keys joined by `.`, `[i]` for elements of lists from 0, `[key]` for
-    /// values of maps. Empty at the top.
+    /// The location in the JSON: keys joined by `.`, `[i]` for list elements from 0, and `[key]`
+    /// for map values. Empty for the root.
     pub path: String,
     /// One sentence, without the path: what was expected, and what was found.
     pub message: String,

@@ -9,7 +9,7 @@ use super::well_known::WellKnown;
 #[derive(Debug)]
 pub(super) struct Field {
     pub(super) number: u32,
-    /// The key in JSON that is written.
+    /// The key that JSON output uses.
     pub(super) json_name: String,
     pub(super) kind: Kind,
     pub(super) shape: Shape,
@@ -29,7 +29,7 @@ pub(super) enum Shape {
 }
 
 impl Field {
-    /// The field of this JSON name, original name or, in brackets, full name of an extension.
+    /// Finds a field by its JSON name, its original name, or an extension's full name in brackets.
     pub(super) fn find(message: &MessageDescriptor, key: &str) -> Option<Field> {
         let field = message.get_field_by_json_name(key).or_else(|| message.get_field_by_name(key));
         field

@@ -25,7 +25,7 @@ pub(super) fn camel_case(path: &str) -> Result<String, JsonError> {
     if after_underscore { refused("it ends in `_`") } else { Ok(camel) }
 }
 
-/// A path as the message holds it.
+/// Converts a path from camelCase to snake_case.
 pub(super) fn snake_case(path: &str) -> Result<String, JsonError> {
     let mut snake = String::with_capacity(path.len() + 4);
     for letter in path.chars() {

@@ -24,29 +24,29 @@ use prost_reflect::MessageDescriptor;
 
 pub use self::{error::JsonError, transcode::Transcoder, tree::Json};
 
-/// The payload that this JSON text describes.
+/// Converts JSON text to a payload.
 ///
 /// # Errors
-/// Text that is not JSON, or not one of this type; fields that the type does not have are errors,
-/// since they would be lost.
+/// Fails if the text is not JSON or does not match the type. Unknown fields are errors, because
+/// they would be lost.
 pub fn decode(descriptor: &MessageDescriptor, text: &[u8]) -> Result<Bytes, JsonError> {
     decode_tree(descriptor, &Json::parse(text)?)
 }
 
-/// As [`decode`], for JSON that was read already, as a part of something larger.
+/// Like [`decode`], for JSON that was already parsed, such as a part of a larger document.
 ///
 /// # Errors
-/// When it is not JSON of this type.
+/// Fails if the JSON does not match the type.
 pub fn decode_tree(descriptor: &MessageDescriptor, json: &Json) -> Result<Bytes, JsonError> {
     decode::message(descriptor, json, 1).map(Bytes::from)
 }
 
-/// A payload as JSON. Fields that the contract does not know are left out.
+/// Converts a payload to JSON, omitting fields that the contract does not know.
 ///
 /// # Errors
-/// A payload that is not one of this type, and the few that JSON cannot hold: a time outside of the
-/// years 1 to 9999, an `Any` of a type that the contract does not have, a field mask that is not in
-/// snake_case, NaN in a `Value`.
+/// Fails if the payload does not match the type, or has a value that JSON cannot represent: a time
+/// outside the years 1 to 9999, an `Any` of a type that the contract lacks, a field mask that is
+/// not in snake_case, or NaN in a `Value`.
 pub fn encode(descriptor: &MessageDescriptor, payload: &[u8]) -> Result<Json, JsonError> {
     encode::payload(descriptor, payload, 1)
 }

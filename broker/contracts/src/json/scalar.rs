@@ -1,8 +1,8 @@
 //! Converts numbers, strings, bytes and enums to and from JSON.
 //!
-//! What JSON has no literal for is text: integers of 64 bits, NaN and the infinities, bytes as
-//! base64. Reading is more generous than writing: numbers may be text, integers may be written like
-//! `1.0` or `1e3`, base64 may be of either alphabet, padded or not.
+//! Values without a JSON literal are written as strings: 64-bit integers, NaN, the infinities, and
+//! bytes in base64. Parsing is more lenient. Any number may be a string, integers may be written as
+//! `1.0` or `1e3`, and base64 may use either alphabet, with or without padding.
 
 use base64::Engine as _;
 use base64::alphabet;
@@ -74,7 +74,7 @@ pub(super) fn put_content(content: &[u8], out: &mut Vec<u8>) {
     out.extend_from_slice(content);
 }
 
-/// A key of a map: all keys are text in JSON.
+/// Parses a map key. In JSON, all keys are strings.
 pub(super) fn map_key(kind: &Kind, key: &str) -> Result<MapKey, JsonError> {
     let whole = || integer(kind, &Json::string(key));
     let fits = "the range was checked";
@@ -112,7 +112,7 @@ pub(super) fn put_map_key(kind: &Kind, key: &MapKey, out: &mut Vec<u8>) {
     }
 }
 
-/// A key of a map as JSON writes it.
+/// Formats a map key for JSON.
 pub(super) fn shown_map_key(key: &MapKey) -> String {
     match key {
         MapKey::Bool(value) => value.to_string(),
@@ -124,8 +124,8 @@ pub(super) fn shown_map_key(key: &MapKey) -> String {
     }
 }
 
-/// A value as JSON. `None`: a number that a closed enum does not have, which therefore counts as an
-/// unknown field.
+/// Converts a value to JSON. Returns `None` for a number that a closed enum does not define, which
+/// counts as an unknown field.
 pub(super) fn json(kind: &Kind, value: &Value) -> Option<Json> {
     Some(match (value, kind) {
         (Value::Bool(value), _) => Json::Bool(*value),
@@ -203,7 +203,7 @@ fn bytes(json: &Json) -> Result<Vec<u8>, JsonError> {
     BASE64.decode(standard).map_err(|_| expected("bytes as a base64 string", json))
 }
 
-/// A number, or its text.
+/// Reads a float from a JSON number or string.
 fn float(json: &Json, what: &str) -> Result<f64, JsonError> {
     let number = match json {
         Json::Number(number) => number.as_f64(),
@@ -218,7 +218,7 @@ fn float(json: &Json, what: &str) -> Result<f64, JsonError> {
     number.ok_or_else(|| expected(what, json))
 }
 
-/// The nearest `f32`, if there is one that is finite.
+/// Rounds to the nearest `f32`. Fails if a finite value overflows.
 fn single(value: f64, json: &Json) -> Result<f32, JsonError> {
     #[expect(
         clippy::cast_possible_truncation,
@@ -231,14 +231,14 @@ fn single(value: f64, json: &Json) -> Result<f32, JsonError> {
     }
 }
 
-/// Text as a finite number; words such as `inf` are none.
+/// Parses a finite decimal number. Words such as `inf` are rejected.
 fn decimal(text: &str) -> Option<f64> {
     let digits =
         text.bytes().all(|letter| matches!(letter, b'0'..=b'9' | b'+' | b'-' | b'.' | b'e' | b'E'));
     text.parse().ok().filter(|number: &f64| digits && number.is_finite())
 }
 
-/// An integer in the range of its type.
+/// Reads an integer, and checks it against the range of its type.
 fn integer(kind: &Kind, json: &Json) -> Result<i128, JsonError> {
     let (min, max) = match kind {
         Kind::Int32 | Kind::Sint32 | Kind::Sfixed32 => (i128::from(i32::MIN), i128::from(i32::MAX)),

@@ -1,16 +1,16 @@
 //! Generates a JSON Schema (draft 7) for the JSON form of a contract's messages.
 //!
-//! It describes what comes out and what may go in. It does not replace `decode`, which is exact:
-//! names as in the .proto file go in too, and what JSON Schema cannot say, such as one field of a
-//! oneof at most, is not in it.
+//! The schema describes both output and input, but only approximates `decode`. It omits the
+//! original .proto field names, which `decode` also accepts, and constraints such as at most one
+//! member per oneof.
 
 use std::collections::BTreeMap;
 
 use prost_reflect::{Cardinality, EnumDescriptor, FieldDescriptor, Kind, MessageDescriptor};
 use serde_json::{Map, Value, json};
 
-/// Schemas of a message and all that it holds, by full name. `reference` writes how one refers to
-/// another.
+/// Returns the schemas of a message and all messages that it contains, by full name. `reference`
+/// builds the `$ref` for a name.
 pub fn schemas(
     root: &MessageDescriptor,
     reference: &dyn Fn(&str) -> String,
@@ -102,7 +102,7 @@ fn enumeration(values: &EnumDescriptor) -> Value {
     json!({ "anyOf": [{ "type": "string", "enum": names }, { "type": "integer" }] })
 }
 
-/// The messages that JSON has a form of its own for.
+/// Returns the schema of a well-known type with a special JSON form.
 fn well_known(message: &MessageDescriptor) -> Option<Value> {
     Some(match message.full_name().strip_prefix("google.protobuf.")? {
         "Timestamp" => json!({ "type": "string", "format": "date-time" }),

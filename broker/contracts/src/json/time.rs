@@ -1,6 +1,6 @@
-//! Timestamps and durations as text: `1970-01-01T00:00:00.000000001Z`, `-3.100s`.
+//! Timestamps and durations as text, such as `1970-01-01T00:00:00.000000001Z` and `-3.100s`.
 //!
-//! Written with 0, 3, 6 or 9 digits of a second's fraction; read with up to 9, timestamps in any
+//! Output has 0, 3, 6 or 9 fractional digits. Input may have up to 9, and a timestamp may use any
 //! time zone.
 
 use jiff::SignedDuration;
@@ -24,7 +24,7 @@ const EPOCH: Date = Date::constant(1970, 1, 1);
 const CYCLE_YEARS: i64 = 400;
 const CYCLE_DAYS: i64 = 146_097;
 
-/// Seconds and nanoseconds, as both messages hold them.
+/// The seconds and nanoseconds of a `Timestamp` or a `Duration`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Time {
     pub(crate) seconds: i64,
@@ -75,7 +75,7 @@ impl Time {
         ))
     }
 
-    /// RFC 3339, upper-case, with a time zone, up to 9 digits of a fraction.
+    /// Parses an RFC 3339 timestamp in upper case, with a time zone and up to 9 fractional digits.
     pub(crate) fn timestamp(text: &str) -> Option<Time> {
         let (local, rest) = text.split_at_checked("1970-01-01T00:00:00".len())?;
         let parts = local.as_bytes();
@@ -107,7 +107,7 @@ impl Time {
         TIMESTAMP_SECONDS.contains(&seconds).then_some(Time { seconds, nanos })
     }
 
-    /// Seconds with up to 9 digits of a fraction, and an `s`.
+    /// Parses seconds with up to 9 fractional digits, followed by `s`.
     pub(super) fn duration(text: &str) -> Option<Time> {
         let number = text.strip_suffix('s')?;
         let (negative, number) = match number.strip_prefix('-') {

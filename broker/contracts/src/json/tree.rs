@@ -8,11 +8,11 @@ use serde_json::Number;
 
 use super::error::JsonError;
 
-/// Levels of arrays and objects. A message may be 100 levels deep, and a level of messages takes
-/// two of these in a list or a map.
+/// The maximum nesting depth of arrays and objects. Messages may nest 100 deep, and each level
+/// takes two JSON levels if it is in a list or a map.
 const DEPTH_MAX: usize = 202;
 
-/// Characters of a text that an error repeats.
+/// The maximum number of characters of a string that an error quotes.
 const SHOWN_MAX: usize = 60;
 
 /// One JSON value.
@@ -36,7 +36,7 @@ impl Json {
     /// Parses one JSON value, and refuses trailing data.
     ///
     /// # Errors
-    /// Text that is not JSON, or that nests too deep.
+    /// Fails if the text is not JSON, or is nested too deeply.
     pub fn parse(text: &[u8]) -> Result<Json, JsonError> {
         let mut deserializer = serde_json::Deserializer::from_slice(text);
         // `Level` has a limit of its own.
@@ -50,7 +50,7 @@ impl Json {
         Json::String(text.into())
     }
 
-    /// A number that is finite.
+    /// Converts a number. Returns `None` unless it is finite.
     pub(super) fn finite(number: f64) -> Option<Json> {
         Number::from_f64(number).map(Json::Number)
     }

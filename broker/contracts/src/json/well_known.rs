@@ -2,7 +2,7 @@
 
 use prost_reflect::{Kind, MessageDescriptor};
 
-/// A type with a form of its own. `Empty` is an object like others.
+/// A type with a special JSON form. `Empty` is an ordinary object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum WellKnown {
     Any,
@@ -68,7 +68,7 @@ impl WellKnown {
         }
     }
 
-    /// Whether a message of this type takes `null` as a value of its own.
+    /// Whether `null` is a value of this type, instead of meaning unset.
     pub(super) fn takes_null(kind: &Kind) -> bool {
         kind.as_message().is_some_and(|message| WellKnown::of(message) == Some(WellKnown::Value))
     }

@@ -25,7 +25,7 @@ impl Fields {
     }
 }
 
-/// A field of bytes, text or a message.
+/// Writes a length-delimited field.
 pub(super) fn put_bytes(number: u32, content: &[u8], out: &mut Vec<u8>) {
     encode_key(number, WireType::LengthDelimited, out);
     encode_varint(content.len() as u64, out);

@@ -8,7 +8,7 @@ use regex_syntax::hir::Look;
 use super::nfa::{Nfa, Position, State, contains};
 use crate::values::{Evaluated, steps::Steps};
 
-/// Most steps for one table. A pattern that needs more gets none.
+/// The maximum steps for building a DFA. A pattern that needs more uses only its NFA.
 const STEPS_MAX: u64 = 500_000;
 
 /// The accepting state. Every byte leads back to it.
@@ -18,15 +18,15 @@ const MATCHED: u16 = 0;
 pub(super) struct Dfa {
     /// The column of each byte.
     columns: [u8; 128],
-    /// The rows one after the other. A cell has the offset of the next row. The last cell of a row
-    /// is for the end of the text.
+    /// The transition table in row-major order. Each cell holds the offset of the next row. A row's
+    /// last cell is for the end of the text.
     cells: Box<[u16]>,
     width: u16,
 }
 
 impl Dfa {
-    /// `None` if the table would be too large, or if the pattern has an assertion other than the
-    /// start or the end of the text.
+    /// Builds the DFA. Returns `None` if it would be too large, or if the pattern has an assertion
+    /// other than the start or the end of the text.
     pub(super) fn of(nfa: &Nfa, steps: &mut Steps) -> Evaluated<Option<Dfa>> {
         if nfa.states.iter().any(|state| matches!(state, State::Look { look, .. } if !matches!(look, Look::Start | Look::End))) {
             return Ok(None);
@@ -56,7 +56,8 @@ impl Dfa {
         let width = examples.len();
         let mut cells = vec![MATCHED; width];
         let mut search = nfa.search();
-        // Row 1 is the start of the text. No other row is the same, because only there `^` holds.
+        // Row 1 is the start of the text. It differs from all other rows, because `^` matches only
+        // there.
         let mut rows: Vec<Vec<usize>> = vec![Vec::new(), Vec::new()];
         let mut offsets: HashMap<Vec<usize>, u16> = HashMap::new();
         while let Some(states) = rows.get(cells.len() / width).cloned() {

@@ -1,9 +1,8 @@
-//! Regular expressions in the syntax of RE2, whose work is counted in steps
-//! (docs/adr/contracts/0051).
+//! Regular expressions in RE2 syntax, whose work is counted in steps (docs/adr/contracts/0051).
 //!
-//! `syntax` parses a pattern with `regex-syntax`. `nfa` matches any text, in steps that grow with
-//! the text times the pattern at most. `dfa` is a table for ASCII text, which most patterns get: it
-//! takes one lookup for each byte.
+//! `syntax` parses a pattern with `regex-syntax`. `nfa` matches any text, in steps at most
+//! proportional to the text's length times the pattern's size. Most patterns also get a `dfa` for
+//! ASCII text, which takes one lookup per byte.
 
 mod dfa;
 mod nfa;
@@ -12,26 +11,26 @@ mod syntax;
 use self::{dfa::Dfa, nfa::Nfa};
 use crate::values::{Evaluated, EvaluationError, steps::Steps};
 
-/// Longest pattern.
+/// The maximum length of a pattern, in bytes.
 const PATTERN_BYTES_MAX: usize = 4_096;
 
 #[derive(Debug)]
 pub(crate) struct Pattern {
-    /// Empty in a pattern for one use.
+    /// The source text. It is empty for a pattern from `for_one_use`.
     text: Box<str>,
     nfa: Nfa,
     dfa: Option<Dfa>,
 }
 
 impl Pattern {
-    /// Compiles a pattern that will match many texts. An error says what is wrong with it.
+    /// Compiles a pattern that will be matched against many texts. The error describes the problem.
     pub(crate) fn compile(text: &str, steps: &mut Steps) -> Result<Pattern, String> {
         let pattern = Pattern::for_one_use(text, steps)?;
         let dfa = Dfa::of(&pattern.nfa, steps).map_err(|_| too_costly())?;
         Ok(Pattern { text: text.into(), dfa, ..pattern })
     }
 
-    /// Compiles a pattern without the table.
+    /// Compiles a pattern without building a DFA.
     pub(crate) fn for_one_use(text: &str, steps: &mut Steps) -> Result<Pattern, String> {
         if text.len() > PATTERN_BYTES_MAX {
             return Err(format!(

@@ -11,7 +11,8 @@ use regex_syntax::hir::{Class, Hir, HirKind, Look};
 use super::too_costly;
 use crate::values::{Evaluated, steps::Steps};
 
-/// Most states of a pattern. A counted repetition has its states once for each count.
+/// The maximum number of states in a pattern. A counted repetition copies its states for each
+/// count.
 const STATES_MAX: usize = 10_000;
 
 #[derive(Debug)]

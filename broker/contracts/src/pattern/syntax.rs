@@ -9,15 +9,15 @@ use regex_syntax::{ParserBuilder, hir::Hir};
 use super::too_costly;
 use crate::values::steps::Steps;
 
-/// How deep groups and repetitions nest at most. It bounds the recursion of the compiler.
+/// The maximum nesting depth of groups and repetitions. It bounds the compiler's recursion.
 const NESTING_MAX: u32 = 50;
 
-/// Steps for parsing one byte, and one class of Unicode.
+/// The cost in steps of parsing one byte, and one Unicode class.
 const BYTE_STEPS: usize = 100;
 const UNICODE_CLASS_STEPS: usize = 20_000;
 
-/// Steps for a class that ignores case: the parser folds each of its characters. A class is wide if
-/// it may reach beyond `NEAR_MAX`.
+/// The cost in steps of a case-insensitive class, because the parser folds each of its characters.
+/// A class is wide if it may extend beyond `NEAR_MAX`.
 const FOLDED_CLASS_STEPS: usize = 10_000;
 const FOLDED_WIDE_CLASS_STEPS: usize = 4_000_000;
 const NEAR_MAX: char = '\u{52f}';
@@ -51,7 +51,7 @@ struct Rewriter<'p> {
     ignores_case: bool,
     classes: usize,
     unicode_classes: usize,
-    /// Classes that may have much of Unicode in them.
+    /// The number of classes that may cover much of Unicode.
     wide_classes: usize,
 }
 

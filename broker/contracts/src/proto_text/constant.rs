@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 
 use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, MapKey, Value};
 
-/// The writer of values.
+/// Formats option values.
 #[derive(Clone, Copy)]
 pub(super) struct Constants<'a> {
     /// The names of the files that are written in an edition.
@@ -13,7 +13,8 @@ pub(super) struct Constants<'a> {
 }
 
 impl Constants<'_> {
-    /// Every option that is set, as name and constant; a repeated one once for each element.
+    /// Returns the name and value of every option that is set. A repeated option appears once per
+    /// element.
     pub(super) fn settings(self, options: &DynamicMessage) -> Vec<(String, String)> {
         let mut settings = Vec::new();
         for (field, value) in options.fields() {
@@ -76,8 +77,8 @@ impl Constants<'_> {
         parts.join(", ")
     }
 
-    /// A group goes by the name of its type. A delimited field of an edition, which is a group when
-    /// it is lowered, does not.
+    /// Returns a field's name in text format. A group uses its type's name. An edition's delimited
+    /// field does not, although it is lowered to a group.
     fn field_name(self, field: &FieldDescriptor) -> String {
         match field.kind() {
             Kind::Message(group)
@@ -125,7 +126,8 @@ fn float(value: f64, shown: &str) -> String {
     }
 }
 
-/// A string or bytes literal: what is not printable ASCII is escaped, so that the file is ASCII.
+/// Formats a string or bytes literal. Everything but printable ASCII is escaped, so that the file
+/// is ASCII.
 pub(crate) fn quoted(bytes: &[u8]) -> String {
     let mut text = String::from("\"");
     for byte in bytes {

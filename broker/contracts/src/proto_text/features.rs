@@ -14,7 +14,7 @@ use crate::descriptors::rules::editions::Report;
 const STYLE_LEGACY: i32 = 2;
 const EXPORT_ALL: i32 = 1;
 
-/// What the text of one file needs.
+/// The source-retention features that one file's text needs.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct SourceFeatures {
     /// The descriptor still has its `RETENTION_SOURCE` options.
@@ -36,10 +36,11 @@ impl SourceFeatures {
         }
     }
 
-    /// The options with the features that protoc has left out. The file's options come first.
+    /// Returns the options with the features that protoc has stripped. Call it for the file's
+    /// options first.
     ///
     /// # Errors
-    /// When they set a feature that no file declares.
+    /// Fails if they set a feature that no file declares.
     pub(super) fn completed(&mut self, options: &DynamicMessage) -> Result<DynamicMessage, String> {
         let mut options = options.clone();
         let is_of_file = options.descriptor().name() == "FileOptions";

@@ -37,11 +37,10 @@ use crate::raw_fields::joined;
 /// The highest field number, which .proto text calls `max`.
 const FIELD_NUMBER_MAX: i32 = (1 << 29) - 1;
 
-/// The files of a descriptor set, without those that every compiler brings with it and those that
-/// are bundled.
+/// Prints the files of a descriptor set, except the standard protobuf files and the bundled ones.
 ///
 /// # Errors
-/// When the set does not link, or has something that .proto text cannot express.
+/// Fails if the set does not link, or has something that .proto text cannot express.
 pub fn print(descriptor_set: &[u8]) -> Result<Vec<SourceFile>, String> {
     let raw_files = split(Bytes::copy_from_slice(descriptor_set)).map_err(text)?;
     let files = raw_files
@@ -104,7 +103,7 @@ pub fn print(descriptor_set: &[u8]) -> Result<Vec<SourceFile>, String> {
     Ok(texts)
 }
 
-/// Whether every compiler has the file.
+/// Whether this is a standard file that every protobuf compiler provides.
 fn is_of_protobuf(name: &str) -> bool {
     name.starts_with("google/protobuf/")
         && (bundled::text(name).is_some()
@@ -518,7 +517,8 @@ fn type_name(field: &FieldDescriptorProto) -> String {
     }
 }
 
-/// Default, JSON name and options behind a field, or nothing.
+/// Formats a field's default, JSON name and options in brackets. Returns an empty string if it has
+/// none.
 fn brackets(field: &FieldDescriptorProto, options: Vec<(String, String)>) -> String {
     let mut all = Vec::new();
     if let Some(default) = &field.default_value {

@@ -9,11 +9,11 @@ use super::{is_entry, join};
 
 /// Nested types, in the order of the descriptor.
 pub(super) struct Nested<'a> {
-    /// `None`: written.
+    /// The types that remain to be printed. Printed ones are `None`.
     waiting: Vec<Option<&'a DescriptorProto>>,
     /// All types before this index are written, except map entries.
     next: usize,
-    /// By full name.
+    /// The index of each type, by full name.
     places: HashMap<String, usize>,
 }
 
@@ -54,7 +54,7 @@ impl<'a> Nested<'a> {
         self.own_type(field).and_then(|at| self.waiting[at].take())
     }
 
-    /// Those that are left.
+    /// Returns the types that have not been printed.
     pub(super) fn rest(self) -> impl Iterator<Item = &'a DescriptorProto> {
         self.waiting.into_iter().flatten()
     }

@@ -11,10 +11,10 @@ use crate::Unknown;
 /// The version that validates the client's payloads.
 #[derive(Debug)]
 pub struct Choice {
-    /// None: the contract has been deleted.
+    /// `None` if the contract has been deleted.
     pub version: Option<Arc<ContractVersion>>,
-    /// The client declared a fingerprint that the queue does not know; the active version checks in
-    /// its place.
+    /// Whether the client declared a fingerprint that the queue does not know. The active version
+    /// is then used instead.
     pub is_unknown: bool,
 }
 
@@ -26,10 +26,10 @@ impl QueueContract {
         !declared.is_empty() && self.active().is_some() && self.by_fingerprint(declared).is_none()
     }
 
-    /// Chooses by the fingerprint that a client declares; empty: none.
+    /// Chooses the version for a client's declared fingerprint, which is empty if it declared none.
     ///
     /// # Errors
-    /// `version-retired`; in strict mode `contract-unknown`.
+    /// Returns `version-retired`, or in strict mode `contract-unknown`.
     pub fn choose(
         &self,
         queue: &str,

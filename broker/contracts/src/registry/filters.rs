@@ -1,6 +1,6 @@
 //! A cache of recently compiled filters. A connection compiles a request's filter on another
-//! thread, and the shard then finds it here. A search sends its expression with each step, and it
-//! is compiled once.
+//! thread, and the shard then finds it here. A search resends its expression with each step, so the
+//! cache also saves recompiling that.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -38,7 +38,7 @@ impl Registry {
         found.map(|(_, _, compiled)| compiled.clone())
     }
 
-    /// [`Contract::filter`], which is called only if the result is not known.
+    /// A cached version of [`Contract::filter`].
     ///
     /// # Errors
     /// As [`Contract::filter`].

@@ -1,8 +1,7 @@
-//! The compiled contracts of all queues, as connection tasks read them: a lookup takes no lock.
+//! The compiled contracts of all queues. Connection tasks look them up without a lock.
 //!
-//! It is a cache of what the core's state says. Which content is which version, and which version
-//! is active, is decided there; this module only holds the result, and shares tables between
-//! contracts of one fingerprint.
+//! This is a cache of the core's state, which assigns version numbers and records the active
+//! version. Contracts with the same fingerprint share their tables.
 
 mod choice;
 mod filters;
@@ -25,11 +24,12 @@ use crate::{Contract, Fingerprint, LaneField};
 /// Queues are spread over this many maps, so that an install copies few entries.
 const SHARDS: usize = 256;
 
-/// Queue name -> compiled contracts.
+/// The compiled contracts of all queues, by queue name.
 #[derive(Debug)]
 pub struct Registry {
     shards: Box<[ArcSwap<Shard>]>,
-    /// One writer at a time; readers never wait for it.
+    /// The shared tables, by fingerprint. This mutex also serializes writers; readers never take
+    /// it.
     tables: Mutex<HashMap<Fingerprint, Weak<Tables>>>,
     filters: filters::RecentFilters,
 }
@@ -45,21 +45,21 @@ pub struct QueueContract {
     by_fingerprint: HashMap<Fingerprint, Arc<ContractVersion>, FxBuildHasher>,
     /// Numbers of the versions whose publishers are refused.
     retired: Vec<u32>,
-    /// The queue's option `rules`. `None`: `set_rules` has not set it.
+    /// The queue's option `rules`, or `None` until `set_rules` sets it.
     rules: Option<Rules>,
 }
 
 /// One version of a queue's contract.
 #[derive(Debug)]
 pub struct ContractVersion {
-    /// 1, 2, 3...
+    /// The version number, starting at 1.
     pub version: u32,
     /// The compiled contract.
     pub contract: Contract,
 }
 
 impl QueueContract {
-    /// The version that checks publishers who declare none.
+    /// The version that validates the payloads of publishers that declare none.
     #[must_use]
     pub fn active(&self) -> Option<&Arc<ContractVersion>> {
         self.active.as_ref()
@@ -85,9 +85,9 @@ impl QueueContract {
         self.retired.contains(&version)
     }
 
-    /// The lanes of payloads that `version` has accepted, from the field `path`. An older version
-    /// may lack the field, or have another name for it: then the payloads are read as a consumer of
-    /// the active version reads them. `None`: that lacks the field, too.
+    /// Returns the lanes of payloads that `version` has accepted, from the field `path`. If that
+    /// version lacks the field or has another name for it, the payloads are read with the active
+    /// version. Returns `None` if that lacks the field too.
     pub fn lanes<'a>(
         &self,
         version: u32,
@@ -146,7 +146,8 @@ impl Registry {
         Registry::default()
     }
 
-    /// The contracts of a queue. Hold it for a batch: the versions in it do not change.
+    /// Returns a snapshot of a queue's contracts. It does not change, so it can be held for a whole
+    /// batch.
     #[must_use]
     pub fn get(&self, queue: &str) -> Option<Arc<QueueContract>> {
         self.shard(queue).load().get(queue).cloned()
@@ -158,8 +159,8 @@ impl Registry {
         self.shards.iter().for_each(|shard| shard.store(Arc::default()));
     }
 
-    /// Adds or replaces a version of a queue's contract and, with `active`, makes it the active
-    /// one. Returns what the queue has now.
+    /// Adds or replaces a version of a queue's contract, and activates it if `active` is set.
+    /// Returns the queue's updated contracts.
     pub fn install(
         &self,
         queue: &str,
@@ -182,7 +183,8 @@ impl Registry {
         })
     }
 
-    /// Makes a known version the active one, or none. Returns whether the queue has that version.
+    /// Activates a version, or with `None` leaves the queue without an active one. Returns `false`
+    /// if the queue lacks that version.
     pub fn activate(&self, queue: &str, version: Option<u32>) -> bool {
         let _writer = self.lock();
         let Some(current) = self.get(queue) else {

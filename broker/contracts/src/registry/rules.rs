@@ -11,7 +11,7 @@ use super::{ContractVersion, QueueContract};
 use crate::values::EvaluationError;
 use crate::{Unknown, ViolationKind};
 
-/// Most broken rules that a refusal names.
+/// The maximum number of violated rules that a refusal lists.
 const RULES_LISTED_MAX: usize = 20;
 
 /// A refusal lists no more rules once its details reach this size.
@@ -33,7 +33,7 @@ impl QueueContract {
         self.rules.unwrap_or(Rules::Off)
     }
 
-    /// The version whose value rules the queue evaluates. `None`: it evaluates none.
+    /// Returns the version whose value rules the queue evaluates, or `None` if it evaluates none.
     #[must_use]
     pub fn ruling(&self) -> Option<&Arc<ContractVersion>> {
         self.active().filter(|active| {
@@ -41,7 +41,7 @@ impl QueueContract {
         })
     }
 
-    /// The same, if the queue refuses what breaks them.
+    /// Like [`QueueContract::ruling`], but only if the queue enforces the rules.
     #[must_use]
     pub fn enforced(&self) -> Option<&Arc<ContractVersion>> {
         self.ruling().filter(|_| self.rules() == Rules::Enforce)
@@ -87,8 +87,8 @@ impl QueueContract {
         if is_about_rules && self.rules() == Rules::Warn { Ok(Some(error)) } else { Err(error) }
     }
 
-    /// Adds the other rules that a payload breaks to the error that [`QueueContract::check`] gave
-    /// for it. That takes a second walk.
+    /// Adds a payload's other rule violations to the error that [`QueueContract::check`] returned
+    /// for it. This takes a second walk.
     #[cold]
     #[must_use]
     pub fn with_all_rules(

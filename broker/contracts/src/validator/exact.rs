@@ -2,10 +2,9 @@
 //! its path and offset. There may be none, because the parts of a split message can supply each
 //! other's required fields.
 //!
-//! It keeps the merged state that the rules speak of (occurrences of repeated fields, oneof
-//! members, required fields of singular messages in several parts) and reads only the cold half of
-//! the tables. A wire violation goes before a missing required field, which can only be checked
-//! when everything has been read.
+//! It tracks the merged state of each message: element counts, oneof members, and the required
+//! fields seen so far. It reads only the cold half of the tables. A wire format violation takes
+//! precedence over a missing required field, which can be detected only at the end.
 
 use std::collections::BTreeMap;
 
@@ -16,10 +15,11 @@ use super::{
 };
 use crate::descriptors::schema::Label;
 
-/// Longest map key that a path shows, in characters.
+/// The maximum length of a map key in a path, in characters.
 const KEY_CHARS_MAX: usize = 64;
 
-/// Checks a payload as a message of that index. `strict` refuses what the tables do not know.
+/// Checks a payload against the message with this index. `strict` refuses unknown fields and enum
+/// numbers.
 pub(crate) fn explain(
     tables: &Tables,
     message: u32,
@@ -76,7 +76,7 @@ struct Span {
 struct WireError {
     kind: ViolationKind,
     offset: usize,
-    /// The predicate: what the field does wrong.
+    /// The predicate of the error's sentence, such as "ends inside a varint".
     what: String,
 }
 
@@ -87,12 +87,12 @@ struct Group {
     tag_at: usize,
 }
 
-/// What has been read of one message, all its parts together.
+/// The merged state of one message, over all its parts so far.
 #[derive(Default)]
 struct MessageState {
     /// Where its last part ended.
     end: usize,
-    /// Required fields that are there.
+    /// The required fields that have occurred.
     present: Vec<u32>,
     /// Occurrences of each repeated field whose path has an index.
     counts: BTreeMap<u32, u32>,
@@ -106,7 +106,7 @@ struct MessageState {
     missing_values: BTreeMap<(u32, String), Missing>,
 }
 
-/// A required field that is not there.
+/// A missing required field.
 struct Missing {
     offset: usize,
     /// Innermost segment first.
@@ -331,7 +331,7 @@ impl ExactWalk<'_> {
             return Ok(());
         }
 
-        // An entry without a value has a default one, which may lack what it requires.
+        // An entry without a value has the default message, which may lack required fields.
         let default = MessageState { end: span.end, ..MessageState::default() };
         let value = entry.children.remove(&value).unwrap_or(default);
         let missing = self.missing(info.target, value);
@@ -461,7 +461,7 @@ impl ExactWalk<'_> {
         }
     }
 
-    /// Reads a length and gives the span of its bytes.
+    /// Reads a length, and returns the span of the bytes that it covers.
     fn delimited(&self, at: &mut usize, end: usize, tag_at: usize) -> Result<Span, WireError> {
         let broken = |kind, what: &str| WireError { kind, offset: tag_at, what: what.to_owned() };
         let len = match self.short_varint(at, end) {
@@ -574,7 +574,7 @@ impl ExactWalk<'_> {
             1 => advance(at, end, 8, *at),
             2 => self.delimited(at, end, *at).map(drop),
             5 => advance(at, end, 4, *at),
-            // A key beside a group is rare enough to be shown as the default.
+            // An entry that contains a group is rare, so the search for its key stops there.
             _ => Err(WireError { kind: ViolationKind::Group, offset: *at, what: String::new() }),
         }
     }

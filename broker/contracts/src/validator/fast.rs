@@ -9,15 +9,15 @@ use super::tables::{Shape, Slot, Tables};
 /// How many levels of messages, groups and map entries a payload may have below its root.
 pub(crate) const LEVELS_MAX: u32 = 100;
 
-/// A length may not go above this.
+/// The maximum length of a length-delimited field.
 pub(crate) const LENGTH_MAX: u32 = i32::MAX.unsigned_abs();
 
 /// The fast walk cannot accept the payload. The exact walk decides whether it is valid.
 #[derive(Debug)]
 pub(crate) struct Inconclusive;
 
-/// Whether the payload is certainly a valid message of that index. With `STRICT`, unknown fields
-/// and enum numbers give `false`.
+/// Whether the payload is certainly valid for the message with this index. With `STRICT`, it
+/// returns `false` for unknown fields and enum numbers.
 #[inline]
 pub(crate) fn is_valid<const STRICT: bool>(tables: &Tables, message: u32, payload: &[u8]) -> bool {
     WireWalk::<STRICT> { tables }.fields(message, payload, NO_GROUP, LEVELS_MAX).is_ok()
@@ -214,13 +214,12 @@ fn short_varint(s: &[u8]) -> Result<(u32, &[u8]), Inconclusive> {
     Err(Inconclusive)
 }
 
-/// A length and its bytes.
+/// Reads a length-delimited value, and returns it with the remaining input.
 #[inline]
 pub(crate) fn delimited(s: &[u8]) -> Result<(&[u8], &[u8]), Inconclusive> {
     let (&first, rest) = s.split_first().ok_or(Inconclusive)?;
     let (len, rest) = if first < 0x80 { (u32::from(first), rest) } else { short_varint(s)? };
-    // A length above the limit is also above any payload's size on a 64-bit machine, save one of 2
-    // GiB.
+    // The bounds check below would catch this too, except in a payload of 2 GiB or more.
     if len > LENGTH_MAX {
         return Err(Inconclusive);
     }
@@ -265,7 +264,8 @@ pub(crate) fn is_utf8(s: &[u8]) -> bool {
     is_ascii(s) || std::str::from_utf8(s).is_ok()
 }
 
-/// Eight bytes at a time, the last eight overlapping: most strings in messages are short.
+/// Checks eight bytes at a time. The last eight may overlap, which suits the short strings in most
+/// messages.
 #[inline]
 fn is_ascii(s: &[u8]) -> bool {
     let mut seen = 0u64;

@@ -1,10 +1,10 @@
-//! The validator's tables, compiled from a linked schema: everything by index in flat arrays,
-//! messages shared.
+//! The validator's tables, compiled from a linked schema into flat arrays. Each message type
+//! appears once, and is referenced by index.
 //!
-//! Two halves. The hot one (`MessageTable`, `Slot`) is what `fast.rs` reads for every field of
-//! every payload: 8 bytes a field, found by number. The cold one (`MessageInfo`, `FieldInfo`) holds
-//! names and declarations for `exact.rs`, which reads only that half, so that each checks the
-//! other.
+//! The tables have two halves. `fast.rs` reads the hot half (`MessageTable`, `Slot`) for every
+//! field of every payload; it takes 8 bytes per field, indexed by number. `exact.rs` reads only the
+//! cold half (`MessageInfo`, `FieldInfo`), which has names and declarations. So each walk is an
+//! independent check of the other.
 
 use std::{collections::HashMap, ops::Range};
 
@@ -25,7 +25,7 @@ pub(crate) struct Tables {
     infos: Box<[MessageInfo]>,
     fields: Box<[FieldInfo]>,
     text: Box<str>,
-    /// What filters and value rules need besides.
+    /// Further type information for filters and value rules.
     pub(crate) declarations: Declarations,
 }
 
@@ -70,12 +70,12 @@ pub(crate) enum Shape {
     Group,
 }
 
-/// `Slot::wire` of a number that is no field: no tag has it.
+/// The `Slot::wire` of an unknown field number. It matches no tag.
 const WIRE_NONE: u8 = 0xff;
-/// No field sets this bit. A message with more required fields than bits needs it, and so always
-/// takes the exact walk.
+/// A bit that no field sets. A message with more required fields than bits requires it, and so
+/// always takes the exact walk.
 const BIT_WIDE: u8 = 62;
-/// Set by every field that is not required, needed by no message.
+/// The bit that all other fields set. No message requires it.
 const BIT_OTHER: u8 = 63;
 
 impl Slot {
@@ -125,7 +125,7 @@ pub(crate) struct FieldInfo {
 /// A field's type; `FieldInfo::target` has the rest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum FieldKind {
-    /// Any varint; how to show one as a map key.
+    /// A varint. Its kind determines how to interpret the value.
     Varint(VarintKind),
     Enum,
     Fixed32 {
@@ -154,8 +154,8 @@ pub(crate) enum VarintKind {
 }
 
 impl Tables {
-    /// Compiles what `roots` reach. The first root is message 0, the others follow in order, equal
-    /// ones once.
+    /// Compiles the types that `roots` reach. The distinct roots become messages 0, 1 and so on, in
+    /// order.
     pub(crate) fn compile(schema: &LinkedFiles, roots: &[u32]) -> Tables {
         let closure = schema.closure(roots);
         let index_of = |indices: &[u32]| -> HashMap<u32, u32> {
@@ -230,7 +230,7 @@ impl Tables {
         &self.infos[message as usize]
     }
 
-    /// Where a message's fields are in `field`, ordered by number.
+    /// Returns the indices of a message's fields, which are ordered by number.
     pub(crate) fn field_range(&self, message: u32) -> Range<u32> {
         let info = self.info(message);
         info.fields_start..info.fields_start + info.fields_len
@@ -240,7 +240,7 @@ impl Tables {
         &self.fields[index as usize]
     }
 
-    /// The message that has a field.
+    /// Returns the message that declares a field.
     pub(crate) fn message_of(&self, field: u32) -> u32 {
         to_u32(self.infos.partition_point(|info| info.fields_start + info.fields_len <= field))
     }
@@ -259,7 +259,7 @@ impl Tables {
         self.field_range(message).find(|index| self.field_name(self.field(*index)) == name)
     }
 
-    /// A field's name; an extension's in brackets.
+    /// Returns a field's name. An extension's name is in brackets.
     pub(crate) fn field_name(&self, field: &FieldInfo) -> &str {
         self.text(field.name)
     }
@@ -269,7 +269,7 @@ impl Tables {
         self.text(self.info(message).name)
     }
 
-    /// A field's type as the .proto spells it, messages and enums by full name.
+    /// Returns a field's type in .proto syntax, with full names for messages and enums.
     pub(crate) fn type_name(&self, field: &FieldInfo) -> &str {
         match field.kind {
             FieldKind::Varint(VarintKind::Int32) => "int32",
@@ -549,7 +549,7 @@ fn shape(kind: FieldKind) -> Shape {
     }
 }
 
-/// Counts come from a descriptor set in memory, far below 2^32 of anything.
+/// Converts an index. Indices count definitions in memory, so they are far below 2^32.
 fn to_u32(index: usize) -> u32 {
     u32::try_from(index).expect("a descriptor set holds fewer than 2^32 definitions")
 }

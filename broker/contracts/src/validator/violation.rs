@@ -4,24 +4,23 @@ use std::fmt;
 
 use qwerq_proto::{error::ErrorCode, wire};
 
-/// The first thing in a payload that breaks its contract.
+/// The first violation of a contract in a payload.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violation {
     /// Which rule is broken.
     pub kind: ViolationKind,
-    /// The field: names joined by `.`, `[i]` for elements of repeated messages and strings, `[key]`
-    /// for map values, a number for an unknown field, `[full.name]` for an extension. Empty when
-    /// the root message itself is broken. A value rule has the path of protovalidate: every element
-    /// has an index, and a key that is a string has quotes.
+    /// The field's path: names joined by `.`, `[i]` for elements of repeated messages and strings,
+    /// `[key]` for map values, a number for an unknown field, and `[full.name]` for an extension.
+    /// It is empty for the root message itself. Value rules use protovalidate's form, in which
+    /// every element has an index and string keys are quoted.
     pub path: String,
-    /// From the start of the payload, the first byte of the tag of the field that breaks, or of the
-    /// broken tag; for a missing required field, the end of the message that lacks it; 0 for a
-    /// value rule.
+    /// The byte offset of the offending field's tag in the payload. For a missing required field it
+    /// is the end of the enclosing message, and for a value rule it is 0.
     pub offset: usize,
     /// The payload's message type, by full name.
     pub message_type: String,
-    /// One sentence with path, offset and type in it; for a value rule, with path, id and the
-    /// rule's message.
+    /// A sentence with the path, offset and type. For a value rule it has the path, the rule's id
+    /// and its message.
     pub message: String,
     /// The id of the value rule, such as `string.email`. Empty for the other kinds.
     pub rule: String,
@@ -34,12 +33,12 @@ pub struct Violation {
 pub struct RuleDetail {
     /// The rule's own message, such as `must be greater than 0`.
     pub message: String,
-    /// Where the rule stands in the options of its field, such as `repeated.items.string.min_len`.
-    /// Empty for a message or a oneof.
+    /// The rule's path in its field's options, such as `repeated.items.string.min_len`. Empty for a
+    /// message or a oneof.
     pub rule_path: String,
     /// Whether the key at the end of the path breaks the rule, and not its value.
     pub for_key: bool,
-    /// Whether the rule has no verdict, because its expression failed or ran out of steps.
+    /// Whether the rule could not be evaluated, because its expression failed or ran out of steps.
     pub unevaluated: bool,
 }
 
@@ -98,7 +97,8 @@ impl fmt::Display for Violation {
 impl std::error::Error for Violation {}
 
 impl Violation {
-    /// The ERROR message that a publisher gets; `version` is that of the contract that checked.
+    /// Builds the ERROR message for the publisher. `version` is the contract version that validated
+    /// the payload.
     #[must_use]
     pub fn to_error(&self, version: u32) -> wire::Error {
         let error = ErrorCode::SchemaViolation

@@ -349,7 +349,7 @@ fn subject<'a>(reader: &mut Reader<'a>, index: u32, value: &Stored<'a>) -> Evalu
         WellKnown::Timestamp | WellKnown::Duration => {
             reader.nanoseconds(message).map(Subject::Number)
         }
-        // The rules of `Any` are about its type URL.
+        // The rules of `Any` apply to its type URL.
         WellKnown::Wrapper | WellKnown::Any => reader
             .single_or_default(message, first)
             .and_then(|value| subject(reader, first, &value)),

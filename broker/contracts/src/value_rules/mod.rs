@@ -29,13 +29,13 @@ use crate::descriptors::schema::LinkedFiles;
 use crate::validator::{Unknown, check, tables::Tables, violation::Violation};
 use crate::values::{reader::Reader, steps::Steps};
 
-/// Most violations that are listed for one payload.
+/// The maximum number of violations to list for one payload.
 pub(crate) const VIOLATIONS_MAX: usize = 1_000;
 
 /// The value rules of a contract's message type, of its reply type, and of all types in them.
 #[derive(Debug, Default)]
 pub struct ValueRules {
-    /// `None`: there is nothing to evaluate.
+    /// `None` if there is nothing to evaluate.
     compiled: Option<Compiled>,
     count: usize,
     senseless: Vec<SenselessRule>,
@@ -45,22 +45,23 @@ pub struct ValueRules {
 
 #[derive(Debug)]
 struct Compiled {
-    /// The rules have the indices of these tables. Another contract of the same fingerprint may
+    /// The tables that the rules' indices refer to. Another contract with the same fingerprint may
     /// number its types differently.
     tables: Arc<Tables>,
-    /// By message. `None`: neither it nor a message in it has rules.
+    /// The rules by message index. An entry is `None` if no rule is reachable from that message.
     messages: Vec<Option<MessageRules>>,
-    /// By message, and then those of map entries.
+    /// The plans by message index, followed by those of map entries.
     plans: Vec<Option<Plan>>,
 }
 
-/// A rule that cannot be evaluated for any payload, and is left out. Its texts are short, and have
-/// no control characters.
+/// An invalid rule, which cannot be evaluated for any payload and is skipped. Its texts are short,
+/// and have no control characters.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SenselessRule {
     /// The import path of its file.
     pub file: String,
-    /// From 1. `None`: the descriptors have no source locations, or 50 rules stand before this one.
+    /// The line, starting at 1. `None` if the descriptors have no source locations, or after the
+    /// first 50 invalid rules.
     pub line: Option<usize>,
     /// The full name of its field or message.
     pub field: String,
@@ -106,21 +107,21 @@ impl ValueRules {
         self.count
     }
 
-    /// The rules that are left out; the first 1,000.
+    /// The first 1,000 invalid rules, which are skipped.
     #[must_use]
     pub fn senseless(&self) -> &[SenselessRule] {
         &self.senseless
     }
 
-    /// Sentences about rules of protoc-gen-validate, which are not evaluated, and about rules that
-    /// can run out of steps on a valid payload. They have no control characters.
+    /// Warnings about protoc-gen-validate rules, which are not evaluated, and about rules that can
+    /// run out of steps on a valid payload. They contain no control characters.
     #[must_use]
     pub fn warnings(&self) -> &[String] {
         &self.warnings
     }
 
-    /// Whether other files with the same fingerprint can give other rules: the fingerprint lacks
-    /// the expressions of predefined rules, and the source locations of invalid ones.
+    /// Whether files with the same fingerprint can produce different rules. The fingerprint covers
+    /// neither the expressions of predefined rules nor the source locations of invalid ones.
     #[must_use]
     pub fn depends_on_files(&self) -> bool {
         self.depends_on_files
@@ -144,7 +145,7 @@ impl ValueRules {
         self.broken(message, payload, now_ms, 1).pop().map_or(Ok(()), Err)
     }
 
-    /// The verdict of the fast walk. It has none for a contract without rules.
+    /// Whether the fast walk accepts the payload. Always `false` for a contract without rules.
     #[inline]
     pub(crate) fn certainly_hold(
         &self,

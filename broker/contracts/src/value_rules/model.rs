@@ -10,7 +10,7 @@ pub(super) struct MessageRules {
     /// Its own expressions.
     pub(super) own: Arc<Checks>,
     pub(super) groups: Vec<Group>,
-    /// The fields with rules, and those whose messages have some, in the order of the file.
+    /// The fields that have rules or contain messages with rules, in declaration order.
     pub(super) fields: Vec<FieldRules>,
 }
 
@@ -45,7 +45,7 @@ pub(super) struct FieldRules {
 /// The rules for one value.
 #[derive(Debug, Default)]
 pub(super) struct Checks {
-    /// Whether zero and the empty text pass anyway.
+    /// Whether zero and the empty string are exempt from the rules.
     pub(super) ignores_zero: bool,
     /// The labels are in a parallel vector, because the fast walk reads only the tests.
     pub(super) tests: Vec<Test>,
@@ -57,7 +57,7 @@ pub(super) struct Checks {
 #[derive(Debug, Clone)]
 pub(super) struct Label {
     pub(super) id: String,
-    /// Where the rule stands in the options of its field, such as `repeated.items.string.min_len`.
+    /// The rule's path in its field's options, such as `repeated.items.string.min_len`.
     pub(super) path: String,
     pub(super) message: String,
 }

@@ -19,8 +19,8 @@ const GROUPS_MAX: usize = 16;
 /// Fields with lower numbers are found in a table.
 const DENSE_MAX: u32 = 128;
 
-/// How many lists of a message are counted on the way. The last counter takes all other
-/// occurrences, and is never read.
+/// The number of element counters per message. The last one absorbs all other occurrences, and is
+/// never read.
 pub(super) const COUNTERS: usize = 8;
 
 #[derive(Debug, Default)]
@@ -73,7 +73,8 @@ pub(super) struct Collection {
     pub(super) bit: u64,
     pub(super) index: u32,
     pub(super) only_if_set: bool,
-    /// `None`: the walk does not know the count, or more than the count is needed.
+    /// The counter for its elements. `None` if the walk cannot count them, or if the rules need
+    /// more than the count.
     pub(super) counter: Option<usize>,
     pub(super) checks: Arc<Checks>,
 }
@@ -172,7 +173,7 @@ impl Plan {
         plan
     }
 
-    /// A plan without rules. `watched` are ordered.
+    /// Creates a plan without rules. `watched` must be sorted.
     fn watching(tables: &Tables, message: u32, watched: &[u32]) -> Plan {
         let mut plan = Plan { message, ..Plan::default() };
         let no_checks = Arc::<Checks>::default();

@@ -9,10 +9,10 @@ use crate::validator::{
 };
 use crate::values::{EvaluationError, reader::Key};
 
-/// Longest map key that a path shows, in characters.
+/// The maximum length of a map key in a path, in characters.
 const KEY_CHARS_MAX: usize = 64;
 
-/// Longest path, in characters.
+/// The maximum length of a path, in characters.
 const PATH_CHARS_MAX: usize = 1_000;
 
 /// Why a walk ends early.
@@ -46,7 +46,8 @@ pub(super) struct Report<'a> {
     /// The current field path.
     pub(super) path: Vec<RuleSegment<'a>>,
     pub(super) violations: Vec<Violation>,
-    /// With 0 the first violation ends the walk, and nothing is written.
+    /// The number of violations to collect. With 0, the first violation ends the walk without being
+    /// recorded.
     pub(super) violations_max: usize,
 }
 
@@ -55,8 +56,8 @@ impl Report<'_> {
         self.add(label, message, false)
     }
 
-    /// A rule without a verdict counts as broken, so that nobody gets past a rule by making it
-    /// fail.
+    /// Reports a rule that could not be evaluated. It counts as broken, so that a payload cannot
+    /// bypass a rule by making it fail.
     pub(super) fn unevaluated(
         &mut self,
         label: &Label,

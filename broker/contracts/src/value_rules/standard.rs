@@ -24,10 +24,10 @@ pub(super) const HIGHEST: i128 = 1 << 120;
 pub(super) enum Test {
     Number(NumberTest),
     Text(TextTest),
-    /// The paths of a field mask are these.
+    /// A field mask must have exactly these paths.
     PathsEqual(Vec<Box<[u8]>>),
-    /// Each path is one of these ordered ones or lies below one; or, without `wanted`, no path
-    /// does.
+    /// If `wanted`, each path must be in this sorted list, or below one of its paths. Otherwise
+    /// none may be.
     PathsWithin {
         paths: Vec<Box<[u8]>>,
         wanted: bool,
@@ -37,21 +37,21 @@ pub(super) enum Test {
 
 #[derive(Debug)]
 pub(super) enum NumberTest {
-    /// From the first to the second, both included.
+    /// The value must be in this inclusive range.
     Between(i128, i128),
-    /// At least the first, or at most the second.
+    /// The value must be at least the first number, or at most the second.
     Outside(i128, i128),
-    /// Whether it is in the ordered list must be `wanted`.
+    /// The value must be in the sorted list if `wanted`, and absent from it otherwise.
     Listed { list: Vec<i128>, wanted: bool },
-    /// The enum with this index has a name for it.
+    /// The enum with this index must define the value.
     Defined(u32),
-    /// A time minus `now` is from the first to the second.
+    /// The time minus `now` must be in this inclusive range.
     FromNow(i128, i128),
 }
 
 #[derive(Debug)]
 pub(super) enum TextTest {
-    /// The number of characters is from the first to the second.
+    /// The number of characters must be in this inclusive range.
     Chars(usize, usize),
     Bytes(usize, usize),
     Listed {
@@ -66,7 +66,7 @@ pub(super) enum TextTest {
     },
     Pattern(Arc<Pattern>),
     Format(fn(&[u8]) -> bool),
-    /// The same, but the empty text passes: it has a rule of its own.
+    /// Like `Format`, but the empty string passes, because it has its own rule.
     FormatOrEmpty(fn(&[u8]) -> bool),
 }
 

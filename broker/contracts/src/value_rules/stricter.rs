@@ -40,15 +40,15 @@ pub(crate) struct RuleComparison<'r> {
     versions: Versions<'r>,
 }
 
-/// Why a message or a field refuses more.
+/// The reason why a message or a field accepts fewer values than before.
 pub(crate) enum Stricter {
     /// It has an expression that does not follow from the old ones.
     Expression,
-    /// A rule is the same, but what it reads or reaches is not.
+    /// A rule is unchanged, but a value that it reads, or a message that it reaches, has changed.
     Reading(String),
 }
 
-/// A rule that wants at most one, or exactly one, of some fields.
+/// A stricter rule that allows at most one, or exactly one, of several fields.
 pub(crate) struct StricterGroup<'r> {
     /// The name of the oneof, or `None` for the rule `(buf.validate.message).oneof`.
     pub(crate) oneof: Option<&'r str>,
@@ -177,8 +177,8 @@ impl<'r> RuleComparison<'r> {
         })
     }
 
-    /// Compares the rules for one value, which `value` compares. Rules that are new need no reason,
-    /// because their values differ.
+    /// Compares the rules for one value. The `value` callback compares how both versions read it.
+    /// New rules need no explanation here, because their stated values differ.
     fn checks(
         &mut self,
         old: Option<&Checks>,
@@ -202,8 +202,7 @@ impl<'r> RuleComparison<'r> {
             return Some(Stricter::Reading(format!("the enum loses the value `{lost}`")));
         }
 
-        // `required` alone asks only whether the field is there, and a closed enum decides that by
-        // its values.
+        // `required` only checks presence, but for a closed enum, presence depends on its values.
         let is_read = !new.tests.is_empty()
             || is_required && self.versions.new.field(fields[1]).kind == FieldKind::Enum;
         match old.filter(|_| is_read).map(|_| value(&mut self.versions, Use::Selects)) {

@@ -13,7 +13,7 @@ use crate::descriptors::schema::LinkedFiles;
 use crate::raw_fields::{RawFields, flag};
 use crate::values::steps::STEPS_BASE;
 
-/// The most fields that a warning names, and the most rules that get a warning.
+/// The maximum number of fields in a warning, and of rules to warn about.
 const NAMED_MAX: usize = 20;
 
 /// The number of `validate.rules` on a field and of `validate.required` on a oneof, which belong to

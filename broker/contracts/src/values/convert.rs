@@ -14,7 +14,8 @@ use crate::validator::{
 };
 
 impl<'a> Reader<'a> {
-    /// The value of a field. One that is not set has its default, but a wrapper is `null` then.
+    /// Returns a field's value. An unset field has its default, except that an unset wrapper is
+    /// `null`.
     #[inline]
     pub(crate) fn field(&mut self, message: &Message<'a>, index: u32) -> Evaluated<Value<'a>> {
         self.field_within(message, index, LEVELS_MAX)

@@ -1,8 +1,8 @@
 //! Type information needed to read values but not to validate them: presence, defaults and enum
 //! value names.
 //!
-//! It has the indices of the validator's tables. All that it holds is part of the fingerprint, so
-//! it is shared with them.
+//! It uses the same indices as the validator's tables. The fingerprint covers all of it, so it is
+//! shared along with the tables.
 
 use super::reader::Stored;
 use crate::canonical::{canonical_default, default_json_name};
@@ -32,15 +32,14 @@ enum DefaultValue {
 #[derive(Debug)]
 pub(crate) struct EnumDeclaration {
     pub(crate) full_name: Box<str>,
-    /// Whether a number without a name is an unknown field.
+    /// Whether an undefined number is treated as an unknown field.
     pub(crate) closed: bool,
-    /// The names of the values, with a space between two. One text is much smaller than one for
-    /// each value.
+    /// The value names, separated by spaces. One string is much smaller than a string per value.
     names: Box<str>,
     numbers: Box<[i32]>,
 }
 
-/// The messages that have a meaning of their own in expressions and rules.
+/// The well-known types that expressions and rules treat specially.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum WellKnown {
     No,
@@ -148,7 +147,7 @@ impl EnumDeclaration {
         self.names.split(' ').zip(self.numbers.iter().copied())
     }
 
-    /// The bytes of all names, which a search for one reads.
+    /// Returns the total length of the names, which is the cost of searching them.
     pub(crate) fn name_bytes(&self) -> usize {
         self.names.len()
     }
@@ -193,8 +192,8 @@ fn default_of(schema: &LinkedFiles, field: &Field) -> Option<DefaultValue> {
     (number != 0).then_some(DefaultValue::Number(number))
 }
 
-/// A contract can bring its own `google.protobuf.Timestamp`. It counts only if it has the fields of
-/// the real one.
+/// Recognizes a well-known type. A contract can define its own `google.protobuf.Timestamp`, which
+/// counts only if it has the standard fields.
 fn well_known(schema: &LinkedFiles, message: &Message) -> WellKnown {
     let Some(name) = message.full_name.strip_prefix("google.protobuf.") else {
         return WellKnown::No;

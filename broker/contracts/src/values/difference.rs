@@ -1,7 +1,7 @@
 //! Checks that a field yields the same values from old payloads under a new contract version.
 //!
-//! It compares all that `reader` and `convert` take from a declaration. It knows no expression and
-//! no rule: `cel/equivalence.rs` and `value_rules/stricter.rs` say which fields matter.
+//! It compares every part of a declaration that `reader` and `convert` use. It does not depend on
+//! expressions or rules: `cel/equivalence.rs` and `value_rules/stricter.rs` select the fields.
 
 use std::collections::{HashMap, HashSet};
 use std::ops::RangeInclusive;
@@ -14,19 +14,20 @@ use super::{
 };
 use crate::validator::tables::{FieldInfo, FieldKind, Tables, VarintKind};
 
-/// Most steps for comparing two versions. What is not compared by then counts as different.
+/// The maximum steps for comparing two versions. Anything that is not compared by then counts as
+/// different.
 const STEPS_MAX: u64 = 50_000_000;
 
-/// All whole numbers.
+/// The range of all integers.
 pub(crate) const ANY_NUMBER: RangeInclusive<i128> = i128::MIN..=i128::MAX;
 
-/// The error says what differs.
+/// The result of a comparison. The error describes the difference.
 pub(crate) type Alike = Result<(), String>;
 
-/// What a reader does with a value. Each use notices more than the one before it.
+/// How an expression uses a value. Each use is sensitive to more changes than the one before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Use {
-    /// It takes single fields of a message, or counts elements.
+    /// It selects fields of a message, or counts elements.
     Selects,
     /// It compares the value, and so all fields of a message.
     Compares,
@@ -34,7 +35,7 @@ pub(crate) enum Use {
     Calculates,
 }
 
-/// Two versions while they are compared. A pair of indices has that of the old tables first.
+/// The state of a comparison of two versions. In a pair of indices, the old one comes first.
 pub(crate) struct Versions<'t> {
     pub(crate) old: &'t Tables,
     pub(crate) new: &'t Tables,
@@ -70,7 +71,7 @@ impl<'t> Versions<'t> {
         self.rivals(fields)
     }
 
-    /// Compares what `has` says of a field.
+    /// Compares the result of `has` for a field.
     pub(crate) fn presence(&self, fields: [u32; 2]) -> Alike {
         match (
             self.old.declarations.has_presence(fields[0]),
@@ -88,8 +89,8 @@ impl<'t> Versions<'t> {
         }
     }
 
-    /// Compares the value of a field that is set: a single one, a list or a map. Old payloads have
-    /// only numbers `within` that range.
+    /// Compares the value of a singular, repeated or map field that is set. Old payloads contain
+    /// only numbers in the range `within`.
     pub(crate) fn value(
         &mut self,
         fields: [u32; 2],
@@ -216,7 +217,7 @@ impl<'t> Versions<'t> {
         Ok(())
     }
 
-    /// A value of the old enum whose number the new one does not name.
+    /// Returns an old enum value whose number the new enum does not define.
     pub(crate) fn lost_value(&self, [old, new]: [u32; 2]) -> Option<&'t str> {
         self.old.declarations.enums[old as usize]
             .values()
@@ -284,7 +285,7 @@ impl<'t> Versions<'t> {
     }
 }
 
-/// The default of a field: as a number, and as a text.
+/// Returns a field's default, both as a number and as bytes.
 fn default(tables: &Tables, index: u32) -> (i128, &[u8]) {
     match tables.declarations.default(index) {
         Some(Stored::Number(bits)) => (integer(tables.field(index).kind, bits), &[]),
@@ -293,7 +294,7 @@ fn default(tables: &Tables, index: u32) -> (i128, &[u8]) {
     }
 }
 
-/// How a type of whole numbers is encoded, and which numbers it has.
+/// Returns the encoding and the range of an integer type.
 fn numbers(kind: FieldKind) -> Option<(&'static str, RangeInclusive<i128>)> {
     let of = |bits: u32, signed: bool| {
         if signed { -(1 << (bits - 1))..=(1 << (bits - 1)) - 1 } else { 0..=(1 << bits) - 1 }

@@ -1,9 +1,9 @@
 //! Reads the values in a payload lazily from its wire bytes.
 //!
-//! `reader` finds a field and merges its occurrences as protobuf does. `value` has the values of
-//! expressions, and `convert` makes them of fields. `declarations` has what the validator's tables
-//! lack for this. `difference` compares how two versions read a field. All work is counted in
-//! `steps`. This module knows no expression and no rule.
+//! `reader` finds a field and merges its occurrences as protobuf does. `value` defines the values
+//! of expressions, and `convert` builds them from fields. `declarations` holds the type information
+//! that the validator's tables lack. `difference` compares how two versions read a field. All work
+//! is counted in `steps`. This module does not depend on expressions or rules.
 
 pub(crate) mod convert;
 pub(crate) mod declarations;
@@ -13,11 +13,11 @@ mod sorted;
 pub(crate) mod steps;
 pub(crate) mod value;
 
-/// Why an expression has no value for a payload. It quotes nothing of the payload.
+/// An error from evaluating an expression for a payload. It never quotes the payload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum EvaluationError {
-    /// The steps that a payload of this size gets are used up.
+    /// The step budget for a payload of this size is exhausted.
     #[error("it takes more steps than are allowed for a message of this size")]
     TooManySteps,
     /// The bytes are not a message of the contract's type.

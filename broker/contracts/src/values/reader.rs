@@ -1,8 +1,8 @@
-//! Finds the fields of a message in its wire bytes, with the result that a decoder would have.
+//! Finds the fields of a message in its wire bytes, with the same result as a decoder.
 //!
-//! The last occurrence of a singular field wins. The occurrences of a singular message are merged.
-//! A member of a oneof removes the member before it. A map keeps the last entry of a key. A number
-//! that a closed enum does not name is no value. The bytes need not be valid.
+//! The last occurrence of a singular field wins, and the occurrences of a singular message are
+//! merged. Setting a oneof member clears the previous one. A map keeps the last entry for each key.
+//! A number that a closed enum does not define is ignored. The bytes need not be valid.
 
 use std::{rc::Rc, slice};
 
@@ -28,7 +28,7 @@ enum Parts<'a> {
     Many(Rc<Vec<&'a [u8]>>),
 }
 
-/// One value of a field as the wire has it.
+/// One value of a field, in its wire representation.
 #[derive(Debug, Clone)]
 pub(crate) enum Stored<'a> {
     /// A varint, or the bits of a fixed number.
@@ -76,8 +76,8 @@ impl<'a> Message<'a> {
 }
 
 impl Stored<'_> {
-    /// Whether a scalar is what a field without presence does not write. For a float that is `0.0`,
-    /// but not `-0.0`.
+    /// Whether a scalar is the zero value, which a field without presence omits. For a float that
+    /// is `0.0`, but not `-0.0`.
     #[inline]
     pub(crate) fn is_zero(&self, kind: FieldKind) -> bool {
         match self {
@@ -89,7 +89,8 @@ impl Stored<'_> {
 }
 
 impl<'a> Reader<'a> {
-    /// Gives each field of a message to `each`, with its number and the bytes of its tag and value.
+    /// Calls `each` for every field of a message, with its number, its value, and its encoded bytes
+    /// including the tag.
     #[inline]
     pub(crate) fn scan<E: From<EvaluationError>>(
         &mut self,
@@ -180,7 +181,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Gives each element of a repeated field to `each`, packed or not.
+    /// Calls `each` for every element of a repeated field, packed or not.
     pub(crate) fn elements<E: From<EvaluationError>>(
         &mut self,
         message: &Message<'a>,
@@ -226,7 +227,8 @@ impl<'a> Reader<'a> {
             let Stored::Message(entry) = entry else { return Err(EvaluationError::Malformed) };
             let key = reader.single_or_default(&entry, key_index)?;
             let value = reader.single(&entry, value_index)?;
-            // An entry whose value a closed enum does not name is an unknown field as a whole.
+            // If a closed enum does not define the entry's value, the whole entry counts as an
+            // unknown field.
             if value.is_none()
                 && value_field.kind == FieldKind::Enum
                 && reader.mentions(&entry, value_field.number)?
@@ -247,7 +249,7 @@ impl<'a> Reader<'a> {
         Ok(entries)
     }
 
-    /// How many elements a repeated field has, or how many keys a map.
+    /// Returns the number of elements in a repeated field, or of distinct keys in a map.
     pub(crate) fn count(&mut self, message: &Message<'a>, index: u32) -> Evaluated<usize> {
         if self.tables.field(index).map {
             return Ok(self.entries(message, index)?.len());
@@ -271,7 +273,7 @@ impl<'a> Reader<'a> {
         }))
     }
 
-    /// Seconds and nanoseconds of a `Timestamp` or a `Duration` together, in nanoseconds.
+    /// Reads a `Timestamp` or a `Duration` as a total number of nanoseconds.
     pub(crate) fn nanoseconds(&mut self, message: &Message<'a>) -> Evaluated<i128> {
         let mut seconds = 0;
         let mut nanos = 0;
@@ -316,7 +318,7 @@ pub(crate) fn entry_fields(tables: &Tables, map: u32) -> (u32, u32) {
     (key, key + 1)
 }
 
-/// What a stored number means. A float gives its bits.
+/// Interprets a raw number according to its field type. For a float it returns the bits.
 #[inline]
 #[expect(
     clippy::cast_possible_truncation,
@@ -339,7 +341,7 @@ pub(crate) fn integer(kind: FieldKind, number: u64) -> i128 {
     }
 }
 
-/// What the stored bits of a float or a double mean.
+/// Interprets raw bits as a float or a double.
 #[inline]
 #[expect(clippy::cast_possible_truncation, reason = "a float has 32 bits")]
 pub(crate) fn real(kind: FieldKind, bits: u64) -> f64 {

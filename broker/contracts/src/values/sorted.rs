@@ -13,7 +13,8 @@ pub(crate) struct Sorted<'a> {
     occurrences: Vec<(Owner, &'a [u8])>,
 }
 
-/// The members of a oneof stay together, because one removes the other.
+/// The key by which occurrences are grouped. The members of a oneof share one, because setting one
+/// clears the others.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Owner {
     Field(u32),

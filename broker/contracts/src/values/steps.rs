@@ -1,8 +1,8 @@
 //! The cost budget, in steps, that bounds the work and the memory for one payload or for compiling
 //! expressions.
 //!
-//! A step is some nanoseconds of work, or a few bytes of memory. Steps are counted and not timed,
-//! so every node comes to the same result.
+//! A step is a few nanoseconds of work, or a few bytes of memory. Steps are counted instead of
+//! timed, so every node reaches the same result.
 
 use super::{Evaluated, EvaluationError};
 
@@ -12,10 +12,11 @@ pub(crate) const STEPS_BASE: u64 = 20_000;
 /// Further steps for each byte of the payload.
 const STEPS_PER_BYTE: u64 = 100;
 
-/// Most steps for the rules of one payload, which the publisher's connection evaluates.
+/// The maximum steps for the rules of one payload, which the publisher's connection evaluates.
 const RULES_STEPS_MAX: u64 = 10_000_000;
 
-/// Most steps for a filter on one payload. The shard evaluates that, and all clients wait for it.
+/// The maximum steps for a filter on one payload. It is lower because the shard evaluates filters,
+/// and all clients wait for it.
 const FILTER_STEPS_MAX: u64 = 1_000_000;
 
 /// The steps that are left. When they are used up, every further charge fails too.
@@ -48,31 +49,31 @@ impl Steps {
         left.map(drop).ok_or(EvaluationError::TooManySteps)
     }
 
-    /// For bytes that are compared or searched many at a time.
+    /// Charges for bytes that are compared or searched in bulk.
     #[inline]
     pub(crate) fn compare(&mut self, bytes: usize) -> Evaluated<()> {
         self.charge(bytes / 16)
     }
 
-    /// For bytes that are looked at one by one.
+    /// Charges for bytes that are examined one by one.
     #[inline]
     pub(crate) fn inspect(&mut self, bytes: usize) -> Evaluated<()> {
         self.charge(bytes / 2)
     }
 
-    /// For a new text of this length. Charge it before the text is made.
+    /// Charges for a new string of this length. Call it before allocating the string.
     #[inline]
     pub(crate) fn allocate(&mut self, bytes: usize) -> Evaluated<()> {
         self.charge(8 + bytes / 2)
     }
 
-    /// For elements that a list or a map holds.
+    /// Charges for storing elements in a list or a map.
     #[inline]
     pub(crate) fn hold(&mut self, elements: usize) -> Evaluated<()> {
         self.charge(elements.saturating_mul(12))
     }
 
-    /// For sorting elements whose keys have `bytes` bytes together.
+    /// Charges for sorting elements whose keys total `bytes` bytes.
     pub(crate) fn sort(&mut self, elements: usize, bytes: usize) -> Evaluated<()> {
         self.charge((elements + bytes / 16).saturating_mul(elements.max(1).ilog2() as usize + 1))
     }

@@ -68,7 +68,7 @@ impl<T: ?Sized> Deref for Shared<'_, T> {
 }
 
 impl<'a> Value<'a> {
-    /// A copy of a text, whose memory is charged.
+    /// Copies a string, and charges for its memory.
     pub(crate) fn text(text: &str, steps: &mut Steps) -> Evaluated<Value<'a>> {
         steps.allocate(text.len())?;
         Ok(Value::String(Shared::Owned(text.into())))
@@ -78,7 +78,7 @@ impl<'a> Value<'a> {
         Value::List(Rc::new(elements))
     }
 
-    /// The bytes of a string or of bytes.
+    /// Returns the content of a string or bytes value.
     #[inline]
     pub(crate) fn bytes(&self) -> Option<&[u8]> {
         match self {
@@ -132,7 +132,7 @@ impl<'a> Value<'a> {
     }
 }
 
-/// Compares exactly: not every 64-bit number is a double.
+/// Compares an integer with a double exactly, because not every 64-bit integer fits in a double.
 #[expect(
     clippy::cast_possible_truncation,
     reason = "the cast saturates far beyond 64 bits, and the fraction is compared next"

@@ -1,5 +1,5 @@
-//! tests/data/evolution: every case has its verdict at every level, with the path, and every
-//! refusal names a rule.
+//! Runs the cases in tests/data/evolution, and checks each one's result and path at every
+//! compatibility level.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -20,8 +20,8 @@ struct Case {
     path: Option<String>,
 }
 
-/// The root file is `order.proto`; a version without the type holds one message, which takes the
-/// queue.
+/// Compiles a version with `order.proto` as its root file. If it lacks the message type,
+/// `shop.Other` is used instead.
 fn version(files: &BTreeMap<String, String>, message_type: &str) -> Version {
     let mut sources: Vec<(&str, &str)> =
         files.iter().map(|(name, text)| (name.as_str(), text.as_str())).collect();

@@ -1,5 +1,5 @@
-//! What a new version of a contract breaks: the stated cases, and one small pair of schemas for
-//! every rule.
+//! Compatibility between contract versions: the cases in tests/data, and one small pair of schemas
+//! for every rule.
 
 mod evolution;
 mod rules;

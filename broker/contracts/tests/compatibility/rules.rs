@@ -42,7 +42,7 @@ fn said(change: &qwerq_contracts::compatibility::Change) -> String {
 
 const P2_ENUM: &str = "proto2: enum E { A = 0; B = 1; } message M { optional E e = 1; }";
 
-/// Old, new, and what is said of it.
+/// The old schema, the new schema, and the expected changes.
 const CASES: &[(&str, &str, &[&str])] = &[
     (
         "proto3: message M { int32 a = 1; }",
@@ -382,7 +382,7 @@ fn a_change_is_placed_in_both_files() {
             )
         })
         .collect();
-    // What is gone has its message's place in the new file.
+    // A removed field is located at its message in the new file.
     assert_eq!(places, ["old.proto:4:3 new.proto:5:3", "old.proto:5:3 new.proto:4:1"]);
 }
 

@@ -5,8 +5,8 @@ use qwerq_contracts::compatibility::{Rule, Version, compare};
 
 use crate::compile::compile_sources;
 
-/// Fields before and after, in which `@` stands for `(buf.validate.field)`; and whether the rules
-/// became stricter, and the other way round.
+/// The old field, the new field, and whether the rules become stricter from old to new and from new
+/// to old. `@` stands for `(buf.validate.field)`, and `#` for the field's name.
 const CASES: &[(&str, &str, [bool; 2])] = &[
     ("int64 # = 1 [deprecated = true]", "int64 # = 1 [@.int64.gt = 0]", [true, false]),
     ("int64 # = 1 [@.int64.gt = -1]", "int64 # = 1 [@.int64.gt = 0]", [true, false]),
@@ -103,7 +103,7 @@ const CASES: &[(&str, &str, [bool; 2])] = &[
         "Duration # = 1 [@.duration.lt = { nanos: 5 }]",
         [true, false],
     ),
-    // An expression counts by its meaning.
+    // Expressions are compared by meaning, not by spelling.
     (
         "string # = 1 [@.cel_expression = 'this!=\"a\"']",
         "string # = 1 [@.cel_expression = \"( this != 'a' ) // why\"]",
@@ -129,7 +129,7 @@ const CASES: &[(&str, &str, [bool; 2])] = &[
         "option (buf.validate.message).cel_expression = 'this.b > 0'; int32 b = 1",
         [false, false],
     ),
-    // The rule stays, and what it reads or reaches changes.
+    // The rule is unchanged, but the values that it reads or the messages that it reaches change.
     (
         "int32 # = 1 [@.cel_expression = 'this < 9']",
         "int64 # = 1 [@.cel_expression = 'this < 9']",

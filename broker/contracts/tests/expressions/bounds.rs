@@ -1,4 +1,4 @@
-//! No expression and no payload takes more than its steps, or more stack than a thread has.
+//! No expression or payload can exceed the step budget or overflow the stack.
 
 use qwerq_contracts::{EXPRESSION_BYTES_MAX, EvaluationError};
 

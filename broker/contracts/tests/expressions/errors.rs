@@ -1,4 +1,4 @@
-//! A mistake in an expression is refused with its place and with what to write instead.
+//! An invalid expression is refused with its location and a suggestion.
 
 use super::ORDER;
 

@@ -1,9 +1,8 @@
-//! Expressions come from anybody, so no text may make the parser, the checker or the evaluator
-//! panic or hang: seeded mutations of the expressions of the other tests, on payloads that are
-//! mutated too.
+//! Expressions are untrusted input, so none may make the parser, checker or evaluator panic or
+//! hang. This test runs seeded mutations of the other tests' expressions on mutated payloads.
 //!
-//! `cargo xtask fuzz --expressions 600` runs for ten minutes; `broker/contracts/fuzz` has the same
-//! target for cargo-fuzz.
+//! `cargo xtask fuzz --expressions 600` runs it for ten minutes. `broker/contracts/fuzz` has the
+//! same target for cargo-fuzz.
 
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
@@ -12,19 +11,19 @@ use std::{env, thread};
 use super::{ORDER, SAMPLE, errors::MISTAKES, meaning, target::expression};
 use crate::{report::print_uncaptured, rng::Rng};
 
-/// Decides what is mutated how, unless `QWERQ_FUZZ_SEED` does.
+/// The default seed. `QWERQ_FUZZ_SEED` overrides it.
 const SEED: u64 = 20_261_226;
 
-/// Mutants of a run. With `QWERQ_FUZZ_SECONDS` it goes on until that time is over.
+/// The number of mutants per run. With `QWERQ_FUZZ_SECONDS`, the run continues for that long.
 const MUTANTS: u64 = 10_000;
 
-/// An expression that takes this long hangs. Its steps take a fraction of a second.
+/// An expression that takes this long counts as hung. Its step budget lasts a fraction of a second.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Mutants that compiled and are mutated on.
+/// The maximum number of valid mutants that are kept for further mutation.
 const POPULATION_MAX: usize = 2_000;
 
-/// What is inserted, with a space between two.
+/// The fragments that mutations insert, separated by whitespace.
 const PIECES: &str = r#"( ) [ ] { } . , ? : ! - + * / % == != < >= && || in ' " ''' ` \ \u \x \U0010ffff \777 r' b" // 0 -1 1u 0x 1e308 .5
     9223372036854775807 -9223372036854775808 18446744073709551615u null true é 😀 this now has( dyn( size( type( string( int( timestamp(
     duration( .all(x, .map(x, .filter(x, x .format([ %s %.99f %e .matches(r' (?i) \pL \b [^ {9} {2, | ^ $ \Q [[: :] .split( .substring("#;
@@ -38,7 +37,7 @@ fn no_mutated_expression_panics_or_hangs() {
         number("QWERQ_FUZZ_SECONDS").map(|seconds| Instant::now() + Duration::from_secs(seconds));
     let (tell, told) = mpsc::channel();
 
-    // The thread has the stack that the threads of the broker have.
+    // The thread has the same stack size as the broker's threads.
     let worker = thread::Builder::new()
         .stack_size(2 << 20)
         .spawn(move || mutants(seed, end, &tell))
@@ -62,7 +61,7 @@ fn no_mutated_expression_panics_or_hangs() {
     }
 }
 
-/// Gives back how many it tried, and how many of them compiled.
+/// Runs the mutants. Returns how many it tried, and how many of them compiled.
 fn mutants(seed: u64, end: Option<Instant>, tell: &mpsc::Sender<String>) -> (u64, u64) {
     let lines = meaning::FIELDS
         .lines()
@@ -128,7 +127,7 @@ fn mutate(rng: &mut Rng, text: &mut Vec<char>, other: &str, pieces: &[&str]) {
             format!("{}{other}", rng.pick(&[" && ", " || ", " == ", " ? true : "])),
         ),
         _ => {
-            // Another operand of the same expression: the first word of the other one.
+            // Replaces a word with the first word of the other expression.
             let word = |c: &char| c.is_alphanumeric() || *c == '_';
             let start = start - text[..start].iter().rev().take_while(|c| word(c)).count();
             (

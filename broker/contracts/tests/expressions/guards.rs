@@ -1,4 +1,4 @@
-//! Which reads of a key or an index a filter warns of.
+//! Warnings about filters that read a map key or a list index without a guard.
 
 use super::{ORDER, judge};
 

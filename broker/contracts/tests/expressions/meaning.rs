@@ -1,4 +1,4 @@
-//! What operators, functions and macros give.
+//! The results of operators, functions and macros.
 
 use qwerq_contracts::EvaluationError;
 

@@ -1,5 +1,5 @@
-//! Expressions, through filters: what they mean, what their errors say, how they read wire bytes,
-//! and that their work is bounded.
+//! Tests CEL through filters: results, error messages, reading of wire bytes, and bounds on the
+//! work.
 
 mod bounds;
 mod errors;

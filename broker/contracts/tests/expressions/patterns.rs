@@ -27,7 +27,7 @@ fn patterns_match_as_in_re2() {
         ("^(a*)*(|b)+$", &["aab"], &["ba"]),
         ("a[ab]{20}$", &["baaaaaaaaaabbbbbbbbbbb"], &["abbbbbbbbbbbbbbbbbbbbb"]),
     ] {
-        // The second form is compiled for each message, and so has no table.
+        // The second form is compiled for each message, and so uses the NFA instead of a DFA.
         for expression in
             [format!("note.matches(r'{pattern}')"), format!("note.matches(card + r'{pattern}')")]
         {

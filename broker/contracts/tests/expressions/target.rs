@@ -1,9 +1,9 @@
-//! What must hold for any text that is given as an expression. The seeded test and cargo-fuzz both
-//! call it.
+//! Checks the properties that must hold for any expression text. The seeded test and cargo-fuzz
+//! both call it.
 
 use qwerq_contracts::Contract;
 
-/// Compiles the text, and runs it on each payload. Gives back whether it compiled.
+/// Compiles the text, and runs it on each payload. Returns whether it compiled.
 pub(crate) fn expression(contract: &Contract, text: &str, payloads: &[&[u8]]) -> bool {
     match contract.filter(text) {
         Ok(filter) => {

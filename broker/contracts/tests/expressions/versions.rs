@@ -1,4 +1,4 @@
-//! Which new versions of a contract the filter of a group can go on with.
+//! Compatibility of a group's filter with new contract versions.
 
 use qwerq_contracts::Contract;
 
@@ -8,7 +8,7 @@ use crate::compile::compile_sources;
 const FILTER: &str = "customer.country == 'DE' && total_cents > 5 && status == 'PAID' && \
     lines.exists(l, l.quantity > 1)";
 
-/// Why the filter cannot go on after this change of the text.
+/// Replaces `old` with `new` in the schema, and returns the filter's conflict with that version.
 fn error_after(old: &str, new: &str) -> Option<String> {
     let text = include_str!("order.proto").replacen(old, new, 1);
     assert_ne!(text, include_str!("order.proto"), "{old}");

@@ -16,8 +16,8 @@ fn occurrences_are_merged_as_protobuf_merges_them() {
             r#"{"totalCents": "2", "customer": {"id": "7", "tags": ["b"]}, "counters": {"k": 2}, "payer": {"country": "FR"}}"#,
         ),
         order(r#"{"createdAt": "1970-01-01T00:00:00.5Z", "coupon": ""}"#),
-        // An element that is not packed, an entry without key and value, a zero that is written,
-        // and a field that nobody knows.
+        // An unpacked element, an entry without key and value, an explicit zero, and an unknown
+        // field.
         vec![14 << 3, 3, 5 << 3 | 2, 0, 3 << 3, 0, 0xf8, 0x07, 1],
     ];
     all_hold(

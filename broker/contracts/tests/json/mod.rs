@@ -84,7 +84,7 @@ fn messages_inside_each_other_end_at_a_hundred() {
     assert!(decode(&known, lists(50).as_bytes()).is_err());
     assert!(decode(&known, lists(100_000).as_bytes()).is_err());
 
-    // An Any starts a payload of its own, so their number has to be counted through it.
+    // An Any contains its own payload, so the depth must be counted across it.
     let mut any = Vec::new();
     for _ in 0..20_000 {
         let mut outer = b"\x0a\x15x/google.protobuf.Any\x12".to_vec();

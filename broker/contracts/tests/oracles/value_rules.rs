@@ -12,7 +12,7 @@ use crate::report::{in_target, installed, print_uncaptured};
 use crate::support::rules::broken;
 use crate::support::seeded;
 
-/// Messages of a run, unless `QWERQ_RULES_MESSAGES` says more.
+/// The default number of messages per run. `QWERQ_RULES_MESSAGES` overrides it.
 const MESSAGES: usize = 10_000;
 
 #[test]

@@ -1,8 +1,8 @@
-//! Registration takes bytes from anybody, so no bytes may make it panic: seeded mutations of real
-//! descriptor sets, of which most are still messages and some are still contracts.
+//! Descriptor sets are untrusted input, so none may make registration panic. This test runs seeded
+//! mutations of real sets. Most mutants are still valid protobuf, and some are still contracts.
 //!
-//! `cargo xtask fuzz` runs many more; `broker/contracts/fuzz` has the same target for cargo-fuzz,
-//! which watches what code is reached.
+//! `cargo xtask fuzz` runs many more. `broker/contracts/fuzz` has the same target for
+//! coverage-guided fuzzing with cargo-fuzz.
 
 mod mutate;
 mod target;
@@ -18,13 +18,13 @@ use protox::Compiler;
 use protox::file::{ChainFileResolver, GoogleFileResolver, IncludeFileResolver};
 use target::registration;
 
-/// Decides what is mutated how, unless `QWERQ_FUZZ_SEED` does.
+/// The default seed. `QWERQ_FUZZ_SEED` overrides it.
 const SEED: u64 = 20_261_206;
 
-/// Mutants of a run, unless `QWERQ_FUZZ_MUTANTS` says more.
+/// The default number of mutants per run. `QWERQ_FUZZ_MUTANTS` overrides it.
 const MUTANTS: u64 = 4_000;
 
-/// Mutants that made a contract and are mutated on.
+/// The maximum number of valid mutants that are kept for further mutation.
 const POPULATION_MAX: usize = 400;
 
 /// Descriptor sets of all schemas in the tests, those of protoc and buf among them.
@@ -92,7 +92,7 @@ fn no_descriptor_bytes_make_registration_panic() {
     }
 
     let mut rng = Rng::new(seed);
-    // Libraries panic inside of our seat belt; what gets out is reported below.
+    // Silence the library panics that the crate catches. Panics that escape are reported below.
     panic::set_hook(Box::new(|_| ()));
     let mut failures: BTreeMap<String, Vec<u8>> = BTreeMap::new();
     let mut accepted = 0_u64;
@@ -104,7 +104,7 @@ fn no_descriptor_bytes_make_registration_panic() {
             Ok(false) => {}
             Ok(true) => {
                 accepted += 1;
-                // Some go on from where this one is.
+                // Keep some valid mutants for further mutation.
                 if population.len() < POPULATION_MAX {
                     population.push(mutant);
                 } else if rng.percent(20) {

@@ -1,18 +1,17 @@
-//! Mutates protobuf bytes: mostly as a tree, so that what comes out is still a message and reaches
-//! beyond the first decoder, sometimes as bytes.
+//! Mutates protobuf bytes. Most mutations work on the parsed tree, so that the result still decodes
+//! and reaches deeper code. The rest change raw bytes.
 
 use prost::encoding::{WireType, decode_key, decode_varint, encode_key, encode_varint};
 
 use qwerq_test_support::rng::Rng;
 
-/// Levels that are read as messages.
+/// The maximum depth to which bytes are parsed as messages.
 const DEPTH_MAX: usize = 12;
 
-/// Bytes that a mutant has at most: what grows in every round would only get slower.
+/// The maximum size of a mutant, so that repeated growth does not slow the test down.
 const BYTES_MAX: usize = 64 * 1024;
 
-/// Numbers that are the edge of something in a descriptor: field numbers, types, labels, indexes,
-/// editions.
+/// Boundary values for field numbers, types, labels, indices and editions.
 const NUMBERS: &[u64] = &[
     0,
     1,
@@ -44,7 +43,7 @@ const NUMBERS: &[u64] = &[
     1 << 63,
 ];
 
-/// Text that names something, or nothing.
+/// Valid and invalid names and values.
 const TEXTS: &[&str] = &[
     "",
     ".",
@@ -95,7 +94,7 @@ impl Field {
     }
 }
 
-/// Changes `bytes` in one to some places; `donor` is what parts are taken from.
+/// Applies one to four mutations to `bytes`. Inserted parts are copied from `donor`.
 pub(crate) fn mutate(rng: &mut Rng, bytes: &[u8], donor: &[u8]) -> Vec<u8> {
     let mut mutant = bytes.to_vec();
     for _ in 0..=rng.below(4) {
@@ -163,7 +162,7 @@ fn encoded(fields: &[Field]) -> Vec<u8> {
     out
 }
 
-/// Goes down to some message of the tree and changes it.
+/// Descends to a random message in the tree, and changes it.
 fn mutate_tree(rng: &mut Rng, fields: &mut Vec<Field>, donor: &[Field]) {
     let messages: Vec<usize> =
         (0..fields.len()).filter(|at| matches!(fields[*at].value, Value::Message(_))).collect();
@@ -171,7 +170,7 @@ fn mutate_tree(rng: &mut Rng, fields: &mut Vec<Field>, donor: &[Field]) {
         let at = rng.pick(&messages);
         let number = fields[at].number;
         if let Value::Message(inner) = &mut fields[at].value {
-            // From a place of the same kind, so that parts fit.
+            // Take parts from the same field of the donor, so that they fit.
             let twins: Vec<&Vec<Field>> = donor
                 .iter()
                 .filter(|part| part.number == number)
@@ -197,7 +196,7 @@ fn mutate_tree(rng: &mut Rng, fields: &mut Vec<Field>, donor: &[Field]) {
         }
         3 => fields[at].number = u32::try_from(rng.below(20) + 1).expect("it is small"),
         4 => fields.extend(part(rng, donor)),
-        // A message inside of itself, up to beyond what a decoder takes.
+        // Nests a message inside itself, sometimes beyond the decoder's depth limit.
         5 if matches!(fields[at].value, Value::Message(_)) => {
             for _ in 0..rng.pick(&[1, 1, 2, 120]) {
                 let inner = fields[at].clone();

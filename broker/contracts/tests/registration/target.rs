@@ -1,8 +1,7 @@
-//! What is done with descriptor bytes from anywhere: everything that a registration does, and what
-//! is done with a contract afterwards.
+//! Runs untrusted descriptor bytes through registration, and through the later uses of a contract.
 //!
-//! Shared by the seeded test beside it and by the fuzz target in `broker/contracts/fuzz`. It
-//! returns normally or panics.
+//! The seeded test beside it and the fuzz target in `broker/contracts/fuzz` share it. It reports a
+//! failure by panicking.
 
 use prost::Message as _;
 use prost_types::{DescriptorProto, FileDescriptorSet};
@@ -29,7 +28,7 @@ const TEXTS: &[&str] = &[
     r#"{"id":"1","a":null,"text":"x","items":[{}],"@type":"a/b.C"}"#,
 ];
 
-/// Registers these bytes and uses what came of it. Says whether they made a contract.
+/// Registers these bytes and exercises the result. Returns whether they are a valid contract.
 pub(crate) fn registration(bytes: &[u8]) -> bool {
     let lower = lowered(bytes);
     let mut accepted = false;
@@ -38,7 +37,7 @@ pub(crate) fn registration(bytes: &[u8]) -> bool {
         accepted = true;
         assert!(lower.is_ok(), "what links can be lowered: {name}");
         assert_eq!(contract.message_type(), name);
-        // What the store gives back at the next start is the same contract.
+        // Restoring the stored files, as at startup, produces the same contract.
         let stored = descriptor_set(contract.files().iter().map(|file| &file.content));
         let again =
             Contract::restore(&stored, &name, None).expect("what was accepted is accepted again");
@@ -65,14 +64,14 @@ pub(crate) fn registration(bytes: &[u8]) -> bool {
         );
 
         let places = version.places();
-        // Nothing is to be found, but looking must be possible.
+        // Reading the source locations must not panic.
         drop(places);
         if let Ok(pool) = contract.pool()
             && let Some(descriptor) = pool.get_message_by_name(&name)
         {
             for payload in PAYLOADS {
                 if contract.validate(payload, Unknown::Accept).is_ok() {
-                    // Either is right; it has to come back.
+                    // Any result is fine, as long as the call returns.
                     let _ = json::encode(&descriptor, payload);
                 }
             }
@@ -84,8 +83,8 @@ pub(crate) fn registration(bytes: &[u8]) -> bool {
     accepted
 }
 
-/// Names of types to ask for: the set's last one, which is of the file that imports the others, and
-/// one that no set has.
+/// Returns the type names to try: the last message of the root file, and a name that no set
+/// defines.
 fn names(bytes: &[u8]) -> Vec<String> {
     fn collect(scope: &str, message: &DescriptorProto, names: &mut Vec<String>) {
         let name = if scope.is_empty() {

@@ -13,7 +13,7 @@ pub(crate) fn pool() -> DescriptorPool {
         .add(IncludeFileResolver::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/json")));
     let mut compiler = Compiler::with_file_resolver(resolver);
     compiler.include_imports(true).open_file("modern.proto").expect("it compiles");
-    // Its own pool has not read all options.
+    // Decode the set again, because the compiler's own pool has not interpreted all options.
     DescriptorPool::decode(compiler.encode_file_descriptor_set().as_slice()).expect("it links")
 }
 

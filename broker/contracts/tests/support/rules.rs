@@ -16,7 +16,7 @@ pub(crate) const NOW_MS: u64 = 1_767_225_600_000;
 pub(crate) const HEAD: &str =
     r#"import "buf/validate/validate.proto"; import "google/protobuf/timestamp.proto";"#;
 
-/// validate.proto, compiled once: its options take long.
+/// validate.proto, compiled once because its options are slow to resolve.
 static VALIDATE: LazyLock<DescriptorPool> = LazyLock::new(|| {
     let set = compile_sources(&[(
         bundled::VALIDATE,

@@ -1,5 +1,5 @@
-//! Seeded messages for `seeded.proto`, written as no encoder would: fields come twice and in any
-//! order, and messages come in parts.
+//! Seeded messages for `seeded.proto`, with unusual encodings: repeated occurrences, fields in any
+//! order, and messages in several parts.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -136,14 +136,14 @@ fn scalar(rng: &mut Rng, field: &FieldDescriptor) -> (u32, Vec<u8>) {
         Kind::Double => (1, f64::from(rng.pick(&REALS)).to_le_bytes().into()),
         Kind::Fixed32 | Kind::Sfixed32 => (5, rng.pick(&NUMBERS).to_le_bytes()[..4].into()),
         Kind::Fixed64 | Kind::Sfixed64 => (1, rng.pick(&NUMBERS).to_le_bytes().into()),
-        // Only a valid time has a meaning.
+        // Rules are defined only for valid times.
         _ if field.name() == "nanos" => (0, varint(rng.pick(&[0, 1, 2, 999_999_999]))),
         _ if field.name() == "seconds" => (0, varint(rng.pick(&[0, 1, 2, 100, 101, 1 << 35]))),
         _ => (0, varint(rng.pick(&NUMBERS))),
     }
 }
 
-/// One of the texts, often with a character more or less.
+/// Returns one of `TEXTS`, often with characters inserted or removed.
 fn text(rng: &mut Rng) -> String {
     let mut text: Vec<char> = rng.pick(&TEXTS).chars().collect();
     while rng.percent(30) {

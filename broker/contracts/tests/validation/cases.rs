@@ -25,7 +25,7 @@ fn bytes(hex: &str) -> Vec<u8> {
         .collect()
 }
 
-/// A case gives the path down to the part that it is about; below a map it leaves out the key.
+/// Compares paths. A case's expected path omits the key of a map.
 fn same_path(found: &str, expected: &str) -> bool {
     found == expected || found.strip_prefix(expected).is_some_and(|rest| rest.starts_with('['))
 }

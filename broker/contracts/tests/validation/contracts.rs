@@ -1,4 +1,4 @@
-//! What becomes a contract, what is refused with which error, and which contracts are the same.
+//! Compiling contracts: accepted sets, errors, fingerprints and the registry.
 
 use std::{fs, path::PathBuf, sync::LazyLock};
 
@@ -199,7 +199,7 @@ fn compilers_agree_in_the_fingerprint() {
 fn same_content_has_the_same_fingerprint() {
     let expected = fingerprint(&[("shop.proto", SHOP)]);
     let same: [&[(&str, &str)]; 3] = [
-        // Order, comments, line ends, names of files, what nobody reaches.
+        // Order, comments, line endings, file names and unreachable types do not matter.
         &[(
             "other/name.proto",
             "// A comment.\r\nsyntax = \"proto3\";\r\npackage shop;\r\nmessage Line { int32 units \
@@ -271,7 +271,8 @@ fn editions_are_judged_by_their_features() {
     let cases: [Case<'_>; 10] = [
         (&[b"\x0a\x01a"], None),
         (&[b""], Some(("required", "id"))),
-        // Delimited fields are groups, in extensions only when they say so.
+        // Delimited fields are groups. An extension is delimited only if it sets that feature
+        // itself.
         (&[b"\x0a\x01a\x1b", part, b"\x1c"], None),
         (&[b"\x0a\x01a\x1b\x1c"], Some(("required", "part.data"))),
         (&[b"\x0a\x01a\x1a\x03", part], Some(("wire-type", "part"))),
@@ -339,15 +340,15 @@ fn explicit_presence_becomes_optional() {
     assert_eq!(message.oneofs().filter(|oneof| !oneof.is_synthetic()).count(), 1);
 }
 
-/// protoc refuses such options, but brokers have stored some: what the contract takes stays as it
-/// was.
+/// protoc refuses features on a oneof, but brokers have stored such contracts, and they must keep
+/// accepting the same payloads.
 #[test]
 fn features_of_a_oneof_do_not_count() {
     let nested = |tag: u8, parts: &[&[u8]]| {
         let content = parts.concat();
         [&[tag, u8::try_from(content.len()).expect("it is short")], content.as_slice()].concat()
     };
-    // A n = 1, in the oneof `o`, whose features say DELIMITED.
+    // The field `A n = 1`, in the oneof `o`, which has the feature DELIMITED.
     let field = nested(
         0x12,
         &[&nested(0x0a, &[b"n"]), &[0x18, 1, 0x20, 1, 0x28, 11, 0x48, 0], &nested(0x32, &[b".A"])],

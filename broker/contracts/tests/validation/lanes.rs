@@ -1,5 +1,5 @@
-//! The lane of a payload against the field that `DynamicMessage::decode` finds, and what is said of
-//! a path that gives no lane.
+//! Compares a payload's lane with the field that `DynamicMessage::decode` finds, and checks the
+//! errors for invalid paths.
 
 use prost_reflect::{DynamicMessage, Kind, MessageDescriptor, Value};
 use qwerq_contracts::{Contract, Unknown};
@@ -30,7 +30,8 @@ fn mail() -> Contract {
         .expect("it compiles")
 }
 
-/// Every path of singular fields, down to so many levels, and whether it gives a lane.
+/// Returns every path through singular fields, up to `levels` deep, and whether it is a valid lane
+/// field.
 fn paths(message: &MessageDescriptor, levels: u32) -> Vec<(String, bool)> {
     let mut all = Vec::new();
     for field in message.fields() {
@@ -95,7 +96,7 @@ fn the_lane_is_what_another_decoder_finds_in_a_message_of_several_parts() {
 fn the_last_value_wins_and_absent_empty_and_zero_are_the_unnamed_lane() {
     let contract = mail();
     let cases: [(&str, &[u8], &str); 13] = [
-        // A declared default, and the first value of an enum, are no value.
+        // Neither a declared default nor an enum's first value counts as a lane.
         ("customer.id", b"\x0a\x00", ""),
         ("customer.plan", b"\x0a\x00", ""),
         ("customer.plan", b"\x0a\x02\x10\x02", "2"),
@@ -105,7 +106,7 @@ fn the_last_value_wins_and_absent_empty_and_zero_are_the_unnamed_lane() {
         ("customer.id", b"\x0a\x03\x0a\x01a\x0a\x02\x0a\x00", ""),
         ("shop_id", b"\x10\x02\x10\x03", "-2"),
         ("shop_id", b"\x10\x02\x10\x00", ""),
-        // A field of 32 bits has the low bits.
+        // A 32-bit field takes the low bits of its varint.
         ("robot", b"\x48\x85\x80\x80\x80\x10", "5"),
         ("person.id", b"\x42\x03\x0a\x01a\x48\x01\x42\x02\x10\x02", ""),
         (
@@ -113,7 +114,7 @@ fn the_last_value_wins_and_absent_empty_and_zero_are_the_unnamed_lane() {
             b"\x53\x09\xff\xff\xff\xff\xff\xff\xff\xff\x54\x53\x54",
             "18446744073709551615",
         ),
-        // What an unknown group holds is not the message's.
+        // Fields inside an unknown group do not belong to the message.
         ("shop_id", b"\x10\x02\x7b\x10\x04\x7c", "1"),
     ];
     for (path, payload, lane) in cases {

@@ -1,5 +1,5 @@
-//! Contracts and the validator from outside: the stated cases, an independent decoder as oracle,
-//! and payloads that know where they are broken.
+//! Tests contracts and the validator through the public API, with the cases in tests/data, an
+//! independent decoder, and payloads with known defects.
 
 mod cases;
 mod contracts;

@@ -1,5 +1,5 @@
-//! The validator against `DynamicMessage::decode`, on valid, mutated and random payloads, with
-//! every difference named; and against payloads that know where they are broken.
+//! Compares the validator with `DynamicMessage::decode` on valid, mutated and random payloads,
+//! allowing only the listed differences. Also checks payloads with known defects.
 
 use std::sync::LazyLock;
 
@@ -48,7 +48,8 @@ fn payloads_that_know_where_they_are_broken_are_refused_there() {
     );
 }
 
-/// Judges a payload twice and states how the two may differ.
+/// Validates a payload with our validator and with the library, and checks that they differ only in
+/// known ways.
 fn check(subject: &Subject, payload: &[u8]) {
     let ours = subject.contract.validate(payload, Unknown::Accept);
     let strict = subject.contract.validate(payload, Unknown::Refuse);
@@ -88,13 +89,13 @@ fn check(subject: &Subject, payload: &[u8]) {
     );
 }
 
-/// What the library refuses and we take: a tenth byte of a varint with bits that fall off, and an
-/// unknown field inside the hundredth level.
+/// Whether only the library refuses this: overflowing bits in a varint's tenth byte, or an unknown
+/// field at the hundredth level.
 fn library_is_stricter(error: &str) -> bool {
     error.contains("invalid varint") || error.contains("recursion limit")
 }
 
-/// What we refuse and the library takes.
+/// Whether this is a violation that the library is known to accept.
 fn we_are_stricter(violation: &Violation, payload: &[u8], message: &DynamicMessage) -> bool {
     let from_tag = &payload[violation.offset..];
     let six_bytes = |bytes: &[u8]| bytes.len() > 5 && bytes[..5].iter().all(|byte| *byte >= 0x80);
@@ -106,8 +107,8 @@ fn we_are_stricter(violation: &Violation, payload: &[u8], message: &DynamicMessa
             let tag_len = from_tag.iter().take_while(|byte| **byte >= 0x80).count() + 1;
             six_bytes(&from_tag[tag_len..])
         }
-        // The library does not look at the wire type of a map: it takes what follows for the length
-        // of an entry.
+        // The library ignores a map's wire type, and reads the following bytes as an entry's
+        // length.
         ViolationKind::WireType => violation.message.contains("(map) has wire type"),
         // The library does not count map entries as levels.
         ViolationKind::Depth => violation.path.contains('['),
@@ -132,8 +133,8 @@ fn value_is_complete(value: &Value) -> bool {
     }
 }
 
-/// Parts of an `old.Base` in any order and number, so that what one part lacks another may bring,
-/// drop or replace.
+/// Generates parts of an `old.Base` in any order and number, so that later parts can complete,
+/// clear or replace earlier ones.
 fn parts_of_base() -> impl Strategy<Value = Vec<u8>> {
     fn delimited(tag: &'static [u8], content: &[u8]) -> Vec<u8> {
         let len = u8::try_from(content.len() & 0x7f).expect("seven bits");

@@ -1,5 +1,5 @@
-//! Rules that the stated cases leave open: levels to the last, paths below maps, merged parts,
-//! groups, many required fields.
+//! Validation rules that tests/data does not cover: the depth limit, paths below maps, merged
+//! parts, groups, and many required fields.
 
 use std::fmt::Write as _;
 
@@ -85,8 +85,8 @@ fn violations_are_placed_as_the_rules_say() {
         ([&field(13, b"")[..], b"\x6a\x05"].concat(), "truncated", "bs", 3),
         (field(14, b"abcde"), "truncated", "fs", 0),
         (b"\x70\x01".to_vec(), "wire-type", "fs", 0),
-        // A map's key shows wherever it stands in the entry, the last one counts, and without one
-        // it is the default.
+        // The path shows a map's key wherever it is in the entry. The last key wins, and a missing
+        // one is the default.
         (field(5, &[key(b"k"), field(2, &field(3, b"\xff"))].concat()), "utf8", "by_s[k].s", 10),
         (
             field(5, &[field(2, &field(3, b"\xff")), key(b"j"), key(b"k")].concat()),
@@ -103,7 +103,7 @@ fn violations_are_placed_as_the_rules_say() {
             8,
         ),
         (field(7, &[b"\x08\x02".to_vec(), field(2, b"\xff")].concat()), "utf8", "by_b[true]", 5),
-        // What breaks in an entry beside its value ends at the map's name.
+        // For a violation outside an entry's value, the path ends at the map's name.
         (field(5, &key(b"\xff")), "utf8", "by_s", 3),
         (field(6, &key(b"k")), "wire-type", "by_n", 3),
         (field(5, b"\x0f"), "tag", "by_s", 3),
@@ -116,7 +116,7 @@ fn violations_are_placed_as_the_rules_say() {
         (b"\x1a\x00\x43\x0a\x00".to_vec(), "group", "g", 2),
         (sub(b"\x43"), "group", "m.g", 3),
         (b"\x42\x00".to_vec(), "wire-type", "g", 0),
-        // Unknown groups hold numbers.
+        // Paths inside unknown groups use field numbers.
         (b"\xbb\x06\x2b\x08".to_vec(), "truncated", "103.5.1", 3),
         (b"\xbb\x06\x2b\x34".to_vec(), "group", "103.5", 3),
         // Tags and lengths.
@@ -126,8 +126,8 @@ fn violations_are_placed_as_the_rules_say() {
         // Extensions.
         (b"\xa2\x06\x00\xa2\x06\x01\xff".to_vec(), "utf8", "[r.xs][1]", 3),
         (b"\xa0\x06\x00".to_vec(), "wire-type", "[r.xs][0]", 0),
-        // What is required is judged when all parts are read; the innermost end comes first, then
-        // the lowest number.
+        // Required fields are checked after all parts are read. The message that ends first is
+        // reported, then the lowest field number.
         (field(10, b""), "required", "left.a", 3),
         (field(10, &[field(1, b""), field(3, b"")].concat()), "required", "left.r.a", 9),
         ([field(10, &field(1, b"")), field(1, b"")].concat(), "required", "left.b", 6),
@@ -156,7 +156,7 @@ fn parts_complete_each_other_and_replaced_ones_do_not_count() {
         [field(10, &a), field(10, &b)].concat(),
         // Their inner messages merge too.
         [field(10, &[both.clone(), field(3, &a)].concat()), field(10, &field(3, &b))].concat(),
-        // Another member of the oneof, or another value of the key, takes the place.
+        // Another oneof member, or another value for the key, replaces the incomplete one.
         [field(10, &a), field(11, &both)].concat(),
         [field(10, &a), b"\x60\x01".to_vec()].concat(),
         [field(6, &field(2, &a)), field(6, &field(2, &both))].concat(),
@@ -165,7 +165,7 @@ fn parts_complete_each_other_and_replaced_ones_do_not_count() {
         assert_eq!(contract.validate(&payload, Unknown::Refuse), Ok(()), "{payload:02x?}");
     }
 
-    // After another member a part stands alone.
+    // A part that follows another oneof member is not merged with earlier parts.
     let alone = [field(10, &a), field(11, &both), field(10, &b)].concat();
     assert_eq!(
         contract.validate(&alone, Unknown::Refuse).map_err(|found| found.path),

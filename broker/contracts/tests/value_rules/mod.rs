@@ -1,5 +1,5 @@
-//! Value rules: what a violation says, rules that make no sense, the bounds on their work, and the
-//! verdicts on seeded messages.
+//! Value rules: violation messages, invalid rules, bounds on the work, and results for seeded
+//! messages.
 //!
 //! `cargo xtask conformance` tests each standard rule with protovalidate's own cases.
 

@@ -1,5 +1,5 @@
-//! A rule that makes no sense is named with its file and line, and left out. The contract loads,
-//! and its other rules hold.
+//! An invalid rule is reported with its file and line, and skipped. The contract still loads, and
+//! its other rules apply.
 
 use bytes::Bytes;
 use qwerq_contracts::{Contract, Unknown, descriptor_set};

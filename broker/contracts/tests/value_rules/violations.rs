@@ -1,4 +1,4 @@
-//! What a broken rule says, and which value a rule judges when the bytes give several.
+//! The content of rule violations, and which value a rule checks if a field occurs several times.
 
 use qwerq_contracts::{Contract, StoredFiles, Unknown, ViolationKind, registry::Registry};
 

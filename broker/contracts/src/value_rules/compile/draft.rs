@@ -10,7 +10,7 @@ pub(super) struct Draft<'o> {
     pub(super) kind: &'static str,
     pub(super) options: &'o [u8],
     pub(super) rules: Vec<Rule>,
-    /// The field number of each rule that makes no sense, and why.
+    /// The field number of each invalid rule, with the reason.
     pub(super) senseless: Vec<(u32, String)>,
     known: Vec<u32>,
 }
@@ -19,9 +19,9 @@ pub(super) struct Rule {
     /// The number and the name of its field.
     pub(super) number: u32,
     pub(super) name: &'static str,
-    /// How many options it stands for. A lower and an upper bound are one rule.
+    /// The number of options that it covers. A lower and an upper bound form one rule.
     pub(super) options: usize,
-    /// Each test with its id after the type, and its message.
+    /// Each test with its id, excluding the type prefix, and its message.
     pub(super) tests: Vec<(Test, String, String)>,
 }
 
@@ -68,7 +68,8 @@ impl<'o> Draft<'o> {
     }
 }
 
-/// A list as a message shows it. A message is cut before the end of a long one.
+/// Formats a list for an error message. Only 200 values are included, because the message is
+/// truncated before that.
 pub(super) fn shown_list(values: impl IntoIterator<Item = String>) -> String {
     format!("[{}]", values.into_iter().take(200).collect::<Vec<_>>().join(", "))
 }

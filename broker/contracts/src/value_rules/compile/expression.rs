@@ -58,7 +58,7 @@ impl<'s> Compiler<'s> {
         }
     }
 
-    /// Compiles the fields of a draft that are no standard rules.
+    /// Compiles the fields of a draft that are not standard rules.
     pub(super) fn predefined(
         &mut self,
         checks: &mut Checks,
@@ -99,8 +99,8 @@ impl<'s> Compiler<'s> {
         }
     }
 
-    /// A field of the rules of a type: its message and its index in the tables, and its
-    /// declaration.
+    /// Looks up a field in a type's rules message. Returns the message's index, the field's index
+    /// and its declaration.
     fn rule_field(&mut self, kind: &str, number: u32) -> Option<(u32, u32, &'s Field)> {
         let schema = self.schema;
         let kinds = &schema.message(super::field_rules(schema)?).fields;

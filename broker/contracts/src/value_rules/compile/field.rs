@@ -71,20 +71,20 @@ enum Ignore {
     Always,
 }
 
-/// What a `FieldRules` is about.
+/// The value that a `FieldRules` applies to.
 #[derive(Clone, Copy)]
 struct Target<'p> {
     /// The field in the tables. For the keys and values of a map, that of the entry.
     index: u32,
     /// Whether it is a list or a map as a whole.
     is_collection: bool,
-    /// What the paths of its rules begin with.
+    /// The prefix of its rule paths.
     prefix: &'p str,
 }
 
 impl Compiler<'_> {
-    /// `None`: the field has nothing to check. A field that `is_grouped` is named by a rule
-    /// `oneof`.
+    /// Compiles a field's rules. Returns `None` if there is nothing to check. `is_grouped` is true
+    /// if a message-level `oneof` rule lists the field.
     pub(super) fn field(
         &mut self,
         declared: &Field,
@@ -133,7 +133,7 @@ impl Compiler<'_> {
         (rules.has_own() || rules.inner.is_some()).then_some(rules)
     }
 
-    /// The rules of items, keys or values. `None`: they are always ignored.
+    /// Compiles the rules of items, keys or values. Returns `None` if they are always ignored.
     fn nested(
         &mut self,
         options: &[u8],
@@ -332,7 +332,8 @@ fn ignore_of(options: &[u8]) -> Ignore {
     }
 }
 
-/// Which member of the oneof `type` fits a field, and the field that has its value.
+/// Returns the member of the oneof `type` that applies to a field, and the field that holds its
+/// value.
 fn kind_of<'t>(
     tables: &'t Tables,
     field: &'t FieldInfo,

@@ -31,8 +31,8 @@ use crate::raw_fields::{RawFields, flag};
 use crate::validator::tables::Tables;
 use crate::values::steps::Steps;
 
-/// Most steps for compiling the rules of a contract: about 100,000 standard rules, or 500 KB of
-/// expressions.
+/// The maximum steps for compiling a contract's rules. They cover about 100,000 standard rules, or
+/// 500 KB of expressions.
 const STEPS_MAX: u64 = 50_000_000;
 
 /// The steps charged for one rule. They also cover its memory.
@@ -53,7 +53,7 @@ const CEL_EXPRESSION: u32 = 5;
 const MESSAGE_OPTIONS: u32 = 7;
 const FIELD_OPTIONS: u32 = 8;
 
-/// `None`: the contract has no rules.
+/// Compiles a contract's rules. Returns `None` if it has none.
 pub(super) fn compile(
     schema: &LinkedFiles,
     raw_files: &[Bytes],
@@ -131,7 +131,7 @@ fn has_options(message: &Message) -> bool {
 struct Compiler<'s> {
     schema: &'s LinkedFiles,
     tables: &'s Tables,
-    /// The messages of the schema whose rules count.
+    /// The schema indices of the messages whose rules apply.
     reached: &'s [u32],
     /// For a message of the schema, its index in the tables.
     indices: HashMap<u32, u32>,
@@ -323,7 +323,7 @@ impl<'s> Compiler<'s> {
         is_admitted
     }
 
-    /// Charges steps. Without them the rule is left out.
+    /// Charges steps. If too few are left, the rule is recorded as invalid and skipped.
     fn afford(&mut self, options: &[u32], steps: usize) -> Option<()> {
         let charged = self.steps.charge(steps).ok();
         if charged.is_none() {
@@ -359,8 +359,7 @@ impl<'s> Compiler<'s> {
     }
 }
 
-/// Removes the messages that neither have rules nor contain messages with some, and the fields that
-/// only lead to them.
+/// Removes the messages from which no rule is reachable, and the fields that only lead to them.
 fn without_empty(messages: Vec<MessageRules>) -> Vec<Option<MessageRules>> {
     let has_own = |message: &MessageRules| {
         !message.own.is_empty()

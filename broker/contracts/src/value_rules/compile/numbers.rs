@@ -22,7 +22,7 @@ use crate::values::{
 /// the type does not have.
 type Layout = [u32; 7];
 
-/// The value of a rule: its ordinal, and what a message needs to show it.
+/// A rule's value, as an ordinal for comparisons and as raw bits for error messages.
 #[derive(Clone, Copy)]
 struct Operand {
     ordinal: i128,
@@ -130,8 +130,8 @@ fn shown(value: &Value<'_>) -> String {
         .unwrap_or_else(|_| "a time outside of the years 1 to 9999".to_owned())
 }
 
-/// The rules that all types with an order have. `operands` gives the values of a field, and is told
-/// whether that is a list.
+/// Reads the rules that all ordered types share. `operands` returns the values of a rule's field;
+/// its second argument is true for a list.
 fn ordered(
     draft: &mut Draft<'_>,
     layout: Layout,
@@ -194,7 +194,7 @@ fn ordered(
     }
 }
 
-/// An upper bound below the lower one asks for a value outside of the range.
+/// Builds a range rule. An upper bound below the lower one requires a value outside the range.
 fn range(
     lower: Option<Bound>,
     upper: Option<Bound>,

@@ -29,7 +29,7 @@ pub(super) fn text(options: &[u8], number: u32) -> String {
     String::from_utf8_lossy(each(options, number).last().unwrap_or_default()).into_owned()
 }
 
-/// The values of a field of numbers, packed or not, as the wire has them.
+/// Returns the raw values of a numeric field, packed or not.
 pub(super) fn numbers(options: &[u8], number: u32, kind: FieldKind) -> Vec<u64> {
     let mut numbers = Vec::new();
     for field in RawFields::new(options).filter(|field| field.number == number) {

@@ -10,7 +10,7 @@ use super::{
 use crate::formats::{self, address, uri};
 use crate::value_rules::standard::{Test, TextTest};
 
-/// The number and the name of a format's rule, what the format is called, and its check.
+/// A format rule's field number and name, the format's name in messages, and its check.
 type Format = (u32, &'static str, &'static str, fn(&[u8]) -> bool);
 
 const STRING_FORMATS: [Format; 19] = [
@@ -176,7 +176,7 @@ fn text(
     }
 }
 
-/// The rules for an exact length, a least one and a greatest one.
+/// Reads the rules for an exact, a minimum and a maximum length.
 fn lengths(
     draft: &mut Draft<'_>,
     rules: [(u32, &'static str); 3],

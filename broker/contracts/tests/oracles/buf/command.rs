@@ -1,5 +1,5 @@
-//! Runs `buf breaking` once for all pairs: every pair has files and packages of its own, so a
-//! finding's file says whose it is.
+//! Runs `buf breaking` once for all pairs. Each pair has its own files and packages, so a finding's
+//! file identifies its pair.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -17,7 +17,7 @@ struct Finding {
     message: String,
 }
 
-/// Pair -> the rules of a category that its new version breaks.
+/// Returns, for each pair, the rules of a category that its new version breaks.
 pub(crate) fn breaking(
     buf: &Path,
     pairs: &[Pair],
@@ -54,7 +54,7 @@ pub(crate) fn breaking(
         .output()
         .expect("buf runs");
 
-    // 100: it has found something.
+    // buf exits with 100 if it has findings.
     assert_eq!(output.status.code(), Some(100), "{}", String::from_utf8_lossy(&output.stderr));
     let mut found: BTreeMap<usize, BTreeSet<String>> = BTreeMap::new();
     for line in String::from_utf8_lossy(&output.stdout).lines() {
@@ -67,7 +67,8 @@ pub(crate) fn breaking(
     found
 }
 
-/// `p00017/google/...`, or a message that names such a package.
+/// Extracts the pair's number from a path such as `p00017/google/...`, or from a message that names
+/// such a package.
 fn pair_of(text: &str) -> Option<usize> {
     let at = text
         .match_indices('p')

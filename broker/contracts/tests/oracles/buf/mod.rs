@@ -1,10 +1,9 @@
-//! Our compatibility check against `buf breaking`, over thousands of mutated pairs of schemas that
-//! nobody here wrote.
+//! Compares our compatibility check with `buf breaking`, on thousands of mutated public schemas.
 //!
-//! Our levels wire, wire-json and source (full, last) stand against buf's categories WIRE,
-//! WIRE_JSON and PACKAGE. Where the two disagree docs/reference/compatibility.md says why, in a
-//! table that the test reads: a disagreement that is not in it fails, and so does a row that
-//! nothing shows any more. `cargo xtask test --full` installs the schemas and buf.
+//! Our levels wire, wire-json and source (full, last) correspond to buf's categories WIRE,
+//! WIRE_JSON and PACKAGE. A table in docs/reference/compatibility.md explains each disagreement.
+//! The test fails on a disagreement that the table lacks, and on a row that no pair produces.
+//! `cargo xtask test --full` installs the schemas and buf.
 
 mod command;
 mod mutate;
@@ -17,10 +16,10 @@ use verdicts::{Disagreement, documented};
 
 use crate::report::{in_target, installed, print_uncaptured};
 
-/// Decides which files are taken and how they are mutated.
+/// The seed for choosing and mutating files.
 const SEED: u64 = 20_261_201;
 
-/// Pairs that are compared at least.
+/// The number of pairs to compare.
 const PAIRS: usize = 2_400;
 
 #[test]

@@ -1,7 +1,8 @@
-//! Pairs of schemas: an original and the same with one thing changed, as people change things.
+//! Builds pairs of schemas: an original, and a copy with one realistic change.
 //!
-//! Only what the message reaches is changed, since that is all that a contract is about. A pair's
-//! files and packages begin with its number, so that thousands of pairs fit one descriptor set.
+//! Only types that the root message reaches are changed, because a contract covers nothing else. A
+//! pair's files and packages are prefixed with its number, so that thousands of pairs fit in one
+//! descriptor set.
 
 use std::collections::BTreeSet;
 
@@ -109,12 +110,12 @@ enum Mutation {
     RenameType,
 }
 
-/// What a mutation may know of the rest.
+/// The parts of the schema that a mutation may need besides its message.
 struct Context {
     proto3: bool,
     /// Full names of the messages of the same file that the root reaches.
     messages: Vec<String>,
-    /// The same of its enums.
+    /// Full names of the enums of the same file that the root reaches.
     enums: Vec<String>,
 }
 
@@ -218,7 +219,7 @@ struct Mutant<'a> {
 }
 
 impl Mutant<'_> {
-    /// Says what was changed; `None`: the schema has nothing to change like that.
+    /// Applies a mutation and describes it. Returns `None` if it does not apply to this schema.
     fn apply(&mut self, mutation: Mutation) -> Option<String> {
         let (mut messages, mut enums) = self.reached();
         self.random.shuffle(&mut messages);
@@ -631,7 +632,7 @@ fn json_name(message: &mut DescriptorProto, _: &Context, random: &mut Rng) -> Op
     Some(message.field[at].name().to_owned())
 }
 
-/// A real oneof goes before the synthetic ones, as protoc wants it.
+/// Moves fields into a new oneof. protoc requires real oneofs to precede synthetic ones.
 fn new_oneof(message: &mut DescriptorProto, random: &mut Rng, members: usize) -> Option<String> {
     let mut candidates: Vec<usize> =
         (0..message.field.len()).filter(|at| is_plain(message, &message.field[*at])).collect();
@@ -655,7 +656,7 @@ fn new_oneof(message: &mut DescriptorProto, random: &mut Rng, members: usize) ->
     Some(names.join(" and "))
 }
 
-/// Members of a oneof stand together in a file.
+/// Makes the members of a oneof adjacent, as they must be in a file.
 fn gather(message: &mut DescriptorProto, oneof: i32) {
     let (members, others): (Vec<_>, Vec<_>) = std::mem::take(&mut message.field)
         .into_iter()
@@ -777,7 +778,7 @@ fn map_to_repeated(message: &mut DescriptorProto, _: &Context, _: &mut Rng) -> O
         .nested_type
         .iter_mut()
         .find(|nested| type_name.ends_with(&format!("{scope}.{}", nested.name())))?;
-    // A message whose name ends as those of map entries do is refused by compilers.
+    // Compilers reserve the name of a map entry, so rename the message.
     entry.options = None;
     entry.name = Some("PairByMutation".to_owned());
     let package = type_name.rsplit_once('.')?.0.to_owned();

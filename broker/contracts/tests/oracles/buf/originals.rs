@@ -16,14 +16,15 @@ use protox::file::{ChainFileResolver, GoogleFileResolver, IncludeFileResolver};
 
 use crate::rng::Rng;
 
-/// Originals that are taken.
+/// The number of originals to select.
 const ORIGINALS: usize = 160;
-/// Files of one original at most, well-known types not counted: a pair must stay small.
+/// The maximum number of files in an original, excluding well-known types. It keeps pairs small.
 const FILES_MAX: usize = 4;
-/// Bytes of one original's descriptors at most.
+/// The maximum size of an original's descriptors, in bytes.
 const BYTES_MAX: usize = 24 << 10;
 
-/// Text of the root file at most: most of what is too large is known before it is compiled.
+/// The maximum size of the root file's text. It rejects most oversized originals before they are
+/// compiled.
 const TEXT_BYTES_MAX: u64 = 16 << 10;
 
 /// A message with all files that it needs, stripped of options that only other tools read.
@@ -68,7 +69,8 @@ fn collect(folder: &Path, files: &mut Vec<PathBuf>) {
     }
 }
 
-/// `None`: it does not compile, has no message that is worth it, or is too large.
+/// Builds an original from a file. Returns `None` if it does not compile, has no message with three
+/// fields, or is too large.
 fn original(corpus: &Path, file: &Path) -> Option<Original> {
     let name = file.strip_prefix(corpus).ok()?.to_str()?;
     let mut resolver = ChainFileResolver::new();
@@ -137,7 +139,7 @@ fn needed(files: Vec<FileDescriptorProto>, root: &str) -> Vec<FileDescriptorProt
     kept
 }
 
-/// Without services, extensions and the options that change nothing for us.
+/// Removes services, extensions and the options that do not affect compatibility.
 fn stripped(mut file: FileDescriptorProto) -> FileDescriptorProto {
     if is_well_known(&file) {
         return file;

@@ -1,4 +1,4 @@
-//! What we say of a pair, and the disagreements with buf that docs/reference/compatibility.md
+//! Our results for a pair, and the disagreements with buf that docs/reference/compatibility.md
 //! explains.
 
 use std::collections::BTreeSet;
@@ -10,7 +10,7 @@ use qwerq_proto::option_value::{Direction, Level};
 
 use super::mutate::{Pair, encoded};
 
-/// A level of ours and the category of buf's that stands against it.
+/// One of our levels, and buf's corresponding category.
 pub(crate) struct Against {
     pub(crate) level: Level,
     pub(crate) name: &'static str,
@@ -23,7 +23,7 @@ pub(crate) const LEVELS: [Against; 3] = [
     Against { level: Level::Source, name: "source", category: "PACKAGE" },
 ];
 
-/// Everything that we say of a pair.
+/// Returns all changes that we find in a pair.
 pub(crate) fn changes(pair: &Pair) -> Vec<Change> {
     let version = |files| {
         Version::compile(&encoded(files), &pair.message, None)
@@ -41,7 +41,7 @@ pub(crate) fn ours(changes: &[Change], level: Level) -> BTreeSet<String> {
         .collect()
 }
 
-/// One side refuses by a rule, the other allows.
+/// A change that one tool refuses by a rule, and the other allows.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Disagreement {
     level: String,

@@ -1,15 +1,15 @@
-//! JSON written by hand: the edges of each type, by the type that they are read as.
+//! Edge cases in JSON, grouped by the message type that they are parsed as.
 
-/// What Python says, and we on purpose do not. Each stands in docs/reference/json.md.
+/// How Python's result compares with ours. docs/reference/json.md lists each intended difference.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Python {
     /// The same verdict and the same bytes.
     Agrees,
-    /// It takes what the mapping does not allow; we refuse.
+    /// Python accepts input that the mapping does not allow, and we refuse it.
     IsLaxer,
-    /// It refuses what the mapping allows; we take it.
+    /// Python refuses input that the mapping allows, and we accept it.
     IsStricter,
-    /// It takes it for another value.
+    /// Python parses the input as a different value.
     ReadsAnother,
 }
 

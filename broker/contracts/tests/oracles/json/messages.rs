@@ -1,5 +1,5 @@
-//! Random messages, more often odd than not: limits, NaN, minus zero, numbers that no enum has,
-//! times out of range, empty parts.
+//! Random messages that favour edge cases: limits, NaN, minus zero, undefined enum numbers,
+//! out-of-range times and empty parts.
 
 use std::collections::HashMap;
 
@@ -10,7 +10,7 @@ use prost_reflect::{
 
 use crate::rng::Rng;
 
-/// Levels of messages that are filled.
+/// The maximum nesting depth of generated messages.
 const DEPTH_MAX: usize = 4;
 
 pub(crate) struct Messages<'a> {
@@ -142,8 +142,7 @@ impl Messages<'_> {
                     16_777_216.0,
                 ];
                 let any = f32::from_bits(low);
-                // Python writes at least six digits, which below the normal numbers are more than
-                // it takes.
+                // Python writes at least six digits, which is more than a subnormal number needs.
                 Value::F32(if self.rng.percent(50) || any.is_subnormal() {
                     self.rng.pick(&odd)
                 } else {
@@ -248,7 +247,7 @@ impl Messages<'_> {
         message.set_field_by_number(1, Value::List(paths.collect()));
     }
 
-    /// Its content has no maps, whose order Python leaves open.
+    /// Fills an `Any` with a type that has no maps, because Python does not define their order.
     fn any(&mut self, message: &mut DynamicMessage, fill: usize) {
         let name = self.rng.pick(&[
             "mapping.Leaf",

@@ -1,9 +1,9 @@
-//! The JSON mapping against Python's protobuf: thousands of seeded messages and the edges of each
-//! type, in both directions.
+//! Compares the JSON mapping with Python's protobuf in both directions, on thousands of seeded
+//! messages and on each type's edge cases.
 //!
-//! Both must come to the same verdict, and to the same bytes or the same JSON. Where they differ on
-//! purpose, `cases` says which way, and docs/reference/json.md why. `cargo xtask test --full`
-//! installs Python's protobuf.
+//! Both must accept the same inputs, and produce the same bytes or JSON. `cases` marks the intended
+//! differences, and docs/reference/json.md explains them. `cargo xtask test --full` installs
+//! Python's protobuf.
 
 mod cases;
 mod messages;
@@ -21,10 +21,10 @@ use sorted::sorted;
 
 use crate::support::json::{descriptor, pool};
 
-/// Decides which messages are made.
+/// The seed for generating messages.
 const SEED: u64 = 20_261_205;
 
-/// Messages of each type.
+/// The number of messages per type.
 const MESSAGES: usize = 400;
 
 const TYPES: &[&str] = &[

@@ -39,7 +39,7 @@ pub(crate) fn ask(python: &Path, pool: &DescriptorPool, requests: &[Request]) ->
     std::fs::write(&set, pool.encode_to_vec()).expect("the folder takes files");
     std::fs::write(&input, lines.join("\n")).expect("the folder takes files");
 
-    // A file instead of a pipe: nobody waits for anybody.
+    // A file instead of a pipe avoids a deadlock between writing requests and reading answers.
     let output = Command::new(python)
         .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/oracles/json/oracle.py"))
         .arg(&set)

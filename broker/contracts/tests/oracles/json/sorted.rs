@@ -1,5 +1,5 @@
-//! A payload with its fields in the order of their numbers and its maps in the order of their
-//! entries' bytes: what two encoders that are free in both have in common.
+//! Normalizes a payload by sorting its fields by number and its map entries by their bytes, because
+//! encoders may choose either order.
 
 use std::collections::BTreeMap;
 
