@@ -4,7 +4,7 @@ import { encode } from "./encode.js";
 import { ConnectError, FaultError, ProtocolError, QwerqError, UnavailableError, fromWire } from "./errors.js";
 import { FRAME_BYTES_BEFORE_HELLO, type Frame, FrameDecoder, encodeFrame } from "./frame.js";
 import * as Opcode from "./opcode.js";
-import { DEAD_LETTER_QUEUE, FLOW_CONTROL, GROUPS, V0_1_1, VALUES } from "./option_features.js";
+import { FLOW_CONTROL, V0_1_1, VALUES } from "./option_features.js";
 import { onAbort } from "./abort.js";
 import { Route, leaderAddress, shown } from "./addresses.js";
 import type { Agreed } from "./exchange.js";
@@ -170,7 +170,7 @@ async function sayHello(address: string, options: HelloOptions, signal: AbortSig
       clientName: options.clientName,
       clientVersion: options.clientVersion,
       token: options.token,
-      features: [CLUSTER, FLOW_CONTROL, VALUES, GROUPS, DEAD_LETTER_QUEUE, V0_1_1],
+      features: [CLUSTER, FLOW_CONTROL, VALUES, V0_1_1],
       clientLanguage: "typescript",
     });
     transport.write(encodeFrame(Opcode.Hello, undefined, hello));

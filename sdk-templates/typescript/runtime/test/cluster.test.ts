@@ -59,7 +59,7 @@ test("a_node_that_does_not_lead_sends_the_client_to_the_one_that_does", async (t
   const connecting = connectClient(follower.address, AT_ONCE);
   await redirect(follower, leader.address);
   const peer = await leader.peers.take();
-  assert.deepEqual((await peer.hello(NODE)).features, ["cluster", "flow-control", "values", "groups", "dead-letter-queue", "0.1.1"]);
+  assert.deepEqual((await peer.hello(NODE)).features, ["cluster", "flow-control", "values", "0.1.1"]);
   await (await connecting).close();
 });
 

@@ -29,6 +29,7 @@ import { RejectError, SharedLimit, SnoozeError, Worker } from "../src/worker.js"
 import { block } from "./support/block.js";
 import { Mailbox } from "./support/broker.js";
 import { patiently } from "./support/patience.js";
+import { unsupported } from "../src/features.js";
 import { QueueOptionsSchema } from "../src/wire_pb.js";
 
 const REPOSITORY = fileURLToPath(new URL("../../../../../", import.meta.url));
@@ -242,6 +243,9 @@ class Player {
         return (await this.#typed(options).deleteSchedule(have(options.name))) ? "removed" : "absent";
       case "create_queue": {
         const { queue, ...rest } = options;
+        if (["groups", "dead_letter_queue", "on_unmatched"].some((option) => option in rest)) {
+          throw unsupported(["", "an option that the TypeScript client does not offer"]);
+        }
         return void (await this.#ready.admin.createQueue(queue ?? "", fromJson(QueueOptionsSchema, rest as JsonValue)));
       }
       case "look":
