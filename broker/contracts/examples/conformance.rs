@@ -36,8 +36,8 @@ fn main() -> Fallible<()> {
 fn judge(files: &StoredFiles, pool: &DescriptorPool, case: &Any) -> Fallible<Verdict> {
     let name = case.type_url.rsplit('/').next().unwrap_or_default();
     let contract = files.contract(name, None, files.fingerprint(name, None)?)?;
-    if let Some(senseless) = contract.value_rules().senseless().first() {
-        return Ok(Verdict::CompilationError(senseless.to_string()));
+    if let Some(rule) = contract.value_rules().invalid_rules().first() {
+        return Ok(Verdict::CompilationError(rule.to_string()));
     }
 
     let violations = violations(&contract, &case.value)?;
@@ -80,7 +80,7 @@ fn violations(contract: &Contract, payload: &[u8]) -> Fallible<Vec<Violation>> {
     }
     // No case repeats a field, so the fast walk must accept every valid payload.
     if contract.value_rules().count() > 0
-        && contract.certainly_keeps_rules(payload, Unknown::Accept, now_ms) != violations.is_empty()
+        && contract.fast_walk_accepts(payload, Unknown::Accept, now_ms) != violations.is_empty()
     {
         return Err("the fast walk and the exact walk disagree".into());
     }

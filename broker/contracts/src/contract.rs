@@ -343,8 +343,8 @@ impl Contract {
     /// Whether the fast walk alone accepts a payload and its value rules. Tests compare it with the
     /// exact walk.
     #[must_use]
-    pub fn certainly_keeps_rules(&self, payload: &[u8], unknown: Unknown, now_ms: u64) -> bool {
-        self.value_rules.certainly_hold(0, payload, unknown, now_ms)
+    pub fn fast_walk_accepts(&self, payload: &[u8], unknown: Unknown, now_ms: u64) -> bool {
+        self.value_rules.fast_walk_accepts(0, payload, unknown, now_ms)
     }
 
     /// Full name of the message type.

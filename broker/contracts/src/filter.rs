@@ -13,7 +13,7 @@ use crate::cel::{
 use crate::validator::tables::{FieldKind, Tables, VarintKind};
 use crate::values::{
     EvaluationError,
-    difference::{Alike, Use, Versions},
+    difference::{Equivalence, Use, Versions},
     reader::{Message, Reader, entry_fields},
     steps::Steps,
     value::Value,
@@ -132,7 +132,7 @@ fn element(tables: &Tables, index: u32) -> u32 {
     if tables.field(index).map { entry_fields(tables, index).1 } else { index }
 }
 
-fn compare_path(versions: &mut Versions<'_>, path: &str) -> Alike {
+fn compare_path(versions: &mut Versions<'_>, path: &str) -> Equivalence {
     fields_on(versions.old, versions.new, path)
         .into_iter()
         .try_for_each(|fields| versions.field(fields, Use::Selects))

@@ -54,8 +54,9 @@ impl Contract {
         for name in path.split('.') {
             let field = fields_of(tables, message).find(|field| tables.field_name(field) == name);
             let is_last = at + name.len() == path.len();
-            let fits =
-                |field: &&FieldInfo| if is_last { gives_lane(field) } else { leads_on(field) };
+            let fits = |field: &&FieldInfo| {
+                if is_last { can_be_lane(field) } else { is_singular_message(field) }
+            };
             let Some(step) = field.filter(fits) else {
                 return Err(NoLaneField {
                     tables,
@@ -77,11 +78,11 @@ fn fields_of(tables: &Tables, message: u32) -> impl Iterator<Item = &FieldInfo> 
     tables.field_range(message).map(|index| tables.field(index))
 }
 
-fn leads_on(field: &FieldInfo) -> bool {
+fn is_singular_message(field: &FieldInfo) -> bool {
     field.label != Label::Repeated && matches!(field.kind, FieldKind::Message | FieldKind::Group)
 }
 
-fn gives_lane(field: &FieldInfo) -> bool {
+fn can_be_lane(field: &FieldInfo) -> bool {
     let is_name_or_number = match field.kind {
         FieldKind::Varint(VarintKind::Bool) | FieldKind::Float | FieldKind::Double => false,
         FieldKind::Bytes | FieldKind::Message | FieldKind::Group => false,
@@ -237,7 +238,7 @@ impl NoLaneField<'_> {
         let what = match field.label {
             Label::Repeated if field.map => "is a map".to_owned(),
             Label::Repeated => "is repeated".to_owned(),
-            _ if leads_on(field) => "is a message".to_owned(),
+            _ if is_singular_message(field) => "is a message".to_owned(),
             _ => format!("has the type {}", tables.type_name(field)),
         };
         match field.label != Label::Repeated && prefix.len() + name.len() < path.len() {
@@ -251,7 +252,7 @@ impl NoLaneField<'_> {
     /// Suggests the path that was probably meant, or else lists some valid ones.
     #[must_use]
     pub fn suggestion(&self) -> String {
-        let mut paths = match self.field.filter(|field| leads_on(field)) {
+        let mut paths = match self.field.filter(|field| is_singular_message(field)) {
             Some(field) => lane_paths(self.tables, format!("{}.", self.path), field.target),
             None => lane_paths(self.tables, self.prefix.to_owned(), self.message),
         };
@@ -295,8 +296,8 @@ fn lane_paths(tables: &Tables, prefix: String, message: u32) -> Vec<String> {
             match field {
                 // Paths cannot refer to extensions.
                 _ if path.ends_with(']') || path.len() > qwerq_proto::LANE_BY_BYTES_MAX => {}
-                field if gives_lane(field) => paths.push(path),
-                field if leads_on(field) => open.push_back((path + ".", field.target)),
+                field if can_be_lane(field) => paths.push(path),
+                field if is_singular_message(field) => open.push_back((path + ".", field.target)),
                 _ => {}
             }
         }

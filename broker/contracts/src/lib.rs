@@ -56,10 +56,10 @@ pub use self::{
         descriptor_set,
         edition_files::EditionFiles,
         error::SchemaError,
-        imports::{for_each_meaning, needed_imports},
+        imports::{for_each_candidate, needed_imports},
         limits::{FILES_MAX, check_size},
         lowered::lowered,
-        name_conflicts::{told_apart, with_names_of},
+        name_conflicts::{with_distinct_names, with_names_of},
         option_order::with_sorted_options,
         pool::{PoolError, descriptor_pool, message_descriptor},
         rules::{Breach, breaches, place},
@@ -70,7 +70,7 @@ pub use self::{
         Unknown,
         violation::{RuleDetail, Violation, ViolationKind},
     },
-    value_rules::{SenselessRule, ValueRules},
+    value_rules::{InvalidRule, ValueRules},
     values::EvaluationError,
 };
 

@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_are_taken_whole_and_bounded() {
+    fn group_is_one_field_and_has_a_depth_limit() {
         let mut fields = RawFields::new(&[0x0b, 0x10, 1, 0x0c, 0x18, 2]);
         assert!(matches!(fields.next().map(|f| f.value), Some(RawValue::Group(&[0x10, 1]))));
         assert!(matches!(fields.next().map(|f| f.value), Some(RawValue::Varint(2))));

@@ -46,7 +46,7 @@ fn editions_are_printed_with_their_features() {
 }
 
 #[test]
-fn features_are_printed_where_the_contract_brings_a_descriptor_proto_without_them() {
+fn features_are_printed_despite_an_old_descriptor_proto() {
     let options = [
         "FileOptions",
         "MessageOptions",
@@ -80,7 +80,7 @@ fn features_are_printed_where_the_contract_brings_a_descriptor_proto_without_the
 }
 
 #[test]
-fn a_method_whose_name_is_no_identifier_is_not_written() {
+fn printing_fails_for_an_invalid_method_name() {
     use prost_types::{
         DescriptorProto, FileDescriptorProto, FileDescriptorSet, MethodDescriptorProto,
         ServiceDescriptorProto,

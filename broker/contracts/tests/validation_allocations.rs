@@ -51,7 +51,7 @@ impl FileResolver for Source {
 }
 
 #[test]
-fn a_valid_payload_is_judged_without_an_allocation() {
+fn validating_a_valid_payload_allocates_nothing() {
     let mut compiler = protox::Compiler::with_file_resolver(Source);
     compiler.open_file("m.proto").expect("the schema compiles");
     let contract =

@@ -70,7 +70,7 @@ impl Checker {
                 checked.map_err(|error| contract.with_all_rules(side, payload, now_ms, error))
             };
             // `now` is rounded up, as for a publish. Only rules need it.
-            let checked = if contract.ruling().is_some() {
+            let checked = if contract.rules_version().is_some() {
                 offload(version.contract.fingerprint(), payload, || check(now_ms() + 1))
             } else {
                 check(0)

@@ -528,7 +528,7 @@ async fn check(
     let Some(version) = choice.version else { return Ok(()) };
     command.schema_version = version.version;
     let refused = choose_item_versions(contract, unknown, command);
-    if contract.ruling().is_some() {
+    if contract.rules_version().is_some() {
         rules::check((&shared.budget, &client.time_slice), (contract, &version), unknown, command)
             .await;
     } else {

@@ -13,7 +13,7 @@ use prost_types::{DescriptorProto, FileDescriptorProto, SourceCodeInfo};
 use qwerq_contracts::bundled::{DESCRIPTOR, needs_newer_descriptor, newer_descriptor};
 use qwerq_contracts::{
     Breach, EditionFiles, SchemaError, breaches, check_size, descriptor_set, needed_imports, place,
-    told_apart, with_names_of, with_sorted_options,
+    with_distinct_names, with_names_of, with_sorted_options,
 };
 
 use super::edition::Edition;
@@ -83,7 +83,7 @@ pub(super) fn link(parsed: Vec<ParsedFile>) -> Result<Linked, SourceError> {
     let raw: Vec<Bytes> = files.iter().map(|file| file.encode_to_vec().into()).collect();
     check_size(&raw).map_err(too_much)?;
     let needed = needed_imports(&raw).map_err(too_much)?;
-    let apart: Vec<Option<Bytes>> = raw.iter().map(told_apart).collect();
+    let apart: Vec<Option<Bytes>> = raw.iter().map(with_distinct_names).collect();
     let mut pool = if has_features { pool_with_features() } else { DescriptorPool::new() };
     for (at, file) in files.iter().enumerate().filter(|(_, file)| !is_replaced(file)) {
         let mut file = match &apart[at] {
@@ -209,7 +209,7 @@ fn written_path(file: &FileDescriptorProto, path: &[i32]) -> Vec<i32> {
 
 fn too_much(error: SchemaError) -> SourceError {
     match error {
-        SchemaError::TooMuch { file, what, max } => {
+        SchemaError::LimitExceeded { file, what, max } => {
             SourceError::in_file(&file, None, format!("{what}; the limit is {max}"))
         }
         other => SourceError::Diagnostic(crate::diagnostic::Diagnostic::error(other.to_string())),

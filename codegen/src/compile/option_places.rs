@@ -7,7 +7,7 @@ use prost_reflect::{DescriptorPool, Kind, MessageDescriptor};
 use prost_types::{
     DescriptorProto, EnumDescriptorProto, FileDescriptorProto, SourceCodeInfo, UninterpretedOption,
 };
-use qwerq_contracts::for_each_meaning;
+use qwerq_contracts::for_each_candidate;
 
 use crate::ir::qualified;
 
@@ -99,7 +99,7 @@ impl<'a> OptionPlaces<'a> {
 
     fn extension(&self, scope: &str, name: &str) -> Option<(u32, Kind, bool)> {
         let mut found = None;
-        for_each_meaning(scope, name, |meaning| {
+        for_each_candidate(scope, name, |meaning| {
             if found.is_none() {
                 found = self.pool.get_extension_by_name(meaning);
             }

@@ -11,7 +11,7 @@ use crate::wire_fields::{WireField, split};
 fn has_source_retention(part: Part, number: u32) -> bool {
     match part {
         Part::Options(Options::ExtensionRange) => matches!(number, 2 | 3),
-        Part::Features => Feature::of(number).is_some_and(|feature| feature.for_the_source),
+        Part::Features => Feature::of(number).is_some_and(|feature| feature.source_retention),
         _ => false,
     }
 }

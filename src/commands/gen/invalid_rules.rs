@@ -19,7 +19,7 @@ pub(super) fn warnings(contracts: &[ContractSource]) -> Diagnostics {
             continue;
         };
 
-        for rule in contract.value_rules().senseless() {
+        for rule in contract.value_rules().invalid_rules() {
             let warning = Diagnostic::warning(rule.to_string()).help(
                 "correct the rule; the broker skips it, and a client with `validate` may refuse \
                  every message",

@@ -9,7 +9,7 @@ use super::{
     signatures::Function,
 };
 use crate::raw_fields::{RawFields, RawValue};
-use crate::values::difference::{Alike, Use, Versions};
+use crate::values::difference::{Equivalence, Use, Versions};
 
 /// The error for programs that differ in themselves, and not only in the fields that they read.
 pub(crate) const OTHER_MEANING: &str = "a name or constant in the expression changes its meaning";
@@ -77,7 +77,7 @@ impl<'w, 't> EquivalenceWalk<'w, 't> {
     }
 
     /// Compares the results of two rules. Any non-empty string is a violation, whatever its text.
-    fn verdict(&mut self, old: &Node, new: &Node) -> Alike {
+    fn verdict(&mut self, old: &Node, new: &Node) -> Equivalence {
         match (old, new) {
             (Node::Constant(Constant::String(old)), Node::Constant(Constant::String(new)))
                 if old.is_empty() == new.is_empty() =>
@@ -92,7 +92,7 @@ impl<'w, 't> EquivalenceWalk<'w, 't> {
         }
     }
 
-    fn node(&mut self, old: &Node, new: &Node, used: Use) -> Alike {
+    fn node(&mut self, old: &Node, new: &Node, used: Use) -> Equivalence {
         self.versions.charge(10)?;
         match (old, new) {
             (Node::Memoized { node, .. }, _) => self.node(node, new, used),
@@ -172,14 +172,14 @@ impl<'w, 't> EquivalenceWalk<'w, 't> {
         }
     }
 
-    fn all(&mut self, old: &[Node], new: &[Node], used: Use) -> Alike {
+    fn all(&mut self, old: &[Node], new: &[Node], used: Use) -> Equivalence {
         if old.len() != new.len() {
             return Err(OTHER_MEANING.to_owned());
         }
         old.iter().zip(new).try_for_each(|(old, new)| self.node(old, new, used))
     }
 
-    fn field(&mut self, old: &Node, new: &Node, fields: [u32; 2], used: Use) -> Alike {
+    fn field(&mut self, old: &Node, new: &Node, fields: [u32; 2], used: Use) -> Equivalence {
         // This is `rule` of a predefined rule. The rules beside it do not matter, and neither does
         // its number.
         if let (
@@ -197,7 +197,7 @@ impl<'w, 't> EquivalenceWalk<'w, 't> {
         self.node(old, new, Use::Selects).and_then(|()| self.versions.field(fields, used))
     }
 
-    fn each(&mut self, old: &Loop, new: &Loop, used: Use) -> Alike {
+    fn each(&mut self, old: &Loop, new: &Loop, used: Use) -> Equivalence {
         self.locals.push(Use::Selects);
         self.node(&old.condition, &new.condition, Use::Compares)?;
         match (&old.kind, &new.kind) {

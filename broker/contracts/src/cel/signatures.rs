@@ -226,9 +226,9 @@ pub(super) const SIGNATURES: &[Signature] = &[
 
 impl Signature {
     pub(super) fn takes(&self, operands: &[&Type]) -> bool {
-        self.operands.split('|').any(|way| {
-            way.split(' ').count() == operands.len()
-                && way.split(' ').zip(operands).all(|(wanted, operand)| is_a(operand, wanted))
+        self.operands.split('|').any(|overload| {
+            overload.split(' ').count() == operands.len()
+                && overload.split(' ').zip(operands).all(|(wanted, operand)| is_a(operand, wanted))
         })
     }
 
@@ -238,8 +238,8 @@ impl Signature {
 
     /// Lists the overloads, for an error.
     pub(super) fn usage(&self) -> String {
-        let call = |way: &str| {
-            let operands: Vec<&str> = way.split(' ').collect();
+        let call = |overload: &str| {
+            let operands: Vec<&str> = overload.split(' ').collect();
             match self.style {
                 Style::Function => format!("`{}({})`", self.name, operands.join(", ")),
                 Style::Method | Style::Both => {

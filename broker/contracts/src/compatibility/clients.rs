@@ -14,11 +14,11 @@ pub(super) fn describe(finding: &wire::SchemaFinding) -> Option<String> {
             more => format!(" and {more} more"),
         };
         // A client that consumes for several groups is listed once, with its most recent activity.
-        let who = |client: &wire::FindingClient| {
+        let identity = |client: &wire::FindingClient| {
             (client.client.clone(), client.client_version.clone(), client.reads.clone())
         };
-        hit.sort_by_key(|client| (who(client), !client.connected, client.unseen_ms));
-        hit.dedup_by_key(|client| who(client));
+        hit.sort_by_key(|client| (identity(client), !client.connected, client.unseen_ms));
+        hit.dedup_by_key(|client| identity(client));
         let is_new_member = finding.rule == ONEOF_MEMBER_RULE;
         let hit: Vec<String> = hit.into_iter().map(|it| broken(it, !is_new_member)).collect();
         parts.push(match is_new_member {
@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn clients_are_told_apart_by_whether_they_read_it() {
+    fn description_separates_broken_clients_from_unaffected_ones() {
         let client = |name: &str, breaks| wire::FindingClient {
             client: name.to_owned(),
             breaks,
@@ -95,11 +95,11 @@ mod tests {
             unseen_ms: 2 * 60 * 60 * 1_000 + 5,
             ..client("billing", true)
         };
-        let said = |clients: Vec<wire::FindingClient>| {
+        let description = |clients: Vec<wire::FindingClient>| {
             describe(&wire::SchemaFinding { clients, ..wire::SchemaFinding::default() })
         };
         assert_eq!(
-            said(vec![billing, client("search", false), client("mailer", false)]).as_deref(),
+            description(vec![billing, client("search", false), client("mailer", false)]).as_deref(),
             Some(
                 "breaks `billing` 1.4 (reads `total_cents`, last seen 2 h ago); `search` and \
                  `mailer` do not read it"
@@ -112,13 +112,13 @@ mod tests {
             everything, connected)";
         let earlier = wire::FindingClient { unseen_ms: 5, ..client("desk", true) };
         assert_eq!(
-            said(vec![old.clone(), earlier, here.clone(), old, here]).as_deref(),
+            description(vec![old.clone(), earlier, here.clone(), old, here]).as_deref(),
             Some(expected)
         );
         assert_eq!(
-            said(vec![client("search", false)]).as_deref(),
+            description(vec![client("search", false)]).as_deref(),
             Some("`search` does not read it")
         );
-        assert_eq!(said(Vec::new()), None);
+        assert_eq!(description(Vec::new()), None);
     }
 }

@@ -105,7 +105,7 @@ impl Version {
 /// declarations.
 ///
 /// # Errors
-/// Returns [`SchemaError::TooMuch`] if there are too many pairs of types to compare.
+/// Returns [`SchemaError::LimitExceeded`] if there are too many pairs of types to compare.
 pub fn compare(old: &Version, new: &Version) -> Result<Vec<Change>, SchemaError> {
     walk::walk(old, new).map(|(changes, _)| changes)
 }

@@ -233,7 +233,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_path_has_the_names_of_the_contract_or_those_of_json() {
+    fn paths_accept_proto_json_and_oneof_names() {
         let text = "syntax = \"proto3\";\nmessage M {\n  int64 total_cents = 1;\n  map<string, M> \
             parts = 2;\n  oneof by { M own = 3; }\n}\n";
         let file: FileDescriptorProto =

@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_one_set_lacks_of_another_is_written_as_a_proto_writes_it() {
+    fn set_difference_is_formatted_in_proto_syntax() {
         for (old, new, rest) in [
             (vec![(2, 2), (9, 11)], vec![], "2, 9 to 11"),
             (vec![(2, 2), (3, 5)], vec![(2, 5)], ""),

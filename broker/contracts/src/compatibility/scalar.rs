@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn types_of_one_wire_group_read_each_other_and_others_do_not() {
+    fn type_changes_break_the_wire_only_across_wire_groups() {
         let wire = Some(Layer::Wire);
         let json = Some(Layer::Json);
         let source = Some(Layer::Source);
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_read_but_not_whole_is_warned_of() {
+    fn lossy_type_changes_produce_warnings() {
         assert_eq!(
             type_warning(FieldType::String, FieldType::Bytes),
             Some(Rule::StringBecameBytes)

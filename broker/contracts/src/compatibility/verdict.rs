@@ -154,7 +154,7 @@ impl Verdict {
                     && rule.level != Level::None
                     && rule.direction != Direction::Backward)
         });
-        breaks.map(|finding| finding.told(rule, reader.version)).collect()
+        breaks.map(|finding| finding.to_wire(rule, reader.version)).collect()
     }
 
     /// Returns a warning for each new member of a oneof that the reader reads.
@@ -173,8 +173,9 @@ impl Verdict {
                 it.change.rule != Rule::FieldRenumbered
                     && self.added_fields.contains(&it.change.new_symbol)
             });
-            breaks
-                .extend(added.map(|it| it.told(rule, *version)).filter(|it| it.breaks_new_readers));
+            breaks.extend(
+                added.map(|it| it.to_wire(rule, *version)).filter(|it| it.breaks_new_readers),
+            );
         }
         breaks
     }
@@ -183,7 +184,7 @@ impl Verdict {
     /// reported once, for the first version that shows it.
     #[must_use]
     pub fn findings(&self, versions: &[u32], rule: Compatibility) -> Vec<wire::SchemaFinding> {
-        let mut told = HashSet::new();
+        let mut seen = HashSet::new();
         let mut findings = Vec::new();
         for version in versions {
             let Some((_, found)) = self.compared.iter().find(|(compared, _)| compared == version)
@@ -192,10 +193,10 @@ impl Verdict {
             };
             for finding in found {
                 let change = &finding.change;
-                if let Some(said) = finding.reported(rule, *version)
-                    && told.insert((change.rule, &change.path, &change.before, &change.after))
+                if let Some(reported) = finding.reported(rule, *version)
+                    && seen.insert((change.rule, &change.path, &change.before, &change.after))
                 {
-                    findings.push(said);
+                    findings.push(reported);
                 }
             }
         }
@@ -213,11 +214,11 @@ impl Finding {
     /// Converts the finding to a protocol message. Returns `None` if it is neither a break nor a
     /// warning under `rule`.
     fn reported(&self, rule: Compatibility, version: u32) -> Option<wire::SchemaFinding> {
-        let told = self.told(rule, version);
-        (is_break(&told) || self.change.rule.is_warning()).then_some(told)
+        let finding = self.to_wire(rule, version);
+        (is_break(&finding) || self.change.rule.is_warning()).then_some(finding)
     }
 
-    fn told(&self, rule: Compatibility, version: u32) -> wire::SchemaFinding {
+    fn to_wire(&self, rule: Compatibility, version: u32) -> wire::SchemaFinding {
         let change = &self.change;
         let (backward, forward) = change.breaks.sides(rule.level);
         let breaks_new_readers = backward && rule.direction != Direction::Forward;

@@ -118,7 +118,7 @@ pub(super) fn walk(
             let what = "its types refer to each other in so many ways that they cannot be \
                 compared with another version"
                 .to_owned();
-            return Err(SchemaError::TooMuch {
+            return Err(SchemaError::LimitExceeded {
                 file,
                 what,
                 max: format!("{COMPARED_MAX} fields and values"),

@@ -53,7 +53,7 @@ pub(super) struct Declared {
     /// One bit for each `OptionTargetType` that it can be set on. 0 allows all targets.
     pub(super) targets: u64,
     pub(super) support: Support,
-    is_for_the_source: bool,
+    has_source_retention: bool,
     /// The field has implicit presence through an edition's feature, so a zero is not encoded.
     is_implicit: bool,
 }
@@ -94,7 +94,7 @@ impl Declared {
             kind: field.kind,
             targets: targets.fold(0, |all, target: u64| all | target),
             support: Support::read(&field.options, FIELD_SUPPORT),
-            is_for_the_source: varint(&field.options, RETENTION) == Some(RETENTION_SOURCE),
+            has_source_retention: varint(&field.options, RETENTION) == Some(RETENTION_SOURCE),
             is_implicit: is_plain
                 && field.features.presence == Presence::Implicit
                 && schema.file(message.file).syntax.is_edition(),
@@ -190,7 +190,7 @@ impl EditionFiles {
                 continue;
             };
             match (declared.kind, field.value) {
-                _ if strip && declared.is_for_the_source => {}
+                _ if strip && declared.has_source_retention => {}
                 (FieldType::Group(inner), RawValue::Bytes(content) | RawValue::Group(content)) => {
                     put(
                         &mut out,

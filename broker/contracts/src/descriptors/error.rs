@@ -38,13 +38,13 @@ pub enum SchemaError {
         "`{file}` imports itself through other files; move what they share into a file that both \
          import"
     )]
-    ImportRing {
+    ImportCycle {
         /// One file of the cycle.
         file: String,
     },
     /// The contract exceeds a size limit.
     #[error("`{file}`: {what}; the limit is {max}")]
-    TooMuch {
+    LimitExceeded {
         /// The file that exceeds it.
         file: String,
         /// The quantity that is too large, with its value.
@@ -131,8 +131,8 @@ impl SchemaError {
             | SchemaError::Empty
             | SchemaError::DuplicateFile { .. }
             | SchemaError::MissingImport { .. }
-            | SchemaError::ImportRing { .. }
-            | SchemaError::TooMuch { .. }
+            | SchemaError::ImportCycle { .. }
+            | SchemaError::LimitExceeded { .. }
             | SchemaError::DuplicateSymbol { .. }
             | SchemaError::UnknownType { .. }
             | SchemaError::Invalid { .. }

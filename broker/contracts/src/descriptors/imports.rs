@@ -89,7 +89,7 @@ fn needed(files: &[File]) -> Result<Vec<Vec<usize>>, SchemaError> {
         References {
             file,
             each: &mut |scope: &str, name: &str| {
-                for_each_meaning(scope, name, |meaning| {
+                for_each_candidate(scope, name, |meaning| {
                     let Some(&definer) = definitions.get(meaning) else { return };
                     if definer == at || imports.contains(&definer) || far.contains(&definer) {
                         return;
@@ -150,18 +150,19 @@ fn reexports(files: &[File], public: &[Vec<usize>]) -> Result<Vec<Option<Set>>, 
     let mut state = vec![State::New; files.len()];
     for root in 0..files.len() {
         // The depth-first stack: each file, and how many of its imports are done.
-        let mut way = vec![(root, 0)];
-        while let Some((file, next)) = way.last_mut() {
-            let (file, import) = (*file, public[*file].get(*next).copied());
+        let mut stack = vec![(root, 0)];
+        while let Some((file, next)) = stack.last_mut() {
+            let file = *file;
+            let import = public[file].get(*next).copied();
             *next += 1;
             match import {
-                _ if state[file] == State::Done => drop(way.pop()),
+                _ if state[file] == State::Done => drop(stack.pop()),
                 Some(import) => {
                     state[file] = State::Open;
                     match state[import] {
-                        State::New => way.push((import, 0)),
+                        State::New => stack.push((import, 0)),
                         State::Open => {
-                            return Err(SchemaError::ImportRing {
+                            return Err(SchemaError::ImportCycle {
                                 file: files[file].descriptor.name.clone(),
                             });
                         }
@@ -178,7 +179,7 @@ fn reexports(files: &[File], public: &[Vec<usize>]) -> Result<Vec<Option<Set>>, 
                         reexports[file] = Some(all);
                     }
                     state[file] = State::Done;
-                    way.pop();
+                    stack.pop();
                 }
             }
         }
@@ -225,7 +226,7 @@ fn definitions(files: &[File]) -> HashMap<String, usize> {
 }
 
 /// Calls `each` with every full name that `name` can resolve to, from the innermost scope outwards.
-pub fn for_each_meaning(scope: &str, name: &str, mut each: impl FnMut(&str)) {
+pub fn for_each_candidate(scope: &str, name: &str, mut each: impl FnMut(&str)) {
     if let Some(full_name) = name.strip_prefix('.') {
         return each(full_name);
     }
@@ -337,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_sees_what_its_imports_pass_on() {
+    fn types_from_public_imports_add_a_needed_import() {
         let files = [
             file("D.proto", &[], &[], ""),
             file("C.proto", &["D.proto"], &[0], "D"),
@@ -350,11 +351,11 @@ mod tests {
     }
 
     #[test]
-    fn a_ring_of_public_imports_is_refused() {
+    fn public_import_cycle_is_refused() {
         let ring =
             [file("A.proto", &["B.proto"], &[0], "B"), file("B.proto", &["A.proto"], &[0], "A")];
-        assert!(matches!(needed(&ring), Err(SchemaError::ImportRing { .. })));
+        assert!(matches!(needed(&ring), Err(SchemaError::ImportCycle { .. })));
         let own = [file("A.proto", &["A.proto"], &[0], "A")];
-        assert!(matches!(needed(&own), Err(SchemaError::ImportRing { .. })));
+        assert!(matches!(needed(&own), Err(SchemaError::ImportCycle { .. })));
     }
 }

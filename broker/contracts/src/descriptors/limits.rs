@@ -55,19 +55,19 @@ const REPEATED_OPTIONS_BYTES_MAX: u64 = 256 << 20;
 /// Checks the raw files of a new contract against the limits.
 ///
 /// # Errors
-/// Returns [`SchemaError::TooMuch`] if one is exceeded, and fails if a file does not decode.
+/// Returns [`SchemaError::LimitExceeded`] if one is exceeded, and fails if a file does not decode.
 pub fn check_size(raw_files: &[Bytes]) -> Result<(), SchemaError> {
     if let Some(raw) = raw_files.get(FILES_MAX) {
         let file = name_of(raw);
         let what = format!("the contract has {} files", raw_files.len());
-        return Err(SchemaError::TooMuch { file, what, max: format!("{FILES_MAX} files") });
+        return Err(SchemaError::LimitExceeded { file, what, max: format!("{FILES_MAX} files") });
     }
 
     // Count before decoding: an empty definition takes two bytes encoded, but hundreds decoded.
     let mut counted = Size::default();
     for raw in raw_files {
         counted.definitions += definitions(raw, Part::File, NESTING_MAX);
-        counted.check().map_err(|(what, max)| SchemaError::TooMuch {
+        counted.check().map_err(|(what, max)| SchemaError::LimitExceeded {
             file: name_of(raw),
             what,
             max,
@@ -84,7 +84,7 @@ pub fn check_size(raw_files: &[Bytes]) -> Result<(), SchemaError> {
     }
 
     for (file, raw) in files.iter().zip(raw_files) {
-        size.file(file, raw).map_err(|(what, max)| SchemaError::TooMuch {
+        size.file(file, raw).map_err(|(what, max)| SchemaError::LimitExceeded {
             file: shortened(&file.name),
             what,
             max,
@@ -148,7 +148,7 @@ fn definitions(raw: &[u8], part: Part, depth: u32) -> u64 {
 }
 
 /// The quantity that is too large, and its limit.
-type TooMuch = (String, String);
+type LimitExceeded = (String, String);
 
 #[derive(Default)]
 struct Size<'a> {
@@ -193,7 +193,7 @@ impl<'a> Size<'a> {
         }
     }
 
-    fn file(&mut self, file: &FileDescriptor, raw: &[u8]) -> Result<(), TooMuch> {
+    fn file(&mut self, file: &FileDescriptor, raw: &[u8]) -> Result<(), LimitExceeded> {
         (self.uninterpreted, self.types, self.file_name) = (0, 0, file.name.len() as u64);
         self.name(0, &file.name)?;
         self.name(0, &file.package)?;
@@ -221,7 +221,7 @@ impl<'a> Size<'a> {
         self.check()
     }
 
-    fn message(&mut self, scope: usize, message: &MessageDescriptor) -> Result<(), TooMuch> {
+    fn message(&mut self, scope: usize, message: &MessageDescriptor) -> Result<(), LimitExceeded> {
         self.types += 1;
         let name = self.name(scope, &message.name)?;
         self.options("MessageOptions", &message.options)?;
@@ -247,7 +247,7 @@ impl<'a> Size<'a> {
         self.check()
     }
 
-    fn field(&mut self, scope: usize, field: &FieldDescriptor) -> Result<(), TooMuch> {
+    fn field(&mut self, scope: usize, field: &FieldDescriptor) -> Result<(), LimitExceeded> {
         self.name(scope, &field.name)?;
         if !field.extendee.is_empty() {
             self.comparisons +=
@@ -260,7 +260,11 @@ impl<'a> Size<'a> {
         self.options("FieldOptions", &field.options)
     }
 
-    fn enumeration(&mut self, scope: usize, enumeration: &EnumDescriptor) -> Result<(), TooMuch> {
+    fn enumeration(
+        &mut self,
+        scope: usize,
+        enumeration: &EnumDescriptor,
+    ) -> Result<(), LimitExceeded> {
         self.types += 1;
         self.name(scope, &enumeration.name)?;
         self.options("EnumOptions", &enumeration.options)?;
@@ -280,7 +284,7 @@ impl<'a> Size<'a> {
     }
 
     /// Counts a definition, and returns the length of its full name.
-    fn name(&mut self, scope: usize, name: &str) -> Result<usize, TooMuch> {
+    fn name(&mut self, scope: usize, name: &str) -> Result<usize, LimitExceeded> {
         let bytes = scope + 1 + name.len();
         if bytes > NAME_BYTES_MAX {
             return Err((
@@ -293,7 +297,7 @@ impl<'a> Size<'a> {
         Ok(bytes)
     }
 
-    fn options(&mut self, kind: &str, parts: &[Bytes]) -> Result<(), TooMuch> {
+    fn options(&mut self, kind: &str, parts: &[Bytes]) -> Result<(), LimitExceeded> {
         if let Some(definitions) = self.extensions.get(kind) {
             let is_custom =
                 |number: u32| number >= CUSTOM_OPTIONS || number == UNINTERPRETED_OPTION;
@@ -315,7 +319,7 @@ impl<'a> Size<'a> {
         Ok(())
     }
 
-    fn check(&self) -> Result<(), TooMuch> {
+    fn check(&self) -> Result<(), LimitExceeded> {
         let limits = [
             (
                 self.option_lookups,

@@ -44,15 +44,15 @@ pub(crate) fn has_name_conflict(file: &FileDescriptor) -> bool {
 /// Rewrites a raw file so that `prost-reflect` accepts its names. Returns `None` if it needs no
 /// rewriting.
 #[must_use]
-pub fn told_apart(raw_file: &Bytes) -> Option<Bytes> {
+pub fn with_distinct_names(raw_file: &Bytes) -> Option<Bytes> {
     // Bytes that do not decode are reported by the linker.
     let file = FileDescriptor::decode(raw_file.clone()).ok().filter(has_name_conflict)?;
-    let out = rewritten(raw_file, &file, &|message| names_apart(message));
+    let out = rewritten(raw_file, &file, &|message| unique_json_names(message));
     let out = out.into_iter().filter(|(number, _)| *number != SYNTAX);
     Some(joined(out))
 }
 
-/// Undoes [`told_apart`] on a linked raw file: restores the syntax and the JSON names of
+/// Undoes [`with_distinct_names`] on a linked raw file: restores the syntax and the JSON names of
 /// `original`.
 #[must_use]
 pub fn with_names_of(raw_file: &Bytes, original: &Bytes) -> Bytes {
@@ -77,7 +77,7 @@ fn json_name(field: &FieldDescriptor) -> String {
 
 /// Unique JSON names for a message's fields. Fields whose JSON names conflict use their .proto
 /// names.
-fn names_apart(message: &MessageDescriptor) -> Vec<String> {
+fn unique_json_names(message: &MessageDescriptor) -> Vec<String> {
     let names: Vec<String> = message.field.iter().map(json_name).collect();
     let mut seen = HashSet::new();
     let twice: HashSet<&String> = names.iter().filter(|name| !seen.insert(*name)).collect();

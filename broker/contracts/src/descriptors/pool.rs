@@ -8,7 +8,7 @@ use prost_reflect::{DescriptorPool, MessageDescriptor};
 
 use super::{
     descriptor_set, error::SchemaError, imports::needed_imports, lowered::lowered,
-    name_conflicts::told_apart, split,
+    name_conflicts::with_distinct_names, split,
 };
 use crate::raw_fields::{RawFields, RawValue, put};
 
@@ -63,7 +63,7 @@ fn prepared(raw_files: &[Bytes], with_places: bool) -> Result<Vec<u8>, SchemaErr
         .iter()
         .enumerate()
         .map(|(at, file)| {
-            let apart = told_apart(file);
+            let apart = with_distinct_names(file);
             let file = apart.as_ref().unwrap_or(file);
             let mut out = Vec::with_capacity(file.len());
             for field in RawFields::new(file) {

@@ -18,7 +18,7 @@ pub struct Feature {
     /// Its name.
     pub name: &'static str,
     /// It has `RETENTION_SOURCE`, so runtime descriptors omit it.
-    pub for_the_source: bool,
+    pub source_retention: bool,
     /// The value names by number. 0 is never written, and an empty name marks a number that was
     /// never released.
     values: &'static [&'static str],
@@ -26,23 +26,26 @@ pub struct Feature {
 
 /// The features in order of their numbers, starting at 1.
 const FEATURES: [Feature; 8] = [
-    at_run_time(
+    runtime_retention(
         "field_presence",
         &["FIELD_PRESENCE_UNKNOWN", "EXPLICIT", "IMPLICIT", "LEGACY_REQUIRED"],
     ),
-    at_run_time("enum_type", &["ENUM_TYPE_UNKNOWN", "OPEN", "CLOSED"]),
-    at_run_time(
+    runtime_retention("enum_type", &["ENUM_TYPE_UNKNOWN", "OPEN", "CLOSED"]),
+    runtime_retention(
         "repeated_field_encoding",
         &["REPEATED_FIELD_ENCODING_UNKNOWN", "PACKED", "EXPANDED"],
     ),
-    at_run_time("utf8_validation", &["UTF8_VALIDATION_UNKNOWN", "", "VERIFY", "NONE"]),
-    at_run_time("message_encoding", &["MESSAGE_ENCODING_UNKNOWN", "LENGTH_PREFIXED", "DELIMITED"]),
-    at_run_time("json_format", &["JSON_FORMAT_UNKNOWN", "ALLOW", "LEGACY_BEST_EFFORT"]),
-    for_the_source(
+    runtime_retention("utf8_validation", &["UTF8_VALIDATION_UNKNOWN", "", "VERIFY", "NONE"]),
+    runtime_retention(
+        "message_encoding",
+        &["MESSAGE_ENCODING_UNKNOWN", "LENGTH_PREFIXED", "DELIMITED"],
+    ),
+    runtime_retention("json_format", &["JSON_FORMAT_UNKNOWN", "ALLOW", "LEGACY_BEST_EFFORT"]),
+    source_retention(
         "enforce_naming_style",
         &["ENFORCE_NAMING_STYLE_UNKNOWN", "STYLE2024", "STYLE_LEGACY", "STYLE2026"],
     ),
-    for_the_source(
+    source_retention(
         "default_symbol_visibility",
         &[
             "DEFAULT_SYMBOL_VISIBILITY_UNKNOWN",
@@ -54,12 +57,12 @@ const FEATURES: [Feature; 8] = [
     ),
 ];
 
-const fn at_run_time(name: &'static str, values: &'static [&'static str]) -> Feature {
-    Feature { name, for_the_source: false, values }
+const fn runtime_retention(name: &'static str, values: &'static [&'static str]) -> Feature {
+    Feature { name, source_retention: false, values }
 }
 
-const fn for_the_source(name: &'static str, values: &'static [&'static str]) -> Feature {
-    Feature { name, for_the_source: true, values }
+const fn source_retention(name: &'static str, values: &'static [&'static str]) -> Feature {
+    Feature { name, source_retention: true, values }
 }
 
 impl Feature {
@@ -237,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn features_have_names_and_the_last_value_counts() {
+    fn last_value_of_a_feature_wins() {
         // json_format: LEGACY_BEST_EFFORT, enum_type: OPEN, enum_type: CLOSED, utf8_validation: 1,
         // and a feature of the number 9.
         assert_eq!(

@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_path_grows_from_the_inside() {
+    fn outer_keys_are_prepended_to_the_error_path() {
         let error = JsonError::new("expected an integer")
             .under("units")
             .under("price")

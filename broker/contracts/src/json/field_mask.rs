@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn paths_go_both_ways_or_are_refused() {
+    fn paths_round_trip_or_are_refused() {
         for (snake, camel) in [("foo_bar.baz", "fooBar.baz"), ("a", "a"), ("", ""), ("a1_b", "a1B")]
         {
             assert_eq!(camel_case(snake).as_deref(), Ok(camel));

@@ -344,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn floats_know_three_words_and_their_range() {
+    fn floats_accept_nan_and_infinity_but_not_overflow() {
         for (kind, json, good) in [
             (Kind::Float, "3.4028235e38", true),
             (Kind::Float, "3.5e38", false),

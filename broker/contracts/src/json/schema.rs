@@ -128,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_message_and_what_it_holds_have_schemas_by_name() {
+    fn recursive_message_refers_to_its_own_schema() {
         let mut file = tempfile::Builder::new().suffix(".proto").tempfile().unwrap();
         let text = "syntax = \"proto3\"; import \"google/protobuf/timestamp.proto\"; enum E { ZERO = 0; }
             message Node { uint64 id = 1; repeated Node children = 2; map<string, E> by_name = 3; google.protobuf.Timestamp at_time = 4; }";

@@ -188,7 +188,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn timestamps_go_both_ways() {
+    fn timestamps_round_trip() {
         for (text, seconds, nanos) in [
             ("1970-01-01T00:00:00Z", 0, 0),
             ("0001-01-01T00:00:00Z", -62_135_596_800, 0),
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_timestamp_is_refused() {
+    fn invalid_timestamps_are_refused() {
         for text in [
             "",
             "1970-01-01",
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn durations_go_both_ways() {
+    fn valid_durations_round_trip_and_others_are_refused() {
         for (text, seconds, nanos) in [
             ("0s", 0, 0),
             ("1.010s", 1, 10_000_000),

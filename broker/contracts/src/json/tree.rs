@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_json_or_too_deep_is_refused() {
+    fn invalid_or_too_deep_json_is_refused() {
         let deep = |levels: usize| format!("{}{}", "[".repeat(levels), "]".repeat(levels));
         assert!(Json::parse(deep(DEPTH_MAX).as_bytes()).is_ok());
         for text in [

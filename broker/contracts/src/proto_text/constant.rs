@@ -94,7 +94,7 @@ impl Constants<'_> {
         let Kind::Message(entry) = field.kind() else { return Vec::new() };
         let key_kind = entry.map_entry_key_field().kind();
         let value_kind = entry.map_entry_value_field().kind();
-        let mut said: Vec<String> = entries
+        let mut printed: Vec<String> = entries
             .iter()
             .map(|(key, value)| {
                 let key = self.constant(&key_kind, &Value::from(key.clone()));
@@ -105,8 +105,8 @@ impl Constants<'_> {
                 )
             })
             .collect();
-        said.sort();
-        said
+        printed.sort();
+        printed
     }
 }
 

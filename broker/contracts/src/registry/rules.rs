@@ -35,16 +35,16 @@ impl QueueContract {
 
     /// Returns the version whose value rules the queue evaluates, or `None` if it evaluates none.
     #[must_use]
-    pub fn ruling(&self) -> Option<&Arc<ContractVersion>> {
+    pub fn rules_version(&self) -> Option<&Arc<ContractVersion>> {
         self.active().filter(|active| {
             self.rules() != Rules::Off && active.contract.value_rules().count() > 0
         })
     }
 
-    /// Like [`QueueContract::ruling`], but only if the queue enforces the rules.
+    /// Like [`QueueContract::rules_version`], but only if the queue enforces the rules.
     #[must_use]
     pub fn enforced(&self) -> Option<&Arc<ContractVersion>> {
-        self.ruling().filter(|_| self.rules() == Rules::Enforce)
+        self.rules_version().filter(|_| self.rules() == Rules::Enforce)
     }
 
     /// Checks the wire format against `version`, and the value rules of the active version. With
@@ -67,7 +67,7 @@ impl QueueContract {
             };
             checked.map_err(|violation| violation.to_error(version.version))
         };
-        let Some(active) = self.ruling() else { return check_form().map(|()| None) };
+        let Some(active) = self.rules_version() else { return check_form().map(|()| None) };
         let is_active = active.version == version.version;
         if !is_active {
             check_form()?;
@@ -102,8 +102,8 @@ impl QueueContract {
         let may_break_more = error
             .details
             .get("rule_message")
-            .is_some_and(|said| !said.ends_with(&EvaluationError::TooManySteps.to_string()));
-        let Some(active) = self.ruling().filter(|_| may_break_more) else { return error };
+            .is_some_and(|message| !message.ends_with(&EvaluationError::TooManySteps.to_string()));
+        let Some(active) = self.rules_version().filter(|_| may_break_more) else { return error };
         let broken = match side {
             Side::Message => active.contract.rule_violations(payload, now_ms),
             Side::Reply => active.contract.reply_rule_violations(payload, now_ms),

@@ -289,7 +289,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ascii_is_seen_at_every_length_and_position() {
+    fn non_ascii_byte_is_detected_at_every_position() {
         for len in 0..40 {
             let mut s = vec![b'a'; len];
             assert!(is_ascii(&s));

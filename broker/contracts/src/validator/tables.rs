@@ -564,7 +564,7 @@ mod tests {
     }
 
     #[test]
-    fn dense_part_ends_where_numbers_get_rare() {
+    fn dense_table_excludes_sparse_field_numbers() {
         for (numbers, len) in [
             (vec![], 0),
             (vec![1, 2, 3], 4),

@@ -38,7 +38,7 @@ pub struct ValueRules {
     /// `None` if there is nothing to evaluate.
     compiled: Option<Compiled>,
     count: usize,
-    senseless: Vec<SenselessRule>,
+    invalid_rules: Vec<InvalidRule>,
     warnings: Vec<String>,
     depends_on_files: bool,
 }
@@ -57,7 +57,7 @@ struct Compiled {
 /// An invalid rule, which cannot be evaluated for any payload and is skipped. Its texts are short,
 /// and have no control characters.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SenselessRule {
+pub struct InvalidRule {
     /// The import path of its file.
     pub file: String,
     /// The line, starting at 1. `None` if the descriptors have no source locations, or after the
@@ -69,7 +69,7 @@ pub struct SenselessRule {
     pub why: String,
 }
 
-impl fmt::Display for SenselessRule {
+impl fmt::Display for InvalidRule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.file)?;
         self.line.iter().try_for_each(|line| write!(f, ":{line}"))?;
@@ -109,8 +109,8 @@ impl ValueRules {
 
     /// The first 1,000 invalid rules, which are skipped.
     #[must_use]
-    pub fn senseless(&self) -> &[SenselessRule] {
-        &self.senseless
+    pub fn invalid_rules(&self) -> &[InvalidRule] {
+        &self.invalid_rules
     }
 
     /// Warnings about protoc-gen-validate rules, which are not evaluated, and about rules that can
@@ -138,7 +138,7 @@ impl ValueRules {
         unknown: Unknown,
         now_ms: u64,
     ) -> Result<(), Violation> {
-        if self.compiled.is_some() && self.certainly_hold(message, payload, unknown, now_ms) {
+        if self.compiled.is_some() && self.fast_walk_accepts(message, payload, unknown, now_ms) {
             return Ok(());
         }
         check(tables, message, payload, unknown)?;
@@ -147,7 +147,7 @@ impl ValueRules {
 
     /// Whether the fast walk accepts the payload. Always `false` for a contract without rules.
     #[inline]
-    pub(crate) fn certainly_hold(
+    pub(crate) fn fast_walk_accepts(
         &self,
         message: u32,
         payload: &[u8],

@@ -20,7 +20,7 @@ use crate::cel::equivalence::OTHER_MEANING;
 use crate::descriptors::schema::LinkedFiles;
 use crate::validator::tables::{FieldKind, Tables};
 use crate::values::{
-    difference::{ANY_NUMBER, Alike, Use, Versions},
+    difference::{ANY_NUMBER, Equivalence, Use, Versions},
     reader::entry_fields,
 };
 
@@ -185,7 +185,7 @@ impl<'r> RuleComparison<'r> {
         new: &Checks,
         fields: [u32; 2],
         is_required: bool,
-        value: impl Fn(&mut Versions<'_>, Use) -> Alike,
+        value: impl Fn(&mut Versions<'_>, Use) -> Equivalence,
     ) -> Option<Stricter> {
         let defined = |checks: &Checks| {
             checks.tests.iter().find_map(|test| {
@@ -217,7 +217,7 @@ impl<'r> RuleComparison<'r> {
         &mut self,
         old: Option<&Checks>,
         new: &Checks,
-        this: impl Fn(&mut Versions<'_>, Use) -> Alike,
+        this: impl Fn(&mut Versions<'_>, Use) -> Equivalence,
     ) -> Option<Stricter> {
         'new: for (condition, label) in new
             .expressions

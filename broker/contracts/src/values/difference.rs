@@ -22,7 +22,7 @@ const STEPS_MAX: u64 = 50_000_000;
 pub(crate) const ANY_NUMBER: RangeInclusive<i128> = i128::MIN..=i128::MAX;
 
 /// The result of a comparison. The error describes the difference.
-pub(crate) type Alike = Result<(), String>;
+pub(crate) type Equivalence = Result<(), String>;
 
 /// How an expression uses a value. Each use is sensitive to more changes than the one before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -40,7 +40,7 @@ pub(crate) struct Versions<'t> {
     pub(crate) old: &'t Tables,
     pub(crate) new: &'t Tables,
     steps: Steps,
-    enums: HashMap<[u32; 2], Alike>,
+    enums: HashMap<[u32; 2], Equivalence>,
 }
 
 impl<'t> Versions<'t> {
@@ -48,12 +48,12 @@ impl<'t> Versions<'t> {
         Versions { old, new, steps: Steps::new(STEPS_MAX), enums: HashMap::new() }
     }
 
-    pub(crate) fn charge(&mut self, steps: usize) -> Alike {
+    pub(crate) fn charge(&mut self, steps: usize) -> Equivalence {
         self.steps.charge(steps).map_err(|_| "the versions are too large to compare".to_owned())
     }
 
     /// Compares a field as an expression reads it from its message.
-    pub(crate) fn field(&mut self, fields: [u32; 2], used: Use) -> Alike {
+    pub(crate) fn field(&mut self, fields: [u32; 2], used: Use) -> Equivalence {
         let old = self.old.field(fields[0]);
         let new = self.new.field(fields[1]);
         if old.number != new.number {
@@ -72,7 +72,7 @@ impl<'t> Versions<'t> {
     }
 
     /// Compares the result of `has` for a field.
-    pub(crate) fn presence(&self, fields: [u32; 2]) -> Alike {
+    pub(crate) fn presence(&self, fields: [u32; 2]) -> Equivalence {
         match (
             self.old.declarations.has_presence(fields[0]),
             self.new.declarations.has_presence(fields[1]),
@@ -96,7 +96,7 @@ impl<'t> Versions<'t> {
         fields: [u32; 2],
         used: Use,
         within: RangeInclusive<i128>,
-    ) -> Alike {
+    ) -> Equivalence {
         let shape = |field: &FieldInfo| match (field.map, field.is_repeated()) {
             (true, _) => "a map",
             (false, true) => "a list",
@@ -130,7 +130,7 @@ impl<'t> Versions<'t> {
         fields: [u32; 2],
         used: Use,
         within: RangeInclusive<i128>,
-    ) -> Alike {
+    ) -> Equivalence {
         let old = self.old.field(fields[0]);
         let new = self.new.field(fields[1]);
         let keeps_numbers = numbers(old.kind).zip(numbers(new.kind)).is_some_and(
@@ -178,7 +178,7 @@ impl<'t> Versions<'t> {
 
     /// Compares all fields of two messages, and of the messages in them. Old payloads lack a field
     /// that is new.
-    pub(crate) fn message(&mut self, messages: [u32; 2], used: Use) -> Alike {
+    pub(crate) fn message(&mut self, messages: [u32; 2], used: Use) -> Equivalence {
         let mut pending = vec![messages];
         let mut seen = HashSet::from([messages]);
         while let Some([old_message, new_message]) = pending.pop() {
@@ -226,7 +226,7 @@ impl<'t> Versions<'t> {
     }
 
     /// In the error, `#` stands for the name of the field.
-    fn enumeration(&mut self, enums: [u32; 2]) -> Alike {
+    fn enumeration(&mut self, enums: [u32; 2]) -> Equivalence {
         if let Some(known) = self.enums.get(&enums) {
             return known.clone();
         }
@@ -252,7 +252,7 @@ impl<'t> Versions<'t> {
 
     /// Setting a oneof member clears the others. So an old payload loses data if two fields that it
     /// could both set now share a oneof.
-    fn rivals(&mut self, fields: [u32; 2]) -> Alike {
+    fn rivals(&mut self, fields: [u32; 2]) -> Equivalence {
         let old = self.old.field(fields[0]);
         let new = self.new.field(fields[1]);
         if new.oneof.is_none() {

@@ -20,11 +20,11 @@ fn changes(old: &str, new: &str) -> Vec<String> {
     compare(&version(old, None), &version(new, None))
         .expect("small types")
         .iter()
-        .map(said)
+        .map(summary)
         .collect()
 }
 
-fn said(change: &qwerq_contracts::compatibility::Change) -> String {
+fn summary(change: &qwerq_contracts::compatibility::Change) -> String {
     let side = |side: Option<Layer>| match side {
         None => "-",
         Some(Layer::Wire) => "wire",
@@ -305,12 +305,14 @@ const CASES: &[(&str, &str, &[&str])] = &[
 ];
 
 #[test]
-fn every_rule_says_where_and_whom_it_breaks() {
+fn every_rule_reports_its_path_and_broken_directions() {
     let mut failures = Vec::new();
     let mut seen = BTreeSet::new();
     for (old, new, expected) in CASES {
         let changes = changes(old, new);
-        seen.extend(changes.iter().filter_map(|said| said.split(' ').next()).map(str::to_owned));
+        seen.extend(
+            changes.iter().filter_map(|summary| summary.split(' ').next()).map(str::to_owned),
+        );
         if changes != *expected {
             failures.push(format!("{old}\n  -> {new}\n  {changes:#?}"));
         }
@@ -336,13 +338,14 @@ fn a_contract_that_loses_its_reply_type_cannot_be_called() {
     let text = "proto3: message M { int32 a = 1; } message R { int32 b = 1; }";
     let called = version(text, Some("s.R"));
     let plain = version(text, None);
-    let said: Vec<_> = compare(&called, &plain).expect("small types").iter().map(said).collect();
-    assert_eq!(said, ["reply-type-removed s.R wire/wire"]);
+    let summary: Vec<_> =
+        compare(&called, &plain).expect("small types").iter().map(summary).collect();
+    assert_eq!(summary, ["reply-type-removed s.R wire/wire"]);
     assert_eq!(compare(&plain, &called), Ok(Vec::new()));
 }
 
 #[test]
-fn a_result_type_may_come_but_neither_go_nor_become_a_reply_type() {
+fn result_type_may_be_added_but_not_removed_or_made_a_reply_type() {
     use qwerq_contracts::Answer;
     let set = compile_sources(&[(
         "s.proto",
@@ -351,7 +354,7 @@ fn a_result_type_may_come_but_neither_go_nor_become_a_reply_type() {
     let [plain, called, with_result] = [Answer::None, Answer::Reply("s.R"), Answer::Result("s.R")]
         .map(|answer| Version::compile(&set, "s.M", answer).unwrap());
     let changes = |old: &Version, new: &Version| {
-        compare(old, new).expect("small types").iter().map(said).collect::<Vec<_>>()
+        compare(old, new).expect("small types").iter().map(summary).collect::<Vec<_>>()
     };
     assert_eq!(changes(&plain, &with_result), Vec::<String>::new());
     assert_eq!(changes(&with_result, &plain), ["result-type-removed s.R wire/wire"]);
@@ -360,7 +363,7 @@ fn a_result_type_may_come_but_neither_go_nor_become_a_reply_type() {
 }
 
 #[test]
-fn a_change_is_placed_in_both_files() {
+fn change_has_a_source_location_in_both_versions() {
     let old =
         "syntax = \"proto3\";\npackage s;\nmessage M {\n  int32 a = 1;\n  int32 gone = 2;\n}\n";
     let new = "syntax = \"proto3\";\npackage s;\n\nmessage M {\n  string a = 1;\n}\n";
@@ -387,7 +390,7 @@ fn a_change_is_placed_in_both_files() {
 }
 
 #[test]
-fn a_maps_value_is_told_with_the_declaration_and_the_place_of_the_map() {
+fn changed_map_value_is_reported_at_the_map_field() {
     let text = |value: &str| {
         format!(
             "syntax = \"proto3\";\npackage s;\nmessage M {{\n  map<string, {value}> prices = \

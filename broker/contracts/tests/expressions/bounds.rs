@@ -2,7 +2,7 @@
 
 use qwerq_contracts::{EXPRESSION_BYTES_MAX, EvaluationError};
 
-use super::{ORDER, SAMPLE, delimited, judge, order};
+use super::{ORDER, SAMPLE, delimited, evaluate, order};
 
 fn refusal(expression: &str) -> String {
     ORDER.filter(expression).expect_err("it is too large").message
@@ -11,7 +11,7 @@ fn refusal(expression: &str) -> String {
 #[test]
 fn length_and_depth_are_limited() {
     let longest = format!("{:EXPRESSION_BYTES_MAX$}", vec!["gift"; 500].join(" || "));
-    assert_eq!(judge(&longest, &[]), Ok(false));
+    assert_eq!(evaluate(&longest, &[]), Ok(false));
     assert!(refusal(&format!("{longest} ")).contains("the limit is 4096"));
     assert!(refusal(&"a".repeat(8 << 20)).contains("the limit is 4096"));
     for (before, middle, after) in [
@@ -28,7 +28,7 @@ fn length_and_depth_are_limited() {
         let deepest =
             (1..).take_while(|depth| ORDER.filter(&nested(*depth)).is_ok()).last().unwrap();
         assert!((24..50).contains(&deepest), "{before} {deepest}");
-        assert!(judge(&nested(deepest), &[]).is_ok());
+        assert!(evaluate(&nested(deepest), &[]).is_ok());
         assert!(refusal(&nested(250)).contains("more than 50 levels"));
     }
 
@@ -56,7 +56,7 @@ fn a_pattern_is_limited_in_size_and_in_the_work_to_compile_it() {
 }
 
 #[test]
-fn work_that_multiplies_runs_out_of_steps() {
+fn superlinear_expressions_run_out_of_steps() {
     let list = "[0, 1, 2, 3, 4, 5, 6, 7, 8, 9]";
     let long_note = delimited(20, "é".repeat(1_000).as_bytes());
     for (expression, payload) in [
@@ -87,7 +87,7 @@ fn a_filter_takes_a_million_steps_at_most_however_large_the_payload_is() {
     ]
     .concat();
     assert_eq!(
-        judge("total_cents == 5 && note.startsWith('aa') && 1 in sizes", &payload),
+        evaluate("total_cents == 5 && note.startsWith('aa') && 1 in sizes", &payload),
         Ok(true)
     );
 
@@ -100,11 +100,11 @@ fn a_filter_takes_a_million_steps_at_most_however_large_the_payload_is() {
 }
 
 #[test]
-fn a_loop_reads_the_fields_around_it_once() {
+fn loop_invariant_fields_are_read_once() {
     let line = order(r#"{"lines": [{"sku": "a", "currency": "EUR"}]}"#);
     let payload = [line.repeat(10_000), order(r#"{"Curr": "EUR"}"#)].concat();
     assert_eq!(
-        judge(
+        evaluate(
             "lines.all(l, l.currency == currency && lines.size() > 1 && !has(customer.id))",
             &payload
         ),
@@ -113,14 +113,14 @@ fn a_loop_reads_the_fields_around_it_once() {
 }
 
 #[test]
-fn a_payload_that_nests_without_end_is_an_error() {
+fn too_deeply_nested_payload_is_an_error() {
     // A Struct with a list in a list, and so on; and an order with the parent of its parent.
     let value = (0..2_000).fold(Vec::new(), |value, _| delimited(6, &delimited(1, &value)));
     let extra = delimited(9, &delimited(1, &[delimited(1, b"k"), delimited(2, &value)].concat()));
     let parents = (0..2_000).fold(Vec::new(), |parent, _| delimited(18, &parent));
     for (expression, payload) in [("has(extra.k)", extra), ("parent == parent", parents)] {
         assert!(
-            matches!(judge(expression, &payload), Err(EvaluationError::Failed(why)) if why.contains("100 levels")),
+            matches!(evaluate(expression, &payload), Err(EvaluationError::Failed(why)) if why.contains("100 levels")),
             "{expression}"
         );
     }

@@ -71,7 +71,7 @@ pub(super) const MISTAKES: &[(&str, u32, &str, &str)] = &[
 ];
 
 #[test]
-fn a_mistake_has_its_place_and_a_suggestion() {
+fn invalid_expression_reports_its_column_and_a_suggestion() {
     let mut wrong = Vec::new();
     for &(expression, column, message, suggestion) in MISTAKES {
         let error = ORDER.filter(expression).expect_err(expression);
@@ -93,7 +93,7 @@ fn a_mistake_has_its_place_and_a_suggestion() {
 }
 
 #[test]
-fn an_error_is_short_and_cannot_act_on_a_terminal() {
+fn errors_are_short_and_have_no_control_characters() {
     for expression in [
         "status == '\\x1b[2J\\n\\u202e'".to_owned(),
         "`\x1b[2J`".to_owned(),

@@ -18,7 +18,7 @@ const SEED: u64 = 20_261_226;
 const MUTANTS: u64 = 10_000;
 
 /// An expression that takes this long counts as hung. Its step budget lasts a fraction of a second.
-const PATIENCE: Duration = Duration::from_secs(60);
+const HANG_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The maximum number of valid mutants that are kept for further mutation.
 const POPULATION_MAX: usize = 2_000;
@@ -35,16 +35,16 @@ fn no_mutated_expression_panics_or_hangs() {
     let seed = number("QWERQ_FUZZ_SEED").unwrap_or(SEED);
     let end =
         number("QWERQ_FUZZ_SECONDS").map(|seconds| Instant::now() + Duration::from_secs(seconds));
-    let (tell, told) = mpsc::channel();
+    let (sender, receiver) = mpsc::channel();
 
     // The thread has the same stack size as the broker's threads.
     let worker = thread::Builder::new()
         .stack_size(2 << 20)
-        .spawn(move || mutants(seed, end, &tell))
+        .spawn(move || mutants(seed, end, &sender))
         .unwrap();
     let mut last = String::new();
     loop {
-        match told.recv_timeout(PATIENCE) {
+        match receiver.recv_timeout(HANG_TIMEOUT) {
             Ok(text) => last = text,
             Err(RecvTimeoutError::Timeout) => {
                 panic!("seed {seed}: this expression hangs: {last:?}")
@@ -62,7 +62,7 @@ fn no_mutated_expression_panics_or_hangs() {
 }
 
 /// Runs the mutants. Returns how many it tried, and how many of them compiled.
-fn mutants(seed: u64, end: Option<Instant>, tell: &mpsc::Sender<String>) -> (u64, u64) {
+fn mutants(seed: u64, end: Option<Instant>, sender: &mpsc::Sender<String>) -> (u64, u64) {
     let lines = meaning::FIELDS
         .lines()
         .chain(meaning::LANGUAGE.lines())
@@ -94,7 +94,7 @@ fn mutants(seed: u64, end: Option<Instant>, tell: &mpsc::Sender<String>) -> (u64
         let text: String = text.into_iter().take(5_000).collect();
         let mut damaged = SAMPLE.clone();
         damaged[rng.below(SAMPLE.len())] = rng.next().to_le_bytes()[0];
-        tell.send(text.clone()).expect("the test listens");
+        sender.send(text.clone()).expect("the test listens");
         tried += 1;
         if expression(&ORDER, &text, &[&SAMPLE, &damaged, &[]]) {
             compiled += 1;

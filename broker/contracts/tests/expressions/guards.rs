@@ -1,6 +1,6 @@
 //! Warnings about filters that read a map key or a list index without a guard.
 
-use super::{ORDER, judge};
+use super::{ORDER, evaluate};
 
 fn warnings(expression: &str) -> Vec<String> {
     ORDER
@@ -11,7 +11,7 @@ fn warnings(expression: &str) -> Vec<String> {
 }
 
 #[test]
-fn a_read_without_a_guard_is_named_with_its_guarded_form() {
+fn unguarded_read_warns_with_the_guarded_form() {
     for (expression, guarded) in [
         ("counters['views'] == 3", r#""views" in counters && counters["views"] == 3"#),
         (
@@ -40,7 +40,7 @@ fn a_read_without_a_guard_is_named_with_its_guarded_form() {
             matches!(&found[..], [one] if one.ends_with(&format!("write `{guarded}`"))),
             "{expression}: {found:?}"
         );
-        assert!(judge(expression, &[]).is_err(), "{expression}");
+        assert!(evaluate(expression, &[]).is_err(), "{expression}");
     }
     assert_eq!(warnings("counters.a > 0 || counters['a'] < 0 || counters.b > 0").len(), 2);
     assert_eq!(warnings("size(sizes) > 0 && sizes[1] == 2").len(), 1);
@@ -69,6 +69,6 @@ fn a_guarded_read_has_no_warning() {
         "note.split('-')[0] == 'a'",
     ] {
         assert_eq!(warnings(expression), [""; 0], "{expression}");
-        assert!(judge(expression, &[]).is_ok(), "{expression}");
+        assert!(evaluate(expression, &[]).is_ok(), "{expression}");
     }
 }

@@ -2,7 +2,7 @@
 
 use qwerq_contracts::EvaluationError;
 
-use super::{ORDER, SAMPLE, all_hold, judge};
+use super::{ORDER, SAMPLE, all_hold, evaluate};
 
 pub(super) const FIELDS: &str = r#"
     customer.country == "DE" && total_cents > 10000
@@ -48,18 +48,18 @@ pub(super) const LANGUAGE: &str = r#"
 "#;
 
 #[test]
-fn fields_have_their_values() {
+fn expressions_read_every_kind_of_field() {
     all_hold(FIELDS, &SAMPLE);
 }
 
 #[test]
 fn operators_and_functions_are_those_of_cel() {
     all_hold(LANGUAGE, &SAMPLE);
-    assert_eq!(judge("total_cents > 1 // a comment\r\n&& true", &SAMPLE), Ok(true));
+    assert_eq!(evaluate("total_cents > 1 // a comment\r\n&& true", &SAMPLE), Ok(true));
 }
 
 #[test]
-fn an_operation_without_a_result_is_an_error_and_no_verdict() {
+fn undefined_operations_are_evaluation_errors() {
     for expression in [
         "total_cents / 0 == 1",
         "total_cents * 9223372036854775807 > 0",
@@ -83,14 +83,14 @@ fn an_operation_without_a_result_is_an_error_and_no_verdict() {
         "{1: 1, 1u: 2}.size() == 2",
     ] {
         assert!(
-            matches!(judge(expression, &SAMPLE), Err(EvaluationError::Failed(_))),
+            matches!(evaluate(expression, &SAMPLE), Err(EvaluationError::Failed(_))),
             "{expression}"
         );
     }
 }
 
 #[test]
-fn a_filter_says_what_it_reads() {
+fn filter_lists_the_fields_that_it_reads() {
     let filter = ORDER
         .filter(
             "customer.country == 'DE' && lines.exists(l, l.sku == note) && \

@@ -45,7 +45,7 @@ fn order(text: &str) -> Vec<u8> {
     json::decode(&descriptor, text.as_bytes()).expect("the JSON fits").to_vec()
 }
 
-fn judge(expression: &str, payload: &[u8]) -> Result<bool, EvaluationError> {
+fn evaluate(expression: &str, payload: &[u8]) -> Result<bool, EvaluationError> {
     ORDER
         .filter(expression)
         .unwrap_or_else(|error| panic!("{expression}: {error}"))

@@ -1,6 +1,6 @@
 //! Patterns have the syntax and the meaning of RE2.
 
-use super::{ORDER, delimited, judge};
+use super::{ORDER, delimited, evaluate};
 
 #[test]
 fn patterns_match_as_in_re2() {
@@ -36,7 +36,7 @@ fn patterns_match_as_in_re2() {
                     let payload =
                         [delimited(20, text.as_bytes()), delimited(12, &[0; 3_000])].concat();
                     assert_eq!(
-                        judge(&expression, &payload),
+                        evaluate(&expression, &payload),
                         Ok(expected),
                         "{expression} on {text:?}"
                     );
@@ -47,7 +47,7 @@ fn patterns_match_as_in_re2() {
 }
 
 #[test]
-fn what_re2_refuses_is_refused() {
+fn patterns_that_are_invalid_in_re2_are_refused() {
     for pattern in
         ["(", "[a", "a{2,1}", "*", r"(a)\1", "(?=a)", "(?x)a", r"\p{Nothing}", "\\", "[z-a]"]
     {

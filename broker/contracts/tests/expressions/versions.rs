@@ -19,7 +19,7 @@ fn error_after(old: &str, new: &str) -> Option<String> {
 
 #[test]
 fn a_version_may_not_change_how_a_filtered_field_is_encoded() {
-    for (old, new, said) in [
+    for (old, new, expected) in [
         ("string country = 1;", "", "has no field `country`"),
         (
             "string country = 1;",
@@ -32,12 +32,12 @@ fn a_version_may_not_change_how_a_filtered_field_is_encoded() {
         ("PAID = 2;", "PAID = 3;", "the value `PAID` of field `status`"),
     ] {
         let error = error_after(old, new).unwrap_or_default();
-        assert!(error.contains(said), "{new}: {error}");
+        assert!(error.contains(expected), "{new}: {error}");
     }
 }
 
 #[test]
-fn a_version_may_change_what_a_filter_reads_as_before() {
+fn changes_that_preserve_filtered_values_do_not_conflict() {
     for (old, new) in [
         ("string note = 20;", "string note = 21;"),
         ("uint32 quantity", "uint64 quantity"),
@@ -48,7 +48,7 @@ fn a_version_may_change_what_a_filter_reads_as_before() {
 }
 
 #[test]
-fn a_filter_goes_on_only_if_all_that_it_reads_means_the_same() {
+fn filter_conflicts_if_a_value_that_it_reads_changes_meaning() {
     let contract = |fields: &str| {
         let (syntax, fields) =
             fields.strip_prefix("proto2").map_or(("proto3", fields), |fields| ("proto2", fields));
@@ -59,7 +59,7 @@ fn a_filter_goes_on_only_if_all_that_it_reads_means_the_same() {
         Contract::compile(&compile_sources(&[("m.proto", text.as_str())]), "M", None)
             .expect("it compiles")
     };
-    for (filter, old, new, said) in [
+    for (filter, old, new, expected) in [
         ("has(a)", "optional int32 a = 1;", "int32 a = 1;", Some("field `a` loses its presence")),
         ("a > 0", "optional int32 a = 1;", "int32 a = 1;", None),
         ("a < 5", "int64 a = 1;", "uint64 a = 1;", Some("from int64 to uint64")),
@@ -138,9 +138,9 @@ fn a_filter_goes_on_only_if_all_that_it_reads_means_the_same() {
             .filter_error_after(Some(&contract(old)), filter)
             .map(|error| error.message);
         assert!(
-            said.map_or(error.is_none(), |said| error
+            expected.map_or(error.is_none(), |expected| error
                 .as_ref()
-                .is_some_and(|error| error.contains(said))),
+                .is_some_and(|error| error.contains(expected))),
             "{filter}: {new}: {error:?}"
         );
     }

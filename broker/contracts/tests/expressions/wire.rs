@@ -2,7 +2,7 @@
 
 use qwerq_contracts::{Contract, EvaluationError};
 
-use super::{all_hold, delimited, judge, order};
+use super::{all_hold, delimited, evaluate, order};
 use crate::compile::compile_sources;
 
 #[test]
@@ -55,7 +55,7 @@ fn proto2_has_defaults_groups_and_closed_enums() {
 }
 
 #[test]
-fn bytes_that_are_no_message_cannot_be_evaluated() {
+fn malformed_payload_cannot_be_evaluated() {
     for payload in [
         b"{\"a\": 1}".to_vec(),
         vec![0x0a, 5, 1],
@@ -64,13 +64,13 @@ fn bytes_that_are_no_message_cannot_be_evaluated() {
         vec![0x0b; 10_000],
     ] {
         assert_eq!(
-            judge("customer.country == 'DE'", &payload),
+            evaluate("customer.country == 'DE'", &payload),
             Err(EvaluationError::Malformed),
             "{payload:?}"
         );
     }
     assert_eq!(
-        judge("total_cents == 0", &delimited(1, b"\xff")),
+        evaluate("total_cents == 0", &delimited(1, b"\xff")),
         Ok(true),
         "what is not read does not matter"
     );

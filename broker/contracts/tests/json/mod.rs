@@ -12,7 +12,7 @@ use qwerq_contracts::json::{Json, JsonError, decode, encode};
 use crate::support::json::{descriptor, pool};
 
 #[test]
-fn an_error_says_where_it_is_and_what_was_expected() {
+fn errors_report_the_path_and_the_expected_value() {
     let pool = pool();
     for (name, text, path, part) in [
         (
@@ -67,7 +67,7 @@ fn an_error_says_where_it_is_and_what_was_expected() {
 }
 
 #[test]
-fn messages_inside_each_other_end_at_a_hundred() {
+fn nesting_is_limited_to_100_messages() {
     let pool = pool();
     let tree = descriptor(&pool, "mapping.Tree");
     let known = descriptor(&pool, "mapping.Known");
@@ -107,7 +107,7 @@ fn messages_inside_each_other_end_at_a_hundred() {
 }
 
 #[test]
-fn json_reads_as_it_was_written() {
+fn round_trip_produces_canonical_json() {
     let pool = pool();
     let scalars = descriptor(&pool, "mapping.Scalars");
     let json = encode(

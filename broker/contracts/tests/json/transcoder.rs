@@ -40,7 +40,7 @@ fn random_and_damaged_texts_have_the_same_payloads_and_errors() {
 }
 
 #[test]
-fn the_nesting_limit_is_the_same() {
+fn transcoder_and_decoder_have_the_same_nesting_limit() {
     let transcoder = Transcoder::new(&descriptor(&pool(), "mapping.Known"));
     for (field, open, close) in [
         ("tree", r#"{"left":"#, "}"),

@@ -35,7 +35,7 @@ fn fingerprint(sources: &[(&str, &str)]) -> Fingerprint {
 }
 
 #[test]
-fn an_unknown_type_is_refused_with_what_it_may_have_meant() {
+fn unknown_type_is_refused_with_suggestions() {
     let set = compile_sources(&[("shop.proto", SHOP)]);
     let all = "did you mean one of `shop.Order`, `shop.Line`, `shop.Quote`?";
     for (name, message) in [
@@ -61,7 +61,7 @@ fn an_unknown_type_is_refused_with_what_it_may_have_meant() {
 }
 
 #[test]
-fn a_reply_type_is_judged_by_its_own_rules() {
+fn replies_are_validated_against_the_reply_type() {
     let set = compile_sources(&[("shop.proto", SHOP)]);
     let contract = Contract::compile(&set, "shop.Order", Some("shop.Quote")).expect("it compiles");
     assert_eq!(
@@ -94,7 +94,7 @@ fn changed(change: impl FnOnce(&mut FileDescriptorProto)) -> Vec<u8> {
 }
 
 #[test]
-fn a_set_that_does_not_hold_together_is_refused_by_name() {
+fn inconsistent_set_is_refused_with_the_cause() {
     let duplicate =
         |file: &mut FileDescriptorProto| file.message_type.push(file.message_type[1].clone());
     let field = |change: fn(&mut FieldDescriptorProto)| {
@@ -159,7 +159,7 @@ fn a_set_that_does_not_hold_together_is_refused_by_name() {
 }
 
 #[test]
-fn two_files_of_one_name_are_refused_unless_they_are_one() {
+fn files_with_the_same_name_must_be_identical() {
     let set = compile_sources(&[("shop.proto", SHOP)]);
     let twice = [set.as_slice(), &set].concat();
     assert_eq!(Contract::compile(&twice, "shop.Order", None).expect("it is one").files().len(), 1);
@@ -173,7 +173,7 @@ fn two_files_of_one_name_are_refused_unless_they_are_one() {
 }
 
 #[test]
-fn the_files_give_the_set_again() {
+fn contract_files_rebuild_the_original_set() {
     let contract =
         Contract::compile(&read("shop.protoc.binpb"), "shop.v1.Order", None).expect("it compiles");
     let names: Vec<&str> = contract.files().iter().map(|file| file.name.as_str()).collect();
@@ -186,7 +186,7 @@ fn the_files_give_the_set_again() {
 }
 
 #[test]
-fn compilers_agree_in_the_fingerprint() {
+fn protoc_buf_and_protox_produce_the_same_fingerprint() {
     let protox = compile_file(&data(), "shop.proto");
     let expected = fingerprint_of(&protox, "shop.v1.Order");
     for name in ["shop.protoc.binpb", "shop.buf.binpb"] {
@@ -257,7 +257,7 @@ fn other_content_has_another_fingerprint() {
 }
 
 #[test]
-fn editions_are_judged_by_their_features() {
+fn validation_follows_edition_features() {
     let contracts: Vec<Contract> = ["editions.protoc.binpb", "editions.buf.binpb"]
         .iter()
         .map(|name| {
@@ -343,7 +343,7 @@ fn explicit_presence_becomes_optional() {
 /// protoc refuses features on a oneof, but brokers have stored such contracts, and they must keep
 /// accepting the same payloads.
 #[test]
-fn features_of_a_oneof_do_not_count() {
+fn features_on_a_oneof_are_ignored() {
     let nested = |tag: u8, parts: &[&[u8]]| {
         let content = parts.concat();
         [&[tag, u8::try_from(content.len()).expect("it is short")], content.as_slice()].concat()
@@ -367,7 +367,7 @@ fn features_of_a_oneof_do_not_count() {
 }
 
 #[test]
-fn an_edition_that_is_not_known_is_refused_by_name() {
+fn unknown_edition_is_refused_with_its_number() {
     let set = compile_sources(&[("shop.proto", SHOP)]);
     let contract = Contract::compile(&set, "shop.Order", None).expect("it compiles");
     // Appended fields win: syntax = "editions", edition = 9999.
@@ -404,7 +404,7 @@ fn queues_with_one_fingerprint_share_tables() {
 }
 
 #[test]
-fn versions_stay_and_the_active_one_moves() {
+fn activating_a_version_keeps_other_versions_and_snapshots() {
     let set = compile_sources(&[("shop.proto", SHOP)]);
     let registry = Registry::new();
     let order = Contract::compile(&set, "shop.Order", None).expect("it compiles");

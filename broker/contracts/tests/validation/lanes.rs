@@ -70,7 +70,7 @@ fn decoded_lane(message: &DynamicMessage, path: &str) -> String {
 }
 
 #[test]
-fn the_lane_is_what_another_decoder_finds_in_a_message_of_several_parts() {
+fn lane_of_a_merged_message_matches_the_decoded_field() {
     let mut named = 0;
     for subject in subjects() {
         let mut paths = paths(&subject.descriptor, 3);

@@ -15,7 +15,7 @@ use super::{
 static SUBJECTS: LazyLock<Vec<Subject>> = LazyLock::new(subjects);
 
 #[test]
-fn payloads_that_know_where_they_are_broken_are_refused_there() {
+fn known_defects_are_reported_at_their_path_and_offset() {
     let mut kinds = std::collections::BTreeMap::new();
     for subject in SUBJECTS.iter() {
         for seed in 0..30 {
@@ -198,18 +198,18 @@ pub(crate) fn mutate(payload: &mut Vec<u8>, mutations: &[(u8, usize, u8)]) {
 
 proptest! {
     #[test]
-    fn random_bytes_are_judged_alike(subject in subject(), payload in prop::collection::vec(any::<u8>(), 0..64)) {
+    fn validator_agrees_with_the_decoder_on_random_bytes(subject in subject(), payload in prop::collection::vec(any::<u8>(), 0..64)) {
         check(subject, &payload);
     }
 
     /// Small numbers make tags and lengths that fit more often than random bytes do.
     #[test]
-    fn plausible_bytes_are_judged_alike(subject in subject(), payload in prop::collection::vec(0u8..0x7f, 0..48)) {
+    fn validator_agrees_with_the_decoder_on_small_bytes(subject in subject(), payload in prop::collection::vec(0u8..0x7f, 0..48)) {
         check(subject, &payload);
     }
 
     #[test]
-    fn mutated_payloads_are_judged_alike(
+    fn validator_agrees_with_the_decoder_on_mutated_payloads(
         subject in subject(),
         seed in any::<u64>(),
         mutations in prop::collection::vec((any::<u8>(), any::<usize>(), any::<u8>()), 1..4),
@@ -220,14 +220,14 @@ proptest! {
     }
 
     #[test]
-    fn required_fields_are_judged_as_the_decoded_message_has_them(parts in parts_of_base()) {
+    fn required_fields_are_checked_after_merging(parts in parts_of_base()) {
         // The root is complete, so that the verdict is about what is inside.
         let payload = [b"\x0a\x01a", parts.as_slice()].concat();
         check(SUBJECTS.iter().find(|subject| subject.descriptor.full_name() == "old.Base").expect("it is there"), &payload);
     }
 
     #[test]
-    fn a_payload_before_another_is_judged_as_their_merge(subject in subject(), a in any::<u64>(), b in any::<u64>()) {
+    fn concatenated_valid_payloads_are_valid(subject in subject(), a in any::<u64>(), b in any::<u64>()) {
         let mut payload = payloads(&subject.descriptor, a).valid;
         payload.extend(payloads(&subject.descriptor, b).valid);
         prop_assert_eq!(subject.contract.validate(&payload, Unknown::Refuse), Ok(()));

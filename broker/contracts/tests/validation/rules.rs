@@ -46,7 +46,7 @@ fn nested(levels: usize, wrap: impl Fn(&[u8]) -> Vec<u8>) -> Vec<u8> {
 }
 
 #[test]
-fn the_hundredth_level_is_the_last() {
+fn nesting_beyond_100_levels_is_refused() {
     let contract = contract();
     let message = |inner: &[u8]| field(1, inner);
     let element = |inner: &[u8]| field(2, inner);
@@ -68,7 +68,7 @@ fn the_hundredth_level_is_the_last() {
 }
 
 #[test]
-fn violations_are_placed_as_the_rules_say() {
+fn violations_report_their_kind_path_and_offset() {
     let contract = contract();
     let sub = |part: &[u8]| field(1, part);
     let key = |text: &[u8]| field(1, text);
@@ -147,7 +147,7 @@ fn violations_are_placed_as_the_rules_say() {
 }
 
 #[test]
-fn parts_complete_each_other_and_replaced_ones_do_not_count() {
+fn merged_parts_supply_required_fields_unless_replaced() {
     let contract = contract();
     let a = field(1, b"a");
     let b = field(2, b"b");
@@ -174,7 +174,7 @@ fn parts_complete_each_other_and_replaced_ones_do_not_count() {
 }
 
 #[test]
-fn any_number_of_required_fields_is_judged() {
+fn more_than_64_required_fields_are_all_checked() {
     let mut source = "syntax = 'proto2'; message Wide {".to_owned();
     for number in 1..=70 {
         write!(source, "required int32 f{number} = {number};").expect("strings take all");

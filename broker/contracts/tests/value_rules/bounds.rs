@@ -45,20 +45,20 @@ fn large_payloads_with_ordinary_rules_have_enough_steps() {
 }
 
 #[test]
-fn a_message_with_hundreds_of_rules_is_judged_too() {
+fn message_with_hundreds_of_rules_is_checked() {
     let fields: String = (1..=300)
         .map(|n| format!("int32 f{n} = {n} [(buf.validate.field).int32.gt = 0];"))
         .collect();
     let wide = contract("proto3", &format!("message M {{ {fields} }}"));
     let mut payload = Vec::new();
     (1..=300).rev().for_each(|number| prost::encoding::int32::encode(number, &1, &mut payload));
-    assert!(wide.certainly_keeps_rules(&payload, Unknown::Refuse, NOW_MS));
+    assert!(wide.fast_walk_accepts(&payload, Unknown::Refuse, NOW_MS));
     prost::encoding::int32::encode(200, &0, &mut payload);
     assert_eq!(broken(&wide, &payload), ["f200 int32.gt"]);
 }
 
 #[test]
-fn the_deepest_payload_is_judged_by_the_deepest_expression_and_the_report_is_bounded() {
+fn maximum_nesting_is_evaluated_and_violations_are_capped() {
     let rule = format!("{}this.s == ''{}", "[1].all(x, ".repeat(46), ")".repeat(46));
     let text = format!(
         r#"message M {{ repeated M inner = 1; string s = 2 [(buf.validate.field).string.len = 0]; bytes pad = 3;
@@ -87,16 +87,16 @@ fn compiling_ends_when_a_contract_has_too_many_rules() {
     );
     let contract = contract("proto2", &format!("{extension} message M {{ {fields} }}"));
     let count = contract.value_rules().count();
-    let senseless = contract.value_rules().senseless();
-    assert_eq!((count + senseless.len(), count / 10), (200, 12));
+    let invalid_rules = contract.value_rules().invalid_rules();
+    assert_eq!((count + invalid_rules.len(), count / 10), (200, 12));
     assert!(
-        senseless.last().unwrap().why.contains("more rules than the broker compiles"),
-        "{senseless:?}"
+        invalid_rules.last().unwrap().why.contains("more rules than the broker compiles"),
+        "{invalid_rules:?}"
     );
 }
 
 #[test]
-fn a_rule_has_a_warning_if_it_goes_through_one_list_for_each_element_of_another() {
+fn nested_loops_over_unbounded_lists_produce_a_warning() {
     for (expression, is_nested) in [
         ("this.lines.all(a, this.lines.exists_one(b, a.id == b.id))", true),
         ("this.lines.all(a, a.id in this.ids)", true),

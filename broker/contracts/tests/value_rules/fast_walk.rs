@@ -14,7 +14,7 @@ fn the_fast_walk_accepts_nothing_that_the_exact_walks_refuse() {
     let mut refused = 0;
     for (name, mut payload) in messages(1, 20_000) {
         let contract = &CONTRACTS[name];
-        assert_eq!(contract.value_rules().senseless(), []);
+        assert_eq!(contract.value_rules().invalid_rules(), []);
         if !payload.is_empty() && rng.percent(20) {
             let at = rng.below(payload.len());
             payload[at] ^= 1 << rng.below(8);
@@ -29,7 +29,7 @@ fn the_fast_walk_accepts_nothing_that_the_exact_walks_refuse() {
             "{name} {payload:x?}"
         );
 
-        *match (is_valid, contract.certainly_keeps_rules(&payload, Unknown::Accept, NOW_MS)) {
+        *match (is_valid, contract.fast_walk_accepts(&payload, Unknown::Accept, NOW_MS)) {
             (true, true) => &mut fast,
             (true, false) => &mut merged,
             (false, _) => &mut refused,

@@ -5,7 +5,7 @@
 
 mod bounds;
 mod fast_walk;
-mod senseless;
+mod invalid_rules;
 mod violations;
 
 use crate::support::rules::{HEAD, NOW_MS, broken, contract, payload, set_of};

@@ -24,7 +24,7 @@ const VALID: &str = r#"{"email": "a@b.de", "totalCents": 5}"#;
 #[test]
 fn a_violation_has_the_path_the_id_and_the_message_of_its_rule() {
     let order = contract("proto3", ORDER);
-    assert_eq!((order.value_rules().count(), order.value_rules().senseless()), (11, &[][..]));
+    assert_eq!((order.value_rules().count(), order.value_rules().invalid_rules()), (11, &[][..]));
     let bad = r#"{"email": "a", "totalCents": 5000, "lines": [{"sku": "a", "quantity": 1}, {"quantity": 1}], "counters": {"a\"\n\u001b": 10}}"#;
     let bad = payload(&order, bad);
     let messages: Vec<String> = order
@@ -64,7 +64,7 @@ fn the_wire_format_is_checked_before_the_rules() {
 }
 
 #[test]
-fn now_is_the_time_that_the_caller_gives() {
+fn rules_use_the_callers_time_as_now() {
     let order = contract("proto3", ORDER);
     let dated =
         [payload(&order, VALID), payload(&order, r#"{"at": "2026-01-01T00:00:00Z"}"#)].concat();
@@ -76,10 +76,10 @@ fn now_is_the_time_that_the_caller_gives() {
 }
 
 #[test]
-fn a_rule_judges_what_a_consumer_decodes() {
+fn rules_check_the_merged_value_of_a_field() {
     let order = contract("proto3", ORDER);
     let valid = payload(&order, VALID);
-    assert!(order.certainly_keeps_rules(&valid, Unknown::Refuse, NOW_MS));
+    assert!(order.fast_walk_accepts(&valid, Unknown::Refuse, NOW_MS));
     let entry = |value: u8| delimited(4, &[0x0a, 1, b'k', 0x10, value]);
     for (more, expected) in [
         (vec![0x10, 0], &["total_cents int64.gt"][..]),
@@ -96,7 +96,7 @@ fn a_rule_judges_what_a_consumer_decodes() {
     ] {
         let whole = [valid.clone(), more].concat();
         assert_eq!(broken(&order, &whole), expected);
-        assert!(!order.certainly_keeps_rules(&whole, Unknown::Accept, NOW_MS));
+        assert!(!order.fast_walk_accepts(&whole, Unknown::Accept, NOW_MS));
     }
 }
 

@@ -380,7 +380,7 @@ impl Planner<'_> {
             && self
                 .contract
                 .as_ref()
-                .is_some_and(|typed| !typed.contract.value_rules().senseless().is_empty())
+                .is_some_and(|typed| !typed.contract.value_rules().invalid_rules().is_empty())
     }
 
     /// Computes the compatibility findings that the broker would report under the final options.

@@ -271,7 +271,7 @@ impl Planner<'_> {
         let Some(typed) = self.contract.clone().filter(|_| is_checked) else { return };
         let place =
             self.wanted.place_of("rules").cloned().unwrap_or_else(|| self.place_of_contract());
-        for rule in typed.contract.value_rules().senseless() {
+        for rule in typed.contract.value_rules().invalid_rules() {
             let what = format!("the queue cannot enforce an invalid value rule: {rule}");
             self.plan.mistakes.note(&place, what, "correct the rule, or set `rules = \"warn\"`");
         }

@@ -48,9 +48,9 @@ pub(super) fn declarations(found: &mut Findings, message: &MessageDescriptor) {
     let mut names = HashSet::new();
     for (at, range) in (0..).zip(&message.extension_range) {
         let options = options_of(range);
-        let mut tell = |what: String| found.add(&[part::EXTENSION_RANGE, at, 3], what);
+        let mut report = |what: String| found.add(&[part::EXTENSION_RANGE, at, 3], what);
         if options.verification == Some(1) && !options.declaration.is_empty() {
-            tell(
+            report(
                 "declared extensions are always verified; remove `verification = UNVERIFIED`"
                     .to_owned(),
             );
@@ -59,10 +59,10 @@ pub(super) fn declarations(found: &mut Findings, message: &MessageDescriptor) {
         for declaration in options.declaration {
             let number = declaration.number;
             if !(range.start..range.end).contains(&number) {
-                tell(format!("the declared number {number} is outside this extension range"));
+                report(format!("the declared number {number} is outside this extension range"));
             }
             if !numbers.insert(number) {
-                tell(format!("the number {number} is declared twice"));
+                report(format!("the number {number} is declared twice"));
             }
 
             match (declaration.full_name, declaration.r#type) {
@@ -73,7 +73,7 @@ pub(super) fn declarations(found: &mut Findings, message: &MessageDescriptor) {
                         })
                     };
                     if !is_full(&name) {
-                        tell(format!(
+                        report(format!(
                             "the declaration of number {number} needs a full name that begins \
                              with a dot: `.{}`",
                             name.trim_start_matches('.')
@@ -81,18 +81,18 @@ pub(super) fn declarations(found: &mut Findings, message: &MessageDescriptor) {
                     }
 
                     if !is_full(&kind) && FieldType::named(&kind).is_none() {
-                        tell(format!(
+                        report(format!(
                             "the declaration of number {number} needs a scalar type, or a full \
                              name that begins with a dot"
                         ));
                     }
 
                     if !names.insert(name.clone()) {
-                        tell(format!("the name `{name}` is declared twice"));
+                        report(format!("the name `{name}` is declared twice"));
                     }
                 }
                 (None, None) if declaration.reserved => {}
-                _ => tell(format!(
+                _ => report(format!(
                     "the declaration of number {number} needs both `full_name` and `type`"
                 )),
             }

@@ -103,10 +103,10 @@ pub(super) fn entries(message: &MessageDescriptor) -> HashSet<String> {
         .collect()
 }
 
-/// Checks that only generated entries have `map_entry`. `is_made` is true if the compiler generated
+/// Checks that only generated entries have `map_entry`. `is_generated` is true if the compiler generated
 /// the message.
-pub(super) fn map_entry(found: &mut Findings, message: &Message, is_made: bool) {
-    if varint(&message.options, MAP_ENTRY).is_some_and(|value| value == 0 || !is_made) {
+pub(super) fn map_entry(found: &mut Findings, message: &Message, is_generated: bool) {
+    if varint(&message.options, MAP_ENTRY).is_some_and(|value| value == 0 || !is_generated) {
         found.add(
             &[part::MESSAGE_OPTIONS],
             "only the compiler sets `map_entry`; write the field as `map<KEY, VALUE>`",

@@ -89,9 +89,9 @@ pub(super) fn in_json(
                 Entry::Occupied(occupied) => *occupied.get(),
             };
             let both_by_default = !own.is_custom && !other.is_custom;
-            let told_before = with_custom && both_by_default;
+            let already_reported = with_custom && both_by_default;
             let tolerated = lenient && !(own.is_custom && other.is_custom);
-            if !told_before && !tolerated {
+            if !already_reported && !tolerated {
                 let what = format!(
                     "`{}` and `{}` have the same name in JSON, `{name}`; give one of them another \
                      `json_name`",

@@ -11,7 +11,7 @@ pub(super) struct Draft<'o> {
     pub(super) options: &'o [u8],
     pub(super) rules: Vec<Rule>,
     /// The field number of each invalid rule, with the reason.
-    pub(super) senseless: Vec<(u32, String)>,
+    pub(super) invalid_rules: Vec<(u32, String)>,
     known: Vec<u32>,
 }
 
@@ -27,7 +27,7 @@ pub(super) struct Rule {
 
 impl<'o> Draft<'o> {
     pub(super) fn new(kind: &'static str, options: &'o [u8]) -> Draft<'o> {
-        Draft { kind, options, rules: Vec::new(), senseless: Vec::new(), known: Vec::new() }
+        Draft { kind, options, rules: Vec::new(), invalid_rules: Vec::new(), known: Vec::new() }
     }
 
     /// Adds a rule whose id is its name.

@@ -226,7 +226,7 @@ impl Compiler<'_> {
             _ => numbers::scalar(&mut draft, scalar),
         }
 
-        for (number, why) in std::mem::take(&mut draft.senseless) {
+        for (number, why) in std::mem::take(&mut draft.invalid_rules) {
             self.leave_out(&[number], why);
         }
         for rule in std::mem::take(&mut draft.rules) {
@@ -275,7 +275,7 @@ impl Compiler<'_> {
                 if matches!(**element, Type::Message(_) | Type::List(_) | Type::Map(..)) =>
             {
                 draft
-                    .senseless
+                    .invalid_rules
                     .push((UNIQUE, "`repeated.unique` does not apply to messages".to_owned()));
             }
             Type::List(_) => draft.add(
@@ -309,7 +309,7 @@ impl Compiler<'_> {
             ),
             Err(why) => {
                 let shown = crate::cel::error::printable(&text, 100);
-                draft.senseless.push((
+                draft.invalid_rules.push((
                     number,
                     format!(
                         "the pattern `{shown}` of `{}.pattern` is not valid: {why}",

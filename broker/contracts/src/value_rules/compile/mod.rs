@@ -17,7 +17,7 @@ use bytes::Bytes;
 
 use self::options::{RULES, each, merged, present};
 use super::{
-    Compiled, SenselessRule, ValueRules,
+    Compiled, InvalidRule, ValueRules,
     model::{Checks, Group, MessageRules},
     plan::plans,
 };
@@ -40,7 +40,7 @@ const RULE_STEPS: usize = 500;
 
 /// How many invalid rules are recorded, and how many get a line number, which takes a search
 /// through the file.
-const SENSELESS_MAX: usize = 1_000;
+const INVALID_RULES_MAX: usize = 1_000;
 const PLACED_MAX: usize = 50;
 
 /// Fields of `MessageRules`. `DISABLED` is from before version 1 of protovalidate.
@@ -84,7 +84,7 @@ pub(super) fn compile(
     }
 
     let mut places = OptionLines::new(raw_files);
-    let placed = |(at, (site, why)): (usize, &(Site, String))| SenselessRule {
+    let placed = |(at, (site, why)): (usize, &(Site, String))| InvalidRule {
         file: printable(&schema.file(site.file).name, 200),
         line: if at < PLACED_MAX {
             places.line(site.file, &site.symbol, &site.options)
@@ -94,18 +94,18 @@ pub(super) fn compile(
         field: printable(&site.symbol, 200),
         why: printable(why, 600),
     };
-    let senseless: Vec<_> = compiler.senseless.iter().enumerate().map(placed).collect();
+    let invalid_rules: Vec<_> = compiler.invalid_rules.iter().enumerate().map(placed).collect();
     let compiled = (compiler.count > 0).then(|| Compiled {
         plans: plans(tables, &messages),
         tables: Arc::clone(tables),
         messages,
     });
-    let depends_on_files = compiler.has_predefined || !senseless.is_empty();
+    let depends_on_files = compiler.has_predefined || !invalid_rules.is_empty();
     Some(ValueRules {
         compiled,
         count: compiler.count,
         depends_on_files,
-        senseless,
+        invalid_rules,
         warnings: Vec::new(),
     })
 }
@@ -146,7 +146,7 @@ struct Compiler<'s> {
     count: usize,
     /// The definition that is being compiled.
     site: Site,
-    senseless: Vec<(Site, String)>,
+    invalid_rules: Vec<(Site, String)>,
 }
 
 /// The location of a rule in the descriptors.
@@ -180,7 +180,7 @@ impl<'s> Compiler<'s> {
             steps: Steps::new(STEPS_MAX),
             count: 0,
             site: Site::default(),
-            senseless: Vec::new(),
+            invalid_rules: Vec::new(),
         }
     }
 
@@ -345,9 +345,9 @@ impl<'s> Compiler<'s> {
 
     /// Records an invalid rule. `options` is its path from the current site.
     fn leave_out(&mut self, options: &[u32], why: String) {
-        if self.senseless.len() < SENSELESS_MAX {
+        if self.invalid_rules.len() < INVALID_RULES_MAX {
             let why = printable(&why, 1_000);
-            self.senseless.push((
+            self.invalid_rules.push((
                 Site { options: [&self.site.options, options].concat(), ..self.site.clone() },
                 why,
             ));

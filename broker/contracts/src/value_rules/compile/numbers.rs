@@ -143,7 +143,7 @@ fn ordered(
     let mut single = |number: u32, name: &str| {
         let operand = operands(number, false).pop()?;
         if operand.ordinal == NAN {
-            draft.senseless.push((
+            draft.invalid_rules.push((
                 number,
                 format!("`{}.{name}` is NaN, which no value can be compared with", draft.kind),
             ));

@@ -186,10 +186,8 @@ fn lengths(
     for ((number, name), words) in rules.into_iter().zip(["", "at least ", "at most "]) {
         let Some(value) = draft.varint(number) else { continue };
         let length = usize::try_from(value).unwrap_or(usize::MAX);
-        let (min, max) = (
-            if name.starts_with("max") { 0 } else { length },
-            if name.starts_with("min") { usize::MAX } else { length },
-        );
+        let min = if name.starts_with("max") { 0 } else { length };
+        let max = if name.starts_with("min") { usize::MAX } else { length };
         draft.add(
             number,
             name,
@@ -270,7 +268,7 @@ fn header(draft: &mut Draft<'_>) {
         }
         None | Some(0) => return,
         Some(other) => {
-            return draft.senseless.push((
+            return draft.invalid_rules.push((
                 24,
                 format!("this version of the broker does not know the `well_known_regex` {other}"),
             ));

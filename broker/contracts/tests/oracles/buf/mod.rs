@@ -23,7 +23,7 @@ const SEED: u64 = 20_261_201;
 const PAIRS: usize = 2_400;
 
 #[test]
-fn buf_agrees_but_for_what_the_reference_explains() {
+fn buf_agrees_except_for_documented_differences() {
     let Some(buf) = installed(in_target("python/bin/buf")) else { return };
     let Some(corpus) = installed(in_target("corpus/google-proto-files-5.0.3")) else { return };
     let pairs = mutate::pairs(&originals::take(&corpus, SEED), SEED, PAIRS);

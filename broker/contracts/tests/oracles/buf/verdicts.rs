@@ -11,16 +11,16 @@ use qwerq_proto::option_value::{Direction, Level};
 use super::mutate::{Pair, encoded};
 
 /// One of our levels, and buf's corresponding category.
-pub(crate) struct Against {
+pub(crate) struct LevelMapping {
     pub(crate) level: Level,
     pub(crate) name: &'static str,
     pub(crate) category: &'static str,
 }
 
-pub(crate) const LEVELS: [Against; 3] = [
-    Against { level: Level::Wire, name: "wire", category: "WIRE" },
-    Against { level: Level::WireJson, name: "wire-json", category: "WIRE_JSON" },
-    Against { level: Level::Source, name: "source", category: "PACKAGE" },
+pub(crate) const LEVELS: [LevelMapping; 3] = [
+    LevelMapping { level: Level::Wire, name: "wire", category: "WIRE" },
+    LevelMapping { level: Level::WireJson, name: "wire-json", category: "WIRE_JSON" },
+    LevelMapping { level: Level::Source, name: "source", category: "PACKAGE" },
 ];
 
 /// Returns all changes that we find in a pair.

@@ -49,7 +49,7 @@ fn sorted_theirs(descriptor: &MessageDescriptor, answer: &Answer) -> Option<Vec<
 }
 
 #[test]
-fn generated_messages_are_the_same_json_as_pythons_and_come_back_as_the_same_bytes() {
+fn random_messages_convert_as_in_python_in_both_directions() {
     let Some(python) = oracle::python() else { return };
     let pool = pool();
     let mut messages = Messages { pool: &pool, rng: Rng::new(SEED) };
@@ -117,7 +117,7 @@ fn generated_messages_are_the_same_json_as_pythons_and_come_back_as_the_same_byt
 }
 
 #[test]
-fn the_edges_of_each_type_are_pythons_but_for_those_that_are_said_to_differ() {
+fn edge_cases_parse_as_in_python_except_for_listed_differences() {
     let Some(python) = oracle::python() else { return };
     let pool = pool();
     let cases = || {

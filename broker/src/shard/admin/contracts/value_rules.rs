@@ -104,7 +104,7 @@ pub(in crate::shard::admin) fn check_rules_are_valid(
     contract: &Contract,
     rules: Rules,
 ) -> Result<(), wire::Error> {
-    if rules != Rules::Enforce || contract.value_rules().senseless().is_empty() {
+    if rules != Rules::Enforce || contract.value_rules().invalid_rules().is_empty() {
         return Ok(());
     }
     let text = format!(
@@ -133,7 +133,7 @@ pub(in crate::shard::admin) fn with_rules(
 
 /// Returns one line for each invalid rule, with `end` appended.
 fn invalid_rule_lines(contract: &Contract, end: &str) -> Vec<String> {
-    let rules = contract.value_rules().senseless();
+    let rules = contract.value_rules().invalid_rules();
     let named = rules
         .iter()
         .take(NAMED_MAX)

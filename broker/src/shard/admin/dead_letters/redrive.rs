@@ -699,7 +699,7 @@ impl Planner<'_> {
                 .deps
                 .registry
                 .get(&queue.name)
-                .is_some_and(|contract| contract.ruling().is_some());
+                .is_some_and(|contract| contract.rules_version().is_some());
             has_rules || queue.groups().values().any(|group| group.filter().is_some())
         })
     }
@@ -750,8 +750,12 @@ impl Planner<'_> {
         version: u32,
         now_ms: u64,
     ) -> Result<Option<wire::Error>, wire::Error> {
-        let Some(contract) =
-            self.view.deps.registry.get(&queue.name).filter(|contract| contract.ruling().is_some())
+        let Some(contract) = self
+            .view
+            .deps
+            .registry
+            .get(&queue.name)
+            .filter(|contract| contract.rules_version().is_some())
         else {
             return Ok(None);
         };

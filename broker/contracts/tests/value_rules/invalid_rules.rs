@@ -8,7 +8,7 @@ use super::{NOW_MS, broken, contract, seeded, set_of};
 use crate::rng::Rng;
 
 #[test]
-fn a_senseless_rule_has_its_file_and_line_and_is_left_out() {
+fn invalid_rule_is_skipped_and_reported_with_its_line() {
     let contract = contract(
         "proto3",
         r#"message M {
@@ -40,7 +40,7 @@ fn a_senseless_rule_has_its_file_and_line_and_is_left_out() {
         "m.proto:10: M.g: `double.lt` is NaN",
     ];
     let found: Vec<String> =
-        contract.value_rules().senseless().iter().map(ToString::to_string).collect();
+        contract.value_rules().invalid_rules().iter().map(ToString::to_string).collect();
     assert!(
         found.len() == expected.len()
             && found.iter().zip(expected).all(|(found, expected)| found.starts_with(expected)),
@@ -53,7 +53,7 @@ fn a_senseless_rule_has_its_file_and_line_and_is_left_out() {
 }
 
 #[test]
-fn an_older_and_a_newer_validate_proto_have_their_meaning() {
+fn older_and_newer_validate_proto_rules_are_supported() {
     let validate = r#"syntax = "proto2"; package buf.validate; import "google/protobuf/descriptor.proto";
         extend google.protobuf.MessageOptions { optional MessageRules message = 1159; }
         extend google.protobuf.FieldOptions { optional FieldConstraints field = 1159; optional PredefinedRules predefined = 1160; }
@@ -85,23 +85,26 @@ fn an_older_and_a_newer_validate_proto_have_their_meaning() {
         ["a string.min_len", "c string.upper"]
     );
 
-    let [unknown] = contract.value_rules().senseless() else {
-        panic!("{:?}", contract.value_rules().senseless())
+    let [unknown] = contract.value_rules().invalid_rules() else {
+        panic!("{:?}", contract.value_rules().invalid_rules())
     };
     assert_eq!(unknown.why, "this version of the broker does not know the rule with the number 90");
 }
 
 #[test]
-fn another_option_with_the_same_number_is_no_rule() {
+fn unrelated_option_with_the_same_number_is_ignored() {
     let text = r#"syntax = "proto3"; import "google/protobuf/descriptor.proto";
         extend google.protobuf.FieldOptions { string own = 1159; }
         message M { string a = 1 [(own) = "\x1a\x02\x20\x01"]; }"#;
     let contract = Contract::compile(&set_of(&[("m.proto", text)]), "M", None).unwrap();
-    assert_eq!((contract.value_rules().count(), contract.value_rules().senseless()), (0, &[][..]));
+    assert_eq!(
+        (contract.value_rules().count(), contract.value_rules().invalid_rules()),
+        (0, &[][..])
+    );
 }
 
 #[test]
-fn a_contract_loads_whatever_its_options_hold() {
+fn contract_with_corrupt_options_still_loads() {
     let files: Vec<Bytes> = Contract::restore(&seeded::SET, "seeded.All", None)
         .unwrap()
         .take_files()
@@ -115,7 +118,7 @@ fn a_contract_loads_whatever_its_options_hold() {
         (0..own.len() - 2).filter(|at| own[*at..].starts_with(&[0xba, 0x48])).collect();
     let mut rng = Rng::new(1);
     let mut loaded = 0;
-    let mut senseless = 0;
+    let mut invalid_rules = 0;
     let payloads: Vec<Vec<u8>> = (0..20).map(|_| seeded::message(&mut rng, "seeded.All")).collect();
     for _ in 0..20 {
         let mut damaged = own.to_vec();
@@ -130,9 +133,9 @@ fn a_contract_loads_whatever_its_options_hold() {
             None,
         )
         .expect("it loads");
-        (loaded, senseless) = (
+        (loaded, invalid_rules) = (
             loaded + contract.value_rules().count(),
-            senseless + contract.value_rules().senseless().len(),
+            invalid_rules + contract.value_rules().invalid_rules().len(),
         );
         for payload in &payloads {
             assert_eq!(
@@ -141,7 +144,7 @@ fn a_contract_loads_whatever_its_options_hold() {
             );
         }
     }
-    assert!(loaded > 1_000 && senseless > 100, "{loaded} rules, {senseless} without sense");
+    assert!(loaded > 1_000 && invalid_rules > 100, "{loaded} rules, {invalid_rules} invalid");
 }
 
 #[test]
