@@ -380,6 +380,10 @@ pub struct Consume {
     /// long jobs. It requires `follows_controls`, and `claims` in HELLO_ACK.
     #[prost(bool, tag = "18")]
     pub claims: bool,
+    /// The subscription's share of the turns under its shared limit, at most 1,000. Defaults to 1 if
+    /// 0. Brokers before `0.1.3` ignore it.
+    #[prost(uint32, tag = "19")]
+    pub weight: u32,
 }
 /// The fields of a message that a consumer reads. The broker names these consumers when a new contract version changes one of the fields. It
 /// always delivers whole messages. More than 100 fields, or more than 2 KiB, mean all fields.

@@ -73,7 +73,8 @@ impl Leader {
         };
         if self.dispatch.subscribe(key, &subscribe).is_ok() {
             self.dispatch.follow_controls(&self.state, self.now, key);
-            self.dispatch.count_slots(key, slots.map(|slots| SharedLimit { id: 1, slots }));
+            self.dispatch
+                .count_slots(key, slots.map(|slots| SharedLimit { id: 1, slots, weight: 1 }));
             self.dispatch.allow_claims(self.now, key);
         }
     }

@@ -24,10 +24,18 @@ pub(crate) struct Settings {
     pub(crate) latency_ms: Millis,
     /// Whether it fails every job.
     pub(crate) is_broken: bool,
+    /// The weight of the first queue. The others have the weight 1.
+    pub(crate) first_weight: u32,
 }
 
-pub(crate) const WORKER: Settings =
-    Settings { slots: 1, concurrency: 1, is_adaptive: true, latency_ms: 0, is_broken: false };
+pub(crate) const WORKER: Settings = Settings {
+    slots: 1,
+    concurrency: 1,
+    is_adaptive: true,
+    latency_ms: 0,
+    is_broken: false,
+    first_weight: 1,
+};
 
 struct Worker {
     settings: Settings,
@@ -35,9 +43,33 @@ struct Worker {
     buffered: VecDeque<(Delivery, bool)>,
     /// Started messages, and when they end.
     running: Vec<(Delivery, Millis)>,
+    /// The first queue's balance in the weighted round-robin against the others.
+    credit: i64,
 }
 
 impl Worker {
+    /// Returns the position of the buffered message that starts next.
+    fn choose(&mut self) -> Option<usize> {
+        let oldest = |of_first: bool| {
+            self.buffered
+                .iter()
+                .position(|(job, _)| (job.queue.0 == 0) == of_first && self.can_start(job.queue))
+        };
+        let weight = i64::from(self.settings.first_weight);
+        match (oldest(true), oldest(false)) {
+            (Some(first), Some(other)) if weight == 1 => Some(first.min(other)),
+            (Some(first), Some(_)) if self.credit + weight >= 1 - self.credit => {
+                self.credit -= 1;
+                Some(first)
+            }
+            (Some(_), Some(other)) => {
+                self.credit += weight;
+                Some(other)
+            }
+            (first, other) => first.or(other),
+        }
+    }
+
     fn can_start(&self, queue: QueueId) -> bool {
         let of_queue = self.running.iter().filter(|(job, _)| job.queue == queue).count();
         self.running.len() < self.settings.slots as usize
@@ -111,8 +143,6 @@ impl Fleet {
     pub(crate) fn start(&mut self, settings: Settings) -> SessionId {
         self.sessions += 1;
         let session = SessionId(self.sessions);
-        let shared =
-            (self.groups.len() > 1).then_some(SharedLimit { id: 1, slots: settings.slots });
         for (number, group) in (1..).zip(&self.groups) {
             let key = SubscriptionKey { session, number };
             let subscribe = Subscribe {
@@ -126,11 +156,15 @@ impl Fleet {
                 self.dispatch.adapt(key);
             }
             self.dispatch.follow_controls(&self.state, self.now, key);
-            self.dispatch.count_slots(key, shared);
+            let weight = if number == 1 { settings.first_weight } else { 1 };
+            let shared = SharedLimit { id: 1, slots: settings.slots, weight };
+            self.dispatch.count_slots(key, (self.groups.len() > 1).then_some(shared));
         }
 
-        self.workers
-            .insert(session, Worker { settings, buffered: VecDeque::new(), running: Vec::new() });
+        self.workers.insert(
+            session,
+            Worker { settings, buffered: VecDeque::new(), running: Vec::new(), credit: 0 },
+        );
         session
     }
 
@@ -256,9 +290,7 @@ impl Fleet {
             for (job, _) in worker.running.extract_if(.., |(_, end)| *end <= self.now) {
                 frames.push((*session, Frame::Settle(job.lease_id)));
             }
-            while let Some(at) =
-                worker.buffered.iter().position(|(job, _)| worker.can_start(job.queue))
-            {
+            while let Some(at) = worker.choose() {
                 let (job, wants_report) = worker.buffered.remove(at).expect("just found");
                 let duration_ms = self.jobs.get(&(job.queue, job.seq)).map_or(0, |(ms, _)| *ms);
                 frames.extend(wants_report.then_some((*session, Frame::Begun(job.lease_id))));

@@ -130,6 +130,42 @@ fn queues_that_share_a_limit_take_turns() {
 }
 
 #[test]
+fn queues_share_a_limit_in_proportion_to_their_weights() {
+    let durations = [(2, 2), (20, 20), (45, 45), (70, 70), (150, 150), (5, 150), (150, 5), (5, 40)];
+    let mut unfair = Vec::new();
+    for slots in [1, 4] {
+        for (heavy_ms, light_ms) in durations {
+            let mut fleet = Fleet::new(2);
+            fleet.publish(0, &[heavy_ms; 300]);
+            fleet.publish(1, &[light_ms; 100]);
+            fleet.start(Settings { slots, concurrency: slots, first_weight: 10, ..WORKER });
+            while fleet.started.len() < 242 {
+                fleet.run(10);
+            }
+
+            // The first two rounds fill the prefetch. The next 20 have one light job each.
+            let light = queues(&fleet)[22..242].iter().filter(|queue| **queue == 1).count();
+            if !(19..=21).contains(&light) {
+                unfair.push(format!("{slots} slots, {heavy_ms} and {light_ms} ms: {light}"));
+            }
+        }
+    }
+    assert!(unfair.is_empty(), "{unfair:#?}");
+}
+
+#[test]
+fn a_queue_with_a_weight_saves_no_turns_while_it_is_empty() {
+    let mut fleet = Fleet::new(2);
+    fleet.start(Settings { first_weight: 3, ..WORKER });
+    fleet.publish(1, &[300; 30]);
+    fleet.run(6_000);
+    fleet.started.clear();
+    fleet.publish(0, &[300; 6]);
+    fleet.finish();
+    assert_eq!(queues(&fleet)[..8], [0, 1, 0, 0, 0, 1, 0, 0]);
+}
+
+#[test]
 fn a_handler_with_a_lower_concurrency_leaves_shared_slots_to_others() {
     let mut fleet = Fleet::new(2);
     fleet.start(Settings { slots: 3, ..WORKER });
@@ -180,6 +216,7 @@ fn random_fleets_finish_every_job_and_leave_no_worker_idle() {
                         is_adaptive: !dice.one_in(4),
                         latency_ms: dice.below(12),
                         is_broken: dice.one_in(6),
+                        first_weight: dice.within_u32(1, 3),
                     }));
                 }
                 3 if dice.one_in(4) => fleet.purge(queue),

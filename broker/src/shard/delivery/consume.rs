@@ -184,7 +184,11 @@ impl Shard {
 
         if consume.follows_controls {
             self.leader.dispatch.follow_controls(&self.state, self.clock.now(), key);
-            let shared = SharedLimit { id: consume.shared_limit_id, slots: consume.shared_limit };
+            let shared = SharedLimit {
+                id: consume.shared_limit_id,
+                slots: consume.shared_limit,
+                weight: consume.weight,
+            };
             self.leader.dispatch.count_slots(key, (shared.id != 0).then_some(shared));
             if consume.claims {
                 self.leader.dispatch.allow_claims(self.clock.now(), key);

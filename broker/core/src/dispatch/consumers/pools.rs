@@ -3,7 +3,7 @@
 //! Subscriptions that share a concurrency limit are the members of one pool. Any other adaptive
 //! worker has a pool of its own. A pool gets a message for each free slot, and prefetches only as
 //! many as it has settled recently. Members that wait for a slot are served least recently served
-//! first.
+//! first, or by smooth weighted round-robin if they have weights.
 //!
 //! This file only counts. `slots.rs` applies its decisions to subscriptions and groups.
 
@@ -26,6 +26,9 @@ const DISTANT_MS: Millis = 5;
 
 /// The weight of a distant worker's settlement if the network took longer than the handler.
 const DISTANT_WEIGHT: u32 = 16;
+
+/// The largest weight of a member. It bounds how long the other members wait for a turn.
+const WEIGHT_MAX: u32 = 1_000;
 
 /// Identifies a pool.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -69,9 +72,35 @@ struct Pool {
     settlements: u32,
     /// Whether it is in [`Pools::runnable`].
     is_runnable: bool,
+    /// Whether a member has had a weight above 1.
+    is_weighted: bool,
 }
 
 impl Pool {
+    /// Removes the member that is served next from the line, and returns its serial.
+    fn pop_next(&mut self, members: &mut FxHashMap<u64, Member>) -> Option<u64> {
+        if !self.is_weighted {
+            return self.line.pop_first().map(|(_, serial)| serial);
+        }
+
+        // Every member in line earns its weight, and the one with the most credit pays for all.
+        let mut total = 0;
+        let mut richest = None;
+        for &(turn, serial) in &self.line {
+            let member = members.get_mut(&serial).expect("members in line are open");
+            member.credit += i64::from(member.weight);
+            total += i64::from(member.weight);
+            if richest.is_none_or(|(credit, _, _)| member.credit > credit) {
+                richest = Some((member.credit, turn, serial));
+            }
+        }
+
+        let (_, turn, serial) = richest?;
+        self.line.remove(&(turn, serial));
+        members.get_mut(&serial).expect("just visited").credit -= total;
+        Some(serial)
+    }
+
     /// How long a settlement counts. Over a slow link, the prefetch must also cover the round trip.
     fn span_ms(&self) -> Millis {
         RECENT_MS + 2 * self.round_trip_ms.unwrap_or(0)
@@ -99,6 +128,18 @@ struct Member {
     /// The counter of its newest settled lease.
     settled_turn: u64,
     is_waiting: bool,
+    weight: u32,
+    /// Its balance in the weighted round-robin.
+    credit: i64,
+}
+
+impl Member {
+    /// Whether it may hold a message that it cannot start yet. A member with a weight may hold the
+    /// messages for its consecutive turns, or its client would have only lighter ones to start.
+    fn may_prefetch(&mut self, now: Millis, span_ms: Millis) -> bool {
+        self.load.held < self.load.slots.saturating_add(self.weight - 1)
+            || self.load.may_prefetch(now, span_ms)
+    }
 }
 
 /// The pools of all connections. Members are identified by the serial of their subscription.
@@ -134,8 +175,17 @@ impl Pools {
             turn: 0,
             settled_turn: 0,
             is_waiting: false,
+            weight: 1,
+            credit: 0,
         };
         self.members.insert(serial, member);
+    }
+
+    /// Sets a member's share of its pool's turns.
+    pub(crate) fn set_weight(&mut self, serial: u64, weight: u32) {
+        let Some((member, pool)) = self.get_mut(serial) else { return };
+        member.weight = weight.clamp(1, WEIGHT_MAX);
+        pool.is_weighted |= member.weight > 1;
     }
 
     /// Closes a member, and removes it if it has no leases.
@@ -189,7 +239,7 @@ impl Pools {
         let is_admitted = if member.load.has_free_slot() {
             pool.has_room(now)
         } else {
-            member.load.may_prefetch(now, span_ms) && pool.load.may_prefetch(now, span_ms)
+            member.may_prefetch(now, span_ms) && pool.load.may_prefetch(now, span_ms)
         };
         member.is_waiting = !is_admitted;
 
@@ -277,7 +327,7 @@ impl Pools {
         while let Some(id) = self.runnable.pop_front() {
             let Some(pool) = self.pools.get_mut(&id) else { continue };
             if pool.has_room(now)
-                && let Some((_, serial)) = pool.line.pop_first()
+                && let Some(serial) = pool.pop_next(&mut self.members)
             {
                 self.runnable.push_back(id);
                 let member = self.members.get_mut(&serial).expect("members in line are open");

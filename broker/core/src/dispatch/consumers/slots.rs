@@ -17,6 +17,8 @@ pub struct SharedLimit {
     /// The number of handlers that run concurrently. It is 0 for a batch handler, whose messages
     /// are not counted.
     pub slots: u32,
+    /// The subscription's share of the turns. It is clamped to the range from 1 to 1,000.
+    pub weight: u32,
 }
 
 impl GroupDispatch {
@@ -51,6 +53,9 @@ impl Dispatch {
         };
         subscription.is_pooled = true;
         self.leases.pools.join(id, slots, key, serial, concurrency);
+        if let Some(limit) = shared.filter(|limit| limit.slots > 0) {
+            self.leases.pools.set_weight(serial, limit.weight);
+        }
     }
 
     /// Serves the subscriptions that have waited for a slot. They take precedence over all runnable
