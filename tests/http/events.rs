@@ -89,6 +89,23 @@ fn queue<'a>(event: &'a Value, name: &str) -> Option<&'a Value> {
 }
 
 #[test]
+fn the_first_snapshot_has_the_rates_of_the_time_before_it() {
+    let broker = Broker::start(&[]);
+    let mut raw = Raw::hello(broker.address);
+    raw.consume("orders", "billing", 1_000);
+
+    Raw::hello(broker.address).publish_payloads("orders", &[&b"1"[..]; 100]);
+    raw.take(100);
+
+    let snapshot = Watcher::open(&broker).next().expect("a snapshot");
+    let rates = &queue(&snapshot, "orders").expect("it is shown")["rates"];
+    for name in ["published", "delivered"] {
+        let rate = rates[name].as_f64().expect("a rate");
+        assert!(rate > 0.0 && rate <= 10.0, "{rates}");
+    }
+}
+
+#[test]
 fn a_watcher_receives_a_snapshot_and_then_updates() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);

@@ -518,6 +518,7 @@ fn a_queue_without_permission_is_hidden_everywhere() {
         "/api/v1/queues?search=secret",
         "/api/v1/schemas",
         "/api/v1/schedules",
+        "/schedules",
         "/api/v1/stats",
         "/api/v1/status",
         "/api/v1/consumers",

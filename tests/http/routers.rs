@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use qwerq_proto::wire;
 use serde_json::{Value, json};
 
 use crate::support::broker::Broker;
@@ -20,19 +21,28 @@ visibility_timeout = "1h"
 
 /// Starts a broker with the job types `photos.job0` and so on, each with one waiting job.
 fn with_router(jobs: usize) -> Broker {
+    let broker = Broker::start(&["--durability", "none"]);
+    apply_router(&broker, jobs);
+    for job in 0..jobs {
+        post(&broker, job, "messages", &json!({"body": {}}));
+    }
+    broker
+}
+
+fn apply_router(broker: &Broker, jobs: usize) {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let rpcs: String = (0..jobs).map(|n| format!("rpc Job{n}(Photo) returns (Photo);")).collect();
     let proto = format!("syntax = \"proto3\"; message Photo {{}} service Photos {{ {rpcs} }}");
     fs::write(folder.path().join("photos.proto"), proto).expect("a writable folder");
     fs::write(folder.path().join("qwerq.toml"), CONFIG).expect("a writable folder");
 
-    let broker = Broker::start(&["--durability", "none"]);
     let applied = broker.command(&["apply"]).current_dir(folder.path()).finish();
     assert!(applied.status.success(), "{applied:?}");
-    for job in 0..jobs {
-        post(&broker, job, "messages", &json!({"body": {}}));
-    }
-    broker
+}
+
+/// Returns the text between each `start` and the next `end`.
+fn between<'a>(page: &'a str, start: &str, end: &str) -> Vec<&'a str> {
+    page.split(start).skip(1).filter_map(|rest| Some(rest.split_once(end)?.0)).collect()
 }
 
 fn post(broker: &Broker, job: usize, route: &str, body: &Value) -> Value {
@@ -101,4 +111,104 @@ fn a_stopped_worker_is_one_problem_for_all_its_queues() {
     let merged = "3 queues have no consumer: 3 messages are waiting. The last consumer was test;";
     until("the worker has been gone for 30 s", || run_ok(&broker, &["status"]).contains(merged));
     assert_eq!(broker.get("/").1.matches("data-severity").count(), 1);
+}
+
+#[test]
+fn dead_and_finished_jobs_of_all_types_are_listed_once_across_pages() {
+    let broker = with_router(3);
+    let mut errors = Vec::new();
+    for round in 0..60 {
+        let job = round % 3;
+        let error = format!("error-{round:02}");
+        post(&broker, job, "messages", &json!({"body": {}}));
+        let lease = &post(&broker, job, "fetch", &json!({"max": 1}))["messages"][0]["lease_id"];
+        post(&broker, job, "reject", &json!({"lease_ids": [lease], "reason": error}));
+        errors.push(format!("{round:02}"));
+    }
+
+    for state in ["dead", "finished"] {
+        let first = format!("/jobs?router=photos&state={state}");
+        let (_, page) = broker.get(&first);
+        let cursor = between(&page, "after=", "\"")[0];
+        let (_, last) = broker.get(&format!("{first}&after={cursor}"));
+        assert!(!last.contains("after="), "{last}");
+
+        let both = format!("{page}{last}");
+        let mut listed: Vec<&str> =
+            between(&both, "error-", "<").into_iter().map(|text| &text[..2]).collect();
+        listed.sort_unstable();
+        assert_eq!(listed, errors, "{state}");
+
+        let mut times = between(&both, "<time datetime=\"", "\"");
+        if state == "finished" {
+            times.reverse();
+        }
+        assert!(times.len() == errors.len() && times.is_sorted(), "{state}: {times:?}");
+    }
+    assert!(broker.get("/jobs?router=videos").1.contains("There is no router with this name"));
+}
+
+#[test]
+fn a_removed_job_type_is_marked_until_it_rejoins() {
+    let broker = with_router(3);
+    let marks = |path: &str| broker.get(path).1.matches("left its router").count();
+    let pages = ["/", "/?router=photos", "/queues/photos.job2", "/queues/photos.job1"];
+
+    apply_router(&broker, 2);
+    assert_eq!(pages.map(marks), [1, 1, 1, 0]);
+    apply_router(&broker, 3);
+    assert_eq!(pages.map(marks), [0; 4]);
+}
+
+#[test]
+fn one_page_lists_the_schedules_of_all_job_types() {
+    let broker = with_router(3);
+    for queue in ["photos.job0", "photos.job2"] {
+        run_ok(
+            &broker,
+            &["schedule", "create", "nightly", "-q", queue, "--every", "1d", "--body", "{}"],
+        );
+    }
+
+    let (_, page) = broker.get("/schedules");
+    assert_eq!(
+        between(&page, "href=\"/queues/", "\""),
+        [
+            "photos.job0/schedules?name=nightly",
+            "photos.job0",
+            "photos.job2/schedules?name=nightly",
+            "photos.job2"
+        ]
+    );
+}
+
+#[test]
+fn a_worker_is_one_row_with_the_number_of_jobs_that_it_can_run() {
+    let broker = with_router(30);
+    let worker = |shared_limit: u32, concurrency: u32| {
+        let mut raw = Raw::hello(broker.address);
+        for job in 0..30 {
+            // The queue is paused, so that no delivery precedes the next reply.
+            post(&broker, job, "pause", &json!({}));
+            raw.consume_as(&wire::Consume {
+                subscription: u32::try_from(job).expect("a small number") + 1,
+                queue: format!("photos.job{job}"),
+                concurrency,
+                follows_controls: true,
+                shared_limit_id: u32::from(shared_limit > 0),
+                shared_limit,
+                ..wire::Consume::default()
+            });
+        }
+        raw
+    };
+    // A shared limit that applies, one that is never reached, and none.
+    let _workers = [worker(8, 8), worker(100, 1), worker(0, 2)];
+
+    let (_, page) = broker.get("/connections");
+    assert_eq!(between(&page, "<summary>", "<"), ["30 queues: photos.*"; 3]);
+    assert_eq!(between(&page, "data-label=\"Concurrency\">", "<"), ["8", "30", "60"]);
+
+    let (_, page) = broker.get("/queues/photos.job0/consumers");
+    assert_eq!(between(&page, ">shared</span> ", "<"), ["8", "1"]);
 }

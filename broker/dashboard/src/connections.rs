@@ -5,10 +5,11 @@ use axum::response::Response;
 use qwerq_broker::quantity::{count, counted};
 use qwerq_http::dashboard::{Connection, connected};
 
-use super::consumer::{self, ConsumerView};
+use super::consumer;
 use super::frame::{ErrorPage, Frame, Section, page};
 use super::time::Time;
 use super::visit::Visit;
+use super::workers::{self, WorkerView};
 
 struct ConnectionView {
     client: String,
@@ -25,8 +26,7 @@ struct ConnectionsPage {
     frame: Frame,
     summary: String,
     connections: Vec<ConnectionView>,
-    show_queue: bool,
-    consumers: Vec<ConsumerView>,
+    workers: Vec<WorkerView>,
 }
 
 /// The connections
@@ -41,8 +41,7 @@ pub(super) async fn connections(visit: Visit) -> Result<Response, ErrorPage> {
         frame: visit.frame("Clients", Section::Connections),
         summary: counted(connections.len() as u64, "connection", "connections"),
         connections,
-        show_queue: true,
-        consumers: consumers.into_iter().map(ConsumerView::from).collect(),
+        workers: workers::of(consumers),
     }))
 }
 

@@ -1,5 +1,7 @@
 //! View models for consumers, readers and responders.
 
+use std::collections::BTreeMap;
+
 use qwerq_broker::quantity::count;
 use qwerq_http::dashboard::{self, Consumer};
 use qwerq_proto::ErrorCode;
@@ -10,12 +12,16 @@ use super::visit::Visit;
 
 /// One row of the consumer table.
 pub(super) struct ConsumerView {
-    pub(super) client: String,
     pub(super) queue: String,
+    pub(super) client: String,
     pub(super) group: String,
     pub(super) role: String,
     pub(super) connection: String,
     pub(super) in_flight: String,
+    /// The number of messages that it handles concurrently.
+    pub(super) concurrency: String,
+    /// Whether other queues use the same handler slots.
+    pub(super) is_shared: bool,
     pub(super) prefetch: String,
     /// The handler's time per message.
     pub(super) time: String,
@@ -24,6 +30,8 @@ pub(super) struct ConsumerView {
 impl From<Consumer> for ConsumerView {
     fn from(consumer: Consumer) -> ConsumerView {
         ConsumerView {
+            concurrency: concurrency(std::slice::from_ref(&consumer)),
+            is_shared: consumer.shared_limit.is_some(),
             client: consumer.client,
             queue: consumer.queue,
             group: consumer.group.unwrap_or_default(),
@@ -40,6 +48,23 @@ impl From<Consumer> for ConsumerView {
             time: handler_time(consumer.handler_ms),
         }
     }
+}
+
+/// Formats the number of messages that some consumers of one connection can handle concurrently.
+/// Readers and fetches have no such limit.
+pub(super) fn concurrency(consumers: &[Consumer]) -> String {
+    // For each shared limit, the sum of its members' own limits, capped at the shared one.
+    let mut pools = BTreeMap::<Option<u32>, u64>::new();
+    for consumer in consumers {
+        let own = match consumer.role {
+            "consume" => consumer.concurrency.unwrap_or(1),
+            "serve" => consumer.prefetch,
+            _ => continue,
+        };
+        let pool = pools.entry(consumer.shared_limit_id).or_default();
+        *pool = (*pool + u64::from(own)).min(consumer.shared_limit.map_or(u64::MAX, u64::from));
+    }
+    if pools.is_empty() { "–".to_owned() } else { count(pools.values().sum()) }
 }
 
 /// Returns the consumers of one queue, or of all queues.

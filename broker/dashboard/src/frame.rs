@@ -21,6 +21,7 @@ const THEME_COOKIE: &str = "qwerq-theme";
 pub(super) enum Section {
     Queues,
     Streams,
+    Schedules,
     Contracts,
     Connections,
     Cluster,
@@ -132,6 +133,7 @@ impl Frame {
         let items = [
             (Section::Queues, "/", "Queues"),
             (Section::Streams, "/streams", "Streams"),
+            (Section::Schedules, "/schedules", "Schedules"),
             (Section::Contracts, "/contracts", "Contracts"),
             (Section::Connections, "/connections", "Clients"),
             (Section::Cluster, "/cluster", "Cluster"),

@@ -26,6 +26,7 @@ mod form;
 mod frame;
 mod group_options;
 mod groups;
+mod jobs;
 mod kinds;
 mod lanes;
 mod link;
@@ -52,6 +53,7 @@ mod streams;
 mod time;
 mod timeline;
 mod visit;
+mod workers;
 
 use qwerq_http::HttpState;
 use qwerq_http::dashboard::Dashboard;
@@ -75,7 +77,9 @@ fn pages() -> OpenApiRouter<HttpState> {
     OpenApiRouter::new()
         .routes(routes!(overview::overview))
         .routes(routes!(find::find))
+        .routes(routes!(jobs::jobs))
         .routes(routes!(streams::streams))
+        .routes(routes!(schedules::all_schedules))
         .routes(routes!(contracts::contracts))
         .routes(routes!(connections::connections))
         .routes(routes!(cluster::cluster))

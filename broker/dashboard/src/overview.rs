@@ -14,6 +14,7 @@ use super::chart::History;
 use super::choice::{Choice, choices};
 use super::extract::LenientQuery;
 use super::frame::{ErrorPage, Frame, Section, page};
+use super::jobs;
 use super::pager::{self, Pager};
 use super::queue_table::{self, Entry};
 use super::status::StatusView;
@@ -112,7 +113,7 @@ pub(super) async fn overview(
         stats.queues.iter().zip(&checked).filter(|(_, checked)| !checked.is_part).collect();
     let all = found.len();
     found.retain(|(queue, _)| queue.name.contains(params.q.trim()));
-    found.retain(|(queue, _)| params.router.is_empty() || queue.router() == Some(&params.router));
+    found.retain(|(queue, _)| params.router.is_empty() || jobs::belongs_to(queue, &params.router));
 
     // A search lists job types individually, because totals for part of a router would be
     // misleading.

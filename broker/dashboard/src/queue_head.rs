@@ -33,6 +33,8 @@ pub(super) struct QueueHead {
     pub(super) up: (&'static str, &'static str),
     /// The router that the queue is a job type of.
     pub(super) router: Option<String>,
+    /// Whether the queue is a job type whose rpc was removed.
+    pub(super) has_left_router: bool,
     /// Empty if the queue has no owner.
     pub(super) owner: String,
     pub(super) is_stream: bool,
@@ -92,6 +94,7 @@ impl QueueHead {
             name: queue.name.clone(),
             up: if is_stream { ("/streams", "Streams") } else { ("/", "Queues") },
             router: qwerq_proto::router::name_of(queue).map(str::to_owned),
+            has_left_router: stats.first().is_some_and(|stats| stats.is_former_job),
             owner: queue.owner.clone(),
             is_stream,
             schema_mode: options.schema_mode.unwrap_or_default(),

@@ -53,6 +53,8 @@ pub(super) struct Row {
     pub(super) name: String,
     /// The text beside the name, such as the contract.
     pub(super) about: String,
+    /// Whether the queue is a job type whose rpc was removed.
+    pub(super) has_left_router: bool,
     /// The progress of a job type's oldest running job.
     pub(super) progress: Option<Progress>,
     /// A label with the number of responders, if there are any.
@@ -149,6 +151,7 @@ fn queue_row(visit: &Visit, queue: &QueueStats, checked: &Checked, backlog: &[u6
         id: queue.name.to_string(),
         name: queue.name.to_string(),
         about: contract + if queue.is_stream { " · stream" } else { "" },
+        has_left_router: queue.is_former_job,
         progress: None,
         served: served
             .map_or_else(String::new, |responders| format!("served by {}", count(responders))),

@@ -1,7 +1,7 @@
-//! A queue's schedules page: their run times and any problems, with forms to create, pause, resume,
-//! run and delete them.
+//! The schedules of one queue or of all queues: their run times and any problems, with forms to
+//! create, pause, resume, run and delete them.
 //!
-//! Given a name, the page shows that schedule in full, and its form edits the schedule.
+//! Given a name, a queue's page shows that schedule in full, and its form edits it.
 
 use askama::Template;
 use axum::response::Response;
@@ -31,8 +31,19 @@ pub(super) struct Params {
     name: String,
 }
 
-/// The view model of one schedule in `schedules.html`.
+/// The query parameters of the page of all schedules.
+#[derive(Debug, Default, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(default)]
+pub(super) struct AllParams {
+    /// The cursor from the previous page.
+    after: String,
+}
+
+/// The view model of one schedule in `schedule_table.html`.
 struct ScheduleView {
+    queue: String,
+    may_change: bool,
     name: String,
     times: String,
     tz: String,
@@ -65,6 +76,49 @@ struct SchedulesPage {
     may_change: bool,
     /// The contract's message type. Empty if the queue has no contract.
     message_type: String,
+}
+
+#[derive(Template)]
+#[template(path = "all_schedules.html")]
+struct AllSchedulesPage {
+    frame: Frame,
+    schedules: Vec<ScheduleView>,
+    pager: Pager,
+    /// Whether the visitor may change any of the schedules.
+    may_change: bool,
+}
+
+/// The schedules of all queues
+#[utoipa::path(
+    get, path = "/schedules", tag = "dashboard", params(AllParams),
+    responses(
+        (status = 200, description = "The page", body = String, content_type = "text/html"),
+        (status = 400, description = "An error page for an invalid query", body = String, content_type = "text/html"),
+    )
+)]
+pub(super) async fn all_schedules(
+    mut visit: Visit,
+    LenientQuery(params): LenientQuery<AllParams>,
+) -> Result<Response, ErrorPage> {
+    let previous = (!params.after.is_empty()).then(|| "/schedules".to_owned());
+    let list = wire::ScheduleList { queue: String::new(), after: params.after };
+    let listed = visit.ask(op::ScheduleList, &list).await?;
+
+    let next =
+        (!listed.next.is_empty()).then(|| format!("/schedules?after={}", encoded(&listed.next)));
+    let rows: Vec<_> = listed.schedules.into_iter().map(|info| view(&visit, info)).collect();
+    Ok(page(&AllSchedulesPage {
+        frame: visit.frame("Schedules", Section::Schedules),
+        may_change: rows.iter().any(|schedule| schedule.may_change),
+        schedules: rows,
+        pager: Pager {
+            words: String::new(),
+            previous,
+            previous_text: "First",
+            next,
+            next_text: "Next",
+        },
+    }))
 }
 
 /// The schedules of a queue
@@ -118,15 +172,20 @@ pub(super) async fn schedules(
             format!("Schedules of {queue_name}"),
             if head.is_stream { Section::Streams } else { Section::Queues },
         ),
-        may_change: head.may_manage
-            && visit.caller().principal.may(Right::Publish, &queue_name)
-            && !name::is_dlq(&queue_name),
+        may_change: may_change(&visit, &queue_name),
         head,
-        schedules: listed.schedules.into_iter().map(view).collect(),
+        schedules: listed.schedules.into_iter().map(|info| view(&visit, info)).collect(),
         details,
         pager: Pager { words: String::new(), previous, previous_text, next, next_text: "Next" },
         message_type: queue.contract.map(|contract| contract.message_type).unwrap_or_default(),
     }))
+}
+
+fn may_change(visit: &Visit, queue: &str) -> bool {
+    let principal = &visit.caller().principal;
+    principal.may(Right::Manage, queue)
+        && principal.may(Right::Publish, queue)
+        && !name::is_dlq(queue)
 }
 
 fn shown(time: Option<&wire::ScheduleTime>) -> String {
@@ -169,8 +228,10 @@ fn facts(info: &wire::ScheduleInfo) -> Vec<(&'static str, String)> {
         .collect()
 }
 
-fn view(info: wire::ScheduleInfo) -> ScheduleView {
+fn view(visit: &Visit, info: wire::ScheduleInfo) -> ScheduleView {
     ScheduleView {
+        may_change: may_change(visit, &info.queue),
+        queue: info.queue,
         times: if info.cron.is_empty() {
             format!("every {}", duration::format_ms(info.every_ms))
         } else {

@@ -21,7 +21,7 @@ use qwerq_proto::{ErrorCode, wire};
 pub use crate::cluster::FrontEndStream as Stream;
 use crate::cluster::{Cluster, ClusterStatus};
 use crate::config::Config;
-use crate::metrics::{GroupsOf, Metrics, QueueStats, Stats};
+use crate::metrics::{Baseline, GroupsOf, Metrics, QueueStats, Stats};
 use crate::net::{ConnectionInfo, Phase, Shared, cluster, connection, stopped};
 use crate::problems::{Checked, Skipped};
 use crate::session::{Caller, Interface, action_of_change};
@@ -276,6 +276,12 @@ impl Broker {
         request: &wire::Status,
     ) -> Result<wire::StatusResponse, wire::Error> {
         self.shared.status_from(caller, stats, checked, request).await
+    }
+
+    /// Returns the counters of all queues 10 to 20 seconds ago, or `None` if this node does not
+    /// lead.
+    pub async fn baseline(&self) -> Option<Baseline> {
+        self.shared.query(|shard| Ok(shard.baseline())).await.flatten()
     }
 
     /// Returns each queue's backlog over the last hour: at most 30 values, oldest first. The list

@@ -31,7 +31,9 @@ use error_counts::{ErrorCounts, Violations};
 pub use instrument::{Counter, Gauge, Histogram, Tally};
 use refusals::Refusals;
 pub use refusals::{Outcome, Refusal, Sender, Sent, readable_payload, text_of_payload};
-pub use stats::{Activity, GroupStats, GroupsOf, MemoryStats, Occurrences, QueueStats, Stats};
+pub use stats::{
+    Activity, Baseline, GroupStats, GroupsOf, MemoryStats, Occurrences, QueueStats, Stats,
+};
 pub use warnings::Warnings;
 
 /// The transport of a client connection.

@@ -142,6 +142,8 @@ pub struct QueueStats {
     pub is_stream: bool,
     /// It is a job type of a router.
     pub is_job: bool,
+    /// It was a job type until its rpc was removed from the router.
+    pub is_former_job: bool,
     /// Stored and not settled by all groups, delayed ones included.
     pub depth: u64,
     /// Payloads and headers of those, in bytes.
@@ -237,6 +239,13 @@ impl QueueStats {
         Some(router)
     }
 
+    /// Returns the name of the router that it has left.
+    #[must_use]
+    pub fn former_router(&self) -> Option<&str> {
+        let (router, _) = self.is_former_job.then(|| qwerq_proto::router::split(&self.name))??;
+        Some(router)
+    }
+
     /// Whether it holds another queue's dead letters.
     #[must_use]
     pub fn is_dlq(&self) -> bool {
@@ -285,6 +294,15 @@ pub struct Activity {
     pub unmatched_dropped: Occurrences,
     /// Went to a group because its filter could not evaluate them.
     pub unevaluated: Occurrences,
+}
+
+/// The counters of a moment in the recent past, from which a single new sample yields rates.
+#[derive(Debug, Clone, Default)]
+pub struct Baseline {
+    /// How long ago the counters had these values.
+    pub age_ms: u64,
+    /// Each queue's `published`, `delivered`, `acked` and `dead_lettered`. Newer queues are absent.
+    pub queues: Vec<(Arc<str>, Activity)>,
 }
 
 /// How often something has happened, and when. The times are those of the shard's logical clock.

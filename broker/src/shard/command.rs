@@ -430,6 +430,9 @@ pub struct ConsumerInfo {
     pub prefetch_bytes: u64,
     /// The number of messages that it processes at once, or 0 for a reader.
     pub concurrency: u32,
+    /// The concurrency limit that its messages count against, together with those of other
+    /// subscriptions of its connection.
+    pub shared_limit: Option<qwerq_core::dispatch::SharedLimit>,
     /// The number of messages that it holds.
     pub in_flight: u32,
     /// Whether one of its leases expired, so that it receives nothing until its connection is

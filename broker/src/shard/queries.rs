@@ -58,7 +58,8 @@ impl Query {
     }
 }
 
-/// The methods that a query may call, besides [`Shard::stats`] and [`Shard::backlog_trends`].
+/// The methods that a query may call, besides [`Shard::stats`], [`Shard::baseline`] and
+/// [`Shard::backlog_trends`].
 impl Shard {
     /// Returns the metrics of one queue.
     pub(crate) fn stats_of(&self, queue: &str) -> Option<QueueStats> {

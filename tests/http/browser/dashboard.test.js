@@ -132,6 +132,7 @@ const PAGES = {
   found: `/search?q=${encodeURIComponent(IMAGE)}`,
   message: "/queues/orders/message?seq=60",
   streams: "/streams",
+  "all-schedules": "/schedules",
   contracts: "/contracts",
   connections: "/connections",
   settings: "/settings",

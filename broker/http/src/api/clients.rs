@@ -43,6 +43,11 @@ pub struct Consumer {
     pub prefetch_bytes: u64,
     /// The number of messages that it handles concurrently. Null for readers and responders.
     pub concurrency: Option<u32>,
+    /// Consumers of one connection with the same id share a concurrency limit, as the job types of
+    /// a router's worker do. Null if it shares none.
+    pub shared_limit_id: Option<u32>,
+    /// The number of messages that those consumers handle concurrently in total.
+    pub shared_limit: Option<u32>,
     /// Messages, or calls, that it holds.
     pub in_flight: u64,
     /// Whether one of its leases expired. If so, it gets no messages until its connection sends a
@@ -72,6 +77,8 @@ impl From<ConsumerInfo> for Consumer {
             prefetch: info.prefetch,
             prefetch_bytes: info.prefetch_bytes,
             concurrency: info.group.is_some().then_some(info.concurrency),
+            shared_limit_id: info.shared_limit.map(|limit| limit.id),
+            shared_limit: info.shared_limit.map(|limit| limit.slots),
             in_flight: info.in_flight.into(),
             silent: info.silent,
             settlement_ms: info.settlement_ms,
@@ -148,6 +155,8 @@ pub async fn all(
         prefetch: bounds.messages,
         prefetch_bytes: bounds.bytes,
         concurrency: None,
+        shared_limit_id: None,
+        shared_limit: None,
         in_flight: calls as u64,
         silent: false,
         settlement_ms: None,

@@ -112,6 +112,9 @@ async fn run(feed: Feed, broker: Broker) {
     let mut ticks = interval(PERIOD);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut sampler = Sampler::default();
+    if let Some(baseline) = broker.baseline().await {
+        sampler.rates = Rates::since(baseline, Instant::now().into_std());
+    }
     loop {
         ticks.tick().await;
         // `Sample::seen_by` filters the queues for each client.

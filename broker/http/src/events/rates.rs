@@ -2,9 +2,9 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use qwerq_broker::metrics::Activity;
+use qwerq_broker::metrics::{Activity, Baseline};
 use serde::Serialize;
 
 /// The number of samples in the window: one more than its length in seconds.
@@ -36,6 +36,18 @@ pub(super) struct Rates {
 }
 
 impl Rates {
+    /// Starts with `baseline` as the oldest sample, so that the first real one already has rates.
+    pub(super) fn since(baseline: Baseline, now: Instant) -> Rates {
+        let Some(then) = now.checked_sub(Duration::from_millis(baseline.age_ms)) else {
+            return Rates::default();
+        };
+        let queues = baseline.queues.into_iter();
+        Rates {
+            times: VecDeque::from([then]),
+            queues: queues.map(|(name, activity)| (name, VecDeque::from([activity]))).collect(),
+        }
+    }
+
     /// Adds the counters sampled at `now`, which must be later than all previous samples. Returns
     /// the rates in the same order.
     pub(super) fn advance<'a>(
@@ -101,8 +113,6 @@ fn rounded(count: u64, seconds: f64) -> f64 {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     fn published(published: u64) -> Activity {
@@ -142,6 +152,19 @@ mod tests {
                 rate_after(&counts)
             );
         }
+    }
+
+    #[test]
+    fn first_sample_has_rates_since_the_baseline() {
+        let now = Instant::now() + Duration::from_secs(60);
+        let old = Arc::from("old");
+        let new = Arc::from("new");
+        let baseline =
+            Baseline { age_ms: 15_000, queues: vec![(Arc::clone(&old), published(500))] };
+
+        let counts = [(&old, published(587)), (&new, published(30))];
+        let rates = Rates::since(baseline, now).advance(now, counts.into_iter());
+        assert_eq!(rates.iter().map(|rates| rates.published).collect::<Vec<_>>(), [5.8, 2.0]);
     }
 
     #[test]

@@ -16,7 +16,7 @@ use super::file::{self, Unsaved};
 use super::marks::{Kind, Mark};
 use super::series::{STEP_MS, Series, Step};
 use super::{History, QUEUES_MAX};
-use crate::metrics::QueueStats;
+use crate::metrics::{Activity, Baseline, QueueStats};
 use crate::problems::{Surroundings, check_queue};
 use crate::shard::Shard;
 
@@ -70,6 +70,31 @@ struct QueueSampling {
     /// The counters at the last sample.
     counted: [u64; 4],
     score: Score,
+    /// The number of the step that was sampled last.
+    sampled: u64,
+    /// The traffic at the start and at the end of that step.
+    traffic: [Traffic; 2],
+}
+
+/// The counters of [`Activity`] that have a live rate.
+#[derive(Clone, Copy, Default)]
+struct Traffic {
+    published: u64,
+    delivered: u64,
+    acked: u64,
+    dead_lettered: u64,
+}
+
+impl From<Activity> for Traffic {
+    fn from(Activity { published, delivered, acked, dead_lettered, .. }: Activity) -> Traffic {
+        Traffic { published, delivered, acked, dead_lettered }
+    }
+}
+
+impl From<Traffic> for Activity {
+    fn from(Traffic { published, delivered, acked, dead_lettered }: Traffic) -> Activity {
+        Activity { published, delivered, acked, dead_lettered, ..Activity::default() }
+    }
 }
 
 impl Recorder {
@@ -81,7 +106,7 @@ impl Recorder {
             .queues
             .iter()
             .map(|(queue, series)| {
-                (*queue, QueueSampling { counted: [0; 4], score: Score::of(series) })
+                (*queue, QueueSampling { score: Score::of(series), ..QueueSampling::default() })
             })
             .collect();
         Recorder { history, file: Some(path), queues, ..Recorder::default() }
@@ -147,6 +172,28 @@ impl Shard {
         }
         self.history.pause(self.clock.now());
         Some(Unsaved::new(path, std::mem::take(&mut self.history.history)))
+    }
+
+    /// Returns the counters at the start of the last complete step, 10 to 20 seconds ago. Returns
+    /// `None` if the node does not lead.
+    pub(crate) fn baseline(&mut self) -> Option<Baseline> {
+        let now = self.clock.now();
+        self.history.catch_up(now);
+        if matches!(self.history.phase, Phase::Off) {
+            return None;
+        }
+
+        let done = self.history.done;
+        let counters = self.history.queues.iter().filter_map(|(id, known)| {
+            let [start, end] = known.traffic;
+            // An idle step has no sample, because its counters are those of the previous one.
+            let traffic = if known.sampled < done { end } else { start };
+            Some((Arc::clone(&self.state.queue(*id)?.name), traffic.into()))
+        });
+        Some(Baseline {
+            age_ms: now.saturating_sub(done.saturating_sub(1) * STEP_MS),
+            queues: counters.collect(),
+        })
     }
 
     fn finish_pass(&mut self) {
@@ -235,6 +282,8 @@ impl Shard {
             };
             let sample = Step::new(backlog, wait_ms, counts);
             known.counted = counters;
+            known.sampled = pass.number;
+            known.traffic = [known.traffic[1], stats.activity.into()];
             known.score.update(now, sample, severity);
             let rank = known.score.rank(self.history.history.queues.contains_key(&queue.id));
             pass.candidates.push(Candidate { queue: queue.id, sample, rank });

@@ -30,6 +30,7 @@ impl View<'_> {
                 prefetch: consumer.bounds.messages,
                 prefetch_bytes: consumer.bounds.bytes,
                 concurrency: consumer.concurrency,
+                shared_limit: consumer.shared_limit.filter(|limit| limit.slots > 0),
                 in_flight: consumer.in_flight,
                 silent: consumer.silent,
                 settlement_ms: consumer.settled.mean_held_ms(),

@@ -38,13 +38,18 @@ impl View<'_> {
         let is_stream = queue.options.mode == Mode::Stream;
         let now = self.clock.now();
         let (schedules, schedules_waiting) = self.agenda.count(queue.id);
-        let service = queue.options.labels.get(router::LABEL);
+        let has_label = |label: &str| {
+            let service = queue.options.labels.get(label);
+            service.is_some_and(|service| router::is_valid(&queue.name, service))
+        };
+        let is_job = has_label(router::LABEL);
         let mut stats = QueueStats {
             name: queue.name.clone(),
             takes_dead_letters: !is_stream
                 && self.state.dead_letter_sources(&queue.name).next().is_some(),
             is_stream,
-            is_job: service.is_some_and(|service| router::is_valid(&queue.name, service)),
+            is_job,
+            is_former_job: !is_job && has_label(router::FORMER_LABEL),
             depth: queue.stored_messages(),
             bytes: queue.stored_bytes(),
             memory_bytes: self.memory_of(queue),

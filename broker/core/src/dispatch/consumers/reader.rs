@@ -119,6 +119,7 @@ impl Readers {
             group: None,
             bounds: reader.credit,
             concurrency: 0,
+            shared_limit: None,
             in_flight: 0,
             silent: false,
             settled: crate::dispatch::Settlements::default(),

@@ -1,5 +1,6 @@
 //! Lists the consumers for operators: every open subscription, waiting pull and reader.
 
+use crate::dispatch::consumers::slots::SharedLimit;
 use crate::dispatch::consumers::subscription::Bounds;
 use crate::dispatch::consumers::throughput::Settlements;
 use crate::dispatch::{Dispatch, GroupKey};
@@ -18,6 +19,8 @@ pub struct Consumer {
     pub bounds: Bounds,
     /// The number of messages that it handles concurrently, or 0 for a reader.
     pub concurrency: u32,
+    /// The limit that it shares with other subscriptions of its connection.
+    pub shared_limit: Option<SharedLimit>,
     /// The number of messages that it has not acknowledged yet.
     pub in_flight: u32,
     /// It is throttled until a frame arrives from its connection.
@@ -57,6 +60,7 @@ impl Dispatch {
             group: Some(subscription.group.group),
             bounds: subscription.bounds,
             concurrency: subscription.concurrency,
+            shared_limit: subscription.shared_limit,
             in_flight: subscription.unacked(),
             silent: subscription.silent,
             settled: subscription.throughput.recent(),
