@@ -163,10 +163,20 @@ impl Arguments {
 
     /// The number of `key = number`, which is at least 1.
     pub(crate) fn positive(&self, key: &str, errors: &mut Diagnostics) -> Option<u32> {
+        self.positive_up_to(key, u32::MAX, errors)
+    }
+
+    /// Like [`Arguments::positive`], for a number that must not exceed `max`.
+    pub(crate) fn positive_up_to(
+        &self,
+        key: &str,
+        max: u32,
+        errors: &mut Diagnostics,
+    ) -> Option<u32> {
         let (key, number) = self.numbers.iter().find(|(found, _)| found == key)?;
-        let value = number.base10_parse().ok().filter(|value| *value > 0);
+        let value = number.base10_parse().ok().filter(|value| (1..=max).contains(value));
         if value.is_none() {
-            errors.on(number, format!("`{key}` must be between 1 and {}", u32::MAX));
+            errors.on(number, format!("`{key}` must be between 1 and {max}"));
         }
         value
     }

@@ -269,6 +269,10 @@ pub fn contracts(arguments: TokenStream) -> TokenStream {
 /// - `timeout = "5m"`: the time limit for handling one message. Unlimited by default.
 /// - `start_at = "end"`: where a new group starts, `beginning` or `end`. Defaults to the queue's
 ///   setting.
+/// - `weight = 10`: its share of the turns under a shared limit, from 1 (the default) to 1,000.
+/// - `dead_letters`: calls the function for each dead letter of the queue, instead of each message.
+///   An argument of type `DeadLetterInfo` says why the job failed. The group defaults to the one in
+///   which the app consumes the queue.
 /// - `undecodable = "nack"`: whether to `reject` (the default) or `nack` a payload that cannot be
 ///   decoded.
 /// - `unchecked`: accepts any prost message without comparing it with the contract, such as a type

@@ -43,7 +43,8 @@ pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
     let locked = match &options.queue {
         Some(queue) if !signature.is_raw() => contract(queue, &options, &signature, &mut errors),
         _ => ContractTokens {
-            returns_results: signature.returns_raw().then(|| quote!(true)),
+            returns_results: (signature.returns_raw() && !options.dead_letters)
+                .then(|| quote!(true)),
             ..ContractTokens::default()
         },
     };
@@ -96,7 +97,8 @@ fn contract(
     } else {
         quote!(.contract(#info).oneofs(#oneofs))
     };
-    let result_type = contract.result_type.as_ref().filter(|_| source.is_none());
+    let result_type =
+        contract.result_type.as_ref().filter(|_| source.is_none() && !options.dead_letters);
     let returns_results = result_type
         .map(|result_type| binding::returns_results(&signature.output, scope, result_type));
     ContractTokens { call, assertions: quote!(#tracked #type_assertion), returns_results }

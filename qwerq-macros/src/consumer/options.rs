@@ -14,7 +14,9 @@ use crate::suggestion;
 const TEXTS: &[&str] =
     &["group", "visibility_timeout", "timeout", "start_at", "undecodable", "schema"];
 
-const NUMBERS: &[&str] = &["concurrency", "prefetch"];
+const NUMBERS: &[&str] = &["concurrency", "prefetch", "weight"];
+
+const WEIGHT_MAX: u32 = 1_000;
 
 /// The longest lease that a broker grants.
 const VISIBILITY_TIMEOUT_MS_MAX: u64 = 12 * 60 * 60 * 1_000;
@@ -27,6 +29,8 @@ pub(crate) struct Options {
     pub(crate) schema: Option<LitStr>,
     /// Whether the message type is accepted without comparing it with the contract.
     pub(crate) unchecked: bool,
+    /// Whether the function receives the queue's dead letters instead of its messages.
+    pub(crate) dead_letters: bool,
     /// `.group("billing").concurrency(8)`
     pub(crate) calls: TokenStream,
 }
@@ -35,7 +39,7 @@ impl Options {
     pub(crate) fn read(tokens: TokenStream, errors: &mut Diagnostics) -> Options {
         let arguments = Arguments::read_with_numbers(
             tokens,
-            (TEXTS, &["group"], &["unchecked"]),
+            (TEXTS, &["group"], &["unchecked", "dead_letters"]),
             NUMBERS,
             errors,
         );
@@ -55,6 +59,14 @@ impl Options {
         }
         if let Some(messages) = arguments.positive("prefetch", errors) {
             calls.extend(quote!(.prefetch(#messages)));
+        }
+        if let Some(weight) = arguments.positive_up_to("weight", WEIGHT_MAX, errors) {
+            calls.extend(quote!(.weight(#weight)));
+        }
+
+        let dead_letters = arguments.has("dead_letters");
+        if dead_letters {
+            calls.extend(quote!(.dead_letters()));
         }
 
         let timeout = arguments.text("visibility_timeout").map(visibility_timeout_ms);
@@ -86,6 +98,7 @@ impl Options {
             group,
             schema: arguments.text("schema").cloned(),
             unchecked: arguments.has("unchecked"),
+            dead_letters,
             calls,
         }
     }

@@ -79,6 +79,45 @@ async fn a_job_overrides_the_routers_options_one_by_one() {
     }
 }
 
+#[tokio::test]
+async fn a_job_tells_the_broker_its_weight() {
+    let jobs = busy().job(PhotosRouter::RESIZE, JobOptions::new().weight(10));
+    assert_eq!(subscriptions(|app| app.jobs(jobs)).await.map(|job| job.weight), [0, 10]);
+}
+
+/// Waits for a thumbnail while it erases a photo.
+struct Nested;
+
+impl PhotosHandlers for Nested {
+    async fn erase(&self, _: Photo, ctx: Ctx) -> Result<(), Failure> {
+        ctx.client().wait("photos.resize", ctx.id(), Duration::from_secs(1), None).await?;
+        Ok(())
+    }
+
+    async fn resize(&self, _: Photo, _: Ctx) -> Result<Thumbnail, Failure> {
+        pending().await
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_wait_for_a_job_of_the_same_limit_names_the_deadlock() {
+    let apart = JobOptions::new().limit(&SharedLimit::new(1));
+    for (resize, is_named) in [(JobOptions::new(), true), (apart, false)] {
+        let jobs = PhotosRouter::implement(Nested).job(PhotosRouter::RESIZE, resize);
+        let (client, mut peer, _broker) = connected_to_a_new_broker().await;
+        tokio::spawn(App::new(client).jobs(jobs).run_until(pending()));
+        let subscription = peer.consume_ack().await.subscription;
+        peer.consume_ack().await;
+
+        let job = wire::Delivered { payload: qwerq::Bytes::new(), ..crate::support::delivered(1) };
+        let deliver = wire::Deliver { subscription, messages: vec![job], ..Default::default() };
+        peer.send(Opcode::Message, None, &deliver).await;
+        peer.expect::<wire::MessageStatus>(Opcode::MessageStatus).await;
+        let (_, nack) = peer.expect::<wire::Settle>(Opcode::Nack).await;
+        assert_eq!(nack.reason.contains("concurrency limit (1)"), is_named, "{}", nack.reason);
+    }
+}
+
 #[qwerq::jobs("keywords", schema = "tests/photos")]
 trait Keywords {
     async fn clone(&self, nothing: ()) -> Result<(), std::io::Error>;

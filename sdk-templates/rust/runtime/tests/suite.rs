@@ -266,6 +266,11 @@ impl Player {
             "serve" => self.run(name, |stop| self.serve(what, stop)),
             "begun" => self.gates.pass("begun", &word).await,
             "finish" => self.gates.open("finish", &word),
+            "ended" => {
+                let running = self.running.borrow_mut().remove(&word).unwrap();
+                let _keeps_running = running.stop;
+                running.ended.await.unwrap()?;
+            }
             "stop" => {
                 let running = self.running.borrow_mut().remove(&word).unwrap();
                 // What has ended by itself needs no word.
@@ -462,12 +467,19 @@ impl Player {
         let options = |options| ConsumeOptions {
             concurrency: wanted.concurrency,
             prefetch: wanted.prefetch,
+            group: what["group"].as_str().unwrap_or_default().to_owned(),
             ..options
         };
-        let app = App::new(self.client()).state(self.gates.clone());
+        let mut app = App::new(self.client()).state(self.gates.clone());
+        if what["dead_letters"] == true {
+            app = app.worker(obey_dead_letter);
+        }
         let limit = what.get("shared").map(|name| self.limits.borrow()[&text(name)].clone());
         // The attribute of a handler names its queue.
         let mut app = match (text(&what["queue"]).as_str(), &limit) {
+            ("orders", Some(limit)) if what["weight"] == 10 => {
+                app.worker_limited_with(obey_urgently, limit, options)
+            }
             ("orders", None) => app.worker_with(obey, options),
             ("orders", Some(limit)) => app.worker_limited_with(obey, limit, options),
             ("mails", None) => app.worker_with(obey_mails, options),
@@ -478,9 +490,10 @@ impl Player {
             app = app.timeout(milliseconds(timeout));
         }
         async move {
-            app.run_until(async { drop(stop.await) })
-                .await
-                .map_err(|error: AppError| error.to_string())
+            app.run_until(async { drop(stop.await) }).await.map_err(|error| match error {
+                AppError::Worker { source, .. } => name_of(source),
+                other => other.to_string(),
+            })
         }
     }
 
@@ -584,6 +597,22 @@ async fn obey(Raw(payload): Raw, ctx: Ctx, State(gates): State<Gates>) -> Result
     if payload.starts_with(b"wrapped") {
         return Err(Wrapper(Failure::reject("no such customer").into_error()).into());
     }
+    Ok(())
+}
+
+#[qwerq::consumer("orders", weight = 10)]
+async fn obey_urgently(order: Raw, ctx: Ctx, gates: State<Gates>) -> Result<(), Failure> {
+    obey(order, ctx, gates).await
+}
+
+#[qwerq::consumer("orders", dead_letters)]
+async fn obey_dead_letter(
+    Raw(payload): Raw,
+    info: qwerq::DeadLetterInfo,
+    State(gates): State<Gates>,
+) -> Result<(), Failure> {
+    let payload = String::from_utf8_lossy(&payload);
+    gates.obey(&format!("{payload} {} {} {}", info.reason, info.attempts, info.error)).await?;
     Ok(())
 }
 

@@ -176,8 +176,8 @@ impl App {
     }
 
     /// Limits how many handlers run at once across all workers; see [`SharedLimit`]. Each worker's
-    /// own `concurrency` defaults to this limit and is capped at it. Services do not count. By
-    /// default, only the workers' own limits apply.
+    /// own `concurrency` defaults to this limit and is capped at it. Services and dead letter
+    /// handlers do not count. By default, only the workers' own limits apply.
     ///
     /// # Panics
     /// Panics if `handlers` is 0.
@@ -339,9 +339,20 @@ impl App {
         self.states.set_client(&self.client);
         let states = Arc::new(self.states);
         let mut parts: Vec<Part> = Vec::new();
-        for mut worker in self.workers {
-            worker.limit =
-                worker.limit.or_else(|| self.limit.clone()).or(worker.fallback_limit.take());
+        let (mut dead_letter_handlers, workers): (Vec<_>, Vec<_>) =
+            self.workers.into_iter().partition(|worker| worker.handles_dead_letters);
+        for handler in &mut dead_letter_handlers {
+            handler.inherit_group(&workers).map_err(|source| AppError::Worker {
+                worker: handler.name,
+                queue: handler.queue,
+                source,
+            })?;
+        }
+
+        // The workers subscribe first, so that their `start_at` applies to a new group.
+        for mut worker in workers.into_iter().chain(dead_letter_handlers) {
+            let app_limit = self.limit.clone().filter(|_| !worker.handles_dead_letters);
+            worker.limit = worker.limit.or(app_limit).or(worker.fallback_limit.take());
             if let Some(timeout) = worker.timeout.or(self.timeout) {
                 worker = worker.timeout_ms(millis(timeout));
             }

@@ -311,18 +311,22 @@ impl Shared {
 impl Open {
     /// Builds the CONSUME request for the subscription's current state.
     pub(crate) fn to_wire(&self) -> wire::Consume {
-        let consume = match &self.buffer {
+        let mut consume = match &self.buffer {
             AnyBuffer::Deliveries(buffer) => wire::Consume {
                 filter: buffer.filter.clone(),
                 returns_results: buffer.returns_results,
                 shared_limit_id: buffer.limit.as_ref().map_or(0, |limit| limit.id),
                 shared_limit: buffer.limit.as_ref().map_or(0, |limit| limit.size),
+                weight: buffer.weight,
                 ..self.options.to_wire(buffer.number, &buffer.queue, false, buffer.position())
             },
             AnyBuffer::Calls(buffer) => {
                 self.options.to_wire(buffer.number, &buffer.queue, true, None)
             }
         };
+        if matches!(&self.buffer, AnyBuffer::Deliveries(buffer) if buffer.handles_dead_letters) {
+            consume.set_role(wire::Role::DeadLetters);
+        }
         wire::Consume { reads: reads_to_wire(self.reads), adaptive: self.adaptive, ..consume }
     }
 }

@@ -22,6 +22,10 @@ pub(crate) struct SubscriptionBuffer<T> {
     pub(crate) returns_results: bool,
     /// The limit that its worker shares with others.
     pub(crate) limit: Option<SharedLimit>,
+    /// Its worker's share of the turns under that limit. 0 means 1.
+    pub(crate) weight: u32,
+    /// Its worker receives the queue's dead letters instead of its messages.
+    pub(crate) handles_dead_letters: bool,
     /// Leased messages of different priorities have come, so the holder must sort them.
     has_priorities: AtomicBool,
     state: Unpoisoned<State<T>>,
@@ -66,6 +70,8 @@ impl<T> SubscriptionBuffer<T> {
             filter: String::new(),
             returns_results: false,
             limit: None,
+            weight: 0,
+            handles_dead_letters: false,
             has_priorities: AtomicBool::new(false),
             state: Unpoisoned::new(state),
         }

@@ -15,6 +15,7 @@ use crate::error::Error;
 use crate::id::MessageId;
 use crate::payload::Payload;
 use crate::queue::Queue;
+use crate::worker::deadlock::Waiting;
 
 /// The initial and maximum polling intervals of [`Client::wait`].
 const PAUSE_FIRST: Duration = Duration::from_millis(10);
@@ -222,12 +223,17 @@ impl Client {
         group: Option<&str>,
     ) -> Result<Option<Bytes>, Error> {
         let until = Instant::now() + timeout.min(YEAR);
+        let waiting = Waiting::begin(&self.shared().log, queue);
         tokio::time::timeout_at(until, self.poll(&question(queue, id, group, true), until))
             .await
             .unwrap_or_else(|_| {
+                let advice = waiting.as_ref().map_or_else(
+                    || "wait again, or ask for its status".to_owned(),
+                    |waiting| format!("possible deadlock: {}", waiting.cause(queue)),
+                );
                 let text = format!(
                     "message {id} of queue {queue} was not reported as finished within \
-                     {timeout:?}; wait again, or ask for its status"
+                     {timeout:?}; {advice}"
                 );
                 Err(Error::local(ErrorCode::Timeout, text))
             })

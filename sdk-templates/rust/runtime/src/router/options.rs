@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::consume::subscription::StartAt;
-use crate::worker::limit::SharedLimit;
+use crate::worker::limit::{SharedLimit, WEIGHT_MAX};
 use crate::worker::{OnUndecodable, Worker};
 
 /// Options for [all job types](crate::Jobs::with) of a router, or for [one](crate::Jobs::job).
@@ -13,6 +13,7 @@ pub struct JobOptions {
     group: Option<String>,
     concurrency: Option<u32>,
     limit: Option<SharedLimit>,
+    weight: Option<u32>,
     timeout: Option<Duration>,
     prefetch: Option<u32>,
     visibility_timeout: Option<Duration>,
@@ -47,6 +48,17 @@ impl JobOptions {
         JobOptions { limit: Some(limit.clone()), ..self }
     }
 
+    /// Sets a job type's share of the turns under its limit. While several types have jobs waiting,
+    /// they get free slots in proportion to their weights. Defaults to 1.
+    ///
+    /// # Panics
+    /// Panics unless `weight` is between 1 and 1,000.
+    #[track_caller]
+    pub fn weight(self, weight: u32) -> JobOptions {
+        assert!((1..=WEIGHT_MAX).contains(&weight), "a weight must be between 1 and {WEIGHT_MAX}");
+        JobOptions { weight: Some(weight), ..self }
+    }
+
     /// Limits how long one job may run. Defaults to the [app's timeout](crate::App::timeout).
     pub fn timeout(self, timeout: Duration) -> JobOptions {
         JobOptions { timeout: Some(timeout), ..self }
@@ -78,6 +90,7 @@ impl JobOptions {
             group: self.group.or(defaults.group),
             concurrency: self.concurrency.or(defaults.concurrency),
             limit: self.limit.or(defaults.limit),
+            weight: self.weight.or(defaults.weight),
             timeout: self.timeout.or(defaults.timeout),
             prefetch: self.prefetch.or(defaults.prefetch),
             visibility_timeout: self.visibility_timeout.or(defaults.visibility_timeout),
@@ -101,6 +114,7 @@ impl JobOptions {
         worker.options.visibility_timeout = self.visibility_timeout;
         worker.options.start_at = self.start_at;
         worker.limit = self.limit;
+        worker.weight = self.weight.unwrap_or_default();
         worker.timeout = self.timeout;
         worker.on_undecodable(self.on_undecodable.unwrap_or_default())
     }

@@ -18,6 +18,7 @@ use crate::connection::reconnect::answer;
 use crate::error::Error;
 use crate::lease::{Keep, RanOut};
 use crate::queue::result::RESULTS;
+use crate::worker::dead_letters::DEAD_LETTER_HANDLERS;
 
 /// The delay before resubscribing after a temporary error.
 const RESUBSCRIBE_PAUSE: Duration = Duration::from_secs(1);
@@ -32,8 +33,9 @@ impl Session {
 
         let returns_results =
             matches!(&opened.open.buffer, AnyBuffer::Deliveries(buffer) if buffer.returns_results);
-        let needed = RESULTS
-            .filter(|_| returns_results)
+        let needed = DEAD_LETTER_HANDLERS
+            .filter(|_| consume.role() == wire::Role::DeadLetters)
+            .or(RESULTS.filter(|_| returns_results))
             .or(filters::needed().filter(|_| !consume.filter.is_empty()));
         if let Err(error) = self.agreed.features.check(needed) {
             return self.on_consume_refused(number, error, Instant::now());
@@ -61,6 +63,14 @@ impl Session {
             self.shared.log.contract_unknown(opened.open.buffer.queue());
         }
         if let Some(reply) = opened.reply.take() {
+            if !matches!(ack.on_failure.as_str(), "" | "dlq") {
+                self.shared.log.warn(format_args!(
+                    "failed jobs of queue {} do not reach its dead letter handler, because its \
+                     on_failure is {}",
+                    opened.open.buffer.queue(),
+                    ack.on_failure
+                ));
+            }
             let _ = reply.send(Ok(ack));
         }
     }

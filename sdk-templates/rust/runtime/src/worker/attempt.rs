@@ -149,8 +149,21 @@ pub(crate) async fn settle(worker: Arc<Worker>, shared: Arc<Shared>, ctx: Ctx) {
     if let Some(contract) = &worker.contract {
         oneofs::check(&shared.log, contract, worker.oneofs, ctx.id(), ctx.payload());
     }
-    let ended =
-        run(&worker, &shared.settings.hooks, &ctx).await.1.map_err(Failure::with_error_type);
+    // Hooks would count a dead letter as another attempt of its job.
+    let no_hooks = HookList::default();
+    let hooks = if worker.handles_dead_letters { &no_hooks } else { &shared.settings.hooks };
+    let ended = match run(&worker, hooks, &ctx).await {
+        (End::Undecodable, Err(failure)) if worker.handles_dead_letters => {
+            shared.log.warn(format_args!(
+                "dead letter {} of queue {} is skipped: {}",
+                ctx.id(),
+                ctx.queue(),
+                failure.reason()
+            ));
+            Ok(())
+        }
+        (_, ended) => ended.map_err(Failure::with_error_type),
+    };
     let result = result_of(&worker, &ctx)
         .map(|result| AckResult { contract: worker.options.contract, ..*result });
 

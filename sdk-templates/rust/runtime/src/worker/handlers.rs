@@ -22,6 +22,7 @@ use crate::codec::wire_time::YEAR;
 use crate::consume::delivery::Delivery;
 use crate::sync::wake_up::WakeUp;
 use crate::worker::ctx::Ctx;
+use crate::worker::deadlock::SlotWaits;
 use crate::worker::limit::Slot;
 use crate::worker::{Worker, attempt, stack};
 
@@ -126,16 +127,14 @@ impl Handlers {
         self.orphans.values().any(conflicts) && delivery.lease_id().is_some()
     }
 
-    pub(crate) fn start(&mut self, ctx: Ctx, slot: Option<Slot>) {
+    pub(crate) fn start(&mut self, ctx: Ctx, slot: Option<Slot>, waits: Arc<SlotWaits>) {
         let timeout = self.worker.timeout.map(|timeout| Instant::now() + timeout);
         for limit in timeout.into_iter().chain(ctx.renewed_until()) {
             self.wake_by(limit);
         }
-        let task = self.tasks.spawn(attempt::settle(
-            Arc::clone(&self.worker),
-            Arc::clone(&self.shared),
-            ctx.clone(),
-        ));
+        let attempt =
+            attempt::settle(Arc::clone(&self.worker), Arc::clone(&self.shared), ctx.clone());
+        let task = self.tasks.spawn(waits.holding(attempt));
         self.running.insert(task.id(), Handler { ctx, task, _slot: slot });
     }
 

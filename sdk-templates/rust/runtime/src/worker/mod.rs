@@ -17,6 +17,8 @@ use crate::contract::oneofs::Oneofs;
 pub(crate) mod attempt;
 pub(crate) mod body;
 pub(crate) mod ctx;
+pub(crate) mod dead_letters;
+pub(crate) mod deadlock;
 pub(crate) mod failure;
 pub(crate) mod handlers;
 pub(crate) mod handling;
@@ -59,6 +61,10 @@ pub struct Worker {
     pub(crate) limit: Option<SharedLimit>,
     /// A router's limit, used if neither the worker nor the app has one.
     pub(crate) fallback_limit: Option<SharedLimit>,
+    /// Its share of the turns under a shared limit. 0 means 1.
+    pub(crate) weight: u32,
+    /// Whether it receives the queue's dead letters instead of its messages.
+    pub(crate) handles_dead_letters: bool,
     pub(crate) on_undecodable: OnUndecodable,
     /// Whether acks carry the handler's return value.
     pub(crate) returns_results: bool,
@@ -94,6 +100,8 @@ impl Worker {
             timeout: None,
             limit: None,
             fallback_limit: None,
+            weight: 0,
+            handles_dead_letters: false,
             on_undecodable: OnUndecodable::default(),
             returns_results: false,
             check,
@@ -127,6 +135,20 @@ impl Worker {
     #[must_use]
     pub fn concurrency(mut self, messages: u32) -> Worker {
         self.options.concurrency = messages;
+        self
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub fn weight(mut self, weight: u32) -> Worker {
+        self.weight = weight;
+        self
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub fn dead_letters(mut self) -> Worker {
+        self.handles_dead_letters = true;
         self
     }
 

@@ -16,8 +16,9 @@ use crate::consume::subscription::Subscription;
 use crate::error::Error;
 use crate::worker::Worker;
 use crate::worker::ctx::Ctx;
+use crate::worker::deadlock::SlotWaits;
 use crate::worker::handlers::Handlers;
-use crate::worker::limit::{Slot, SlotRequest};
+use crate::worker::limit::{Share, Slot};
 use crate::worker::state::States;
 
 /// How long to wait for aborted handlers to exit.
@@ -31,6 +32,7 @@ pub(crate) struct Running {
     subscription: Subscription,
     group: Arc<str>,
     states: Arc<States>,
+    waits: Arc<SlotWaits>,
 }
 
 impl Running {
@@ -46,16 +48,26 @@ impl Running {
         let mut buffer = SubscriptionBuffer::new(client.next_subscription(), worker.queue.into());
         buffer.returns_results = worker.returns_results;
         buffer.limit.clone_from(&worker.limit);
+        buffer.weight = worker.weight;
+        buffer.handles_dead_letters = worker.handles_dead_letters;
         let subscription =
             Subscription::open(client, Arc::new(buffer), worker.consume_options(), reads, adaptive)
                 .await?;
         let group = subscription.group().into();
+        let waits = match &worker.limit {
+            Some(limit) => Arc::clone(&limit.waits),
+            None => Arc::new(SlotWaits::new(worker.at_once())),
+        };
+        if !worker.handles_dead_letters {
+            waits.add_queue(worker.queue);
+        }
         Ok(Running {
             worker: Arc::new(worker),
             shared: Arc::clone(client.shared()),
             subscription,
             group,
             states,
+            waits,
         })
     }
 
@@ -92,7 +104,9 @@ impl Running {
         stop: &Stop,
     ) -> Result<(), Error> {
         let mut stopping = pin!(stop.stopping());
-        let mut request = SlotRequest::default();
+        let limit = self.worker.limit.as_ref();
+        let share = limit.map(|limit| limit.join(self.worker.weight, self.worker.at_once()));
+        let share = share.as_ref();
         loop {
             held_back.retain(|delivery| !delivery.is_stale());
             for delivery in held_back.extract_if(.., |delivery| !handlers.conflicts_with(delivery))
@@ -109,15 +123,15 @@ impl Running {
                     Some(_) => continue,
                     None => None,
                 },
-                next = self.next(&mut request), if has_room => match next {
-                    Some(delivery) => Some((delivery?, request.take())),
+                next = self.next(share), if has_room => match next {
+                    Some(delivery) => Some((delivery?, share.map(Share::take))),
                     None => return Ok(()),
                 },
             };
 
             // Fills all free places in one round, which is much cheaper than a round for each.
             while handlers.has_room()
-                && let Some((delivery, slot)) = next.take().or_else(|| self.try_next())
+                && let Some((delivery, slot)) = next.take().or_else(|| self.try_next(share))
             {
                 if handlers.conflicts_with(&delivery) {
                     held_back.push(delivery);
@@ -129,34 +143,35 @@ impl Running {
                     Arc::clone(&self.states),
                     stop.clone(),
                 );
-                handlers.start(ctx, slot);
+                handlers.start(ctx, slot, Arc::clone(&self.waits));
             }
         }
     }
 
-    /// Waits for a message and, under a shared limit, until `request` has a slot for it. The
+    /// Waits for a message and, under a shared limit, until `share` has a slot for it. The
     /// message stays buffered meanwhile, so that the broker can recall it. Cancel safe.
-    async fn next(&mut self, request: &mut SlotRequest) -> Option<Result<Delivery, Error>> {
-        while let Some(limit) = &self.worker.limit {
+    async fn next(&mut self, share: Option<&Share>) -> Option<Result<Delivery, Error>> {
+        while let Some(share) = share {
+            if !self.subscription.skip_stale() {
+                share.cancel();
+            }
             if let Err(error) = self.subscription.refill().await? {
                 return Some(Err(error));
             }
-            request.wait(limit).await;
+            share.reserve().await;
             if self.subscription.skip_stale() {
                 break;
             }
-            drop(request.take());
         }
         self.subscription.next_waiting(self.worker.at_once()).await
     }
 
     /// Like `next`, but returns `None` instead of waiting.
-    fn try_next(&mut self) -> Option<(Delivery, Option<Slot>)> {
-        let slot = match &self.worker.limit {
-            Some(limit) => Some(limit.try_acquire()?),
-            None => None,
-        };
-        Some((self.subscription.try_next_waiting()?, slot))
+    fn try_next(&mut self, share: Option<&Share>) -> Option<(Delivery, Option<Slot>)> {
+        if share.is_some_and(|share| !self.subscription.skip_stale() || !share.try_reserve()) {
+            return None;
+        }
+        Some((self.subscription.try_next_waiting()?, share.map(Share::take)))
     }
 }
 
