@@ -26,6 +26,7 @@ from .errors import ClosedError
 from .failure import CANCELLED, limited
 from .hooks import Hooks
 from .lease import MAX_LEASE_OVER, SETTLED, LeaseAction
+from .process_starter import Starter
 from .report import warn
 from .results import Around
 from .shared_limit import SharedLimit
@@ -111,9 +112,12 @@ class Handling:
         )
         call = awaited(handler, self._threads)
         self._pooled = pooled
+        self._starter: Starter | None = None
         if pooled is not None:
             pooled.open()
-            call = partial(self._call_in_child, pooled)
+            max_lease = connection.work.leases.max_lease
+            self._starter = Starter(pooled, subscription, concurrency, max_lease)
+            call = partial(self._call_in_child, self._starter)
         self._call: Callable[[Any], Awaitable[Any]] = call if around is None else around(call)
         self._hooks = [hook for hook in hooks if type(hook).handle is not Hooks.handle]
         self._batching = batching
@@ -267,6 +271,10 @@ class Handling:
                 continue
             if self._waiting == 0 and len(tasks) < self._concurrency:
                 self._begin()
+            if self._starter is not None:
+                messages = await self._starter.reserve(messages, partial(self._free_slot, task))
+                if not messages:
+                    continue
             now, lease = monotonic(), messages[0]._lease
             tasks[task] = messages, now
             if now + self._timeout < self._watch_at or (
@@ -283,6 +291,8 @@ class Handling:
                 else:
                     await attempt_batch(self._hooks, subscription.group, messages, self._call)
             finally:
+                if self._starter is not None:
+                    self._starter.finish(messages)
                 if self._slot_holders:
                     self._free_slot(task, messages)
                 if task in self._orphans:
@@ -387,24 +397,20 @@ class Handling:
     # Reconnects.
 
     def _before_disconnect(self) -> None:
-        """Records the running calls as orphans, and releases a batch that has not started."""
+        """Records the running calls as orphans, and releases the jobs that have not started."""
         work = self._connection.work
         for task, running in self._tasks.items():
             if running is not None and task not in self._orphans:
                 self._orphans[task] = work.orphans.add(self._subscription.group, running[0])
-        work.leases.release([message._lease_id for message in self._filling if message.is_held])
+        unstarted = [*self._filling, *(() if self._starter is None else self._starter.waiting)]
+        work.leases.release([message._lease_id for message in unstarted if message.is_held])
 
     # Process pools.
 
-    async def _call_in_child(self, pooled: PooledHandler, argument: Any) -> Any:
+    async def _call_in_child(self, starter: Starter, argument: Any) -> Any:
         is_batch = self._batching is not None
         messages = argument if is_batch else [argument]
-        return await pooled.call(
-            messages,
-            is_batch,
-            lambda: self._subscription.is_over or self._subscription._is_halted,
-            self._untimed(messages[0]),
-        )
+        return await starter.call(messages, is_batch, self._untimed(messages[0]))
 
     @contextmanager
     def _untimed(self, message: Message[Any]) -> Generator[None]:

@@ -16,6 +16,7 @@ from .errors import QwerqError
 from .failure import Snooze, verdict_of
 from .hooks import Attempt, Done, Hooks, Publishing
 from .publish import Published
+from .trace_context import extract, inject, propagators
 from .version import VERSION
 
 __all__ = ["OpenTelemetry"]
@@ -42,12 +43,7 @@ class OpenTelemetry(Hooks):
         """Creates the hooks. Both providers default to the global ones."""
         self._trace = import_module("opentelemetry.trace")
         self._context = import_module("opentelemetry.context")
-        # The program's propagators carry baggage too. The broker reads W3C trace context, so that
-        # is written whatever the program has set.
-        w3c = import_module(
-            "opentelemetry.trace.propagation.tracecontext"
-        ).TraceContextTextMapPropagator()
-        self._propagators = (w3c, import_module("opentelemetry.propagate"))
+        propagators()  # raises now if `OTEL_PROPAGATORS` is invalid
         metrics = import_module("opentelemetry.metrics")
         self._tracer = self._trace.get_tracer("qwerq", VERSION, tracer_provider)
         meter = metrics.get_meter("qwerq", VERSION, meter_provider)
@@ -72,9 +68,7 @@ class OpenTelemetry(Hooks):
         span = self._tracer.start_span(
             f"send {publishing.queue}", kind=self._trace.SpanKind.PRODUCER, attributes=attributes
         )
-        context = self._trace.set_span_in_context(span)
-        for propagator in self._propagators:
-            propagator.inject(publishing.headers, context)
+        inject(publishing.headers, self._trace.set_span_in_context(span))
         began = monotonic()
 
         def done(result: Published | QwerqError) -> None:
@@ -96,7 +90,7 @@ class OpenTelemetry(Hooks):
             **_attributes(attempt.queue, "process"),
             "messaging.consumer.group.name": attempt.group,
         }
-        contexts = [self._extract(dict(message.headers)) for message in attempt.messages]
+        contexts = [extract(dict(message.headers)) for message in attempt.messages]
         about: dict[str, Any] = {}
         parent: Any = None
         links: list[Any] = []
@@ -133,12 +127,6 @@ class OpenTelemetry(Hooks):
                 measured = {**attributes, **self._failed(span, error)}
                 self._handle_seconds.record(monotonic() - began, measured)
                 self._consumed.add(len(attempt.messages), measured)
-
-    def _extract(self, headers: dict[str, str]) -> Any:
-        context = self._context.Context()
-        for propagator in self._propagators:
-            context = propagator.extract(headers, context)
-        return context
 
     @contextmanager
     def _attached(self, context: Any) -> Generator[None]:

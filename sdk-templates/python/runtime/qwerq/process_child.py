@@ -1,6 +1,7 @@
 """The worker's handle on one child process of a pool.
 
-Two threads do the blocking work, so that a slow or dead child never stalls the event loop.
+Two threads do the blocking work, including the start of the process, so that a slow or dead child
+never stalls the event loop.
 """
 
 from __future__ import annotations
@@ -17,14 +18,23 @@ from functools import partial
 from queue import SimpleQueue
 from typing import Any
 
-from . import opcode
 from .event_loop import call_soon
-from .failure import ChildTraceback, limited
-from .lease import LeaseAction
+from .failure import ChildTraceback
 from .process_host import Host
 from .process_main import main
-from .process_protocol import Call, Failure, Job, Outcome, Reply, Report
-from .report import warn
+from .process_pickle import CannotStartError, Code
+from .process_protocol import (
+    UNGUARDED,
+    UNGUARDED_STATUS,
+    Call,
+    Failure,
+    Job,
+    Load,
+    Outcome,
+    Reply,
+    Report,
+    Setup,
+)
 
 __all__ = ["PROCESS_NAME", "Child"]
 
@@ -33,9 +43,6 @@ PROCESS_NAME = "qwerq-pool"
 EXIT_TIMEOUT = 5.0
 """Seconds that a dismissed child has to exit before it is killed."""
 
-SLOW_STARTUP = 60.0
-"""Seconds after which a child that is still starting is logged."""
-
 POLL_INTERVAL = 0.5
 """Seconds between checks that the child is alive. Its own children may keep the pipe open."""
 
@@ -43,13 +50,19 @@ POLL_INTERVAL = 0.5
 class Child:
     """A child process. It belongs to the event loop that created it."""
 
-    def __init__(self, initializer: bytes, handler: bytes) -> None:
-        """Starts the process. See `process_main.main` for the arguments."""
+    def __init__(self) -> None:
+        """Starts the process in the background."""
         # Imported late, because most programs have no pool.
-        from multiprocessing import get_context, util
+        from multiprocessing import current_process, get_context, util
+
+        if current_process().daemon:
+            raise CannotStartError("a daemonic process cannot have a process pool")
 
         self.loop = asyncio.get_running_loop()
         self.jobs = 0
+        # The handlers that the child has loaded.
+        self.handlers: set[Code] = set()
+        self._is_dismissed = False
         # Completes with a description of how the process ended.
         self.exited: Future[str] = self.loop.create_future()
         self._outcome: Future[Outcome] = self.loop.create_future()
@@ -60,43 +73,47 @@ class Child:
         # A fork would inherit the worker's sockets, and locks that its threads hold.
         context = get_context("spawn")
         self._pipe, theirs = context.Pipe()
-        uses_django = "django.apps" in sys.modules and sys.modules["django.apps"].apps.ready
-        self._process = context.Process(
-            target=main, name=PROCESS_NAME, args=(theirs, uses_django, initializer, handler)
-        )
-        with theirs:
-            self._process.start()
+        # Large arguments would block `start` until the child has finished its imports.
+        self._process = context.Process(target=main, name=PROCESS_NAME, args=(theirs,))
         # Runs once, at the latest at exit, where `multiprocessing` would wait for the child.
         self._kill = util.Finalize(None, self._kill_group, exitpriority=0)
 
-        for work in (self._read, self._write):
-            threading.Thread(target=work, name="qwerq pool", daemon=True).start()
-
-    async def ready(self) -> None:
-        """Waits for the child's startup, and raises `ChildProcessError` if that fails."""
-        warning = f"process {self._process.pid} of a pool is still in its imports or initializer"
-        timer = self.loop.call_later(SLOW_STARTUP, warn, warning)
         try:
-            failure = (await self._next_outcome(" during startup")).failure
-        finally:
-            timer.cancel()
+            for work in (self._write, partial(self._start_and_read, theirs)):
+                threading.Thread(target=work, name="qwerq pool", daemon=True).start()
+        except RuntimeError:  # the system has no more threads
+            self._kill()
+            self._outgoing.put(None)
+            theirs.close()
+            raise
+
+    async def prepare(self, request: Setup | Load) -> None:
+        """Runs a step of the child's startup. If that fails, the child exits.
+
+        Raises `CannotStartError` if a retry cannot succeed, and `ChildProcessError` otherwise.
+        """
+        try:
+            failure = (await self._ask(request)).failure
+        except ChildProcessError as error:
+            if self._process.exitcode == UNGUARDED_STATUS:
+                raise CannotStartError(UNGUARDED) from None
+            if self._process.pid is None:
+                raise
+            raise ChildProcessError(f"{error} during startup; see its standard error") from None
 
         if failure is not None:
             self.dismiss()
-            error = ChildProcessError(
-                f"the handler's process cannot start: {failure.action.reason}"
-            )
-            action = LeaseAction(opcode.NACK, limited(str(error)), stack=failure.action.stack)
-            raise error from ChildTraceback(failure.trace, action)
+            if isinstance(permanent := failure.exception(), CannotStartError):
+                raise permanent
+            cause = ChildTraceback(failure.trace, failure.action)
+            raise ChildProcessError(failure.action.reason) from cause
 
     async def run(self, job: Job, host: Host) -> Any:
         """Runs a job, and returns its result or raises its exception."""
         self.jobs += 1
         self._host = host
-        self._outcome = self.loop.create_future()
-        self._send(job)
         try:
-            outcome = await self._next_outcome("")
+            outcome = await self._ask(job)
         finally:
             self._host = None
             for call in self._calls:
@@ -108,17 +125,20 @@ class Child:
 
     @property
     def is_usable(self) -> bool:
-        """Whether the process is running and has not been killed."""
-        return self._kill.still_active() and self._process.is_alive()
+        """Whether the process is running and has not been dismissed or killed."""
+        return not self._is_dismissed and self._kill.still_active() and self._process.is_alive()
 
     def dismiss(self) -> None:
         """Asks the child to exit, and kills it if it takes too long."""
+        self._is_dismissed = True
         self._send(None)
         timer = self.loop.call_later(EXIT_TIMEOUT, self._kill)
         self.exited.add_done_callback(lambda _: timer.cancel())
 
-    async def _next_outcome(self, when: str) -> Outcome:
-        """Waits for the child's answer. Cancelling the wait kills the child."""
+    async def _ask(self, request: Setup | Load | Job) -> Outcome:
+        """Sends a request and waits for its outcome. Cancelling the wait kills the child."""
+        self._outcome = self.loop.create_future()
+        self._send(request)
         events: list[Future[Any]] = [self._outcome, self.exited]
         try:
             await asyncio.wait(events, return_when=asyncio.FIRST_COMPLETED)
@@ -127,13 +147,15 @@ class Child:
             await asyncio.wait([self.exited])
             raise
         if not self._outcome.done():
-            raise ChildProcessError(f"the handler's process {self.exited.result()}{when}")
+            raise ChildProcessError(f"the handler's process {self.exited.result()}")
         return self._outcome.result()
 
     def _kill_group(self) -> None:
         """Kills the child and the processes that it has started."""
+        if self._process.pid is None:
+            return
         self._process.kill()
-        if sys.platform != "win32" and self._process.pid is not None:
+        if sys.platform != "win32":
             with suppress(OSError):  # the group is gone, or does not exist yet
                 os.killpg(self._process.pid, signal.SIGKILL)
 
@@ -165,6 +187,20 @@ class Child:
             while (data := self._outgoing.get()) is not None:
                 with suppress(OSError):  # `_read` reports that the child has died
                     self._pipe.send_bytes(data)
+
+    def _start_and_read(self, theirs: Any) -> None:
+        try:
+            with theirs:
+                self._process.start()
+        except Exception as error:
+            self._kill()
+            self._outgoing.put(None)
+            call_soon(self.loop, self.exited.set_result, f"was not created: {error}")
+            return
+
+        if not self._kill.still_active():  # it was killed before it had a process ID
+            self._kill_group()
+        self._read()
 
     def _read(self) -> None:
         try:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import itertools
-import pickle
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from contextvars import copy_context
@@ -13,6 +12,7 @@ from typing import Any
 from .client import Client
 from .delivery import Message, Source
 from .errors import QwerqError
+from .process_pickle import dumps
 from .process_protocol import Report
 from .request import Request
 
@@ -35,7 +35,7 @@ class Host:
 
     def pickled_messages(self) -> bytes:
         """Returns the messages for `Job`, with their decoded bodies and without their leases."""
-        return pickle.dumps(
+        return dumps(
             {
                 key: vars(one) | {"_body": one.body, "_source": Source(one.queue), "_lease": None}
                 for key, one in self._messages.items()

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-import importlib
+import importlib.machinery
+import importlib.util
 import inspect
 import os
 import pickle
@@ -18,10 +19,12 @@ from typing import TYPE_CHECKING, Any
 from .attempt import awaited, is_async, unwrapped
 from .django_connections import with_fresh_connections
 from .failure import Verdict, verdict_of
-from .process_protocol import Failure, Job, Outcome
+from .process_pickle import Code, dumps, load_code
+from .process_protocol import Failure, Job, Load, Outcome, Setup
 from .process_proxies import MessageProxy, Parent
 from .queue import payload_of
 from .signals import exit_at_once, exit_code, stop_on_signals
+from .trace_context import continue_trace
 from .unawaited import Calls, current_calls
 
 if TYPE_CHECKING:
@@ -30,30 +33,19 @@ if TYPE_CHECKING:
 __all__ = ["main"]
 
 
-def main(pipe: Connection, uses_django: bool, initializer: bytes, handler: bytes) -> None:
-    """Prepares the process, then runs jobs until the worker dismisses it.
-
-    `handler` is loaded in advance, so that its imports do not count toward the first job's timeout.
-    """
+def main(pipe: Connection) -> None:
+    """Answers the worker's requests until it is dismissed."""
     _die_with_worker()
     # systemd signals every process of a service. The job must still get the worker's grace period.
     stop_on_signals(lambda: None)
     parent = Parent.current = Parent(pipe)
 
-    try:
-        if uses_django and not importlib.import_module("django.apps").apps.ready:
-            importlib.import_module("django").setup()
-        if (initialize := pickle.loads(initializer)) is not None:
-            _completed(initialize())
-        pickle.loads(handler)
-    except Exception as error:
-        parent.send(Outcome(failure=Failure.of(error)))
-        return
-    parent.send(Outcome())
-
-    while (job := parent.jobs.get()) is not None:
-        # Each job starts with the context variables that the initializer has set.
-        outcome = copy_context().run(_run, parent, job)
+    while (request := parent.jobs.get()) is not None:
+        if isinstance(request, Job):
+            # Each job starts with the context variables that the initializer has set.
+            outcome = copy_context().run(_run, parent, request)
+        else:
+            outcome = _prepare(request)
         for stream in (sys.stdout, sys.stderr):
             with suppress(Exception):
                 stream.flush()
@@ -88,20 +80,57 @@ def _die_with_worker() -> None:
     threading.Thread(target=watch, args=[os.getppid()], name="qwerq watchdog", daemon=True).start()
 
 
+def _prepare(request: Setup | Load) -> Outcome:
+    try:
+        if isinstance(request, Setup):
+            _set_up(request)
+        else:
+            _load(request.handler)
+    except BaseException as error:
+        return Outcome(failure=Failure.of(error))
+    return Outcome()
+
+
+def _set_up(setup: Setup) -> None:
+    if setup.main is not None:
+        _import_main(setup.main)
+    if setup.uses_django and not importlib.import_module("django.apps").apps.ready:
+        importlib.import_module("django").setup()
+    if (initialize := load_code(setup.initializer)) is not None:
+        _completed(initialize())
+
+
+@cache
+def _import_main(name: str) -> None:
+    """Imports a `__main__.py` under the name that `multiprocessing` uses for other main modules."""
+    if name == "__main__":  # the program is a directory or a zip file
+        spec: Any = importlib.machinery.PathFinder.find_spec(name)
+    else:
+        spec = importlib.util.find_spec(name)
+    if spec is None:
+        raise ModuleNotFoundError(f"cannot find the main module, {name}")
+
+    module = importlib.util.module_from_spec(spec)
+    module.__name__ = "__mp_main__"
+    sys.modules["__main__"] = sys.modules["__mp_main__"] = module
+    exec(spec.loader.get_code(name), vars(module))
+
+
 def _run(parent: Parent, job: Job) -> Outcome:
     process = os.getpid()
+    continue_trace(job.trace)
     try:
         messages = [MessageProxy(parent, *one) for one in pickle.loads(job.messages).items()]
         result = _call(job.handler, messages if job.is_batch else messages[0])
-        return Outcome(pickle.dumps(_sendable(result)))
+        return Outcome(dumps(_sendable(result)))
     except BaseException as error:
         if isinstance(error, SystemExit) and os.getpid() != process:
             exit_at_once(exit_code(error))  # a child that the handler has forked
         return Outcome(failure=Failure.of(error))
 
 
-def _call(pickled: bytes, argument: object) -> Any:
-    handler = _load(pickled)
+def _call(code: Code, argument: object) -> Any:
+    handler = _load(code)
     if is_async(handler):
         return _completed(handler(argument))
 
@@ -118,9 +147,11 @@ def _call(pickled: bytes, argument: object) -> Any:
 
 
 @cache
-def _load(pickled: bytes) -> Any:
+def _load(code: Code) -> Any:
     """Loads a handler once, so that a callable object keeps its state between jobs."""
-    handler = pickle.loads(pickled)
+    if code.main is not None:
+        _import_main(code.main)
+    handler, _message_type = load_code(code)
     return awaited(handler) if is_async(handler) else handler
 
 

@@ -1,7 +1,8 @@
 """The messages that a worker and a child process of its pool exchange, pickled, over a pipe.
 
-The child sends an `Outcome` after startup and after each `Job`. In between it may send `Call` and
-`Report`. The worker answers each call with a `Reply`, and sends None to make the child exit.
+The worker sends `Setup` once, and `Load` before a handler's first `Job`. The child answers each of
+the three with an `Outcome`. During a job it may send `Call` and `Report`. The worker answers each
+call with a `Reply`, and sends None to make the child exit.
 """
 
 from __future__ import annotations
@@ -12,10 +13,30 @@ from typing import Any, NamedTuple
 
 from .failure import ChildTraceback, action_of, verdict_of
 from .lease import LeaseAction
+from .process_pickle import Code, dumps
 from .progress import Progress
 from .stack import stack_of_error
 
-__all__ = ["Call", "Failure", "Job", "Outcome", "Reply", "Report"]
+__all__ = [
+    "UNGUARDED",
+    "UNGUARDED_STATUS",
+    "Call",
+    "Failure",
+    "Job",
+    "Load",
+    "Outcome",
+    "Reply",
+    "Report",
+    "Setup",
+]
+
+UNGUARDED_STATUS = 93
+"""The exit status of a child whose main module has started a worker. It cannot use the pipe yet."""
+
+UNGUARDED = (
+    "a child of a process pool cannot run a worker; guard the call with "
+    '`if __name__ == "__main__":`'
+)
 
 
 class Failure(NamedTuple):
@@ -49,7 +70,7 @@ class Failure(NamedTuple):
 
 def _pickled(error: BaseException | None) -> bytes:
     try:
-        return pickle.dumps(error)
+        return dumps(error)
     except Exception:
         return b""
 
@@ -63,17 +84,34 @@ def _unpickled(data: bytes) -> Exception | None:
     return error if isinstance(error, Exception) and not isinstance(error, StopIteration) else None
 
 
-class Job(NamedTuple):
-    """One handler call. It is pickled in parts, so that an import error fails only the job."""
+class Setup(NamedTuple):
+    """Prepares a new child."""
 
-    handler: bytes
+    main: str | None
+    """The `__main__.py` module to import first, because it may configure Django."""
+    uses_django: bool
+    initializer: Code
+
+
+class Load(NamedTuple):
+    """Imports a handler and its message type, so that this counts toward no job."""
+
+    handler: Code
+
+
+class Job(NamedTuple):
+    """One handler call."""
+
+    handler: Code
     messages: bytes
     """The attributes of each message, by a key that is unique within the worker."""
     is_batch: bool
+    trace: dict[str, str]
+    """The OpenTelemetry context of the attempt."""
 
 
 class Outcome(NamedTuple):
-    """The end of a job or of the child's startup."""
+    """The answer to `Setup`, `Load` or `Job`."""
 
     result: bytes = pickle.dumps(None)
     failure: Failure | None = None

@@ -24,7 +24,7 @@ from .delivery import Message
 from .durations import Duration
 from .event_loop import DONE
 from .lease import LeaseAction
-from .process_protocol import Call, Job, Reply, Report
+from .process_protocol import Call, Job, Load, Reply, Report, Setup
 from .progress import Progress, progress_of
 from .request import Request
 
@@ -43,7 +43,7 @@ class Parent:
     """The worker, if this process is a child in its pool."""
 
     def __init__(self, pipe: Connection) -> None:
-        self.jobs: SimpleQueue[Job | None] = SimpleQueue()
+        self.jobs: SimpleQueue[Setup | Load | Job | None] = SimpleQueue()
         self._pipe = pipe
         self._process = os.getpid()
         self._sending = threading.Lock()

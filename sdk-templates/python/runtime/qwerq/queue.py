@@ -464,7 +464,8 @@ class BaseQueue(Generic[T, Group, Body, Records]):
             raise invalid("the timeout of a handler cannot be 0; None sets no limit")
 
         limit, pool = options.pop("limit", None), options.pop("pool", None)
-        pooled = None if pool is None else pool._bind(self._client, handler)
+        message_type = None if self.contract is None else self.contract.message
+        pooled = None if pool is None else pool._bind(self._client, handler, message_type)
         consuming = checked(cast(ConsumeOptions, {**options, "group": group}))
         shared_limit = 0, 0
         if limit is not None:

@@ -212,6 +212,9 @@ class Subscription(Generic[T]):
         self._items: deque[Message[T]] = deque()
         self._takers: OrderedDict[Future[None], None] = OrderedDict()
         self._is_over = False
+        self._over = asyncio.Event()
+        # The prefetch limit that `_resume` restores, while paused.
+        self._paused_prefetch: int | None = None
         # Completes when a shared limit grants a slot, or the subscription ends.
         self._slot: Future[None] | None = None
         self._error: QwerqError | None = None
@@ -457,6 +460,21 @@ class Subscription(Generic[T]):
         if not self._is_over and self._connection.session is not None:
             self._connection.session.credit(self.number, messages, size)
 
+    def _pause(self) -> None:
+        """Stops deliveries until `_resume`, and releases the prefetched messages."""
+        if self._is_leaseless:
+            return
+        if self._paused_prefetch is None:
+            self._paused_prefetch = self._prefetch
+            self.set_prefetch(0, self._prefetch_bytes)
+        self._connection.work.leases.give_back_untaken(self.number)
+        self._items.clear()
+
+    def _resume(self) -> None:
+        if self._paused_prefetch is not None:
+            self.set_prefetch(self._paused_prefetch, self._prefetch_bytes)
+            self._paused_prefetch = None
+
     def leave(self) -> Future[None] | None:
         """Starts `drain`, and returns a future for the broker's confirmation if one is due."""
         work, session = self._connection.work, self._connection.session
@@ -612,6 +630,7 @@ class Subscription(Generic[T]):
         if self._is_over:
             return
         self._is_over = True
+        self._over.set()
         if self._slot is not None:
             wake(self._slot)
         self._error = error

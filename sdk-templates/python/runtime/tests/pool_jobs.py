@@ -10,6 +10,7 @@ import subprocess
 import sys
 import threading
 import time
+from pathlib import Path
 
 import qwerq
 
@@ -85,5 +86,28 @@ def load_slowly() -> None:
     time.sleep(1.5)
 
 
-def fail_to_load() -> None:
-    raise FileNotFoundError("model.bin")
+def load_model(path: Path) -> None:
+    path.read_bytes()
+
+
+def keep_table(table: bytes) -> None:
+    assert table
+
+
+def hang_in_startup(marker: Path) -> None:
+    marker.with_suffix(".new").write_text(str(os.getpid()))
+    marker.with_suffix(".new").rename(marker)
+    time.sleep(600)
+
+
+def stop_a_subprocess(_: qwerq.Message[bytes]) -> bytes:
+    with subprocess.Popen(["sleep", "600"]) as helper:
+        helper.terminate()
+    return str(helper.returncode).encode()
+
+
+def read_trace(_: qwerq.Message[bytes]) -> bytes:
+    from opentelemetry import baggage, trace
+
+    span = trace.get_current_span().get_span_context()
+    return f"{span.trace_id} {span.span_id} {baggage.get_baggage('tenant')}".encode()

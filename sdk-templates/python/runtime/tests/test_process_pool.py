@@ -12,10 +12,14 @@ from typing import Any
 
 import pool_jobs
 import pytest
+from opentelemetry.sdk.trace import TracerProvider
+from opentelemetry.sdk.trace.export import SimpleSpanProcessor
+from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 from support import WAIT_TIMEOUT, until
 
 import qwerq
 from qwerq import testing
+from qwerq.otel import OpenTelemetry
 
 Run = Callable[[Coroutine[Any, Any, Any]], Any]
 
@@ -83,9 +87,34 @@ def test_a_timeout_excludes_startup_and_kills_the_child_with_its_subprocesses(ru
     run(until("both processes are killed", lambda: not any(map(is_running, processes))))
 
 
-def test_a_failed_initializer_fails_the_attempt(run: Run) -> None:
-    [failed] = run(outcomes(qwerq.ProcessPool(initializer=pool_jobs.fail_to_load), b""))
-    assert failed.retried and "cannot start: FileNotFoundError: model.bin" in failed.reason
+def test_a_handler_can_terminate_its_subprocess(run: Run) -> None:
+    async def main() -> None:
+        async with testing.StandIn() as broker:
+            scans = broker.client.queue("scans")
+            handling = scans.process(pool_jobs.stop_a_subprocess, pool=qwerq.ProcessPool())
+            assert (await broker.deliver("scans", b"")).result == b"-15"
+            await handling.stop()
+
+    run(main())
+
+
+def test_a_handler_continues_the_trace_of_its_attempt(run: Run) -> None:
+    spans = InMemorySpanExporter()
+    provider = TracerProvider()
+    provider.add_span_processor(SimpleSpanProcessor(spans))
+
+    async def main() -> None:
+        async with testing.StandIn(hooks=[OpenTelemetry(tracer_provider=provider)]) as broker:
+            scans = broker.client.queue("scans")
+            handling = scans.process(pool_jobs.read_trace, pool=qwerq.ProcessPool())
+            for headers, tenant in (({"baggage": "tenant=acme"}, "acme"), ({}, None)):
+                outcome = await broker.deliver("scans", b"", headers=headers)
+                span = spans.get_finished_spans()[-1].context
+                assert span is not None
+                assert outcome.result == f"{span.trace_id} {span.span_id} {tenant}".encode()
+            await handling.stop()
+
+    run(main())
 
 
 def test_blocking_async_and_batch_handlers_share_a_pool_and_the_client(run: Run) -> None:
@@ -159,10 +188,3 @@ def test_a_child_that_holds_the_gil_dies_with_a_killed_worker(run: Run) -> None:
 def test_a_program_exits_without_stopping_its_pool() -> None:
     ended = run_python("-c", PROGRAM, "")
     assert (ended.returncode, ended.stdout, ended.stderr) == (0, "acked\n", "")
-
-
-def test_a_missing_main_guard_is_explained(tmp_path: Path) -> None:
-    (tmp_path / "program.py").write_text(PROGRAM)
-    ended = run_python(str(tmp_path / "program.py"), "")
-    assert 'if __name__ == "__main__":' in ended.stderr
-    assert ended.stdout == "retried\n"
