@@ -21,6 +21,8 @@ mod python;
 mod python_types;
 // Python: Django and FastAPI in their web servers.
 mod python_web;
+// Rust: the manual's recipe that starts the real broker.
+mod real_broker;
 // TypeScript and Python: status, progress, results, unique keys and parts.
 mod results;
 // Rust and Go: job routers.
@@ -33,6 +35,8 @@ mod rust_crate;
 mod rust_results;
 // Rust: a worker under the failures of `disturbances`.
 mod rust_worker;
+// The test brokers of the clients, compared with the real one.
+mod test_brokers;
 // A trace from an HTTP request over a publish to the handler.
 mod traces;
 // TypeScript: the generated client in Node. The browser tests are in `http`.

@@ -178,14 +178,12 @@ async def page(
     }
 
     check_types(&python, folder.path());
-    let line = page
-        .code("python")
-        .iter()
-        .find(|block| block.text.contains("def test_"))
-        .expect("the page shows a test")
-        .line;
+    let tests = page.code("python").into_iter().filter(|block| block.text.contains("def test_"));
+    let files: Vec<String> = tests.map(|block| format!("line_{}.py", block.line)).collect();
+    assert!(!files.is_empty(), "the page shows a test");
     let tested = Command::new(&python)
-        .args(["-m", "pytest", &format!("line_{line}.py")])
+        .args(["-m", "pytest"])
+        .args(files)
         .current_dir(folder.path())
         .finish();
     assert!(tested.status.success(), "{}", String::from_utf8_lossy(&tested.stdout));

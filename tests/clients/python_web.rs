@@ -96,15 +96,27 @@ fn a_gevent_program_exits_cleanly_while_the_thread_of_its_client_is_active() {
 }
 
 #[test]
+fn django_handlers_see_the_rows_of_a_test_case() {
+    let Some(ended) = run_with_django("django_test_case.py") else { return };
+    assert!(ended.status.success(), "{ended:?}");
+}
+
+#[test]
 fn django_handlers_recover_from_a_lost_database_connection() {
-    let Some(django) = installed(in_target("python/bin/django-admin")) else { return };
+    let Some(ended) = run_with_django("django_worker.py") else { return };
+    assert_eq!(ended.stdout, b"retried acked\n".repeat(4), "{ended:?}");
+}
+
+/// Runs a program of tests/data/python, or returns `None` if Django is not installed.
+fn run_with_django(program: &str) -> Option<std::process::Output> {
+    let django = installed(in_target("python/bin/django-admin"))?;
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let folder = tempfile::tempdir().expect("a temporary directory");
     let ended = Command::new(django.with_file_name("python"))
         .arg("-B")
-        .arg(root.join("tests/data/python/django_worker.py"))
+        .arg(root.join("tests/data/python").join(program))
         .env("PYTHONPATH", root.join("sdk-templates/python/runtime"))
         .current_dir(folder.path())
         .finish();
-    assert_eq!(ended.stdout, b"retried acked\n".repeat(4), "{ended:?}");
+    Some(ended)
 }

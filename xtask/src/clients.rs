@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use crate::areas::{GO, Need, PYTHON, TYPESCRIPT};
-use crate::step::Step;
+use crate::step::{Step, target_dir};
 use crate::{go, python, python_client, typescript};
 
 /// A client library with tests.
@@ -45,7 +45,10 @@ impl Client {
         let missing =
             self.need.as_ref().filter(|need| unavailable.iter().any(|name| name == need.name));
         let reason = missing.map(|need| format!("the {} could not be installed", need.name));
-        (self.command)(excluded).directory(&repository.join(self.folder)).blocked_by(reason)
+        (self.command)(excluded)
+            .env("QWERQ_BINARY", target_dir().join("debug/qwer-q"))
+            .directory(&repository.join(self.folder))
+            .blocked_by(reason)
     }
 }
 

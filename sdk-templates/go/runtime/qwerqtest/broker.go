@@ -3,7 +3,8 @@
 // settled, and inspect what the handlers published.
 //
 // The fake has no dead letter queue, contracts or limits, and delays never elapse. Calls are routed
-// to responders on the same Broker. Published messages reach handlers only after [Broker.Forward].
+// to responders on the same Broker. Published messages reach handlers only through [Broker.Drain]
+// or [Broker.Forward]. [Broker.Realistic] and [Broker.Config] add more of a real broker's rules.
 package qwerqtest
 
 import (
@@ -38,6 +39,16 @@ type Broker struct {
 	lastLease   uint64
 	calls       map[uint64]call
 	lastCall    uint64
+
+	recorded    []Published
+	idempotency map[[2]string]*stored // by queue and key
+	firstGroups map[string]string     // by queue
+	realistic   bool
+	options     declaredOptions
+	pauses      map[pause]bool
+	schedules   map[string]map[string][]byte // ScheduleInfo by queue and name
+	drain       *drain
+	drainLimit  int
 }
 
 // consumer is an open subscription.
@@ -46,6 +57,8 @@ type consumer struct {
 	subscription uint64
 	queue, group string
 	serves       bool
+	// How many published messages it holds, and how many dispatch gives it at most.
+	held, capacity int
 }
 
 // given is a message leased to a consumer.
@@ -54,6 +67,8 @@ type given struct {
 	settled    chan Handled
 	progress   *Progress
 	stored     *stored // nil: the test has delivered it
+	consumer   *consumer
+	isLast     bool // whether a failure ends the stored message
 }
 
 // call is a call awaiting its reply.
@@ -204,7 +219,8 @@ func NewBroker(t testing.TB) *Broker {
 	}
 	b := &Broker{
 		t: t, listener: listener, changed: make(chan struct{}), connections: map[*connection]struct{}{}, seqs: map[string]uint64{},
-		given: map[uint64]*given{}, calls: map[uint64]call{},
+		given: map[uint64]*given{}, calls: map[uint64]call{}, idempotency: map[[2]string]*stored{}, firstGroups: map[string]string{},
+		pauses: map[pause]bool{}, schedules: map[string]map[string][]byte{}, drainLimit: defaultDrainLimit,
 	}
 	b.serving.Add(1)
 	go b.accept()
@@ -256,23 +272,26 @@ func (b *Broker) DeliverAll(queue string, messages ...Message) []Handled {
 }
 
 // Published returns the messages published to the queue, in order. It includes every completed
-// publish except duplicates.
-func (b *Broker) Published(queue string) []Published {
-	return b.list(func(s *stored) bool { return s.Queue == queue })
+// publish, also one that repeats an idempotency key, but no other duplicates.
+func (b *Broker) Published(queue string) (published []Published) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, p := range b.recorded {
+		if p.Queue == queue {
+			published = append(published, p)
+		}
+	}
+	return published
 }
 
 // Delayed returns the queue's delayed messages in publish order, excluding replaced and cancelled
-// ones. Delays never elapse, so a delayed message becomes due only if it waits for parts and they
-// finish.
-func (b *Broker) Delayed(queue string) []Published {
-	return b.list(func(s *stored) bool { return s.Queue == queue && s.state == delayed })
-}
-
-func (b *Broker) list(is func(*stored) bool) (published []Published) {
+// ones. Delays never elapse, so a delayed message becomes due only through its parts or
+// [Broker.MakeDue].
+func (b *Broker) Delayed(queue string) (published []Published) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, s := range b.stored {
-		if is(s) {
+		if s.Queue == queue && s.state == delayed {
 			published = append(published, s.Published)
 		}
 	}
@@ -344,7 +363,9 @@ func (m *Message) encode(lease, seq uint64, payload []byte) []byte {
 	encoded = number(encoded, 3, uint64(max(m.Attempt, 1)))
 	encoded = number(encoded, 5, uint64(time.Hour.Milliseconds()))
 	if m.id == nil {
+		// The test has made this message, so no queue options apply.
 		m.id = messageID(lease)
+		m.LastAttempt = m.LastAttempt || m.Attempt >= maxDeliveries
 	}
 	encoded = bytes(encoded, 6, m.id)
 	encoded = number(encoded, 7, uint64(max(publishedAt.UnixMilli(), 0)))
@@ -363,7 +384,7 @@ func (m *Message) encode(lease, seq uint64, payload []byte) []byte {
 	}
 	encoded = bytes(encoded, 13, []byte(m.DelayKey))
 	encoded = bytes(encoded, 15, payload)
-	return flag(encoded, 16, m.LastAttempt || m.Attempt >= maxDeliveries)
+	return flag(encoded, 16, m.LastAttempt)
 }
 
 func leaseID(lease uint64) []byte { return binary.BigEndian.AppendUint64(make([]byte, 16, 24), lease) }
@@ -388,7 +409,8 @@ func (b *Broker) settle(lease uint64, handled Handled) bool {
 	handled.Progress = holder.progress
 	holder.settled <- handled
 	if holder.stored != nil {
-		holder.stored.settled(handled)
+		holder.consumer.held--
+		holder.stored.settled(handled, holder.isLast)
 	}
 	return true
 }

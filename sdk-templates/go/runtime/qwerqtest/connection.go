@@ -37,8 +37,20 @@ const (
 	opRelease               = 0x59
 	opReject                = 0x5a
 	opCancel                = 0x5d
+	opQueueInfo             = 0x63
+	opQueueInfoResponse     = 0x64
+	opControl               = 0x90
+	opControlled            = 0x91
+	opControlsGet           = 0x92
+	opControls              = 0x93
 	opCancelDelayed         = 0xa0
 	opDelayedCancelled      = 0xa1
+	opScheduleCreate        = 0xa8
+	opScheduleDelete        = 0xad
+	opScheduleInfo          = 0xae
+	opScheduleList          = 0xaf
+	opScheduleInfoResponse  = 0xb0
+	opScheduleListResponse  = 0xb1
 	opMessageStatus         = 0xd2
 	opMessageStatusResponse = 0xd3
 	opProgress              = 0xd4
@@ -46,13 +58,14 @@ const (
 
 // Error codes, and the durability reported to publishers.
 const (
-	codeInvalidArgument = 1001
-	codeUnsupported     = 1015
-	codeMessageNotFound = 1033
-	codeMessageFailed   = 1038
-	codeNoResponders    = 2004
-	codeResponderLost   = 2005
-	durable             = 1
+	codeInvalidArgument  = 1001
+	codeUnsupported      = 1015
+	codeScheduleNotFound = 1031
+	codeMessageNotFound  = 1033
+	codeMessageFailed    = 1038
+	codeNoResponders     = 2004
+	codeResponderLost    = 2005
+	durable              = 1
 )
 
 // connection is a client's connection to the fake broker.
@@ -184,7 +197,13 @@ func (c *connection) receive(op byte, request uint32, m fields) {
 		c.send(opDelayedCancelled, request, flag(nil, 1, b.remove(m.text(1), m.text(2), m.text(3))))
 	case opConsume:
 		group := cmp.Or(m.text(3), "default")
-		b.consumers = append(b.consumers, &consumer{c, m.number(1), m.text(2), group, m.number(9) == 1})
+		capacity := cmp.Or(m.number(4), defaultPrefetch)
+		if isAdaptive := m.number(12) != 0; isAdaptive {
+			capacity = max(m.number(6), 1)
+		}
+		b.consumers = append(b.consumers, &consumer{
+			connection: c, subscription: m.number(1), queue: m.text(2), group: group, serves: m.number(9) == 1, capacity: int(capacity),
+		})
 		b.change()
 		c.send(opConsumeAck, request, bytes(number(nil, 1, m.number(1)), 2, []byte(group)))
 	case opUnsubscribe:
@@ -213,8 +232,20 @@ func (c *connection) receive(op byte, request uint32, m fields) {
 	case opCredit, opCancel:
 	default:
 		if request != 0 {
-			c.refuse(request, codeUnsupported, "unsupported", "qwerqtest does not support this request; use a real broker")
+			c.onManagement(op, request, m)
 		}
+	}
+}
+
+func (c *connection) onManagement(op byte, request uint32, m fields) {
+	switch answer := management[op]; {
+	case answer == nil:
+		c.refuse(request, codeUnsupported, "unsupported", "qwerqtest does not support this request; use a real broker")
+	case !c.broker.realistic:
+		c.refuse(request, codeUnsupported, "unsupported", "qwerqtest supports this request only after Broker.Realistic")
+	default:
+		reply, payload := answer(c.broker, m)
+		c.send(reply, request, payload)
 	}
 }
 

@@ -36,6 +36,8 @@ func parse(message []byte) fields {
 	return m
 }
 
+func (m fields) has(field protowire.Number) bool { return len(m[field]) > 0 }
+
 func (m fields) number(field protowire.Number) uint64 {
 	if values := m[field]; len(values) > 0 {
 		return values[0].number

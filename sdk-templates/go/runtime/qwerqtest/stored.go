@@ -19,8 +19,13 @@ const (
 	removed    = "unknown" // replaced or cancelled
 )
 
-// maxDeliveries is how many attempts a forwarded message gets, as on a broker.
+// maxDeliveries is a broker's default number of attempts.
 const maxDeliveries = 5
+
+const partsMax = 100_000
+
+// partsFailed is the failure of a message that requires the success of its parts.
+const partsFailed = "parts-failed"
 
 // stored is a published message, and what has become of it. Guarded by the broker's lock.
 type stored struct {
@@ -37,14 +42,29 @@ type stored struct {
 	// Whether each finished part was acknowledged, by index.
 	ended          map[int]bool
 	requireSuccess bool
+
+	drops      bool   // whether its queue drops failed messages
+	failure    string // why it has failed permanently, as the reason of a dead letter
+	isReported bool   // whether a drain has returned that failure
+	// Its state in each group other than the queue's first. Only these have a group.
+	copies []*stored
+	group  string
 }
 
-// isUnmet reports whether the message requires all of its parts to succeed, and one has failed.
-func (s *stored) isUnmet() bool { return s.requireSuccess && s.message().Parts.Failed > 0 }
+// makeDue ends a delay or snooze. The message fails if it requires the success of parts that lack
+// it.
+func (s *stored) makeDue() {
+	s.state = waiting
+	if s.requireSuccess && s.message().Parts.Acknowledged < *s.Parts {
+		s.settled(Handled{Settlement: Rejected, Reason: "not all parts succeeded"}, true)
+		s.failure = partsFailed
+	}
+}
 
 // Forward delivers messages published to the given queues, including those already waiting, to each
 // queue's first consumer. A message gets up to 5 attempts without backoff, and a snoozed message is
-// never redelivered. Status, results and fan-in work for forwarded messages.
+// redelivered only after [Broker.MakeDue]. Status, results and fan-in work for forwarded
+// messages.
 func (b *Broker) Forward(queues ...string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -54,23 +74,38 @@ func (b *Broker) Forward(queues ...string) {
 
 // forward hands out the messages that wait and have a consumer. The caller must hold the lock.
 func (b *Broker) forward() {
+	if b.realistic || b.drain != nil {
+		b.dispatch()
+		return
+	}
 	for _, queue := range b.forwarded {
 		to := b.find(queue, "", false)
 		if to == nil {
 			continue
 		}
-		var all []*stored
-		var messages []Message
-		var payloads [][]byte
+		var batch []*stored
 		for _, s := range b.stored {
 			if s.Queue == queue && s.state == waiting {
-				all, messages, payloads = append(all, s), append(messages, s.message()), append(payloads, s.Payload)
+				batch = append(batch, s)
 			}
 		}
-		for i, holder := range b.hand(to, messages, payloads) {
-			holder.stored, all[i].holder, all[i].state = all[i], holder, inFlight
-		}
+		b.lease(to, batch)
 	}
+}
+
+// lease delivers stored messages in one frame. The caller must hold the lock.
+func (b *Broker) lease(to *consumer, batch []*stored) {
+	messages := make([]Message, len(batch))
+	payloads := make([][]byte, len(batch))
+	for i, s := range batch {
+		messages[i], payloads[i] = s.message(), s.Payload
+		messages[i].LastAttempt = b.options.isLastAttempt(to.queue, to.group, s.attempt)
+	}
+	for i, holder := range b.hand(to, messages, payloads) {
+		holder.stored, holder.consumer, holder.isLast = batch[i], to, messages[i].LastAttempt
+		batch[i].holder, batch[i].state = holder, inFlight
+	}
+	to.held += len(batch)
 }
 
 func (s *stored) message() Message {
@@ -93,7 +128,7 @@ func (s *stored) message() Message {
 
 // settled records the outcome of an attempt. The last part of a set makes its follow-up message
 // due.
-func (s *stored) settled(handled Handled) {
+func (s *stored) settled(handled Handled, isLastAttempt bool) {
 	s.holder, s.last = nil, handled
 	switch {
 	case handled.Settlement == Acked:
@@ -102,19 +137,25 @@ func (s *stored) settled(handled Handled) {
 		s.state = snoozed
 	case handled.Settlement == Released:
 		s.state = waiting
-	case handled.Settlement == Rejected || s.attempt >= maxDeliveries:
-		s.state = deadLetter
+	case handled.Settlement == Rejected:
+		s.fail("rejected")
+	case isLastAttempt:
+		s.fail("max-deliveries")
 	default:
 		s.state, s.attempt = waiting, s.attempt+1
 	}
 	if after := s.partOf; after != nil && after.state == delayed && (s.state == finished || s.state == deadLetter) {
-		after.ended[*s.PartIndex] = after.ended[*s.PartIndex] || s.state == finished
+		after.ended[*s.PartIndex] = after.ended[*s.PartIndex] || s.failure == ""
 		if len(after.ended) == *after.Parts {
-			after.state = waiting
-			if after.isUnmet() {
-				after.settled(Handled{Settlement: Rejected, Reason: "not all parts succeeded"})
-			}
+			after.makeDue()
 		}
+	}
+}
+
+func (s *stored) fail(reason string) {
+	s.state, s.failure = deadLetter, reason
+	if s.drops {
+		s.state = finished
 	}
 }
 
@@ -167,7 +208,20 @@ func (b *Broker) store(queue string, item fields) []byte {
 	}
 	s := &stored{
 		Published: publishedOf(queue, item), id: item.bytes(8), seq: uint64(len(b.stored)), publishedAt: time.Now(), state: waiting, attempt: 1,
-		ended: map[int]bool{}, requireSuccess: parse(item.bytes(15)).number(4) != 0,
+		ended: map[int]bool{}, requireSuccess: parse(item.bytes(15)).number(4) != 0, drops: b.options.get(queue, "", "on_failure") == "drop",
+	}
+	isLater := s.Delay > 0 || item.number(6) > uint64(time.Now().UnixMilli())
+	if !item.has(5) && !item.has(6) {
+		isLater = b.options.number(queue, "", "delay_ms") > 0
+	}
+	if wrong := contradiction(s, item, isLater); b.realistic && wrong != "" {
+		return bytes(nil, 5, refusal(codeInvalidArgument, "invalid-argument", wrong))
+	}
+
+	key := [2]string{queue, s.IdempotencyKey}
+	if first := b.idempotency[key]; first != nil {
+		b.recorded = append(b.recorded, s.Published)
+		return flag(first.receipt(), 4, true)
 	}
 	if first := b.original(&s.Published); first != nil {
 		return flag(first.receipt(), 4, true)
@@ -188,11 +242,28 @@ func (b *Broker) store(queue string, item fields) []byte {
 		s.id = messageID(s.seq + 1)
 	}
 	replaced := b.remove(queue, s.DelayKey, "")
-	if isLater := s.Delay > 0 || item.number(6) > uint64(time.Now().UnixMilli()); isLater && (s.Parts == nil || *s.Parts > 0) {
+	if isLater && (s.Parts == nil || *s.Parts > 0) {
 		s.state = delayed
 	}
 	b.stored = append(b.stored, s)
+	b.recorded = append(b.recorded, s.Published)
+	if s.IdempotencyKey != "" {
+		b.idempotency[key] = s
+	}
 	return flag(flag(s.receipt(), 7, replaced), 8, s.PartIndex != nil && s.partOf == nil)
+}
+
+// contradiction describes the options that no broker accepts together, or returns "".
+func contradiction(s *stored, item fields, isDelayed bool) string {
+	switch {
+	case item.has(13) && (s.DelayKey == "" || s.Parts != nil):
+		return "MaxDelay needs a delay key, and cannot be combined with parts"
+	case s.UniqueKey != "" && (isDelayed || s.DelayKey != "" || s.PartIndex != nil):
+		return "a unique key cannot be combined with a delay, a delay key or parts"
+	case s.Parts != nil && (s.DelayKey == "" || s.Delay == 0 && !item.has(6) || *s.Parts > partsMax):
+		return "a message waits for at most 100,000 parts, and needs a delay key and a deadline"
+	}
+	return ""
 }
 
 func (s *stored) receipt() []byte { return present(bytes(nil, 1, s.id), 2, s.seq) }
@@ -221,26 +292,29 @@ func publishedOf(queue string, item fields) Published {
 // onStatus answers MESSAGE_STATUS. The caller must hold the lock.
 func (c *connection) onStatus(request uint32, m fields) {
 	s := cmp.Or(c.broker.newest(m.text(1), func(s *stored) bool { return string(s.id) == m.text(2) }), &stored{state: removed})
-	waits, reason := m.number(4) != 0, "max-deliveries"
-	if s.isUnmet() {
-		reason = "parts-failed"
-	} else if s.last.Settlement == Rejected {
-		reason = "rejected"
+	waits, state, outcome := m.number(4) != 0, s.state, "dead-lettered"
+	if s.state == waiting && s.attempt > 1 {
+		state = "retrying"
 	}
-	status := number(text(text(nil, 1, s.state), 3, m.text(3)), 4, uint64(s.attempt))
+	if s.drops {
+		outcome = "dropped"
+	}
+	status := number(text(text(nil, 1, state), 3, m.text(3)), 4, uint64(s.attempt))
 	switch {
 	case s.state == removed && waits:
 		c.refuse(request, codeMessageNotFound, "message-not-found", "the test's queue "+m.text(1)+" has no such message")
 		return
-	case s.state == deadLetter && waits:
+	case s.failure != "" && waits:
 		failed := refusal(codeMessageFailed, "message-failed", "the message became a dead letter: "+s.last.Reason)
-		for name, value := range map[string]string{"outcome": "dead-lettered", "reason": reason, "error": s.last.Reason} {
+		for name, value := range map[string]string{"outcome": outcome, "reason": s.failure, "error": s.last.Reason} {
 			failed = bytes(failed, 4, text(text(nil, 1, name), 2, value))
 		}
 		c.send(opError, request, failed)
 		return
-	case s.state == deadLetter:
-		status = text(text(status, 2, "dead-lettered"), 10, reason)
+	case s.failure != "" && s.drops:
+		status = text(status, 2, outcome)
+	case s.failure != "":
+		status = text(text(status, 2, outcome), 10, s.failure)
 	case s.state == finished:
 		if status = text(status, 2, "acknowledged"); s.last.result != nil {
 			status = bytes(status, 7, s.last.Result())

@@ -1,17 +1,29 @@
 """Closes Django's stale database connections around handlers, as Django does around requests.
 
 Django reconnects on the next query. Nothing happens unless the program has loaded Django's ORM.
+Under `qwerq.testing`, plain handlers share the connections of the test's transaction.
 """
 
 from __future__ import annotations
 
+import asyncio
 import sys
+import threading
 from collections.abc import Callable, Iterable
+from contextlib import ExitStack
+from contextvars import ContextVar
 from typing import Any
 
+from .event_loop import running_loop
 from .report import warn
 
-__all__ = ["ORM", "AsyncConnections", "with_fresh_connections"]
+__all__ = [
+    "ORM",
+    "AsyncConnections",
+    "SharedConnections",
+    "shared_connections",
+    "with_fresh_connections",
+]
 
 ORM = "django.db"
 """The module that is loaded in a program that uses Django's ORM."""
@@ -21,9 +33,61 @@ def with_fresh_connections(function: Callable[[Any], Any], argument: Any) -> Any
     """Calls a blocking handler, closing this thread's stale connections before and after."""
     _close_stale(_connections(initialized_only=True))
     try:
-        return function(argument)
+        shared = shared_connections.get()
+        return function(argument) if shared is None else shared.call(function, argument)
     finally:
         _close_stale(_connections(initialized_only=True))
+
+
+class SharedConnections:
+    """A test's connections. Only through them can a handler see the rows of a `TestCase`."""
+
+    def __init__(self, connections: list[Any]) -> None:
+        self._connections = connections
+        self._lock = threading.Lock()
+
+    @classmethod
+    def of_this_thread(cls) -> SharedConnections:
+        """Returns the connections that this thread's blocking code uses."""
+        # Django gives a thread other connections while an event loop runs in it.
+        loop = running_loop()
+        asyncio._set_running_loop(None)
+        try:
+            return cls(_connections(initialized_only=False))
+        finally:
+            asyncio._set_running_loop(loop)
+
+    @classmethod
+    async def of_test(cls) -> SharedConnections:
+        """Returns the connections of the test that runs the current event loop."""
+        if _is_configured():
+            # Django runs an `async def` test in another thread than its transaction.
+            executors = sys.modules["asgiref.sync"].AsyncToSync.executors
+            if getattr(executors, "current", None) is not None:
+                return cls(await _in_query_thread(_connections)(initialized_only=False))
+        return cls.of_this_thread()
+
+    def call(self, function: Callable[[Any], Any], argument: Any) -> Any:
+        """Calls a handler in this thread, with the connections that are in a transaction."""
+        in_transaction = [one for one in self._connections if one.in_atomic_block]
+        if not in_transaction:
+            return function(argument)
+
+        # The savepoints of concurrent handlers would interleave.
+        with self._lock, ExitStack() as stack:
+            own = sys.modules[ORM].connections
+            for connection in in_transaction:
+                connection.inc_thread_sharing()
+                stack.callback(connection.dec_thread_sharing)
+                stack.callback(own.__setitem__, connection.alias, own[connection.alias])
+                own[connection.alias] = connection
+            return function(argument)
+
+
+shared_connections: ContextVar[SharedConnections | None] = ContextVar(
+    "qwerq connections of a test", default=None
+)
+"""The connections that plain handlers share with the test. `testing` sets it."""
 
 
 class AsyncConnections:

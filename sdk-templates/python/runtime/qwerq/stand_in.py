@@ -5,7 +5,8 @@ from __future__ import annotations
 import asyncio
 import os
 from asyncio import Future
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass
 from time import time
@@ -19,6 +20,7 @@ from .client import Client
 from .codec import decode, encode
 from .codes import NUMBERS
 from .connect import Link
+from .django_connections import SharedConnections, shared_connections
 from .errors import RefusedError
 from .failure import wire_error
 from .flow_control import PRIORITY_DEFAULT
@@ -30,15 +32,51 @@ from .option_features import FLOW_CONTROL, V0_1_1, V0_1_2
 from .progress import Progress
 from .session import Agreed
 from .settlement import Outcome, outcome_of
+from .stand_in_drain import DRAIN_LIMIT, Drain, running
+from .stand_in_management import Management
 from .stand_in_messages import Kept, Messages, Sent
+from .stand_in_options import DeclaredOptions
+from .stand_in_outbox import OutboxRows
 from .value_rules import check_message, check_payload
 from .varint import write
-from .worker import client_in_test
+from .worker import Worker, client_in_test
 
-__all__ = ["Sent", "StandIn", "current_stand_in"]
+__all__ = ["Sent", "StandIn", "current_stand_in", "make_current"]
 
 current_stand_in: ContextVar[StandIn | None] = ContextVar("qwerq stand-in", default=None)
 """The fake broker of the enclosing `async with` block."""
+
+_PREFETCH_DEFAULT = 32
+
+
+@dataclass(eq=False)
+class _Consumer:
+    """An open subscription."""
+
+    transport: _Transport
+    request: wire.Consume
+    held: int = 0
+    """The number of unsettled messages that a drain has delivered to it."""
+
+    @property
+    def group(self) -> str:
+        return self.request.group or "default"
+
+    @property
+    def has_room(self) -> bool:
+        request = self.request
+        return self.held < (
+            max(request.concurrency, 1)
+            if request.adaptive
+            else request.prefetch or _PREFETCH_DEFAULT
+        )
+
+    def send(self, deliveries: Sequence[bytes]) -> None:
+        """Sends encoded deliveries in one frame."""
+        if deliveries:
+            messages = b"".join(_field(2, delivered) for delivered in deliveries)
+            subscription = b"\x08" + write(self.request.subscription)
+            self.transport.say(opcode.MESSAGE, None, subscription + messages)
 
 
 @dataclass
@@ -49,6 +87,10 @@ class _Lent:
     kept: Kept | None
     """Its message, if that was published."""
     reports: list[Progress]
+    is_last_attempt: bool = False
+    """Whether a failure ends the message."""
+    consumer: _Consumer | None = None
+    """Its consumer, if a drain has delivered it."""
 
 
 class StandIn:
@@ -71,28 +113,46 @@ class StandIn:
         services: Mapping[str, Callable[[bytes], Any]] | None = None,
         *,
         hooks: Sequence[Hooks] = (),
+        realistic: bool = False,
+        config: str | os.PathLike[str] | None = None,
     ) -> None:
         """Creates the fake broker.
 
         `services` maps queue names to functions that take a request payload and return the reply
         payload. `hooks` are installed on the client.
+
+        `realistic` adds pauses, counts and schedules, which otherwise fail with `unsupported`.
+        `config` is the path of a qwerq.toml whose `max_deliveries`, `on_failure` and `delay` apply,
+        and implies `realistic`. To read it, this runs `qwer-q` from the PATH, or the program in
+        `QWERQ_BINARY`, and raises `RuntimeError` if that fails.
         """
         self._hooks = hooks
         self.published: list[Sent] = []
-        """The published messages, in order."""
-        self._messages = Messages()
+        """The published messages, in order, including those that repeat an idempotency key."""
+        self._messages = Messages(DeclaredOptions(config))
+        self._management = Management(self._messages)
+        self._is_realistic = realistic or config is not None
+        self._drain: Drain | None = None
         self._services = dict(services or {})
-        self._subscriptions: dict[str, int] = {}
+        self._consumers: list[_Consumer] = []
         self._lent: dict[bytes, _Lent] = {}
+        self._deliveries = 0
         self._tasks: set[asyncio.Task[None]] = set()
         self._waiting: dict[str, list[bytes]] = {}
         self._refused: dict[str, wire.Error] = {}
 
     async def __aenter__(self) -> StandIn:
-        self.client = Client("stand-in", {"reconnect": Reconnect(attempts=0), "hooks": self._hooks})
-        self._transport = _Transport(self._hear)
+        connections = await SharedConnections.of_test()
+        self._transport = _Transport(self._hear, self._disconnected)
+        self.client = self._connect(self._hooks, self._transport)
+        self._outer = current_stand_in.get(), shared_connections.get()
+        make_current(self, connections)
+        return self
+
+    def _connect(self, hooks: Sequence[Hooks], transport: _Transport | None = None) -> Client:
+        client = Client("stand-in", {"reconnect": Reconnect(attempts=0), "hooks": hooks})
         link = Link()
-        link.transport = self._transport
+        link.transport = transport or _Transport(self._hear, self._disconnected)
         link.address = "stand-in"
         link.agreed = Agreed(
             FRAME_BYTES_DEFAULT,
@@ -105,10 +165,8 @@ class StandIn:
             False,
             frozenset((FLOW_CONTROL, V0_1_1, V0_1_2)),
         )
-        self.client._connection.take_over(link)
-        self._outer = current_stand_in.get()
-        _make_current(self)
-        return self
+        client._connection.take_over(link)
+        return client
 
     async def __aexit__(
         self,
@@ -116,16 +174,74 @@ class StandIn:
         error: BaseException | None,
         trace: TracebackType | None,
     ) -> None:
-        _make_current(self._outer)
+        make_current(*self._outer)
         await self.client.close()
 
     @property
     def delayed(self) -> list[Sent]:
         """The pending delayed messages, in publish order.
 
-        Time does not advance, so a message becomes due only when all its parts have finished.
+        Time does not advance, so a message becomes due only through its parts or `make_due`.
         """
         return self._messages.delayed
+
+    async def drain(self, *workers: Worker, limit: int = DRAIN_LIMIT) -> None:
+        """Runs all pending jobs, including those that handlers publish, until none is left.
+
+        The workers run on this broker for the duration of the call, whatever their address.
+        Retries run at once. Delayed, snoozed and paused messages stay, and so do those of queues
+        without a consumer.
+
+        Raises `DrainError` if a job fails permanently, or after `limit` more deliveries than there
+        were messages waiting.
+        """
+        # A worker whose task was just created has not started yet.
+        await asyncio.sleep(0)
+        if self._drain is not None:
+            raise RuntimeError("another drain is in progress")
+
+        async with AsyncExitStack() as stack:
+            tasks = [
+                await stack.enter_async_context(running(one, self._connect)) for one in workers
+            ]
+            groups = [(one.request.queue, one.group) for one in self._consumers]
+            if not groups and not workers:
+                raise RuntimeError("nothing consumes the messages; pass a worker to `drain`")
+
+            backlog = sum(self._messages.backlog(*group) for group in dict.fromkeys(groups))
+            self._drain = drain = Drain(backlog + limit)
+            stack.callback(setattr, self, "_drain", None)
+            self._dispatch()
+            await asyncio.wait([drain.idle, *tasks], return_when=asyncio.FIRST_COMPLETED)
+            has_stopped = any(task.done() for task in tasks)
+
+        if has_stopped:
+            raise RuntimeError("a worker has stopped during the drain")
+        drain.check(self._messages.new_failures())
+
+    def make_due(self, queue: str) -> int:
+        """Makes the queue's delayed and snoozed messages due, and returns their number."""
+        return self._messages.make_due(queue)
+
+    @asynccontextmanager
+    async def transaction(self) -> AsyncGenerator[Callable[[str, str], Awaitable[None]]]:
+        """Yields a transaction to pass to an outbox in place of a database connection.
+
+        Its messages are published when the block ends, unless that raises an exception.
+        """
+        rows = OutboxRows()
+        try:
+            yield rows.insert_async
+        finally:
+            publishes = rows.end()
+        self._relay(publishes)
+
+    def _relay(self, publishes: Sequence[wire.Publish]) -> None:
+        results = [result for publish in publishes for result in self._publish(publish).results]
+        self._dispatch()
+        for result in results:
+            if result.error is not None:
+                raise RefusedError(result.error.name, result.error.message)
 
     def refuse(self, queue: str, code: str, message: str) -> None:
         """Makes publishing and subscribing to `queue` fail with this error."""
@@ -152,46 +268,54 @@ class StandIn:
         An entry of `published` is delivered with its original metadata, even if it is delayed. The
         outcome then updates its status and, for a part, its fan-in set.
         """
-        kept, id = None, os.urandom(16)
         if isinstance(message, Sent):
             kept = self._kept(queue, message.id)
-            kept.state, attempt = "in-flight", max(attempt, kept.attempt)
-            headers, lane, priority, delay_key = (
-                kept.headers(),
-                message.lane,
-                message.priority,
-                message.delay_key,
-            )
-            id, message = message.id, message.payload
-        check_message(message)
-        payload = message if isinstance(message, bytes) else message.SerializeToString()
+            lent = self._lend(kept, is_last_attempt=False)
+            attempt = max(attempt, kept.attempt)
+            delivered = self._encode(lent, message, kept.headers(), attempt, is_last_attempt)
+        else:
+            check_message(message)
+            payload = message if isinstance(message, bytes) else message.SerializeToString()
+            sent = Sent(queue, payload, {}, "", "", None, lane, priority, delay_key)
+            lent = self._lend(None, is_last_attempt=False)
+            delivered = self._encode(lent, sent, headers or {}, attempt, is_last_attempt)
+        self._waiting.setdefault(queue, []).append(delivered)
+        self._send(queue)
+        return await lent.outcome
+
+    def _lend(self, kept: Kept | None, *, is_last_attempt: bool) -> _Lent:
+        if kept is not None:
+            kept.state = "in-flight"
+        return _Lent(asyncio.get_running_loop().create_future(), kept, [], is_last_attempt)
+
+    def _encode(
+        self, lent: _Lent, sent: Sent, headers: Mapping[str, str], attempt: int, is_last: bool
+    ) -> bytes:
+        """Registers a lease, and returns the encoded delivery."""
         lease = os.urandom(24)
-        delivered = b"".join(
+        seq = self._deliveries if lent.kept is None else lent.kept.seq
+        self._lent[lease] = lent
+        self._deliveries += 1
+        return b"".join(
             (
                 _field(1, lease)
                 + b"\x10"
-                + write(len(self._lent) if kept is None else kept.seq)
+                + write(seq)
                 + b"\x18"
                 + write(attempt)
                 + b"\x28"
                 + write(3_600_000),
-                _field(6, id) + b"\x38" + write(int(time() * 1000)),
-                *(
-                    _field(9, encode(wire.Header(name, value)))
-                    for name, value in (headers or {}).items()
-                ),
-                _field(11, lane.encode())
+                _field(6, sent.id) + b"\x38" + write(int(time() * 1000)),
+                *(_field(9, encode(wire.Header(name, value))) for name, value in headers.items()),
+                _field(10, b"" if lent.consumer is None else sent.ordering_key.encode()),
+                _field(11, sent.lane.encode())
                 + b"\x60"
-                + write(priority)
-                + _field(13, delay_key.encode()),
-                _field(15, payload),
-                write(16 << 3) + write(is_last_attempt),
+                + write(sent.priority)
+                + _field(13, sent.delay_key.encode()),
+                _field(15, sent.payload),
+                write(16 << 3) + write(is_last),
             )
         )
-        lent = self._lent[lease] = _Lent(asyncio.get_running_loop().create_future(), kept, [])
-        self._waiting.setdefault(queue, []).append(delivered)
-        self._send(queue)
-        return await lent.outcome
 
     def progress(self, sent: Sent, percent: int, text: str = "") -> None:
         """Simulates another service reporting progress on a published message."""
@@ -210,7 +334,9 @@ class StandIn:
 
     def reject(self, sent: Sent, reason: str) -> None:
         """Simulates another service rejecting a published message."""
-        self._kept(sent.queue, sent.id).settle(Outcome("rejected", reason))
+        kept = self._kept(sent.queue, sent.id)
+        kept.settle(Outcome("rejected", reason))
+        kept.is_reported = True
 
     def _kept(self, queue: str, id: MessageId) -> Kept:
         kept = self._messages.find(queue, id)
@@ -222,36 +348,73 @@ class StandIn:
         return kept
 
     def _send(self, queue: str) -> None:
-        number = self._subscriptions.get(queue)
-        if number is not None:
-            messages = b"".join(_field(2, delivered) for delivered in self._waiting.pop(queue, ()))
-            if messages:
-                self._transport.say(opcode.MESSAGE, None, b"\x08" + write(number) + messages)
+        """Sends the messages of `deliver` to the queue's newest consumer."""
+        consumers = [one for one in self._consumers if one.request.queue == queue]
+        if consumers:
+            consumers[-1].send(self._waiting.pop(queue, ()))
 
-    def _hear(self, frame: Frame) -> None:
+    def _dispatch(self) -> None:
+        """During a drain, fills every consumer, and ends the drain if nothing is in flight."""
+        drain = self._drain
+        if drain is None or drain.idle.done():
+            return
+        for consumer in self._consumers:
+            queue = consumer.request.queue
+            deliveries: list[bytes] = []
+            while consumer.request.role == wire.ROLE_CONSUME and consumer.has_room:
+                kept = self._messages.next_ready(queue, consumer.group)
+                if kept is None or not drain.admits(kept):
+                    break
+                is_last = self._messages.options.is_last_attempt(
+                    queue, consumer.group, kept.attempt
+                )
+                lent = self._lend(kept, is_last_attempt=is_last)
+                lent.consumer = consumer
+                consumer.held += 1
+                deliveries.append(
+                    self._encode(lent, kept.sent, kept.headers(), kept.attempt, is_last)
+                )
+            consumer.send(deliveries)
+        if not any(consumer.held for consumer in self._consumers):
+            drain.idle.set_result(None)
+
+    def _disconnected(self, transport: _Transport) -> None:
+        self._consumers = [one for one in self._consumers if one.transport is not transport]
+        for lease, lent in list(self._lent.items()):
+            if lent.consumer is not None and lent.consumer.transport is transport:
+                self._end_lease(lease, LeaseAction(opcode.RELEASE))
+        self._dispatch()
+
+    def _hear(self, transport: _Transport, frame: Frame) -> None:
+        try:
+            self._answer(transport, frame)
+        except RefusedError as error:
+            transport.say(opcode.ERROR, frame.request_id, encode(_refusal(error)))
+        self._dispatch()
+
+    def _answer(self, transport: _Transport, frame: Frame) -> None:
         id = frame.request_id
         if frame.opcode == opcode.PUBLISH:
-            self._transport.say(
+            transport.say(
                 opcode.PUBLISH_ACK, id, encode(self._publish(decode(wire.Publish, frame.payload)))
             )
         elif frame.opcode == opcode.CANCEL_DELAYED:
             cancel = decode(wire.CancelDelayed, frame.payload)
             removed = self._messages.remove(cancel.queue, cancel.delay_key, cancel.id)
-            self._transport.say(
-                opcode.DELAYED_CANCELLED, id, encode(wire.DelayedCancelled(removed))
-            )
+            transport.say(opcode.DELAYED_CANCELLED, id, encode(wire.DelayedCancelled(removed)))
         elif frame.opcode == opcode.MESSAGE_STATUS:
-            self._status(frame)
+            status = self._messages.status(decode(wire.MessageStatus, frame.payload))
+            transport.say(opcode.MESSAGE_STATUS_RESPONSE, id, encode(status))
         elif frame.opcode == opcode.PROGRESS:
             self._progress(decode(wire.Progress, frame.payload))
         elif frame.opcode == opcode.CONSUME:
             consume = decode(wire.Consume, frame.payload)
             if consume.queue in self._refused:
-                self._transport.say(opcode.ERROR, id, encode(self._refused[consume.queue]))
+                transport.say(opcode.ERROR, id, encode(self._refused[consume.queue]))
                 return
-            self._subscriptions[consume.queue] = consume.subscription
+            self._consumers.append(_Consumer(transport, consume))
             ack = wire.ConsumeAck(consume.subscription, consume.group or "default", True, 3_600_000)
-            self._transport.say(opcode.CONSUME_ACK, id, encode(ack))
+            transport.say(opcode.CONSUME_ACK, id, encode(ack))
             self._send(consume.queue)
         elif frame.opcode in (
             opcode.ACK,
@@ -260,26 +423,29 @@ class StandIn:
             opcode.RELEASE,
             opcode.EXTEND_VISIBILITY,
         ):
-            self._settle(frame)
+            self._settle(transport, frame)
         elif frame.opcode == opcode.UNSUBSCRIBE:
             number = decode(wire.Unsubscribe, frame.payload).subscription
-            self._subscriptions = {
-                queue: one for queue, one in self._subscriptions.items() if one != number
-            }
-            self._transport.say(
-                opcode.SUBSCRIPTION_ENDED, id, encode(wire.SubscriptionEnded(number))
-            )
+            self._consumers = [
+                one
+                for one in self._consumers
+                if one.transport is not transport or one.request.subscription != number
+            ]
+            transport.say(opcode.SUBSCRIPTION_ENDED, id, encode(wire.SubscriptionEnded(number)))
         elif frame.opcode == opcode.CALL:
-            task = asyncio.ensure_future(self._call(id, decode(wire.Call, frame.payload)))
+            task = asyncio.ensure_future(
+                self._call(transport, id, decode(wire.Call, frame.payload))
+            )
             self._tasks.add(task)
             task.add_done_callback(self._tasks.discard)
+        elif self._is_realistic and frame.opcode in self._management.handlers:
+            reply, body = self._management.handlers[frame.opcode](frame.payload)
+            transport.say(reply, id, encode(body))
         elif id is not None:
-            error = wire.Error(
-                1015,
-                "unsupported",
-                f"the stand-in broker does not support {opcode.name_of(frame.opcode)}",
-            )
-            self._transport.say(opcode.ERROR, id, encode(error))
+            text = f"the stand-in broker does not support {opcode.name_of(frame.opcode)}"
+            if frame.opcode in self._management.handlers:
+                text += " without `realistic=True`"
+            raise RefusedError("unsupported", text)
 
     def _publish(self, publish: wire.Publish) -> wire.PublishAck:
         ack = wire.PublishAck(durability=1)
@@ -297,13 +463,6 @@ class StandIn:
                 self.published.append(sent)
         return ack
 
-    def _status(self, frame: Frame) -> None:
-        try:
-            answer = self._messages.status(decode(wire.MessageStatus, frame.payload))
-            self._transport.say(opcode.MESSAGE_STATUS_RESPONSE, frame.request_id, encode(answer))
-        except RefusedError as error:
-            self._transport.say(opcode.ERROR, frame.request_id, encode(_refusal(error)))
-
     def _progress(self, report: wire.Progress) -> None:
         lent = self._lent.get(report.lease_id)
         if lent is not None and not lent.outcome.done():
@@ -311,7 +470,7 @@ class StandIn:
             if lent.kept is not None:
                 lent.kept.progress = lent.reports[-1]
 
-    def _settle(self, frame: Frame) -> None:
+    def _settle(self, transport: _Transport, frame: Frame) -> None:
         settle = decode(wire.Settle, frame.payload)
         if frame.opcode != opcode.EXTEND_VISIBILITY:
             action = LeaseAction(
@@ -323,41 +482,50 @@ class StandIn:
                 result=settle.result,
             )
             for lease in settle.lease_ids:
-                lent = self._lent.get(lease)
-                if lent is not None and not lent.outcome.done():
-                    lent.outcome.set_result(outcome_of(action, progress=lent.reports))
-                    if lent.kept is not None:
-                        lent.kept.settle(lent.outcome.result())
+                self._end_lease(lease, action)
         if settle.confirm:
             answer = (
                 opcode.EXTEND_VISIBILITY_ACK
                 if frame.opcode == opcode.EXTEND_VISIBILITY
                 else opcode.SETTLED
             )
-            self._transport.say(
-                answer, frame.request_id, encode(wire.Settled(len(settle.lease_ids)))
-            )
+            transport.say(answer, frame.request_id, encode(wire.Settled(len(settle.lease_ids))))
 
-    async def _call(self, id: int | None, call: wire.Call) -> None:
+    def _end_lease(self, lease: bytes, action: LeaseAction) -> None:
+        lent = self._lent.pop(lease, None)
+        if lent is None or lent.outcome.done():
+            return
+        lent.outcome.set_result(outcome_of(action, progress=lent.reports))
+        if lent.kept is not None:
+            lent.kept.settle(lent.outcome.result(), lent.is_last_attempt)
+            lent.kept.is_reported = lent.consumer is None
+        if lent.consumer is not None:
+            lent.consumer.held -= 1
+
+    async def _call(self, transport: _Transport, id: int | None, call: wire.Call) -> None:
         service = self._services.get(call.queue)
         if service is None:
             error = wire.Error(2004, "no-responders", f"nobody serves queue {call.queue}")
-            self._transport.say(opcode.ERROR, id, encode(error))
+            transport.say(opcode.ERROR, id, encode(error))
             return
         response = wire.CallResponse()
         try:
             response.payload = await awaited(service)(call.payload)
         except Exception as error:
             response.error = wire_error(error)
-        self._transport.say(opcode.CALL_RESPONSE, id, encode(response))
+        transport.say(opcode.CALL_RESPONSE, id, encode(response))
 
 
 def _refusal(error: RefusedError) -> wire.Error:
-    return wire.Error(error.number, error.code, error.message, dict(error.details))
+    return wire.Error(
+        error.number or NUMBERS.get(error.code, 0), error.code, error.message, dict(error.details)
+    )
 
 
-def _make_current(broker: StandIn | None) -> None:
-    """A fixture may end in another context than it began in, so this uses no token."""
+def make_current(broker: StandIn | None, connections: SharedConnections | None) -> None:
+    """Sets the broker and the Django connections that handlers use in this context."""
+    # A fixture may end in another context than it began in, so this uses no token.
+    shared_connections.set(connections)
     current_stand_in.set(broker)
     client_in_test.set(None if broker is None else broker.client)
 
@@ -365,9 +533,12 @@ def _make_current(broker: StandIn | None) -> None:
 class _Transport(asyncio.Transport):
     """An in-memory transport between the client and the fake broker."""
 
-    def __init__(self, hear: Callable[[Frame], None]) -> None:
+    def __init__(
+        self, hear: Callable[[_Transport, Frame], None], closed: Callable[[_Transport], None]
+    ) -> None:
         super().__init__()
         self._hear = hear
+        self._closed = closed
         self._decoder = FrameDecoder(FRAME_BYTES_DEFAULT)
         self._loop = asyncio.get_running_loop()
         self._protocol: Any = None
@@ -379,7 +550,7 @@ class _Transport(asyncio.Transport):
     def write(self, data: bytes | bytearray | memoryview) -> None:
         self._decoder.push(bytes(data))
         while (frame := self._decoder.next()) is not None:
-            self._hear(frame)
+            self._hear(self, frame)
 
     def say(self, code: int, id: int | None, payload: bytes) -> None:
         """Sends a frame to the client."""
@@ -389,6 +560,7 @@ class _Transport(asyncio.Transport):
     def close(self) -> None:
         if not self._is_closed:
             self._is_closed = True
+            self._closed(self)
             self._loop.call_soon(self._protocol.connection_lost, None)
 
     def abort(self) -> None:

@@ -1,10 +1,11 @@
-"""The fake broker's message store: deduplication, delays, fan-in and status."""
+"""The fake broker's message store: deduplication, delays, fan-in, delivery order and status."""
 
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping
-from dataclasses import dataclass, field
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field, replace
 from time import time
 from typing import TypeVar
 
@@ -16,6 +17,7 @@ from .message_id import MessageId
 from .parts import Part, PartCounts, Parts
 from .progress import Progress
 from .settlement import Outcome
+from .stand_in_options import DeclaredOptions
 
 __all__ = ["Kept", "Messages", "Sent"]
 
@@ -50,7 +52,7 @@ class Sent:
 
 @dataclass(eq=False)
 class Kept:
-    """The state of a stored message. Each queue has a single group."""
+    """The state of a stored message in one group."""
 
     sent: Sent
     seq: int
@@ -63,6 +65,19 @@ class Kept:
     """Of a part: the message that waits for it."""
     ends: dict[int, bool] = field(default_factory=dict[int, bool])
     """By the index of a part that has ended: whether it was acknowledged."""
+    copies: dict[str, Kept] = field(default_factory=dict[str, "Kept"])
+    """Its state in each group other than the queue's first."""
+    drops: bool = False
+    """Whether its queue drops failed messages."""
+    failure: str = ""
+    """Why it has failed permanently, as the reason of a dead letter."""
+    is_reported: bool = False
+    """Whether the test knows of that failure, so that a drain does not report it."""
+
+    @property
+    def error(self) -> str:
+        """The error of its last attempt."""
+        return "" if self.last is None or self.last.snoozed else self.last.reason
 
     def headers(self) -> dict[str, str]:
         """Returns the delivery headers, including any fan-in counts."""
@@ -76,31 +91,35 @@ class Kept:
             ).headers(),
         }
 
-    def is_unmet(self) -> bool:
-        """Whether it requires all of its parts to succeed, and one has failed."""
-        return (
-            self.sent.parts is not None
-            and self.sent.parts.require_success
-            and not all(self.ends.values())
-        )
+    def make_due(self) -> None:
+        """Ends its delay or snooze. It fails if it requires the success of parts that lack it."""
+        self.state = "waiting"
+        parts = self.sent.parts
+        if parts is not None and parts.require_success and sum(self.ends.values()) < parts.count:
+            self.settle(Outcome("rejected", reason="not all parts succeeded"))
+            self.failure = "parts-failed"
 
-    def settle(self, outcome: Outcome) -> None:
+    def settle(self, outcome: Outcome, is_last_attempt: bool = False) -> None:
         """Applies an attempt's outcome to the message and its fan-in set."""
         self.progress, self.last = None, outcome
         self.state = _STATES[outcome.settlement]
-        self.attempt += outcome.retried
+        self.failure = ""
+        if outcome.rejected or (outcome.retried and is_last_attempt):
+            self.failure = "rejected" if outcome.rejected else "max-deliveries"
+            self.state = "finished" if self.drops else "dead-letter"
+        elif outcome.retried:
+            self.attempt += 1
+
         waiting, part = self.waiting, self.sent.part
         if (
-            (outcome.acked or outcome.rejected)
+            (outcome.acked or self.failure)
             and part is not None
             and waiting is not None
             and waiting.state == "delayed"
         ):
             waiting.ends[part.index] = outcome.acked or waiting.ends.get(part.index, False)
             if waiting.sent.parts is not None and len(waiting.ends) == waiting.sent.parts.count:
-                waiting.state = "waiting"
-                if waiting.is_unmet():
-                    waiting.settle(Outcome("rejected", reason="not all parts succeeded"))
+                waiting.make_due()
 
 
 _STATES = {
@@ -111,14 +130,23 @@ _STATES = {
     "released": "waiting",
 }
 
+_READY = ("waiting", "retrying")
+_UNSETTLED = (*_READY, "in-flight", "snoozed")
+
 
 class Messages:
     """All messages published to the fake broker."""
 
-    def __init__(self) -> None:
+    def __init__(self, options: DeclaredOptions) -> None:
+        self.options = options
+        self.pauses: set[tuple[str, str, str | None]] = set()
+        """The queue, group and lane of each pause. The group "" and the lane None mean all."""
         self._all: list[Kept] = []
+        self._by_queue: defaultdict[str, list[Kept]] = defaultdict(list)
+        self._first_groups: dict[str, str] = {}
         # By queue and key: the last message that had it.
         self._by_id: dict[tuple[str, bytes], Kept] = {}
+        self._by_idempotency_key: dict[tuple[str, str], Kept] = {}
         self._by_delay_key: dict[tuple[str, str], Kept] = {}
         self._by_unique_key: dict[tuple[str, str], Kept] = {}
 
@@ -133,12 +161,15 @@ class Messages:
         return None if kept is None or kept.state == "unknown" else kept
 
     def add(self, queue: str, item: wire.PublishItem) -> tuple[wire.PublishResult, Sent | None]:
-        """Stores a message, and returns its publish result and record (None for a duplicate).
+        """Stores a message, and returns its publish result and record.
 
-        Raises `RefusedError` for conflicting options.
+        A duplicate has a record only if it repeats an idempotency key. Raises `RefusedError` for
+        conflicting options.
         """
         sent = _sent(queue, item)
         is_delayed = bool(sent.delay) or (item.deliver_at_ms or 0) > time() * 1000
+        if item.delay_ms is None and item.deliver_at_ms is None:
+            is_delayed = int(self.options.get(queue, "delay_ms") or 0) > 0
         if sent.max_delay is not None and (not sent.delay_key or sent.parts is not None):
             raise invalid("max_delay needs a delay key, and cannot be combined with parts")
         if sent.unique_key and (is_delayed or sent.delay_key or sent.part is not None):
@@ -147,16 +178,23 @@ class Messages:
             not sent.delay_key or (item.delay_ms is None and item.deliver_at_ms is None)
         ):
             raise invalid("a message that waits for parts needs a delay key and a deadline")
+        if (first := self._by_idempotency_key.get((queue, sent.idempotency_key))) is not None:
+            duplicate = wire.PublishResult(first.sent.id, first.seq, duplicate=True)
+            return duplicate, replace(sent, id=first.sent.id)
         if (first := self._first_of(sent)) is not None:
             return wire.PublishResult(first.sent.id, first.seq, duplicate=True), None
         kept = Kept(
             sent,
             len(self._all),
             "delayed" if is_delayed and (sent.parts is None or sent.parts.count) else "waiting",
+            drops=self.options.get(queue, "on_failure") == "drop",
         )
         kept.waiting = None if sent.part is None else self._waiting_for(queue, sent.part)
         replaced = self.remove(queue, sent.delay_key, b"")
         self._all.append(kept)
+        self._by_queue[queue].append(kept)
+        if sent.idempotency_key:
+            self._by_idempotency_key[queue, sent.idempotency_key] = kept
         self._by_id[queue, sent.id] = self._by_delay_key[
             queue, sent.delay_key
         ] = self._by_unique_key[queue, sent.unique_key] = kept
@@ -174,6 +212,76 @@ class Messages:
             return False
         kept.state = "unknown"
         return True
+
+    def next_ready(self, queue: str, group: str) -> Kept | None:
+        """Returns the group's first deliverable message of the highest priority."""
+        best: Kept | None = None
+        blocked_keys: set[str] = set()
+        for kept in self._in_group(queue, group):
+            if kept.state not in _UNSETTLED or kept.sent.ordering_key in blocked_keys:
+                continue
+            if kept.sent.ordering_key:
+                blocked_keys.add(kept.sent.ordering_key)
+            is_better = best is None or kept.sent.priority > best.sent.priority
+            if is_better and kept.state in _READY and not self._is_paused(kept.sent, group):
+                best = kept
+        return best
+
+    def backlog(self, queue: str, group: str) -> int:
+        """Counts the due messages that the group has not settled."""
+        return sum(kept.state in _UNSETTLED for kept in self._in_group(queue, group))
+
+    def make_due(self, queue: str) -> int:
+        """Ends the delays and snoozes of a queue's messages, and returns their number."""
+        held = [
+            kept
+            for kept in _with_copies(self._by_queue[queue])
+            if kept.state in ("delayed", "snoozed")
+        ]
+        for kept in held:
+            kept.make_due()
+        return len(held)
+
+    def new_failures(self) -> list[Kept]:
+        """Returns the permanent failures in any group that have not been reported yet."""
+        failed = [kept for kept in _with_copies(self._all) if kept.failure and not kept.is_reported]
+        for kept in failed:
+            kept.is_reported = True
+        return failed
+
+    def info(self, queue: str) -> wire.QueueInfo:
+        """Answers QUEUE_INFO with the counts of the queue's first group."""
+        states = Counter(kept.state for kept in self._by_queue[queue])
+        depth = sum(states[state] for state in (*_UNSETTLED, "delayed"))
+        if queue.endswith(".dlq"):
+            sources = _with_copies(self._by_queue[queue.removesuffix(".dlq")])
+            depth += sum(kept.state == "dead-letter" for kept in sources)
+        return wire.QueueInfo(
+            queue,
+            depth=depth,
+            ready=sum(states[state] for state in _READY),
+            delayed=states["delayed"],
+            backing_off=states["snoozed"],
+            in_flight=states["in-flight"],
+        )
+
+    def _in_group(self, queue: str, group: str) -> list[Kept]:
+        """Returns the group's state of each message. Status and fan-in follow the first group."""
+        messages = self._by_queue[queue]
+        if self._first_groups.setdefault(queue, group) == group:
+            return messages
+        for kept in messages:
+            is_due = kept.state not in ("delayed", "unknown") and kept.failure != "parts-failed"
+            if is_due and group not in kept.copies:
+                copy = Kept(kept.sent, kept.seq, "waiting", ends=kept.ends, drops=kept.drops)
+                kept.copies[group] = copy
+        return [kept.copies[group] for kept in messages if group in kept.copies]
+
+    def _is_paused(self, sent: Sent, group: str) -> bool:
+        return any(
+            queue == sent.queue and paused in ("", group) and lane in (None, sent.lane)
+            for queue, paused, lane in self.pauses
+        )
 
     def status(self, question: wire.MessageStatus) -> wire.MessageStatusResponse:
         """Answers MESSAGE_STATUS like a broker whose queues all keep their records."""
@@ -193,13 +301,11 @@ class Messages:
             answer.percent, answer.progress_text = kept.progress
         if kept.last is not None and not kept.last.snoozed:
             answer.result, answer.error = kept.last.result, kept.last.reason
-        if kept.state == "finished":
+        if kept.state == "finished" and not kept.failure:
             answer.outcome = "acknowledged"
-        elif kept.state == "dead-letter":
-            answer.outcome, answer.reason = (
-                "dead-lettered",
-                "parts-failed" if kept.is_unmet() else "rejected",
-            )
+        elif kept.state in ("finished", "dead-letter"):
+            answer.outcome = "dropped" if kept.drops else "dead-lettered"
+            answer.reason = "" if kept.drops else kept.failure
             if question.waits:
                 details = {
                     "outcome": answer.outcome,
@@ -248,6 +354,12 @@ class Messages:
                 f"the index of the part is {part.index}, and the set has {holder.sent.parts.count}"
             )
         return holder
+
+
+def _with_copies(messages: list[Kept]) -> Iterator[Kept]:
+    for kept in messages:
+        yield kept
+        yield from kept.copies.values()
 
 
 def _sent(queue: str, item: wire.PublishItem) -> Sent:

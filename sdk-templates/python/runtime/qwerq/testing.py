@@ -46,9 +46,23 @@ from .results import ResultWriter, returning
 from .settlement import Outcome, outcome_of
 from .shutdown import Running
 from .stand_in import Sent, StandIn, current_stand_in
+from .stand_in_drain import DrainError, FailedJob
+from .stand_in_sync import SyncStandIn
 from .value_rules import check_message
 
-__all__ = ["Outcome", "Sent", "StandIn", "call", "handle", "handle_batch", "message", "process"]
+__all__ = [
+    "DrainError",
+    "FailedJob",
+    "Outcome",
+    "Sent",
+    "StandIn",
+    "SyncStandIn",
+    "call",
+    "handle",
+    "handle_batch",
+    "message",
+    "process",
+]
 
 T = TypeVar("T")
 

@@ -60,6 +60,18 @@ mod worker {
             Settlement::Reject { reason: "the order has no customer".to_owned() }
         );
     }
+
+    #[tokio::test]
+    async fn a_drain_runs_the_pending_jobs() -> Result<(), Box<dyn std::error::Error>> {
+        let stand_in = testing::StandIn::new().realistic().on_demand();
+        let (client, outbox) = stand_in.worker(testing::worker(bill)).connect().await;
+        let order = Order { id: "o-1".to_owned(), customer_id: "ada".to_owned() };
+        client.queue::<Order>().publish(&order).await?;
+        assert_eq!(client.queue::<Order>().counts().await?.ready, 1);
+        outbox.drain().await?;
+        assert_eq!(client.queue::<Order>().counts().await?.ready, 0);
+        Ok(())
+    }
 }
 
 async fn publish(order: Order, new_orders: Vec<Order>) -> Result<(), Box<dyn Error>> {

@@ -1,6 +1,9 @@
 // A queue in memory: its messages, its groups, and what became of each message in each of them. For `testing`; knows no connection.
 
 import { PRIORITY_DEFAULT } from "./flow_control.js";
+import type { FailedJob } from "./memory_drain.js";
+import type { DeclaredOptions } from "./memory_options.js";
+import { formatId } from "./message_id.js";
 import type { Progress } from "./progress.js";
 import type { Delivered, Parts } from "./wire_pb.js";
 
@@ -68,6 +71,8 @@ export interface Job {
   readonly group: string;
   readonly failures: FailedAttempt[];
   snoozes?: number[];
+  /** It waits for `makeDue`. */
+  isSnoozed?: boolean;
   reports?: Progress[];
   /** A consumer has it, or has had it. */
   isBegun?: boolean;
@@ -85,14 +90,27 @@ interface Waiting {
   resolve(handled: Handled): void;
 }
 
+/** What the queues of a broker share. */
+export interface Rules {
+  readonly options: DeclaredOptions;
+  /** Whether every delayed message waits for `makeDue`, even without a delay key. */
+  readonly isRealistic: boolean;
+  /** Whether snoozed messages wait for `makeDue`, and ordering keys apply. */
+  isExact(): boolean;
+}
+
 /** The messages of one queue. A new group gets all of them. */
 export class MemoryQueue {
-  readonly #maxDeliveries: number;
+  readonly name: string;
+  readonly #rules: Rules;
+  /** The target of each pause. The group "" and no lane mean all. */
+  #pauses: { readonly group: string; readonly lane: string | undefined }[] = [];
+  readonly #unreported: FailedJob[] = [];
   readonly #messages: Stored[] = [];
   /** By idempotency key: the first message that had it. */
   readonly #keys = new Map<string, Added>();
-  /** By delay key, in the order in which they came. */
-  readonly #delayed = new Map<string, Delayed>();
+  /** By delay key, or else by the message itself, in the order in which they came. */
+  readonly #delayed = new Map<string | Content, Delayed>();
   /** By unique key: the last message that had it. */
   readonly #unique = new Map<string, Added>();
   /** By the position of a part. */
@@ -109,8 +127,51 @@ export class MemoryQueue {
   readonly #ended: { readonly id: string; readonly group: string; readonly handled: Handled }[] = [];
   #waiting: Waiting[] = [];
 
-  constructor(maxDeliveries: number) {
-    this.#maxDeliveries = maxDeliveries;
+  constructor(name: string, rules: Rules) {
+    this.name = name;
+    this.#rules = rules;
+  }
+
+  /** Whether it delays messages that have no delay of their own. */
+  get hasDelay(): boolean {
+    return Number(this.#rules.options.get(this.name, "delay_ms") ?? 0) > 0;
+  }
+
+  /** Whether it drops failed messages. */
+  get drops(): boolean {
+    return this.#rules.options.get(this.name, "on_failure") === "drop";
+  }
+
+  /** Whether the whole queue is paused. */
+  get isPaused(): boolean {
+    return this.#pauses.some(({ group, lane }) => group === "" && lane === undefined);
+  }
+
+  /** Starts or ends a pause. */
+  setPaused(group: string, lane: string | undefined, isPaused: boolean): void {
+    const others = this.#pauses.filter((pause) => pause.group !== group || pause.lane !== lane);
+    this.#pauses = isPaused ? [...others, { group, lane }] : others;
+  }
+
+  /** Counts the messages of the first group by state, and the dead letters of all groups. */
+  counts(): Record<"ready" | "delayed" | "backingOff" | "inFlight" | "dead", number> {
+    const groups = [...this.#jobs.values()];
+    const open = groups[0]?.filter(({ end }) => end === undefined);
+    const backingOff = open?.filter(({ isSnoozed }) => isSnoozed).length ?? 0;
+    const inFlight = open?.filter(({ held }) => held).length ?? 0;
+    const ready = (open?.length ?? this.#messages.length - this.#unmet.size) - backingOff - inFlight;
+    const dead = this.drops ? 0 : groups.flat().filter(({ end }) => end !== undefined && end !== "acked").length;
+    return { ready, delayed: this.#delayed.size, backingOff, inFlight, dead };
+  }
+
+  /** Counts the messages that wait for a group. */
+  backlog(group: string): number {
+    return this.#of(group).length;
+  }
+
+  /** Returns the jobs that have failed permanently since the last call. */
+  newFailures(): FailedJob[] {
+    return this.#unreported.splice(0);
   }
 
   /** Stores a message behind the others, unless it is a duplicate. A delayed one with a delay key waits for `makeDue`, or for its parts. */
@@ -121,11 +182,11 @@ export class MemoryQueue {
     }
     const { id, delayKey } = content;
     const replaced = this.#delayed.delete(delayKey);
-    const waits = isDelayed && delayKey !== "";
+    const waits = isDelayed && (delayKey !== "" || this.#rules.isRealistic);
     const delayed = { content, parts, ends: new Map<number, boolean>(), ended };
     const added = waits && parts?.count !== 0 ? { id } : { id, seq: this.#append(delayed) };
     if (added.seq === undefined) {
-      this.#delayed.set(delayKey, delayed);
+      this.#delayed.set(delayKey || content, delayed);
     }
     if (uniqueKey !== "") {
       this.#unique.set(uniqueKey, added);
@@ -179,15 +240,20 @@ export class MemoryQueue {
   /** Removes the delayed message with that delay key or that id, and says whether there was one. */
   cancel(delayKey: string, id: Uint8Array): boolean {
     const byId = [...this.#delayed.values()].find(({ content }) => content.id.join() === id.join());
-    return this.#delayed.delete(byId?.content.delayKey ?? delayKey);
+    return this.#delayed.delete(byId === undefined ? delayKey : byId.content.delayKey || byId.content);
   }
 
-  /** All delayed messages fall due. Says how many. */
+  /** All delayed and snoozed messages fall due. Says how many. */
   makeDue(): number {
     const { size } = this.#delayed;
     this.#delayed.forEach((delayed) => this.#append(delayed));
     this.#delayed.clear();
-    return size;
+    const snoozed = [...this.#jobs.values()].flat().filter(({ isSnoozed }) => isSnoozed);
+    for (const job of snoozed) {
+      job.isSnoozed = false;
+      this.#of(job.group).push(job);
+    }
+    return size + snoozed.length;
   }
 
   #append({ content, parts, ends, ended }: Delayed): bigint {
@@ -224,20 +290,42 @@ export class MemoryQueue {
   }
 
   /** The next message for a group, if there is one: of the highest priority, then of the lane that has waited longest, then the first one. */
-  take(group: string): Job | undefined {
-    const jobs = this.#of(group);
-    if (!this.#hasLanesOrPriorities || jobs.length === 0) {
-      return jobs.shift();
+  take(group: string, admits: (job: Job) => boolean = () => true): Job | undefined {
+    const ready = this.#of(group);
+    const jobs = this.#rules.isExact() ? this.#deliverable(group) : ready;
+    if (jobs[0] === undefined) {
+      return undefined;
     }
     // A group's name has no blank.
     const laneOf = ({ message }: Job): string => `${group} ${message.lane}`;
     const turnOf = (job: Job): number => this.#turns.get(laneOf(job)) ?? 0;
     const priorityOf = ({ message }: Job): number => message.priority ?? PRIORITY_DEFAULT;
-    const next = jobs.reduce((best, job) => ((priorityOf(job) - priorityOf(best) || turnOf(best) - turnOf(job)) > 0 ? job : best));
-    jobs.splice(jobs.indexOf(next), 1);
+    const isBefore = (job: Job, best: Job): boolean => (priorityOf(job) - priorityOf(best) || turnOf(best) - turnOf(job)) > 0;
+    const next = this.#hasLanesOrPriorities ? jobs.reduce((best, job) => (isBefore(job, best) ? job : best)) : jobs[0];
+    if (!admits(next)) {
+      return undefined;
+    }
+    ready.splice(ready.indexOf(next), 1);
+    if (!this.#hasLanesOrPriorities) {
+      return next;
+    }
     this.#deliveries += 1;
     this.#turns.set(laneOf(next), this.#deliveries);
     return next;
+  }
+
+  /** The jobs that wait neither for a consumer's answer, a pause, `makeDue`, nor an earlier message of their ordering key. */
+  #deliverable(group: string): Job[] {
+    const blockedKeys = new Set<string>();
+    return (this.#jobs.get(group) ?? []).filter(({ message: { orderingKey, lane }, end, held, isSnoozed }) => {
+      if (end !== undefined || blockedKeys.has(orderingKey)) {
+        return false;
+      }
+      if (orderingKey !== "") {
+        blockedKeys.add(orderingKey);
+      }
+      return !held && !isSnoozed && !this.#pauses.some((pause) => (pause.group || group) === group && (pause.lane ?? lane) === lane);
+    });
   }
 
   /** It was not begun: the next one gets it, as if nothing had been. */
@@ -253,12 +341,12 @@ export class MemoryQueue {
 
   /** Whether one more failure ends the job. */
   isLastAttempt(job: Job): boolean {
-    return job.failures.length + 1 >= this.#maxDeliveries;
+    return job.failures.length + 1 >= this.#rules.options.attempts(this.name, job.group);
   }
 
   fail(job: Job, failure: FailedAttempt): void {
     job.failures.push(failure);
-    if (job.failures.length < this.#maxDeliveries) {
+    if (job.failures.length < this.#rules.options.attempts(this.name, job.group)) {
       this.#of(job.group).push(job);
     } else {
       this.#end(job, "given-up");
@@ -267,7 +355,10 @@ export class MemoryQueue {
 
   snooze(job: Job, delayMs: number): void {
     (job.snoozes ??= []).push(delayMs);
-    this.#of(job.group).push(job);
+    job.isSnoozed = this.#rules.isExact();
+    if (!job.isSnoozed) {
+      this.#of(job.group).push(job);
+    }
   }
 
   reject(job: Job, reason: string): void {
@@ -285,6 +376,9 @@ export class MemoryQueue {
     const { message, group, failures, snoozes, reports } = job;
     const [id, handled] = [message.id.join(), { end, failures, ...(snoozes && { snoozes }), ...(reports && { progress: reports }) }];
     job.end = end;
+    if (end !== "acked") {
+      this.#unreported.push({ queue: this.name, id: formatId(message.id), error: failures.at(-1)?.reason ?? "" });
+    }
     this.#parts.get(message.seq)?.(group, end === "acked");
     this.#ended.push({ id, group, handled });
     const isTold = (waiting: Waiting): boolean => waiting.id === id && (waiting.group ?? group) === group;

@@ -17,7 +17,7 @@ const FAILED = 1038;
 export function publishItem(queueOf: (name: string) => MemoryQueue, name: string, item: PublishItem, id: Uint8Array): Added {
   const { idempotencyKey, delayMs = 0n, deliverAtMs = 0n, headers, orderingKey, lane, priority, delayKey, uniqueKey, parts, part, payload } = item;
   const now = BigInt(Date.now());
-  const isDelayed = delayMs > 0n || deliverAtMs > now;
+  const isDelayed = (item.delayMs ?? item.deliverAtMs) === undefined ? queueOf(name).hasDelay : delayMs > 0n || deliverAtMs > now;
   if (item.maxDelayMs !== undefined && (delayKey === "" || parts !== undefined)) {
     throw invalid("a longest delay needs a delay key, and cannot go with parts");
   }
@@ -76,19 +76,19 @@ export function statusAnswer(queue: MemoryQueue, { id, group: named, waits }: Me
   if (end === "acked") {
     return { state: "finished", outcome: "acknowledged", group, attempt: failures.length + 1, result };
   }
-  const failed = { outcome: "dead-lettered", reason: job.reason ?? (end === "rejected" ? end : "max-deliveries"), error, group };
+  const failed = { outcome: queue.drops ? "dropped" : "dead-lettered", reason: job.reason ?? (end === "rejected" ? end : "max-deliveries"), error, group };
   if (waits) {
     const details = { ...failed, attempt: `${failures.length}` };
     throw new RefusedError("message-failed", `message ${formatId(id)} is a dead letter: ${error}`, { number: FAILED, details });
   }
-  return { state: "dead-letter", ...failed, attempt: failures.length };
+  return { ...failed, attempt: failures.length, ...(queue.drops ? { state: "finished", reason: "" } : { state: "dead-letter" }) };
 }
 
-function stateOf({ held, failures, snoozes }: Job): string {
+function stateOf({ held, failures, snoozes, isSnoozed }: Job): string {
   if (held !== undefined) {
     return "in-flight";
   }
-  if (failures.length > 0) {
+  if (failures.length > 0 && !isSnoozed) {
     return "retrying";
   }
   return snoozes === undefined ? "waiting" : "snoozed";

@@ -5,7 +5,7 @@
 //
 // It has queues, groups, attempts, priorities, lanes, unique keys, results and calls. It has no contracts, no limits and no disk, and no time
 // passes: a delay is told, not waited for. Only a delayed message with a delay key waits, for `makeDue` or for its parts. Queues come into being
-// when they are used, and keep all their records.
+// when they are used, and keep all their records. The option `realistic` adds more of a real broker's rules.
 
 import type { DescMessage, MessageShape } from "@bufbuild/protobuf";
 import { fromBinary } from "@bufbuild/protobuf";
@@ -15,11 +15,16 @@ import type { RefusedError } from "./errors.js";
 import { V0_1_1, V0_1_2 } from "./features.js";
 import { FLOW_CONTROL } from "./flow_control.js";
 import { type Frame, FrameDecoder, encodeFrame } from "./frame.js";
-import { type FailedAttempt, type Handled, type Job, MemoryQueue } from "./memory_queue.js";
+import { Drain } from "./memory_drain.js";
+import { Management } from "./memory_management.js";
+import { DeclaredOptions } from "./memory_options.js";
+import { type Relayed, relayed } from "./memory_outbox.js";
+import { type FailedAttempt, type Handled, type Job, MemoryQueue, type Rules } from "./memory_queue.js";
 import { publishItem, statusAnswer } from "./memory_requests.js";
 import { parseId } from "./message_id.js";
 import * as Opcode from "./opcode.js";
 import { SERVE } from "./responder.js";
+import type { Execute } from "./transaction.js";
 import type { Dial, Transport, TransportEvents } from "./transport.js";
 import { DeliverSchema, ProgressSchema, PublishAckSchema } from "./wire_broker_pb.js";
 import {
@@ -47,7 +52,9 @@ import {
   SubscriptionEndedSchema,
   UnsubscribeSchema,
 } from "./wire_pb.js";
+import type { Worker } from "./worker.js";
 
+export { DrainError, type FailedJob } from "./memory_drain.js";
 export type { FailedAttempt, Handled } from "./memory_queue.js";
 
 /** No lease ends, and nobody is missed. */
@@ -61,21 +68,55 @@ const MAX_DELIVERIES = 5;
 /** What the broker takes for a prefetch of 0. */
 const PREFETCH_DEFAULT = 32;
 
+const DRAIN_LIMIT = 1000;
+
+/** The options of a `TestBroker`. */
+export interface TestBrokerOptions {
+  /** The number of attempts in queues that declare none. Defaults to 5. */
+  maxDeliveries?: number;
+  /** Adds pauses, counts, schedules and ordering keys, and holds all delayed and snoozed messages until `makeDue`. */
+  realistic?: boolean;
+  /**
+   * The path of a qwerq.toml whose `max_deliveries`, `on_failure` and `delay` apply. It implies `realistic`. The file is read with `qwer-q`
+   * from the PATH, or with the program in `QWERQ_BINARY`. If that fails, so does `connect`.
+   */
+  config?: string;
+  /** How many deliveries `drain` may make beyond the messages that wait when it begins. Defaults to 1,000. */
+  drainLimit?: number;
+}
+
 /** A broker for tests. Any number of clients may connect to it. */
 export class TestBroker {
   /** What `connect` takes as the option `dial`; the address does not matter. */
   readonly dial: Dial;
-  readonly #maxDeliveries: number;
+  /** @internal */
+  readonly management: Management = new Management((name) => this.queue(name));
+  /** @internal */
+  readonly rules: Rules;
+  /** @internal Whether `drain` is starting workers, which then get messages only during drains. */
+  isStartingWorkers = false;
+  readonly #configured: Promise<void> | undefined;
+  readonly #drainLimit: number;
+  #drain: Drain | undefined;
+  /** After a drain that did not end, nothing is delivered until the next one. */
+  #isHalted = false;
   readonly #queues = new Map<string, MemoryQueue>();
   readonly #lines = new Set<Line>();
   /** Calls that wait for their reply, by call id. */
   readonly #calls = new Map<string, { readonly caller: Line; readonly requestId: number }>();
   #ids = 0;
 
-  /** `maxDeliveries`: attempts before a message is given up. Default: 5. */
-  constructor({ maxDeliveries = MAX_DELIVERIES }: { maxDeliveries?: number } = {}) {
-    this.#maxDeliveries = maxDeliveries;
+  constructor({ maxDeliveries = MAX_DELIVERIES, realistic = false, config, drainLimit = DRAIN_LIMIT }: TestBrokerOptions = {}) {
+    const options = new DeclaredOptions(maxDeliveries);
+    const isRealistic = realistic || config !== undefined;
+    this.rules = { options, isRealistic, isExact: () => isRealistic || this.#drain !== undefined };
+    this.#drainLimit = drainLimit;
+    this.#configured = config === undefined ? undefined : options.load(config);
+    this.#configured?.catch(() => {});
     this.dial = async (_address, events) => {
+      if (this.#configured !== undefined) {
+        await this.#configured;
+      }
       const line = new Line(this, events);
       this.#lines.add(line);
       return line;
@@ -92,7 +133,59 @@ export class TestBroker {
     return this.queue(queue).handled(parseId(message.id).join(), group);
   }
 
-  /** Lets the delayed messages of a queue that have a delay key fall due, and says how many they are. Until then they can be replaced and cancelled. */
+  /**
+   * Runs all pending jobs, including those that handlers publish, and resolves when none is left. It starts those of the workers that are not
+   * running, and they then get messages only during drains. Retries run at once. Snoozed and paused messages stay, and so do those that wait
+   * for `makeDue` or have no consumer.
+   *
+   * Rejects with a `DrainError` if a job has failed permanently since the previous drain, or if the work exceeds `drainLimit`.
+   */
+  async drain(...workers: Pick<Worker, "ready" | "run">[]): Promise<void> {
+    const all = workers as Worker[];
+    await Promise.all(all.filter(({ hasStarted }) => hasStarted).map(({ ready }) => ready));
+    this.isStartingWorkers = true;
+    const starts = all.filter(({ hasStarted }) => !hasStarted).map((worker) => Promise.race([worker.run(), worker.ready]));
+    await Promise.all(starts).finally(() => (this.isStartingWorkers = false));
+
+    const groups = new Map([...this.#lines].flatMap((line) => line.groups).map((group) => [group.join(), group]));
+    if (groups.size === 0) {
+      throw new Error("nothing consumes the messages; pass a worker of this broker to `drain`");
+    }
+    if (this.#drain !== undefined) {
+      throw new Error("another drain is in progress");
+    }
+    const backlog = [...groups.values()].reduce((sum, [queue, group]) => sum + this.queue(queue).backlog(group), 0);
+    const drain = new Drain(backlog + this.#drainLimit);
+    this.#drain = drain;
+    this.deliver();
+    await drain.idle;
+    drain.check([...this.#queues.values()].flatMap((queue) => queue.newFailures()));
+  }
+
+  /**
+   * Calls `work` with a transaction to pass to an outbox in place of a database's. Its messages are published when `work` resolves, and
+   * discarded if it rejects.
+   */
+  async transaction<T>(work: (transaction: Execute) => T | PromiseLike<T>): Promise<T> {
+    await this.#configured;
+    const rows: Relayed[] = [];
+    let isOpen = true;
+    try {
+      const result = await work(async (_statement, parameter) => {
+        if (!isOpen) {
+          throw new Error("the transaction has ended");
+        }
+        relayed(parameter).forEach((row) => rows.push(row));
+      });
+      rows.forEach(({ queue, item }) => publishItem((name) => this.queue(name), queue, item, item.id));
+      return result;
+    } finally {
+      isOpen = false;
+      this.deliver();
+    }
+  }
+
+  /** Lets the delayed and snoozed messages of a queue that wait for it fall due, and says how many they are. Until then they can be replaced and cancelled. */
   makeDue(queue: string): number {
     const count = this.queue(queue).makeDue();
     this.deliver();
@@ -101,7 +194,7 @@ export class TestBroker {
 
   /** @internal */
   queue(name: string): MemoryQueue {
-    const known = this.#queues.get(name) ?? new MemoryQueue(this.#maxDeliveries);
+    const known = this.#queues.get(name) ?? new MemoryQueue(name, this.rules);
     this.#queues.set(name, known);
     return known;
   }
@@ -116,7 +209,16 @@ export class TestBroker {
 
   /** @internal Something has come, or there is room for it. */
   deliver(): void {
-    this.#lines.forEach((line) => line.deliver());
+    const drain = this.#drain;
+    if (drain === undefined && this.#isHalted) {
+      return;
+    }
+    this.#lines.forEach((line) => line.deliver(drain));
+    if (drain !== undefined && ![...this.#lines].some((line) => line.isBusy)) {
+      this.#drain = undefined;
+      this.#isHalted = drain.isEndless;
+      drain.end();
+    }
   }
 
   /** @internal Gives a call to whoever serves its queue. */
@@ -147,6 +249,8 @@ export class TestBroker {
 /** A subscription, and how much it holds. */
 interface Consumer {
   readonly consume: Consume;
+  /** It gets messages only during drains. */
+  readonly isOnDemand: boolean;
   prefetch: number;
   held: number;
 }
@@ -202,7 +306,10 @@ class Line implements Transport {
   unref(): void {}
 
   send<D extends DescMessage>(opcode: number, schema: D, message: Fields<D>, requestId?: number): void {
-    const frame = encodeFrame(opcode, requestId, encode(schema, message));
+    this.#sendFrame(encodeFrame(opcode, requestId, encode(schema, message)));
+  }
+
+  #sendFrame(frame: Uint8Array): void {
     queueMicrotask(() => this.#isOpen && this.#events.received(frame));
   }
 
@@ -216,14 +323,25 @@ class Line implements Transport {
     return consumers.find(({ consume }) => consume.role === SERVE && consume.queue === queue)?.consume.subscription;
   }
 
+  /** The queue and group of each subscription. */
+  get groups(): (readonly [queue: string, group: string])[] {
+    return [...this.#consumers.values()].map(({ consume }) => [consume.queue, consume.group || "default"]);
+  }
+
+  /** Whether a subscription holds a message. */
+  get isBusy(): boolean {
+    return [...this.#leases.values()].some(({ consumer }) => consumer !== undefined);
+  }
+
   /** Hands out what there is room for. */
-  deliver(): void {
+  deliver(drain: Drain | undefined): void {
     for (const consumer of this.#consumers.values()) {
-      const { role, queue: name, group, subscription } = consumer.consume;
+      const { role, queue: name, group, subscription, adaptive, concurrency } = consumer.consume;
       const queue = this.#broker.queue(name);
       const messages: Delivered[] = [];
-      while (role === 0 && consumer.held < consumer.prefetch) {
-        const job = queue.take(group || "default");
+      const capacity = adaptive && this.#broker.rules.isExact() ? Math.min(concurrency || 1, consumer.prefetch) : consumer.prefetch;
+      while (role === 0 && consumer.held < capacity && (drain !== undefined || !consumer.isOnDemand)) {
+        const job = queue.take(group || "default", (next) => drain?.admits(name, next) ?? true);
         if (job === undefined) {
           break;
         }
@@ -322,7 +440,21 @@ class Line implements Transport {
       case Opcode.CallResponse:
         return this.#broker.answer(fromBinary(CallResponseSchema, payload));
       default:
-        return this.refuse(requestId, 1015, "unsupported", "the broker for tests cannot do this; test it with a real one");
+        return this.#manage(opcode, requestId, payload);
+    }
+  }
+
+  #manage(opcode: number, requestId: number, payload: Uint8Array): void {
+    const handler = this.#broker.management.handlers.get(opcode);
+    if (handler === undefined || !this.#broker.rules.isRealistic) {
+      const advice = handler === undefined ? "test it with a real one" : "create it with `realistic: true`";
+      return this.refuse(requestId, 1015, "unsupported", `the broker for tests cannot do this; ${advice}`);
+    }
+    try {
+      const [reply, body] = handler(payload);
+      this.#sendFrame(encodeFrame(reply, requestId, body));
+    } catch (error) {
+      this.send(Opcode.Error, ErrorSchema, refusal(error as RefusedError), requestId);
     }
   }
 
@@ -349,7 +481,7 @@ class Line implements Transport {
 
   #consume(requestId: number, consume: Consume): void {
     const { subscription, group, prefetch } = consume;
-    this.#consumers.set(subscription, { consume, prefetch: prefetch || PREFETCH_DEFAULT, held: 0 });
+    this.#consumers.set(subscription, { consume, isOnDemand: this.#broker.isStartingWorkers, prefetch: prefetch || PREFETCH_DEFAULT, held: 0 });
     const agreed = { subscription, group: group || "default", visibilityTimeoutMs: BigInt(FOREVER_MS) };
     this.send(Opcode.ConsumeAck, ConsumeAckSchema, agreed, requestId);
   }

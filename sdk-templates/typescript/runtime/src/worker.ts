@@ -245,6 +245,11 @@ export class Worker {
     return this;
   }
 
+  /** @internal Whether `run` has been called. */
+  get hasStarted(): boolean {
+    return this.#open.length > 0;
+  }
+
   /**
    * Works until it is told to stop, by a signal, by `stop`, or by `close` of the client. Rejects with what ended it earlier, such as a queue that
    * was deleted, and when a handler has not returned within `graceMs` of the client.

@@ -78,6 +78,8 @@ pub struct OutboxInsert {
     statement: &'static str,
     parameter: String,
     ids: Vec<MessageId>,
+    queue: &'static str,
+    messages: Vec<Message>,
 }
 
 /// An outbox insert that takes effect only within a transaction.
@@ -152,7 +154,13 @@ impl<C: AnyContract> QueueOutbox<C> {
         let rows =
             encoded.iter().zip(&ids).map(|(message, id)| outbox_row::row(&contract, *id, message));
         let parameter = format!("[{}]", rows.collect::<Result<Vec<_>, _>>()?.join(","));
-        Ok(OutboxInsert { statement: &STATEMENT, parameter, ids })
+        Ok(OutboxInsert {
+            statement: &STATEMENT,
+            parameter,
+            ids,
+            queue: contract.queue,
+            messages: encoded,
+        })
     }
 }
 
@@ -180,6 +188,12 @@ impl OutboxInsert {
     #[must_use]
     pub fn ids(&self) -> &[MessageId] {
         &self.ids
+    }
+
+    /// Returns the queue and the message that the relay would publish for each row.
+    pub(crate) fn messages(&self) -> impl Iterator<Item = (&'static str, Message)> {
+        let with_ids = self.messages.iter().zip(&self.ids);
+        with_ids.map(|(message, id)| (self.queue, message.clone().id(*id)))
     }
 }
 

@@ -1,22 +1,46 @@
 //! The message store of a [`StandIn`](super::StandIn). It does not simulate time.
 
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::SystemTime;
 
 use bytes::Bytes;
+use qwerq_proto::parts::PARTS_MAX;
 use qwerq_proto::tracked::{outcome, state};
-use qwerq_proto::{ErrorCode, wire};
+use qwerq_proto::{ErrorCode, PRIORITY_DEFAULT, wire};
 
 use crate::codec::wire_time::epoch_millis;
 use crate::consume::progress::Watched;
+use crate::consume::settlement::Settlement;
 use crate::id::MessageId;
+use crate::queue::dead_letter::QUEUE_SUFFIX;
 use crate::sync::unpoisoned::Unpoisoned;
-use crate::testing::{Fate, Outgoing, Parcel};
+use crate::testing::options::DeclaredOptions;
+use crate::testing::{FailedJob, Outgoing, Parcel};
 
 #[derive(Debug, Default)]
 pub(super) struct Kept {
     /// In publish order. The index is the sequence number.
     messages: Vec<Stored>,
+    recorded: Vec<Outgoing>,
+    /// The index of the first message with each queue and idempotency key.
+    idempotency_keys: HashMap<(String, String), usize>,
+    /// The groups of each queue. Status, counts and fan-in follow the first.
+    groups: HashMap<String, Vec<String>>,
+    /// The jobs that have failed since the last drain.
+    failures: Vec<FailedJob>,
+    options: DeclaredOptions,
+    /// The queue, group and lane of each pause. An empty group and no lane mean all.
+    pub(super) pauses: BTreeSet<(String, String, Option<String>)>,
+    pub(super) is_realistic: bool,
+}
+
+/// Identifies a message in one group.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct JobId {
+    place: usize,
+    /// The index of the group in its queue.
+    group: usize,
 }
 
 #[derive(Debug)]
@@ -24,36 +48,69 @@ struct Stored {
     id: MessageId,
     outgoing: Outgoing,
     published_at: SystemTime,
-    stage: Stage,
+    /// One for each group of the queue, and at least one.
+    jobs: Vec<Job>,
     /// The index of the message that waits for this part, and the part's index.
     part_of: Option<(usize, u32)>,
     /// For each part that this message waits for: whether it was acknowledged, once it has ended.
     parts: Vec<Option<bool>>,
 }
 
-#[derive(Debug)]
+/// The state of a message in one group.
+#[derive(Debug, Clone)]
+struct Job {
+    stage: Stage,
+    attempt: u32,
+    snoozes: usize,
+    /// The error of the last failed attempt.
+    error: String,
+}
+
+#[derive(Debug, Clone)]
 enum Stage {
     Delayed,
     /// Replaced or cancelled.
     Removed,
     Waiting,
-    Begun(Arc<Unpoisoned<Watched>>),
-    Ended {
-        attempts: u32,
-        fate: Fate,
+    Snoozed,
+    Begun {
+        watched: Arc<Unpoisoned<Watched>>,
+        is_last: bool,
+    },
+    Acked {
         result: Option<Bytes>,
+    },
+    /// `reason` is that of a dead letter.
+    Failed {
+        reason: &'static str,
     },
 }
 
+impl Job {
+    fn is_unsettled(&self) -> bool {
+        matches!(self.stage, Stage::Waiting | Stage::Snoozed | Stage::Begun { .. })
+    }
+}
+
 impl Stored {
+    fn is_delayed(&self) -> bool {
+        matches!(self.jobs[0].stage, Stage::Delayed)
+    }
+
+    fn set_stage(&mut self, stage: &Stage) {
+        for job in &mut self.jobs {
+            job.stage = stage.clone();
+        }
+    }
+
     fn waits_for(&self) -> Option<&wire::Parts> {
         self.outgoing.message.options.flow()?.parts.as_ref()
     }
 
-    /// Whether it requires all of its parts to succeed, and one has failed.
+    /// Whether it requires all of its parts to succeed, and one has not.
     fn is_unmet(&self) -> bool {
         self.waits_for().is_some_and(|parts| parts.require_success)
-            && self.parts.contains(&Some(false))
+            && self.parts.iter().any(|part| *part != Some(true))
     }
 
     fn receipt(&self, place: usize) -> wire::PublishResult {
@@ -80,14 +137,26 @@ impl Stored {
 }
 
 impl Kept {
+    pub(super) fn new(options: DeclaredOptions, is_realistic: bool) -> Kept {
+        Kept { options, is_realistic, ..Kept::default() }
+    }
+
+    /// Adds a group, which must happen before the first publish.
+    pub(super) fn add_group(&mut self, queue: &str, group: &str) {
+        let groups = self.groups.entry(queue.to_owned()).or_default();
+        if !groups.iter().any(|known| known == group) {
+            groups.push(group.to_owned());
+        }
+    }
+
     pub(super) fn published(&self) -> Vec<Outgoing> {
-        self.messages.iter().map(|stored| stored.outgoing.clone()).collect()
+        self.recorded.clone()
     }
 
     pub(super) fn delayed(&self) -> Vec<Outgoing> {
         self.messages
             .iter()
-            .filter(|stored| matches!(stored.stage, Stage::Delayed))
+            .filter(|stored| stored.is_delayed())
             .map(|stored| stored.outgoing.clone())
             .collect()
     }
@@ -97,11 +166,12 @@ impl Kept {
         if delay_key.is_none() && id.is_none() {
             return None;
         }
-        self.messages.iter().position(|Stored { id: own, outgoing, stage, .. }| {
+        self.messages.iter().position(|stored| {
+            let Stored { id: own, outgoing, .. } = stored;
             let is_meant = (delay_key.is_some()
                 && outgoing.message.options.get_delay_key() == delay_key)
                 || Some(*own) == id;
-            matches!(stage, Stage::Delayed) && outgoing.queue == queue && is_meant
+            stored.is_delayed() && outgoing.queue == queue && is_meant
         })
     }
 
@@ -113,7 +183,7 @@ impl Kept {
         id: Option<MessageId>,
     ) -> bool {
         let Some(place) = self.holder(queue, delay_key, id) else { return false };
-        self.messages[place].stage = Stage::Removed;
+        self.messages[place].set_stage(&Stage::Removed);
         true
     }
 
@@ -127,7 +197,7 @@ impl Kept {
                     stored.outgoing.message.options.get_unique_key() == Some(key.as_str());
                 has_key
                     && stored.outgoing.queue == outgoing.queue
-                    && matches!(stored.stage, Stage::Waiting)
+                    && matches!(stored.jobs[0], Job { stage: Stage::Waiting, attempt: 1, .. })
             });
         }
         let parts = flow.parts.as_ref()?;
@@ -165,11 +235,30 @@ impl Kept {
     }
 
     pub(super) fn publish(&mut self, outgoing: Outgoing) -> wire::PublishResult {
-        if let Some(place) = self.original(&outgoing) {
+        let options = &outgoing.message.options;
+        let is_later = match (options.delay, options.deliver_at) {
+            (None, None) => self.options.delays(&outgoing.queue),
+            (delay, at) => {
+                delay.is_some_and(|delay| !delay.is_zero())
+                    || at.is_some_and(|at| at > SystemTime::now())
+            }
+        };
+        if let Some(text) = contradiction(&outgoing, is_later).filter(|_| self.is_realistic) {
+            let error = Some(ErrorCode::InvalidArgument.with(text));
+            return wire::PublishResult { error, ..wire::PublishResult::default() };
+        }
+
+        let key = options.idempotency_key.clone().map(|key| (outgoing.queue.clone(), key));
+        let key = key.filter(|(_, key)| !key.is_empty());
+        let repeated = key.as_ref().and_then(|key| self.idempotency_keys.get(key)).copied();
+        if repeated.is_some() {
+            self.recorded.push(outgoing.clone());
+        }
+        if let Some(place) = repeated.or_else(|| self.original(&outgoing)) {
             return wire::PublishResult { duplicate: true, ..self.messages[place].receipt(place) };
         }
+
         let place = self.messages.len();
-        let options = &outgoing.message.options;
         let part = options.flow().and_then(|flow| flow.part.as_ref());
         let part_of = match part.map(|part| self.bind(&outgoing.queue, part)).transpose() {
             Ok(bound) => bound.flatten(),
@@ -183,56 +272,216 @@ impl Kept {
         let late = part.is_some() && part_of.is_none();
         let replaced = self.remove(&outgoing.queue, options.get_delay_key(), None);
         let count = options.flow().and_then(|flow| flow.parts.as_ref()).map(|parts| parts.count);
-        let is_later = options.delay.is_some_and(|delay| !delay.is_zero())
-            || options.deliver_at.is_some_and(|at| at > SystemTime::now());
         let stage = if is_later && count != Some(0) { Stage::Delayed } else { Stage::Waiting };
         let id = options.id.unwrap_or(MessageId((place as u128).to_be_bytes()));
         let parts = vec![None; count.unwrap_or(0) as usize];
+        let groups = self.groups.get(&outgoing.queue).map_or(1, Vec::len);
+        let jobs = vec![Job { stage, attempt: 1, snoozes: 0, error: String::new() }; groups];
+        self.idempotency_keys.extend(key.map(|key| (key, place)));
+        self.recorded.push(outgoing.clone());
         self.messages.push(Stored {
             id,
             outgoing,
             published_at: SystemTime::now(),
-            stage,
+            jobs,
             part_of,
             parts,
         });
         wire::PublishResult { replaced, late, ..self.messages[place].receipt(place) }
     }
 
-    /// Marks a queue's waiting messages as started and returns their indexes and parcels.
-    pub(super) fn begin(&mut self, queue: &str) -> Vec<(usize, Parcel)> {
-        let mut begun = Vec::new();
-        for (place, stored) in self.messages.iter_mut().enumerate() {
-            if matches!(stored.stage, Stage::Waiting) && stored.outgoing.queue == queue {
-                let watched =
-                    Arc::new(Unpoisoned::new(Watched { attempt: 1, progress: Vec::new() }));
-                begun.push((place, stored.parcel(place).watched(Arc::clone(&watched))));
-                stored.stage = Stage::Begun(watched);
-            }
-        }
-        begun
+    /// Returns the oldest waiting message of the queue's first group.
+    pub(super) fn first_ready(&self, queue: &str) -> Option<JobId> {
+        let place = self.messages.iter().position(|stored| {
+            matches!(stored.jobs[0].stage, Stage::Waiting) && stored.outgoing.queue == queue
+        })?;
+        Some(JobId { place, group: 0 })
     }
 
-    /// A worker has ended a message. After the last part of a set, the message that follows it is
-    /// due.
-    pub(super) fn end(&mut self, place: usize, fate: Fate, result: Option<Bytes>) {
-        let stored = &mut self.messages[place];
-        let attempts =
-            if let Stage::Begun(watched) = &stored.stage { watched.lock().attempt } else { 0 };
-        let is_acknowledged = fate == Fate::Acked;
-        stored.stage = Stage::Ended { attempts, fate, result };
-        let Some((place, index)) = stored.part_of else { return };
+    /// Returns the group's first deliverable message of the highest priority.
+    pub(super) fn next_ready(&self, queue: &str, group_name: &str) -> Option<JobId> {
+        let group = self.groups.get(queue)?.iter().position(|name| name == group_name)?;
+        let mut blocked_keys = BTreeSet::new();
+        let mut best: Option<(u8, usize)> = None;
+        for (place, stored) in self.messages.iter().enumerate() {
+            if stored.outgoing.queue != queue || !stored.jobs[group].is_unsettled() {
+                continue;
+            }
+            let options = &stored.outgoing.message.options;
+            if options.ordering_key.as_deref().is_some_and(|key| !blocked_keys.insert(key)) {
+                continue;
+            }
+            let priority = options.get_priority().unwrap_or(PRIORITY_DEFAULT);
+            if matches!(stored.jobs[group].stage, Stage::Waiting)
+                && best.is_none_or(|(highest, _)| priority > highest)
+                && !self.is_paused(queue, group_name, options.get_lane().unwrap_or_default())
+            {
+                best = Some((priority, place));
+            }
+        }
+        best.map(|(_, place)| JobId { place, group })
+    }
+
+    fn is_paused(&self, queue: &str, group: &str, lane: &str) -> bool {
+        self.pauses.iter().any(|(paused_queue, paused_group, paused_lane)| {
+            paused_queue == queue
+                && (paused_group.is_empty() || paused_group == group)
+                && paused_lane.as_ref().is_none_or(|paused| paused == lane)
+        })
+    }
+
+    /// Counts the due and unsettled jobs of the queues that have a worker.
+    pub(super) fn backlog(&self) -> usize {
+        let consumed =
+            self.messages.iter().filter(|it| self.groups.contains_key(&it.outgoing.queue));
+        consumed.flat_map(|stored| &stored.jobs).filter(|job| job.is_unsettled()).count()
+    }
+
+    /// Returns how many attempts the job gets, if qwerq.toml determines that.
+    pub(super) fn attempts(&self, id: JobId) -> Option<u32> {
+        let queue = &self.messages[id.place].outgoing.queue;
+        self.options.attempts(queue, &self.groups.get(queue)?[id.group])
+    }
+
+    pub(super) fn last_error(&self, id: JobId) -> &str {
+        &self.messages[id.place].jobs[id.group].error
+    }
+
+    pub(super) fn take_failures(&mut self) -> Vec<FailedJob> {
+        std::mem::take(&mut self.failures)
+    }
+
+    fn job_mut(&mut self, id: JobId) -> &mut Job {
+        &mut self.messages[id.place].jobs[id.group]
+    }
+
+    /// Begins an attempt, and returns its parcel.
+    pub(super) fn begin(&mut self, id: JobId, attempts_max: u32) -> Parcel {
+        let attempt = self.job_mut(id).attempt;
+        let is_last = attempt >= attempts_max;
+        let watched = Arc::new(Unpoisoned::new(Watched { attempt, progress: Vec::new() }));
+        let parcel = self.messages[id.place].parcel(id.place);
+        let parcel = parcel.attempt(attempt).watched(Arc::clone(&watched));
+        self.job_mut(id).stage = Stage::Begun { watched, is_last };
+        if is_last { parcel.last_attempt() } else { parcel }
+    }
+
+    /// Applies the outcome of an attempt.
+    pub(super) fn settle(&mut self, id: JobId, settlement: Settlement, result: Option<Bytes>) {
+        let job = self.job_mut(id);
+        let is_last = matches!(job.stage, Stage::Begun { is_last: true, .. });
+        match settlement {
+            Settlement::Ack => {
+                job.stage = Stage::Acked { result };
+                job.error.clear();
+                self.count_part(id, true);
+            }
+            Settlement::Reject { reason } => self.fail(id, "rejected", reason),
+            Settlement::Nack { reason, .. } if is_last => self.fail(id, "max-deliveries", reason),
+            Settlement::Nack { reason, .. } => {
+                job.stage = Stage::Waiting;
+                job.attempt += 1;
+                job.error = reason;
+            }
+            Settlement::Release => job.stage = Stage::Waiting,
+            Settlement::Snooze { .. } => {
+                job.stage = Stage::Snoozed;
+                job.snoozes += 1;
+            }
+        }
+    }
+
+    /// Ends the job's snooze at once, if it has one. It fails at its `snoozes_max`th snooze.
+    pub(super) fn skip_snooze(&mut self, id: JobId, snoozes_max: usize) {
+        let job = self.job_mut(id);
+        if matches!(job.stage, Stage::Snoozed) {
+            job.stage = Stage::Waiting;
+            if job.snoozes >= snoozes_max {
+                let error = "the worker snoozes the message for ever; test it with `deliver`";
+                self.fail(id, "rejected", error.to_owned());
+            }
+        }
+    }
+
+    fn fail(&mut self, id: JobId, reason: &'static str, error: String) {
+        let stored = &self.messages[id.place];
+        let queue = stored.outgoing.queue.clone();
+        self.failures.push(FailedJob { queue, id: stored.id, error: error.clone() });
+        let job = self.job_mut(id);
+        job.stage = Stage::Failed { reason };
+        job.error = error;
+        self.count_part(id, false);
+    }
+
+    /// Counts a part that has ended. After the last one, the message that follows them is due.
+    fn count_part(&mut self, id: JobId, is_acknowledged: bool) {
+        let part_of = self.messages[id.place].part_of.filter(|_| id.group == 0);
+        let Some((place, index)) = part_of else { return };
         let waiting = &mut self.messages[place];
-        if matches!(waiting.stage, Stage::Delayed) {
+        if waiting.is_delayed() {
             let part = &mut waiting.parts[index as usize];
             *part = Some(is_acknowledged || *part == Some(true));
             if waiting.parts.iter().all(Option::is_some) {
-                waiting.stage = Stage::Waiting;
-                if waiting.is_unmet() {
-                    self.end(place, Fate::Rejected("not all parts succeeded".to_owned()), None);
-                }
+                self.end_delay(place);
             }
         }
+    }
+
+    /// Makes a delayed message due. It fails if it requires the success of parts that lack it.
+    fn end_delay(&mut self, place: usize) {
+        let stored = &mut self.messages[place];
+        stored.set_stage(&Stage::Waiting);
+        if stored.is_unmet() {
+            for group in 0..stored.jobs.len() {
+                let error = "not all parts succeeded".to_owned();
+                self.fail(JobId { place, group }, "parts-failed", error);
+            }
+        }
+    }
+
+    /// Ends the delays and snoozes of a queue's messages, and returns their number.
+    pub(super) fn make_due(&mut self, queue: &str) -> usize {
+        let mut count = 0;
+        for place in 0..self.messages.len() {
+            let stored = &mut self.messages[place];
+            if stored.outgoing.queue != queue {
+                continue;
+            }
+            for job in stored.jobs.iter_mut().filter(|job| matches!(job.stage, Stage::Snoozed)) {
+                job.stage = Stage::Waiting;
+                count += 1;
+            }
+            if stored.is_delayed() {
+                self.end_delay(place);
+                count += 1;
+            }
+        }
+        count
+    }
+
+    /// The answer to QUEUE_INFO.
+    pub(super) fn info(&self, queue: &str) -> wire::QueueInfo {
+        let mut info = wire::QueueInfo { name: queue.to_owned(), ..wire::QueueInfo::default() };
+        let source = queue.strip_suffix(QUEUE_SUFFIX).filter(|source| !self.options.drops(source));
+        for stored in &self.messages {
+            if Some(stored.outgoing.queue.as_str()) == source {
+                let dead =
+                    stored.jobs.iter().filter(|job| matches!(job.stage, Stage::Failed { .. }));
+                info.depth += dead.count() as u64;
+            }
+            if stored.outgoing.queue != queue {
+                continue;
+            }
+            match stored.jobs[0].stage {
+                Stage::Waiting => info.ready += 1,
+                Stage::Delayed => info.delayed += 1,
+                Stage::Snoozed => info.backing_off += 1,
+                Stage::Begun { .. } => info.in_flight += 1,
+                Stage::Removed | Stage::Acked { .. } | Stage::Failed { .. } => continue,
+            }
+            info.depth += 1;
+        }
+        info
     }
 
     /// The answer to MESSAGE_STATUS.
@@ -245,13 +494,15 @@ impl Kept {
             .messages
             .iter()
             .rfind(|stored| Some(stored.id) == id && stored.outgoing.queue == question.queue);
+        let job = stored.map(|stored| &stored.jobs[0]);
         let mut status = wire::MessageStatusResponse {
             group: question.group.clone(),
-            attempt: 1,
+            attempt: job.map_or(1, |job| job.attempt),
+            error: job.map(|job| job.error.clone()).unwrap_or_default(),
+            published_at_ms: stored.map_or(0, |stored| epoch_millis(stored.published_at)),
             ..Default::default()
         };
-        status.published_at_ms = stored.map_or(0, |stored| epoch_millis(stored.published_at));
-        let word = match stored.map(|stored| &stored.stage) {
+        let word = match job.map(|job| &job.stage) {
             None | Some(Stage::Removed) if question.waits => {
                 return Err(Box::new(
                     ErrorCode::MessageNotFound
@@ -260,47 +511,64 @@ impl Kept {
             }
             None | Some(Stage::Removed) => state::UNKNOWN,
             Some(Stage::Delayed) => state::DELAYED,
+            Some(Stage::Waiting) if status.attempt > 1 => state::RETRYING,
             Some(Stage::Waiting) => state::WAITING,
-            Some(Stage::Begun(watched)) => {
-                let watched = watched.lock();
-                status.attempt = watched.attempt;
-                if let Some(last) = watched.progress.last() {
-                    (status.percent, status.progress_text) =
-                        (Some(last.percent.into()), last.text.clone());
+            Some(Stage::Snoozed) => state::SNOOZED,
+            Some(Stage::Begun { watched, .. }) => {
+                if let Some(last) = watched.lock().progress.last() {
+                    status.percent = Some(last.percent.into());
+                    status.progress_text.clone_from(&last.text);
                 }
                 state::IN_FLIGHT
             }
-            Some(Stage::Ended { attempts, fate: Fate::Acked, result }) => {
-                (status.attempt, status.result, status.outcome) =
-                    (*attempts, result.clone(), outcome::ACKNOWLEDGED.to_owned());
+            Some(Stage::Acked { result }) => {
+                status.result.clone_from(result);
+                outcome::ACKNOWLEDGED.clone_into(&mut status.outcome);
                 state::FINISHED
             }
-            Some(Stage::Ended {
-                attempts,
-                fate: fate @ (Fate::Rejected(error) | Fate::OutOfAttempts(error)),
-                ..
-            }) => {
-                let reason = match fate {
-                    _ if stored.is_some_and(Stored::is_unmet) => "parts-failed",
-                    Fate::Rejected(_) => "rejected",
-                    _ => "max-deliveries",
+            Some(Stage::Failed { reason }) => {
+                let (word, outcome) = if self.options.drops(&question.queue) {
+                    (state::FINISHED, outcome::DROPPED)
+                } else {
+                    (state::DEAD_LETTER, outcome::DEAD_LETTERED)
                 };
                 if question.waits {
                     let failed = ErrorCode::MessageFailed
-                        .with(format!("the message became a dead letter: {error}"));
-                    let failed = failed
-                        .detail("outcome", outcome::DEAD_LETTERED)
+                        .with(format!("the message became a dead letter: {}", status.error))
+                        .detail("outcome", outcome)
                         .detail("reason", reason)
-                        .detail("error", error);
-                    return Err(Box::new(failed.detail("attempt", attempts)));
+                        .detail("error", &status.error);
+                    return Err(Box::new(failed.detail("attempt", status.attempt)));
                 }
 
-                (status.attempt, status.error, status.reason) =
-                    (*attempts, error.clone(), reason.to_owned());
-                outcome::DEAD_LETTERED.clone_into(&mut status.outcome);
-                state::DEAD_LETTER
+                if word == state::DEAD_LETTER {
+                    (*reason).clone_into(&mut status.reason);
+                }
+                outcome.clone_into(&mut status.outcome);
+                word
             }
         };
         Ok(wire::MessageStatusResponse { state: word.to_owned(), ..status })
+    }
+}
+
+/// Describes the options that no broker accepts together, if the message has them.
+fn contradiction(outgoing: &Outgoing, is_delayed: bool) -> Option<&'static str> {
+    let options = &outgoing.message.options;
+    let has_delay_key = options.get_delay_key().is_some();
+    let has_deadline =
+        options.deliver_at.is_some() || options.delay.is_some_and(|it| !it.is_zero());
+    let parts = options.get_parts();
+    if options.get_max_delay().is_some() && (!has_delay_key || parts.is_some()) {
+        Some("max_delay needs a delay key, and cannot be combined with parts")
+    } else if options.get_unique_key().is_some()
+        && (is_delayed || has_delay_key || options.get_part().is_some())
+    {
+        Some("a unique key cannot be combined with a delay, a delay key or parts")
+    } else if parts.is_some_and(|parts| !has_delay_key || !has_deadline || parts.count > PARTS_MAX)
+    {
+        Some("a message waits for at most 100,000 parts, and needs a delay key and a deadline")
+    } else {
+        None
     }
 }

@@ -28,15 +28,21 @@
 //! function directly. A handler that publishes, calls or waits for a result gets a client from
 //! [`StandIn`].
 
+mod drain;
 mod kept;
+mod management;
+mod options;
+mod outbox;
 mod parcel;
 mod service;
 mod stand_in;
 mod worker;
 
+pub use drain::{DrainError, FailedJob};
+pub use outbox::Outbox;
 pub use parcel::Parcel;
 pub use service::TestService;
-pub use stand_in::{Outbox, Outgoing, StandIn};
+pub use stand_in::{Outgoing, StandIn};
 pub use worker::{Fate, Handled, TestWorker};
 
 use crate::call::serving::Serve;

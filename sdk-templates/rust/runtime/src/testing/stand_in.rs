@@ -2,6 +2,7 @@
 //! messages to test workers.
 
 use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,7 +10,7 @@ use bytes::{Bytes, BytesMut};
 use prost::Message as _;
 use qwerq_proto::{
     ErrorCode, FLOW_CONTROL, FrameDecoder, MAX_FRAME_BYTES, Opcode, PROTOCOL_VERSION, V0_1_1,
-    V0_1_2, encode_frame, wire,
+    V0_1_2, wire,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::sync::mpsc;
@@ -26,13 +27,15 @@ use crate::payload::Payload;
 use crate::publish::flow_control::FlowOptions;
 use crate::publish::message::{Headers, Message, PublishOptions};
 use crate::router::jobs::Jobs;
-use crate::sync::unpoisoned::Unpoisoned;
 use crate::testing::kept::Kept;
-use crate::testing::{Fate, TestWorker};
-use crate::worker::attempt::caught;
+use crate::testing::management::{self, frame, unsupported};
+use crate::testing::options::DeclaredOptions;
+use crate::testing::{Outbox, TestWorker};
 
 /// Bytes that wait between client and stand-in before a writer waits.
 const STREAM_BYTES: usize = 64 * 1024;
+
+const DRAIN_LIMIT_DEFAULT: usize = 1000;
 
 /// An in-memory fake broker for testing code that publishes messages or calls services.
 ///
@@ -49,11 +52,12 @@ const STREAM_BYTES: usize = 64 * 1024;
 pub struct StandIn {
     methods: Vec<Method>,
     workers: Vec<TestWorker>,
+    is_realistic: bool,
+    is_on_demand: bool,
+    config: Option<PathBuf>,
+    binary: Option<PathBuf>,
+    drain_limit: Option<usize>,
 }
-
-/// The messages published to a [`StandIn`].
-#[derive(Debug, Clone, Default)]
-pub struct Outbox(Arc<Unpoisoned<Kept>>);
 
 /// A message that was published.
 #[derive(Debug, Clone)]
@@ -63,21 +67,6 @@ pub struct Outgoing {
     pub queue: String,
     /// The payload and publish options.
     pub message: Message,
-}
-
-impl Outbox {
-    /// Returns all messages published so far, in order, excluding duplicates.
-    #[must_use]
-    pub fn published(&self) -> Vec<Outgoing> {
-        self.0.lock().published()
-    }
-
-    /// Returns the delayed messages that were neither replaced nor cancelled, in order. Delays
-    /// never elapse in a stand-in, but a fan-in message becomes due when its parts finish.
-    #[must_use]
-    pub fn delayed(&self) -> Vec<Outgoing> {
-        self.0.lock().delayed()
-    }
 }
 
 impl Outgoing {
@@ -137,32 +126,77 @@ impl StandIn {
     }
 
     /// Adds a worker that handles messages published to its queue, including retries. Those
-    /// messages get a status and a result, and count toward fan-in. The stand-in has no groups, so
-    /// only a queue's first worker receives messages.
+    /// messages get a status and a result, and count toward fan-in. Unless the stand-in is
+    /// [realistic](StandIn::realistic) or [draining](Outbox::drain), only a queue's first worker
+    /// receives messages.
     pub fn worker(mut self, worker: TestWorker) -> StandIn {
         self.workers.push(worker);
         self
     }
 
-    /// Returns a connected client and the outbox that records its publishes. Requests other than
-    /// publish, cancel, message status and call fail with `unsupported`.
+    /// Holds all messages until the test calls [`Outbox::drain`]. By default, workers get them as
+    /// soon as they are published.
+    pub fn on_demand(mut self) -> StandIn {
+        self.is_on_demand = true;
+        self
+    }
+
+    /// Follows more of a real broker's rules. The stand-in then supports pauses, counts and
+    /// schedules, refuses contradictory publish options, and always delivers as
+    /// [`Outbox::drain`] does.
+    pub fn realistic(mut self) -> StandIn {
+        self.is_realistic = true;
+        self
+    }
+
+    /// Like [`StandIn::realistic`], and also applies the `max_deliveries`, `on_failure` and `delay`
+    /// of this qwerq.toml. [`StandIn::connect`] runs [`qwer-q`](StandIn::binary) to read the file.
+    pub fn config(mut self, path: impl Into<PathBuf>) -> StandIn {
+        self.config = Some(path.into());
+        self.realistic()
+    }
+
+    /// Sets the path of `qwer-q`. Defaults to `QWERQ_BINARY`, or else to a search of the `PATH`.
+    pub fn binary(mut self, path: impl Into<PathBuf>) -> StandIn {
+        self.binary = Some(path.into());
+        self
+    }
+
+    /// Sets how many deliveries [`Outbox::drain`] may make beyond the messages that wait when it
+    /// begins. Defaults to 1,000.
+    pub fn drain_limit(mut self, deliveries: usize) -> StandIn {
+        self.drain_limit = Some(deliveries);
+        self
+    }
+
+    fn declared_options(&self) -> DeclaredOptions {
+        let Some(config) = &self.config else { return DeclaredOptions::default() };
+        let named =
+            self.binary.clone().or_else(|| std::env::var_os("QWERQ_BINARY").map(Into::into));
+        let binary = named.unwrap_or_else(|| "qwer-q".into());
+        DeclaredOptions::read(&binary, config)
+            .unwrap_or_else(|error| panic!("cannot read {}: {error}", config.display()))
+    }
+
+    /// Returns a connected client and the outbox that records its publishes. By default, requests
+    /// other than publish, cancel, message status and call fail with `unsupported`.
     ///
     /// # Panics
-    /// Does not panic in practice, because the in-memory connection cannot fail.
+    /// Panics if the file of [`StandIn::config`] cannot be read.
     pub async fn connect(self) -> (Client, Outbox) {
-        let outbox = Outbox::default();
+        let kept = Kept::new(self.declared_options(), self.is_realistic);
+        let drain_limit = self.drain_limit.unwrap_or(DRAIN_LIMIT_DEFAULT);
         let methods = Arc::new(self.methods);
         let workers: Arc<[TestWorker]> = self.workers.into();
+        let outbox = Outbox::new(kept, &workers, self.is_on_demand, drain_limit);
         let dial = Dial::new({
             let outbox = outbox.clone();
-            // The workers refer to the client, which owns this closure.
-            let workers = Arc::downgrade(&workers);
             move |_| {
                 let (near, far) = tokio::io::duplex(STREAM_BYTES);
                 let connection = Connection {
                     outbox: outbox.clone(),
                     methods: Arc::clone(&methods),
-                    workers: workers.upgrade().unwrap_or_default(),
+                    _workers: outbox.0.lock().workers(),
                 };
                 // It ends with the client's end of the stream.
                 tokio::spawn(connection.run(far));
@@ -183,7 +217,8 @@ impl StandIn {
 struct Connection {
     outbox: Outbox,
     methods: Arc<Vec<Method>>,
-    workers: Arc<[TestWorker]>,
+    /// Keeps the workers alive while the client is connected.
+    _workers: Option<Arc<[TestWorker]>>,
 }
 
 /// Frames on their way to the client.
@@ -242,7 +277,7 @@ impl Connection {
             }
             Opcode::CancelDelayed => {
                 let cancel = wire::CancelDelayed::decode(payload)?;
-                let removed = self.outbox.0.lock().remove(
+                let removed = self.outbox.0.lock().kept.remove(
                     &cancel.queue,
                     Some(cancel.delay_key.as_str()),
                     MessageId::from_slice(&cancel.id),
@@ -250,33 +285,31 @@ impl Connection {
                 say(out, Opcode::DelayedCancelled, id, &wire::DelayedCancelled { removed });
             }
             Opcode::MessageStatus => {
-                match self.outbox.0.lock().status(&wire::MessageStatus::decode(payload)?) {
+                match self.outbox.0.lock().kept.status(&wire::MessageStatus::decode(payload)?) {
                     Ok(status) => say(out, Opcode::MessageStatusResponse, id, &status),
                     Err(error) => say(out, Opcode::Error, id, &*error),
                 }
             }
             Opcode::Call => self.call(wire::Call::decode(payload)?, id, out.clone()),
             Opcode::Heartbeat | Opcode::Cancel => {}
-            _ => {
-                let text = format!(
-                    "the test stand-in supports publishes and calls, not {}",
-                    opcode.name()
-                );
-                say(out, Opcode::Error, id, &ErrorCode::Unsupported.with(text));
+            _ if management::REQUESTS.contains(&opcode) => {
+                let answer = self.outbox.change(|state| {
+                    if state.kept.is_realistic {
+                        return state.management.answer(&mut state.kept, opcode, id, payload);
+                    }
+                    Ok(unsupported(id, &format!("{} without `realistic()`", opcode.name())))
+                });
+                send(out, answer?);
             }
+            _ => send(out, unsupported(id, opcode.name())),
         }
         Ok(())
     }
 
     fn publish(&self, publish: wire::Publish) -> wire::PublishAck {
-        let mut kept = self.outbox.0.lock();
-        let results = publish
-            .items
-            .into_iter()
-            .map(|item| kept.publish(Outgoing::of(&publish.queue, item)))
-            .collect();
-        drop(kept);
-        work(&self.outbox, &self.workers);
+        let messages = publish.items.into_iter().map(|item| Outgoing::of(&publish.queue, item));
+        let results =
+            self.outbox.change(|state| messages.map(|it| state.kept.publish(it)).collect());
         wire::PublishAck {
             results,
             durability: wire::Durability::None.into(),
@@ -309,28 +342,11 @@ impl Connection {
     }
 }
 
-/// Gives each worker the messages that wait in its queue, one task each.
-fn work(outbox: &Outbox, workers: &Arc<[TestWorker]>) {
-    for (number, worker) in workers.iter().enumerate() {
-        let begun = outbox.0.lock().begin(worker.worker().queue());
-        for (place, parcel) in begun {
-            let outbox = outbox.clone();
-            let workers = Arc::clone(workers);
-            tokio::spawn(async move {
-                // A worker with missing state panics. Report that as the message's failure.
-                let ended = caught(workers[number].deliver_until_settled(parcel)).await;
-                let (mut attempts, fate) =
-                    ended.unwrap_or_else(|panic| (Vec::new(), Fate::Rejected(panic)));
-                outbox.0.lock().end(place, fate, attempts.pop().and_then(|last| last.result));
-                work(&outbox, &workers);
-            });
-        }
-    }
+fn say(out: &Out, opcode: Opcode, id: Option<u32>, message: &impl prost::Message) {
+    send(out, frame(opcode, id, message));
 }
 
-fn say(out: &Out, opcode: Opcode, id: Option<u32>, message: &impl prost::Message) {
-    let mut frame = BytesMut::new();
-    encode_frame(&mut frame, opcode, id, message);
+fn send(out: &Out, frame: BytesMut) {
     // A client that has gone needs no answer.
     let _ = out.send(frame);
 }

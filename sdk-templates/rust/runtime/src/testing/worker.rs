@@ -19,7 +19,7 @@ use crate::worker::{States, Worker};
 const MAX_DELIVERIES_DEFAULT: u32 = 5;
 
 /// A message that is snoozed more often would be snoozed forever, since no time passes.
-const SNOOZES_MAX: usize = 1000;
+pub(super) const SNOOZES_MAX: usize = 1000;
 
 /// The group of a consumer that names none.
 const GROUP_DEFAULT: &str = "default";
@@ -149,18 +149,33 @@ impl TestWorker {
     /// # Panics
     /// Panics if the worker requires state that was not registered.
     pub async fn deliver(&self, parcel: Parcel) -> Handled {
+        let is_last = parcel.is_last_of(self.max_deliveries);
+        self.attempt(if is_last { parcel.last_attempt() } else { parcel }).await
+    }
+
+    pub(super) fn group(&self) -> &str {
+        match self.worker.options.group.as_str() {
+            "" => GROUP_DEFAULT,
+            group => group,
+        }
+    }
+
+    pub(super) fn attempts_max(&self) -> u32 {
+        self.max_deliveries
+    }
+
+    /// Like [`TestWorker::deliver`], but only the parcel determines whether this is the last attempt.
+    pub(super) async fn attempt(&self, parcel: Parcel) -> Handled {
         if let Err(missing) = (self.worker.check)(&self.states) {
             panic!("worker {} cannot run: {missing}", self.worker.name);
         }
-        let group = match self.worker.options.group.as_str() {
-            "" => GROUP_DEFAULT,
-            group => group,
-        };
-        let parcel =
-            if parcel.is_last_of(self.max_deliveries) { parcel.last_attempt() } else { parcel };
         let watched = parcel.watch();
-        let ctx =
-            parcel.open(self.worker.queue, group, Arc::clone(&self.states), self.stop.clone());
+        let ctx = parcel.open(
+            self.worker.queue,
+            self.group(),
+            Arc::clone(&self.states),
+            self.stop.clone(),
+        );
         ctx.watch(Arc::clone(&watched));
         let (end, result) = attempt::run(&self.worker, &HookList::default(), &ctx).await;
         let settlement = result.map_or_else(Failure::into_settlement, |()| Settlement::Ack);

@@ -1,0 +1,197 @@
+// Running all pending jobs.
+
+package qwerqtest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+
+	qwerq "github.com/jonas/qwer-q/sdk-templates/go/runtime"
+)
+
+const defaultDrainLimit = 1000
+
+// FailedJob is a message that was rejected or ran out of attempts.
+type FailedJob struct {
+	// Queue is the name of its queue.
+	Queue string
+	// ID is the message's ID.
+	ID qwerq.MessageID
+	// Error is the error of its last attempt.
+	Error string
+}
+
+// DrainError is the error of a [Broker.Drain] in which jobs failed permanently, or whose work did
+// not end.
+type DrainError struct {
+	// Failures lists the jobs that have failed since the previous drain, in publish order.
+	Failures []FailedJob
+
+	// endless describes the message that would have exceeded the limit, if any.
+	endless string
+}
+
+// Error describes the endless work, or else lists the failed jobs.
+func (e *DrainError) Error() string {
+	if e.endless != "" {
+		return "qwerqtest: " + e.endless + "; a job publishes itself or is retried forever, " +
+			"or the test needs a higher DrainLimit"
+	}
+	var text strings.Builder
+	text.WriteString("qwerqtest: jobs have failed:")
+	for _, job := range e.Failures {
+		fmt.Fprintf(&text, "\n  %s %s: %s", job.Queue, job.ID, job.Error)
+	}
+	return text.String()
+}
+
+// drain is a drain in progress. Guarded by the broker's lock.
+type drain struct {
+	deliveriesLeft int
+	endless        string
+	// Closed when no message is in flight and none can be delivered.
+	idle   chan struct{}
+	isIdle bool
+}
+
+// admits counts a delivery, and returns false if it would exceed the limit.
+func (d *drain) admits(s *stored) bool {
+	if d.deliveriesLeft > 0 {
+		d.deliveriesLeft--
+		return true
+	}
+	d.endless = "the work in queue " + s.Queue + " does not end"
+	if s.last.Reason != "" {
+		d.endless += " (last error: " + s.last.Reason + ")"
+	}
+	return false
+}
+
+// DrainLimit sets how many deliveries [Broker.Drain] may make beyond the messages that wait when it
+// begins, and returns the broker. The default is 1,000.
+func (b *Broker) DrainLimit(deliveries int) *Broker {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.drainLimit = deliveries
+	return b
+}
+
+// Drain runs all pending jobs, including those that handlers publish, until none is left or ctx is
+// done. It starts the workers, which must use clients of this broker, and stops them before it
+// returns. Consumers that have already subscribed also get messages.
+//
+// Retries run at once. Delayed, snoozed and paused messages stay, and so do those of queues without
+// a consumer. The error is a [*DrainError] if a job has failed permanently, or if the work exceeds
+// the [Broker.DrainLimit].
+func (b *Broker) Drain(ctx context.Context, workers ...*qwerq.Worker) error {
+	running, stop := context.WithCancelCause(ctx)
+	var stopped sync.WaitGroup
+	defer stopped.Wait()
+	defer stop(nil)
+	for _, worker := range workers {
+		select {
+		case <-start(running, *worker, stop, &stopped):
+		case <-running.Done():
+			return context.Cause(running)
+		}
+	}
+
+	d, err := b.beginDrain()
+	if err != nil {
+		return err
+	}
+	select {
+	case <-d.idle:
+	case <-running.Done():
+	}
+
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.drain = nil
+	if err := context.Cause(running); err != nil {
+		return err
+	}
+	if failures := b.newFailures(); len(failures) > 0 || d.endless != "" {
+		return &DrainError{Failures: failures, endless: d.endless}
+	}
+	return nil
+}
+
+// start runs a worker until ctx is done, and returns a channel that is closed when it is ready.
+func start(ctx context.Context, worker qwerq.Worker, stop context.CancelCauseFunc, stopped *sync.WaitGroup) <-chan struct{} {
+	ready := make(chan struct{})
+	onReady := worker.OnReady
+	worker.OnReady = func() {
+		if onReady != nil {
+			onReady()
+		}
+		close(ready)
+	}
+	stopped.Add(1)
+	go func() {
+		defer stopped.Done()
+		stop(errors.Join(errors.New("qwerqtest: a worker has stopped"), worker.Run(ctx)))
+	}()
+	return ready
+}
+
+func (b *Broker) beginDrain() (*drain, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.drain != nil {
+		return nil, errors.New("qwerqtest: another drain is in progress")
+	}
+	if len(b.consumers) == 0 {
+		return nil, errors.New("qwerqtest: nothing consumes the messages; pass a worker of this broker to Drain")
+	}
+
+	d := &drain{deliveriesLeft: b.drainLimit, idle: make(chan struct{})}
+	for _, c := range b.consumers {
+		if !c.serves && c == b.find(c.queue, c.group, false) {
+			d.deliveriesLeft += len(b.unsettled(c.queue, c.group))
+		}
+	}
+	b.drain = d
+	b.forward()
+	return d, nil
+}
+
+// endIfIdle ends the drain if no published message is in flight.
+func (d *drain) endIfIdle(leases map[uint64]*given) {
+	for _, holder := range leases {
+		if holder.stored != nil {
+			return
+		}
+	}
+	d.isIdle = true
+	close(d.idle)
+}
+
+// newFailures returns the failed jobs that no drain has reported. The caller must hold the lock.
+func (b *Broker) newFailures() (failures []FailedJob) {
+	for s := range b.withCopies() {
+		if s.failure != "" && !s.isReported {
+			s.isReported = true
+			failures = append(failures, FailedJob{s.Queue, qwerq.MessageID(s.id), s.last.Reason})
+		}
+	}
+	return failures
+}
+
+// MakeDue makes the queue's delayed and snoozed messages due, and returns their number.
+func (b *Broker) MakeDue(queue string) int {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	held := slices.DeleteFunc(slices.Collect(b.withCopies()), func(s *stored) bool {
+		return s.Queue != queue || s.state != delayed && s.state != snoozed
+	})
+	for _, s := range held {
+		s.makeDue()
+	}
+	b.forward()
+	return len(held)
+}

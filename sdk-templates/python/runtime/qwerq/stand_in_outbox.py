@@ -1,0 +1,39 @@
+"""An outbox transaction without a database, for the fake broker."""
+
+from __future__ import annotations
+
+import base64
+import json
+
+from . import wire
+
+__all__ = ["OutboxRows"]
+
+
+class OutboxRows:
+    """The rows that a transaction has inserted, as the relay would publish them."""
+
+    def __init__(self) -> None:
+        self._publishes: list[wire.Publish] = []
+        self._is_open = True
+
+    def insert(self, _statement: str, parameter: str) -> None:
+        """Takes the place of the database driver."""
+        if not self._is_open:
+            raise RuntimeError("the transaction has ended")
+        for row in json.loads(parameter):
+            # The stored options have the names of the wire fields.
+            options = row["options"]
+            headers = [wire.Header(*header) for header in options.pop("headers", {}).items()]
+            payload = base64.b64decode(row["payload"])
+            item = wire.PublishItem(payload, headers, id=bytes.fromhex(row["id"]), **options)
+            self._publishes.append(wire.Publish(row["queue"], [item]))
+
+    async def insert_async(self, statement: str, parameter: str) -> None:
+        """Like `insert`, for an asynchronous outbox."""
+        self.insert(statement, parameter)
+
+    def end(self) -> list[wire.Publish]:
+        """Ends the transaction, and returns its messages."""
+        self._is_open = False
+        return self._publishes

@@ -1,0 +1,145 @@
+"""The blocking form of the fake broker."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import threading
+from collections.abc import Awaitable, Callable, Generator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager
+from types import TracebackType
+from typing import Any, ParamSpec, TypeVar
+
+from .django_connections import SharedConnections, shared_connections
+from .event_loop import result_of
+from .hooks import Hooks
+from .settlement import Outcome
+from .stand_in import StandIn, current_stand_in, make_current
+from .stand_in_drain import DRAIN_LIMIT
+from .stand_in_messages import Sent
+from .stand_in_outbox import OutboxRows
+from .sync import SyncClient
+from .worker import Worker
+
+__all__ = ["SyncStandIn"]
+
+T = TypeVar("T")
+P = ParamSpec("P")
+
+
+class SyncStandIn:
+    """The blocking version of `StandIn`, for tests without an event loop, such as Django's.
+
+    Example::
+
+        with testing.SyncStandIn() as broker:
+            broker.client.queue("emails").publish(b"hello")
+            assert broker.published[0].payload == b"hello"
+    """
+
+    client: SyncClient
+
+    def __init__(
+        self,
+        services: Mapping[str, Callable[[bytes], Any]] | None = None,
+        *,
+        hooks: Sequence[Hooks] = (),
+        realistic: bool = False,
+        config: str | os.PathLike[str] | None = None,
+    ) -> None:
+        """Creates the fake broker; see `StandIn`."""
+        self._broker = StandIn(services, hooks=hooks, realistic=realistic, config=config)
+        self.published = self._broker.published
+        """The published messages, in order."""
+
+    def __enter__(self) -> SyncStandIn:
+        with ExitStack() as stack:
+            self._loop = stack.enter_context(_background_loop())
+            self.run(self._broker.__aenter__())
+            stack.callback(lambda: self.run(self._broker.__aexit__(None, None, None)))
+            self.client = SyncClient(self._broker.client)
+
+            # Each call passes this thread's context on to the event loop.
+            stack.callback(make_current, current_stand_in.get(), shared_connections.get())
+            make_current(self._broker, SharedConnections.of_this_thread())
+            self._cleanup = stack.pop_all()
+        return self
+
+    def __exit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        trace: TracebackType | None,
+    ) -> None:
+        self._cleanup.close()
+
+    def run(self, awaitable: Awaitable[T]) -> T:
+        """Awaits something in the broker's event loop, such as `testing.handle(bill, order)`."""
+        return result_of(self._loop, lambda: awaitable)
+
+    def _call(self, function: Callable[P, T], *arguments: P.args, **named: P.kwargs) -> T:
+        async def call() -> T:
+            return function(*arguments, **named)
+
+        return self.run(call())
+
+    @property
+    def delayed(self) -> list[Sent]:
+        """See `StandIn.delayed`."""
+        return self._call(lambda: self._broker.delayed)
+
+    def drain(self, *workers: Worker, limit: int = DRAIN_LIMIT) -> None:
+        """See `StandIn.drain`."""
+        self.run(self._broker.drain(*workers, limit=limit))
+
+    def make_due(self, queue: str) -> int:
+        """See `StandIn.make_due`."""
+        return self._call(self._broker.make_due, queue)
+
+    @contextmanager
+    def transaction(self) -> Generator[Callable[[str, str], None]]:
+        """Like `StandIn.transaction`, for the outbox of the generated module `sync`."""
+        rows = OutboxRows()
+        try:
+            yield rows.insert
+        finally:
+            publishes = rows.end()
+        self._call(self._broker._relay, publishes)
+
+    def deliver(self, queue: str, message: Any, **about: Any) -> Outcome:
+        """See `StandIn.deliver`."""
+        return self.run(self._broker.deliver(queue, message, **about))
+
+    def refuse(self, queue: str, code: str, message: str) -> None:
+        """See `StandIn.refuse`."""
+        self._call(self._broker.refuse, queue, code, message)
+
+    def allow(self, queue: str) -> None:
+        """See `StandIn.allow`."""
+        self._call(self._broker.allow, queue)
+
+    def progress(self, sent: Sent, percent: int, text: str = "") -> None:
+        """See `StandIn.progress`."""
+        self._call(self._broker.progress, sent, percent, text)
+
+    def ack(self, sent: Sent, result: Any = None) -> None:
+        """See `StandIn.ack`."""
+        self._call(self._broker.ack, sent, result)
+
+    def reject(self, sent: Sent, reason: str) -> None:
+        """See `StandIn.reject`."""
+        self._call(self._broker.reject, sent, reason)
+
+
+@contextmanager
+def _background_loop() -> Generator[asyncio.AbstractEventLoop]:
+    """Runs an event loop in another thread."""
+    loop = asyncio.new_event_loop()
+    thread = threading.Thread(target=loop.run_forever, name="qwerq stand-in", daemon=True)
+    thread.start()
+    try:
+        yield loop
+    finally:
+        loop.call_soon_threadsafe(loop.stop)
+        thread.join()
+        loop.close()

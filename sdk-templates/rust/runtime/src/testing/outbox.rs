@@ -1,0 +1,217 @@
+//! A test's handle on a [`StandIn`](super::StandIn), and the dispatch of messages to its workers.
+
+use std::sync::{Arc, Weak};
+
+use tokio::sync::oneshot;
+
+use crate::consume::settlement::Settlement;
+use crate::error::Error;
+use crate::publish::outbox::OutboxInsert;
+use crate::sync::unpoisoned::Unpoisoned;
+use crate::testing::drain::DrainError;
+use crate::testing::kept::{JobId, Kept};
+use crate::testing::management::Management;
+use crate::testing::worker::SNOOZES_MAX;
+use crate::testing::{Outgoing, TestWorker};
+use crate::worker::attempt::caught;
+
+/// The messages published to a [`StandIn`](super::StandIn).
+#[derive(Debug, Clone, Default)]
+pub struct Outbox(pub(super) Arc<Unpoisoned<State>>);
+
+/// The state of a stand-in.
+#[derive(Debug, Default)]
+pub(super) struct State {
+    pub(super) kept: Kept,
+    pub(super) management: Management,
+    /// Weak, because the workers refer to the client, which refers to this state.
+    workers: Option<Weak<[TestWorker]>>,
+    /// The number of running attempts of each worker.
+    running: Vec<u32>,
+    is_on_demand: bool,
+    /// After a drain that did not end, nothing is delivered until the next one.
+    is_halted: bool,
+    drain_limit: usize,
+    drain: Option<Drain>,
+}
+
+/// A drain in progress.
+#[derive(Debug)]
+struct Drain {
+    deliveries_left: usize,
+    /// The queue and last error of the message that would have exceeded the limit.
+    endless: Option<(String, String)>,
+    ended: oneshot::Sender<Result<(), DrainError>>,
+}
+
+impl Outbox {
+    pub(super) fn new(
+        mut kept: Kept,
+        workers: &Arc<[TestWorker]>,
+        is_on_demand: bool,
+        drain_limit: usize,
+    ) -> Outbox {
+        for worker in workers.iter() {
+            kept.add_group(worker.worker().queue(), worker.group());
+        }
+        Outbox(Arc::new(Unpoisoned::new(State {
+            kept,
+            workers: Some(Arc::downgrade(workers)),
+            running: vec![0; workers.len()],
+            is_on_demand,
+            drain_limit,
+            ..State::default()
+        })))
+    }
+
+    /// Returns all messages published so far, in order. They include those that repeat an
+    /// idempotency key, but no other duplicates.
+    #[must_use]
+    pub fn published(&self) -> Vec<Outgoing> {
+        self.0.lock().kept.published()
+    }
+
+    /// Returns the delayed messages that were neither replaced nor cancelled, in order. Delays
+    /// never elapse, so a message becomes due only through its parts or [`Outbox::make_due`].
+    #[must_use]
+    pub fn delayed(&self) -> Vec<Outgoing> {
+        self.0.lock().kept.delayed()
+    }
+
+    /// Runs all pending jobs on the stand-in's workers, including those that handlers publish, and
+    /// returns when none is left.
+    ///
+    /// Retries run at once. Delayed, snoozed and paused messages stay, and so do those of queues
+    /// without a worker.
+    ///
+    /// # Errors
+    /// Fails if a job has failed permanently since the previous drain, or if the work exceeds the
+    /// [`drain_limit`](super::StandIn::drain_limit).
+    ///
+    /// # Panics
+    /// Panics if the stand-in has no worker, its client is gone, or another drain is in progress.
+    pub async fn drain(&self) -> Result<(), DrainError> {
+        let (ended, end) = oneshot::channel();
+        self.change(|state| {
+            assert!(
+                state.workers().is_some_and(|workers| !workers.is_empty()),
+                "nothing consumes the messages; give the stand-in a worker, and keep its client"
+            );
+            assert!(
+                state.drain.as_ref().is_none_or(|drain| drain.ended.is_closed()),
+                "another drain is in progress"
+            );
+            let deliveries_left = state.kept.backlog().saturating_add(state.drain_limit);
+            state.drain = Some(Drain { deliveries_left, endless: None, ended });
+        });
+        end.await.expect("a drain is replaced only after its caller has gone")
+    }
+
+    /// Makes the queue's delayed and snoozed messages due, and returns their number.
+    #[expect(clippy::must_use_candidate, reason = "the number is a by-product")]
+    pub fn make_due(&self, queue: &str) -> usize {
+        self.change(|state| state.kept.make_due(queue))
+    }
+
+    /// Publishes the messages of a transactional outbox's insert, as `qwer-q outbox relay` does
+    /// after the commit. Call it in place of executing the statement.
+    ///
+    /// # Errors
+    /// Fails if the stand-in refuses a message.
+    pub fn relay(&self, insert: &OutboxInsert) -> Result<(), Error> {
+        self.change(|state| {
+            for (queue, message) in insert.messages() {
+                let outgoing = Outgoing { queue: queue.to_owned(), message };
+                if let Some(error) = state.kept.publish(outgoing).error {
+                    return Err(Error::local(
+                        qwerq_proto::ErrorCode::InvalidArgument,
+                        error.message,
+                    ));
+                }
+            }
+            Ok(())
+        })
+    }
+
+    /// Changes the state, and then starts the attempts that have become possible.
+    pub(super) fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
+        let mut state = self.0.lock();
+        let result = change(&mut state);
+        let Some(workers) = state.workers() else { return result };
+        let mut attempts = Vec::new();
+        for (number, worker) in workers.iter().enumerate() {
+            while let Some(job) = state.next_job(number, worker) {
+                let attempts_max = state.kept.attempts(job).unwrap_or(worker.attempts_max());
+                attempts.push((number, job, state.kept.begin(job, attempts_max)));
+                state.running[number] += 1;
+            }
+        }
+        state.end_drain_if_idle();
+        drop(state);
+
+        for (number, job, parcel) in attempts {
+            let outbox = self.clone();
+            let workers = Arc::clone(&workers);
+            tokio::spawn(async move {
+                // A worker with missing state panics. Report that as the message's failure.
+                let (settlement, result) = match caught(workers[number].attempt(parcel)).await {
+                    Ok(handled) => (handled.settlement, handled.result),
+                    Err(reason) => (Settlement::Reject { reason }, None),
+                };
+                outbox.change(|state| {
+                    state.running[number] -= 1;
+                    state.kept.settle(job, settlement, result);
+                    if !state.is_exact() {
+                        state.kept.skip_snooze(job, SNOOZES_MAX);
+                    }
+                });
+            });
+        }
+        result
+    }
+}
+
+impl State {
+    pub(super) fn workers(&self) -> Option<Arc<[TestWorker]>> {
+        self.workers.as_ref()?.upgrade()
+    }
+
+    /// Whether groups, concurrency, priorities, ordering keys and snoozes apply.
+    fn is_exact(&self) -> bool {
+        self.kept.is_realistic || self.drain.is_some()
+    }
+
+    /// Returns the job that a worker should begin now, if any.
+    fn next_job(&mut self, number: usize, worker: &TestWorker) -> Option<JobId> {
+        let queue = worker.worker().queue();
+        if self.drain.is_none() && (self.is_on_demand || self.is_halted) {
+            return None;
+        }
+        if !self.is_exact() {
+            return self.kept.first_ready(queue);
+        }
+        if self.running[number] >= worker.worker().at_once() {
+            return None;
+        }
+
+        let job = self.kept.next_ready(queue, worker.group())?;
+        if let Some(drain) = &mut self.drain {
+            if drain.deliveries_left == 0 {
+                drain.endless = Some((queue.to_owned(), self.kept.last_error(job).to_owned()));
+                return None;
+            }
+            drain.deliveries_left -= 1;
+        }
+        Some(job)
+    }
+
+    fn end_drain_if_idle(&mut self) {
+        let is_idle = self.running.iter().all(|attempts| *attempts == 0);
+        let Some(Drain { endless, ended, .. }) = self.drain.take_if(|_| is_idle) else { return };
+        self.is_halted = endless.is_some();
+        let failures = self.kept.take_failures();
+        let is_clean = failures.is_empty() && endless.is_none();
+        // The test may have stopped waiting.
+        let _ = ended.send(if is_clean { Ok(()) } else { Err(DrainError { failures, endless }) });
+    }
+}

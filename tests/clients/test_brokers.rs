@@ -1,0 +1,395 @@
+//! Runs the cases of sdk-templates/suite/test-brokers against `StandIn` and the real broker, and
+//! compares the manual's table of differences with them.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use qwerq::testing::{self, Outbox, StandIn};
+use qwerq::{
+    App, Client, Contract, Ctx, Error, Failure, MessageId, PauseOptions, PublishOptions, Queue,
+    QueueOutbox, Raw, ScheduleOptions, State,
+};
+use serde_json::Value;
+use tokio::sync::oneshot;
+
+use crate::real_broker::start_broker;
+use crate::support::broker::binary;
+use crate::support::patience::{awaited, until_awaited};
+use crate::support::root;
+
+const HOUR: Duration = Duration::from_secs(3600);
+const DRAIN_LIMIT: usize = 20;
+
+/// The columns of the manual's table.
+const LANGUAGES: [&str; 4] = ["go", "python", "rust", "typescript"];
+
+macro_rules! text_queue {
+    ($contract:ident, $queue:literal) => {
+        struct $contract;
+
+        impl Contract for $contract {
+            const QUEUE: &'static str = $queue;
+            const MESSAGE_TYPE: &'static str = "google.protobuf.StringValue";
+            const FINGERPRINT: [u8; 32] = [0; 32];
+            const VERSION: u32 = 0;
+            type Message = String;
+        }
+    };
+}
+
+text_queue!(Jobs, "jobs");
+text_queue!(Inbox, "inbox");
+text_queue!(DeadJobs, "jobs.dlq");
+
+fn suite() -> PathBuf {
+    root().join("sdk-templates/suite/test-brokers")
+}
+
+/// Returns the cases by file name.
+fn cases() -> BTreeMap<PathBuf, Value> {
+    let files = fs::read_dir(suite().join("cases")).expect("the folder exists");
+    let read = |path: PathBuf| {
+        let text = fs::read_to_string(&path).expect("the case can be read");
+        (path, serde_json::from_str(&text).expect("the case is JSON"))
+    };
+    files.map(|entry| read(entry.expect("the folder can be listed").path())).collect()
+}
+
+fn lists(case: &Value, key: &str, language: &str) -> bool {
+    case[key].as_array().is_some_and(|languages| languages.iter().any(|it| it == language))
+}
+
+fn text<'a>(object: &'a Value, key: &str) -> &'a str {
+    object[key].as_str().unwrap_or_default()
+}
+
+#[tokio::test]
+async fn the_stand_in_and_the_real_broker_pass_the_same_cases() {
+    let mut wrong = Vec::new();
+    for (path, case) in cases() {
+        let name = path.display();
+        let config = case["config"].as_str().unwrap_or("default");
+        let config = suite().join(format!("configs/{config}.toml"));
+
+        if case["test_only"] != true {
+            let data = tempfile::tempdir().expect("a temporary directory");
+            let (_broker, address) =
+                start_broker(binary(), &config, data.path()).expect("the broker starts");
+            let client = Client::connect(&address).await.expect("the broker is ready");
+            let player = Player::new(&case, client, Target::Real(address), Log::default());
+            wrong.extend(player.play().await.err().map(|step| format!("{name}, real: {step}")));
+        }
+        let realistic = on_stand_in(&case, StandIn::new().config(config).binary(binary())).await;
+        wrong.extend(realistic.err().map(|step| format!("{name}, realistic: {step}")));
+        let by_default = on_stand_in(&case, StandIn::new()).await;
+        if by_default.is_err() != lists(&case, "opt_in", "rust") {
+            wrong.push(format!("{name}, by default: {by_default:?}"));
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
+fn the_manual_lists_exactly_the_differences_that_the_cases_show() {
+    let mut expected = Vec::new();
+    for case in cases().into_values().filter(|case| case["test_only"] != true) {
+        let cells = LANGUAGES.map(|language| match language {
+            _ if lists(&case, "differs", language) => "no",
+            _ if lists(&case, "opt_in", language) => "realistic",
+            _ => "yes",
+        });
+        if cells != ["yes"; 4] {
+            let cells = cells.join(" | ");
+            expected.push(format!(
+                "| {} | {cells} | {} |",
+                text(&case, "about"),
+                text(&case, "instead")
+            ));
+        }
+    }
+
+    let page = fs::read_to_string(root().join("docs/guides/testing.md")).expect("the page exists");
+    let table = page.lines().skip_while(|line| !line.starts_with("| On a real broker |")).skip(2);
+    let mut rows: Vec<&str> = table.take_while(|line| line.starts_with('|')).collect();
+    rows.sort_unstable();
+    expected.sort_unstable();
+    assert!(rows == expected, "the table needs these rows:\n{}", expected.join("\n"));
+}
+
+#[test]
+fn each_client_page_shows_the_recipe_with_which_its_cases_start_the_real_broker() {
+    for (language, file) in [
+        ("go", "sdk-templates/go/runtime/qwerqtest/real_broker_test.go"),
+        ("python", "sdk-templates/python/runtime/tests/real_broker.py"),
+        ("rust", "tests/clients/real_broker.rs"),
+        ("typescript", "sdk-templates/typescript/runtime/test/support/real_broker.ts"),
+    ] {
+        let read = |path: &str| fs::read_to_string(root().join(path)).expect("the file exists");
+        let source = read(file).replace("pub(super) ", "").replace("qwerqtest_test", "main");
+        let (_header, recipe) = source.split_once("\n\n").expect("the file has a header");
+        let page = read(&format!("docs/clients/{language}.md"));
+        assert!(page.contains(recipe), "docs/clients/{language}.md differs from {file}");
+    }
+}
+
+async fn on_stand_in(case: &Value, stand_in: StandIn) -> Result<(), String> {
+    let log = Log::default();
+    let mut stand_in = stand_in.worker(testing::worker(handle).state(log.clone()));
+    if case["audit"] == true {
+        stand_in = stand_in.worker(testing::worker(audit).state(log.clone()));
+    }
+    let (client, outbox) = stand_in.on_demand().drain_limit(DRAIN_LIMIT).connect().await;
+    Player::new(case, client, Target::StandIn(outbox), log).play().await
+}
+
+/// The deliveries to `handle` and to `audit` during a drain.
+#[derive(Clone, Default)]
+struct Log(Arc<Mutex<[Vec<String>; 2]>>);
+
+impl Log {
+    fn entries(&self) -> std::sync::MutexGuard<'_, [Vec<String>; 2]> {
+        self.0.lock().expect("no handler panics")
+    }
+
+    fn text(&self) -> String {
+        let [handled, audited] = self.entries().clone().map(|entries| entries.join(" "));
+        if audited.is_empty() { handled } else { format!("{handled}; audit {audited}") }
+    }
+}
+
+fn decode(payload: &[u8]) -> String {
+    prost::Message::decode(payload).expect("every payload is a StringValue")
+}
+
+#[qwerq::consumer("jobs")]
+async fn handle(Raw(payload): Raw, ctx: Ctx, State(log): State<Log>) -> Result<Raw, Failure> {
+    let value = decode(&payload);
+    let counts =
+        ctx.parts().map(|it| format!("({}/{}/{})", it.acknowledged, it.failed, it.missing));
+    log.entries()[0].push(format!("{value}#{}{}", ctx.attempt(), counts.unwrap_or_default()));
+
+    let jobs = ctx.client().queue::<Jobs>();
+    match value.as_str() {
+        "fail" => return Err(Failure::retry("no invoice")),
+        "final" if !ctx.is_last_attempt() => return Err(Failure::retry("no invoice")),
+        "seventh" if ctx.attempt() < 7 => return Err(Failure::retry("no invoice")),
+        "reject" => return Err(Failure::reject("no customer")),
+        "snooze" => return Err(Failure::snooze(HOUR)),
+        "tomorrow" => {
+            jobs.publish_with(&value, PublishOptions::new().delay(HOUR).delay_key(&value)).await?;
+        }
+        _ if value == "loop" || value.starts_with("then-") => {
+            jobs.publish(&value.replacen("then-", "", 1)).await?;
+        }
+        _ => {}
+    }
+    Ok(Raw(prost::Message::encode_to_vec(&format!("did {value}")).into()))
+}
+
+#[qwerq::consumer("jobs", group = "audit")]
+async fn audit(Raw(payload): Raw, State(log): State<Log>) -> Result<(), Failure> {
+    let value = decode(&payload);
+    log.entries()[1].push(value.clone());
+    if value == "fail" { Err(Failure::retry("no invoice")) } else { Ok(()) }
+}
+
+enum Target {
+    /// The real broker at this address.
+    Real(String),
+    StandIn(Outbox),
+}
+
+/// Plays one case on one broker.
+struct Player<'a> {
+    case: &'a Value,
+    client: Client,
+    target: Target,
+    log: Log,
+    ids: BTreeMap<String, MessageId>,
+}
+
+impl<'a> Player<'a> {
+    fn new(case: &'a Value, client: Client, target: Target, log: Log) -> Player<'a> {
+        Player { case, client, target, log, ids: BTreeMap::new() }
+    }
+
+    /// Fails with the first step that does not give what the case expects.
+    async fn play(mut self) -> Result<(), String> {
+        let case = self.case;
+        let differs = matches!(self.target, Target::StandIn(_)) && lists(case, "differs", "rust");
+        for step in case["steps"].as_array().expect("a case has steps") {
+            let instead = step["instead"].as_str().filter(|_| differs);
+            let expected = instead.unwrap_or(text(step, "gives"));
+            for _ in 0..step["times"].as_u64().unwrap_or(1) {
+                let actual =
+                    awaited("the step ends", self.step(step)).await.unwrap_or_else(|error| {
+                        error
+                            .code()
+                            .map_or_else(|| error.to_string(), |code| code.name().to_owned())
+                    });
+                if actual != expected {
+                    return Err(format!("{step} gives {actual:?}"));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn outbox(&self) -> &Outbox {
+        let Target::StandIn(outbox) = &self.target else { panic!("the case is not `test_only`") };
+        outbox
+    }
+
+    async fn step(&mut self, step: &Value) -> Result<String, Error> {
+        let queue: Queue<String> = match text(step, "queue") {
+            "inbox" => self.client.queue::<Inbox>(),
+            "jobs.dlq" => self.client.queue::<DeadJobs>(),
+            _ => self.client.queue::<Jobs>(),
+        };
+        let body = text(step, "payload").to_owned();
+        let group = PauseOptions::new().group(text(step, "group"));
+        let removal = |removed| if removed { "removed" } else { "absent" }.to_owned();
+        match text(step, "do") {
+            "publish" => return self.publish(&queue, body, options(step)).await,
+            "cancel" => return queue.cancel(text(step, "delay_key")).await.map(removal),
+            "status" => return status(&queue, self.ids[&body]).await,
+            "wait" => {
+                let result = queue.wait(self.ids[&body], HOUR, None).await?;
+                return Ok(decode(&result.unwrap_or_default()));
+            }
+            "drain" => return Ok(self.drain(step).await),
+            "pause" => queue.pause_with(group).await?,
+            "resume" => queue.resume_with(group).await?,
+            "counts" => {
+                let it = queue.counts().await?;
+                return Ok(format!(
+                    "ready={} delayed={} in_flight={} backing_off={} dead={} paused={}",
+                    it.ready, it.delayed, it.in_flight, it.backing_off, it.dead, it.paused
+                ));
+            }
+            "upsert_schedule" => {
+                let cron = ScheduleOptions::cron(text(step, "cron"));
+                queue.upsert_schedule(text(step, "name"), &body, cron).await?;
+            }
+            "schedules" => {
+                let schedules = queue.schedules().await?;
+                let entries = schedules.iter().map(|it| format!("{}={}", it.name, it.body));
+                return Ok(entries.collect::<Vec<_>>().join(" "));
+            }
+            "delete_schedule" => {
+                return queue.delete_schedule(text(step, "name")).await.map(removal);
+            }
+            "make_due" => return Ok(self.outbox().make_due("jobs").to_string()),
+            "recorded" => {
+                let published = self.outbox().published();
+                let bodies = published.iter().map(|it| decode(&it.message.payload));
+                return Ok(bodies.collect::<Vec<_>>().join(" "));
+            }
+            "outbox" => {
+                let row = QueueOutbox::<Jobs>::new().row_with(&body, options(step))?;
+                self.ids.insert(body, row.ids()[0]);
+                if step["rollback"] != true {
+                    self.outbox().relay(&row)?;
+                }
+            }
+            unknown => panic!("unknown step {unknown}"),
+        }
+        Ok("done".to_owned())
+    }
+
+    async fn publish(
+        &mut self,
+        queue: &Queue<String>,
+        body: String,
+        options: PublishOptions,
+    ) -> Result<String, Error> {
+        let published = queue.publish_with(&body, options).await?;
+        let original = self.ids.iter().find(|(_, id)| published.duplicate && **id == published.id);
+        if let Some((name, _)) = original {
+            return Ok(format!("duplicate of {name}"));
+        }
+        self.ids.insert(body, published.id);
+        Ok(if published.replaced { "replaced" } else { "published" }.to_owned())
+    }
+
+    async fn drain(&self, step: &Value) -> String {
+        *self.log.entries() = Default::default();
+        match &self.target {
+            Target::Real(address) => self.drain_real_broker(address, text(step, "gives")).await,
+            Target::StandIn(outbox) => {
+                let error = outbox.drain().await.err().map(|error| error.to_string());
+                let is_expected = match (&error, step["fails"].as_str()) {
+                    (Some(error), Some(part)) => error.contains(part),
+                    (error, part) => error.is_none() && part.is_none(),
+                };
+                if !is_expected {
+                    return format!("the error {error:?}");
+                }
+            }
+        }
+        if step["gives"].is_null() { String::new() } else { self.log.text() }
+    }
+
+    async fn drain_real_broker(&self, address: &str, expected: &str) {
+        let app = App::connect(address).await.expect("the broker is ready");
+        let mut app = app.state(self.log.clone()).worker(handle);
+        if self.case["audit"] == true {
+            app = app.worker(audit);
+        }
+        let (ready, is_ready) = oneshot::channel();
+        let app = app.on_ready(move || ready.send(()).expect("the test waits"));
+        let idle = async {
+            is_ready.await.expect("the app starts");
+            let jobs = self.client.queue::<Jobs>();
+            until_awaited("the jobs have run", async || {
+                self.log.text().len() >= expected.len()
+                    && jobs.counts().await.expect("the queue exists").in_flight == 0
+            })
+            .await;
+        };
+        app.run_until(idle).await.expect("the app stops gracefully");
+    }
+}
+
+async fn status(queue: &Queue<String>, id: MessageId) -> Result<String, Error> {
+    let status = queue.status(id, None).await?;
+    let word = |variant: String| variant.replace("Dead", "dead-").to_lowercase();
+    let mut words = vec![word(format!("{:?}", status.state))];
+    if let Some(outcome) = status.outcome {
+        words.push(word(format!("{outcome:?}")));
+        words.extend(status.reason);
+        words.push(format!("#{}", status.attempt));
+    }
+    Ok(words.join(" "))
+}
+
+fn options(step: &Value) -> PublishOptions {
+    let mut options = PublishOptions::new();
+    for (key, value) in step.as_object().expect("a step is an object") {
+        let text = value.as_str().unwrap_or_default();
+        let number =
+            |value: &Value| u32::try_from(value.as_u64().unwrap_or(0)).expect("it is small");
+        let duration = Duration::from_millis(number(value).into());
+        options = match key.as_str() {
+            "key" => options.idempotency_key(text),
+            "unique_key" => options.unique_key(text),
+            "delay_key" => options.delay_key(text),
+            "ordering_key" => options.ordering_key(text),
+            "lane" => options.lane(text),
+            "priority" => options.priority(u8::try_from(number(value)).expect("it is a digit")),
+            "delay_ms" => options.delay(duration),
+            "max_delay_ms" => options.max_delay(duration),
+            "parts" => options.raw_parts(qwerq::proto::wire::Parts {
+                count: number(value),
+                require_success: step["require_success"] == true,
+                ..Default::default()
+            }),
+            "part_of" => options.part_of("jobs", text, number(&step["index"]), None),
+            _ => options,
+        };
+    }
+    options
+}
