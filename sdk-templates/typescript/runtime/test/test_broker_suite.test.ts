@@ -258,8 +258,9 @@ class Player {
   }
 
   async #drainRealBroker(expected: string): Promise<void> {
-    // A worker runs only once, and closes its client.
-    const worker = this.#newWorker(await connectClient(this.#address));
+    // A worker runs only once.
+    const client = await connectClient(this.#address);
+    const worker = this.#newWorker(client);
     const running = worker.run();
     await worker.ready;
     for (let isIdle = false; !isIdle;) {
@@ -268,5 +269,6 @@ class Player {
     }
     await worker.stop();
     await running;
+    await client.close();
   }
 }
