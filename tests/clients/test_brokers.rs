@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
+use std::process::Command;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -17,6 +18,7 @@ use tokio::sync::oneshot;
 
 use crate::real_broker::start_broker;
 use crate::support::broker::binary;
+use crate::support::child::Finish;
 use crate::support::patience::{awaited, until_awaited};
 use crate::support::root;
 
@@ -133,6 +135,25 @@ fn each_client_page_shows_the_recipe_with_which_its_cases_start_the_real_broker(
         let page = read(&format!("docs/clients/{language}.md"));
         assert!(page.contains(recipe), "docs/clients/{language}.md differs from {file}");
     }
+}
+
+#[test]
+fn a_job_type_gets_the_options_of_its_router_unless_it_has_its_own() {
+    const PROTO: &str = "syntax = 'proto3'; package p; message M {} \
+        service Photos { rpc Resize(M) returns (M); rpc Erase(M) returns (M); }";
+    const CONFIG: &str = "[[queue]]\njobs = 'p.Photos'\nmax_deliveries = 10\n\
+        [[queue]]\nname = 'photos.erase'\nmax_deliveries = 1\n";
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    fs::write(folder.path().join("photos.proto"), PROTO).expect("the folder is writable");
+    fs::write(folder.path().join("qwerq.toml"), CONFIG).expect("the folder is writable");
+
+    let mut command = Command::new(binary());
+    let printed = command.args(["apply", "--print-options"]).current_dir(folder.path()).finish();
+    let stdout = String::from_utf8_lossy(&printed.stdout);
+    let mut lines: Vec<&str> = stdout.lines().collect();
+    lines.sort_unstable();
+    let expected = ["photos.erase max_deliveries 1", "photos.resize max_deliveries 10"];
+    assert_eq!(lines, expected, "{printed:?}");
 }
 
 async fn on_stand_in(case: &Value, stand_in: StandIn) -> Result<(), String> {
