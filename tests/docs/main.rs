@@ -7,6 +7,8 @@ mod chart;
 mod compose;
 // The services of `examples/`, and their generated code.
 mod examples;
+// The NestJS and Django examples.
+mod frameworks;
 // The client code in the messaging guides.
 mod guides;
 // README, quickstart and the examples that are made of commands.

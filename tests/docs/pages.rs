@@ -64,6 +64,20 @@ fn the_rust_code_in_the_readme_comes_from_the_macros_example() {
     }
 }
 
+#[test]
+fn the_client_pages_quote_the_framework_examples_exactly() {
+    for page in ["docs/clients/python.md", "docs/clients/typescript.md"] {
+        let mut quotes = 0;
+        for block in Page::read(page).blocks() {
+            let Some(path) = &block.source else { continue };
+            let source = fs::read_to_string(root().join(path)).expect("the quoted file exists");
+            assert!(source.contains(&block.text), "{page}:{}: {path} differs", block.line);
+            quotes += 1;
+        }
+        assert!(quotes > 0, "{page} quotes no example");
+    }
+}
+
 /// Returns the folder with the npm packages that the pages install, or `None` if the test is
 /// skipped.
 fn node_modules() -> Option<PathBuf> {

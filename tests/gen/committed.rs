@@ -67,6 +67,8 @@ fn the_code_and_locks_of_the_examples_are_current() {
     check_lock(&with_shop(Broker::start), &folder("rust-macros"));
     for example in [
         folder("dead-letter-repair"),
+        folder("django"),
+        folder("nestjs"),
         folder("python-fastapi"),
         orders_fixture("go"),
         orders_fixture("typescript"),

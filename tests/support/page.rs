@@ -5,6 +5,7 @@
 //! | comment | effect |
 //! |---|---|
 //! | `<!-- not run by the tests: WHY -->` | The block is skipped. |
+//! | `<!-- quoted from PATH -->` | The block is skipped, and must be an excerpt of that file. |
 //! | `<!-- runs until stopped -->` | It runs in the background until the page ends. It is then interrupted, and must exit successfully. |
 //! | `<!-- printed by what runs -->` | This `text` block has the next lines of the background command. |
 
@@ -24,6 +25,8 @@ pub struct Block {
     pub language: String,
     pub text: String,
     pub line: usize,
+    /// The repository path of the file that the block quotes.
+    pub source: Option<String>,
     mode: RunMode,
 }
 
@@ -59,17 +62,28 @@ impl Page {
     pub fn blocks(&self) -> Vec<Block> {
         let mut blocks = Vec::new();
         let mut mode = RunMode::Normal;
+        let mut source = None;
         let mut lines = self.markdown.lines().enumerate();
         while let Some((at, line)) = lines.next() {
             if let Some(language) = line.strip_prefix("```") {
                 let inside = lines.by_ref().map(|(_, line)| line).take_while(|line| *line != "```");
                 let text = inside.map(|line| format!("{line}\n")).collect();
-                blocks.push(Block { language: language.to_owned(), text, line: at + 1, mode });
+                blocks.push(Block {
+                    language: language.to_owned(),
+                    text,
+                    line: at + 1,
+                    source,
+                    mode,
+                });
             }
+            source = line
+                .strip_prefix("<!-- quoted from ")
+                .map(|path| path.trim_end_matches(" -->").to_owned());
             mode = match line {
                 "<!-- runs until stopped -->" => RunMode::UntilStopped,
                 "<!-- printed by what runs -->" => RunMode::BackgroundOutput,
                 line if line.starts_with("<!-- not run by the tests: ") => RunMode::Skip,
+                _ if source.is_some() => RunMode::Skip,
                 _ => RunMode::Normal,
             };
         }

@@ -44,6 +44,11 @@ impl Program {
         lines
     }
 
+    /// Waits for the exit, and returns its code, or `None` if a signal ended the program.
+    pub fn exit_code(mut self) -> Option<i32> {
+        self.child.finish().status.code()
+    }
+
     /// Sends SIGINT, as Ctrl-C does.
     pub fn interrupt(&self) {
         signal(&self.child, Signal::INT);

@@ -43,6 +43,16 @@ const WEB_SERVERS: Need = Need {
     suites: &[Suite::Slow],
     install: python::install_web_servers,
 };
+const DJANGO: Need = Need {
+    name: "the Django example's packages",
+    suites: &[Suite::Slow],
+    install: python::install_django,
+};
+const NESTJS: Need = Need {
+    name: "the NestJS example's packages",
+    suites: &[Suite::Slow],
+    install: typescript::install_nestjs,
+};
 const PYRIGHT: Need = Need { name: "pyright", suites: &[Suite::Slow], install: pyright::install };
 const CORPUS: Need = Need { name: "corpus", suites: &[Suite::Slow], install: corpus::run };
 const ASYNCAPI: Need =
@@ -176,7 +186,7 @@ pub(crate) const AREAS: &[Area] = &[
             "xtask",
         ],
         broker_tests: &["layers"],
-        needs: &[PYTHON, TYPESCRIPT, BROWSER, DRIVERS, KUBERNETES, TWINE],
+        needs: &[PYTHON, TYPESCRIPT, BROWSER, DRIVERS, KUBERNETES, TWINE, DJANGO, NESTJS],
         ..NOTHING
     },
 ];

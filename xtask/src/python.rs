@@ -18,16 +18,19 @@ use crate::step::{in_ci, is_installed, root, target_dir};
 /// The protobuf package that generated Python needs.
 pub(crate) const PROTOBUF: &str = "protobuf==7.36.2";
 
+const MYPY: &str = "mypy==2.5.0";
+const PROTOBUF_TYPES: &str = "types-protobuf==7.37.0.20261218";
+
 /// The dependencies of the client and the test programs, and their test and type-checking tools.
 const CLIENTS: &[&str] = &[
     "fastapi==0.168.3",
     "flit_core==4.2.0",
     "httpx==0.28.1",
-    "mypy==2.5.0",
+    MYPY,
     "opentelemetry-sdk==1.46.2",
     PROTOBUF,
     "pytest==9.2.0",
-    "types-protobuf==7.37.0.20261218",
+    PROTOBUF_TYPES,
 ];
 
 /// `buf` (compatibility, editions), protoc, and schemathesis (REST).
@@ -64,6 +67,12 @@ const DRIVERS: &[&str] = &[
     "psycopg==3.3.11",
     "sqlalchemy==2.1.10",
 ];
+
+/// The pinned packages of the Django example.
+const DJANGO_REQUIREMENTS: &str = "examples/django/requirements.txt";
+
+/// The packages that type-check the Django example.
+const DJANGO_TYPES: &[&str] = &["django-stubs==5.2.9", MYPY, PROTOBUF_TYPES];
 
 /// The requirements file of the OpenAPI test.
 const REQUIREMENTS: &str = "tests/http/openapi/requirements.txt";
@@ -130,6 +139,18 @@ pub(crate) fn install_drivers() -> Result<()> {
     install_for_clients()?;
     if folder().join("bin/pip").exists() {
         install_alone(Path::new("python-drivers"), &[PROTOVALIDATE, DRIVERS].concat())?;
+    }
+    Ok(())
+}
+
+/// Installs the Django example's packages in `target/python-django`.
+pub(crate) fn install_django() -> Result<()> {
+    install_for_clients()?;
+    if folder().join("bin/pip").exists() {
+        let pinned =
+            fs::read_to_string(root().join(DJANGO_REQUIREMENTS)).context(DJANGO_REQUIREMENTS)?;
+        let packages: Vec<&str> = pinned.lines().chain(DJANGO_TYPES.iter().copied()).collect();
+        install_alone(Path::new("python-django"), &packages)?;
     }
     Ok(())
 }

@@ -21,12 +21,15 @@ pub(crate) fn checks() -> [Step; 4] {
     ]
 }
 
-/// Runs ruff on the shop's mailer and the Rust example's packer. Their tests run mypy, because it
-/// needs the generated code.
-pub(crate) fn example_checks() -> [Step; 4] {
+/// Runs ruff on the Django example, the shop's mailer and the Rust example's packer. Their tests
+/// run mypy, because it needs the generated code.
+pub(crate) fn example_checks() -> [Step; 6] {
+    let django = root().join("examples/django");
     let mailer = root().join("examples/shop/mailer");
     let packer = root().join("examples/rust-macros/packer");
     [
+        step("django format", "ruff", &["format", "--check"]).directory(&django),
+        step("django lints", "ruff", &["check"]).directory(&django),
         step("shop format", "ruff", &["format", "--check"]).directory(&mailer),
         step("shop lints", "ruff", &["check"]).directory(&mailer),
         step("packer format", "ruff", &["format", "--check"]).directory(&packer),

@@ -26,6 +26,11 @@ pub(crate) fn install_for_checks() -> Result<()> {
     npm::install("eslint and prettier", &root().join(TOOLS))
 }
 
+/// Installs the NestJS example's packages in the same way.
+pub(crate) fn install_nestjs() -> Result<()> {
+    npm::install("nestjs", &root().join("examples/nestjs"))
+}
+
 /// Runs Prettier and ESLint on every TypeScript file in the repository that is neither generated
 /// nor listed in `unchecked.txt`.
 ///

@@ -111,7 +111,7 @@ const SLOW: &[(Slow, &[&str])] = &[
         ],
     ),
     (Slow::Waits, &["http::routers::a_stopped_worker"]),
-    (Slow::WebServer, &["clients::python_web::"]),
+    (Slow::WebServer, &["clients::python_web::", "docs::frameworks::"]),
     (Slow::Database, &["cli::outbox::", "clients::outbox::", "docs::shop::"]),
     (Slow::Sdk, &["sqs::sdks::"]),
     (
