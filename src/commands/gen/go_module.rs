@@ -10,7 +10,9 @@ use crate::input::text;
 #[derive(Debug)]
 pub(crate) struct GoModule {
     /// The absolute path of the folder with go.mod.
-    pub(super) folder: PathBuf,
+    pub(crate) folder: PathBuf,
+    /// The minor version in the `go` directive, such as 24.
+    pub(crate) go_minor: Option<u32>,
     path: String,
     /// The paths of the modules that it requires or replaces.
     dependencies: Vec<String>,
@@ -27,6 +29,9 @@ impl GoModule {
         let text = text::file(&folder.join("go.mod")).ok()?;
         Some(GoModule {
             folder: folder.to_owned(),
+            go_minor: arguments(&text, "go")
+                .first()
+                .and_then(|it| it.split(['.', 'r']).nth(1)?.parse().ok()),
             path: arguments(&text, "module").into_iter().next()?,
             dependencies: [arguments(&text, "require"), arguments(&text, "replace")].concat(),
         })
@@ -62,14 +67,15 @@ impl GoModule {
     }
 
     fn workspace(&self) -> Vec<GoModule> {
-        for folder in self.folder.ancestors() {
-            if let Ok(text) = text::file(&folder.join("go.work")) {
-                let used = arguments(&text, "use");
-                return used.iter().filter_map(|dir| GoModule::read(&folder.join(dir))).collect();
-            }
-        }
-        Vec::new()
+        let Some(folder) = workspace_folder(&self.folder) else { return Vec::new() };
+        let text = text::file(&folder.join("go.work")).unwrap_or_default();
+        arguments(&text, "use").iter().filter_map(|dir| GoModule::read(&folder.join(dir))).collect()
     }
+}
+
+/// Returns the folder with the go.work that applies to the absolute path `dir`.
+pub(crate) fn workspace_folder(dir: &Path) -> Option<&Path> {
+    dir.ancestors().find(|folder| folder.join("go.work").is_file())
 }
 
 /// Returns the rest of the import path `package`, if it is `root` or below it.

@@ -17,9 +17,10 @@ mod go_imports;
 mod go_managed;
 pub(crate) mod go_module;
 mod invalid_rules;
+mod null_checks;
 pub(crate) mod offline;
 mod one_program;
-mod paths;
+pub(crate) mod paths;
 mod plan;
 mod proto_tree;
 mod push;
@@ -29,6 +30,7 @@ pub(crate) mod routers;
 mod stable_paths;
 mod suffix;
 mod target;
+pub(crate) mod tsconfig;
 mod typescript_files;
 mod unchecked_outbox;
 mod unnamed;
@@ -48,8 +50,8 @@ use crate::output::{self, Output};
 use emission::Emission;
 use folder_locks::FolderLocks;
 use plan::Plan;
-pub(crate) use target::Lang;
-use target::{AdditionName, GoPackagesName, RuntimeName, Suffix};
+use target::{AdditionName, GoPackagesName, Suffix};
+pub(crate) use target::{Lang, RuntimeName};
 
 /// Text that `--help` prints after the flags.
 pub(super) const EXAMPLES: &str = "Without --lang and --out, qwerq.toml defines what to generate. \

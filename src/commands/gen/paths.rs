@@ -3,7 +3,7 @@
 use std::path::{Component, Path, PathBuf};
 
 /// Returns `path` as an absolute path without `..` components.
-pub(super) fn absolute(path: &Path) -> PathBuf {
+pub(crate) fn absolute(path: &Path) -> PathBuf {
     let mut result = PathBuf::new();
     for part in std::env::current_dir().unwrap_or_default().join(path).components() {
         match part {
@@ -15,7 +15,7 @@ pub(super) fn absolute(path: &Path) -> PathBuf {
 }
 
 /// Returns the path from the folder `from` to `to`. It starts with `.` or `..`.
-pub(super) fn relative(from: &Path, to: &Path) -> String {
+pub(crate) fn relative(from: &Path, to: &Path) -> String {
     let from = absolute(from);
     let to = absolute(to);
     let shared = from.iter().zip(&to).take_while(|(a, b)| a == b).count();
@@ -26,4 +26,9 @@ pub(super) fn relative(from: &Path, to: &Path) -> String {
     };
     parts.extend(to.iter().skip(shared).map(|part| part.to_string_lossy()));
     parts.join("/")
+}
+
+/// Returns `path` relative to the current directory, for use in a message.
+pub(crate) fn shown(path: &Path) -> String {
+    relative(Path::new("."), path).trim_start_matches("./").to_owned()
 }

@@ -7,6 +7,7 @@ use std::path::Path;
 
 use qwerq_codegen::contract::ImportSuffix;
 
+use super::tsconfig::Tsconfig;
 use crate::input::text;
 
 /// The suffix for an output in that folder. An existing output keeps its suffix, because a build
@@ -49,14 +50,6 @@ fn uses_next(project: &Path) -> bool {
         || package.pointer("/devDependencies/next").is_some()
 }
 
-/// Returns whether tsconfig.json selects Node's module resolution. The file may have comments, so
-/// it cannot be parsed as JSON.
 fn resolves_as_node(project: &Path) -> bool {
-    let config = text::file(&project.join("tsconfig.json")).unwrap_or_default().to_lowercase();
-    let mut code = config.lines().filter_map(|line| line.split("//").next());
-    code.any(|line| {
-        ["\"nodenext\"", "\"node16\"", "\"node18\"", "\"node20\""]
-            .iter()
-            .any(|name| line.contains(*name))
-    })
+    Tsconfig::in_folder(project).is_some_and(|config| config.resolves_as_node())
 }

@@ -40,7 +40,7 @@ impl From<Suffix> for ImportSuffix {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(super) enum RuntimeName {
+pub(crate) enum RuntimeName {
     Copy,
     Package,
 }

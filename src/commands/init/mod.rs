@@ -1,8 +1,22 @@
 //! `qwer-q init`: creates a project, or adds QWER-Q to an existing one.
 //!
-//! `scaffold` lists the files and commands of each language. Their texts are in `templates/`.
+//! Each language has a module that reads the project and chooses its files and commands. Their texts
+//! are in `templates/`, and `scaffold` fills them in. No existing file is ever changed.
 
+/// Includes a file of `templates/`.
+macro_rules! template {
+    ($name:literal) => {
+        include_str!(concat!("templates/", $name, ".tmpl"))
+    };
+}
+
+mod go;
+mod package_json;
+mod python;
+mod rust;
 mod scaffold;
+mod source;
+mod typescript;
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -12,12 +26,13 @@ use clap::Args;
 use qwerq_codegen::config::CONFIG;
 use qwerq_text::shell_word;
 
-use super::r#gen::Lang;
 use super::r#gen::offline::Project;
+use super::r#gen::{Lang, RuntimeName};
 use crate::broker::BrokerArgs;
 use crate::failure::Failure;
 use crate::output::{self, Output};
 use scaffold::Scaffold;
+use source::Source;
 
 /// Text that `--help` prints after the flags.
 pub(super) const EXAMPLES: &str = "Writes a contract, qwerq.toml, a publisher, a worker and a \
@@ -26,7 +41,8 @@ pub(super) const EXAMPLES: &str = "Writes a contract, qwerq.toml, a publisher, a
 
 Examples:
   qwer-q init shop --lang typescript
-  qwer-q init                          # in an existing project";
+  qwer-q init                          # in an existing project
+  qwer-q init --runtime package        # without a copy of the client library";
 
 #[derive(Debug, Args)]
 pub(crate) struct InitArgs {
@@ -36,6 +52,14 @@ pub(crate) struct InitArgs {
     /// Language of the project [default: detected from its files]
     #[arg(long, value_enum)]
     lang: Option<Lang>,
+    /// How to provide the client library. copy: include it in the output. package: install it as a
+    /// dependency [default: copy; package in Rust, or with --runtime-source]
+    #[arg(long, value_enum, value_name = "WHERE")]
+    runtime: Option<RuntimeName>,
+    /// Where the package comes from: the folder of a QWER-Q clone, or a Git URL with an optional
+    /// #TAG or #COMMIT [default: the clone that qwer-q was built in, or else its release tag]
+    #[arg(long, value_name = "DIR|URL", value_parser = Source::parse)]
+    runtime_source: Option<Source>,
 }
 
 pub(crate) fn run(args: &InitArgs) -> Result<(), Failure> {
@@ -49,7 +73,7 @@ pub(crate) fn run(args: &InitArgs) -> Result<(), Failure> {
     }
 
     let lang = args.lang.map_or_else(|| detect(dir), Ok)?;
-    let scaffold = Scaffold::new(lang, dir);
+    let scaffold = Scaffold::new(lang, dir, package_source(args, lang)?.as_ref());
     for (name, text) in &scaffold.files {
         let path = dir.join(name);
         let is_new = create(&path, text).map_err(|error| {
@@ -77,6 +101,20 @@ fn detect(dir: &Path) -> Result<Lang, Failure> {
     Err(Failure::usage(problem).next_step("add --lang with typescript, python, go or rust"))
 }
 
+/// Returns the source of the client package, or `None` if the project takes the language's default
+/// or a copy.
+fn package_source(args: &InitArgs, lang: Lang) -> Result<Option<Source>, Failure> {
+    let problem = match (args.runtime, &args.runtime_source) {
+        (Some(RuntimeName::Copy), Some(_)) => "--runtime-source applies only to a package",
+        (Some(RuntimeName::Copy), None) if lang == Lang::Rust => {
+            "the Rust client is always a crate"
+        }
+        (Some(RuntimeName::Package), None) => return Ok(Some(Source::of_this_build())),
+        (_, source) => return Ok(source.clone()),
+    };
+    Err(Failure::usage(problem).next_step("leave out `--runtime copy`"))
+}
+
 /// Writes a new file. Returns false if the path already exists.
 fn create(path: &Path, text: &str) -> io::Result<bool> {
     path.parent().map_or(Ok(()), fs::create_dir_all)?;
@@ -89,6 +127,18 @@ fn create(path: &Path, text: &str) -> io::Result<bool> {
 
 fn print_next_steps(dir: &Path, scaffold: &Scaffold) -> Result<(), Failure> {
     let mut output = Output::stdout();
+    output.lines(
+        "\nThe sample queue `orders` can have only one owner on a broker. Before you apply it to a\n\
+         shared broker, rename it in qwerq.toml and in the programs.",
+    )?;
+    for edit in &scaffold.edits {
+        output.line("")?;
+        output.line(&edit.instruction)?;
+        for line in &edit.lines {
+            output.line(format!("+ {line}"))?;
+        }
+    }
+
     output.lines("\nInstall the dependencies, and start the broker:")?;
     if dir != Path::new(".") {
         output.line(format!("  cd {}", shell_word(&dir.to_string_lossy())))?;

@@ -49,7 +49,7 @@ pub(super) enum Slow {
     Waits,
     /// It runs cargo. Such tests run one at a time, because cargo locks the target directory.
     Cargo,
-    /// It packs a client and installs the package.
+    /// It installs packages, such as a client that it has packed.
     Packages,
     /// It reads the public schemas.
     Corpus,
@@ -96,6 +96,7 @@ const SLOW: &[(Slow, &[&str])] = &[
             "docs::examples::the_pipeline_",
             "docs::pages::a_stream_is_read_again",
             "gen::init::the_printed_commands_",
+            "gen::init::toolchains::cargo_",
             "gen::buf_workspace::",
             "xtask::step::tests::every_test_that_a_command_names",
         ],
@@ -108,6 +109,7 @@ const SLOW: &[(Slow, &[&str])] = &[
             "clients::go_module::",
             "clients::rust_crate::",
             "clients::typescript::the_packed_runtime_",
+            "gen::init::toolchains::",
         ],
     ),
     (Slow::Waits, &["http::routers::a_stopped_worker"]),

@@ -1,53 +1,20 @@
 //! `qwer-q init`, followed by the commands that it prints.
 
-use std::os::unix::process::CommandExt;
-use std::path::Path;
-use std::process::{Child, Command};
+// The choices that `init` makes from a project's files.
+mod settings;
+// Runs the commands that `init` prints.
+mod terminal;
+// Projects made by real tools, which must still pass their own build and tests.
+mod toolchains;
 
-use rustix::process::{Pid, Signal, kill_process_group};
-
-use crate::support::broker::Broker;
 use crate::support::cli::contains_all;
-use crate::support::patience::until;
 use crate::support::project::Project;
-use crate::support::{cargo, go, tool};
+use crate::support::{go, tool};
+use terminal::Terminal;
 
-/// Runs `init` and its commands, which install packages, until the worker has billed the order.
 fn deliver(project: &Project, lang: &str) {
-    let printed = project.run_in(".", 0, &["init", "--lang", lang]);
-    let mut commands: Vec<&str> = printed.lines().filter_map(|it| it.strip_prefix("  ")).collect();
-    commands.retain(|command| *command != "qwer-q dev");
-    let worker = commands.pop().expect("the worker is last");
-
-    let broker = Broker::dev(project.folder.path(), &[]);
-    let shell = |script: &str| {
-        let mut shell = cargo::without_package(Command::new("sh"));
-        shell.args(["-c", script]).current_dir(project.folder.path());
-        shell.env("CARGO_TARGET_DIR", Path::new(env!("CARGO_TARGET_TMPDIR")).join("init"));
-        shell.env("CARGO_PROFILE_DEV_DEBUG", "false").env("GOFLAGS", "-trimpath");
-        broker.configure_client(&mut shell);
-        shell
-    };
-    for command in commands {
-        let output = shell(command).output().expect("the shell starts");
-        assert!(output.status.success(), "{command}: {output:?}");
-    }
-
-    project.write("worker.log", "");
-    let worker = shell(&format!("{worker} > worker.log")).process_group(0).spawn();
-    let _worker = ProcessGroup(worker.expect("the shell starts"));
-    until("the order is billed", || project.read("worker.log").contains("billed o-1: 990 cents"));
-}
-
-/// Kills a shell and its descendants when dropped.
-struct ProcessGroup(Child);
-
-impl Drop for ProcessGroup {
-    fn drop(&mut self) {
-        // They may have exited already.
-        let _ = kill_process_group(Pid::from_child(&self.0), Signal::KILL);
-        let _ = self.0.wait();
-    }
+    let terminal = Terminal::new(project, ".");
+    terminal.deliver(&terminal.init(&["--lang", lang]));
 }
 
 #[test]
