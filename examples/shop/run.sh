@@ -9,12 +9,24 @@ case $mode in all | services | test) ;; *) echo "usage: run.sh [services | test]
 
 echo "== building"
 qwer-q gen --locked >/dev/null
-(cd web && { [ -d node_modules ] || npm ci --silent --ignore-scripts; } && npm run --silent build)
+
+# The client packages are in no registry yet. They come from a clone: by default, the one around this folder.
+clients=.qwerq/source/sdk-templates
+if [ ! -d $clients ]; then
+    mkdir -p .qwerq/source
+    ln -sf ../../../../sdk-templates .qwerq/source
+fi
+
+if [ ! -d web/node_modules/qwerq ]; then
+    (cd $clients/typescript/runtime && { [ -d node_modules ] || npm ci --silent --ignore-scripts; } && node build_package.js)
+    (cd web && npm ci --silent --ignore-scripts)
+fi
+(cd web && npm run --silent build)
 (cd backend && go build -o build/backend .)
 python=$PWD/mailer/.venv/bin/python
-if ! "$python" -c 'import google.protobuf, httpx, pytest' 2>/dev/null; then
+if ! (cd mailer && "$python" -c 'import google.protobuf, httpx, pytest, qwerq' 2>/dev/null); then
     python3 -m venv mailer/.venv
-    "$python" -m pip install --quiet --disable-pip-version-check --requirement mailer/requirements.txt
+    (cd mailer && "$python" -m pip install --quiet --disable-pip-version-check --requirement requirements.txt)
 fi
 
 if [ "$mode" = test ]; then

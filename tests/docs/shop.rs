@@ -25,7 +25,7 @@ use crate::support::relay::Relay;
 use crate::support::report::installed;
 use crate::support::repository::git;
 use crate::support::signal::signal;
-use crate::support::{browser, go, python, tool};
+use crate::support::{browser, go, python, root, tool};
 
 /// A copy of the shop. It gets the packages that `cargo xtask test` has installed, so `run.sh`
 /// downloads none.
@@ -37,13 +37,47 @@ fn copy() -> Option<TempDir> {
         .filter(|_| tool::are_installed(&["npm", "git"]) && !go::is_missing())?;
     let project = tempfile::tempdir().expect("a temporary directory");
     copy_sources(&folder("shop"), project.path());
-    symlink(modules, project.path().join("web/node_modules")).expect("a link");
-    symlink(
-        python.ancestors().nth(2).expect("it is in an environment"),
-        project.path().join("mailer/.venv"),
-    )
-    .expect("a link");
+    let link = |original: &Path, name: &str| {
+        let path = project.path().join(name);
+        fs::create_dir_all(path.parent().expect("it is in a folder")).expect("the folder is ours");
+        symlink(original, path).expect("a link");
+    };
+
+    // The shared folders lack the client packages, so Node and Python find those on their way.
+    link(&modules, "node_modules");
+    copy_npm_package(&project.path().join("web/node_modules/qwerq"))?;
+    link(python.ancestors().nth(2).expect("it is in an environment"), "mailer/.venv");
+    link(&root().join("sdk-templates/python/runtime/qwerq"), "mailer/qwerq");
+    link(&root().join("sdk-templates"), ".qwerq/source/sdk-templates");
     Some(project)
+}
+
+/// Installs the TypeScript client's package in the folder `to`. The tests share one build, which is
+/// repeated when a source file has changed.
+fn copy_npm_package(to: &Path) -> Option<()> {
+    const RUNTIME: &str = "sdk-templates/typescript/runtime";
+    let runtime = root().join(RUNTIME);
+    let modules = installed(runtime.join("node_modules"))?;
+    let cache = Path::new(env!("CARGO_TARGET_TMPDIR")).join("npm-package");
+    let lock = fs::File::create(cache.with_extension("lock")).expect("the folder is writable");
+    lock.lock().expect("the file system supports locks");
+
+    let build = cache.join(RUNTIME);
+    let modified = |path: &Path| path.metadata().and_then(|it| it.modified()).ok();
+    let files = [runtime.join("src"), runtime.clone()].into_iter().flat_map(fs::read_dir).flatten();
+    let newest = files.flatten().filter_map(|file| modified(&file.path())).max();
+    if modified(&build.join("dist/cjs/package.json")) < newest {
+        // There is no folder yet on the first run.
+        let _ = fs::remove_dir_all(&cache);
+        copy_sources(&runtime, &build);
+        fs::write(cache.join("LICENSE"), "").expect("the folder is ours");
+        symlink(modules, build.join("node_modules")).expect("a link");
+        succeeds(Command::new("node").arg("build_package.js").current_dir(&build));
+    }
+
+    copy_sources(&build.join("dist"), &to.join("dist"));
+    fs::copy(build.join("package.json"), to.join("package.json")).expect("the folder is ours");
+    Some(())
 }
 
 /// Builds a shell command that runs in the copy and uses free ports.

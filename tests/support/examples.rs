@@ -33,7 +33,8 @@ pub fn generate(sources: &Path, project: &Path) {
 /// Copies a folder, except for the folders that running an example creates. Another test may be
 /// writing to those.
 pub fn copy_sources(from: &Path, to: &Path) {
-    const LEFT_OUT: [&str; 5] = ["queues", "build", "node_modules", ".venv", "__pycache__"];
+    const LEFT_OUT: [&str; 6] =
+        ["queues", ".qwerq", "build", "node_modules", ".venv", "__pycache__"];
     fs::create_dir_all(to).expect("the copy's folder can be made");
     for entry in fs::read_dir(from).expect("the folder is there") {
         let name = entry.expect("the folder can be listed").file_name();

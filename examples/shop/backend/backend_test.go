@@ -10,8 +10,8 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"example.com/shop/queues"
-	"example.com/shop/queues/qwerq/qwerqtest"
 	shopv1 "example.com/shop/queues/shop/v1"
+	"github.com/jonas/qwer-q/sdk-templates/go/runtime/qwerqtest"
 )
 
 // fakeDB answers each query with its next row, and counts the messages for the outbox. It is its own transaction.

@@ -8,8 +8,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"example.com/shop/queues"
-	"example.com/shop/queues/qwerq"
 	shopv1 "example.com/shop/queues/shop/v1"
+	qwerq "github.com/jonas/qwer-q/sdk-templates/go/runtime"
 )
 
 // bill saves the invoice and its mail in one transaction. An order can come twice; the unique order_id lets only the first one through.

@@ -4,6 +4,7 @@ go 1.26.0
 
 require (
 	github.com/jackc/pgx/v5 v5.13.0
+	github.com/jonas/qwer-q/sdk-templates/go/runtime v0.1.3
 	google.golang.org/protobuf v1.36.12
 )
 
@@ -14,3 +15,5 @@ require (
 	golang.org/x/sync v0.22.0 // indirect
 	golang.org/x/text v0.41.0 // indirect
 )
+
+replace github.com/jonas/qwer-q/sdk-templates/go/runtime => ../.qwerq/source/sdk-templates/go/runtime

@@ -15,7 +15,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"example.com/shop/queues"
-	"example.com/shop/queues/qwerq"
+	qwerq "github.com/jonas/qwer-q/sdk-templates/go/runtime"
 )
 
 // database is what the handlers need of a pool of pgx.

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
-	"example.com/shop/queues/qwerq"
 	shopv1 "example.com/shop/queues/shop/v1"
+	qwerq "github.com/jonas/qwer-q/sdk-templates/go/runtime"
 )
 
 const parts = 100

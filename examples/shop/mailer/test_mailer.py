@@ -4,9 +4,9 @@ import asyncio
 
 import httpx
 import pytest
+from qwerq import testing
 
 import mailer
-from queues.qwerq import testing
 from queues.shop_pb2 import Mail
 
 

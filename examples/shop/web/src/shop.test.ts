@@ -3,9 +3,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
+import { TestBroker } from "qwerq/testing";
+
 import { placeOrder } from "./orders.js";
 import { connect } from "./queues/index.js";
-import { TestBroker } from "./queues/qwerq/testing.js";
 import { reportView } from "./reports.js";
 
 const order = { id: 4711, tenant: "acme", email: "ada@example.com", totalCents: 990 };
