@@ -92,7 +92,10 @@ fn require(source: &Source) -> String {
     if replacement.starts_with(&format!("{module}@")) {
         format!("go get {replacement}")
     } else {
-        format!("go mod edit -replace {module}={}", shell_word(&replacement))
+        // Without a required version, `go get` would ask the module proxy for the latest one.
+        let version = env!("CARGO_PKG_VERSION");
+        let replacement = shell_word(&replacement);
+        format!("go mod edit -require {module}@v{version} -replace {module}={replacement}")
     }
 }
 
