@@ -9,6 +9,10 @@ pub const NAME_BYTES_MAX: usize = 251;
 /// Suffix of the queue that holds another queue's dead letters.
 pub const DLQ_SUFFIX: &str = ".dlq";
 
+/// Follows a group's name to name its dead letter handler, as in `billing:dead-letters`. No group
+/// can have such a name.
+pub const HANDLER_SUFFIX: &str = ":dead-letters";
+
 /// The group that consumes a queue when none is named.
 pub const DEFAULT_GROUP: &str = "default";
 

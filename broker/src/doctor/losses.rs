@@ -154,7 +154,7 @@ impl Examination {
     /// Reports the messages that the state lists, but that neither the store nor the journal holds.
     fn find_missing(&mut self, stored: &Stored) {
         let mut missing = Vec::new();
-        for queue in self.state.queues_and_records() {
+        for queue in self.state.stored_queues() {
             let live = std::iter::successors(queue.messages().next_at(0), |seq| {
                 queue.messages().next_at(seq + 1)
             });

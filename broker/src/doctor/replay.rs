@@ -373,9 +373,9 @@ impl Examination {
 fn additions_of(body: Body, state: &State) -> Option<Body> {
     match body {
         Body::Moved(Moved { origin, items }) => Some(match origin {
-            Origin::Due { queue, .. } | Origin::Redriven { to: queue, .. } => {
-                Body::Publish(Publish { queue, items })
-            }
+            Origin::Due { queue, .. }
+            | Origin::Redriven { to: queue, .. }
+            | Origin::Reported { to: queue, .. } => Body::Publish(Publish { queue, items }),
             Origin::Scheduled(mut run) => {
                 // The schedule continues after this run even if earlier runs are lost. The message
                 // is kept even if the schedule is lost.

@@ -131,6 +131,17 @@ impl Stats {
     }
 }
 
+/// A dead letter handler that fails or is behind.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct HandlerBacklog {
+    /// The group whose dead letters it handles.
+    pub group: GroupId,
+    /// The number of dead letters that it has not handled.
+    pub waiting: u64,
+    /// Whether it has failed for one of them.
+    pub is_failing: bool,
+}
+
 /// The statistics of one queue. Numbers count messages unless noted otherwise.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct QueueStats {
@@ -164,6 +175,8 @@ pub struct QueueStats {
     pub blocked_keys: u64,
     /// What is wrong with its groups.
     pub symptoms: Vec<(GroupId, Symptom)>,
+    /// Its dead letter handlers that fail or are behind.
+    pub handler_backlogs: Vec<HandlerBacklog>,
     /// For a dead letter queue, the messages that arrived in the last ten seconds.
     pub arrived_lately: u64,
     /// Its last responder left a moment ago, and may come back.

@@ -100,6 +100,7 @@ pub(crate) fn check_queue(
         .into_iter()
         .flatten()
         .chain(of_groups)
+        .chain(queue.handler_backlogs.iter().copied().map(Problem::Handler))
         .chain(surroundings.of_publishers(queue))
         .collect();
     problems.sort_by_key(|problem| Reverse(problem.weight()));

@@ -6,6 +6,7 @@ use std::cmp::Ordering;
 use qwerq_core::GroupId;
 use qwerq_core::dispatch::{Symptom, SymptomKind};
 
+use crate::metrics::HandlerBacklog;
 use crate::quantity::{age, count, counted};
 
 /// The age at which a group's backlog becomes `bad` instead of a warning.
@@ -37,6 +38,8 @@ pub enum Problem {
     Unevaluated(u64),
     /// Something is wrong with one of its groups.
     Group(GroupId, Symptom),
+    /// The dead letter handler of one of its groups fails or is behind.
+    Handler(HandlerBacklog),
     /// It is used for calls, and has no responder.
     NoResponder,
     /// An operator has paused this many groups, or the whole queue if `None`.
@@ -73,6 +76,7 @@ impl Problem {
                 SymptomKind::Late => "behind",
                 SymptomKind::AtLimit => "at-limit",
             },
+            Problem::Handler(_) => "dead-letter-handler",
             Problem::NoResponder => "no-responder",
             Problem::Paused(_) => "paused",
             Problem::NearFull(_) => "near-full",
@@ -122,6 +126,10 @@ impl Problem {
                 SymptomKind::Late => format!("backlog of {}", age(age_ms)),
                 SymptomKind::AtLimit => format!("at its limit, backlog of {}", age(age_ms)),
             },
+            Problem::Handler(HandlerBacklog { waiting, is_failing, .. }) => {
+                let condition = if is_failing { "failing" } else { "behind" };
+                format!("dead letter handler {condition}, {} waiting", count(waiting))
+            }
             Problem::NoResponder => "no responder".to_owned(),
             Problem::Paused(None) => "paused".to_owned(),
             Problem::Paused(Some(groups)) => counted(groups, "group paused", "groups paused"),
@@ -153,6 +161,7 @@ impl Problem {
             Problem::ClockSetBack(ms) if ms >= LONG_WAIT_MS => (BAD_LEVEL, ms),
             // The first of the warnings, because it may be the cause of the others.
             Problem::Paused(_) => (8, 0),
+            Problem::Handler(backlog) => (6, backlog.waiting),
             Problem::StuckSets(sets) => (6, sets),
             Problem::NearFull(percent) => (5, percent),
             Problem::InvalidMessages(messages)

@@ -82,7 +82,7 @@ pub(crate) fn apply_entry(
                 Origin::Failed { queue, seqs, .. } | Origin::Redriven { from: queue, seqs, .. } => {
                     forget_removed(state, locations, *queue, seqs);
                 }
-                Origin::Invalid { .. } | Origin::Scheduled(_) => {}
+                Origin::Invalid { .. } | Origin::Scheduled(_) | Origin::Reported { .. } => {}
             }
             locations.add((*to, Space::Live), *first, moved.iter().map(|at| arriving[*at]));
         }

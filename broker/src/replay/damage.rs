@@ -29,7 +29,7 @@ pub(crate) enum Lost {
 pub(crate) enum DamageEntry {
     /// The message moves, and this dead letter replaces it.
     Move(Origin, MovedMessage),
-    /// The message is removed. A record, or a message of a `.dlq`, gets no replacement.
+    /// The message is removed. A record, a report, or a message of a `.dlq` gets no replacement.
     Remove(QueueId, Seq),
 }
 
@@ -57,7 +57,7 @@ pub(crate) fn replacing_entries(
             queue.next_seq()
         }
     };
-    if queue.is_dlq() || id.is_records() {
+    if queue.is_dlq() || id.is_records() || queue.handler().is_some() {
         steps.push(DamageEntry::Remove(id, seq));
         return steps;
     }

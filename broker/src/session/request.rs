@@ -181,7 +181,8 @@ impl Operation {
 fn subscription<'a>(consume: &'a wire::Consume, claim: Claim<'a>) -> Claim<'a> {
     let need =
         if consume.role() == wire::Role::Serve { Need::Right(Right::Serve) } else { claim.need };
-    let group = (consume.role() == wire::Role::Consume).then(|| named_or_default(&consume.group));
+    let has_group = matches!(consume.role(), wire::Role::Consume | wire::Role::DeadLetters);
+    let group = has_group.then(|| named_or_default(&consume.group));
     Claim { need, group, subscription: Some(consume.subscription), ..claim }
 }
 
@@ -197,7 +198,9 @@ fn committing<'a>(commit: &'a wire::CommitOffset, claim: Claim<'a>) -> Claim<'a>
 
 /// A request about one group needs `manage` only for that group.
 fn of_group<'a>(request: &'a wire::GroupRequest, claim: Claim<'a>) -> Claim<'a> {
-    Claim { group: if_named(&request.group), ..claim }
+    // A group's dead letter handler belongs to the group.
+    let group = request.group.strip_suffix(qwerq_proto::name::HANDLER_SUFFIX);
+    Claim { group: if_named(group.unwrap_or(&request.group)), ..claim }
 }
 
 /// A request about a message changes only the group that it names.

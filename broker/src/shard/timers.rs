@@ -74,6 +74,11 @@ struct Timer {
 /// All timers, in the order in which they run.
 #[expect(clippy::unit_arg, reason = "`Ok(..)` around a call that cannot fail keeps its row short")]
 const TIMERS: &[Timer] = &[
+    // Dead letters are to be copied for their handlers. It runs before anything can remove them.
+    Timer {
+        due: |shard| shard.has_handler_work().then_some(Due::Now),
+        action: Action::Start(Shard::serve_handlers),
+    },
     // A group's filter has messages to evaluate.
     Timer {
         due: |shard| shard.leader.dispatch.has_to_filter().then_some(Due::Now),

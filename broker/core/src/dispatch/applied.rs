@@ -142,7 +142,8 @@ impl Dispatch {
             Origin::Due { .. }
             | Origin::PartsFailed { .. }
             | Origin::Invalid { .. }
-            | Origin::Scheduled(_) => {}
+            | Origin::Scheduled(_)
+            | Origin::Reported { .. } => {}
         }
     }
 

@@ -272,7 +272,7 @@ impl Dispatch {
             readers: Readers::default(),
             is_draining: false,
         };
-        for queue in state.queues_and_records() {
+        for queue in state.stored_queues() {
             dispatch.retention.grew(queue);
             if let Some(next) = queue.messages().next_expiry(0) {
                 dispatch.sweeps.schedule(queue.id, next);

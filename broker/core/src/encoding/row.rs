@@ -11,7 +11,7 @@
 //! | `F` 11 zeros, 2 or 3, time, number | a record of the audit trail, of a change or a refusal; the same is true of it |
 //! | `F` 11 zeros, 4, queue | the stored messages that a group has handled; releases before 0.1.2 take it for such a file |
 //! | `F` 11 zeros, 9, 20 zeros | the broker id; the core treats it as a file that no contract refers to |
-//! | `Q` queue `0` | queue: name, options, next_seq, active schema version |
+//! | `Q` queue `0` | queue: name, options, next_seq, active schema version; from format 11 on, the dead letter handler whose reports it holds |
 //! | `Q` queue `1` version | a schema version |
 //! | `Q` queue `2` group | group: filter, floor, settled intervals, attempts; from format 9 on, the leases with receipts |
 //! | `Q` queue `3` chunk | sizes, times and properties of 1,024 sequences |
@@ -389,7 +389,7 @@ impl Format {
 fn format_of_part(part: QueueRow, from: &mut Decoder<'_>) -> Result<Format, DecodeError> {
     let first_if = |is_plain| if is_plain { Format::FIRST } else { Format::FLOW_CONTROL };
     Ok(match part {
-        QueueRow::Queue => Queue::decode(QueueId(0), from)?.options.format(),
+        QueueRow::Queue => Queue::decode(QueueId(0), from)?.format(),
         QueueRow::Chunk => {
             let mut messages = Messages::default();
             messages.decode_chunk(0, from)?;
@@ -466,7 +466,7 @@ impl State {
                     .ok_or(DecodeError::Newer { what: "queue row", number: u64::from(part) })?;
                 if part == QueueRow::Queue {
                     let queue = Queue::decode(id, &mut from)?;
-                    if !id.is_records() {
+                    if !id.is_records() && queue.handler.is_none() {
                         self.names.insert(Arc::clone(&queue.name), id);
                     }
                     self.insert_queue(queue);
@@ -525,6 +525,7 @@ impl State {
     /// Panics if the rows contradict each other, because continuing would lose messages.
     pub fn loaded(&mut self) {
         self.list_dead_letter_sources();
+        self.list_handlers();
         self.reconcile_handled();
         let ids: Vec<_> = self.names.values().copied().collect();
         for id in ids {

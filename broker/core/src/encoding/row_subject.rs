@@ -1,5 +1,7 @@
 //! Describes a store row in terms that an operator understands. `row.rs` lists the rows.
 
+use qwerq_proto::name::HANDLER_SUFFIX;
+
 use crate::encoding::format::Format;
 use crate::encoding::row::{QueueRow, RowKind};
 use crate::ids::{GroupId, QueueId};
@@ -34,6 +36,15 @@ impl State {
         format: Format,
     ) -> Option<String> {
         let queue = self.queue(id.owner())?;
+        if let Some(handler) = queue.handler() {
+            let (queue, group) = self.source_of(handler)?;
+            return Some(format!(
+                "queue {0}: the dead letter handler of group {1} (`qwer-q group delete {0} -g \
+                 {1}{HANDLER_SUFFIX}` removes it)",
+                queue.name, group.name
+            ));
+        }
+
         let group = rest
             .try_into()
             .ok()

@@ -114,6 +114,11 @@ impl Entry {
                 }
             }
             Body::RowsPacked => {}
+            Body::HandlerAdded { queue, group, reports } => {
+                put_varint(out, u64::from(queue.0));
+                put_varint(out, u64::from(group.0));
+                put_varint(out, u64::from(reports.0));
+            }
             Body::ExpiryPostponed { queue, seq, expires_at } => {
                 put_varint(out, u64::from(queue.0));
                 put_varint(out, *seq);
@@ -267,6 +272,11 @@ impl Body {
                     .collect::<Result<_, _>>()?,
             },
             EntryKind::RowsPacked => Body::RowsPacked,
+            EntryKind::HandlerAdded => Body::HandlerAdded {
+                queue: queue(from)?,
+                group: group(from)?,
+                reports: queue(from)?,
+            },
             EntryKind::ExpiryPostponed => Body::ExpiryPostponed {
                 queue: queue(from)?,
                 seq: from.varint()?,
@@ -473,6 +483,7 @@ mod tests {
             Body::DelayedKeysForgotten { queue: QueueId(1), ids: vec![crate::MessageId([7; 16])] },
             Body::TtlExtended { queue: QueueId(1), ttl_ms: 60_000 },
             Body::RowsPacked,
+            Body::HandlerAdded { queue: QueueId(1), group: GroupId(2), reports: QueueId(3) },
             Body::ExpiryPostponed { queue: QueueId(1), seq: 7, expires_at: 60_000 },
             Body::Settle(Settle {
                 queue: QueueId(1),

@@ -25,6 +25,7 @@ stored_kinds! {
         Purged = 16, since FIRST;
         Sought = 17, since FIRST;
         SettledThrough = 18, since FIRST;
+        HandlerAdded = 25, since V0_1_3;
         Claimable = 26, since V0_1_2;
         DelayedKeysForgotten = 27, since V0_1_1;
         RowsPacked = 28, since V0_1_2;
@@ -70,6 +71,7 @@ impl Body {
             Body::QueueDeleted { .. } => EntryKind::QueueDeleted,
             Body::GroupCreated { .. } => EntryKind::GroupCreated,
             Body::GroupDeleted { .. } => EntryKind::GroupDeleted,
+            Body::HandlerAdded { .. } => EntryKind::HandlerAdded,
             Body::SchemaFile { .. }
             | Body::ClientSeen { .. }
             | Body::ClientsWatched

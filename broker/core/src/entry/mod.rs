@@ -72,6 +72,15 @@ pub enum Body {
     },
     /// Raises the format to 10, so that checkpoints store many keys or delays in one row.
     RowsPacked,
+    /// Registers the dead letter handler of a group. Deleting its queue of reports removes it.
+    HandlerAdded {
+        /// The source queue.
+        queue: QueueId,
+        /// The group whose dead letters it handles.
+        group: GroupId,
+        /// The id of the hidden queue that is created for its reports.
+        reports: QueueId,
+    },
     /// Postpones the expiry of one stored message.
     ExpiryPostponed {
         /// The queue.

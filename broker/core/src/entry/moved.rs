@@ -5,6 +5,7 @@ use super::item::{Item, items};
 use crate::delayed::DelayedKey;
 use crate::encoding::codec::{DecodeError, Decoder, put_varint};
 use crate::ids::{GroupId, QueueId, Seq};
+use crate::queue::handler::Letters;
 use crate::schedule::Run;
 
 /// An atomic move. A message that has already left its origin does not arrive.
@@ -64,6 +65,18 @@ pub enum Origin {
     },
     /// A schedule publishes its message.
     Scheduled(Box<Run>),
+    /// Dead letters are copied for a dead letter handler, and stay where they are. This needs
+    /// format 11.
+    Reported {
+        /// The handler's queue of reports.
+        to: QueueId,
+        /// The dead letters that the leader has examined.
+        letters: Letters,
+        /// The position after the last one that it has examined.
+        below: Seq,
+        /// Those that concern the handler. There may be none.
+        seqs: Vec<Seq>,
+    },
 }
 
 impl Origin {
@@ -72,7 +85,9 @@ impl Origin {
     pub fn count(&self) -> usize {
         match self {
             Origin::Due { keys, .. } | Origin::PartsFailed { keys, .. } => keys.len(),
-            Origin::Failed { seqs, .. } | Origin::Redriven { seqs, .. } => seqs.len(),
+            Origin::Failed { seqs, .. }
+            | Origin::Redriven { seqs, .. }
+            | Origin::Reported { seqs, .. } => seqs.len(),
             Origin::Invalid { count, .. } => *count,
             Origin::Scheduled(_) => 1,
         }
@@ -112,6 +127,13 @@ impl Origin {
                 out.push(5);
                 run.encode(out);
             }
+            Origin::Reported { to, letters, below, seqs } => {
+                out.push(9);
+                put_varint(out, u64::from(to.0));
+                letters.encode(out);
+                put_varint(out, *below);
+                put_seqs(out, seqs);
+            }
         }
     }
 
@@ -133,6 +155,12 @@ impl Origin {
             },
             5 => Origin::Scheduled(Box::new(Run::decode(from)?)),
             8 => Origin::PartsFailed { queue: queue(from)?, keys: delayed_keys(from)? },
+            9 => Origin::Reported {
+                to: queue(from)?,
+                letters: Letters::decode(from)?,
+                below: from.varint()?,
+                seqs: seqs(from)?,
+            },
             other => return Err(DecodeError::Newer { what: "origin", number: u64::from(other) }),
         })
     }

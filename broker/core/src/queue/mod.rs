@@ -2,6 +2,7 @@
 //! contract.
 
 pub(crate) mod handled;
+pub(crate) mod handler;
 pub(crate) mod lane_census;
 pub(crate) mod lane_counts;
 pub(crate) mod memory;
@@ -18,16 +19,21 @@ use crate::dedup::Dedup;
 use crate::dedup::retries::{Retries, RetryKey};
 use crate::delayed::Delayed;
 use crate::encoding::codec::{DecodeError, Decoder, put_bytes, put_varint};
+use crate::encoding::format::Format;
 use crate::fan_in::relation::Relations;
 use crate::fan_in::roster::Rosters;
 use crate::group::Group;
 use crate::ids::{GroupId, MessageId, Millis, QueueId, Seq};
 use crate::messages::Messages;
 use crate::options::{OnFailure, QueueOptions};
+use crate::queue::handler::Handler;
 use crate::queue::lane_counts::LaneCounts;
 use crate::queue::schema::Schemas;
 
 const VERSION: u8 = 1;
+
+/// The version of a row that ends with a [`Handler`].
+const HANDLER_VERSION: u8 = Format::V0_1_3.0;
 
 /// The suffix of the name of a queue's own dead letter queue.
 const DLQ_SUFFIX: &str = ".dlq";
@@ -62,6 +68,8 @@ pub struct Queue {
     pub(crate) retries: Retries,
     pub(crate) schemas: Schemas,
     pub(crate) controls: Controls,
+    /// Set if this is the hidden queue with the reports of a dead letter handler.
+    pub(crate) handler: Option<Box<Handler>>,
 }
 
 impl Queue {
@@ -89,6 +97,7 @@ impl Queue {
             retries: Retries::default(),
             schemas: Schemas::default(),
             controls: Controls::default(),
+            handler: None,
         }
     }
 
@@ -151,6 +160,21 @@ impl Queue {
     #[must_use]
     pub fn on_failure(&self) -> OnFailure {
         if self.is_dlq() { OnFailure::RetryForever } else { self.options.on_failure }
+    }
+
+    /// Returns the dead letter handler whose reports it holds, if it is such a hidden queue.
+    #[must_use]
+    pub fn handler(&self) -> Option<&Handler> {
+        self.handler.as_deref()
+    }
+
+    /// Returns the only group of a queue of reports.
+    ///
+    /// # Panics
+    /// Panics if the queue has no group.
+    #[must_use]
+    pub fn group_of_reports(&self) -> &Group {
+        self.groups.values().next().expect("a queue of reports has a group")
     }
 
     /// Returns the groups by id.
@@ -254,18 +278,30 @@ impl Queue {
         (true, seq..end)
     }
 
+    /// Returns the oldest format that can store its own row.
+    pub(crate) fn format(&self) -> Format {
+        if self.handler.is_some() { Format::V0_1_3 } else { self.options.format() }
+    }
+
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
-        out.push(VERSION);
+        out.push(if self.handler.is_some() { HANDLER_VERSION } else { VERSION });
         put_bytes(out, self.name.as_bytes());
         put_varint(out, self.created_at);
         put_varint(out, self.next_seq);
         put_varint(out, self.next_delayed);
         put_varint(out, u64::from(self.schemas.active));
         self.options.encode(out);
+        if let Some(handler) = &self.handler {
+            handler.encode(out);
+        }
     }
 
     pub(crate) fn decode(id: QueueId, from: &mut Decoder<'_>) -> Result<Queue, DecodeError> {
-        from.version("queue version", VERSION)?;
+        let version = from.byte()?;
+        if version > VERSION && version != HANDLER_VERSION {
+            return Err(DecodeError::Newer { what: "queue version", number: u64::from(version) });
+        }
+
         let name = from.text()?.into();
         let created_at = from.varint()?;
         let next_seq = from.varint()?;
@@ -276,6 +312,9 @@ impl Queue {
         queue.next_seq = next_seq;
         queue.next_delayed = next_delayed;
         queue.schemas.active = active;
+        if version == HANDLER_VERSION {
+            queue.handler = Some(Box::new(Handler::decode(from)?));
+        }
         Ok(queue)
     }
 

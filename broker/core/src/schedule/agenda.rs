@@ -243,7 +243,10 @@ impl Agenda {
                 Origin::Failed { queue, seqs, .. } | Origin::Redriven { from: queue, seqs, .. } => {
                     self.wake_among(state, *queue, seqs)
                 }
-                Origin::Due { .. } | Origin::PartsFailed { .. } | Origin::Invalid { .. } => {}
+                Origin::Due { .. }
+                | Origin::PartsFailed { .. }
+                | Origin::Invalid { .. }
+                | Origin::Reported { .. } => {}
             },
             Applied::Floored { queue, to, .. } => self.wake(state, *queue, 0..=*to),
             Applied::Sought(queue, _) | Applied::Group(queue, _) | Applied::FilterSet(queue, _) => {

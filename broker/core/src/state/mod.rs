@@ -10,6 +10,7 @@ mod delays;
 mod endings;
 mod filters;
 mod handled;
+mod handlers;
 mod keys;
 mod layout;
 mod leases;
@@ -77,6 +78,7 @@ pub struct State {
     pub(crate) completed: BTreeSet<QueueId>,
     /// Pairs of a named dead letter queue and a queue that names it. It is derived from the queues.
     dead_letter_sources: BTreeSet<(Arc<str>, Arc<str>)>,
+    handlers: handlers::Handlers,
     /// See [`State::with_secret`].
     secret: [u8; 16],
     key_totals: keys::KeyTotals,
@@ -328,6 +330,9 @@ impl State {
                 self.group_created(queue, group, name, floor)
             }
             Body::GroupDeleted { queue, group } => self.group_deleted(queue, group),
+            Body::HandlerAdded { queue, group, reports } => {
+                self.handler_added(now, queue, group, reports)
+            }
             Body::Controlled { queue, group, control } => {
                 self.controlled(now, queue, group, control)
             }
@@ -624,6 +629,7 @@ impl State {
         self.key_totals.update(id, queue.dedup.counted, Usage::default());
         self.schedules.remove_queue(id);
         self.delete_records(id);
+        self.unlist_handlers(&queue);
 
         // `take_changes` skips its other dirty rows.
         self.dirty.dropped.push(id);
@@ -700,6 +706,7 @@ impl State {
         let rest: Vec<Seq> = stored.take_while(|seq| *seq < end).collect();
         self.dirty.groups.insert((id, group));
         self.remove_settled(id, rest.into_iter());
+        self.review_handlers_of(id);
         Applied::Group(id, group)
     }
 
@@ -864,11 +871,11 @@ impl State {
     /// Panics if an invariant does not hold.
     pub fn check_invariants(&self) {
         assert_eq!(
-            self.queues_and_records().count(),
+            self.stored_queues().count(),
             self.queues.len(),
             "queues and their names differ"
         );
-        for queue in self.queues_and_records() {
+        for queue in self.stored_queues() {
             queue.check_invariants();
         }
 
@@ -891,6 +898,7 @@ impl State {
             self.all_dead_letter_sources(),
             "the queues that name a dead letter queue are listed"
         );
+        assert_eq!(self.handlers, self.all_handlers(), "the dead letter handlers are listed");
     }
 
     /// Updates the due indexes after a queue's delayed messages have changed. `before` is its

@@ -61,6 +61,7 @@ impl State {
             self.note_handled(*queue, seqs);
         }
 
+        self.note_unread(&origin, to, seqs.clone());
         self.dirty.added(to, seqs);
         self.keys_changed(to);
         self.move_parts(&origin, &parts, &taken, to, first);
@@ -74,7 +75,8 @@ impl State {
             Origin::Due { queue, .. }
             | Origin::Failed { queue, .. }
             | Origin::Invalid { queue, .. }
-            | Origin::PartsFailed { queue, .. } => self.queues.contains_key(queue),
+            | Origin::PartsFailed { queue, .. }
+            | Origin::Reported { to: queue, .. } => self.queues.contains_key(queue),
             Origin::Redriven { to, only, .. } => self
                 .queues
                 .get(to)
@@ -88,6 +90,7 @@ impl State {
         match origin {
             Origin::Due { queue, .. } | Origin::Redriven { to: queue, .. } => *queue,
             Origin::Scheduled(run) => run.key.0,
+            Origin::Reported { to, .. } => *to,
             Origin::Failed { queue, .. }
             | Origin::Invalid { queue, .. }
             | Origin::PartsFailed { queue, .. } => {
@@ -122,6 +125,9 @@ impl State {
             Origin::Failed { queue, group: None, seqs }
             | Origin::Redriven { from: queue, seqs, .. } => self.take_of_all(*queue, seqs),
             Origin::Invalid { count, .. } => (0..*count).collect(),
+            Origin::Reported { to, letters, below, seqs } => {
+                self.take_unread(*to, *letters, *below, seqs)
+            }
             Origin::Scheduled(run) => {
                 self.advance_schedule(run);
                 vec![0]

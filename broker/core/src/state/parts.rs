@@ -126,7 +126,9 @@ impl State {
             Origin::Failed { queue, seqs, .. } | Origin::Redriven { from: queue, seqs, .. } => {
                 (queue, &[], seqs)
             }
-            Origin::Invalid { .. } | Origin::Scheduled(_) => return Vec::new(),
+            Origin::Invalid { .. } | Origin::Scheduled(_) | Origin::Reported { .. } => {
+                return Vec::new();
+            }
         };
         let Some(queue) = self.queue(*id).filter(|queue| !queue.relations.is_empty()) else {
             return Vec::new();

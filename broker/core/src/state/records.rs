@@ -27,9 +27,11 @@ impl State {
         self.queue(queue.id.records()).filter(|_| queue.keeps_records())
     }
 
-    /// Returns all queues sorted by name, each followed by the stream of its records if it has one.
-    pub fn queues_and_records(&self) -> impl Iterator<Item = &Queue> {
-        self.queues().flat_map(|queue| [Some(queue), self.queue(queue.id.records())]).flatten()
+    /// Returns all queues, including the hidden ones. The named queues are sorted by name, each
+    /// followed by the stream of its records. The queues of dead letter handlers come last.
+    pub fn stored_queues(&self) -> impl Iterator<Item = &Queue> {
+        let named = self.queues().flat_map(|queue| [Some(queue), self.queue(queue.id.records())]);
+        named.flatten().chain(self.all_reports())
     }
 
     /// Deletes the streams of the queues that no longer keep records, so that no row needs format 9

@@ -166,9 +166,13 @@ impl State {
             }
         }
 
+        let reports: Vec<QueueId> =
+            ids.iter().copied().filter(|id| self.queues[id].handler.is_some()).collect();
         for id in ids {
             // Rows of different commits may give two queues one name.
-            if self.names.get(&self.queues[&id].name) != Some(&id) {
+            if self.queues[&id].handler.is_none()
+                && self.names.get(&self.queues[&id].name) != Some(&id)
+            {
                 let name = self.free_name(id);
                 self.names.insert(Arc::clone(&name), id);
                 self.queues.get_mut(&id).expect("it was just listed").name = name;
@@ -188,6 +192,10 @@ impl State {
             self.dirty.queues.insert(id);
             self.dirty.groups.extend(queue.groups.keys().map(|group| (id, *group)));
             self.follow_record_options(self.clock, id);
+        }
+
+        for id in reports {
+            self.add_group_of_reports(id);
         }
 
         self.repair_schedules();

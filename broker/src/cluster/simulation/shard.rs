@@ -286,7 +286,7 @@ fn fingerprint(state: &State) -> String {
     use std::fmt::Write as _;
     let mut text =
         format!("clock {} epoch {} wall {:?}", state.clock(), state.epoch(), state.wall_clock());
-    for queue in state.queues_and_records() {
+    for queue in state.stored_queues() {
         let _ = write!(text, "; {} {:?} next {} messages", queue.name, queue.id, queue.next_seq());
         let mut seq = 0;
         while let Some(at) = queue.messages().next_at(seq) {

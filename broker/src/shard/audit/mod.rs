@@ -12,6 +12,7 @@ use prost::Message;
 use qwerq_core::dispatch::GroupKey;
 use qwerq_core::options::SchemaMode;
 use qwerq_core::{Audited, Body, GroupEffect, Queue, QueueOptions};
+use qwerq_proto::name::HANDLER_SUFFIX;
 use qwerq_proto::queue_option::given;
 use qwerq_proto::{Excerpt, excerpt, secret, wire};
 
@@ -191,9 +192,24 @@ impl AuditLog<'_> {
                 let record = new_record(Action::QueueUpdate.name(), &queue.name, "", values);
                 Some(record).filter(|record| !record.values.is_empty())
             }
+            Body::HandlerAdded { queue, group, .. } => {
+                let queue = state.queue(*queue)?;
+                let name = format!("{}{HANDLER_SUFFIX}", queue.groups().get(group)?.name);
+                Some(new_record(Action::GroupCreate.name(), &queue.name, &name, Vec::new()))
+            }
             Body::QueueDeleted { queue } => {
                 let queue = state.queue(*queue)?;
                 let values = vec![value("messages", queue.stored_messages(), "")];
+                if let Some(handler) = queue.handler() {
+                    let (source, group) = state.source_of(handler)?;
+                    let name = format!("{}{HANDLER_SUFFIX}", group.name);
+                    return Some(new_record(
+                        Action::GroupDelete.name(),
+                        &source.name,
+                        &name,
+                        values,
+                    ));
+                }
                 Some(new_record(Action::QueueDelete.name(), &queue.name, "", values))
             }
             Body::Purged { queue, .. } if queue.is_records() => {

@@ -84,6 +84,7 @@ impl Shard {
         self.dead_letter_damaged()?;
         self.write_dead_letters()?;
         self.write()?;
+        self.report_new_dead_letters()?;
         self.leader.pending.clear();
         self.send_replies()?;
         self.leader.first_seqs.clear();
@@ -278,7 +279,7 @@ impl Shard {
                 activity.schedule_runs += count;
                 activity.schedule_missed += run.missed;
             }
-            Origin::Due { .. } => self.checkpoints.published(count),
+            Origin::Due { .. } | Origin::Reported { .. } => self.checkpoints.published(count),
         }
     }
 }

@@ -4,6 +4,7 @@
 pub(super) mod damage;
 mod named;
 pub(super) mod postponed;
+mod reports;
 
 use std::collections::BTreeMap;
 

@@ -36,10 +36,13 @@ impl Shard {
         let Some(session) = self.sessions.get(to.session) else { return };
         let may_consume = |key: GroupKey| {
             let queue = self.state.queue(key.queue).expect("a leased message's queue exists");
-            session
-                .caller
-                .principal
-                .may_consume(&queue.name, Some(&queue.groups()[&key.group].name))
+            let source = match queue.handler() {
+                Some(handler) => self.state.source_of(handler),
+                None => Some((queue, &queue.groups()[&key.group])),
+            };
+            source.is_some_and(|(queue, group)| {
+                session.caller.principal.may_consume(&queue.name, Some(&group.name))
+            })
         };
 
         // Most repeated settlements were applied before, so they must not count as refusals.

@@ -4,7 +4,7 @@
 
 use qwerq_core::dispatch::{Bounds, GroupKey, SharedLimit, Subscribe};
 use qwerq_core::options::{Groups, Mode};
-use qwerq_core::{Queue, QueueId, SessionId, SubscriptionKey};
+use qwerq_core::{Group, Queue, QueueId, SessionId, SubscriptionKey};
 use qwerq_proto::name::DEFAULT_GROUP;
 use qwerq_proto::wire::{self, Role};
 use qwerq_proto::{ErrorCode, Opcode, encode_frame};
@@ -36,15 +36,17 @@ impl Shard {
         }
         match self.open_subscription(context, requester, consume)? {
             Ok(ack) => {
-                self.leader
-                    .frames
-                    .subscribed
-                    .extend(self.state.queue_named(&consume.queue).map(|queue| queue.id));
+                // A dead letter handler receives no messages from the queue that it names.
+                let queue = self
+                    .state
+                    .queue_named(&consume.queue)
+                    .filter(|_| consume.role() != Role::DeadLetters);
+                self.leader.frames.subscribed.extend(queue.map(|queue| queue.id));
                 let key = SubscriptionKey {
                     session: requester.session,
                     number: consume.subscription.into(),
                 };
-                let end = self.state.queue_named(&consume.queue).map_or(0, Queue::next_seq);
+                let end = queue.map_or(0, Queue::next_seq);
                 if requester.request_id.is_some() && self.is_preparing(self.clock.now(), key, end) {
                     self.leader
                         .frames
@@ -125,6 +127,9 @@ impl Shard {
             Ok(queue) => queue,
             Err(error) => return Ok(Err(error)),
         };
+        if consume.role() == Role::DeadLetters {
+            return self.open_handler(context, key, queue, consume);
+        }
         if consume.group.is_empty() && self.is_stream(queue) {
             return match self.check_reader(requester.session, &consume.queue) {
                 Ok(()) => self.open_reader(key, queue, consume),
@@ -146,34 +151,36 @@ impl Shard {
         self.check_result_type(consume)?;
         let group = self.consumer_group(key.session, queue, &consume.group)?;
         let queue = self.state.queue(group.queue).expect("just found or created");
-        let visibility_timeout_ms = or_default(
-            consume.visibility_timeout_ms,
-            queue.rules(&queue.groups()[&group.group]).visibility_timeout_ms(),
-        );
+        let ack = ack_for(context, queue, &queue.groups()[&group.group], consume);
+
+        let declared =
+            DeclaredContract { contract: &consume.contract, reads: consume.reads.as_ref() };
+        self.leader.clients.consumed(key.session, queue.id, &ack.group, declared, self.clock.now());
+
+        self.subscribe(key, group, ack.visibility_timeout_ms, consume)?;
+        Ok(ack)
+    }
+
+    /// Opens a subscription with leases in dispatch.
+    pub(super) fn subscribe(
+        &mut self,
+        key: SubscriptionKey,
+        group: GroupKey,
+        visibility_timeout_ms: u64,
+        consume: &wire::Consume,
+    ) -> Result<(), wire::Error> {
         let subscribe = Subscribe {
             group,
             bounds: bounds(consume),
             concurrency: or_default(consume.concurrency, 1),
             visibility_timeout_ms,
         };
-
-        let group = queue.groups()[&group.group].name.clone();
-        let declared =
-            DeclaredContract { contract: &consume.contract, reads: consume.reads.as_ref() };
-        self.leader.clients.consumed(key.session, queue.id, &group, declared, self.clock.now());
-
         self.leader
             .dispatch
             .subscribe(key, &subscribe)
             .map_err(|rejection| reply::refusal(&rejection))?;
         self.enable_consumer_features(key, consume);
-        Ok(wire::ConsumeAck {
-            subscription: consume.subscription,
-            group,
-            group_existed: !context.created_group,
-            visibility_timeout_ms,
-            ..wire::ConsumeAck::default()
-        })
+        Ok(())
     }
 
     /// Enables the optional features that the client of a new subscription supports.
@@ -325,6 +332,23 @@ impl Shard {
         let ended =
             wire::SubscriptionEnded { subscription: wire_number(key), reason: Some(reason) };
         self.send(key.session, |out| encode_frame(out, Opcode::SubscriptionEnded, None, &ended));
+    }
+}
+
+/// Builds the CONSUME_ACK of a subscription for a group.
+pub(super) fn ack_for(
+    context: RequestContext,
+    queue: &Queue,
+    group: &Group,
+    consume: &wire::Consume,
+) -> wire::ConsumeAck {
+    let default_ms = queue.rules(group).visibility_timeout_ms();
+    wire::ConsumeAck {
+        subscription: consume.subscription,
+        group: group.name.clone(),
+        group_existed: !context.created_group,
+        visibility_timeout_ms: or_default(consume.visibility_timeout_ms, default_ms),
+        ..wire::ConsumeAck::default()
     }
 }
 

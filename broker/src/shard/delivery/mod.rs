@@ -13,6 +13,7 @@ pub(super) mod drain;
 pub(super) mod failed_attempts;
 pub(super) mod fetch;
 mod group_permissions;
+mod handlers;
 pub(super) mod new_groups;
 pub(super) mod pauses;
 pub(super) mod progress;

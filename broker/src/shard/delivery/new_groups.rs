@@ -36,11 +36,15 @@ pub(in crate::shard) enum Missing<'a> {
 /// Returns the queue and group of a command that may create a group.
 fn named(command: &Command) -> Option<Named<'_>> {
     match command {
-        Command::Consume(_, consume) if consume.role() == Role::Consume => Some(Named {
-            queue: &consume.queue,
-            group: &consume.group,
-            start_at: consume.start_at.as_ref(),
-        }),
+        Command::Consume(_, consume)
+            if matches!(consume.role(), Role::Consume | Role::DeadLetters) =>
+        {
+            Some(Named {
+                queue: &consume.queue,
+                group: &consume.group,
+                start_at: consume.start_at.as_ref(),
+            })
+        }
         Command::Fetch(_, fetch) | Command::Receive(_, fetch, _) => Some(Named {
             queue: &fetch.queue,
             group: &fetch.group,

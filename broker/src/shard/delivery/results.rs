@@ -56,6 +56,7 @@ impl Shard {
     pub(super) fn check_result_type(&self, consume: &wire::Consume) -> Result<(), wire::Error> {
         let name = &*consume.queue;
         if !consume.returns_results
+            || consume.role() == wire::Role::DeadLetters
             || qwerq_proto::name::is_dlq(name)
             || self.deps.policies.unknown(name) != Unknown::Refuse
         {
@@ -135,7 +136,7 @@ impl Shard {
         let queue = self.state.queue(key.queue).expect("a leased message's queue exists");
         // A dead letter cannot be dead-lettered again, and its queue keeps no records.
         let checked = match settle.reason.as_str() {
-            _ if queue.is_dlq() => Ok(0),
+            _ if queue.is_dlq() || queue.handler().is_some() => Ok(0),
             "" => self.check_result(requester, queue, &settle.contract, result),
             reason => {
                 Err(ErrorCode::SchemaViolation.with(Excerpt::<1_024>::from(reason).to_string()))

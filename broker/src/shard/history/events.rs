@@ -47,9 +47,8 @@ impl Shard {
     }
 
     fn mark_consumer(&mut self, session: SessionId, key: GroupKey, what: &str) {
-        let Some(group) =
-            self.state.queue(key.queue).and_then(|queue| queue.groups().get(&key.group))
-        else {
+        let queue = self.state.queue(key.queue).filter(|queue| queue.handler().is_none());
+        let Some(group) = queue.and_then(|queue| queue.groups().get(&key.group)) else {
             return;
         };
         let client = self.sessions.get(session).map_or("", |session| &*session.client);

@@ -67,6 +67,7 @@ impl View<'_> {
             schedules,
             schedules_waiting,
             stuck_sets: self.stuck_sets.count(queue),
+            handler_backlogs: self.handler_backlogs(queue, now),
             group_count: queue.groups().len() as u64,
             oldest_wait_ms: self.oldest_wait_ms(queue, now),
             is_paused: queue.usual_rules().pause().holds(now),

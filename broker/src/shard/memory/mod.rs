@@ -203,7 +203,11 @@ impl Shard {
         let Some(began) = self.memory.surveys.begin() else { return };
         let view = self.view();
         let sizes = self.state.queues().map(|queue| (queue.id, view.memory_of(queue)));
-        let messages = self.state.queues().map(Queue::largest_message_bytes);
+        let messages = self
+            .state
+            .stored_queues()
+            .filter(|queue| !queue.id.is_records())
+            .map(Queue::largest_message_bytes);
 
         self.memory.survey = Survey {
             largest_queue: sizes.max_by_key(|(_, bytes)| *bytes),
@@ -215,9 +219,11 @@ impl Shard {
 }
 
 impl View<'_> {
-    /// Returns the estimated memory of a queue and its records, in bytes.
+    /// Returns the estimated memory of a queue, its records and its handlers' reports, in bytes.
     pub(super) fn memory_of(&self, queue: &Queue) -> u64 {
+        let reports = self.state.handlers_of(queue.id).map(|(_, reports)| self.memory_of(reports));
         queue.memory_bytes()
+            + reports.sum::<u64>()
             + self.state.records(queue).map_or(0, Queue::memory_bytes)
             + self.dispatch.memory_bytes(queue)
             + self.unique_keys.memory_bytes(queue.id)

@@ -200,7 +200,7 @@ impl Shard {
                 .sum(),
             bytes: self
                 .state
-                .queues_and_records()
+                .stored_queues()
                 .map(|queue| queue.messages().bytes() + queue.delayed().bytes())
                 .sum(),
         });

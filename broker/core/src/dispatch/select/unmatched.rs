@@ -151,7 +151,7 @@ impl Routing {
             | Origin::PartsFailed { .. }
             | Origin::Invalid { .. }
             | Origin::Redriven { .. } => true,
-            Origin::Scheduled(_) => false,
+            Origin::Scheduled(_) | Origin::Reported { .. } => false,
         };
         let kept: Vec<Seq> = arrived.filter(|(_, at)| is_kept(*at)).map(|(seq, _)| seq).collect();
         if !kept.is_empty() {

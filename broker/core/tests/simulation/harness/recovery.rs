@@ -13,9 +13,9 @@ pub(super) fn assert_same(left: &State, right: &State, what: &str) {
     assert_eq!(left.schedules(), right.schedules(), "{what}: schedules");
     assert_eq!(left.next_due(), right.next_due(), "{what}: next due time");
 
-    let ids = |state: &State| Vec::from_iter(state.queues_and_records().map(|queue| queue.id));
+    let ids = |state: &State| Vec::from_iter(state.stored_queues().map(|queue| queue.id));
     assert_eq!(ids(left), ids(right), "{what}: queues");
-    for (left, right) in left.queues_and_records().zip(right.queues_and_records()) {
+    for (left, right) in left.stored_queues().zip(right.stored_queues()) {
         assert_same_queue(left, right, what);
     }
 }
@@ -24,6 +24,7 @@ fn assert_same_queue(left: &Queue, right: &Queue, what: &str) {
     let name = &left.name;
     assert_eq!(left.name, right.name, "{what}: name of {:?}", left.id);
     assert_eq!(left.options, right.options, "{what}: options of {name}");
+    assert_eq!(left.handler(), right.handler(), "{what}: handler of {name}");
     assert_eq!(left.next_seq(), right.next_seq(), "{what}: next seq of {name}");
 
     let messages = |queue: &Queue| {

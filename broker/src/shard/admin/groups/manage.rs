@@ -5,6 +5,7 @@
 
 use qwerq_core::options::Mode;
 use qwerq_core::{Body, GroupEffect};
+use qwerq_proto::name::HANDLER_SUFFIX;
 use qwerq_proto::{ErrorCode, wire};
 
 use crate::shard::admin::Planner;
@@ -65,6 +66,10 @@ impl Committer<'_> {
     ) -> Handled<wire::Done> {
         // Earlier publishes and settlements come first.
         self.commit()?;
+        if let Some(group) = request.group.strip_suffix(HANDLER_SUFFIX).filter(|_| to.is_none()) {
+            return self.remove_handler(&request.queue, group, dry_run);
+        }
+
         let (queue, group) = group_of(self.state(), &request.queue, &request.group)?;
         let body = match to {
             None => Body::GroupDeleted { queue: queue.id, group },
@@ -85,6 +90,23 @@ impl Committer<'_> {
             self.commit_change(body)?;
         }
         Ok(wire::Done { dropped: Some(dropped), removed: Some(removed), repeated: Some(repeated) })
+    }
+
+    /// Removes the dead letter handler of a group, with its reports. The dead letters stay.
+    fn remove_handler(&mut self, queue: &str, group: &str, dry_run: bool) -> Handled<wire::Done> {
+        let (source, id) = group_of(self.state(), queue, group)?;
+        let Some(reports) = self.state().reports(source.id, id) else {
+            let text = format!("group `{group}` of `{queue}` has no dead letter handler");
+            return Err(ErrorCode::GroupNotFound.with(text).detail("queue", queue).into());
+        };
+
+        let dropped = reports.messages().count();
+        let reports = reports.id;
+        if !dry_run {
+            self.commit_change(Body::QueueDeleted { queue: reports })?;
+            self.forget_activity(reports);
+        }
+        Ok(wire::Done { dropped: Some(dropped), removed: Some(0), repeated: Some(0) })
     }
 
     /// COMMIT_OFFSET: settles everything up to an offset for a group of a stream.

@@ -2,12 +2,14 @@
 //! lease holders and last errors.
 //!
 //! The work per problem is bounded. `groups.rs` and `lateness.rs` cover groups, `filters.rs`
-//! filters, `sets.rs` fan-in sets, and `queues.rs` the rest. `next_step.rs` adds them to EXPLAIN.
-//! `common.rs` finds the causes by which problems are merged.
+//! filters, `sets.rs` fan-in sets, `handlers.rs` dead letter handlers, and `queues.rs` the rest.
+//! `next_step.rs` adds them to EXPLAIN. `common.rs` finds the causes by which problems are
+//! merged.
 
 mod common;
 mod filters;
 mod groups;
+mod handlers;
 mod lateness;
 mod next_step;
 mod queues;
@@ -57,6 +59,10 @@ impl Reader<'_> {
             | Problem::InvalidMessages(_) => self.view.publishers(&mut report, queue, problem),
             Problem::Unmatched(_) => self.view.unmatched(&mut report, queue),
             Problem::Unevaluated(_) => self.view.unevaluated(&mut report, queue),
+            Problem::Handler(backlog) => {
+                let described = self.view.handler_is_behind(&mut report, queue, backlog);
+                return Ok(described.map(|()| report.finish()));
+            }
             Problem::NoResponder => self.view.no_responder(&mut report, queue),
             Problem::Paused(_) => self.view.paused(&mut report, queue),
             Problem::NearFull(percent) => self.view.near_full(&mut report, queue, percent),

@@ -107,6 +107,7 @@ impl Model {
             Body::FilterSet { .. } | Body::FilteredOut(_) | Body::Rerouted(_) => {
                 unreachable!("`rules/filters.rs` simulates filters")
             }
+            Body::HandlerAdded { .. } => unreachable!("`handlers.rs` simulates it"),
             Body::Finished(_) => unreachable!("`records.rs` simulates it"),
             Body::DelayedKeysForgotten { .. } => {
                 unreachable!("`tests/cli/purges.rs` has the purge that writes it")

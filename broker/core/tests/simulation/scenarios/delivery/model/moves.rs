@@ -29,7 +29,7 @@ impl Model {
         }
         let to = match origin {
             Origin::Due { queue, .. } => *queue,
-            Origin::Redriven { to, .. } => *to,
+            Origin::Redriven { to, .. } | Origin::Reported { to, .. } => *to,
             Origin::Scheduled(run) => run.key.0,
             Origin::Failed { queue, .. }
             | Origin::Invalid { queue, .. }
@@ -85,8 +85,8 @@ impl Model {
                 (0..*count).collect()
             }
             Origin::Invalid { .. } => Vec::new(),
-            Origin::Scheduled(_) | Origin::PartsFailed { .. } => {
-                unreachable!("schedules and sets have simulations of their own")
+            Origin::Scheduled(_) | Origin::PartsFailed { .. } | Origin::Reported { .. } => {
+                unreachable!("schedules, sets and handlers have simulations of their own")
             }
         }
     }
