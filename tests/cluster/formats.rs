@@ -36,7 +36,7 @@ fn saved_members(nodes: &Nodes, id: u64) -> Option<serde_json::Value> {
 
 /// Restarts two of three nodes as after an upgrade from 0.1.1, which saved no formats. They then do
 /// not know the third node's format.
-fn restart_without_the_third(nodes: &mut Nodes) {
+pub(crate) fn restart_without_the_third(nodes: &mut Nodes) {
     (1..=3).for_each(|id| nodes.kill(id));
     for id in 1..=2 {
         if let Some(mut members) = saved_members(nodes, id) {

@@ -16,6 +16,8 @@ mod clocks;
 mod compaction;
 // Nodes that lose files, and nodes that are far behind.
 mod damage;
+// Dead letter handlers after a leader change.
+mod dead_letter_handlers;
 // Delay keys and cancellations after a leader change.
 mod delay_keys;
 // Data files that are deleted under a running process.

@@ -9,6 +9,8 @@ mod claims;
 mod controls;
 // Many clients that flood the broker or never read.
 mod crowds;
+// Subscriptions that receive a report of each dead letter.
+mod dead_letter_handlers;
 // Queues that name another queue for their dead letters.
 mod dead_letter_queues;
 // Dead letters: their causes, their headers, and redrives.

@@ -23,6 +23,8 @@ mod filters;
 mod full_disk;
 // Lanes, priorities and limits in stored data, and format 4.
 mod flow_control;
+// Dead letter handlers in stored data, and format 11.
+mod dead_letter_handlers;
 // A named dead letter queue in stored data, and format 8.
 mod dead_letter_queues;
 // Declared groups and tokens for one group in stored data, and format 6.

@@ -24,6 +24,7 @@ pub mod examples;
 pub mod find;
 pub mod go;
 pub mod groups;
+pub mod handlers;
 pub mod http;
 pub mod lanes;
 pub mod link;

@@ -5,6 +5,7 @@
 
 mod delay_keys;
 mod delivery;
+mod handlers;
 mod receipts;
 mod records;
 mod relations;

@@ -1,0 +1,71 @@
+//! Dead letter handlers when another node leads.
+
+use qwerq_proto::{Opcode, wire};
+
+use crate::formats::restart_without_the_third;
+use crate::support::handlers::{fail, handle, handler, subscribed, unsubscribe, waiting};
+use crate::support::nodes::Nodes;
+use crate::support::patience::until;
+use crate::support::raw::Raw;
+
+fn at_leader(nodes: &Nodes) -> Raw {
+    Raw::hello(nodes.client(nodes.leader()))
+}
+
+/// Subscribes a handler, and returns the leader's refusal if there is one.
+fn refusal_of_a_handler(nodes: &Nodes) -> Option<wire::Error> {
+    let mut raw = at_leader(nodes);
+    raw.send(Opcode::Consume, None, &handler("q", "g"));
+    let frame = raw.next().expect("the leader answers");
+    let is_error = frame.opcode == Opcode::Error as u8;
+    is_error.then(|| prost::Message::decode(frame.payload).expect("an ERROR"))
+}
+
+#[test]
+fn reports_survive_a_failover_and_a_snapshot() {
+    let mut nodes = Nodes::formed(3);
+    until("all nodes have reported their format", || refusal_of_a_handler(&nodes).is_none());
+    let old = nodes.leader();
+    let mut raw = at_leader(&nodes);
+    let mut reports = subscribed(nodes.client(old), "q", "g");
+    fail(&mut raw, "q", "g", "handled");
+    handle(&mut reports, 1);
+    fail(&mut raw, "q", "g", "leased");
+    reports.take_one();
+    fail(&mut raw, "q", "g", "waiting");
+
+    nodes.kill(old);
+    let mut reports = subscribed(nodes.client(nodes.leader()), "q", "g");
+    assert_eq!(handle(&mut reports, 2), ["leased", "waiting"]);
+    unsubscribe(&mut reports);
+    fail(&mut at_leader(&nodes), "q", "g", "in the snapshot");
+
+    // A backup forces a checkpoint, so a snapshot has the report.
+    let home = tempfile::tempdir().expect("a temporary directory");
+    let backup = home.path().join("file").display().to_string();
+    nodes.succeed(nodes.leader(), &["backup", "--to", &backup]);
+    nodes.lose_disk(old);
+    nodes.start(old);
+    nodes.until_members_are(&[1, 2, 3]);
+    nodes.until("the node has everything", |nodes| {
+        nodes.status(old).is_some_and(|status| !status.healing)
+    });
+    if nodes.leader() != old {
+        nodes.succeed(nodes.leader(), &["cluster", "transfer", &old.to_string()]);
+    }
+
+    let mut reports = subscribed(nodes.client(nodes.leader()), "q", "g");
+    assert_eq!(handle(&mut reports, 1), ["in the snapshot"]);
+    assert_eq!(waiting(&mut at_leader(&nodes), "q", "g"), 0);
+}
+
+#[test]
+fn the_first_handler_needs_every_member_to_read_its_format() {
+    let mut nodes = Nodes::formed(3);
+    restart_without_the_third(&mut nodes);
+    let refusal = refusal_of_a_handler(&nodes).expect("it is refused");
+    assert_eq!((refusal.name.as_str(), refusal.details["node"].as_str()), ("unsupported", "3"));
+
+    nodes.start(3);
+    until("the leader has heard from node 3", || refusal_of_a_handler(&nodes).is_none());
+}
