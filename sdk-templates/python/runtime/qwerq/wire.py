@@ -75,6 +75,7 @@ __all__ = [
 ROLE_CONSUME = 0
 ROLE_SERVE = 1
 ROLE_TAIL = 2
+ROLE_DEAD_LETTERS = 3
 
 
 @dataclass
@@ -216,6 +217,7 @@ class Consume:
     shared_limit_id: int = 0
     shared_limit: int = 0
     claims: bool = False
+    weight: int = 0
 
 
 @dataclass
@@ -225,6 +227,7 @@ class ConsumeAck:
     group_existed: bool = False
     visibility_timeout_ms: int = 0
     contract_unknown: bool = False
+    on_failure: str = ""
 
 
 @dataclass
