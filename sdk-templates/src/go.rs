@@ -416,6 +416,7 @@ pub const RUNTIME: &[(&str, &str)] = &[
     ("handler_context.go", include_str!("../go/runtime/handler_context.go")),
     ("hooks.go", include_str!("../go/runtime/hooks.go")),
     ("identity.go", include_str!("../go/runtime/identity.go")),
+    ("json.go", include_str!("../go/runtime/json.go")),
     ("lease.go", include_str!("../go/runtime/lease.go")),
     ("log.go", include_str!("../go/runtime/log.go")),
     ("log_hooks.go", include_str!("../go/runtime/log_hooks.go")),

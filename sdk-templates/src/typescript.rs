@@ -310,6 +310,7 @@ const RUNTIME: &[(&str, &str)] = &[
     ("hooks.ts", include_str!("../typescript/runtime/src/hooks.ts")),
     ("identity.ts", include_str!("../typescript/runtime/src/identity.ts")),
     ("index.ts", include_str!("../typescript/runtime/src/index.ts")),
+    ("json.ts", include_str!("../typescript/runtime/src/json.ts")),
     ("keep_alive.ts", include_str!("../typescript/runtime/src/keep_alive.ts")),
     ("lease.ts", include_str!("../typescript/runtime/src/lease.ts")),
     ("log.ts", include_str!("../typescript/runtime/src/log.ts")),

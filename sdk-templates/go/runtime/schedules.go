@@ -56,6 +56,40 @@ type Schedule[M proto.Message] struct {
 	NextRun, LastRun time.Time
 	// FromCode is true if a client upserted the schedule, so `qwer-q apply --prune` keeps it.
 	FromCode bool
+
+	// others is a wireScheduleSet with the remaining options that differ from their defaults. It is
+	// encoded, so that a Schedule stays comparable.
+	others string
+}
+
+// Options returns all options of the schedule, including its jitter, headers, lane, priority and
+// TTL. Pass them to [Queue.UpsertSchedule] to change a part of the schedule and keep the rest.
+func (s Schedule[M]) Options() ScheduleOptions {
+	var set wireScheduleSet
+	_ = unmarshal([]byte(s.others), &set) // It cannot fail, because newSchedule has encoded it.
+
+	options := ScheduleOptions{
+		Cron: s.Cron, Every: s.Every, TZ: s.TZ,
+		Headers: fromWireHeaders(set.Headers), OrderingKey: set.OrderingKey,
+	}
+	if set.Missed != nil {
+		options.Missed = *set.Missed
+	}
+	if set.JitterMS != nil {
+		options.Jitter = duration(*set.JitterMS)
+	}
+	if set.Lane != nil {
+		options.Lane = *set.Lane
+	}
+	if set.Priority != nil {
+		priority := int(*set.Priority)
+		options.Priority = &priority
+	}
+	if set.TtlMS != nil {
+		ttl := duration(*set.TtlMS)
+		options.TTL = &ttl
+	}
+	return options
 }
 
 // UpsertSchedule creates a schedule that publishes body, or replaces the one with the same name.
@@ -90,7 +124,13 @@ func (q *Queue[M]) UpsertSchedule(ctx context.Context, name string, body M, opti
 	if err != nil {
 		return Schedule[M]{}, err
 	}
-	return newSchedule(&info, body), nil
+
+	// The reply omits the message.
+	sent := &wirePublishItem{
+		Headers: set.Headers, OrderingKey: *cmp.Or(set.OrderingKey, &name),
+		Lane: keyText(options.Lane), Priority: set.Priority, TtlMS: set.TtlMS,
+	}
+	return newSchedule(&info, sent, body), nil
 }
 
 // Schedules returns all schedules of the queue. Those whose body cannot be decoded are returned
@@ -113,12 +153,13 @@ func (q *Queue[M]) Schedules(ctx context.Context) ([]Schedule[M], error) {
 			return nil, err
 		}
 
-		body, err := decode[M](cmp.Or(info.Message, &wirePublishItem{}).Payload)
+		message := cmp.Or(info.Message, &wirePublishItem{})
+		body, err := decode[M](message.Payload)
 		if err != nil {
 			err = &DecodeError{Queue: q.Name(), MessageType: q.contract.MessageType, cause: err}
 			undecodable = append(undecodable, fmt.Errorf("schedule %s: %w", info.Name, err))
 		}
-		schedules = append(schedules, newSchedule(&info, body))
+		schedules = append(schedules, newSchedule(&info, message, body))
 	}
 	return schedules, errors.Join(undecodable...)
 }
@@ -184,10 +225,21 @@ func (o *ScheduleOptions) toWire() (*wireScheduleSet, error) {
 	return set, nil
 }
 
-func newSchedule[M proto.Message](info *wireScheduleInfo, body M) Schedule[M] {
+func newSchedule[M proto.Message](info *wireScheduleInfo, message *wirePublishItem, body M) Schedule[M] {
+	others := &wireScheduleSet{
+		JitterMS: optional(info.JitterMS), Headers: message.Headers, Lane: optional(message.Lane),
+		Priority: message.Priority, TtlMS: message.TtlMS,
+	}
+	if info.Missed != "last" {
+		others.Missed = optional(info.Missed)
+	}
+	if message.OrderingKey != info.Name {
+		others.OrderingKey = &message.OrderingKey
+	}
+
 	schedule := Schedule[M]{
 		Name: info.Name, Body: body, Cron: info.Cron, Every: duration(info.EveryMS), TZ: info.Tz,
-		Paused: info.Paused, FromCode: info.FromCode,
+		Paused: info.Paused, FromCode: info.FromCode, others: string(marshal(others)),
 	}
 	if len(info.Next) > 0 {
 		schedule.NextRun = timeOrZero(&info.Next[0].AtMS)

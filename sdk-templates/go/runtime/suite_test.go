@@ -301,7 +301,7 @@ func (p *player) run(s *step) (any, error) {
 		return map[bool]string{false: "absent", true: "removed"}[removed], err
 	case "create_queue":
 		return nil, p.createQueue(ctx, &o)
-	case "pause", "resume", "counts", "upsert_schedule", "schedules", "delete_schedule":
+	case "pause", "resume", "counts", "upsert_schedule", "edit_schedules", "schedules", "delete_schedule":
 		return p.manage(ctx, s.verb, &o)
 	case "look":
 		m := p.messages[word]
@@ -445,6 +445,18 @@ func (p *player) manage(ctx context.Context, verb string, o *options) (any, erro
 	case "upsert_schedule":
 		times := qwerq.ScheduleOptions{Cron: o.Cron, Every: milliseconds(o.EveryMs), TZ: o.TZ}
 		return queue.UpsertSchedule(ctx, o.Name, wrapperspb.String(o.Payload), times)
+	case "edit_schedules":
+		schedules, err := queue.Schedules(ctx)
+		for _, schedule := range schedules {
+			for range 2 {
+				options := schedule.Options()
+				options.TZ = o.TZ
+				if schedule, err = queue.UpsertSchedule(ctx, schedule.Name, schedule.Body, options); err != nil {
+					return nil, err
+				}
+			}
+		}
+		return nil, err
 	case "schedules":
 		schedules, err := queue.Schedules(ctx)
 		names := []any{}

@@ -38,6 +38,7 @@ from .hooks import Attempt, Hooks, Publishing
 from .message_id import MessageId
 from .outbox import QueueOutbox, SyncQueueOutbox
 from .parts import Part, PartCounts, Parts
+from .plain_json import unwrap_json
 from .process_pool import ProcessPool
 from .progress import Progress
 from .publish import Published, PublishedParts, PublishOptions
@@ -155,4 +156,5 @@ __all__ = [
     "check_value_rules",
     "connect",
     "require_runtime",
+    "unwrap_json",
 ]

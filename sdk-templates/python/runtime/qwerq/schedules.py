@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, Generic, Literal, TypedDict, TypeVar
 
@@ -67,6 +67,38 @@ class Schedule(Generic[T]):
     """The scheduled time of the latest run in UTC, or None before the first."""
     from_code: bool
     """Whether a client has upserted the schedule, so that `apply --prune` keeps it."""
+    missed: Literal["last", "all"] = "last"
+    """Which missed runs are published later."""
+    jitter: float | None = None
+    """The upper bound in seconds of the delay that is added to every run, if any."""
+    headers: Mapping[str, str] = field(default_factory=dict[str, str], hash=False)
+    """The headers of each message."""
+    ordering_key: str | None = None
+    """The ordering key of each message, or None if it is the schedule's name."""
+    lane: str | None = None
+    """The lane of each message, if any."""
+    priority: int | None = None
+    """The priority of each message, or None for the default."""
+    ttl: float | None = None
+    """The seconds after which a message expires, or None for the queue's setting. 0 means never."""
+
+    def options(self) -> ScheduleOptions:
+        """Returns the arguments of `upsert_schedule` that define this schedule.
+
+        Change some of them and upsert the result to keep the others.
+        """
+        return ScheduleOptions(
+            cron=self.cron,
+            every=self.every,
+            tz=self.tz,
+            missed=self.missed,
+            jitter=self.jitter,
+            headers=dict(self.headers),
+            ordering_key=self.ordering_key,
+            lane=self.lane,
+            priority=self.priority,
+            ttl=self.ttl,
+        )
 
 
 async def upsert_schedule(
@@ -98,10 +130,19 @@ async def upsert_schedule(
     )
     need = (V0_1_1, "the jitter of a schedule") if request.jitter_ms else _SCHEDULES
 
+    # The reply omits the message.
+    sent = wire.PublishItem(
+        headers=request.headers,
+        ordering_key=name if request.ordering_key is None else request.ordering_key,
+        lane=request.lane or "",
+        priority=request.priority,
+        ttl_ms=request.ttl_ms,
+    )
+
     # A broker before 0.1.2 does not replace an existing schedule.
     with IgnoreRefusal("schedule-exists"):
-        return _schedule(await _ask(admin, opcode.SCHEDULE_CREATE, request, need), body)
-    return _schedule(await _ask(admin, opcode.SCHEDULE_UPDATE, request, need), body)
+        return _schedule(await _ask(admin, opcode.SCHEDULE_CREATE, request, need), sent, body)
+    return _schedule(await _ask(admin, opcode.SCHEDULE_UPDATE, request, need), sent, body)
 
 
 async def list_schedules(admin: Admin, source: Source) -> list[Schedule[Any]]:
@@ -110,7 +151,8 @@ async def list_schedules(admin: Admin, source: Source) -> list[Schedule[Any]]:
     for name in await _names(admin, source.queue):
         with IgnoreRefusal("schedule-not-found"):
             info = await _ask(admin, opcode.SCHEDULE_INFO, wire.ScheduleName(source.queue, name))
-            schedules.append(_schedule(info, _body(info, source)))
+            message = info.message or wire.PublishItem()
+            schedules.append(_schedule(info, message, _body(name, message, source)))
     return schedules
 
 
@@ -154,15 +196,15 @@ async def _ask(
     )
 
 
-def _body(info: wire.ScheduleInfo, source: Source) -> Any:
+def _body(name: str, message: wire.PublishItem, source: Source) -> Any:
     try:
-        return source.decode(b"" if info.message is None else info.message.payload)
+        return source.decode(message.payload)
     except Exception as error:
-        what = f"the body of schedule {info.name} (queue {source.queue})"
+        what = f"the body of schedule {name} (queue {source.queue})"
         raise DecodeError(what, source.message_type, error) from error
 
 
-def _schedule(info: wire.ScheduleInfo, body: T) -> Schedule[T]:
+def _schedule(info: wire.ScheduleInfo, message: wire.PublishItem, body: T) -> Schedule[T]:
     last = None if info.last_run is None else info.last_run.scheduled_for
     return Schedule(
         name=info.name,
@@ -174,6 +216,13 @@ def _schedule(info: wire.ScheduleInfo, body: T) -> Schedule[T]:
         next_run=date(info.next[0].at_ms) if info.next else None,
         last_run=None if last is None else date(last.at_ms),
         from_code=info.from_code,
+        missed="all" if info.missed == "all" else "last",
+        jitter=info.jitter_ms / 1000 or None,
+        headers={header.name: header.value for header in message.headers},
+        ordering_key=None if message.ordering_key == info.name else message.ordering_key,
+        lane=message.lane or None,
+        priority=message.priority,
+        ttl=None if message.ttl_ms is None else message.ttl_ms / 1000,
     )
 
 

@@ -213,6 +213,14 @@ class Player:
             o["name"], o["payload"].encode(), cron=o.get("cron"), every=every, tz=o.get("tz")
         )
 
+    async def do_edit_schedules(self, o: dict[str, Any], _: dict[str, Any]) -> None:
+        queue = self.queue(o["queue"])
+        for schedule in await queue.schedules():
+            for _round in range(2):
+                options = schedule.options()
+                options["tz"] = o["tz"]
+                schedule = await queue.upsert_schedule(schedule.name, schedule.body, **options)
+
     async def do_schedules(self, o: dict[str, Any], _: dict[str, Any]) -> list[str]:
         return [schedule.name for schedule in await self.queue(o["queue"]).schedules()]
 

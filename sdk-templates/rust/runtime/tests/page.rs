@@ -340,6 +340,8 @@ async fn manage(orders: qwerq::Queue<Order>, order: Order) -> Result<(), Box<dyn
     orders.upsert_schedule("tenant-7", &order, nightly).await?;
     for schedule in orders.schedules().await? {
         println!("{}: {} at {:?}", schedule.name, schedule.body.id, schedule.next_run);
+        let options = schedule.options().tz("Asia/Tokyo");
+        orders.upsert_schedule(&schedule.name, &schedule.body, options).await?;
     }
     orders.delete_schedule("tenant-7").await?;
     Ok(())

@@ -259,7 +259,8 @@ impl Player {
                 let limit = SharedLimit::new(what.as_u64().unwrap().try_into().unwrap());
                 self.limits.borrow_mut().insert(name, limit);
             }
-            "pause" | "resume" | "counts" | "upsert_schedule" | "schedules" | "delete_schedule" => {
+            "pause" | "resume" | "counts" | "upsert_schedule" | "edit_schedules" | "schedules"
+            | "delete_schedule" => {
                 return self.manage(verb, what).await.map_err(name_of);
             }
             "handle" => self.run(name, |stop| self.handle(what, stop)),
@@ -399,6 +400,16 @@ impl Player {
                     options = options.tz(text(zone));
                 }
                 orders.upsert_schedule(&name, &text(&what["payload"]), options).await?.name.into()
+            }
+            "edit_schedules" => {
+                for mut schedule in orders.schedules().await? {
+                    for _ in 0..2 {
+                        let options = schedule.options().tz(text(&what["tz"]));
+                        schedule =
+                            orders.upsert_schedule(&schedule.name, &schedule.body, options).await?;
+                    }
+                }
+                Value::Null
             }
             "schedules" => {
                 orders.schedules().await?.into_iter().map(|schedule| schedule.name).collect()

@@ -45,4 +45,6 @@ export interface JsonObjectInput {
   readonly [key: string]: JsonInput | undefined;
 }
 
-type JsonInput = string | number | boolean | null | Date | readonly JsonInput[] | JsonObjectInput;
+/** Any JSON value, or a Date. */
+export type JsonInput =
+  string | number | boolean | null | Date | readonly JsonInput[] | JsonObjectInput;

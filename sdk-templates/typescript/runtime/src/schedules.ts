@@ -46,7 +46,25 @@ export interface ScheduleOptions {
   ttlMs?: number;
 }
 
-/** A schedule that publishes a message of type `T`. */
+/** {@link ScheduleOptions} that may be `undefined`, so that a {@link Schedule} can be passed. */
+export type ScheduleInput = { [Name in keyof ScheduleOptions]?: ScheduleOptions[Name] | undefined };
+
+/** The message options of a schedule, as the protocol has them. */
+interface WireMessage {
+  payload: Uint8Array;
+  headers: readonly { name: string; value: string }[];
+  orderingKey?: string | undefined;
+  lane?: string | undefined;
+  priority?: number | undefined;
+  ttlMs?: bigint | undefined;
+}
+
+const NO_MESSAGE: WireMessage = { payload: new Uint8Array(0), headers: [] };
+
+/**
+ * A schedule that publishes a message of type `T`. To change a part of it and keep the rest, pass
+ * `{ ...schedule, tz }` as the options of `upsertSchedule`.
+ */
 export interface Schedule<T> {
   readonly name: string;
   /** The message. Reading it throws a DecodeError if it does not match the contract. */
@@ -63,6 +81,20 @@ export interface Schedule<T> {
   readonly lastRun: Date | undefined;
   /** Whether `upsertSchedule` has set it. `apply --prune` keeps such schedules. */
   readonly fromCode: boolean;
+  /** Which missed runs are published late. This and the following are absent at their defaults. */
+  readonly missed?: "last" | "all";
+  /** The upper bound of the delay that is added to every run. */
+  readonly jitterMs?: number;
+  /** The headers of each message. */
+  readonly headers?: Readonly<Record<string, string>>;
+  /** The ordering key of each message, unless it is the schedule's name. `""` means no key. */
+  readonly orderingKey?: string;
+  /** The lane of each message. */
+  readonly lane?: string;
+  /** The priority of each message. */
+  readonly priority?: number;
+  /** How long after its scheduled time a message expires. 0 means never. */
+  readonly ttlMs?: number;
 }
 
 /** The schedules of one queue. */
@@ -77,13 +109,13 @@ export class Schedules<T> {
     this.#decode = decode;
   }
 
-  async upsert(name: string, payload: Uint8Array, options: ScheduleOptions): Promise<Schedule<T>> {
+  async upsert(name: string, payload: Uint8Array, options: ScheduleInput): Promise<Schedule<T>> {
     const { cron, everyMs, tz, missed, jitterMs, headers, orderingKey, lane, priority, ttlMs } =
       options;
     if ((cron === undefined) === (everyMs === undefined)) {
       throw invalid("a schedule needs exactly one of cron and everyMs");
     }
-    checkFlowOptions(options);
+    checkFlowOptions(options as ScheduleOptions);
 
     const schedule = {
       queue: this.#queue,
@@ -115,7 +147,7 @@ export class Schedules<T> {
 
     // A broker before 0.1.2 ignores `fromCode`, and does not replace an existing schedule.
     const created = await send(Opcode.ScheduleCreate).catch(ignoreCode("schedule-exists"));
-    return this.#schedule(created ?? (await send(Opcode.ScheduleUpdate)), payload);
+    return this.#schedule(created ?? (await send(Opcode.ScheduleUpdate)), schedule);
   }
 
   async list(): Promise<Schedule<T>[]> {
@@ -134,7 +166,7 @@ export class Schedules<T> {
         )
         .catch(ignoreCode("schedule-not-found"));
       if (info !== undefined) {
-        schedules.push(this.#schedule(info, info.message?.payload ?? new Uint8Array(0)));
+        schedules.push(this.#schedule(info, info.message ?? NO_MESSAGE));
       }
     }
     return schedules;
@@ -174,7 +206,8 @@ export class Schedules<T> {
     return names;
   }
 
-  #schedule(info: ScheduleInfo, payload: Uint8Array): Schedule<T> {
+  #schedule(info: ScheduleInfo, message: WireMessage): Schedule<T> {
+    const { payload, headers, orderingKey = info.name, lane = "", priority, ttlMs } = message;
     const decode = this.#decode;
     let body: T | undefined;
     return {
@@ -190,6 +223,15 @@ export class Schedules<T> {
       nextRun: toDate(info.next[0]),
       lastRun: toDate(info.lastRun?.scheduledFor),
       fromCode: info.fromCode,
+      ...(info.missed === "all" && { missed: info.missed }),
+      ...(info.jitterMs > 0n && { jitterMs: Number(info.jitterMs) }),
+      ...(headers.length > 0 && {
+        headers: Object.fromEntries(headers.map(({ name, value }) => [name, value])),
+      }),
+      ...(orderingKey !== info.name && { orderingKey }),
+      ...(lane !== "" && { lane }),
+      ...(priority !== undefined && { priority }),
+      ...(ttlMs !== undefined && { ttlMs: Number(ttlMs) }),
     };
   }
 }

@@ -16,7 +16,7 @@ import type { ContractInfo, Queue } from "./queue.js";
 import type { PauseOptions, RedriveResult, ResumeOptions } from "./queue_controls.js";
 import type { CallContext, Responder, ServeOptions } from "./responder.js";
 import type { Processed } from "./results.js";
-import type { Schedule, ScheduleOptions } from "./schedules.js";
+import type { Schedule, ScheduleInput } from "./schedules.js";
 import type { Status, StatusOptions } from "./status.js";
 import type { Check, Complete, Input } from "./strict_fields.js";
 import type { ConsumeOptions, Subscription } from "./subscription.js";
@@ -139,7 +139,7 @@ export interface StrictQueue<in out T extends StrictTypes>
     this: CheckMessage<V, T>,
     name: string,
     body: V,
-    options: ScheduleOptions,
+    options: ScheduleInput,
   ): Promise<Schedule<T["message"]>>;
   /** Lists the queue's schedules. */
   schedules(): Promise<Schedule<T["message"]>[]>;

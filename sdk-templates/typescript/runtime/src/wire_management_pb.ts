@@ -17,7 +17,7 @@ import { wireFile } from "./wire_file.js";
  */
 export const file_qwerq_v1_wire: GenFile = /*@__PURE__*/
   wireFile(`Header nameI valueI
-PublishItem payloadL
+PublishItem payloadL headersK*Header ordering_keyI ttl_msD7? laneI9 priorityM?
 Done droppedD? removedD? repeatedD?
 QueueOptions dead_letter_queueI30?
 QueueName nameI
@@ -31,7 +31,7 @@ ScheduleSet queueI nameI cronI? every_msD? tzI? missedI? payloadL? headersK*Head
 ScheduleName queueI nameI
 ScheduleList queueI afterI
 ScheduleListResponse schedulesK*ScheduleInfo nextI
-ScheduleInfo nameI2 cronI every_msD tzI messageK7PublishItem pausedH nextK*ScheduleTime last_runKScheduleRun from_codeH21
+ScheduleInfo nameI2 cronI every_msD tzI missedI messageKPublishItem pausedH nextK*ScheduleTime last_runKScheduleRun jitter_msD20 from_codeH
 ScheduleTime at_msD localI
 ScheduleRun scheduled_forKScheduleTime published_atKScheduleTime seqD`);
 
@@ -65,6 +65,31 @@ export type PublishItem = Message<"qwerq.v1.PublishItem"> & {
    * @generated from field: bytes payload = 1;
    */
   payload: Uint8Array;
+
+  /**
+   * @generated from field: repeated qwerq.v1.Header headers = 2;
+   */
+  headers: Header[];
+
+  /**
+   * @generated from field: string ordering_key = 3;
+   */
+  orderingKey: string;
+
+  /**
+   * @generated from field: optional uint64 ttl_ms = 7;
+   */
+  ttlMs?: bigint | undefined;
+
+  /**
+   * @generated from field: string lane = 9;
+   */
+  lane: string;
+
+  /**
+   * @generated from field: optional uint32 priority = 10;
+   */
+  priority?: number | undefined;
 };
 
 /**
@@ -472,6 +497,11 @@ export type ScheduleInfo = Message<"qwerq.v1.ScheduleInfo"> & {
   tz: string;
 
   /**
+   * @generated from field: string missed = 6;
+   */
+  missed: string;
+
+  /**
    * @generated from field: qwerq.v1.PublishItem message = 7;
    */
   message?: PublishItem | undefined;
@@ -490,6 +520,11 @@ export type ScheduleInfo = Message<"qwerq.v1.ScheduleInfo"> & {
    * @generated from field: qwerq.v1.ScheduleRun last_run = 10;
    */
   lastRun?: ScheduleRun | undefined;
+
+  /**
+   * @generated from field: uint64 jitter_ms = 20;
+   */
+  jitterMs: bigint;
 
   /**
    * @generated from field: bool from_code = 21;

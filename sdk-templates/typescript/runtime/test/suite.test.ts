@@ -237,6 +237,13 @@ class Player {
         const { cron, every_ms: everyMs, tz } = options;
         return this.#typed(options).upsertSchedule(have(options.name), { value: options.payload }, defined({ cron, everyMs, tz }));
       }
+      case "edit_schedules":
+        for (let schedule of await this.#typed(options).schedules()) {
+          for (let round = 0; round < 2; round += 1) {
+            schedule = await this.#typed(options).upsertSchedule(schedule.name, schedule.body, { ...schedule, tz: have(options.tz) });
+          }
+        }
+        return undefined;
       case "schedules":
         return (await this.#typed(options).schedules()).map((schedule) => schedule.name);
       case "delete_schedule":

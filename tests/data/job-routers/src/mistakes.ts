@@ -45,3 +45,32 @@ export function withStrict(
   // @ts-expect-error the group is not declared
   void q.photos.pause({ group: "other" });
 }
+
+export function withNamedHandlers(q: strict.Queues, worker: strict.Worker): void {
+  const correct = {
+    resize: async ({ body }) => ({ url: `${body.width}` }),
+    erase,
+  } satisfies strict.PhotosHandlers;
+  worker.implement(q.photos, correct);
+
+  const misspelled = {
+    resize: async ({ id }) => ({ url: id, captoin: "" }),
+    erase,
+  } satisfies strict.PhotosHandlers;
+  // @ts-expect-error the result has an unknown field
+  worker.implement(q.photos, misspelled);
+
+  class Misspelled implements strict.PhotosHandlers {
+    resize = (): { url: string; captoin: string } => ({ url: "", captoin: "" });
+    erase = erase;
+  }
+  // @ts-expect-error the result has an unknown field
+  worker.implement(q.photos, new Misspelled());
+}
+
+export async function withListedSchedules(q: strict.Queues, plain: loose.Queues): Promise<void> {
+  for (const schedule of await q.photos.erase.schedules()) {
+    await q.photos.erase.upsertSchedule(schedule.name, schedule.body, { ...schedule, tz: "UTC" });
+    await plain.photos.erase.upsertSchedule(schedule.name, schedule.body, schedule);
+  }
+}

@@ -6,7 +6,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { type PhotosHandlers, Worker, connect } from "./queues/index.js";
 
 const q = await connect(process.env["QWERQ_BROKER"] ?? "", { worker: true });
-const handlers: PhotosHandlers = {
+const handlers = {
   async resize({ body: { photoId } }, { signal }) {
     console.log(`begins ${photoId}`);
     while (!existsSync(photoId)) {
@@ -19,5 +19,5 @@ const handlers: PhotosHandlers = {
     return { url: `cdn/${photoId}` };
   },
   erase: ({ body }) => console.log(`erases ${body.photoId}`),
-};
+} satisfies PhotosHandlers;
 await new Worker(q).implement(q.photos, handlers, { concurrency: 4 }).run();

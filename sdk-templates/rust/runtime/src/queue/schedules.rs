@@ -125,11 +125,56 @@ pub struct Schedule<M> {
     pub last_run: Option<SystemTime>,
     /// Whether a client upserted the schedule, in which case `apply --prune` keeps it.
     pub from_code: bool,
+    /// The policy for missed runs.
+    pub missed: MissedRuns,
+    /// The upper bound of the delay that is added to every run, if any.
+    pub jitter: Option<Duration>,
+    /// The names and values of each message's headers.
+    pub headers: Vec<(String, String)>,
+    /// The messages' ordering key, or `None` if it is the schedule's name. Empty means no key.
+    pub ordering_key: Option<String>,
+    /// The messages' lane, if any.
+    pub lane: Option<String>,
+    /// The messages' priority, or `None` for the default.
+    pub priority: Option<u8>,
+    /// The messages' time to live, or `None` for the queue's `message_ttl`. Zero means no expiry.
+    pub ttl: Option<Duration>,
 }
 
 impl<M> Schedule<M> {
-    fn new(info: wire::ScheduleInfo, body: M) -> Schedule<M> {
+    /// Returns the options that define this schedule. Pass them to [`Queue::upsert_schedule`] to
+    /// change a part of the schedule and keep the rest.
+    #[must_use]
+    pub fn options(&self) -> ScheduleOptions {
+        let header = |(name, value)| wire::Header { name, value };
+        let request = wire::ScheduleSet {
+            cron: self.cron.clone(),
+            every_ms: self.every.map(millis),
+            tz: Some(self.tz.clone()),
+            jitter_ms: self.jitter.map(millis),
+            headers: self.headers.iter().cloned().map(header).collect(),
+            ordering_key: self.ordering_key.clone(),
+            lane: self.lane.clone(),
+            priority: self.priority.map(u32::from),
+            ttl_ms: self.ttl.map(millis),
+            ..Default::default()
+        };
+        ScheduleOptions { request }.missed(self.missed)
+    }
+
+    fn new(info: wire::ScheduleInfo, message: wire::PublishItem, body: M) -> Schedule<M> {
         Schedule {
+            missed: if info.missed == "all" { MissedRuns::All } else { MissedRuns::Last },
+            jitter: (info.jitter_ms > 0).then(|| Duration::from_millis(info.jitter_ms)),
+            headers: message
+                .headers
+                .into_iter()
+                .map(|header| (header.name, header.value))
+                .collect(),
+            ordering_key: Some(message.ordering_key).filter(|key| *key != info.name),
+            lane: Some(message.lane).filter(|lane| !lane.is_empty()),
+            priority: message.priority.and_then(|priority| u8::try_from(priority).ok()),
+            ttl: message.ttl_ms.map(Duration::from_millis),
             name: info.name,
             body,
             cron: Some(info.cron).filter(|cron| !cron.is_empty()),
@@ -180,7 +225,18 @@ impl<M: Payload> Queue<M> {
             }
             created => created?,
         };
-        self.decode_schedule(info, &message.payload)
+
+        // The reply omits the message.
+        let sent = wire::PublishItem {
+            payload: message.payload.clone(),
+            headers: request.headers,
+            ordering_key: request.ordering_key.unwrap_or(request.name),
+            lane: request.lane.unwrap_or_default(),
+            priority: request.priority,
+            ttl_ms: request.ttl_ms,
+            ..Default::default()
+        };
+        self.decode_schedule(info, sent)
     }
 
     /// Lists the queue's schedules with their messages, using one request per schedule.
@@ -197,8 +253,8 @@ impl<M: Payload> Queue<M> {
                 Err(error) if error.code() == Some(ErrorCode::ScheduleNotFound) => continue,
                 info => info?,
             };
-            let payload = info.message.take().unwrap_or_default().payload;
-            schedules.push(self.decode_schedule(info, &payload)?);
+            let message = info.message.take().unwrap_or_default();
+            schedules.push(self.decode_schedule(info, message)?);
         }
         Ok(schedules)
     }
@@ -217,9 +273,9 @@ impl<M: Payload> Queue<M> {
     fn decode_schedule(
         &self,
         info: wire::ScheduleInfo,
-        payload: &bytes::Bytes,
+        message: wire::PublishItem,
     ) -> Result<Schedule<M>, Error> {
-        let body = self.decode(0, payload).map_err(|error| Error::Decode(error.into()))?;
-        Ok(Schedule::new(info, body))
+        let body = self.decode(0, &message.payload).map_err(|error| Error::Decode(error.into()))?;
+        Ok(Schedule::new(info, message, body))
     }
 }
