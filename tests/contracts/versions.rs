@@ -241,7 +241,7 @@ fn a_diff_shows_changed_lines_and_the_level_of_each_break() {
         serde_json::from_str(&run(&broker, &["diff", "--from", "2", "--to", "1", "--json"]))
             .expect("JSON");
     assert_eq!(object["changes"][0]["path"], "shop.Order.number");
-    assert!(run(&broker, &["diff", "--from", "2", "--to", "2"]).contains("nothing that breaks"));
+    assert!(run(&broker, &["diff", "--from", "2", "--to", "2"]).contains("no breaking changes"));
 }
 
 #[test]

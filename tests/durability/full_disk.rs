@@ -99,10 +99,12 @@ fn dead_letters_of_expired_messages_wait_for_disk_space_and_show_in_status() {
     }
 
     fill(&disk, 30 * MIB);
-    until("dead letters wait", || status(&broker).contains("wait for disk space"));
+    until("dead letters wait", || status(&broker).contains("are waiting for disk space"));
     broker.kill();
     broker.restart();
-    until("they wait again after a start", || status(&broker).contains("wait for disk space"));
+    until("they wait again after a start", || {
+        status(&broker).contains("are waiting for disk space")
+    });
     disk.empty();
     let mut raw = Raw::hello(broker.address);
     let mut dead_letters = 0;
