@@ -16,6 +16,8 @@ pub mod name;
 pub mod op;
 pub mod opcode;
 pub mod option_features;
+// Shared by the broker's crates, which match on these enums exhaustively. Not for clients.
+#[doc(hidden)]
 pub mod option_value;
 pub mod parts;
 pub mod printable;
