@@ -1,7 +1,7 @@
 //! Applies or previews changes to consumer groups and counts the affected messages.
 //!
 //! A preview is a request of its own, so a broker that does not know it refuses it and changes
-//! nothing. `admin.rs` has the other requests about groups.
+//! nothing. `mod.rs` has the other requests about groups.
 
 use qwerq_proto::wire::control::Change;
 use qwerq_proto::{change_effect, op, wire};
