@@ -1,5 +1,6 @@
 //! A test's handle on a [`StandIn`](super::StandIn), and the dispatch of messages to its workers.
 
+use std::ops::DerefMut;
 use std::sync::{Arc, Weak};
 
 use tokio::sync::oneshot;
@@ -137,7 +138,13 @@ impl Outbox {
     pub(super) fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
         let mut state = self.0.lock();
         let result = change(&mut state);
-        let Some(workers) = state.workers() else { return result };
+        self.start_attempts(state);
+        result
+    }
+
+    /// Starts every attempt that a worker has a free slot for.
+    fn start_attempts(&self, mut state: impl DerefMut<Target = State>) {
+        let Some(workers) = state.workers() else { return };
         let mut attempts = Vec::new();
         for (number, worker) in workers.iter().enumerate() {
             while let Some(job) = state.next_job(number, worker) {
@@ -167,7 +174,6 @@ impl Outbox {
                 });
             });
         }
-        result
     }
 }
 
