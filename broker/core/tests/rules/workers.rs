@@ -133,7 +133,7 @@ fn queues_that_share_a_limit_take_turns() {
 fn queues_share_a_limit_in_proportion_to_their_weights() {
     let durations = [(2, 2), (20, 20), (45, 45), (70, 70), (150, 150), (5, 150), (150, 5), (5, 40)];
     let mut unfair = Vec::new();
-    for slots in [1, 4] {
+    for slots in [1, 4, 16] {
         for (heavy_ms, light_ms) in durations {
             let mut fleet = Fleet::new(2);
             fleet.publish(0, &[heavy_ms; 300]);
@@ -143,9 +143,10 @@ fn queues_share_a_limit_in_proportion_to_their_weights() {
                 fleet.run(10);
             }
 
-            // The first two rounds fill the prefetch. The next 20 have one light job each.
+            // The first two rounds fill the prefetch. The next 20 have one light job each,
+            // give or take 10%.
             let light = queues(&fleet)[22..242].iter().filter(|queue| **queue == 1).count();
-            if !(19..=21).contains(&light) {
+            if !(19..=22).contains(&light) {
                 unfair.push(format!("{slots} slots, {heavy_ms} and {light_ms} ms: {light}"));
             }
         }

@@ -134,11 +134,10 @@ struct Member {
 }
 
 impl Member {
-    /// Whether it may hold a message that it cannot start yet. A member with a weight may hold the
-    /// messages for its consecutive turns, or its client would have only lighter ones to start.
-    fn may_prefetch(&mut self, now: Millis, span_ms: Millis) -> bool {
-        self.load.held < self.load.slots.saturating_add(self.weight - 1)
-            || self.load.may_prefetch(now, span_ms)
+    /// Whether it needs another message for its client to follow the weights: one for each slot
+    /// that may be freed at the same moment, and one for each of its consecutive turns.
+    fn needs_reserve(&self) -> bool {
+        self.load.held < self.load.slots.saturating_mul(2).saturating_add(self.weight - 1)
     }
 }
 
@@ -239,7 +238,9 @@ impl Pools {
         let is_admitted = if member.load.has_free_slot() {
             pool.has_room(now)
         } else {
-            member.may_prefetch(now, span_ms) && pool.load.may_prefetch(now, span_ms)
+            let needs_reserve = pool.is_weighted && member.needs_reserve();
+            (needs_reserve || member.load.may_prefetch(now, span_ms))
+                && pool.load.may_prefetch(now, span_ms)
         };
         member.is_waiting = !is_admitted;
 
