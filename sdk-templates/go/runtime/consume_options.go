@@ -24,6 +24,8 @@ type consumeOptions struct {
 	reads          *wireReads
 	declaredGroups []string
 	requestedLimit *SharedLimit
+	weight         int
+	hasWeight      bool
 	// Routers only.
 	perJob        map[string][]ConsumeOption
 	fallbackLimit *SharedLimit // applies if no limit is requested
@@ -35,6 +37,7 @@ type consumeOptions struct {
 	adaptive       bool
 	handlerPlace   string
 	returnsResults bool
+	deadLetters    bool
 	// Batch handlers only.
 	inBatches bool
 	batchSize int

@@ -136,17 +136,22 @@ func (f DeadLetterFilter) toWire(queue string, from uint64) *wireDeadLetters {
 }
 
 func newDeadLetter(d *wireDelivered) *DeadLetter {
-	headers := fromWireHeaders(d.Headers)
-	told := func(name string) string { value, _ := headers.Get(name); return value }
-	attempts, _ := strconv.ParseUint(told("qwerq-attempts"), 10, 32)
-	failedAt, _ := time.Parse(time.RFC3339, told("qwerq-failed-at"))
 	letter := &DeadLetter{
-		Position: d.Seq, Reason: told("qwerq-reason"), Error: told("qwerq-error"), Group: told("qwerq-group"), Attempts: uint32(attempts),
-		FailedAt: failedAt, Headers: headers, Payload: d.Payload, SchemaVersion: d.SchemaVersion,
+		Position: d.Seq, Headers: fromWireHeaders(d.Headers), Payload: d.Payload, SchemaVersion: d.SchemaVersion,
 		Lane: d.Lane, Priority: d.priority(), DelayKey: d.DelayKey,
 	}
 	copy(letter.ID[:], d.ID)
+	letter.readFailure()
 	return letter
+}
+
+// readFailure fills in the details of the failure from the headers.
+func (l *DeadLetter) readFailure() {
+	header := func(name string) string { value, _ := l.Headers.Get(name); return value }
+	attempts, _ := strconv.ParseUint(header("qwerq-attempts"), 10, 32)
+	l.Reason, l.Error, l.Group = header("qwerq-reason"), header("qwerq-error"), header("qwerq-group")
+	l.Attempts = uint32(attempts)
+	l.FailedAt, _ = time.Parse(time.RFC3339, header("qwerq-failed-at"))
 }
 
 // TypedDeadLetter is a [DeadLetter] with its decoded payload.

@@ -86,7 +86,7 @@ func (h *handling) settle(ctx, graceful context.Context, r *run) (counts bool) {
 		} else {
 			r.fail(what, err)
 		}
-		s.options.limit.release()
+		s.share.release()
 		s.work.end()
 	}()
 	var own context.Context
@@ -95,7 +95,7 @@ func (h *handling) settle(ctx, graceful context.Context, r *run) (counts bool) {
 		own, done = r.limit(graceful, s.options.timeout)
 		defer done()
 	} else {
-		unlimited := &handlerContext{all: graceful}
+		unlimited := &handlerContext{all: graceful, run: r}
 		own, r.stop = unlimited, unlimited.cancel
 	}
 	for _, d := range r.deliveries {
@@ -120,6 +120,10 @@ func (h *handling) settle(ctx, graceful context.Context, r *run) (counts bool) {
 func (h *handling) call(ctx context.Context, s *Subscription, deliveries []*Delivery) (err error) {
 	if h.recovers {
 		defer recovered(&err)
+	}
+	if s.options.deadLetters {
+		// Hooks would count a dead letter as another attempt of its job.
+		return readable(h.handle(ctx, deliveries))
 	}
 	return s.aroundHandler(ctx, deliveries, h.handle)
 }

@@ -15,6 +15,7 @@ import (
 // makes its channel only when that is needed, so a short handler pays nothing for it.
 type handlerContext struct {
 	all context.Context
+	run *run
 
 	once   sync.Once
 	isMade atomic.Bool
@@ -56,6 +57,12 @@ func (c *handlerContext) Done() <-chan struct{} {
 	return c.current().Done()
 }
 
+func (c *handlerContext) Value(key any) any {
+	if key == (runKey{}) {
+		return c.run
+	}
+	return c.current().Value(key)
+}
+
 func (c *handlerContext) Err() error                  { return c.current().Err() }
-func (c *handlerContext) Value(key any) any           { return c.current().Value(key) }
 func (c *handlerContext) Deadline() (time.Time, bool) { return c.all.Deadline() }

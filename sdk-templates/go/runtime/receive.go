@@ -197,6 +197,10 @@ func (s *session) onConsumeAck(sub *Subscription, f frame) error {
 	if sub.agreed {
 		return nil
 	}
+	if ack.OnFailure != "" && ack.OnFailure != "dlq" {
+		why := "the queue's on_failure is " + ack.OnFailure
+		go s.client.log.report(line{event: "failed jobs do not reach the dead letter handler", queue: sub.queue, why: why})
+	}
 	sub.agreed, sub.group, sub.existed = true, ack.Group, ack.GroupExisted
 	sub.opened <- nil
 	return nil

@@ -47,6 +47,8 @@ type run struct {
 	isOrphan atomic.Bool
 	excludes []exclusion // guarded by Client.mu
 	giveUp   *time.Timer // guarded by Client.mu
+	// The number of its pending waits for jobs that need its slot. See deadlock.go.
+	waits atomic.Int32
 }
 
 var returned = new(time.Timer)
@@ -64,7 +66,7 @@ func (r *run) limit(ctx context.Context, timeout time.Duration) (context.Context
 			r.cancel(reason)
 		}
 	})
-	return ctx, func() {
+	return context.WithValue(ctx, runKey{}, r), func() {
 		// A handler can notice its deadline before the function above runs.
 		if forget(); !time.Now().Before(deadline) {
 			r.cancel(reason)
@@ -94,7 +96,7 @@ func (r *run) cancel(reason error) {
 		why := fmt.Sprintf("%d cancelled handlers are still running", abandoned)
 		s.client.log.report(line{event: "no message is taken until a stuck handler returns", queue: s.queue, why: why, isError: true})
 	}
-	s.options.limit.release()
+	s.share.release()
 	r.leave()
 	s.work.end()
 }
@@ -176,6 +178,7 @@ func (s *Subscription) awaitRoom() {
 	}
 	defer ring(s.returned) // for the next one that waits
 	for s.isPaused() {
+		s.share.cancel()
 		select {
 		case <-s.returned:
 		case <-s.done:

@@ -1,5 +1,9 @@
 // A concurrency limit that several handlers share. A message stays in its subscription's buffer
 // until it has a slot, so the broker can still recall it and its timeout has not started.
+//
+// With weights, the turns follow smooth weighted round-robin. That needs every busy handler in line
+// whenever a slot is granted, so a handler rejoins the line as it takes a slot, and the next slot
+// is granted only after that.
 
 package qwerq
 
@@ -13,25 +17,49 @@ import (
 	"time"
 )
 
+const weightMax = 1000
+
 var lastSharedLimit atomic.Uint32
 
 // SharedLimit limits how many calls of several handlers run at once in this process. The handlers
-// take turns. Waiting for a slot uses up neither an attempt nor any of a handler's [Timeout].
+// take turns, in proportion to their [Weight]. Waiting for a slot uses up neither an attempt nor
+// any of a handler's [Timeout].
+//
 // Create one with [NewSharedLimit], and pass it to each handler with [Limit].
 type SharedLimit struct {
 	id   uint32
 	size int
 
-	mu      sync.Mutex
-	running int
-	// Oldest first. Closing a channel passes a slot to its waiter.
-	waiters []chan struct{}
+	waits *slotWaits
+
+	mu sync.Mutex
+	// The slots that are in use or granted, and those of them that are only granted.
+	running, granted int
+	// Whether a handler has had a weight above 1.
+	isWeighted bool
+	// Oldest first.
+	waiters []*limitShare
+}
+
+// limitShare is one handler's access to a shared limit. Its fields are guarded by the limit's lock.
+type limitShare struct {
+	limit  *SharedLimit
+	weight int
+	// Its balance in the weighted round-robin.
+	credit int
+	// How many more calls its own concurrency allows.
+	room int
+	// Whether it is in line or was granted a slot, and whether it was granted one.
+	hasRequest, isGranted bool
+	// Signalled when a slot is granted.
+	woken chan struct{}
 }
 
 // NewSharedLimit returns a limit with the given number of slots, up to 65,536. If slots is not
 // positive, handlers that use the limit fail to start with [ErrInvalidArgument].
 func NewSharedLimit(slots int) *SharedLimit {
-	return &SharedLimit{id: lastSharedLimit.Add(1), size: min(slots, prefetchMax)}
+	size := min(slots, prefetchMax)
+	return &SharedLimit{id: lastSharedLimit.Add(1), size: size, waits: &slotWaits{size: int32(size)}}
 }
 
 // Limit makes each call of a message or batch handler take one slot of limit, in place of a slot of
@@ -43,6 +71,20 @@ func Limit(limit *SharedLimit) ConsumeOption {
 			o.requestedLimit = limit
 		}
 	}
+}
+
+// Weight sets a handler's share of the turns under a shared limit, from 1 (the default) to 1,000.
+// While several queues have messages waiting, they get free slots in proportion to their weights.
+// Other consumers ignore this option.
+func Weight(weight int) ConsumeOption {
+	return func(o *consumeOptions) { o.weight, o.hasWeight = weight, true }
+}
+
+func (o *consumeOptions) checkWeight() error {
+	if o.hasWeight && (o.weight < 1 || o.weight > weightMax) {
+		return Fail(ErrInvalidArgument, fmt.Sprintf("the weight is %d; use 1 to %d", o.weight, weightMax))
+	}
+	return nil
 }
 
 // applyLimit activates a handler's shared limit and fits its concurrency to it.
@@ -64,47 +106,138 @@ func (l *SharedLimit) check() error {
 	return nil
 }
 
-// acquire waits for a slot. It returns false if stop is closed first.
-func (l *SharedLimit) acquire(stop <-chan struct{}) bool {
-	l.mu.Lock()
-	if l.running < l.size {
-		l.running++
-		l.mu.Unlock()
-		return true
+// joinLimit prepares a handler's subscription for taking slots.
+func (s *Subscription) joinLimit() {
+	o := s.options
+	s.slots = &slotWaits{size: int32(o.concurrency)}
+	if o.limit != nil {
+		s.slots = o.limit.waits
+		s.share = o.limit.join(max(o.weight, 1), int(o.concurrency))
 	}
-	granted := make(chan struct{})
-	l.waiters = append(l.waiters, granted)
-	l.mu.Unlock()
-
-	select {
-	case <-granted:
-		return true
-	case <-stop:
+	if !o.deadLetters {
+		s.slots.queues.Store(s.queue, true)
 	}
-
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	at := slices.Index(l.waiters, granted)
-	if at < 0 {
-		return true // The slot was granted at the same moment.
-	}
-	l.waiters = slices.Delete(l.waiters, at, at+1)
-	return false
 }
 
-// release passes a slot to the oldest waiter, or frees it. It does nothing on a nil limit.
-func (l *SharedLimit) release() {
-	if l == nil {
-		return
-	}
+// join adds a handler that runs up to concurrency calls at once.
+func (l *SharedLimit) join(weight, concurrency int) *limitShare {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if len(l.waiters) == 0 {
-		l.running--
+	l.isWeighted = l.isWeighted || weight > 1
+	return &limitShare{limit: l, weight: weight, room: concurrency, woken: make(chan struct{}, 1)}
+}
+
+// grant passes free slots to waiters. The caller must hold the lock.
+func (l *SharedLimit) grant() {
+	for l.running < l.size && (!l.isWeighted || l.granted == 0) {
+		at := l.nextWaiter()
+		if at < 0 {
+			return
+		}
+		share := l.waiters[at]
+		l.waiters = slices.Delete(l.waiters, at, at+1)
+		l.running++
+		l.granted++
+		share.isGranted = true
+		ring(share.woken)
+	}
+}
+
+// nextWaiter returns the index of the waiter whose turn it is, or -1. With weights, every waiter
+// with room earns its weight, and the one with the most credit pays for all.
+func (l *SharedLimit) nextWaiter() int {
+	if !l.isWeighted {
+		return min(len(l.waiters)-1, 0)
+	}
+
+	richest, total := -1, 0
+	for at, share := range l.waiters {
+		if share.room == 0 {
+			continue
+		}
+		share.credit += share.weight
+		total += share.weight
+		if richest < 0 || share.credit > l.waiters[richest].credit {
+			richest = at
+		}
+	}
+	if richest >= 0 {
+		l.waiters[richest].credit -= total
+	}
+	return richest
+}
+
+// request joins the line, unless the share has a request. The caller must hold the lock.
+func (s *limitShare) request() {
+	if !s.hasRequest {
+		s.hasRequest = true
+		s.limit.waiters = append(s.limit.waiters, s)
+		s.limit.grant()
+	}
+}
+
+// acquire waits for a slot. It returns false if stop is closed first. After a success, the handler
+// must call acquire or cancel as soon as it has room.
+func (s *limitShare) acquire(stop <-chan struct{}) bool {
+	for !s.tryAcquire() {
+		select {
+		case <-s.woken:
+		case <-stop:
+			s.cancel()
+			return false
+		}
+	}
+	return true
+}
+
+// tryAcquire takes a slot if it is the share's turn. Otherwise the share is now in line.
+func (s *limitShare) tryAcquire() bool {
+	l := s.limit
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if s.request(); !s.isGranted {
+		return false
+	}
+
+	s.hasRequest, s.isGranted = false, false
+	s.room--
+	l.granted--
+	if l.isWeighted {
+		s.request()
+	}
+	return true
+}
+
+// cancel gives up the granted slot or the place in line. It does nothing on a nil share.
+func (s *limitShare) cancel() {
+	if s == nil {
 		return
 	}
-	close(l.waiters[0])
-	l.waiters = l.waiters[1:]
+	l := s.limit
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if s.isGranted {
+		l.running--
+		l.granted--
+	} else if s.hasRequest {
+		l.waiters = slices.DeleteFunc(l.waiters, func(other *limitShare) bool { return other == s })
+	}
+	s.hasRequest, s.isGranted = false, false
+	ring(s.woken) // Another goroutine may be waiting in acquire.
+	l.grant()
+}
+
+// release frees the slot of a call. It does nothing on a nil share.
+func (s *limitShare) release() {
+	if s == nil {
+		return
+	}
+	l := s.limit
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	s.room++
+	l.running--
+	l.grant()
 }
 
 // nextWithSlot returns the next message or batch with a slot, which the caller must release.
@@ -122,10 +255,11 @@ func (s *Subscription) nextWithSlot(ctx context.Context) ([]*Delivery, error) {
 			err = s.awaitBuffered(ctx, size, time.After(o.batchWait))
 		}
 		if err != nil {
+			s.share.cancel()
 			return nil, err
 		}
 		// The end of ctx also ends the subscription.
-		if !o.limit.acquire(s.done) {
+		if !s.share.acquire(s.done) {
 			continue
 		}
 
@@ -134,7 +268,7 @@ func (s *Subscription) nextWithSlot(ctx context.Context) ([]*Delivery, error) {
 			deliveries = s.takeMore(nil, size)
 		}
 		if len(deliveries) == 0 {
-			o.limit.release()
+			s.share.release()
 			continue
 		}
 		if o.inBatches {
@@ -148,6 +282,7 @@ func (s *Subscription) nextWithSlot(ctx context.Context) ([]*Delivery, error) {
 }
 
 // awaitBuffered waits until count messages are buffered or timeout fires, without taking any.
+// The subscription is not in line for a slot meanwhile.
 func (s *Subscription) awaitBuffered(ctx context.Context, count int, timeout <-chan time.Time) error {
 	for ctx.Err() == nil {
 		s.client.mu.Lock()
@@ -162,6 +297,7 @@ func (s *Subscription) awaitBuffered(ctx context.Context, count int, timeout <-c
 		case buffered >= count:
 			return nil
 		}
+		s.share.cancel()
 		select {
 		case <-timeout:
 			return nil

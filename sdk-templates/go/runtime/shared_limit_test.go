@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"runtime"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -33,11 +34,13 @@ func TestAWorkersLimitSetsTheConcurrencyOfItsHandlers(t *testing.T) {
 	}
 }
 
-func TestALimitWithoutSlotsIsRefused(t *testing.T) {
+func TestAnInvalidLimitOrWeightIsRefused(t *testing.T) {
 	c, _ := newScripted(t).dial()
 	for _, err := range []error{
 		c.Handle(ctx, "orders", succeed, Limit(NewSharedLimit(0))),
 		c.Handle(ctx, "orders", succeed, Limit(&SharedLimit{})),
+		c.Handle(ctx, "orders", succeed, Weight(0)),
+		c.Handle(ctx, "orders", succeed, Weight(1001)),
 		(&Worker{Concurrency: -1, Handlers: []Handler{c.Handler("orders", succeed)}}).Run(ctx),
 	} {
 		if !errors.Is(err, ErrInvalidArgument) {
@@ -92,13 +95,15 @@ func TestWaitersThatStopNeitherLoseNorAddSlots(t *testing.T) {
 	limit := NewSharedLimit(2)
 	var running atomic.Int32
 	var all sync.WaitGroup
-	for range 2000 {
+	for n := range 2000 {
 		stop := make(chan struct{})
 		all.Add(1)
 		go func() {
 			defer all.Done()
 			go close(stop)
-			if !limit.acquire(stop) {
+			share := limit.join(1+n%2, 1)
+			defer share.cancel()
+			if !share.acquire(stop) {
 				return
 			}
 			if running.Add(1) > 2 {
@@ -106,11 +111,70 @@ func TestWaitersThatStopNeitherLoseNorAddSlots(t *testing.T) {
 			}
 			runtime.Gosched()
 			running.Add(-1)
-			limit.release()
+			share.release()
 		}()
 	}
 	all.Wait()
 	if limit.running != 0 || len(limit.waiters) != 0 {
 		t.Errorf("%d slots and %d waiters are left", limit.running, len(limit.waiters))
+	}
+}
+
+func TestBusyHandlersGetSlotsInProportionToTheirWeights(t *testing.T) {
+	for _, size := range []int{1, 4, 32} {
+		limit := NewSharedLimit(size)
+		shares := []*limitShare{limit.join(10, size), limit.join(1, size)}
+		var running []*limitShare
+		light := 0
+		for started := 0; started < 220; {
+			before := started
+			for _, share := range shares {
+				if started < 220 && share.tryAcquire() {
+					running = append(running, share)
+					if started++; started > 110 && share.weight == 1 {
+						light++
+					}
+				}
+			}
+			if started == before {
+				// All handlers return at the same moment.
+				for _, share := range running {
+					share.release()
+				}
+				running = nil
+			}
+		}
+		if light != 10 {
+			t.Errorf("with %d slots, %d of 110 jobs were light", size, light)
+		}
+	}
+}
+
+func TestAWaitForAJobOfTheSameLimitNamesTheDeadlock(t *testing.T) {
+	_, c, p := dialNewBroker(t)
+	errs := make(chan error)
+	wait := func(ctx context.Context, d *Delivery) error {
+		for _, queue := range []string{"same", "apart"} {
+			_, err := c.Wait(ctx, queue, d.ID, time.Millisecond)
+			errs <- err
+		}
+		return nil
+	}
+	stop := runs(t, &Worker{Concurrency: 1, Handlers: []Handler{
+		c.Handler("waits", wait),
+		c.Handler("same", succeed),
+		c.Handler("apart", succeed, Limit(NewSharedLimit(1))),
+	}})
+	defer stop()
+
+	waits := p.opens("default").Subscription
+	p.opens("default")
+	p.opens("default")
+	p.deliver(waits, 3_600_000, 1)
+	if same := <-errs; !strings.Contains(same.Error(), "concurrency limit (1) that queue same") {
+		t.Error(same)
+	}
+	if apart := <-errs; strings.Contains(apart.Error(), "deadlock") {
+		t.Error(apart)
 	}
 }

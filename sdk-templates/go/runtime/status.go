@@ -106,9 +106,16 @@ func (c *Client) Status(ctx context.Context, queue string, id MessageID, options
 func (c *Client) Wait(ctx context.Context, queue string, id MessageID, timeout time.Duration, options ...ConsumeOption) ([]byte, error) {
 	limited, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+	deadlock, end := c.beginWait(ctx, queue)
+	defer end()
+
 	result, err := c.poll(limited, &wireMessageStatus{Queue: queue, ID: id[:], Group: newConsumeOptions(options).group, Waits: true})
 	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
-		text := fmt.Sprintf("message %s of queue %s was not reported finished within %v; wait again, or check its status", id, queue, timeout)
+		advice := "wait again, or check its status"
+		if deadlock != "" {
+			advice = "possible deadlock: " + deadlock
+		}
+		text := fmt.Sprintf("message %s of queue %s was not reported finished within %v; %s", id, queue, timeout, advice)
 		return nil, &Error{Code: ErrTimeout, Name: ErrTimeout.String(), Message: text, cause: err}
 	}
 	return result, err

@@ -39,6 +39,9 @@ type Subscription struct {
 	work *share
 	// Held while waiting for a slot of a shared limit, so that subscriptions take turns.
 	inLine sync.Mutex
+	// Handlers only. share is nil without a shared limit.
+	share *limitShare
+	slots *slotWaits
 
 	// Guarded by the client's lock.
 	items      []*Delivery
@@ -67,8 +70,11 @@ func (c *Client) subscribe(ctx context.Context, queue string, options *consumeOp
 		client: c, queue: queue, options: options, serve: serve, arrived: make(chan struct{}, 1), opened: make(chan error, 1),
 		leaving: make(chan struct{}), done: make(chan struct{}), returned: make(chan struct{}, 1), suspects: suspects, work: c.work.share(),
 	}
-	if err := cmp.Or(options.invalid, checkTexts(s.toWire()), options.checkGroup(queue), options.limit.check()); err != nil {
+	if err := cmp.Or(options.invalid, checkTexts(s.toWire()), options.checkGroup(queue), options.limit.check(), options.checkWeight()); err != nil {
 		return nil, err
+	}
+	if options.isHandler {
+		s.joinLimit()
 	}
 	c.mu.Lock()
 	if c.work.stopping.Load() {
@@ -349,14 +355,18 @@ func (s *Subscription) toWire() *wireConsume {
 	switch {
 	case s.serve:
 		consume.Role = roleServe
-	case o.tail:
+	case o.tail && !o.deadLetters:
 		consume.Role = roleTail
+	case o.deadLetters:
+		consume.Role = roleDeadLetters
+		consume.FollowsControls = true
 	default:
 		consume.FollowsControls = true
 		consume.ReturnsResults = o.returnsResults
 	}
 	if o.limit != nil {
 		consume.SharedLimitID = o.limit.id
+		consume.Weight = uint32(o.weight)
 		if !o.inBatches {
 			consume.SharedLimit = uint32(o.limit.size)
 		}
@@ -369,8 +379,9 @@ func (s *Subscription) toWire() *wireConsume {
 }
 
 const (
-	roleServe = 1
-	roleTail  = 2
+	roleServe       = 1
+	roleTail        = 2
+	roleDeadLetters = 3
 )
 
 // sendConsume queues the subscription's CONSUME request. The caller must hold Client.mu.
@@ -380,6 +391,9 @@ func (c *Client) sendConsume(s *Subscription) {
 	r := &request{id: c.nextRequest(), op: opConsume, kind: kindConsume, payload: marshal(consume), subscription: s}
 	if s.options.returnsResults {
 		r.need = needResults
+	}
+	if s.options.deadLetters {
+		r.need = needDeadLetterHandlers
 	}
 	c.out = append(c.out, r)
 	if s.credit != nil {

@@ -109,6 +109,8 @@ type options struct {
 	Name            string
 	Concurrency     uint32
 	Prefetch        uint32
+	Weight          int
+	DeadLetters     bool `json:"dead_letters"`
 	Lane, ID, Rate  string
 	Shared, Group   string
 	Cron, TZ        string
@@ -149,6 +151,7 @@ type player struct {
 	started  map[string]chan outcome
 	stops    map[string]func() error
 	limits   map[string]*qwerq.SharedLimit
+	ends     map[string]chan error
 	mu       sync.Mutex
 	begun    map[string]chan struct{}
 	finish   map[string]chan struct{}
@@ -179,7 +182,7 @@ func play(t *testing.T, program, path string) {
 	p := &player{
 		t: t, pid: broker.Process.Pid, told: make(chan string, 64), tell: tell, streams: map[string]*qwerq.Subscription{}, messages: map[string]*qwerq.Delivery{},
 		started: map[string]chan outcome{}, stops: map[string]func() error{}, begun: map[string]chan struct{}{}, finish: map[string]chan struct{}{},
-		limits: map[string]*qwerq.SharedLimit{},
+		limits: map[string]*qwerq.SharedLimit{}, ends: map[string]chan error{},
 	}
 	heard := make(chan struct{})
 	go func() {
@@ -339,6 +342,8 @@ func (p *player) run(s *step) (any, error) {
 	case "finish":
 		close(p.gate(p.finish, word))
 		return nil, nil
+	case "ended":
+		return nil, <-p.ends[word]
 	case "stop":
 		return nil, p.stops[word]()
 	case "call":
@@ -555,7 +560,10 @@ func (p *player) settle(ctx context.Context, verb string, m *qwerq.Delivery, len
 func (p *player) work(s *step, o *options) error {
 	ctx, stop := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
-	limited := append(reading(o), qwerq.Limit(p.limits[o.Shared]))
+	limited := append(reading(o), qwerq.Limit(p.limits[o.Shared]), qwerq.Group(o.Group))
+	if o.Weight != 0 {
+		limited = append(limited, qwerq.Weight(o.Weight))
+	}
 	go func() {
 		if s.verb == "handle" {
 			handler := func(ctx context.Context, d *qwerq.Delivery) error {
@@ -564,13 +572,18 @@ func (p *player) work(s *step, o *options) error {
 				}
 				return p.handle(ctx, string(d.Payload))
 			}
-			ended <- (&qwerq.Worker{Handlers: []qwerq.Handler{p.client.Handler(o.Queue, handler, limited...)}}).Run(ctx)
+			worker := &qwerq.Worker{Handlers: []qwerq.Handler{p.client.Handler(o.Queue, handler, limited...)}}
+			if o.DeadLetters {
+				worker.Handlers = append(worker.Handlers, p.client.DeadLetterHandler(o.Queue, p.handleDeadLetter))
+			}
+			ended <- worker.Run(ctx)
 			return
 		}
 		ended <- p.client.Serve(ctx, o.Queue, func(ctx context.Context, request *qwerq.Request) (qwerq.Reply, error) {
 			return qwerq.Reply{Payload: request.Payload}, p.handle(ctx, string(request.Payload))
 		}, reading(o)...)
 	}()
+	p.ends[s.As] = ended
 	p.stops[s.As] = func() error {
 		stop()
 		if err := <-ended; !errors.Is(err, context.Canceled) {
@@ -579,6 +592,10 @@ func (p *player) work(s *step, o *options) error {
 		return nil
 	}
 	return nil
+}
+
+func (p *player) handleDeadLetter(ctx context.Context, letter *qwerq.DeadLetter) error {
+	return p.handle(ctx, fmt.Sprintf("%s %s %d %s", letter.Payload, letter.Reason, letter.Attempts, letter.Error))
 }
 
 // handle does as a payload says.

@@ -128,6 +128,7 @@ type wireConsume struct {
 	SharedLimitID       uint32       `wire:"16,shared_limit_id"`
 	SharedLimit         uint32       `wire:"17,shared_limit"`
 	Claims              bool         `wire:"18,claims"`
+	Weight              uint32       `wire:"19,weight"`
 }
 
 type wireReads struct {
@@ -140,6 +141,7 @@ type wireConsumeAck struct {
 	GroupExisted        bool   `wire:"3,group_existed"`
 	VisibilityTimeoutMS uint64 `wire:"4,visibility_timeout_ms"`
 	ContractUnknown     bool   `wire:"5,contract_unknown"`
+	OnFailure           string `wire:"6,on_failure"`
 }
 
 type wireDeliver struct {

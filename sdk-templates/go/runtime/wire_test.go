@@ -137,6 +137,7 @@ var enumValues = map[string]int64{
 	"DURABILITY_QUORUM":      4,
 	"DURABILITY_UNSPECIFIED": 0,
 	"ROLE_CONSUME":           0,
+	"ROLE_DEAD_LETTERS":      3,
 	"ROLE_SERVE":             1,
 	"ROLE_TAIL":              2,
 }

@@ -19,15 +19,16 @@ var errLate = errors.New("has not returned, though its context has ended")
 // Worker runs a set of handlers that start and shut down together. It keeps running across
 // reconnects.
 type Worker struct {
-	// Handlers lists the handlers to run. Create them with [Queue.Handler], [Queue.BatchHandler] or
-	// [Service.Handler].
+	// Handlers lists the handlers to run. Create them with [Queue.Handler], [Queue.BatchHandler],
+	// [Queue.DeadLetterHandler] or [Service.Handler].
 	Handlers []Handler
 	// OnReady, if set, is called once when all subscriptions are open. Use it for a readiness
 	// probe.
 	OnReady func()
 	// Concurrency limits how many calls of all message and batch handlers run at once; see
-	// [SharedLimit]. It is also the default [Concurrency] of each message handler. Call handlers and
-	// handlers with their own [Limit] do not count. The default, zero, means no shared limit.
+	// [SharedLimit]. It is also the default [Concurrency] of each message handler. Call handlers, dead
+	// letter handlers and handlers with their own [Limit] do not count. The default, zero, means no
+	// shared limit.
 	Concurrency int
 }
 
@@ -36,8 +37,10 @@ type Worker struct {
 type Handler struct {
 	queue string
 	// Subscribes, and returns a function that runs the handler until its context or the
-	// subscription ends. It takes the worker's limit, which may be nil.
-	open func(context.Context, *SharedLimit) (*Subscription, func(context.Context) error, error)
+	// subscription ends. It takes the options that the worker contributes.
+	open func(context.Context, ConsumeOption) (*Subscription, func(context.Context) error, error)
+	// The options of a message, batch or dead letter handler.
+	options *consumeOptions
 }
 
 // Run subscribes to all queues and runs the handlers until ctx is done; see [StopOnSignal]. It then
@@ -62,8 +65,12 @@ func (w *Worker) Run(ctx context.Context) error {
 	defer stop()
 	errs := make([]error, len(w.Handlers))
 	runs := make([]func() error, len(w.Handlers))
-	for i, handler := range w.Handlers {
-		subscription, run, err := handler.open(running, limit)
+	for _, i := range w.openingOrder() {
+		handler, defaults := w.Handlers[i], Limit(limit)
+		if handler.handlesDeadLetters() {
+			defaults = w.groupOf(handler)
+		}
+		subscription, run, err := handler.open(running, defaults)
 		if err != nil {
 			errs[i] = err
 			return w.ended(ctx, errs)
@@ -144,11 +151,11 @@ func (c *Client) BatchHandler(queue string, handler func(context.Context, []*Del
 func (c *Client) handler(queue string, h *handling, function any, options []ConsumeOption) Handler {
 	options = slices.Clone(options)
 	h.recovers = true
-	return Handler{queue, func(ctx context.Context, limit *SharedLimit) (*Subscription, func(context.Context) error, error) {
-		o := newHandlerOptions(function, append([]ConsumeOption{Limit(limit)}, options...))
+	return Handler{queue, func(ctx context.Context, defaults ConsumeOption) (*Subscription, func(context.Context) error, error) {
+		o := newHandlerOptions(function, append([]ConsumeOption{defaults}, options...))
 		s, err := c.subscribe(ctx, queue, o, false)
 		return s, func(ctx context.Context) error { return h.run(ctx, s) }, err
-	}}
+	}, newConsumeOptions(options)}
 }
 
 // CallHandler is like [Client.Serve] but returns a [Handler] for a [Worker] to run.
@@ -157,8 +164,8 @@ func (c *Client) CallHandler(queue string, handler func(context.Context, *Reques
 		defer recovered(&err)
 		return handler(ctx, request)
 	}
-	return Handler{queue, func(ctx context.Context, _ *SharedLimit) (*Subscription, func(context.Context) error, error) {
+	return Handler{queue, func(ctx context.Context, _ ConsumeOption) (*Subscription, func(context.Context) error, error) {
 		s, err := c.subscribeCalls(ctx, queue, options)
 		return s, func(ctx context.Context) error { return s.serveCalls(ctx, recovering) }, err
-	}}
+	}, nil}
 }

@@ -1,8 +1,8 @@
-"""Listing and redriving dead letters, following the broker's pagination to the end."""
+"""Listing, redriving and handling dead letters. Requests follow the pagination to the end."""
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Generic, TypedDict, TypeVar
@@ -10,17 +10,18 @@ from typing import Any, Generic, TypedDict, TypeVar
 from . import opcode
 from .admin import Admin
 from .codec import encode
-from .delivery import Source, StoredMessage
+from .delivery import Message, Source, StoredMessage
 from .delivery_decoder import decode_fetched, read_message
 from .durations import epoch_milliseconds
-from .errors import QwerqError, from_wire
+from .errors import DecodeError, QwerqError, from_wire
 from .message_id import MessageId
+from .report import warn
 from .request import Request
 from .wire import DeadLetters as WireDeadLetters
 from .wire import Redrive
 from .wire import Redriven as WireRedriven
 
-__all__ = ["DeadLetter", "DeadLetterFilter", "Redriven", "dead_letters", "redrive"]
+__all__ = ["DeadLetter", "DeadLetterFilter", "Redriven", "dead_letters", "redrive", "reporting"]
 
 T = TypeVar("T")
 
@@ -149,3 +150,21 @@ async def redrive(admin: Admin, queue: str, chosen: DeadLetterFilter) -> Redrive
             total.refusal = from_wire(piece.refusal)
         next_seq = piece.next_seq
     return total
+
+
+def reporting(
+    call: Callable[[Any], Awaitable[Any]], source: Source
+) -> Callable[[Message[Any]], Awaitable[None]]:
+    """Wraps a dead letter handler, so that it gets each delivery as a decoded `DeadLetter`."""
+
+    async def report(message: Message[Any]) -> None:
+        letter = DeadLetter[Any](source)
+        vars(letter).update(vars(message), _source=source, _body=None, _lease=None)
+        try:
+            _ = letter.body
+        except DecodeError as error:
+            warn(f"dead letter {letter.id} is skipped: {error}", queue=letter.queue)
+            return
+        await call(letter)
+
+    return report

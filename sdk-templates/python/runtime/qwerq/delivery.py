@@ -206,7 +206,7 @@ class Message(StoredMessage[T]):
         self._settle(snoozed(milliseconds(delay)))
 
     def reject(self, reason: str = "") -> None:
-        """Dead-letters the message without further retries, and records `reason`."""
+        """Dead-letters the message with `reason`, unless `on_failure` drops or retries it."""
         self._settle(LeaseAction(opcode.REJECT, limited(reason)))
 
     def release(self) -> None:

@@ -21,6 +21,7 @@ from weakref import getweakrefcount
 from . import opcode
 from .abandoned import STUCK_AFTER, Abandoned
 from .attempt import attempt, attempt_batch, awaited, describe, is_async, log_failure
+from .deadlock import SlotWaits, current_slots
 from .delivery import Message
 from .errors import ClosedError
 from .failure import CANCELLED, limited
@@ -29,7 +30,7 @@ from .lease import MAX_LEASE_OVER, SETTLED, LeaseAction
 from .process_starter import Starter
 from .report import warn
 from .results import Around
-from .shared_limit import SharedLimit
+from .shared_limit import Share, SharedLimit
 from .stack import stack_of_task
 from .subscription import Opened, Subscription, SubscriptionOptions
 from .threads import Threads
@@ -69,6 +70,11 @@ class HandlerOptions(SubscriptionOptions, total=False):
 
     The handler's own `concurrency` defaults to its size, or to 1 for batches, and cannot exceed it.
     """
+    weight: int | None
+    """The handler's share of the turns under a shared limit, from 1 (the default) to 1,000.
+
+    While several queues have messages waiting, they get free slots in proportion to their weights.
+    """
     pool: ProcessPool | None
     """Runs the handler in child processes instead of the event loop or threads."""
 
@@ -98,6 +104,7 @@ class Handling:
         around: Around | None = None,
         limit: SharedLimit | None = None,
         pooled: PooledHandler | None = None,
+        weight: int = 1,
     ) -> None:
         """Internal; use `Queue.handle`. `around` wraps the handler to process its return value."""
         self._connection = connection
@@ -140,7 +147,12 @@ class Handling:
         # The waits for abandoned threads, by the ID and sequence number of each of their messages.
         self._overdue: dict[tuple[bytes, int], Future[Any]] = {}
         self._runs_in_loop = pooled is None and is_async(handler)
-        self._limit = limit
+        self._share = None if limit is None else Share(limit, weight, concurrency, self._loop)
+        subscription._share = self._share
+        slots = SlotWaits(concurrency) if limit is None else limit._waits
+        if not subscription._is_for_dead_letters:
+            slots.queues.add(subscription.queue)
+        self._context.run(current_slots.set, slots)
         # Only one task waits for a slot, so that the queues of a limit take turns.
         self._in_line = asyncio.Lock()
         self._slot_holders: set[Task[None]] = set()
@@ -254,8 +266,8 @@ class Handling:
             self._waiting += 1
             try:
                 messages: Sequence[Message[Any]]
-                if self._limit is not None:
-                    messages = await self._take_slot(task, self._limit)
+                if self._share is not None:
+                    messages = await self._take_slot(task, self._share)
                 elif batching is None:
                     message = subscription.take_in_turn() or await subscription.next()
                     messages = () if message is None else (message,)
@@ -272,7 +284,7 @@ class Handling:
             if self._waiting == 0 and len(tasks) < self._concurrency:
                 self._begin()
             if self._starter is not None:
-                messages = await self._starter.reserve(messages, partial(self._free_slot, task))
+                messages = await self._starter.reserve(messages, partial(self._step_aside, task))
                 if not messages:
                     continue
             now, lease = monotonic(), messages[0]._lease
@@ -326,6 +338,8 @@ class Handling:
         while (
             len(abandoned) >= self._concurrency + ABANDONED_SPARE and not self._subscription.is_over
         ):
+            if self._share is not None:
+                self._share.cancel()
             ended, _ = await asyncio.wait(abandoned, timeout=1, return_when=asyncio.FIRST_COMPLETED)
             if not ended:
                 warn(
@@ -368,23 +382,29 @@ class Handling:
 
     # Shared limits.
 
-    async def _take_slot(self, task: Task[None], limit: SharedLimit) -> list[Message[Any]]:
+    async def _take_slot(self, task: Task[None], share: Share) -> list[Message[Any]]:
         """Returns the messages of the next call once it has a slot, or an empty list at the end."""
         batching = self._batching
         count, wait = (1, 0.0) if batching is None else (batching.size, batching.wait)
         async with self._in_line:
-            messages = await self._subscription._take_with_slot(limit, count, wait)
+            messages = await self._subscription._take_with_slot(share, count, wait)
         if messages:
             self._slot_holders.add(task)
         return messages
 
     def _free_slot(self, task: Task[None], messages: Sequence[Message[Any]] = ()) -> None:
         """Frees the task's slot, if it has one, as soon as no thread works on `messages`."""
-        limit = self._limit
-        if limit is None or task not in self._slot_holders:
+        share = self._share
+        if share is None or task not in self._slot_holders:
             return
         self._slot_holders.remove(task)
-        self._after_thread(messages, limit._release)
+        self._after_thread(messages, share.release)
+
+    def _step_aside(self, task: Task[None]) -> None:
+        """Frees the slot of a task that waits for a child, and so cannot take the next one."""
+        self._free_slot(task)
+        if self._share is not None:
+            self._share.cancel()
 
     def _after_thread(self, messages: Sequence[Message[Any]], act: Callable[[], None]) -> None:
         """Calls `act` as soon as the wait for any abandoned thread of `messages` is over."""

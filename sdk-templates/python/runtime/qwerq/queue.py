@@ -19,7 +19,8 @@ from .contract import (
     type_name,
 )
 from .controls import QueueCounts, control, inspect_queue
-from .dead_letters import DeadLetter, DeadLetterFilter, Redriven, dead_letters, redrive
+from .dead_letters import DeadLetter, DeadLetterFilter, Redriven, dead_letters, redrive, reporting
+from .deadlock import waiting_for
 from .delivery import Message, Source, raw
 from .delivery_decoder import decode_fetched, read_message
 from .durations import Duration, milliseconds, seconds
@@ -35,7 +36,7 @@ from .publisher import Outgoing, all_of, with_places
 from .request import Request
 from .results import Around, ResultWriter, ignoring, returning
 from .schedules import Schedule, ScheduleOptions, delete_schedule, list_schedules, upsert_schedule
-from .shared_limit import SharedLimit
+from .shared_limit import SharedLimit, checked_weight
 from .status import Status, finished, status_of
 from .subscription import (
     ConsumeOptions,
@@ -347,13 +348,15 @@ class BaseQueue(Generic[T, Group, Body, Records]):
         letter's error, `message-not-found` or `records-off`).
         """
         question = MessageStatus(self.name, MessageId.of(id), group or "", waits=True)
-        # The program may have chosen the id, and not awaited the publish.
-        return await finished(
-            MessageId.of(id),
-            seconds(timeout),
-            lambda: self._status(question),
-            lambda: self._client._publisher.answered(self.name),
-        )
+        with waiting_for(self.name) as deadlock:
+            return await finished(
+                MessageId.of(id),
+                seconds(timeout),
+                lambda: self._status(question),
+                # The program may have chosen the id, and not awaited the publish.
+                lambda: self._client._publisher.answered(self.name),
+                deadlock,
+            )
 
     async def _status(self, question: MessageStatus) -> Status[Any]:
         answer = await self._client.admin.ask(
@@ -400,7 +403,7 @@ class BaseQueue(Generic[T, Group, Body, Records]):
         *,
         adaptive: bool,
         returns_results: bool = False,
-        shared_limit: tuple[int, int] = (0, 0),
+        shared_limit: tuple[int, int, int] = (0, 0, 0),
     ) -> Subscription[Body]:
         options = self._with_reads(options)
         number = self._client._next_number()
@@ -449,6 +452,40 @@ class BaseQueue(Generic[T, Group, Body, Records]):
         options.setdefault("prefetch", min(65_536, 2 * size * (options.get("concurrency") or 1)))
         return self._handle(handler, group, options, Batching(size, seconds(wait)), timeout)
 
+    def handle_dead_letters(
+        self,
+        handler: Callable[[DeadLetter[T]], Any],
+        *,
+        timeout: Duration | None = None,
+        group: Group | None = None,
+        concurrency: int = 1,
+        start_at: StartAt | None = None,
+    ) -> Handling:
+        """Starts calling `handler` for each dead letter of `group` in the background.
+
+        See `Worker.dead_letter_handler`. `start_at` applies if the group does not exist yet.
+        """
+        checked_handler(handler)
+        time_limit = _time_limit(timeout)
+        subscription: Subscription[bytes] = Subscription(
+            self._client._connection,
+            self._client._next_number(),
+            Source(self.name),
+            self._fingerprint,
+            {"group": group, "concurrency": concurrency, "start_at": start_at},
+            adaptive=True,
+            dead_letters=True,
+        )
+        return Handling(
+            self._client._connection,
+            subscription,
+            handler,
+            (),  # Hooks would count a dead letter as another attempt of its job.
+            concurrency,
+            timeout=time_limit,
+            around=partial(reporting, source=self._source(None)),
+        )
+
     def _handle(
         self,
         handler: Callable[[Any], Any],
@@ -459,21 +496,20 @@ class BaseQueue(Generic[T, Group, Body, Records]):
         results: ResultWriter | None = None,
     ) -> Handling:
         checked_handler(handler)
-        time_limit = None if timeout is None else seconds(timeout)
-        if time_limit == 0:
-            raise invalid("the timeout of a handler cannot be 0; None sets no limit")
+        time_limit = _time_limit(timeout)
+        weight = checked_weight(options.pop("weight", None))
 
         limit, pool = options.pop("limit", None), options.pop("pool", None)
         message_type = None if self.contract is None else self.contract.message
         pooled = None if pool is None else pool._bind(self._client, handler, message_type)
         consuming = checked(cast(ConsumeOptions, {**options, "group": group}))
-        shared_limit = 0, 0
+        shared_limit = 0, 0, 0
         if limit is not None:
             if not isinstance(limit, SharedLimit):
                 raise TypeError(f"`limit` must be a SharedLimit, not {type(limit).__name__}")
             # The broker counts messages, so it cannot apply the limit to batches.
             slots = limit.size if batching is None else 0
-            shared_limit = limit._id, slots
+            shared_limit = limit._id, slots, weight
             consuming["concurrency"] = min(options.get("concurrency") or slots or 1, limit.size)
 
         around: Around | None = None
@@ -498,6 +534,7 @@ class BaseQueue(Generic[T, Group, Body, Records]):
             around,
             limit,
             pooled,
+            weight or 1,
         )
 
     @watched
@@ -678,6 +715,13 @@ class BaseResultQueue(BaseQueue[T, Group, Body, Records], Generic[T, R, Group, B
 
 class ResultQueue(BaseResultQueue[T, R, str, T, KeepsRecords], Queue[T]):
     """A queue whose handlers return results of type `R`. Without a contract they are bytes."""
+
+
+def _time_limit(timeout: Duration | None) -> float | None:
+    time_limit = None if timeout is None else seconds(timeout)
+    if time_limit == 0:
+        raise invalid("the timeout of a handler cannot be 0; None sets no limit")
+    return time_limit
 
 
 def _result_type(contract: AnyContract | None) -> type[Any] | None:

@@ -88,8 +88,12 @@ async def finished(
     timeout: float,
     ask: Callable[[], Awaitable[Status[R]]],
     published: Callable[[], Awaitable[None]],
+    deadlock: str,
 ) -> R | None:
-    """Awaits `published`, then polls until the message finishes or the broker reports failure."""
+    """Awaits `published`, then polls until the message finishes or the broker reports failure.
+
+    `deadlock` is a possible cause to name in the timeout error, or empty.
+    """
     deadline = monotonic() + timeout
 
     async def poll() -> Status[R] | None:
@@ -109,8 +113,9 @@ async def finished(
 
     status = await _within(poll(), timeout + LAST_ANSWER)
     if status is None:
+        advice = f"possible deadlock: {deadlock}" if deadlock else "it may still do so"
         raise UnavailableError(
-            "timeout", f"message {id} has not finished within {timeout:g} s; it may still do so"
+            "timeout", f"message {id} has not finished within {timeout:g} s; {advice}"
         )
     return status.result
 

@@ -21,11 +21,12 @@ from .durations import Duration, epoch_milliseconds, milliseconds
 from .errors import ClosedError, QwerqError, invalid
 from .flow_control import PRIORITY_MAX
 from .lease import HELD, Lease
-from .option_features import V0_1_1, Need
+from .option_features import V0_1_1, V0_1_3, Need
 from .orphans import Orphans
-from .shared_limit import SharedLimit, wake
+from .report import warn
+from .shared_limit import Share
 from .unawaited import watched
-from .wire import ROLE_CONSUME, ROLE_TAIL, Call, Consume, ConsumeAck, Reads
+from .wire import ROLE_CONSUME, ROLE_DEAD_LETTERS, ROLE_TAIL, Call, Consume, ConsumeAck, Reads
 from .wire import StartAt as WireStartAt
 
 if TYPE_CHECKING:
@@ -50,6 +51,8 @@ PREFETCH_DEFAULT = 32
 PREFETCH_BYTES_DEFAULT = 16 << 20
 
 _RESULTS = (V0_1_1, "results")
+
+_DEAD_LETTERS = (V0_1_3, "a dead letter handler")
 
 PREFETCH_MAX = 65_536
 """The broker's upper limit for prefetch."""
@@ -181,17 +184,22 @@ class Subscription(Generic[T]):
         *,
         adaptive: bool = False,
         returns_results: bool = False,
-        shared_limit: tuple[int, int] = (0, 0),
+        dead_letters: bool = False,
+        shared_limit: tuple[int, int, int] = (0, 0, 0),
     ) -> None:
         """Internal; use `Queue.consume`.
 
         With `adaptive`, the broker may hold back messages until a handler is ready. `shared_limit`
-        is the ID and size of the handler's shared limit.
+        is the ID and size of the handler's shared limit, and the handler's weight.
         """
         self.number = number
         self.was_open = False
         # An older broker would take the ack and drop the result.
         self.need: Need | None = _RESULTS if returns_results else None
+        self._is_for_dead_letters = dead_letters
+        if dead_letters:
+            # An older broker would deliver live messages.
+            self.need = _DEAD_LETTERS
         self.group = options.get("group") or ""
         """The subscription's consumer group, or empty for a groupless reader."""
         self._connection = connection
@@ -215,8 +223,8 @@ class Subscription(Generic[T]):
         self._over = asyncio.Event()
         # The prefetch limit that `_resume` restores, while paused.
         self._paused_prefetch: int | None = None
-        # Completes when a shared limit grants a slot, or the subscription ends.
-        self._slot: Future[None] | None = None
+        # The handler's access to its shared limit, if it has one.
+        self._share: Share | None = None
         self._error: QwerqError | None = None
         self._ready: Future[Opened] = asyncio.get_running_loop().create_future()
         # Whoever iterates gets the error there.
@@ -301,20 +309,19 @@ class Subscription(Generic[T]):
         self._has_turned = False
         asyncio.get_running_loop().call_soon(setattr, self, "_has_turned", True)
 
-    async def _take_with_slot(
-        self, limit: SharedLimit, count: int, wait: float
-    ) -> list[Message[T]]:
-        """Acquires a slot of `limit`, and takes up to `count` messages.
+    async def _take_with_slot(self, share: Share, count: int, wait: float) -> list[Message[T]]:
+        """Acquires a slot of a shared limit, and takes up to `count` messages.
 
         The messages stay buffered until then, so that the broker can recall them. Once the
         subscription has ended, this raises its error or returns an empty list, and holds no slot.
         """
-        while await self._buffered(count, wait):
-            self._slot = limit._acquire(self._connection._loop)
+        limit = share.limit
+        while await self._buffered(share, count, wait):
+            granted = share.reserve()
             messages: list[Message[T]] = []
             try:
-                if self._slot is not None:
-                    await self._slot
+                if granted is not None:
+                    await granted
                     if monotonic() < limit._last_call_at + QUICK_CALL:
                         self._begin_turn()
                 if monotonic() >= self._turn_due:
@@ -322,12 +329,13 @@ class Subscription(Generic[T]):
                 if limit._calls >= CAREFUL_COUNT and not self._has_redelivery:
                     self._careful = 0
                 # The end of the subscription ends the wait without granting a slot.
-                if not self._is_over:
+                if share.is_granted:
                     messages.extend(islice(iter(self.take, None), count))
             finally:
                 if not messages:
-                    limit._withdraw(self._slot)
+                    share.cancel()
             if messages:
+                share.take()
                 limit._calls += 1
                 limit._last_call_at = monotonic()
                 return messages
@@ -336,13 +344,18 @@ class Subscription(Generic[T]):
         await self.next()
         return []
 
-    async def _buffered(self, count: int, wait: float) -> bool:
-        """Waits for a message, then up to `wait` seconds for `count`. Returns False at the end."""
+    async def _buffered(self, share: Share, count: int, wait: float) -> bool:
+        """Waits for a message, then up to `wait` seconds for `count`. Returns False at the end.
+
+        The handler is not in line for a slot meanwhile.
+        """
         while not self._can_take() and not self._is_over:
+            share.cancel()
             await self._arrival(None)
             self._begin_turn()
         until = monotonic() + wait
         while len(self._items) < count and not self._is_over and monotonic() < until:
+            share.cancel()
             await self._arrival(until - monotonic())
         return not self._is_over
 
@@ -514,6 +527,7 @@ class Subscription(Generic[T]):
         start_at = self._start_at
         if self._is_leaseless and self._position is not None:
             start_at = WireStartAt(offset=self._position)
+        role = ROLE_TAIL if options.get("tail") else ROLE_CONSUME
         return Consume(
             subscription=self.number,
             queue=self.queue,
@@ -525,13 +539,14 @@ class Subscription(Generic[T]):
             adaptive=self._is_adaptive,
             visibility_timeout_ms=milliseconds(options.get("visibility_timeout") or 0),
             start_at=start_at,
-            role=ROLE_TAIL if options.get("tail") else ROLE_CONSUME,
+            role=ROLE_DEAD_LETTERS if self._is_for_dead_letters else role,
             contract=self._contract,
             reads=None if reads is None else Reads(list(reads)),
             follows_controls=not options.get("tail"),
             returns_results=self.need == _RESULTS,
             shared_limit_id=self._shared_limit[0],
             shared_limit=min(self._shared_limit[1], PREFETCH_MAX),
+            weight=self._shared_limit[2],
         )
 
     def opened(self, ack: ConsumeAck) -> None:
@@ -543,6 +558,12 @@ class Subscription(Generic[T]):
         if self._prefetch == 0 and self._connection.session is not None:
             self._connection.session.credit(self.number, 0, self._prefetch_bytes)
         if not self._ready.done():
+            if ack.on_failure not in ("", "dlq"):
+                warn(
+                    "failed jobs do not reach the dead letter handler, because the queue's "
+                    f"on_failure is {ack.on_failure}",
+                    queue=self.queue,
+                )
             self._ready.set_result(
                 Opened(ack.group, ack.group_existed, ack.visibility_timeout_ms / 1000)
             )
@@ -631,8 +652,8 @@ class Subscription(Generic[T]):
             return
         self._is_over = True
         self._over.set()
-        if self._slot is not None:
-            wake(self._slot)
+        if self._share is not None:
+            self._share.cancel()
         self._error = error
         if not self._ready.done():
             self._ready.set_exception(error or ClosedError())

@@ -28,8 +28,10 @@ from .contract import (
     CallContract,
     MessageType,
 )
+from .dead_letters import DeadLetter
 from .delivery import Message
 from .durations import Duration
+from .errors import invalid
 from .event_loop import call_soon
 from .handling import HandlerOptions, Handling
 from .process_pool import check_main_guard
@@ -41,6 +43,7 @@ from .router import RouterContract
 from .router_handlers import JobOptions, routes
 from .shared_limit import SharedLimit
 from .signals import stop_on_signals
+from .subscription import ConsumeOptions
 from .type_parameters import Body, Group
 
 if TYPE_CHECKING:
@@ -145,7 +148,8 @@ class Worker:
         """Configures the worker, which connects when `run` or `serve` is called.
 
         `concurrency` limits how many message handlers run at once across all queues; see
-        `SharedLimit`. It does not apply to call handlers. By default there is no such limit.
+        `SharedLimit`. It does not apply to call handlers and dead letter handlers. By default
+        there is no such limit.
 
         `lifespan` returns an async context manager that stays entered while handlers run, for
         resources such as a database pool. `on_ready` is called once every subscription is open. A
@@ -158,6 +162,8 @@ class Worker:
         self._lifespan = lifespan
         self._on_ready = on_ready
         self._begins: list[Callable[[Client], Handling | Responder]] = []
+        # These begin last, with the other parts as an argument.
+        self._dead_letter_begins: list[Callable[[Client, list[Handling]], Handling]] = []
         self._client: Client | None = None
         self._run: _Run | None = None
         # Whether a stop was requested for the current or next run.
@@ -228,12 +234,12 @@ class Worker:
         | the handler | the message |
         |---|---|
         | returns | is acknowledged |
-        | raises `Reject` | is dead-lettered immediately |
+        | raises `Reject` | is dead-lettered immediately, or as the queue's `on_failure` says |
         | raises `Retry(after=60)` | is retried after a minute |
         | raises `Snooze(60)` | is redelivered after a minute, without using up an attempt |
         | raises anything else | is retried after `retry_backoff`, up to `max_deliveries` |
         | exceeds `timeout` and is cancelled | is retried in the same way |
-        | is skipped because the payload does not decode | is dead-lettered immediately |
+        | is skipped because the payload does not decode | is rejected |
 
         An `async def` runs in the event loop, and a plain `def` in a thread. The decorator returns
         the function unchanged, so tests can call it. It raises `TypeError` for a generator
@@ -350,6 +356,60 @@ class Worker:
 
         return register
 
+    @overload
+    def dead_letter_handler(
+        self,
+        queue: str,
+        *,
+        timeout: Duration | None = None,
+        group: str | None = None,
+        concurrency: int = 1,
+    ) -> Callable[[Callable[[DeadLetter[bytes]], T]], Callable[[DeadLetter[bytes]], T]]: ...
+    @overload
+    def dead_letter_handler(
+        self,
+        queue: BaseContract[M, Group, Any, Any],
+        *,
+        timeout: Duration | None = None,
+        group: Group | None = None,
+        concurrency: int = 1,
+    ) -> Callable[[Callable[[DeadLetter[M]], T]], Callable[[DeadLetter[M]], T]]: ...
+    def dead_letter_handler(
+        self,
+        queue: str | AnyContract,
+        *,
+        timeout: Duration | None = None,
+        group: str | None = None,
+        concurrency: int = 1,
+    ) -> Callable[[Any], Any]:
+        """Returns a decorator that registers a function to handle a queue's final failures.
+
+        It is called at least once for each dead letter of the queue and group, whatever the cause,
+        and the dead letter stays in place. If it raises, it is retried with backoff. A dead letter
+        that cannot be decoded is logged and skipped.
+
+        `group` defaults to the group in which this worker handles the queue. Hooks do not wrap the
+        calls. With a broker older than 0.1.3, the worker raises `RefusedError` (`unsupported`).
+        """
+
+        def register(function: Callable[[Any], Any]) -> Callable[[Any], Any]:
+            def begin(client: Client, others: list[Handling]) -> Handling:
+                source = client.queue(queue)
+                job = _job_options(source.name, group, others)
+                return source.handle_dead_letters(
+                    function,
+                    timeout=timeout,
+                    group=job.get("group"),
+                    concurrency=concurrency,
+                    start_at=job.get("start_at"),
+                )
+
+            checked_handler(function)
+            self._dead_letter_begins.append(begin)
+            return function
+
+        return register
+
     def implement(
         self,
         router: RouterContract[H, Group],
@@ -441,7 +501,7 @@ class Worker:
         if the worker has no handlers or is already running.
         """
         check_main_guard()
-        if not self._begins:
+        if not self._begins and not self._dead_letter_begins:
             raise RuntimeError("the worker has no handlers")
         if self._run is not None:
             raise RuntimeError("the worker runs already")
@@ -472,6 +532,10 @@ class Worker:
             parts.append(begin(self._client))
             stack.push_async_callback(parts[-1].stop)
         handlings = [part for part in parts if isinstance(part, Handling)]
+        for begin_last in self._dead_letter_begins:
+            handlings.append(begin_last(self._client, handlings))
+            parts.append(handlings[-1])
+            stack.push_async_callback(parts[-1].stop)
         for handling in handlings:
             handling.may_begin.clear()
         for part in parts:
@@ -532,6 +596,26 @@ class _Run:
         except asyncio.CancelledError:
             if self.is_open or not self.stopping.is_set():
                 raise
+
+
+def _job_options(queue: str, group: str | None, handlings: list[Handling]) -> ConsumeOptions:
+    """Returns the options of the handler whose failures a dead letter handler handles.
+
+    Without them it would create the group `default`, whose backlog nobody consumes.
+    """
+    by_group = {
+        subscription._options.get("group"): subscription._options
+        for subscription in (handling._subscription for handling in handlings)
+        if subscription.queue == queue and not subscription._is_for_dead_letters
+    }
+    if group or not by_group:
+        return by_group.get(group, {"group": group})
+    if len(by_group) > 1:
+        raise invalid(
+            f"the worker handles queue {queue} in several groups; give the dead letter handler a "
+            "`group`"
+        )
+    return by_group.popitem()[1]
 
 
 def _serve(handler: CallHandler, concurrency: int | None, client: Client) -> Responder:

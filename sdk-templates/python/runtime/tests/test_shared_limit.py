@@ -11,7 +11,8 @@ import pytest
 from support import until
 
 import qwerq
-from qwerq import testing
+from qwerq import sync, testing
+from qwerq.shared_limit import Share
 
 Run = Callable[[Coroutine[Any, Any, Any]], Any]
 
@@ -48,6 +49,60 @@ def test_a_workers_limit_covers_single_and_batch_handlers(run: Run, size: int) -
 def test_a_limit_needs_a_positive_size(size: Any) -> None:
     with pytest.raises(qwerq.RefusedError, match="use 1 or more"):
         qwerq.Worker(concurrency=size)
+
+
+@pytest.mark.parametrize("weight", [0, 1.5, 1001])
+def test_a_weight_is_a_whole_number_up_to_a_thousand(run: Run, weight: Any) -> None:
+    async def main() -> None:
+        async with testing.StandIn() as broker:
+            with pytest.raises(qwerq.RefusedError, match="use 1 to 1000"):
+                broker.client.queue("a").handle(print, weight=weight)
+
+    run(main())
+
+
+@pytest.mark.parametrize("size", [1, 4, 32])
+def test_busy_handlers_get_slots_in_proportion_to_their_weights(run: Run, size: int) -> None:
+    started: list[int] = []
+
+    async def main() -> None:
+        limit = qwerq.SharedLimit(size)
+        shares = [Share(limit, weight, size, asyncio.get_running_loop()) for weight in (10, 1)]
+        running: list[Share] = []
+        while len(started) < 220:
+            for share in [share for share in shares if share.reserve() is None][:1]:
+                share.take()
+                running.append(share)
+                started.append(share.weight)
+            # All handlers return at the same moment.
+            if len(running) == size:
+                while running:
+                    running.pop().release()
+
+    run(main())
+    assert started[110:].count(1) == 10
+
+
+@pytest.mark.parametrize("is_shared", [False, True])
+def test_a_wait_for_a_job_of_the_same_limit_is_logged_and_named_in_the_timeout(
+    run: Run, caplog: pytest.LogCaptureFixture, is_shared: bool
+) -> None:
+    async def main() -> None:
+        async with testing.StandIn() as broker:
+
+            def outer(_: qwerq.Message[bytes]) -> None:
+                inner = sync.SyncClient(broker.client).queue("inner")
+                inner.wait(inner.publish(b"", delay=60).id, 0.001)
+
+            limit = qwerq.SharedLimit(1)
+            broker.client.queue("outer").handle(outer, limit=limit)
+            broker.client.queue("inner").handle(print, limit=limit if is_shared else None)
+            reason = (await broker.deliver("outer", b"")).reason
+            assert "has not finished" in reason
+            assert ("concurrency limit (1) that queue inner needs" in reason) is is_shared
+
+    run(main())
+    assert ("every slot is held" in caplog.text) is is_shared
 
 
 def test_a_timed_out_thread_keeps_its_slot(run: Run) -> None:

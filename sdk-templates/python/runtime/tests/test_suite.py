@@ -128,6 +128,7 @@ class Player:
         self.limits: dict[str, qwerq.SharedLimit] = {}
         self.started: dict[str, asyncio.Task[Any]] = {}
         self.stops: dict[str, Callable[[], Awaitable[None]]] = {}
+        self.ends: dict[str, Callable[[], Awaitable[None]]] = {}
         self.begun: defaultdict[str, asyncio.Event] = defaultdict(asyncio.Event)
         self.finish: defaultdict[str, asyncio.Event] = defaultdict(asyncio.Event)
 
@@ -307,8 +308,27 @@ class Player:
             prefetch=o.get("prefetch"),
             timeout=timeout,
             limit=self.limits[o["shared"]] if "shared" in o else None,
+            weight=o.get("weight"),
+            group=o.get("group"),
         )
-        self.stops[step["as"]] = handling.stop
+        handlings = [handling]
+        if o.get("dead_letters"):
+            queue = self.queue(o["queue"])
+            handlings.append(queue.handle_dead_letters(self.on_dead_letter, group=o.get("group")))
+
+        async def stop() -> None:
+            for handling in handlings:
+                await handling.stop()
+
+        self.stops[step["as"]] = stop
+        self.ends[step["as"]] = handlings[-1].wait
+
+    async def on_dead_letter(self, letter: qwerq.DeadLetter[bytes]) -> None:
+        payload = letter.payload.decode()
+        await self.handle(f"{payload} {letter.reason} {letter.attempts} {letter.error}")
+
+    async def do_ended(self, name: str, _: dict[str, Any]) -> None:
+        await self.ends[name]()
 
     async def do_serve(self, o: dict[str, Any], step: dict[str, Any]) -> None:
         async def handler(request: qwerq.Request[bytes]) -> bytes:

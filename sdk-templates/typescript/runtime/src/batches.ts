@@ -73,12 +73,16 @@ export class Batches<M extends Releasable> {
       const leftMs = first.until - performance.now();
       if (this.#waiting.length < messages && leftMs > 0) {
         this.#timer = setTimeout(() => this.#begin(), Math.min(leftMs, TIMER_MS_MAX));
+        this.#gate?.cancel();
         return;
       }
       if (this.#gate?.reserve(() => this.#begin()) === false) {
         return;
       }
       void this.#run(this.#waiting.splice(0, messages));
+    }
+    if (this.#waiting.length === 0) {
+      this.#gate?.cancel();
     }
   }
 

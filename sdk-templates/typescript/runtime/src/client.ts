@@ -303,6 +303,11 @@ export class Client implements AsyncDisposable {
     return watched(() => publishSet(this, { queue, contract: NO_CONTRACT, content: parts }, follower, options));
   }
 
+  /** @internal Tells the workers of another output that this client can subscribe to dead letters. */
+  get knowsDeadLetterHandlers(): boolean {
+    return true;
+  }
+
   /** @internal Tells the queues of another output that this client would not ignore `requireSuccess`. */
   get knowsRequireSuccess(): boolean {
     return true;
@@ -328,8 +333,11 @@ export class Client implements AsyncDisposable {
   wait<R>(queue: string, id: string, timeoutMs: number, options: StatusOptions | undefined, decode: Decode<R>): Promise<R | undefined>;
   wait(queue: string, id: string, timeoutMs: number, options?: StatusOptions, decode: Decode<unknown> = raw): Promise<unknown> {
     const ask = (limit: Limit): Promise<Status<unknown>> => this.status(queue, id, options, decode, limit);
+    const call = Outbox.current();
+    const slot = call?.slots?.begin(call, queue, this.#connection.work.log);
     // The program may have chosen the id, and not awaited the publish.
-    return finished(id, timeoutMs, ask, this.#publisher.unanswered.answered(queue), [options?.signal, this.ended]);
+    const result = finished(id, timeoutMs, ask, this.#publisher.unanswered.answered(queue), [options?.signal, this.ended], slot?.cause);
+    return slot === undefined ? result : result.finally(slot.end);
   }
 
   /** As `consume(queue, options).forEach(handler)`, and what the handler returns is the message's result. */

@@ -35,6 +35,11 @@ export class StoredMessage<T> {
     this.#decode = decode;
   }
 
+  /** @internal Returns the same message as an instance of another class. */
+  as<M>(kind: new (queue: string, arrival: Arrival, decode: Decode<T>) => M): M {
+    return new kind(this.queue, this.#arrival, this.#decode);
+  }
+
   /** The message. Throws a DecodeError when the payload is not what the contract says. */
   get body(): T {
     this.#body ??= { value: this.#decode(this.payload, `the payload (queue ${this.queue}, seq ${this.seq})`, this) };
@@ -294,9 +299,14 @@ export class Delivery<T> extends StoredMessage<T> {
     return say;
   }
 
+  /** @internal Logs an event that concerns the message. */
+  warn(event: string, why: string): void {
+    this.#lease?.leases.warn(this.#lease, why, event);
+  }
+
   /** @internal Logs that the message has no result, though its handler has returned one. */
   resultLost(why: string): void {
-    this.#lease?.leases.warn(this.#lease, why, "a result is not confirmed");
+    this.warn("a result is not confirmed", why);
   }
 
   #settle(say: Say): void {

@@ -4,6 +4,7 @@
 import { onAbort } from "./abort.js";
 import { Link } from "./chain.js";
 import type { Connection } from "./connection.js";
+import { SlotWaits } from "./deadlock.js";
 import type { Delivery } from "./delivery.js";
 import { DecodeError, type QwerqError, UnavailableError, invalid } from "./errors.js";
 import { reasonOf, stackOf, typedReasonOf } from "./failure.js";
@@ -47,6 +48,8 @@ export class Handlers {
   changed: () => void = () => {};
   /** The access to a shared limit, if the handler has one. */
   gate: Gate | undefined;
+  /** Counts the calls that wait for a job which needs their slot. */
+  slots: SlotWaits;
   readonly queue: string;
   readonly #queueAndGroup: string;
   readonly #connection: Connection;
@@ -64,6 +67,8 @@ export class Handlers {
     this.#queueAndGroup = `${queue} ${group}`;
     this.#concurrency = concurrency;
     this.#timeoutMs = timeoutMs ?? Infinity;
+    this.slots = new SlotWaits(concurrency);
+    this.slots.queues.add(queue);
   }
 
   /** A call runs that is not cancelled. */
@@ -112,6 +117,7 @@ export class Handlers {
       done();
     });
     const link = this.#runs.add(run);
+    run.outbox.slots = this.slots;
     if (this.#timeoutMs !== Infinity) {
       run.cancelIn(this.#timeoutMs, `the handler did not finish within its timeout of ${this.#timeoutMs} ms`);
     }

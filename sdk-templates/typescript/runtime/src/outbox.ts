@@ -5,6 +5,7 @@
 // during a call. Without it, a publish that nobody awaits counts for all calls that run.
 
 import { Link } from "./chain.js";
+import type { SlotWaits } from "./deadlock.js";
 import { type Storage, isStorageCheap, newStorage } from "./scope.js";
 import { handlesRejections } from "./signals.js";
 import { defer } from "./turns.js";
@@ -46,6 +47,8 @@ interface Publish {
 
 /** The publishes of one call that have not succeeded yet. */
 export class Outbox {
+  /** The slots of which the call holds one. */
+  slots: SlotWaits | undefined;
   #publishes: Set<Publish> | undefined;
   #link: Link<Outbox> | undefined;
   #isOpen = true;
@@ -91,6 +94,16 @@ export class Outbox {
   close(): void {
     this.#isOpen = false;
     this.#link?.remove();
+  }
+
+  /** The running call that this code belongs to. Without the storage, it is the only call that has published, if there is one. */
+  static current(): Outbox | undefined {
+    const own = calling ?? storage?.getStore();
+    if (own !== undefined) {
+      return own.#isOpen ? own : undefined;
+    }
+    const [first, second] = untraced.values().filter(({ isUsed }) => isUsed);
+    return second === undefined ? first : undefined;
   }
 
   /** Gives what the program gets in place of a publish that begins now; `undefined` outside of handlers. */

@@ -137,6 +137,12 @@ export class Queue<D extends DescMessage, Result = unknown> {
     return client.consume(this.contract.queue, all, this.#fingerprint, this.#deliveryDecoder(all.reads));
   }
 
+  /** @internal For a worker's `onDeadLetter`. */
+  consumeDeadLetters(options: ConsumeOptions): Subscription<MessageShape<D>> {
+    this.#clientWith("knowsDeadLetterHandlers");
+    return this.consume(options);
+  }
+
   /** Pulls up to `max` messages, waiting up to `waitMs` for the first one. */
   fetch(options: FetchOptions = {}): Promise<Delivery<MessageShape<D>>[]> {
     const all = { ...this.#reads(), ...options };
@@ -197,7 +203,7 @@ export class Queue<D extends DescMessage, Result = unknown> {
   }
 
   /** `cancel` came with lanes and delay keys, and `wait` with results, unique keys and parts. */
-  #clientWith(member: "cancel" | "wait" | "knowsRequireSuccess"): Client {
+  #clientWith(member: "cancel" | "wait" | "knowsRequireSuccess" | "knowsDeadLetterHandlers"): Client {
     if (!this.#client[member]) {
       throw new TypeError("the client is of an older output than this queue; generate both with the same version of qwer-q");
     }

@@ -2,6 +2,7 @@
 
 import type { DescMessage, Message, MessageShape } from "@bufbuild/protobuf";
 
+import type { OnDeadLetter } from "./dead_letter_handler.js";
 import type { Delivery } from "./delivery.js";
 import { invalid } from "./errors.js";
 import type { Returned } from "./handlers.js";
@@ -52,7 +53,11 @@ export type ImplementOptions<Jobs, Group = string> = InGroup<HandleOptions, Grou
 };
 
 type OptionsOf<Q> =
-  Q extends Typed<infer T extends StrictTypes> ? InGroup<HandleOptions, T["group"]> : HandleOptions;
+  Q extends Typed<infer T extends StrictTypes>
+    ? InGroup<HandleOptions, T["group"]> & OnDeadLetter<T["body"]>
+    : Q extends Queue<infer D>
+      ? HandleOptions & OnDeadLetter<MessageShape<D>>
+      : HandleOptions;
 
 /** The queues of any router. */
 export type AnyJobs = Record<string, Queue<DescMessage>>;

@@ -1,11 +1,26 @@
 // A concurrency limit that several handlers share: a first-come, first-served semaphore. Each
 // handler has at most one place in line, so queues take turns.
+//
+// With weights, the turns follow smooth weighted round-robin. That needs every busy handler in line
+// whenever a slot is granted, so a handler rejoins the line as it takes a slot, and the next slot
+// is granted only after that.
 
+import { SlotWaits } from "./deadlock.js";
 import { atOnce } from "./encode.js";
 import { invalid } from "./errors.js";
 
 /** Several copies of the runtime can share a connection, so the id counter is global. */
 const LAST_ID = Symbol.for("qwerq.lastSharedLimitId");
+
+const WEIGHT_MAX = 1_000;
+
+/** One handler's standing in the weighted round-robin. */
+interface Share {
+  readonly weight: number;
+  credit: number;
+  /** How many more calls its own concurrency allows. */
+  room: number;
+}
 
 /** Limits how many jobs run at once across all handlers that have it as their `limit` option. */
 export class SharedLimit {
@@ -15,8 +30,14 @@ export class SharedLimit {
   readonly id: number;
   /** @internal The number of jobs that have started. */
   started = 0;
-  readonly #line = new Set<() => void>();
+  /** @internal The calls that wait for another job of this limit. */
+  readonly waits: SlotWaits;
+  /** @internal Whether a handler has a weight above 1. */
+  isWeighted = false;
+  readonly #line = new Map<() => void, Share>();
   #free: number;
+  /** The number of slots that were granted, and neither used nor released yet. */
+  #reserved = 0;
 
   /** Throws a RefusedError unless `size` is a whole number from 1. */
   constructor(size: number) {
@@ -25,20 +46,25 @@ export class SharedLimit {
     }
     this.size = atOnce("the concurrency limit", size);
     this.#free = this.size;
+    this.waits = new SlotWaits(this.size);
 
     const counter = globalThis as { [LAST_ID]?: number };
     this.id = (counter[LAST_ID] ?? 0) + 1;
     counter[LAST_ID] = this.id;
   }
 
-  /** @internal Takes a slot and returns true, or else calls `granted` when it has got one. */
-  acquire(granted: () => void): boolean {
-    if (this.#free === 0) {
-      this.#line.add(granted);
-      return false;
+  /**
+   * @internal Takes a slot and returns true, or else calls `granted` when it has got one. The
+   * worker of an older output passes no share.
+   */
+  acquire(granted: () => void, share: Share = { weight: 1, credit: 0, room: 1 }): boolean {
+    if (this.#free > 0 && !this.isWeighted) {
+      this.#free -= 1;
+      return true;
     }
-    this.#free -= 1;
-    return true;
+    this.#line.set(granted, share);
+    this.#grant();
+    return false;
   }
 
   /** @internal Gives up a place in line. */
@@ -46,26 +72,71 @@ export class SharedLimit {
     this.#line.delete(granted);
   }
 
-  /** @internal Frees a slot, or passes it directly to the first waiter. */
+  /** @internal Frees a slot, or passes it directly to the next waiter. */
   release(): void {
-    const [granted] = this.#line;
-    if (granted === undefined) {
-      this.#free += 1;
-    } else {
+    this.#free += 1;
+    this.#grant();
+  }
+
+  /** @internal Counts a slot that a handler has reserved, or no longer reserves. */
+  countReserved(change: 1 | -1): void {
+    this.#reserved += change;
+    this.#grant();
+  }
+
+  #grant(): void {
+    while (this.#free > 0 && !(this.isWeighted && this.#reserved > 0)) {
+      const [granted] = this.isWeighted ? [this.#nextByWeight()] : this.#line.keys();
+      if (granted === undefined) {
+        return;
+      }
       this.#line.delete(granted);
+      this.#free -= 1;
       granted();
     }
+  }
+
+  /** Every handler with room earns its weight, and the one with the most credit pays for all. */
+  #nextByWeight(): (() => void) | undefined {
+    let richest: { granted: () => void; share: Share } | undefined;
+    let total = 0;
+    for (const [granted, share] of this.#line) {
+      if (share.room > 0) {
+        share.credit += share.weight;
+        total += share.weight;
+        if (richest === undefined || share.credit > richest.share.credit) {
+          richest = { granted, share };
+        }
+      }
+    }
+    if (richest !== undefined) {
+      richest.share.credit -= total;
+    }
+    return richest?.granted;
+  }
+}
+
+/** Throws a RefusedError unless the weight is absent or valid. */
+export function checkWeight(weight: number | undefined): void {
+  if (weight !== undefined && !(Number.isInteger(weight) && weight >= 1 && weight <= WEIGHT_MAX)) {
+    throw invalid(`the weight is ${weight}; use a whole number from 1 to ${WEIGHT_MAX}`);
   }
 }
 
 /** One handler's access to a shared limit. It reserves a slot for the handler's next call. */
 export class Gate {
   readonly #limit: SharedLimit;
+  readonly #share: Share;
   #state: "idle" | "waiting" | "reserved" = "idle";
   #retry: () => void = () => {};
 
-  constructor(limit: SharedLimit) {
+  constructor(limit: SharedLimit, weight: number, concurrency: number) {
     this.#limit = limit;
+    this.#share = { weight, credit: 0, room: concurrency };
+    // The limit of an older output has no weights.
+    if (weight > 1 && limit.isWeighted !== undefined) {
+      limit.isWeighted = true;
+    }
   }
 
   /** Whether the handler has work, but no slot. */
@@ -82,16 +153,26 @@ export class Gate {
   reserve(retry: () => void): boolean {
     this.#retry = retry;
     if (this.#state === "idle") {
-      this.#state = this.#limit.acquire(this.#granted) ? "reserved" : "waiting";
+      this.#request();
     }
     return this.#state === "reserved";
   }
 
-  /** Uses the reserved slot for a call. The returned function frees it and calls `done`. */
+  /**
+   * Uses the reserved slot for a call. The returned function frees it and calls `done`. The handler
+   * must reserve again or cancel once it has room.
+   */
   enter(done: () => void): () => void {
     this.#state = "idle";
+    this.#share.room -= 1;
     this.#limit.started += 1;
+    if (this.#limit.isWeighted) {
+      this.#request();
+    }
+    this.#limit.countReserved?.(-1);
+
     return () => {
+      this.#share.room += 1;
       this.#limit.release();
       done();
     };
@@ -99,15 +180,29 @@ export class Gate {
 
   /** Gives up the reserved slot or the place in line, because no work is left. */
   cancel(): void {
-    if (this.#state === "reserved") {
-      this.#limit.release();
-    }
+    const wasReserved = this.#state === "reserved";
     this.#limit.cancel(this.#granted);
     this.#state = "idle";
+    if (wasReserved) {
+      this.#limit.release();
+      this.#limit.countReserved?.(-1);
+    }
+  }
+
+  #request(): void {
+    this.#state = "waiting";
+    if (this.#limit.acquire(this.#granted, this.#share)) {
+      this.#markReserved();
+    }
+  }
+
+  #markReserved(): void {
+    this.#state = "reserved";
+    this.#limit.countReserved?.(1);
   }
 
   readonly #granted = (): void => {
-    this.#state = "reserved";
+    this.#markReserved();
     // A stopping worker frees slots while it drains its subscriptions. No job may start in between.
     queueMicrotask(this.#retry);
   };

@@ -70,11 +70,13 @@ export async function finished<R>(
   ask: (limit: Limit) => Promise<Status<R>>,
   published: Promise<void> | undefined,
   wakers: readonly (AbortSignal | undefined)[],
+  deadlock?: string,
 ): Promise<R | undefined> {
   checkMillis("timeoutMs", timeoutMs ?? Number.NaN);
   const deadline = performance.now() + timeoutMs;
   const leftMs = (): number => deadline - performance.now();
-  const error = (): QwerqError => new UnavailableError("timeout", `message ${id} has not finished within ${timeoutMs} ms; it may still do so`, { number: 2003 });
+  const advice = deadlock === undefined ? "it may still do so" : `possible deadlock: ${deadlock}`;
+  const error = (): QwerqError => new UnavailableError("timeout", `message ${id} has not finished within ${timeoutMs} ms; ${advice}`, { number: 2003 });
   const isAborted = (): boolean => wakers.some((waker) => waker?.aborted);
   const pause = (ms: number, until?: Promise<void>): Promise<void> =>
     new Promise((resolve) => {

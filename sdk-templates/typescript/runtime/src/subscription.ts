@@ -16,6 +16,9 @@ import { type ConsumeAck, ConsumeSchema, type StartAt as WireStartAt } from "./w
 /** `ROLE_TAIL`: follows the tail without a group and without leases. */
 export const TAIL = 2;
 
+/** `ROLE_DEAD_LETTERS`: receives the dead letters of the queue and group. */
+const DEAD_LETTERS = 3;
+
 /** What the broker takes for a prefetch of 0, and for 0 bytes. */
 const PREFETCH_DEFAULT = 32;
 const PREFETCH_BYTES_DEFAULT = 16 * 1024 * 1024;
@@ -57,9 +60,11 @@ export interface ConsumeOptions extends HandlerLimit {
   /** @internal The feature that every broker of the subscription must have. */
   needs?: Need;
   /** @internal The fields of CONSUME that describe a shared limit. */
-  shared?: { sharedLimitId: number; sharedLimit: number } | undefined;
+  shared?: { sharedLimitId: number; sharedLimit: number; weight: number } | undefined;
   /** @internal A message is taken only when this has reserved a slot for it. */
   gate?: Gate | undefined;
+  /** @internal It receives the queue's dead letters instead of its messages. */
+  deadLetters?: boolean;
 }
 
 /** What the broker has agreed to. */
@@ -243,7 +248,9 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
   /** @internal What calls a handler of this subscription, so many times at once. */
   handlers(concurrency: number = this.#concurrency || 1): Handlers {
     this.#isAdaptive = this.#options.prefetch === undefined;
-    this.#handlers = new Handlers(this.#connection, this.queue, this.#options.group || "default", concurrency, this.#options.timeoutMs);
+    // A dead letter does not wait for a survivor among the jobs.
+    const group = `${this.#options.group || "default"}${this.#options.deadLetters ? ":dead-letters" : ""}`;
+    this.#handlers = new Handlers(this.#connection, this.queue, group, concurrency, this.#options.timeoutMs);
     return this.#handlers;
   }
 
@@ -261,11 +268,15 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
     for (;;) {
       const message = this.#takeNow(handlers) ?? (await this.#pull(handlers)).value;
       if (message === undefined) {
+        this.#options.gate?.cancel();
         break;
       }
       busy += 1;
       work(message, done);
       while (busy >= most || (handlers.isPaused && !this.#over)) {
+        if (handlers.isPaused) {
+          this.#options.gate?.cancel();
+        }
         await change();
       }
     }
@@ -407,7 +418,7 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
   }
 
   #consume(): Uint8Array {
-    const { group, visibilityTimeoutMs, startAt, tail, reads } = this.#options;
+    const { group, visibilityTimeoutMs, startAt, tail, reads, deadLetters } = this.#options;
     const begin = this.#leaseless && this.#position !== undefined ? { offset: this.#position } : startAt;
     return encodeExactly(ConsumeSchema, {
       subscription: this.#number,
@@ -421,10 +432,10 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
       adaptive: this.#isAdaptive,
       followsControls: tail !== true,
       claims: tail !== true && this.#connection.agreed?.claims,
-      // Only a handler that returns results needs a feature.
-      returnsResults: this.#options.needs !== undefined,
+      // Apart from dead letter handlers, only a handler that returns results needs a feature.
+      returnsResults: this.#options.needs !== undefined && !deadLetters,
       visibilityTimeoutMs: millis("visibilityTimeoutMs", visibilityTimeoutMs),
-      role: tail === true ? TAIL : undefined,
+      role: deadLetters ? DEAD_LETTERS : tail === true ? TAIL : undefined,
       contract: this.#contract,
       startAt: begin && wireStartAt(begin),
       reads: reads && { fields: [...reads] },
@@ -437,6 +448,9 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
     this.#takenBytes = 0;
     if (this.#prefetch === 0) {
       this.#connection.session?.receivers.credit(this.#number, 0, this.#prefetchBytes);
+    }
+    if (ack.onFailure !== "" && ack.onFailure !== "dlq") {
+      this.#connection.work.log.warn("failed jobs do not reach the dead letter handler", { queue: this.queue, why: `the queue's on_failure is ${ack.onFailure}` });
     }
     this.#readyDone?.resolve({ group: ack.group, groupExisted: ack.groupExisted, visibilityTimeoutMs: Number(ack.visibilityTimeoutMs) });
   }

@@ -6,6 +6,7 @@ import type { DescMessage, MessageShape } from "@bufbuild/protobuf";
 import { onAbort } from "./abort.js";
 import { type BatchLimits, Batches } from "./batches.js";
 import type { Client } from "./client.js";
+import { type OnDeadLetter, deadLetterOptions, decodedLetter } from "./dead_letter_handler.js";
 import { type Delivery, optional } from "./delivery.js";
 import { atOnce } from "./encode.js";
 import { ClosedError, UnavailableError, invalid } from "./errors.js";
@@ -19,7 +20,7 @@ import { type Processed, RAW_RESULTS, RESULTS, type ResultWriter, returning } fr
 import type { RouterControls } from "./router.js";
 import { type AnyJobs, type CheckHandlers, type HandlersOf, type ImplementOptions, routes } from "./router_handlers.js";
 import type { Service } from "./service.js";
-import { Gate, SharedLimit } from "./shared_limit.js";
+import { Gate, SharedLimit, checkWeight } from "./shared_limit.js";
 import { TIMER_MS_MAX } from "./shutdown.js";
 import { closeOnSignals } from "./signals.js";
 import type { CheckResult, InGroup, Reply, StrictQueue, StrictResultQueue, StrictService, StrictTypes, Typed } from "./strict.js";
@@ -33,9 +34,11 @@ export { RejectError, RetryError, SnoozeError, isSnooze } from "./verdicts.js";
 const OLDER_OUTPUT = "the client is of an older output than this worker; generate both with the same version of qwer-q";
 
 /** How a worker consumes a queue. */
-export type HandleOptions = Omit<ConsumeOptions, "signal" | "tail" | "shared" | "gate"> & {
+export type HandleOptions = Omit<ConsumeOptions, "signal" | "tail" | "shared" | "gate" | "deadLetters"> & {
   /** A limit shared with other handlers, which replaces that of the worker. `concurrency` defaults to its size, and cannot exceed it. */
   limit?: SharedLimit;
+  /** Its share of the turns under a shared limit, from 1 to 1,000. While several queues have jobs waiting, they get free slots in that proportion. Default: 1. */
+  weight?: number;
 };
 
 /** The settings of a worker. */
@@ -124,7 +127,7 @@ export class Worker {
   handle<D extends DescMessage = never, T extends StrictTypes = never, Name = never>(
     queue: Queue<D> | StrictQueue<T> | QueueName<Name>,
     handler: (message: Delivery<Body<D, T, Name>>, context: HandlerContext) => Returned,
-    options?: OptionsFor<T, HandleOptions>,
+    options?: OptionsFor<T, HandleOptions> & OnDeadLetter<Body<D, T, Name>>,
   ): this;
   handle(
     queue: Queue<DescMessage> | string,
@@ -149,7 +152,7 @@ export class Worker {
     this: CheckResult<V, T>,
     queue: ResultQueue<D, R> | StrictResultQueue<T> | QueueName<Name>,
     handler: (message: Delivery<Body<D, T, Name>>, context: HandlerContext) => [T] extends [never] ? Processed<MessageInput<R> | Bytes<Name>> : V,
-    options?: OptionsFor<T, HandleOptions>,
+    options?: OptionsFor<T, HandleOptions> & OnDeadLetter<Body<D, T, Name>>,
   ): this;
   process(
     queue: ResultQueue<DescMessage, DescMessage> | string,
@@ -194,7 +197,7 @@ export class Worker {
   handleBatch<D extends DescMessage = never, T extends StrictTypes = never, Name = never>(
     queue: Queue<D> | StrictQueue<T> | QueueName<Name>,
     handler: (messages: readonly Delivery<Body<D, T, Name>>[], context: HandlerContext) => Returned,
-    options?: OptionsFor<T, BatchOptions>,
+    options?: OptionsFor<T, BatchOptions> & OnDeadLetter<Body<D, T, Name>>,
   ): this;
   handleBatch(
     queue: Queue<DescMessage> | string,
@@ -363,22 +366,25 @@ export class Worker {
 
   #consume(
     queue: Queue<DescMessage> | string,
-    { limit = this.#limit, ...given }: HandleOptions,
+    { limit = this.#limit, weight, onDeadLetter, ...given }: HandleOptions & OnDeadLetter<unknown>,
     batches: number | undefined,
     handling: (attempt: Attempting, gate: Gate | undefined) => (message: Delivery<unknown>, done: () => void) => void,
   ): this {
     checkLimit(given);
+    checkWeight(weight);
     const options: ConsumeOptions = given;
-    const gate = limit && new Gate(limit);
+    let gate: Gate | undefined;
     if (limit !== undefined) {
       if (this.#client.logger === undefined) {
         throw new TypeError(OLDER_OUTPUT);
       }
-      options.shared = { sharedLimitId: limit.id, sharedLimit: batches === undefined ? limit.size : 0 };
+      options.shared = { sharedLimitId: limit.id, sharedLimit: batches === undefined ? limit.size : 0, weight: weight ?? 0 };
       // A batch takes its slot when it is complete, so its messages do not pass the gate one by one.
       if (batches === undefined) {
-        options.gate = gate;
         options.concurrency = Math.min(atOnce("concurrency", given.concurrency) || limit.size, limit.size);
+        gate = options.gate = new Gate(limit, weight ?? 1, options.concurrency);
+      } else {
+        gate = new Gate(limit, weight ?? 1, batches);
       }
     }
     this.#parts.push(() => {
@@ -388,6 +394,11 @@ export class Worker {
       }
       const handlers = subscription.handlers(batches);
       handlers.gate = gate;
+      // The limit of an older output does not count waits.
+      if (limit?.waits !== undefined) {
+        limit.waits.queues.add(subscription.queue);
+        handlers.slots = limit.waits;
+      }
       this.#handlers.push(handlers);
       return {
         ready: subscription.ready,
@@ -400,7 +411,41 @@ export class Worker {
         },
       };
     });
+    if (onDeadLetter !== undefined) {
+      this.#consumeDeadLetters(queue, deadLetterOptions(options), onDeadLetter);
+    }
     return this;
+  }
+
+  /** Hooks do not wrap these calls, because they would count each as another attempt of the job. */
+  #consumeDeadLetters(queue: Queue<DescMessage> | string, options: ConsumeOptions, handler: Required<OnDeadLetter<unknown>>["onDeadLetter"]): void {
+    if (typeof handler !== "function") {
+      throw new TypeError("`onDeadLetter` must be a function");
+    }
+    // The client of an older output would subscribe to live jobs.
+    if (!this.#client.knowsDeadLetterHandlers) {
+      throw new TypeError(OLDER_OUTPUT);
+    }
+    this.#parts.push(() => {
+      const subscription: Subscription<unknown> = typeof queue === "string" ? this.#client.consume(queue, options) : queue.consumeDeadLetters(options);
+      const handlers = subscription.handlers();
+      handlers.slots.queues.clear();
+      this.#handlers.push(handlers);
+      return {
+        ready: subscription.ready,
+        stop: () => void subscription.drain(),
+        work: async () => {
+          const { group } = await subscription.ready;
+          await subscription.feed(handlers, (report, done) => {
+            const call = (_: Messages, run: Run): Returned => {
+              const letter = decodedLetter(report);
+              return letter && handler(letter, new Context(group, this.#stop.signal, run));
+            };
+            void handlers.run([report], call, done);
+          });
+        },
+      };
+    });
   }
 
   /** Calls a handler with the hooks around it. */

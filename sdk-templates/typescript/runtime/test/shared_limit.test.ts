@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
 
 import { SharedLimit, Worker, connectClient } from "../src/index.js";
+import { Gate } from "../src/shared_limit.js";
 import { TestBroker } from "../src/testing.js";
 import { test } from "./support/patience.js";
 
@@ -69,5 +70,73 @@ test("a_timeout_and_a_stopped_worker_leave_the_slot_to_others", async () => {
 test("a_limit_is_a_whole_number_from_one", () => {
   for (const size of [0, -1, 1.5, NaN]) {
     assert.throws(() => new SharedLimit(size), { code: "invalid-argument" });
+  }
+});
+
+test("a_weight_is_a_whole_number_up_to_a_thousand", async () => {
+  await using client = await connectClient("test", { dial: new TestBroker().dial });
+  for (const weight of [0, -1, 1.5, NaN, 1_001]) {
+    const handle = (): Worker => new Worker({ client }).handle("a", () => {}, { weight });
+    assert.throws(handle, { code: "invalid-argument" });
+  }
+});
+
+test("busy_handlers_get_slots_in_proportion_to_their_weights", () => {
+  for (const size of [1, 4, 32]) {
+    const limit = new SharedLimit(size);
+    const gates = [new Gate(limit, 10, size), new Gate(limit, 1, size)];
+    const running: (() => void)[] = [];
+    const started: Gate[] = [];
+    while (started.length < 220) {
+      const [gate] = gates.filter((gate) => gate.reserve(() => {}));
+      if (gate === undefined) {
+        // All handlers return at the same moment.
+        running.splice(0).forEach((finish) => finish());
+      } else {
+        running.push(gate.enter(() => {}));
+        started.push(gate);
+      }
+      assert.ok(running.length <= size);
+    }
+    assert.equal(started.slice(110).filter((gate) => gate === gates[1]).length, 10);
+  }
+});
+
+test("weighted_handlers_without_work_leave_their_slots_to_others", async () => {
+  const broker = new TestBroker();
+  await using client = await connectClient("test", { dial: broker.dial });
+  const worker = new Worker({ client }, { concurrency: 2 })
+    .handle("a", () => {}, { weight: 10, concurrency: 1 })
+    .handleBatch("b", () => {}, { weight: 5, messages: 2, waitMs: 1 })
+    .handle("c", () => {});
+  void worker.run();
+  for (const queue of "abcbacca") {
+    const outcome = await broker.handled(queue, await client.publish(queue, BYTE));
+    assert.equal(outcome.end, "acked");
+  }
+  await worker.stop();
+});
+
+test("a_wait_for_a_job_of_the_same_limit_is_logged_and_named_in_the_timeout", async () => {
+  for (const isShared of [true, false]) {
+    const broker = new TestBroker();
+    const lines: string[] = [];
+    const logger = { warn: (line: string) => void lines.push(line) };
+    await using client = await connectClient("test", { dial: broker.dial, logger });
+    let outcome = "";
+    const outer = async (): Promise<void> => {
+      const { id } = await client.publish("inner", BYTE, { delayMs: 60_000, delayKey: "k" });
+      outcome = await client.wait("inner", id, 1).then(String, String);
+    };
+    const worker = new Worker({ client }, { concurrency: 1 })
+      .handle("outer", outer)
+      .handle("inner", () => {}, isShared ? {} : { limit: new SharedLimit(1) });
+    void worker.run();
+    await broker.handled("outer", await client.publish("outer", BYTE));
+    await worker.stop();
+
+    assert.match(outcome, /has not finished/);
+    assert.equal(outcome.includes("concurrency limit (1) that queue inner needs"), isShared);
+    assert.equal(lines.join().includes("possible deadlock"), isShared);
   }
 });

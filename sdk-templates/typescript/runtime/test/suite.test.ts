@@ -15,7 +15,7 @@ import { StringValueSchema } from "@bufbuild/protobuf/wkt";
 import {
   BatchError,
   type Client,
-  type ConsumeOptions,
+  type ConsumeOptions, type DeadLetter, type HandlerContext,
   type Delivery,
   type PublishOptions,
   type Queue,
@@ -56,6 +56,8 @@ interface Options {
   prefetch?: number;
   messages?: (Options & { payload: string })[];
   timeout_ms?: number;
+  weight?: number;
+  dead_letters?: boolean;
   after_ms?: number;
   wait_ms?: number;
   grace_ms?: number;
@@ -163,6 +165,7 @@ class Player {
   readonly #messages = new Map<string, Delivery<Uint8Array>>();
   readonly #started = new Map<string, Promise<{ value: unknown } | { error: unknown }>>();
   readonly #stops = new Map<string, () => Promise<void>>();
+  readonly #ends = new Map<string, Promise<void>>();
   readonly #limits = new Map<string, SharedLimit>();
   readonly #begun = new Map<string, Gate>();
   readonly #finish = new Map<string, Gate>();
@@ -301,6 +304,8 @@ class Player {
         return gate(this.#begun, word).opened;
       case "finish":
         return gate(this.#finish, word).open();
+      case "ended":
+        return have(this.#ends.get(word));
       case "stop":
         return have(this.#stops.get(word))();
       case "call": {
@@ -363,9 +368,13 @@ class Player {
 
   #handle(name: string, options: Options): void {
     const worker = new Worker({ client: this.#ready });
-    const handling = { ...reading(options), ...defined({ limit: this.#limits.get(options.shared ?? "") }) };
+    const onDeadLetter = ({ payload, reason, attempts, error }: DeadLetter<Uint8Array>, { signal }: HandlerContext): Promise<void> =>
+      this.#work(`${text(payload)} ${reason} ${attempts} ${error}`, signal);
+    const limit = this.#limits.get(options.shared ?? "");
+    const handling = { ...reading(options), ...defined({ limit, weight: options.weight, group: options.group }), ...(options.dead_letters ? { onDeadLetter } : {}) };
     const done = worker.handle(options.queue ?? "", (message, { signal }) => this.#work(text(message.payload), signal, message.isLastAttempt), handling).run();
     done.catch(() => {});
+    this.#ends.set(name, done);
     this.#stops.set(name, async () => {
       await worker.stop();
       await done;

@@ -1,0 +1,88 @@
+// Handlers for the final failures of a queue's messages.
+
+package qwerq
+
+import (
+	"context"
+	"fmt"
+	"slices"
+)
+
+// An older broker would deliver live messages to a dead letter handler.
+var needDeadLetterHandlers = &need{featureV013, "a dead letter handler"}
+
+// DeadLetterHandler returns a handler for a [Worker] that is called at least once for each dead
+// letter of the queue and group, whatever the cause. The dead letter stays in place. If the function
+// returns an error, it is retried with backoff.
+//
+// [Group] defaults to the group in which the worker handles the queue. Calls do not count toward
+// [Worker.Concurrency], and hooks do not wrap them. With a broker older than 0.1.3, [Worker.Run]
+// fails with [ErrUnsupported].
+func (c *Client) DeadLetterHandler(queue string, handler func(context.Context, *DeadLetter) error, options ...ConsumeOption) Handler {
+	return c.deadLetterHandler(queue, handler, handler, options)
+}
+
+// DeadLetterHandler is like [Client.DeadLetterHandler] but decodes the dead letters. Those that
+// cannot be decoded are logged and skipped.
+func (q *Queue[M]) DeadLetterHandler(handler func(context.Context, *TypedDeadLetter[M]) error, options ...ConsumeOption) Handler {
+	options, _ = q.declare(options)
+	untyped := func(ctx context.Context, letter *DeadLetter) error {
+		body, err := decode[M](letter.Payload)
+		if err != nil {
+			why := fmt.Sprintf("the payload is not a %s: %v", q.contract.MessageType, err)
+			q.client.log.report(line{event: "a dead letter is skipped", queue: q.contract.Queue, id: letter.ID, why: why, unique: true})
+			return nil
+		}
+		return handler(ctx, &TypedDeadLetter[M]{letter, body})
+	}
+	return q.client.deadLetterHandler(q.contract.Queue, untyped, handler, options)
+}
+
+func (c *Client) deadLetterHandler(queue string, handler func(context.Context, *DeadLetter) error, function any, options []ConsumeOption) Handler {
+	options = append(slices.Clip(options), func(o *consumeOptions) { o.deadLetters = true })
+	report := func(ctx context.Context, d *Delivery) error {
+		letter := &DeadLetter{
+			ID: d.ID, Position: d.Seq, Headers: d.Headers, Payload: d.Payload, SchemaVersion: d.SchemaVersion,
+			Lane: d.Lane, Priority: d.Priority, DelayKey: d.DelayKey,
+		}
+		letter.readFailure()
+		return handler(ctx, letter)
+	}
+	return c.handler(queue, eachMessage(report), function, options)
+}
+
+func (h Handler) handlesDeadLetters() bool { return h.options != nil && h.options.deadLetters }
+
+// openingOrder returns the indexes of the handlers. Dead letter handlers subscribe last, so that the
+// [From] of the others applies to a new group.
+func (w *Worker) openingOrder() []int {
+	var first, last []int
+	for i, handler := range w.Handlers {
+		if handler.handlesDeadLetters() {
+			last = append(last, i)
+		} else {
+			first = append(first, i)
+		}
+	}
+	return append(first, last...)
+}
+
+// groupOf returns the default group of a dead letter handler: the one in which the worker handles
+// its queue. Otherwise it would create the group "default", whose backlog nobody consumes.
+func (w *Worker) groupOf(handler Handler) ConsumeOption {
+	var groups []string
+	for _, other := range w.Handlers {
+		isSibling := other.queue == handler.queue && other.options != nil && !other.options.deadLetters
+		if isSibling && !slices.Contains(groups, other.options.group) {
+			groups = append(groups, other.options.group)
+		}
+	}
+
+	return func(o *consumeOptions) {
+		if len(groups) == 1 {
+			o.group = groups[0]
+		} else if len(groups) > 1 && handler.options.group == "" {
+			o.invalid = Fail(ErrInvalidArgument, "the worker handles this queue in several groups; give the dead letter handler a Group")
+		}
+	}
+}

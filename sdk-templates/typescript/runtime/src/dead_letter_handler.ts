@@ -1,0 +1,42 @@
+// The subscription and the calls of a worker's `onDeadLetter` handler.
+
+import { DeadLetter } from "./dead_letters.js";
+import type { Delivery } from "./delivery.js";
+import { reasonOf } from "./failure.js";
+import type { Returned } from "./handlers.js";
+import { V0_1_3 } from "./option_features.js";
+import type { ConsumeOptions } from "./subscription.js";
+import type { HandlerContext } from "./worker.js";
+
+/** The option that registers a handler for the final failures of jobs with the body `Body`. */
+export interface OnDeadLetter<Body> {
+  /**
+   * Runs at least once for each dead letter of the queue and group, whatever the cause, and leaves
+   * the dead letter in place. If it throws or exceeds `timeoutMs`, it is retried with backoff. Calls
+   * run one at a time, outside of any shared limit. Needs broker 0.1.3.
+   */
+  onDeadLetter?: (letter: DeadLetter<Body>, context: HandlerContext) => Returned;
+}
+
+/** Derives the options of a dead letter handler from those of its job's handler. */
+export function deadLetterOptions(job: ConsumeOptions): ConsumeOptions {
+  const { group, startAt, timeoutMs, visibilityTimeoutMs, reads } = job;
+  const inherited = Object.entries({ group, startAt, timeoutMs, visibilityTimeoutMs, reads });
+  return {
+    ...Object.fromEntries(inherited.filter(([, value]) => value !== undefined)),
+    deadLetters: true,
+    // An older broker would deliver live jobs.
+    needs: [V0_1_3, "a dead letter handler"],
+  };
+}
+
+/** Returns the dead letter that a delivery reports. If its body cannot be decoded, logs that. */
+export function decodedLetter<Body>(report: Delivery<Body>): DeadLetter<Body> | undefined {
+  const letter = report.as(DeadLetter<Body>);
+  try {
+    return letter.body === undefined ? undefined : letter;
+  } catch (error) {
+    report.warn("a dead letter is skipped", reasonOf(error));
+    return undefined;
+  }
+}
