@@ -441,6 +441,7 @@ pub const RUNTIME: &[(&str, &str)] = &[
     ("queue.go", include_str!("../go/runtime/queue.go")),
     ("qwerqtest/broker.go", include_str!("../go/runtime/qwerqtest/broker.go")),
     ("qwerqtest/connection.go", include_str!("../go/runtime/qwerqtest/connection.go")),
+    ("qwerqtest/dead_letters.go", include_str!("../go/runtime/qwerqtest/dead_letters.go")),
     ("qwerqtest/dispatch.go", include_str!("../go/runtime/qwerqtest/dispatch.go")),
     ("qwerqtest/drain.go", include_str!("../go/runtime/qwerqtest/drain.go")),
     ("qwerqtest/fields.go", include_str!("../go/runtime/qwerqtest/fields.go")),

@@ -49,6 +49,8 @@ type Broker struct {
 	schedules   map[string]map[string][]byte // ScheduleInfo by queue and name
 	drain       *drain
 	drainLimit  int
+	// The queue and group of each dead letter handler.
+	deadLetterHandlers [][2]string
 }
 
 // consumer is an open subscription.

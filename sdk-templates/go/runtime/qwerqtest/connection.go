@@ -186,7 +186,7 @@ func (c *connection) receive(op byte, request uint32, m fields) {
 	switch op {
 	case opHello:
 		ack := bytes(bytes(number(nil, 1, 1), 2, []byte("flow-control")), 2, []byte("0.1.1"))
-		ack = text(ack, 2, "0.1.2")
+		ack = text(text(ack, 2, "0.1.2"), 2, "0.1.3")
 		for field, value := range []uint64{3: 16 << 20, 4: 1 << 20, 5: 64, 6: 16 << 20, 7: 60_000} {
 			ack = number(ack, protowire.Number(field), value)
 		}
@@ -199,13 +199,19 @@ func (c *connection) receive(op byte, request uint32, m fields) {
 		group := cmp.Or(m.text(3), "default")
 		capacity := cmp.Or(m.number(4), defaultPrefetch)
 		if isAdaptive := m.number(12) != 0; isAdaptive {
-			capacity = max(m.number(6), 1)
+			// The weight adds the messages for the handler's consecutive turns.
+			capacity = max(m.number(6), 1) + max(m.number(19), 1) - 1
+		}
+		queue, ack := m.text(2), text(number(nil, 1, m.number(1)), 2, group)
+		if m.number(9) == roleDeadLetters {
+			ack = text(ack, 6, cmp.Or(b.options.get(queue, "", "on_failure"), "dlq"))
+			queue = b.addDeadLetterHandler(queue, group)
 		}
 		b.consumers = append(b.consumers, &consumer{
-			connection: c, subscription: m.number(1), queue: m.text(2), group: group, serves: m.number(9) == 1, capacity: int(capacity),
+			connection: c, subscription: m.number(1), queue: queue, group: group, serves: m.number(9) == 1, capacity: int(capacity),
 		})
 		b.change()
-		c.send(opConsumeAck, request, bytes(number(nil, 1, m.number(1)), 2, []byte(group)))
+		c.send(opConsumeAck, request, ack)
 	case opUnsubscribe:
 		b.consumers = slices.DeleteFunc(b.consumers, func(consumer *consumer) bool {
 			return consumer.connection == c && consumer.subscription == m.number(1)

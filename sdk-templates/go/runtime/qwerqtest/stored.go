@@ -43,9 +43,10 @@ type stored struct {
 	ended          map[int]bool
 	requireSuccess bool
 
-	drops      bool   // whether its queue drops failed messages
-	failure    string // why it has failed permanently, as the reason of a dead letter
-	isReported bool   // whether a drain has returned that failure
+	drops      bool     // whether its queue drops failed messages
+	failure    string   // why it has failed permanently, as the reason of a dead letter
+	isReported bool     // whether a drain has returned that failure
+	reportedTo []string // the groups whose dead letter handlers have a copy
 	// Its state in each group other than the queue's first. Only these have a group.
 	copies []*stored
 	group  string
@@ -74,6 +75,7 @@ func (b *Broker) Forward(queues ...string) {
 
 // forward hands out the messages that wait and have a consumer. The caller must hold the lock.
 func (b *Broker) forward() {
+	b.reportDeadLetters()
 	if b.realistic || b.drain != nil {
 		b.dispatch()
 		return

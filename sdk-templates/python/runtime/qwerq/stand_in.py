@@ -28,7 +28,7 @@ from .frame import FRAME_BYTES_DEFAULT, Frame, FrameDecoder, encode_frame
 from .hooks import Hooks
 from .lease import LeaseAction
 from .message_id import MessageId
-from .option_features import FLOW_CONTROL, V0_1_1, V0_1_2
+from .option_features import FLOW_CONTROL, V0_1_1, V0_1_2, V0_1_3
 from .progress import Progress
 from .session import Agreed
 from .settlement import Outcome, outcome_of
@@ -66,7 +66,8 @@ class _Consumer:
     def has_room(self) -> bool:
         request = self.request
         return self.held < (
-            max(request.concurrency, 1)
+            # The weight adds the messages for the handler's consecutive turns.
+            max(request.concurrency, 1) + max(request.weight, 1) - 1
             if request.adaptive
             else request.prefetch or _PREFETCH_DEFAULT
         )
@@ -163,7 +164,7 @@ class StandIn:
             "stand-in",
             "",
             False,
-            frozenset((FLOW_CONTROL, V0_1_1, V0_1_2)),
+            frozenset((FLOW_CONTROL, V0_1_1, V0_1_2, V0_1_3)),
         )
         client._connection.take_over(link)
         return client
@@ -358,6 +359,7 @@ class StandIn:
         drain = self._drain
         if drain is None or drain.idle.done():
             return
+        self._messages.report_dead_letters()
         for consumer in self._consumers:
             queue = consumer.request.queue
             deliveries: list[bytes] = []
@@ -414,6 +416,10 @@ class StandIn:
                 return
             self._consumers.append(_Consumer(transport, consume))
             ack = wire.ConsumeAck(consume.subscription, consume.group or "default", True, 3_600_000)
+            if consume.role == wire.ROLE_DEAD_LETTERS:
+                ack.on_failure = self._messages.options.get(consume.queue, "on_failure") or "dlq"
+                consume.queue = self._messages.add_dead_letter_handler(consume.queue, ack.group)
+                consume.role = wire.ROLE_CONSUME
             transport.say(opcode.CONSUME_ACK, id, encode(ack))
             self._send(consume.queue)
         elif frame.opcode in (

@@ -6,6 +6,7 @@ import os
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
+from datetime import datetime, timezone
 from time import time
 from typing import TypeVar
 
@@ -144,6 +145,8 @@ class Messages:
         self._all: list[Kept] = []
         self._by_queue: defaultdict[str, list[Kept]] = defaultdict(list)
         self._first_groups: dict[str, str] = {}
+        # By queue and group: the dead letters that its handler has a copy of.
+        self._reported: dict[tuple[str, str], set[Kept]] = {}
         # By queue and key: the last message that had it.
         self._by_id: dict[tuple[str, bytes], Kept] = {}
         self._by_idempotency_key: dict[tuple[str, str], Kept] = {}
@@ -248,6 +251,33 @@ class Messages:
         for kept in failed:
             kept.is_reported = True
         return failed
+
+    def add_dead_letter_handler(self, queue: str, group: str) -> str:
+        """Registers a handler, and returns the name of the hidden queue that it consumes."""
+        self._reported.setdefault((queue, group), set())
+        return _report_queue(queue, group)
+
+    def report_dead_letters(self) -> None:
+        """Copies new dead letters to the hidden queues of their handlers."""
+        for (queue, group), reported in self._reported.items():
+            without_group = [one for one in self._by_queue[queue] if one.failure == "parts-failed"]
+            for kept in (*self._in_group(queue, group), *without_group):
+                if kept.state != "dead-letter" or kept in reported:
+                    continue
+                reported.add(kept)
+                headers = {
+                    **kept.headers(),
+                    "qwerq-reason": kept.failure,
+                    "qwerq-error": kept.error,
+                    "qwerq-attempts": str(kept.attempt),
+                    "qwerq-group": group,
+                    "qwerq-source-queue": queue,
+                    "qwerq-failed-at": datetime.now(timezone.utc).isoformat(),
+                }
+                hidden = _report_queue(queue, group)
+                sent = replace(kept.sent, queue=hidden, headers=headers, parts=None, part=None)
+                self._all.append(Kept(sent, len(self._all), "waiting"))
+                self._by_queue[hidden].append(self._all[-1])
 
     def info(self, queue: str) -> wire.QueueInfo:
         """Answers QUEUE_INFO with the counts of the queue's first group."""
@@ -354,6 +384,10 @@ class Messages:
                 f"the index of the part is {part.index}, and the set has {holder.sent.parts.count}"
             )
         return holder
+
+
+def _report_queue(queue: str, group: str) -> str:
+    return f"{queue}:{group}:dead-letters"
 
 
 def _with_copies(messages: list[Kept]) -> Iterator[Kept]:

@@ -171,6 +171,37 @@ async fn the_stand_in_runs_a_router_and_keeps_its_results() {
     assert_eq!(thumbnail.unwrap().url, "keywords.type/cat");
 }
 
+type GivenUp = tokio::sync::mpsc::UnboundedSender<String>;
+
+#[qwerq::consumer("keywords.pause_job", dead_letters, schema = "tests/photos")]
+async fn give_up(
+    photo: Photo,
+    info: qwerq::DeadLetterInfo,
+    qwerq::State(given_up): qwerq::State<GivenUp>,
+) -> Result<(), Failure> {
+    given_up.send(format!("{} {} {} {}", photo.id, info.reason, info.attempts, info.error))?;
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_stand_in_calls_the_dead_letter_handler_of_a_job_in_its_group() {
+    let (given_up, mut calls) = tokio::sync::mpsc::unbounded_channel::<String>();
+    let (client, outbox) = testing::StandIn::new()
+        .worker(testing::worker(give_up).state(given_up))
+        .jobs(KeywordsRouter::implement(Typist).with(JobOptions::new().group("studio")))
+        .on_demand()
+        .connect()
+        .await;
+    let queue = KeywordsRouter::new(&client).pause_job();
+    queue.publish(&Photo { id: "cat".to_owned() }).await.unwrap();
+    client.publish("keywords.pause_job", qwerq::Message::new(&b"\xff"[..])).await.unwrap();
+
+    // The undecodable job fails too, and its dead letter is skipped.
+    assert_eq!(outbox.drain().await.unwrap_err().failures.len(), 2);
+    assert_eq!(calls.try_recv().unwrap(), "cat max-deliveries 5 cat");
+    assert!(calls.is_empty());
+}
+
 /// Reads none of a photo's fields.
 #[qwerq::message("photos.v1.Photo", subset, schema = "tests/photos")]
 struct AnyPhoto {}

@@ -126,6 +126,8 @@ export class MemoryQueue {
   readonly #ready = new Map<string, Job[]>();
   readonly #ended: { readonly id: string; readonly group: string; readonly handled: Handled }[] = [];
   #waiting: Waiting[] = [];
+  /** By group: the queue of its dead letter handler. */
+  readonly #reports = new Map<string, MemoryQueue>();
 
   constructor(name: string, rules: Rules) {
     this.name = name;
@@ -372,10 +374,37 @@ export class MemoryQueue {
     return known !== undefined ? Promise.resolve(known.handled) : new Promise((resolve) => this.#waiting.push({ id, group, resolve }));
   }
 
+  /** Copies a group's dead letters, from the oldest on, to the queue of their handler. */
+  reportTo(reports: MemoryQueue, group: string): void {
+    if (!this.#reports.has(group)) {
+      this.#of(group);
+      this.#reports.set(group, reports);
+      this.#jobs.get(group)?.forEach((job) => this.#report(job));
+    }
+  }
+
+  #report({ message, group, failures, end, reason }: Job): void {
+    const reports = this.#reports.get(group);
+    if (reports === undefined || end === undefined || end === "acked" || this.drops) {
+      return;
+    }
+    const facts = {
+      reason: reason ?? (end === "rejected" ? end : "max-deliveries"),
+      error: failures.at(-1)?.reason ?? "",
+      attempts: `${reason === undefined ? failures.length : 0}`,
+      group,
+      "source-queue": this.name,
+      "failed-at": new Date().toISOString(),
+    };
+    const headers = Object.entries(facts).map(([name, value]) => ({ $typeName: "qwerq.v1.Header" as const, name: `qwerq-${name}`, value }));
+    reports.#append({ content: { ...message, headers: [...message.headers, ...headers] }, parts: undefined, ends: new Map(), ended: undefined });
+  }
+
   #end(job: Job, end: Handled["end"]): void {
     const { message, group, failures, snoozes, reports } = job;
     const [id, handled] = [message.id.join(), { end, failures, ...(snoozes && { snoozes }), ...(reports && { progress: reports }) }];
     job.end = end;
+    this.#report(job);
     if (end !== "acked") {
       this.#unreported.push({ queue: this.name, id: formatId(message.id), error: failures.at(-1)?.reason ?? "" });
     }

@@ -17,7 +17,7 @@ import { type ConsumeAck, ConsumeSchema, type StartAt as WireStartAt } from "./w
 export const TAIL = 2;
 
 /** `ROLE_DEAD_LETTERS`: receives the dead letters of the queue and group. */
-const DEAD_LETTERS = 3;
+export const DEAD_LETTERS = 3;
 
 /** What the broker takes for a prefetch of 0, and for 0 bytes. */
 const PREFETCH_DEFAULT = 32;

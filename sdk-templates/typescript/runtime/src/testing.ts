@@ -12,7 +12,6 @@ import { fromBinary } from "@bufbuild/protobuf";
 
 import { type Fields, encode } from "./encode.js";
 import type { RefusedError } from "./errors.js";
-import { V0_1_1, V0_1_2 } from "./features.js";
 import { FLOW_CONTROL } from "./flow_control.js";
 import { type Frame, FrameDecoder, encodeFrame } from "./frame.js";
 import { Drain } from "./memory_drain.js";
@@ -23,7 +22,9 @@ import { type FailedAttempt, type Handled, type Job, MemoryQueue, type Rules } f
 import { publishItem, statusAnswer } from "./memory_requests.js";
 import { parseId } from "./message_id.js";
 import * as Opcode from "./opcode.js";
+import { V0_1_1, V0_1_2, V0_1_3 } from "./option_features.js";
 import { SERVE } from "./responder.js";
+import { DEAD_LETTERS } from "./subscription.js";
 import type { Execute } from "./transaction.js";
 import type { Dial, Transport, TransportEvents } from "./transport.js";
 import { DeliverSchema, ProgressSchema, PublishAckSchema } from "./wire_broker_pb.js";
@@ -336,10 +337,10 @@ class Line implements Transport {
   /** Hands out what there is room for. */
   deliver(drain: Drain | undefined): void {
     for (const consumer of this.#consumers.values()) {
-      const { role, queue: name, group, subscription, adaptive, concurrency } = consumer.consume;
+      const { role, queue: name, group, subscription, adaptive, concurrency, weight } = consumer.consume;
       const queue = this.#broker.queue(name);
       const messages: Delivered[] = [];
-      const capacity = adaptive && this.#broker.rules.isExact() ? Math.min(concurrency || 1, consumer.prefetch) : consumer.prefetch;
+      const capacity = adaptive && this.#broker.rules.isExact() ? Math.min((concurrency || 1) + (weight || 1) - 1, consumer.prefetch) : consumer.prefetch;
       while (role === 0 && consumer.held < capacity && (drain !== undefined || !consumer.isOnDemand)) {
         const job = queue.take(group || "default", (next) => drain?.admits(name, next) ?? true);
         if (job === undefined) {
@@ -383,7 +384,7 @@ class Line implements Transport {
   #receive({ opcode, requestId = 0, payload }: Frame): void {
     switch (opcode) {
       case Opcode.Hello: {
-        const ack = { protocol: 1, features: [FLOW_CONTROL, V0_1_1, V0_1_2], session: "test", brokerVersion: "test", heartbeatMs: FOREVER_MS };
+        const ack = { protocol: 1, features: [FLOW_CONTROL, V0_1_1, V0_1_2, V0_1_3], session: "test", brokerVersion: "test", heartbeatMs: FOREVER_MS };
         return this.send(Opcode.HelloAck, HelloAckSchema, ack);
       }
       case Opcode.Heartbeat:
@@ -481,8 +482,16 @@ class Line implements Transport {
 
   #consume(requestId: number, consume: Consume): void {
     const { subscription, group, prefetch } = consume;
+    let onFailure = "";
+    if (consume.role === DEAD_LETTERS) {
+      const source = this.#broker.queue(consume.queue);
+      const reports = this.#broker.queue(`${consume.queue}:${group || "default"}:dead-letters`);
+      source.reportTo(reports, group || "default");
+      onFailure = String(this.#broker.rules.options.get(source.name, "on_failure") ?? "dlq");
+      Object.assign(consume, { role: 0, queue: reports.name });
+    }
     this.#consumers.set(subscription, { consume, isOnDemand: this.#broker.isStartingWorkers, prefetch: prefetch || PREFETCH_DEFAULT, held: 0 });
-    const agreed = { subscription, group: group || "default", visibilityTimeoutMs: BigInt(FOREVER_MS) };
+    const agreed = { subscription, group: group || "default", visibilityTimeoutMs: BigInt(FOREVER_MS), onFailure };
     this.send(Opcode.ConsumeAck, ConsumeAckSchema, agreed, requestId);
   }
 

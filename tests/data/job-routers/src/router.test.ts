@@ -53,7 +53,18 @@ test("a_router_is_paused_counted_and_implemented", async () => {
   const resized = await q.photos.resize.publish({ photoId: "p", width: 200 });
   const erased = await q.photos.erase.publish({ photoId: "p" });
   const worker = new Worker(q);
-  void worker.implement(q.photos, new Photos(), { jobs: { erase: { timeoutMs: 10 } } }).run();
+  const givenUp = new Promise<string>((resolve) => {
+    worker.implement(q.photos, new Photos(), {
+      jobs: {
+        resize: { weight: 10 },
+        erase: {
+          timeoutMs: 10,
+          onDeadLetter: ({ body, error }) => resolve(`${body.photoId}: ${error}`),
+        },
+      },
+    });
+  });
+  void worker.run();
   await worker.ready;
 
   const { ready, paused, jobs } = await q.photos.counts();
@@ -62,6 +73,7 @@ test("a_router_is_paused_counted_and_implemented", async () => {
   await q.photos.resume();
   assert.equal((await q.photos.resize.wait(resized.id, WAIT_MS))?.url, "cdn/p/200");
   await assert.rejects(q.photos.erase.wait(erased.id, WAIT_MS), /timeout of 10 ms/);
+  assert.match(await givenUp, /^p: .*timeout of 10 ms/);
   const after = await q.photos.counts();
   assert.deepEqual([after.dead, after.paused], [1, false], "a shared queue counts once");
 });

@@ -410,7 +410,37 @@ impl Kept {
         let job = self.job_mut(id);
         job.stage = Stage::Failed { reason };
         job.error = error;
+        self.report(id, reason);
         self.count_part(id, false);
+    }
+
+    /// Copies a new dead letter to the hidden queue of its handler, if it has one.
+    fn report(&mut self, id: JobId, reason: &str) {
+        let stored = &self.messages[id.place];
+        let source = &stored.outgoing.queue;
+        let Some(group) = self.groups.get(source).map(|groups| &groups[id.group]) else { return };
+        let queue = report_queue(source, group);
+        if self.options.drops(source) || !self.groups.contains_key(&queue) {
+            return;
+        }
+
+        let job = &stored.jobs[id.group];
+        let message = (stored.outgoing.message.clone())
+            .header("qwerq-reason", reason)
+            .header("qwerq-error", job.error.as_str())
+            .header("qwerq-attempts", job.attempt.to_string())
+            .header("qwerq-group", group.as_str())
+            .header("qwerq-source-queue", source.as_str())
+            .header("qwerq-failed-at", prost_types::Timestamp::from(SystemTime::now()).to_string());
+        let report = Stored {
+            id: stored.id,
+            outgoing: Outgoing { queue, message },
+            published_at: stored.published_at,
+            jobs: vec![Job { stage: Stage::Waiting, attempt: 1, snoozes: 0, error: String::new() }],
+            part_of: None,
+            parts: stored.parts.clone(),
+        };
+        self.messages.push(report);
     }
 
     /// Counts a part that has ended. After the last one, the message that follows them is due.
@@ -550,6 +580,11 @@ impl Kept {
         };
         Ok(wire::MessageStatusResponse { state: word.to_owned(), ..status })
     }
+}
+
+/// Returns the name of the hidden queue that a group's dead letter handler consumes.
+pub(super) fn report_queue(queue: &str, group: &str) -> String {
+    format!("{queue}:{group}:dead-letters")
 }
 
 /// Describes the options that no broker accepts together, if the message has them.

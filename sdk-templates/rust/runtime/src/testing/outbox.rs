@@ -53,7 +53,7 @@ impl Outbox {
         drain_limit: usize,
     ) -> Outbox {
         for worker in workers.iter() {
-            kept.add_group(worker.worker().queue(), worker.group());
+            kept.add_group(&worker.source(), worker.group());
         }
         Outbox(Arc::new(Unpoisoned::new(State {
             kept,
@@ -189,7 +189,7 @@ impl State {
 
     /// Returns the job that a worker should begin now, if any.
     fn next_job(&mut self, number: usize, worker: &TestWorker) -> Option<JobId> {
-        let queue = worker.worker().queue();
+        let queue = &*worker.source();
         if self.drain.is_none() && (self.is_on_demand || self.is_halted) {
             return None;
         }

@@ -187,7 +187,7 @@ impl StandIn {
         let kept = Kept::new(self.declared_options(), self.is_realistic);
         let drain_limit = self.drain_limit.unwrap_or(DRAIN_LIMIT_DEFAULT);
         let methods = Arc::new(self.methods);
-        let workers: Arc<[TestWorker]> = self.workers.into();
+        let workers = TestWorker::with_default_groups(self.workers);
         let outbox = Outbox::new(kept, &workers, self.is_on_demand, drain_limit);
         let dial = Dial::new({
             let outbox = outbox.clone();

@@ -1,5 +1,6 @@
 //! A worker without a broker: one attempt at a time, or all of them as a queue would make them.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -11,6 +12,7 @@ use crate::consume::settlement::Settlement;
 use crate::hooks::HookList;
 use crate::payload::{Encode, Payload};
 use crate::testing::Parcel;
+use crate::testing::kept::report_queue;
 use crate::worker::attempt::{self, End};
 use crate::worker::failure::Failure;
 use crate::worker::{States, Worker};
@@ -160,6 +162,26 @@ impl TestWorker {
         }
     }
 
+    /// Returns the stand-in's queue that it consumes, which is a hidden one for dead letters.
+    pub(super) fn source(&self) -> Cow<'static, str> {
+        if self.worker.handles_dead_letters {
+            return report_queue(self.worker.queue, self.group()).into();
+        }
+        self.worker.queue.into()
+    }
+
+    /// Gives each dead letter handler its default group, and orders those handlers last.
+    pub(super) fn with_default_groups(all: Vec<TestWorker>) -> Arc<[TestWorker]> {
+        let (mut handlers, workers): (Vec<_>, Vec<_>) =
+            all.into_iter().partition(|test| test.worker.handles_dead_letters);
+        for TestWorker { worker, .. } in &mut handlers {
+            if let Err(error) = worker.inherit_group(workers.iter().map(TestWorker::worker)) {
+                panic!("worker {} cannot run: {error}", worker.name);
+            }
+        }
+        workers.into_iter().chain(handlers).collect()
+    }
+
     pub(super) fn attempts_max(&self) -> u32 {
         self.max_deliveries
     }
@@ -178,6 +200,8 @@ impl TestWorker {
         );
         ctx.watch(Arc::clone(&watched));
         let (end, result) = attempt::run(&self.worker, &HookList::default(), &ctx).await;
+        let is_skipped = end == End::Undecodable && self.worker.handles_dead_letters;
+        let result = if is_skipped { Ok(()) } else { result };
         let settlement = result.map_or_else(Failure::into_settlement, |()| Settlement::Ack);
         let result = attempt::result_of(&self.worker, &ctx)
             .filter(|_| settlement == Settlement::Ack)

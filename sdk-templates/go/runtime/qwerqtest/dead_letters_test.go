@@ -1,0 +1,51 @@
+package qwerqtest_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+
+	qwerq "github.com/jonas/qwer-q/sdk-templates/go/runtime"
+	"github.com/jonas/qwer-q/sdk-templates/go/runtime/qwerqtest"
+	"google.golang.org/protobuf/types/known/wrapperspb"
+)
+
+func TestAHandlerGetsOldAndNewDeadLettersOnceAndSkipsUndecodableOnes(t *testing.T) {
+	ctx, broker := t.Context(), qwerqtest.NewBroker(t)
+	client, err := qwerq.Dial(ctx, broker.Address())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close(ctx)
+	queue := qwerq.NewQueue[*wrapperspb.StringValue](client, &qwerq.Contract{Queue: "exports"})
+	fail := func(context.Context, *qwerq.Delivery) error { return errors.New("boom") }
+	worker := &qwerq.Worker{Handlers: []qwerq.Handler{client.Handler("exports", fail, qwerq.Group("billing"))}}
+	failJob := func(payload string) {
+		if _, err := client.Publish(ctx, "exports", []byte(payload)); err != nil {
+			t.Fatal(err)
+		}
+		if failed := new(qwerqtest.DrainError); !errors.As(broker.Drain(ctx, worker), &failed) || len(failed.Failures) != 1 {
+			t.Fatal("the job has not failed:", failed)
+		}
+	}
+
+	var calls []string
+	giveUp := func(_ context.Context, letter *qwerq.TypedDeadLetter[*wrapperspb.StringValue]) error {
+		calls = append(calls, fmt.Sprintf("%s %s %d %s", letter.Body.Value, letter.Reason, letter.Attempts, letter.Group))
+		return nil
+	}
+	failJob("\n\x03old")
+	worker.Handlers = slices.Insert(worker.Handlers, 0, queue.DeadLetterHandler(giveUp))
+	failJob("\xff")
+	failJob("\n\x03new")
+	if want := []string{"old max-deliveries 5 billing", "new max-deliveries 5 billing"}; !slices.Equal(calls, want) {
+		t.Errorf("got %q, want %q", calls, want)
+	}
+
+	worker.Handlers = append(worker.Handlers, client.Handler("exports", fail, qwerq.Group("mail")))
+	if err := worker.Run(ctx); !errors.Is(err, qwerq.ErrInvalidArgument) {
+		t.Error("the group is ambiguous:", err)
+	}
+}

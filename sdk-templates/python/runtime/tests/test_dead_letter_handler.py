@@ -1,0 +1,63 @@
+"""Dead letter handlers on the fake broker. The cases in sdk-templates/suite cover the protocol."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Coroutine
+from typing import Any
+
+import pytest
+from google.protobuf.wrappers_pb2 import StringValue
+
+import qwerq
+from qwerq import testing
+
+Run = Callable[[Coroutine[Any, Any, Any]], Any]
+
+EXPORTS = qwerq.Contract("exports", StringValue)
+
+
+def fail(_: object) -> None:
+    raise RuntimeError("boom")
+
+
+def test_a_handler_gets_old_and_new_dead_letters_once_and_skips_undecodable_ones(
+    run: Run, caplog: pytest.LogCaptureFixture
+) -> None:
+    calls: list[str] = []
+    worker = qwerq.Worker()
+    worker.handler(EXPORTS, group="billing")(fail)
+
+    def give_up(letter: qwerq.DeadLetter[StringValue]) -> None:
+        assert letter.attempt == 2, "a failed call is retried"
+        calls.append(f"{letter.body.value} {letter.reason} {letter.attempts} {letter.group}")
+
+    async def main() -> None:
+        async with testing.StandIn() as broker:
+            await broker.client.queue(EXPORTS).publish(StringValue(value="old"))
+            with pytest.raises(testing.DrainError):
+                await broker.drain(worker)
+
+            worker.dead_letter_handler(EXPORTS)(give_up)
+            await broker.client.queue(EXPORTS).publish(StringValue(value="new"))
+            await broker.client.queue("exports").publish(b"\xff")
+            with pytest.raises(testing.DrainError):
+                await broker.drain(worker)
+            await broker.drain(worker)
+
+    run(main())
+    assert calls == ["old max-deliveries 5 billing", "new max-deliveries 5 billing"]
+    assert "is skipped" in caplog.text
+
+
+def test_a_handler_needs_a_group_if_the_worker_has_several(run: Run) -> None:
+    worker = qwerq.Worker()
+    worker.handler("exports", group="billing")(fail)
+    worker.handler("exports", group="mail")(fail)
+    worker.dead_letter_handler("exports")(fail)
+
+    async def main() -> None:
+        async with testing.StandIn() as broker:
+            with pytest.raises(qwerq.RefusedError, match="several groups"):
+                await broker.drain(worker)
+
+    run(main())
