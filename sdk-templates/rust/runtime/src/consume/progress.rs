@@ -37,7 +37,6 @@ impl Progress {
 /// The attempt that runs in a test, with all of its reports.
 #[derive(Debug, Default)]
 pub(crate) struct Watched {
-    pub(crate) attempt: u32,
     pub(crate) progress: Vec<Progress>,
 }
 

@@ -359,7 +359,7 @@ impl Kept {
     pub(super) fn begin(&mut self, id: JobId, attempts_max: u32) -> Parcel {
         let attempt = self.job_mut(id).attempt;
         let is_last = attempt >= attempts_max;
-        let watched = Arc::new(Unpoisoned::new(Watched { attempt, progress: Vec::new() }));
+        let watched = Arc::new(Unpoisoned::new(Watched::default()));
         let parcel = self.messages[id.place].parcel(id.place);
         let parcel = parcel.attempt(attempt).watched(Arc::clone(&watched));
         self.job_mut(id).stage = Stage::Begun { watched, is_last };

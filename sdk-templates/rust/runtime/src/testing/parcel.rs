@@ -178,7 +178,7 @@ impl Parcel {
     /// Where the attempt that begins now reports its progress.
     pub(crate) fn watch(&self) -> Arc<Unpoisoned<Watched>> {
         let watched = self.watched.clone().unwrap_or_default();
-        *watched.lock() = Watched { attempt: self.attempt, progress: Vec::new() };
+        watched.lock().progress.clear();
         watched
     }
 
