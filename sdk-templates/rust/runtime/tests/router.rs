@@ -173,7 +173,7 @@ async fn the_stand_in_runs_a_router_and_keeps_its_results() {
 
 type GivenUp = tokio::sync::mpsc::UnboundedSender<String>;
 
-#[qwerq::consumer("keywords.pause_job", dead_letters, schema = "tests/photos")]
+#[qwerq::consumer("keywords.pause", dead_letters, schema = "tests/photos")]
 async fn give_up(
     photo: Photo,
     info: qwerq::DeadLetterInfo,
@@ -194,7 +194,7 @@ async fn the_stand_in_calls_the_dead_letter_handler_of_a_job_in_its_group() {
         .await;
     let queue = KeywordsRouter::new(&client).pause_job();
     queue.publish(&Photo { id: "cat".to_owned() }).await.unwrap();
-    client.publish("keywords.pause_job", qwerq::Message::new(&b"\xff"[..])).await.unwrap();
+    client.publish("keywords.pause", qwerq::Message::new(&b"\xff"[..])).await.unwrap();
 
     // The undecodable job fails too, and its dead letter is skipped.
     assert_eq!(outbox.drain().await.unwrap_err().failures.len(), 2);
