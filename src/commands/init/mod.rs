@@ -58,8 +58,8 @@ pub(crate) struct InitArgs {
     runtime: Option<RuntimeName>,
     /// Where the package comes from: the folder of a QWER-Q clone, or a Git URL with an optional
     /// #TAG or #COMMIT [default: the clone that qwer-q was built in, or else its release tag]
-    #[arg(long, value_name = "DIR|URL", value_parser = Source::parse)]
-    runtime_source: Option<Source>,
+    #[arg(long, value_name = "DIR|URL")]
+    runtime_source: Option<String>,
 }
 
 pub(crate) fn run(args: &InitArgs) -> Result<(), Failure> {
@@ -110,7 +110,11 @@ fn package_source(args: &InitArgs, lang: Lang) -> Result<Option<Source>, Failure
             "the Rust client is always a crate"
         }
         (Some(RuntimeName::Package), None) => return Ok(Some(Source::of_this_build())),
-        (_, source) => return Ok(source.clone()),
+        (_, None) => return Ok(None),
+        (_, Some(source)) => {
+            let invalid = |problem: String| Failure::usage(format!("--runtime-source: {problem}"));
+            return Source::parse(source).map(Some).map_err(invalid);
+        }
     };
     Err(Failure::usage(problem).next_step("leave out `--runtime copy`"))
 }
