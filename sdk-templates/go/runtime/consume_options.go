@@ -71,6 +71,9 @@ func newConsumeOptions(options []ConsumeOption) *consumeOptions {
 		o.prefetchChosen = true
 	case o.inBatches:
 		o.prefetch = o.prefetchForBatches()
+	case o.limit != nil && o.weight > 1:
+		// To get its share, the handler needs a message ready for each slot that is freed.
+		o.prefetch = min(max(2*o.concurrency+uint32(o.weight), prefetchDefault), prefetchMax)
 	case o.concurrency > prefetchDefault:
 		o.prefetch = o.concurrency
 	}

@@ -145,9 +145,11 @@ impl Fleet {
         let session = SessionId(self.sessions);
         for (number, group) in (1..).zip(&self.groups) {
             let key = SubscriptionKey { session, number };
+            let weight = if number == 1 { settings.first_weight } else { 1 };
+            let reserve = if weight > 1 { 2 * settings.concurrency + weight } else { 0 };
             let subscribe = Subscribe {
                 group: *group,
-                bounds: Bounds { messages: 32, bytes: u64::MAX },
+                bounds: Bounds { messages: reserve.max(32), bytes: u64::MAX },
                 concurrency: settings.concurrency,
                 visibility_timeout_ms: HOUR_MS,
             };
@@ -156,7 +158,6 @@ impl Fleet {
                 self.dispatch.adapt(key);
             }
             self.dispatch.follow_controls(&self.state, self.now, key);
-            let weight = if number == 1 { settings.first_weight } else { 1 };
             let shared = SharedLimit { id: 1, slots: settings.slots, weight };
             self.dispatch.count_slots(key, (self.groups.len() > 1).then_some(shared));
         }

@@ -210,8 +210,9 @@ class Subscription(Generic[T]):
         self._options = checked(options)
         self._concurrency = min(options.get("concurrency") or 0, PREFETCH_MAX)
         prefetch, size = options.get("prefetch"), options.get("prefetch_bytes")
+        # A handler with a weight also needs the messages for its consecutive turns.
         self._prefetch = (
-            min(max(PREFETCH_DEFAULT, 2 * self._concurrency), PREFETCH_MAX)
+            min(max(PREFETCH_DEFAULT, 2 * self._concurrency + shared_limit[2]), PREFETCH_MAX)
             if prefetch is None
             else prefetch
         )

@@ -141,7 +141,10 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
     this.#loop = new Loop(connection.work.running);
     this.#leaseless = options.tail === true;
     this.#concurrency = atOnce("concurrency", options.concurrency);
-    this.#prefetch = atOnce("prefetch", options.prefetch) ?? Math.max(PREFETCH_DEFAULT, this.#concurrency ?? 0);
+    // To get its share, a handler with a weight needs a message ready for each slot that is freed.
+    const weight = options.shared?.weight ?? 0;
+    const wanted = weight > 1 ? atOnce("prefetch", 2 * (this.#concurrency ?? 0) + weight) : (this.#concurrency ?? 0);
+    this.#prefetch = atOnce("prefetch", options.prefetch) ?? Math.max(PREFETCH_DEFAULT, wanted);
     this.#prefetchBytes = wholeNumber("prefetchBytes", options.prefetchBytes ?? PREFETCH_BYTES_DEFAULT);
     // The frame is written later, where nobody could be told of a wrong option.
     this.#consume();

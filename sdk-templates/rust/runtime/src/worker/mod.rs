@@ -227,7 +227,11 @@ impl Worker {
         let concurrency = self.at_once();
         let options = ConsumeOptions { concurrency, ..self.options.clone() };
         // A concurrency that comes from a shared limit does not raise an explicit prefetch.
-        let minimum = self.options.concurrency.min(concurrency);
+        let mut minimum = self.options.concurrency.min(concurrency);
+        if self.weight > 1 && self.options.prefetch == 0 {
+            // To get its share, the worker needs a message ready for each slot that is freed.
+            minimum = (2 * concurrency + self.weight).min(PREFETCH_MAX);
+        }
         ConsumeOptions { prefetch: options.prefetch_or_default().max(minimum), ..options }
     }
 }
