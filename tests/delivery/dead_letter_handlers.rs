@@ -138,6 +138,33 @@ fn a_shared_dead_letter_queue_reports_only_the_letters_of_the_queue_and_group() 
 }
 
 #[test]
+fn a_letter_without_a_group_is_reported_to_each_group_whose_filter_accepts_it() {
+    let (broker, mut raw) = start(&["queue create q --on-invalid dlq"]);
+    let home = tempfile::tempdir().expect("a temporary directory");
+    let proto = home.path().join("m.proto");
+    std::fs::write(&proto, "syntax = 'proto3'; package t; message M { string region = 1; }")
+        .expect("it is writable");
+    let proto = proto.to_str().expect("a plain name");
+    run_ok(&broker, &["contract", "register", "q", "-p", proto, "-m", "t.M"]);
+    for group in ["eu", "us"] {
+        let filter = format!("region == '{group}'");
+        let created = broker.run(&["group", "create", "q", "-g", group, "--where", &filter]);
+        assert!(created.status.success(), "{created:?}");
+        register(&mut raw, "q", group);
+    }
+
+    let unmet = r#"publish q --parts 1 --require-success --delay 50ms --delay-key k --body {"region":"eu"}"#;
+    run_ok(&broker, &words(unmet));
+    let mut reports = subscribed(broker.address, "q", "eu");
+    assert_eq!(header(&reports.take_one(), "qwerq-reason"), Some("parts-failed"));
+    assert_eq!(waiting(&mut raw, "q", "us"), 0);
+
+    // No filter can judge an invalid payload.
+    raw.publish_payloads("q", &[b"\xff"]);
+    assert_eq!(["eu", "us"].map(|group| waiting(&mut raw, "q", group)), [2, 1]);
+}
+
+#[test]
 fn a_failing_handler_is_retried_shown_in_status_and_blocks_no_other_report() {
     let (broker, mut raw) = start(&["queue create q --max-deliveries 1"]);
     let mut reports = subscribed(broker.address, "q", "");
