@@ -61,12 +61,18 @@ mod worker {
         );
     }
 
+    /// Publishes bytes, because a typed queue refuses to send a subset.
+    async fn checkout(client: &qwerq::Client) -> Result<qwerq::Published, qwerq::Error> {
+        let order = Order { id: "o-1".to_owned(), customer_id: "ada".to_owned() };
+        let payload = prost::Message::encode_to_vec(&order);
+        client.publish("orders.created", qwerq::Message::new(payload)).await
+    }
+
     #[tokio::test]
     async fn a_drain_runs_the_pending_jobs() -> Result<(), Box<dyn std::error::Error>> {
         let stand_in = testing::StandIn::new().realistic().on_demand();
         let (client, outbox) = stand_in.worker(testing::worker(bill)).connect().await;
-        let order = Order { id: "o-1".to_owned(), customer_id: "ada".to_owned() };
-        client.queue::<Order>().publish(&order).await?;
+        checkout(&client).await?; // Your code, which publishes an order.
         assert_eq!(client.queue::<Order>().counts().await?.ready, 1);
         outbox.drain().await?;
         assert_eq!(client.queue::<Order>().counts().await?.ready, 0);
