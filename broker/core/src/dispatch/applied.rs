@@ -367,6 +367,7 @@ impl Dispatch {
         if !live.leased.is_empty() {
             self.closed.retain(|_, subscription| subscription.group != key);
         }
+        #[expect(clippy::iter_over_hash_type, reason = "the order of removals has no effect")]
         for counter in live.leased.values() {
             self.leases.remove(*counter);
         }
