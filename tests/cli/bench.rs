@@ -72,6 +72,13 @@ fn json_publishes_and_rest_reads_are_compared_with_another_binary() {
 }
 
 #[test]
+fn draining_a_backlog_is_compared_with_another_binary() {
+    let flags = "--scenario drain --messages 500 --payload-bytes 4096 --durability none --pairs 1";
+    let value = run_bench(&flags.split(' ').chain(["--compare", binary()]).collect::<Vec<_>>());
+    assert!(value("compare.drain.contract.per_s_over_old") > 0.0);
+}
+
+#[test]
 fn the_outage_scenario_reports_its_drain_rate() {
     let output = Command::new(binary())
         .args(["bench", "--scenario", "outage", "--durability", "none", "--json"])

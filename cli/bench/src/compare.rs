@@ -9,7 +9,7 @@ use crate::pairs::{PAIRS, order, short};
 use crate::process::{BrokerProcess, Launch};
 use crate::scenario::{Bench, Scenario, contract_word};
 use crate::target::Target;
-use crate::{call, json, lanes, publish, round_trip, single, stalls};
+use crate::{call, drain, json, lanes, publish, round_trip, single, stalls};
 use qwerq_cli_support::failure::Failure;
 
 /// Default number of pairs for slow scenarios.
@@ -86,6 +86,11 @@ async fn measure(bench: &Bench, launch: &Launch, scenario: Scenario) -> Result<V
                 "msg/s",
             )]
         }
+        Scenario::Drain => {
+            let broker = bench.broker_of(launch).await?;
+            let rate = drain::run(&broker.target, &load, sample, contract).await?;
+            vec![measurement("drain", "per_s", rate, "msg/s")]
+        }
         Scenario::Json => json::publishes(launch, &load).await?,
         Scenario::RestReads => json::reads(launch, &load).await?,
         Scenario::Latency => {
@@ -154,8 +159,9 @@ async fn measure(bench: &Bench, launch: &Launch, scenario: Scenario) -> Result<V
             let failure =
                 Failure::usage(format!("--compare does not measure {}", super::name(scenario)));
             return Err(failure.next_step(
-                "name publish, rules, round-trip, groups, keys, latency, call, json, rest-reads, \
-                 cluster, memory or stalls with --scenario, and a size with --payload-bytes",
+                "name publish, rules, round-trip, drain, groups, keys, latency, call, json, \
+                 rest-reads, cluster, memory or stalls with --scenario, and a size with \
+                 --payload-bytes",
             ));
         }
     })

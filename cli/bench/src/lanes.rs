@@ -8,11 +8,12 @@ use std::time::{Duration, Instant};
 
 use qwerq::{Client, ConsumeOptions};
 
+use crate::drain::drain;
 use crate::load::Sample;
+use crate::pairs;
 use crate::process::{BrokerProcess, Launch};
 use crate::publish::CHUNK;
 use crate::target::Target;
-use crate::{outage, pairs};
 use qwerq_cli_support::failure::Failure;
 
 /// The queue that holds the backlog.
@@ -99,7 +100,7 @@ pub(crate) async fn rates(
     let [first, last] = pairs::order(round, [1, 2]);
     for at in [first, 0, last] {
         let client = Target::of(&brokers[at]).connect(1).await?;
-        rates[at] = messages as f64 / outage::drain(&client, QUEUE, messages).await?.as_secs_f64();
+        rates[at] = messages as f64 / drain(&client, QUEUE, messages).await?.as_secs_f64();
         client.close().await?;
         // Its next checkpoint would slow down the others.
         brokers[at].kill();

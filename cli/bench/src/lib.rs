@@ -15,6 +15,7 @@ mod compare;
 mod contracts;
 mod cores;
 mod dedup;
+mod drain;
 mod fairness;
 mod footprint;
 mod http_client;
@@ -86,8 +87,8 @@ Examples:
 /// Arguments of `qwer-q bench`.
 #[derive(Debug, Args)]
 pub struct BenchArgs {
-    /// What to measure; can be repeated [default: all but bare-log, sizes, stalls, checkpoint,
-    /// dedup, writes, status, records and find]
+    /// What to measure; can be repeated [default: all but drain, bare-log, sizes, stalls,
+    /// checkpoint, dedup, writes, status, records and find]
     #[arg(long, value_enum)]
     scenario: Vec<Scenario>,
     /// Payload size in bytes
@@ -115,8 +116,8 @@ pub struct BenchArgs {
     /// How long each scenario sends
     #[arg(long, value_name = "DURATION", default_value = "3s", value_parser = duration::parse)]
     duration: Duration,
-    /// Send this many messages instead of running for a duration. Sets the backlog for stalls,
-    /// fairness, lanes and memory, and the record count for find; other sizes scale with it
+    /// Send this many messages instead of running for a duration. Sets the backlog for drain,
+    /// stalls, fairness, lanes and memory, and the record count for find; other sizes scale with it
     #[arg(long, value_name = "N", conflicts_with = "duration", value_parser = setting::count::<u64>)]
     messages: Option<u64>,
     /// Only with a contract

@@ -3,10 +3,11 @@
 //!
 //! The same backlog without an outage is drained for comparison, so the result is a ratio.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use qwerq::{Client, ConsumeOptions};
 
+use crate::drain::drain;
 use crate::load::{Load, Sample, Until};
 use crate::publish;
 use crate::target::Target;
@@ -17,8 +18,6 @@ pub(crate) const MESSAGES: u64 = 10_000;
 
 /// How often each message is nacked. One more nack would make it a dead letter.
 const NACKS: u32 = 4;
-
-const PREFETCH: u32 = 1_024;
 
 /// How long the drains took.
 pub(crate) struct Drains {
@@ -90,32 +89,4 @@ async fn fail(client: &Client, queue: &str) -> Result<(), Failure> {
         delivery.release()?;
     }
     Ok(subscription.close().await?)
-}
-
-/// Acknowledges `messages` messages, and returns the elapsed time.
-pub(crate) async fn drain(
-    client: &Client,
-    queue: &str,
-    messages: u64,
-) -> Result<Duration, Failure> {
-    let started = Instant::now();
-    let mut subscription = client.consume(queue, ConsumeOptions::new().prefetch(PREFETCH)).await?;
-    let mut left = messages;
-    let mut batch = Vec::new();
-    while left > 0 {
-        let Some(arrived) = subscription.next_batch(&mut batch).await else { break };
-        arrived?;
-        left -= u64::try_from(batch.len()).expect("a batch fits in memory");
-        let last = batch.pop();
-        for delivery in batch.drain(..) {
-            delivery.ack()?;
-        }
-        if let Some(last) = last {
-            last.ack_confirmed().await?;
-        }
-    }
-
-    let elapsed = started.elapsed();
-    subscription.close().await?;
-    Ok(elapsed)
 }

@@ -6,12 +6,13 @@ use std::time::Instant;
 use qwerq::{Client, QueueOptions};
 use qwerq_proto::wire;
 
+use crate::drain::drain;
 use crate::load::{Load, Until};
 use crate::measurement::Measurements;
 use crate::process::BrokerProcess;
 use crate::scenario::Bench;
 use crate::target::Target;
-use crate::{lanes, outage, pairs, publish, round_trip};
+use crate::{lanes, pairs, publish, round_trip};
 use qwerq_cli_support::failure::Failure;
 
 /// Number of records in the scenario `find`.
@@ -81,7 +82,7 @@ impl Bench {
             .await?
             .id
             .to_string();
-        outage::drain(&client, &queue, 1).await?;
+        drain(&client, &queue, 1).await?;
         client.close().await?;
         let mut anonymous = [None; 2];
         for bytes in &mut anonymous {
@@ -133,7 +134,7 @@ impl Bench {
                 &self.sample,
             )
             .await?;
-            outage::drain(&client, &queue, backlog).await?;
+            drain(&client, &queue, backlog).await?;
             left -= backlog;
         }
         Ok(client.close().await?)

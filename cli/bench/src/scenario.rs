@@ -18,8 +18,8 @@ use crate::stalls::{self, Sizes};
 use crate::target::Target;
 use crate::{MACHINE_TIME, machine_failure};
 use crate::{
-    bare_log, call, cluster, contracts, fairness, footprint, lanes, machine, memory, monitoring,
-    outage, pairs, publish, round_trip, single,
+    bare_log, call, cluster, contracts, drain, fairness, footprint, lanes, machine, memory,
+    monitoring, outage, pairs, publish, round_trip, single,
 };
 use qwerq_cli_support::failure::Failure;
 
@@ -30,6 +30,8 @@ pub(crate) enum Scenario {
     Publish,
     /// Publish, deliver, acknowledge each message
     RoundTrip,
+    /// Consume a backlog of up to 768 MiB that was published earlier
+    Drain,
     /// Round trips with ten consumer groups that each get every message
     Groups,
     /// Round trips with 100,000 different ordering keys
@@ -95,6 +97,7 @@ impl Scenario {
         matches!(
             self,
             Scenario::BareLog
+                | Scenario::Drain
                 | Scenario::Sizes
                 | Scenario::Stalls
                 | Scenario::Checkpoint
@@ -207,6 +210,7 @@ impl Bench {
             Scenario::Keys => {
                 self.round_trip_of("keys", &scenario.load(&self.load), measurements).await
             }
+            Scenario::Drain => self.drain(measurements).await,
             Scenario::Outage => self.outage(measurements).await,
             Scenario::Fairness => self.fairness(measurements).await,
             Scenario::Lanes => self.lanes(measurements).await,
@@ -321,6 +325,14 @@ impl Bench {
             "msg/s",
             &[&format!("round_trip.{word}.per_s")],
         );
+        Ok(())
+    }
+
+    async fn drain(&self, measurements: &mut Measurements) -> Result<(), Failure> {
+        let contract = self.contracts.contains(&true);
+        let broker = self.broker(&self.launch.durability).await?;
+        let rate = drain::run(&broker.target, &self.load, &self.sample, contract).await?;
+        measurements.add(format!("drain.{}.per_s", contract_word(contract)), rate, "msg/s");
         Ok(())
     }
 
