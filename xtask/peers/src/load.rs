@@ -17,6 +17,9 @@ use crate::brokers::{Broker, Receipt};
 
 const WARM_UP: Duration = Duration::from_millis(500);
 
+/// The minimum duration of a latency load. In a shorter one, a single pause decides the p99.
+pub const LATENCY_DURATION_MIN: Duration = Duration::from_secs(10);
+
 /// How long each number of batches is tried.
 const TRIAL: Duration = Duration::from_millis(200);
 
@@ -153,6 +156,10 @@ pub async fn run_all<B: Broker>(
         if plan.len() == index {
             plan.push(load.best_batches::<B>(port).await.context(load.name)?);
         }
+        let duration = match load.kind.rate() {
+            Some(_) => duration.max(LATENCY_DURATION_MIN),
+            None => duration,
+        };
         let (figure, busy) =
             load.run_in_time::<B>(port, plan[index], duration).await.context(load.name)?;
         eprintln!(

@@ -38,7 +38,7 @@ struct Args {
     /// The qwer-q to measure [default: a release build of these sources]
     #[arg(long, value_name = "PATH")]
     binary: Option<PathBuf>,
-    /// How long each load sends
+    /// How long each load sends; latency loads run for at least 10s
     #[arg(long, default_value = "2s", value_parser = duration)]
     duration: Duration,
     /// How often each load runs; the median counts

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 
 use crate::brokers::{Installed, Peer};
-use crate::load::{Figure, LOADS};
+use crate::load::{Figure, LATENCY_DURATION_MIN, LOADS};
 
 const BEGIN: &str = "<!-- written by cargo xtask peers -->\n";
 const END: &str = "<!-- end of what cargo xtask peers writes -->\n";
@@ -90,10 +90,13 @@ pub fn section(
     }
     text += &row("client library", &|column| library(column.peer.library()));
     text.extend(jobs.map(|table| format!("\n{table}")));
-    let (rounds, duration) = (columns[0].rounds.len(), humantime::format_duration(duration));
+
+    let rounds = columns[0].rounds.len();
+    let latency_seconds = duration.max(LATENCY_DURATION_MIN).as_secs_f64();
+    let duration = humantime::format_duration(duration);
     text + &format!(
-        "\nEach figure is the median of `--rounds {rounds}` with `--duration {duration}`.\nThe \
-         machine: {machine}\n"
+        "\nEach figure is the median of `--rounds {rounds}` with `--duration {duration}`. Each \
+         latency round lasts {latency_seconds} s.\nThe machine: {machine}\n"
     )
 }
 
