@@ -20,7 +20,7 @@ use tokio::sync::oneshot;
 use super::apply::in_development;
 use super::r#gen::offline::Project;
 use super::r#gen::routers;
-use super::r#gen::watch::FileStamps;
+use super::r#gen::watched_files::WatchedFiles;
 use super::serve::SERVER;
 use crate::broker::{self, BrokerArgs};
 use crate::failure::Failure;
@@ -135,17 +135,19 @@ fn data_dir(config: &Path) -> Result<PathBuf, Failure> {
 /// Updates the broker and the outputs after each change, until the sender of `stopped` is dropped.
 fn watch(config: &Path, addresses: &Addresses, stopped: &Receiver<()>) {
     let broker = BrokerArgs::local(addresses.broker);
-    let mut seen = FileStamps::of(config);
+    let mut files = WatchedFiles::new(config);
+    let mut seen = files.search().clone();
     update(config, &broker);
     announce(addresses);
 
     while stopped.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
-        let current = FileStamps::of(config);
-        if current == seen {
+        let current = files.poll();
+        if *current == seen {
             continue;
         }
+        let current = current.clone();
         thread::sleep(SETTLE_TIME);
-        if current == FileStamps::of(config) {
+        if current == *files.search() {
             seen = current;
             output::note("");
             update(config, &broker);

@@ -32,6 +32,8 @@ pub(super) fn is_excluded(name: &str, patterns: &[String]) -> bool {
 pub(super) struct Found {
     /// The .proto files and descriptor sets, sorted.
     pub(super) files: Vec<PathBuf>,
+    /// The folders that were searched.
+    pub(super) folders: Vec<PathBuf>,
     /// The folders of installed packages, which were not searched.
     pub(super) installed: Vec<PathBuf>,
 }
@@ -56,13 +58,14 @@ pub(super) fn find(dir: &Path) -> Result<Found, Diagnostic> {
         }
     }
     walk.files.sort();
-    Ok(Found { files: walk.files, installed: walk.installed })
+    Ok(Found { files: walk.files, folders: walk.folders, installed: walk.installed })
 }
 
 #[derive(Default)]
 struct Walk {
     installed: Vec<PathBuf>,
     files: Vec<PathBuf>,
+    folders: Vec<PathBuf>,
     /// To be followed later.
     links: Vec<PathBuf>,
     /// Real paths of folders and files.
@@ -76,11 +79,12 @@ impl Walk {
             return Ok(());
         };
         self.seen.insert(path.clone());
+        self.folders.push(dir.to_owned());
         let mut entries =
             fs::read_dir(dir).map_err(fail)?.collect::<Result<Vec<_>, _>>().map_err(fail)?;
 
         // The last link is followed first.
-        entries.sort_by_key(|entry| std::cmp::Reverse(entry.file_name()));
+        entries.sort_by_cached_key(|entry| std::cmp::Reverse(entry.file_name()));
         for entry in entries {
             let entry_path = entry.path();
             let kind = entry.file_type().map_err(fail)?;

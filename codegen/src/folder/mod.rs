@@ -139,16 +139,31 @@ pub fn import_dirs(dir: &Path, includes: &[PathBuf], config: &Config) -> Vec<Pat
     Layout::of(dir, includes, config).map(|layout| layout.import_dirs).unwrap_or_default()
 }
 
-/// Returns the files that can affect [`read_with`], including imports and buf's configuration.
+/// The paths that can affect [`read_with`].
+#[derive(Debug, Default)]
+pub struct Watched {
+    /// The input files, including imports and buf's configuration.
+    pub files: BTreeSet<PathBuf>,
+    /// The folders in which a new input file could appear.
+    pub folders: BTreeSet<PathBuf>,
+}
+
+/// Returns the paths to watch for changes.
 #[must_use]
-pub fn watched(dir: &Path, includes: &[PathBuf], config: &Config) -> Vec<PathBuf> {
+pub fn watched(dir: &Path, includes: &[PathBuf], config: &Config) -> Watched {
     // Reading reports the error. The list changes once it is fixed.
     let layout = Layout::of(dir, includes, config).unwrap_or_default();
-    let importable = layout.import_dirs.iter().filter_map(|dir| files::find(dir).ok());
-    let mut paths: BTreeSet<PathBuf> = importable.flat_map(|found| found.files).collect();
-    paths.extend(layout.inputs.into_iter().map(|input| input.path));
-    paths.extend(layout.buf_files);
-    paths.into_iter().collect()
+    let mut watched = Watched::default();
+    for found in layout.import_dirs.iter().filter_map(|dir| files::find(dir).ok()) {
+        watched.files.extend(found.files);
+        watched.folders.extend(found.folders);
+    }
+
+    watched.files.extend(layout.inputs.into_iter().map(|input| input.path));
+    watched.files.extend(layout.buf_files);
+    // An import folder may not exist yet.
+    watched.folders.extend(layout.import_dirs);
+    watched
 }
 
 fn normal(name: &str) -> &str {

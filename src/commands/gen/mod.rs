@@ -35,7 +35,8 @@ mod typescript_files;
 mod unchecked_outbox;
 mod unnamed;
 mod verify;
-pub(crate) mod watch;
+mod watch;
+pub(crate) mod watched_files;
 
 use std::path::PathBuf;
 

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{Component, Path, PathBuf};
 
 use qwerq_codegen::config::{CONFIG, Config, matches};
+use qwerq_codegen::folder::Watched;
 use qwerq_codegen::groups::Groups;
 use qwerq_codegen::lock::{LOCK, Lock, LockError};
 use qwerq_codegen::members::KnownMembers;
@@ -258,13 +259,14 @@ impl Plan {
         })
     }
 
-    /// Returns the source files of the contracts, other than qwerq.toml, or `None` if they do not
-    /// come from files.
-    pub(super) fn proto_files(&self) -> Option<Vec<PathBuf>> {
-        let Source::Folder { dir, includes, queues, .. } = &self.source else { return None };
-        let mut files = qwerq_codegen::folder::watched(dir, includes, queues);
-        files.push(dir.join(CONFIG));
-        Some(files)
+    /// Returns the paths that the contracts come from, other than the project's qwerq.toml.
+    pub(super) fn watched(&self) -> Watched {
+        let Source::Folder { dir, includes, queues } = &self.source else {
+            return Watched::default();
+        };
+        let mut watched = qwerq_codegen::folder::watched(dir, includes, queues);
+        watched.files.insert(dir.join(CONFIG));
+        watched
     }
 
     /// Returns the folders that import paths are relative to. Empty without .proto files.

@@ -4,12 +4,12 @@
 //! deleted queues, which SCHEMA_CHANGED does not report. After a failed run, the error is printed
 //! and watching continues.
 
-use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use qwerq::Client;
 
-use super::plan::{self, Plan};
+use super::plan;
+use super::watched_files::{FileStamps, WatchedFiles};
 use super::{RunArgs, generate};
 use crate::broker;
 use crate::failure::Failure;
@@ -26,36 +26,6 @@ struct Inputs {
     contracts: Result<Vec<(String, u32, String)>, String>,
 }
 
-/// The modification time and length of each of a project's input files.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) struct FileStamps {
-    stamps: Vec<(PathBuf, Option<(SystemTime, u64)>)>,
-    /// Why the other files are unknown, if qwerq.toml is invalid.
-    error: Option<String>,
-    /// Whether the project also takes contracts from a broker.
-    asks_broker: bool,
-}
-
-impl FileStamps {
-    pub(crate) fn of(config: &Path) -> FileStamps {
-        let mut stamps = vec![(config.to_owned(), stamp(config))];
-        match plan::config(config).and_then(|config| Plan::of_config(&config, false)) {
-            Ok(plan) => {
-                let files = plan.proto_files().into_iter().flatten();
-                stamps.extend(files.map(|path| (path.clone(), stamp(&path))));
-                FileStamps {
-                    stamps,
-                    error: None,
-                    asks_broker: plan.asks_broker() || plan.has_foreign_queues(),
-                }
-            }
-            Err(failure) => {
-                FileStamps { stamps, error: Some(failure.report()), asks_broker: false }
-            }
-        }
-    }
-}
-
 pub(super) fn run(args: &RunArgs) -> Result<(), Failure> {
     // Fail if qwerq.toml is missing. An invalid one can still be corrected while watching.
     if !args.config.config.exists() {
@@ -64,10 +34,11 @@ pub(super) fn run(args: &RunArgs) -> Result<(), Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime =
         runtime.map_err(|error| Failure::failed(format!("cannot start the runtime: {error}")))?;
+    let mut files = WatchedFiles::new(&args.config.config);
     let mut client = None;
     let mut last = None;
     loop {
-        let inputs = runtime.block_on(poll(args, &mut client));
+        let inputs = runtime.block_on(poll(args, &mut files, &mut client));
         if last.as_ref() != Some(&inputs) {
             match generate(args) {
                 Err(failure) if failure.is_silent() => return Err(failure),
@@ -80,8 +51,8 @@ pub(super) fn run(args: &RunArgs) -> Result<(), Failure> {
     }
 }
 
-async fn poll(args: &RunArgs, client: &mut Option<Client>) -> Inputs {
-    let files = FileStamps::of(&args.config.config);
+async fn poll(args: &RunArgs, files: &mut WatchedFiles, client: &mut Option<Client>) -> Inputs {
+    let files = files.poll().clone();
     let contracts =
         if files.asks_broker { list_contracts(args, client).await } else { Ok(Vec::new()) };
     Inputs { files, contracts }
@@ -100,9 +71,4 @@ async fn list_contracts(
         connected.list_schemas().await.map_err(|error| broker::failure(error, None).report())?;
     *client = Some(connected);
     Ok(listed.into_iter().map(|version| (version.queue, version.version, version.router)).collect())
-}
-
-fn stamp(path: &Path) -> Option<(SystemTime, u64)> {
-    let metadata = path.metadata().ok()?;
-    Some((metadata.modified().ok()?, metadata.len()))
 }
