@@ -5,8 +5,8 @@
 # run them in this network, as the service `client` shows, or map the three names to 127.0.0.1 and give every node a port of its own, the same
 # inside and outside.
 #
-# The ports are published on loopback only. Before you remove `127.0.0.1:` to let other machines in, set QWERQ_AUTH_TOKEN where you start
-# this. Without a token, anybody who reaches a port can read, publish and delete everything.
+# Other machines can reach the ports: set QWERQ_AUTH_TOKEN where you start this, or write 127.0.0.1:9876:9876 and so on to keep them out.
+# Without a token, anybody who reaches a port can read, publish and delete everything.
 x-token: &token
   QWERQ_AUTH_TOKEN: ${QWERQ_AUTH_TOKEN:-}
 x-node: &node
@@ -26,8 +26,8 @@ services:
       QWERQ_CLUSTER_BOOTSTRAP: "true"
       QWERQ_CLUSTER_PEERS: 2=node2:9878,3=node3:9878
     ports:
-      - "127.0.0.1:9876:9876"
-      - "127.0.0.1:9877:9877"
+      - "9876:9876"
+      - "9877:9877"
     volumes:
       - node1-data:/data
   node2:
@@ -37,8 +37,8 @@ services:
       QWERQ_CLUSTER_NODE_ID: "2"
       QWERQ_CLUSTER_ADVERTISE: node2
     ports:
-      - "127.0.0.1:9886:9876"
-      - "127.0.0.1:9887:9877"
+      - "9886:9876"
+      - "9887:9877"
     volumes:
       - node2-data:/data
   node3:
@@ -48,8 +48,8 @@ services:
       QWERQ_CLUSTER_NODE_ID: "3"
       QWERQ_CLUSTER_ADVERTISE: node3
     ports:
-      - "127.0.0.1:9896:9876"
-      - "127.0.0.1:9897:9877"
+      - "9896:9876"
+      - "9897:9877"
     volumes:
       - node3-data:/data
   # docker compose -f compose.cluster.yaml run --rm client cluster status

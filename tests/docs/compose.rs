@@ -135,7 +135,7 @@ fn the_nodes_of_the_cluster_find_each_other() {
                 exposed.contains(&port["target"].to_string()),
                 "the image does not listen on {port}"
             );
-            assert_eq!(port["host_ip"], "127.0.0.1");
+            assert!(port["host_ip"].is_null(), "other machines cannot reach {port}");
             assert!(published.insert(port["published"].to_string()), "two nodes publish {port}");
         }
     }
