@@ -2,7 +2,7 @@
 # Grafana is on http://localhost:3000 with the dashboard of docs/ and no login, Prometheus with the alerts of docs/ on http://localhost:9090.
 #
 # Prometheus scrapes with QWERQ_AUTH_TOKEN. To give it only read access, set PROMETHEUS_QWERQ_TOKEN to the secret that
-# `qwer-q token create prometheus --look '*'` prints. This file needs Compose 2.23.1 or later.
+# `qwer-q token create prometheus --look '*'` prints.
 services:
   prometheus:
     image: prom/prometheus:v3.5.0
@@ -12,9 +12,18 @@ services:
       - ./docs/monitoring/prometheus.yml:/etc/prometheus/prometheus.yml:ro
       - ./docs/alerts.yml:/etc/prometheus/alerts.yml:ro
       - prometheus-data:/prometheus
-    configs:
-      - source: qwerq-token
-        target: /etc/prometheus/qwerq-token
+    environment:
+      QWERQ_AUTH_TOKEN: ${QWERQ_AUTH_TOKEN:-}
+      PROMETHEUS_QWERQ_TOKEN: ${PROMETHEUS_QWERQ_TOKEN:-}
+    # Prometheus reads the token from a file, which Compose itself can write only from 2.23.1 on. A broker without tokens ignores `none`.
+    entrypoint:
+      - /bin/sh
+      - -c
+      - |
+        printf %s "$${PROMETHEUS_QWERQ_TOKEN:-$${QWERQ_AUTH_TOKEN:-none}}" > /etc/prometheus/qwerq-token
+        exec /bin/prometheus "$$@"
+      - prometheus
+    command: ["--config.file=/etc/prometheus/prometheus.yml", "--storage.tsdb.path=/prometheus"]
     restart: unless-stopped
   grafana:
     image: grafana/grafana:12.1.0
@@ -33,10 +42,6 @@ services:
     depends_on:
       - prometheus
     restart: unless-stopped
-configs:
-  qwerq-token:
-    # Compose refuses empty content. A broker without tokens ignores the placeholder.
-    content: ${PROMETHEUS_QWERQ_TOKEN:-${QWERQ_AUTH_TOKEN:-none}}
 volumes:
   prometheus-data:
   grafana-data:

@@ -218,18 +218,34 @@ fn every_service_of_the_cluster_gets_the_token() {
     }
 }
 
+/// Runs the service's entrypoint without Prometheus, and returns the token file that it writes.
+fn token_of_prometheus(service: &Value) -> String {
+    const TOKEN_FILE: &str = "/etc/prometheus/qwerq-token";
+    assert!(text("docs/monitoring/prometheus.yml").contains(&format!("_file: {TOKEN_FILE}\n")));
+
+    let script = service["entrypoint"][2].as_str().expect("it has a script");
+    let script = script.replace(TOKEN_FILE, "token").replace("/bin/prometheus", "true");
+    let folder = tempfile::tempdir().expect("a folder");
+    let mut shell = Command::new("sh");
+    shell.arg("-c").arg(script).current_dir(folder.path());
+    for (name, value) in service["environment"].as_object().expect("it has variables") {
+        shell.env(name, value.as_str().expect("text"));
+    }
+
+    assert!(shell.finish().status.success());
+    fs::read_to_string(folder.path().join("token")).expect("the script writes it")
+}
+
 #[test]
 fn prometheus_can_scrape_with_and_without_a_token() {
     for token in ["", "the-admin-token-of-this-test"] {
         let variables = [("QWERQ_AUTH_TOKEN", token)];
         let files = ["compose.yaml", "compose.monitoring.yaml"];
         let Some(project) = project_with(&files, &variables) else { return };
-        let mount = &project["services"]["prometheus"]["configs"][0];
-        let [source, target] = ["source", "target"].map(|key| mount[key].as_str().expect("text"));
-        assert!(text("docs/monitoring/prometheus.yml").contains(&format!("_file: {target}\n")));
+        assert!(project["configs"].is_null(), "inline configs need Compose 2.23.1");
+        let credentials = token_of_prometheus(&project["services"]["prometheus"]);
 
         let broker = Broker::start_with(&["--allowed-hosts", "qwer-q"], &variables);
-        let credentials = project["configs"][source]["content"].as_str().expect("a token");
         let authorization = format!("Bearer {credentials}");
         let headers = [("Host", "qwer-q:9877"), ("Authorization", authorization.as_str())];
         assert_eq!(ask(broker.http, "GET", "/metrics", &headers, b"").status, 200, "{token:?}");
