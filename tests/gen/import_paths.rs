@@ -121,6 +121,30 @@ func main() {
     assert!(!project.path("queues/acme/aliases.go").exists());
 }
 
+/// An alias would not compile if the imported package lacks a type of its .proto file.
+#[test]
+fn a_go_output_that_imports_without_aliases_gets_none() {
+    const ALIASES: &str = "queues/acme/aliases.go";
+    let project = go_project(REQUIRES, "example.com/types/money");
+    let has_aliases_in_fresh_checkout = |args: &[&str]| {
+        fs::remove_dir_all(project.path("queues")).expect("it exists");
+        project.ok(NOBODY, args);
+        project.path(ALIASES).exists()
+    };
+    project.ok(NOBODY, &[]);
+    assert!(has_aliases_in_fresh_checkout(&["--locked"]));
+
+    // This is the lock that 0.1.2 writes.
+    project.edit("qwerq.lock", "# aliases in queues\n", "");
+    assert!(!has_aliases_in_fresh_checkout(&["--locked"]));
+    assert!(!has_aliases_in_fresh_checkout(&[]));
+
+    // Without a lock, the existing output decides.
+    fs::remove_file(project.path("qwerq.lock")).expect("it exists");
+    project.ok(NOBODY, &[]);
+    assert!(!project.path(ALIASES).exists());
+}
+
 #[test]
 fn an_existing_go_output_keeps_its_copy_and_gets_the_fix() {
     let project = go_project(GO_MOD, "example.com/types/money");

@@ -58,6 +58,8 @@ pub struct Lock {
     pub routers: Routers,
     /// The Go packages that are imported instead of generated, as (output, import path).
     pub go_imports: BTreeSet<(String, String)>,
+    /// The Go outputs that have aliases for their imported packages.
+    pub go_aliases: BTreeSet<String>,
     /// The contracts that get no client because they conflict with others, as (output, queue).
     pub skipped: BTreeSet<(String, String)>,
 }
@@ -293,6 +295,7 @@ impl Lock {
             groups: DeclaredGroups::read(text),
             routers: text.lines().filter_map(job).collect(),
             go_imports: text.lines().filter_map(|line| of_output("# import ", line)).collect(),
+            go_aliases: text.lines().filter_map(output_with_aliases).collect(),
             skipped: text.lines().filter_map(|line| of_output("# skip ", line)).collect(),
         }
     }
@@ -412,6 +415,9 @@ impl Lock {
         }
         for (out, package) in &self.go_imports {
             writeln!(text, "# import {package} in {out}").expect("writing to a String cannot fail");
+        }
+        for out in &self.go_aliases {
+            writeln!(text, "# aliases in {out}").expect("writing to a String cannot fail");
         }
 
         if !self.skipped.is_empty() {
@@ -534,6 +540,11 @@ fn quoted(text: &str) -> String {
 fn job(line: &str) -> Option<(String, String)> {
     let (queue, service) = line.trim().strip_prefix("# job ")?.split_once(" of service ")?;
     Some((queue.to_owned(), service.to_owned()))
+}
+
+/// Parses the comment that names a Go output with aliases.
+fn output_with_aliases(line: &str) -> Option<String> {
+    Some(line.strip_prefix("# aliases in ")?.trim_end().to_owned())
 }
 
 /// Parses a comment of the form `PREFIX NAME in OUTPUT` into (output, name).

@@ -113,6 +113,9 @@ impl Emission {
             let Choices { imports, stable, settings } = choices;
             lock.go_imports
                 .extend(imports.packages.iter().map(|path| (name.clone(), path.clone())));
+            if imports.has_aliases {
+                lock.go_aliases.insert(name.clone());
+            }
             lock.remember(&name, &generated.members);
             stable.record(&mut lock, &mut generated);
             if request.contracts.is_empty() && request.types.is_none() {
