@@ -168,6 +168,25 @@ fn a_project_without_outputs_registers_the_same_names_as_without_buf() {
     }
 }
 
+#[test]
+fn a_project_without_outputs_keeps_bufs_names_if_a_module_supplies_google_api() {
+    let (queue, output) = CONFIG.split_at(CONFIG.find("[[output]]").expect("it has an output"));
+    let owner = modules("");
+    owner.write("qwerq.toml", queue);
+    owner.write("buf.yaml", BUF_V2);
+    let body = "syntax = 'proto3'; package google.api; message HttpBody {}";
+    owner.write("common/google/api/httpbody.proto", body);
+    let text = order("google.api.HttpBody body = 2;") + "import 'google/api/httpbody.proto';";
+    owner.write("orders/shop/order.proto", &text);
+
+    let broker = Broker::start(&[]);
+    owner.run_in(".", 0, &["apply", "--broker", &broker.broker()]);
+
+    let consumer = Project::new(output);
+    consumer.ok(&broker.broker(), &[]);
+    assert_eq!(generated(&consumer), ["google/api/httpbody", "shop/order"]);
+}
+
 #[derive(Message)]
 struct Image {
     #[prost(bytes = "vec", repeated, tag = "1")]

@@ -189,8 +189,12 @@ fn compile(
     // project that compiles without buf.yaml keeps the names that earlier versions gave it.
     if layout.has_new_names && !config.has_outputs() && config.source_list().is_none() {
         let plain = Layout::without_buf(dir, includes, config)?;
-        let files = Files::compile(&plain);
-        let is_complete = !needs_all || files.broken.is_empty();
+        let mut files = Files::compile(&plain);
+        // Before 0.1.3 bundled google/api, these files compiled only under buf's names.
+        let dependents = needing_bundled_api(&files, &plain, dir);
+        files.all.retain(|file| !dependents.contains(&file.name));
+
+        let is_complete = !needs_all || (files.broken.is_empty() && dependents.is_empty());
         if is_complete && contracts(&files, dir, config, Vec::new()).is_ok() {
             return Ok((files, plain.warnings));
         }
@@ -221,6 +225,25 @@ fn compile(
 
     missing_imports::explain(&mut files.broken, &layout, config);
     Ok((files, layout.warnings))
+}
+
+/// Returns the names of the files that import a google/api file which `layout` does not supply.
+fn needing_bundled_api(files: &Files, layout: &Layout, dir: &Path) -> BTreeSet<String> {
+    let mut dependents = BTreeSet::new();
+    for file in files.all.iter().filter(|file| !file.is_set) {
+        let path = dir.join(&file.name);
+        let is_bundled = |import: &str| {
+            import.starts_with("google/api/")
+                && !path.with_file_name(import).is_file()
+                && !layout.import_dirs.iter().any(|folder| folder.join(import).is_file())
+        };
+
+        let closure = files.closure(file);
+        if closure.files.iter().any(|import| is_bundled(import.proto.name())) {
+            dependents.insert(file.name.clone());
+        }
+    }
+    dependents
 }
 
 /// Returns the messages and services that the queues name.
