@@ -186,7 +186,7 @@ impl DiskHealth {
             loop {
                 tokio::time::sleep(TICK).await;
                 let health = Arc::clone(&self);
-                // A panic has been logged.
+                // The only error is a panic, which is already logged.
                 let _ = tokio::task::spawn_blocking(move || health.check_files()).await;
             }
         };

@@ -39,7 +39,7 @@ pub(crate) fn random() -> u64 {
 }
 
 /// A random duration up to `most`.
-pub(crate) fn part_of(most: Duration) -> Duration {
+pub(crate) fn random_duration(most: Duration) -> Duration {
     most.mul_f64(rand::random())
 }
 
@@ -63,7 +63,7 @@ pub(crate) fn receive<T>(inbox: &Receiver<T>, time_limit: Option<Duration>) -> O
 pub(crate) struct Signal(Condvar);
 
 impl Signal {
-    pub(crate) fn tell(&self) {
+    pub(crate) fn notify(&self) {
         self.0.notify_one();
     }
 

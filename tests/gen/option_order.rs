@@ -120,7 +120,7 @@ fn the_same_sources_give_the_same_lock_in_100_processes() {
 }
 
 #[test]
-fn generated_code_does_not_depend_on_the_process() {
+fn maps_in_options_generate_the_same_code_in_every_run() {
     let output = |lang| format!("[[output]]\nlang = '{lang}'\nout = '{lang}'\n");
     let outputs = ["python", "rust", "typescript", "go"].map(output).concat();
     let order = EVERY_PLACE.replace("VALUE", &every_shape([1, 2, 3]));

@@ -10,7 +10,7 @@ use qwerq_proto::excerpt;
 const NAME_BYTES_MAX: usize = 64;
 
 /// The minimum similarity of a suggested name, from 0 to 1.
-const ALIKE_MIN: f32 = 0.7;
+const SIMILARITY_MIN: f32 = 0.7;
 
 /// Finds a zone by name, ignoring case. The error is a message for the user.
 pub(crate) fn find(name: &str) -> Result<TimeZone, String> {
@@ -43,7 +43,7 @@ pub(crate) fn advice(name: &str) -> String {
         wanted.as_str(),
         &forms.iter().map(String::as_str).collect::<Vec<_>>(),
         1,
-        ALIKE_MIN,
+        SIMILARITY_MIN,
     )
     .pop();
     match names.iter().find(|name| Some(compared(name).as_str()) == closest) {

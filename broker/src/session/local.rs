@@ -66,9 +66,9 @@ pub struct MoveStep {
     pub to: String,
     /// The maximum number of messages, or 0 for as many as one step allows.
     pub max: u32,
-    /// 0, or the `next_seq` of the last step.
+    /// Where to start: 0 at first, and then the previous step's `next_seq`.
     pub from_seq: u64,
-    /// `None`, or the `end_seq` of the last step. Later messages stay.
+    /// Where to stop: `None` at first, and then the previous step's `end_seq`. Later messages stay.
     pub end_seq: Option<u64>,
 }
 

@@ -14,10 +14,10 @@ use super::{Builder, FILE, Payloads, Piece, Purpose, Replacement, Store, StoreEr
 use crate::limits::SEGMENT_BYTES;
 
 /// Startup compacts the store only if that frees at least this many bytes.
-const WORTH_BYTES: u64 = 64 << 20;
+const FREED_BYTES_MIN: u64 = 64 << 20;
 
 /// A copy up to this size does not delay startup much.
-const QUICK_BYTES: u64 = 256 << 20;
+const QUICK_COPY_BYTES_MAX: u64 = 256 << 20;
 
 /// The progress of a compaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,8 +50,9 @@ impl Store {
     pub(crate) fn is_mostly_empty(&self) -> Result<bool, StoreError> {
         let copy = self.copy_bytes()?;
         let length = fs::metadata(self.dir().join(FILE)).map_or(0, |file| file.len());
-        let taken = if copy <= QUICK_BYTES { length } else { allocated(&self.environment) };
-        Ok(taken.saturating_sub(self.room()?.map_used) >= copy.max(WORTH_BYTES))
+        let taken =
+            if copy <= QUICK_COPY_BYTES_MAX { length } else { allocated(&self.environment) };
+        Ok(taken.saturating_sub(self.room()?.map_used) >= copy.max(FREED_BYTES_MIN))
     }
 
     /// Replaces this store, which belongs to `data_dir`, with a compact copy in the first table

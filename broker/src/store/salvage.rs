@@ -56,7 +56,7 @@ pub enum About {
 /// The store's metadata.
 #[derive(Debug, Clone, Default)]
 pub struct StoreHead {
-    /// The id that the journal has, too.
+    /// The store's id, which its journal also records.
     pub id: Option<u128>,
     /// The last entry of the journal that it includes.
     pub applied: Option<Applied>,

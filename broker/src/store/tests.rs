@@ -108,7 +108,7 @@ fn numbers(store: &Store, queue: u32) -> Vec<u64> {
 }
 
 #[test]
-fn an_empty_directory_stays_small() {
+fn an_empty_store_takes_little_disk_space() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
     assert_eq!(store.applied().unwrap(), Applied::default());

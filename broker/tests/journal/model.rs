@@ -21,7 +21,7 @@ pub(crate) type Log = Vec<Rc<Entry>>;
 pub(crate) struct Model {
     /// What a power loss may leave; the last one is what the running process sees.
     states: Vec<Log>,
-    /// Whether the last state is of an operation that has not returned.
+    /// Whether the last state results from an operation that is still in progress.
     is_pending: bool,
     /// The last record of the durable checkpoint.
     pub(crate) checkpoint: Applied,

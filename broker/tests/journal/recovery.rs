@@ -462,7 +462,7 @@ fn a_journal_that_does_not_match_the_store_is_refused() {
 }
 
 #[test]
-fn a_refused_record_stops_the_start_and_is_named() {
+fn opening_fails_with_the_index_of_a_record_that_cannot_be_replayed() {
     let disk = SimFiles::new(0);
     let mut journal = fresh(&disk, Durability::Fsync);
     append(&mut journal, &["a", "b"]);

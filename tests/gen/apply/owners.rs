@@ -145,7 +145,7 @@ fn owners_are_shown_and_exported_and_need_no_new_format() {
 }
 
 #[test]
-fn a_router_of_the_same_name_is_refused_or_warned_of() {
+fn replacing_another_teams_router_fails_with_an_owner_and_warns_without() {
     let broker = Broker::start(&[]);
     let mail = router("owner = 'mail'", "mail", "Send");
     apply(&broker, &mail, &[]);

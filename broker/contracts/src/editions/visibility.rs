@@ -8,7 +8,7 @@ use prost::{DecodeError, Message};
 
 use crate::descriptors::link::join;
 
-/// `google.protobuf.SymbolVisibility`: the word before a message or an enum.
+/// `google.protobuf.SymbolVisibility`: the `local` or `export` keyword of a message or enum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Visibility {
     /// Only its own file can use the type.

@@ -1,9 +1,8 @@
-//! Finds where the compiled rules of a new version refuse more than those of an old one, apart from
-//! the values of standard rules.
+//! Finds the compiled value rules that a new version makes stricter.
 //!
-//! That happens through an expression, through what a rule reads, and through the messages that the
-//! rules now reach. `compatibility/stricter.rs` pairs the messages, compares the values of standard
-//! rules, and words the findings.
+//! A rule can become stricter if its expression changes, if a field that it reads changes, or if it
+//! applies to more messages. `compatibility/stricter.rs` pairs the messages, compares the values of
+//! standard rules, and describes the findings.
 
 use std::collections::HashMap;
 use std::ops::RangeInclusive;

@@ -99,7 +99,7 @@ struct Walk {
 }
 
 impl StuckSets {
-    /// Begins the search in the state of a new leader.
+    /// Starts the search for stuck sets when this node becomes the leader.
     #[must_use]
     pub fn new(state: &State) -> StuckSets {
         let queues = state

@@ -88,7 +88,7 @@ impl ApplyQueue {
         let mut inner = self.lock();
         inner.bytes += items.iter().map(Committed::bytes).sum::<usize>();
         inner.items.extend(items);
-        self.tell(inner);
+        self.notify(inner);
     }
 
     /// Waits, for a second at most, until the items take no more than `bytes`.
@@ -108,12 +108,12 @@ impl ApplyQueue {
     pub(crate) fn nudge(&self) {
         let mut inner = self.lock();
         inner.nudged = true;
-        self.tell(inner);
+        self.notify(inner);
     }
 
-    fn tell(&self, mut inner: MutexGuard<'_, Inner>) {
+    fn notify(&self, mut inner: MutexGuard<'_, Inner>) {
         if inner.attentive {
-            self.filled.tell();
+            self.filled.notify();
             return;
         }
         // One wake-up is enough.

@@ -30,7 +30,7 @@ use crate::cluster::membership::voters::is_quorum;
 use crate::cluster::state::State;
 use crate::files::Files;
 use crate::limits::{ELECTION_MAX, ELECTION_MIN, LEADER_HEARTBEAT};
-use crate::runtime::{now, part_of, since};
+use crate::runtime::{now, random_duration, since};
 
 /// The timeout of a pre-vote.
 const PRE_VOTE_TIMEOUT: Duration = ELECTION_MAX;
@@ -134,7 +134,7 @@ pub(crate) async fn watch<F: Files, A>(
         }));
         let (timeout, pause) = match waited < EAGER_PHASE {
             true => (EAGER_PRE_VOTE_TIMEOUT, STAGGER),
-            false => (PRE_VOTE_TIMEOUT, LEADER_HEARTBEAT / 2 + part_of(LEADER_HEARTBEAT)),
+            false => (PRE_VOTE_TIMEOUT, LEADER_HEARTBEAT / 2 + random_duration(LEADER_HEARTBEAT)),
         };
         let is_due = waited >= STAGGER * rank && backoff.is_over();
         let is_free = || may_campaign(log, flags, lease, waited);
@@ -210,7 +210,7 @@ struct Backoff {
 impl Backoff {
     fn extend(&mut self) {
         self.campaigns = LOST_MAX.min(self.campaigns + 1);
-        self.until = Some(now() + ELECTION_MIN + part_of(BACKOFF_MAX * self.campaigns));
+        self.until = Some(now() + ELECTION_MIN + random_duration(BACKOFF_MAX * self.campaigns));
     }
 
     fn is_over(&self) -> bool {

@@ -21,5 +21,5 @@ mod witness;
 mod world;
 
 pub(crate) use runtime::{
-    Runtime, instant_here as now, part_of, random, ring_here, shown, shown_wall,
+    Runtime, instant_here as now, random, random_duration, ring_here, shown, shown_wall,
 };

@@ -478,7 +478,7 @@ impl<F: Future> Future for Timeout<F> {
 }
 
 /// Returns a seeded random fraction of `most`.
-pub(crate) fn part_of(most: Duration) -> Duration {
+pub(crate) fn random_duration(most: Duration) -> Duration {
     most * dice(|rng| u32::try_from(rng.next() % 1_000).expect("below a thousand")) / 1_000
 }
 

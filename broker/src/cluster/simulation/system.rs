@@ -35,8 +35,8 @@ pub(crate) fn random() -> u64 {
     simulation::random().unwrap_or_else(rand::random)
 }
 
-pub(crate) fn part_of(most: Duration) -> Duration {
-    simulation::part_of(most)
+pub(crate) fn random_duration(most: Duration) -> Duration {
+    simulation::random_duration(most)
 }
 
 pub(crate) fn sleep(duration: Duration) {
@@ -67,7 +67,7 @@ pub(crate) fn receive<T>(inbox: &Receiver<T>, time_limit: Option<Duration>) -> O
 pub(crate) struct Signal(Condvar);
 
 impl Signal {
-    pub(crate) fn tell(&self) {
+    pub(crate) fn notify(&self) {
         self.0.notify_one();
         simulation::ring_here();
     }

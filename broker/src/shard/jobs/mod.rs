@@ -21,7 +21,7 @@ use budget::{Budget, Meter};
 /// The remainder of a job after a step, or `None` if it has finished and replied.
 pub(super) type Remainder = Option<Box<dyn Job>>;
 
-/// Work in bounded steps.
+/// A long request that runs in bounded steps, so that it does not block the shard.
 pub(super) trait Job: Send {
     /// Makes progress until `meter` indicates that the step should end. Other commands may have
     /// changed the state since the last step.

@@ -37,7 +37,7 @@ pub(crate) trait Scenario {
     fn restart(&mut self);
 
     /// Called when a batch has departed.
-    fn after_departure(&mut self) {}
+    fn after_seal(&mut self) {}
 
     /// Called when all entries of a batch have been applied.
     fn after_batch(&mut self) {}
@@ -51,11 +51,11 @@ pub(crate) trait Scenario {
     }
 
     /// Sends the open batch to the disk, so that the next one begins before it is durable.
-    fn depart(&mut self) {
+    fn seal_batch(&mut self) {
         let (_, log) = self.state_and_log();
         log.pending.seal_batch();
         log.under_way.push_back(take(&mut log.batch));
-        self.after_departure();
+        self.after_seal();
     }
 
     /// Makes the oldest departed batch durable, and applies it.

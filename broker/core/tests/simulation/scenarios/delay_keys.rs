@@ -141,7 +141,7 @@ impl World {
                 42..45 => world.cancel_by_id(),
                 45..60 => world.now += world.dice.below(12),
                 60..66 => world.fall_due(),
-                66..76 => world.depart(),
+                66..76 => world.seal_batch(),
                 76..84 => world.arrive(),
                 84..89 => world.consume(),
                 89..94 => world.checkpoint(),

@@ -116,7 +116,7 @@ impl Scenario for World {
         self.check();
     }
 
-    fn after_departure(&mut self) {
+    fn after_seal(&mut self) {
         trace!(self, "{} batches are under way", self.log.under_way.len());
         let earlier: usize = self.admitted_by_batch.iter().sum();
         self.admitted_by_batch.push_back(self.admitted.len() - earlier);

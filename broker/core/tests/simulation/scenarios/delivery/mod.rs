@@ -142,7 +142,7 @@ impl World {
             500..525 => self.hear(),
             525..660 => self.pass_time(),
             660..735 => self.commit(),
-            735..755 => self.depart(),
+            735..755 => self.seal_batch(),
             755..775 => self.arrive(),
             775..800 => self.disconnect(),
             800..820 => self.unsubscribe(),

@@ -12,7 +12,7 @@ use super::model::id_of;
 use super::{World, count};
 
 impl World {
-    /// Enters a move with the messages in the form in which they arrive.
+    /// Adds a move to the batch. `items` are the messages as their destination stores them.
     pub(super) fn enter_moved(&mut self, origin: &Origin, items: Vec<(ItemHead, Vec<u8>)>) {
         let mut payload = vec![0xee; 5];
         let start = payload.len();

@@ -91,7 +91,7 @@ impl World {
                 43..63 => world.settle(),
                 63..68 => world.now += world.dice.below(20),
                 68..73 => world.fall_due(),
-                73..81 => world.depart(),
+                73..81 => world.seal_batch(),
                 81..89 => world.arrive(),
                 89..93 => world.redrive(),
                 93..96 => world.checkpoint(),

@@ -81,7 +81,7 @@ impl World {
                 36..54 => world.settle(),
                 54..58 => world.redeem(),
                 58..70 => world.pass_time(),
-                70..78 => world.depart(),
+                70..78 => world.seal_batch(),
                 78..84 => world.arrive(),
                 84..87 => world.catch_up(),
                 87..91 => world.redrive(),
