@@ -51,7 +51,11 @@ fn a_run_does_not_wait_for_the_lock_of_its_parent() {
     let project = Project::new("[[queue]]\nname = 'orders'\nmessage = 'Order'\n");
     project.write("order.proto", "syntax = 'proto3'; message Order {}");
 
-    let mut command = Command::new("flock");
-    let ran = command.args([".", binary(), "gen"]).current_dir(project.folder.path()).finish();
-    assert!(ran.status.success() && ran.stderr.is_empty(), "{ran:?}");
+    // With `--close`, the run does not inherit the open folder, as under npm or Python.
+    for flag in ["--exclusive", "--close"] {
+        let mut command = Command::new("flock");
+        command.args([flag, ".", binary(), "gen"]).current_dir(project.folder.path());
+        let ran = command.finish();
+        assert!(ran.status.success() && ran.stderr.is_empty(), "{ran:?}");
+    }
 }

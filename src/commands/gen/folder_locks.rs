@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, TryLockError};
+use std::os::unix::process::parent_id;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -59,6 +60,10 @@ impl FolderLocks {
         let began = Instant::now();
         let mut is_announced = false;
         while let Err(TryLockError::WouldBlock) = file.try_lock() {
+            if is_locked_by_ancestor(&folder) {
+                break;
+            }
+
             let shown = folder.display();
             if began.elapsed() > WAIT_MAX {
                 output::note(format!("warning: {shown} is still locked; continuing anyway"));
@@ -79,4 +84,25 @@ impl FolderLocks {
 fn is_inherited(folder: &Path) -> bool {
     let mut descriptors = fs::read_dir("/dev/fd").into_iter().flatten().flatten();
     descriptors.any(|entry| fs::read_link(entry.path()).is_ok_and(|target| target == folder))
+}
+
+/// Returns whether an ancestor of this process holds the lock, as in `flock . npm run gen`. Node
+/// and Python do not pass the open folder on. Only Linux reports this.
+fn is_locked_by_ancestor(folder: &Path) -> bool {
+    let parent_of = |pid: &u32| -> Option<u32> {
+        let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+        let parent = status.lines().find_map(|line| line.strip_prefix("PPid:"))?;
+        parent.trim().parse().ok()
+    };
+    std::iter::successors(Some(parent_id()), parent_of).any(|pid| holds_lock(pid, folder))
+}
+
+fn holds_lock(pid: u32, folder: &Path) -> bool {
+    let process = PathBuf::from(format!("/proc/{pid}"));
+    let mut descriptors = fs::read_dir(process.join("fd")).into_iter().flatten().flatten();
+    descriptors.any(|entry| {
+        let info = process.join("fdinfo").join(entry.file_name());
+        fs::read_link(entry.path()).is_ok_and(|target| target == folder)
+            && fs::read_to_string(info).is_ok_and(|text| text.contains("FLOCK"))
+    })
 }
