@@ -205,6 +205,23 @@ fn taking_our_side_of_everything_keeps_the_incoming_client() {
 }
 
 #[test]
+fn an_ignored_output_follows_a_branch_switch_without_a_broker() {
+    let mut teams = Teams::new(true);
+    teams.service.write(".gitignore", "/out/\n");
+    teams.git(&["rm", "-r", "--quiet", "--cached", "out"]);
+    teams.commit();
+
+    teams.branch("feature", "main");
+    teams.change_foreign("refunds");
+    teams.generate_and_commit();
+
+    teams.git(&["switch", "--quiet", "main"]);
+    let printed = teams.service.exits_with(0, NOBODY, &[]);
+    contains_all(&printed, &["out loses the client of refunds"]);
+    teams.assert_resolved();
+}
+
+#[test]
 fn deleting_the_lock_drops_a_contract_that_the_broker_has_deleted() {
     let teams = Teams::new(true);
     let address = teams.broker.broker();

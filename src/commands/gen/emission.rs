@@ -443,7 +443,7 @@ fn warn_of_removed(plan: &Plan, target: &Target, contracts: &Input, known: &Know
 
     let why = match plan.is_offline {
         true => "qwerq.lock has no contract",
-        false => "the broker has no contract that the token may read",
+        false => "no contract could be downloaded from the broker with this token",
     };
     let out = target.out.display();
     output::note(format!("warning: {out} loses the client of {}: {why}", removed.join(", ")));

@@ -8,13 +8,14 @@ use qwerq_codegen::folder::Watched;
 use qwerq_codegen::groups::Groups;
 use qwerq_codegen::lock::{LOCK, Lock, LockError};
 use qwerq_codegen::members::KnownMembers;
+use qwerq_codegen::output::MANIFEST;
 use qwerq_codegen::routers::Routers;
 
 use super::contracts::{self, Input};
 use super::foreign::{Download, Foreign};
 use super::recovery::Recovery;
 use super::target::Target;
-use super::{RunArgs, failure};
+use super::{RunArgs, failure, git};
 use crate::broker::{self, BrokerArgs};
 use crate::failure::Failure;
 use crate::input::text;
@@ -221,11 +222,23 @@ impl Plan {
         if download != Download::Done && !self.is_frozen {
             earlier.adopt_incoming(|queue| foreign.contains(queue));
             earlier.complete(self.generated_queues().filter(|queue| foreign.contains(queue)));
+
+            // An ignored output outlives a branch switch, so an intact lock overrules it.
+            let is_intact = !earlier.is_damaged && self.folder.join(LOCK).is_file();
+            if is_intact && !earlier.lost.is_empty() && self.git_ignores_outputs() {
+                earlier.lost.clear();
+            }
         }
         foreign.add_locked(input, &earlier.lock, &self.targets, &download);
 
         let lost = earlier.lost.iter().filter(|queue| foreign.contains(queue));
         input.lost = lost.filter(|queue| !input.has_contract(queue)).cloned().collect();
+    }
+
+    /// Returns whether Git ignores every output that exists.
+    fn git_ignores_outputs(&self) -> bool {
+        let mut existing = self.targets.iter().filter(|target| target.out.is_dir());
+        existing.all(|target| git::git(&target.out, &["check-ignore", "--quiet", MANIFEST]).is_ok())
     }
 
     /// Downloads all wanted contracts. Without a broker, it can still resolve a merge conflict.
