@@ -6,7 +6,7 @@ import { invalid } from "./errors.js";
 import { reasonOf } from "./failure.js";
 import { PRIORITY_DEFAULT } from "./flow_control.js";
 import type { Handlers, Run } from "./handlers.js";
-import type { Lease, Say } from "./lease.js";
+import { ACK, type Lease, type Say } from "./lease.js";
 import { formatId } from "./message_id.js";
 import * as Opcode from "./opcode.js";
 import { type PartCounts, partCounts } from "./parts.js";
@@ -229,7 +229,7 @@ export class Delivery<T> extends StoredMessage<T> {
   ack(): void {
     const returned = this.#returned;
     if (returned === undefined) {
-      this.#settle({ opcode: Opcode.Ack });
+      this.#settle(ACK);
     } else {
       this.#returned = undefined;
       // Only the answer tells that the broker has refused a result.

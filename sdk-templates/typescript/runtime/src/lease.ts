@@ -3,6 +3,7 @@
 // A settlement is noted here; `session` turns the notes into frames, many leases each. If the broker supports claims, a subscription's begun
 // messages keep their leases when the connection ends, and the next connection claims them. All other leases end with their connection.
 
+import { Link } from "./chain.js";
 import type { Arrival } from "./delivery_decoder.js";
 import { encode } from "./encode.js";
 import { DisconnectedError, invalid, staleLease } from "./errors.js";
@@ -88,6 +89,8 @@ export interface Lease {
   run: Run | undefined;
   /** Its delivery, until the garbage collector is asked to watch that. */
   unwatched: object | undefined;
+  /** Its place among the held leases. */
+  link: Link<Lease> | undefined;
   /** Takes the reports of its progress, from the first one on. */
   throttle?: Throttle;
 }
@@ -108,6 +111,11 @@ interface Waiter {
   reject(error: unknown): void;
 }
 
+/** An acknowledgement without a result. Its frame holds only lease ids, unless it is confirmed. */
+export const ACK: Say = { opcode: Opcode.Ack };
+
+const NO_FIELDS = new Uint8Array(0);
+
 /** What is said about a message that the program had when it closed its client. */
 const UNSETTLED: Say = { opcode: Opcode.Nack, reason: CONSUMER_ENDED };
 
@@ -116,7 +124,9 @@ const forgotten = new FinalizationRegistry<Lease>((lease) => lease.leases.drop(l
 
 /** The leases of one client. */
 export class Leases {
-  readonly #held = new Set<Lease>();
+  /** The held leases. The tables that a Set has outgrown would keep settled leases, and their frames, until a major garbage collection. */
+  readonly #chain = new Link<Lease>();
+  #count = 0;
   /** Those that are held by their ids, from the first time on that some are settled so. */
   #byId: Map<string, Lease> | undefined;
   readonly maxLeaseMs: number;
@@ -161,9 +171,11 @@ export class Leases {
       handlers: undefined,
       run: undefined,
       unwatched: undefined,
+      link: undefined,
     };
     if (!this.#closed) {
-      this.#held.add(lease);
+      lease.link = this.#chain.add(lease);
+      this.#count += 1;
       this.#byId?.set(id.join(), lease);
       if (lease.renew) {
         this.#expectSweep(now + lengthMs / RENEW_PART);
@@ -182,7 +194,16 @@ export class Leases {
 
   /** Leases that somebody still holds. */
   get held(): number {
-    return this.#held.size;
+    return this.#count;
+  }
+
+  /** Yields the held leases, oldest first, and skips those that end meanwhile. */
+  *#held(): Generator<Lease> {
+    for (const lease of this.#chain.values()) {
+      if (lease.link !== undefined) {
+        yield lease;
+      }
+    }
   }
 
   /** Whether something waits to be said. */
@@ -197,7 +218,7 @@ export class Leases {
 
   /** Whether the next connection could claim all leases. */
   get areClaimable(): boolean {
-    return [...this.#held].every((lease) => this.#isClaimable(lease));
+    return this.#chain.values().every((lease) => this.#isClaimable(lease));
   }
 
   /** Whether waiting messages have gone back to the broker since the last time. */
@@ -214,7 +235,7 @@ export class Leases {
 
   /** Nobody can settle it any more: it runs to its end. */
   drop(lease: Lease): void {
-    if (this.#held.has(lease)) {
+    if (lease.link !== undefined) {
       this.#remove(lease, "dropped");
       this.warn(lease, "the program has dropped the message without settling it");
     }
@@ -257,7 +278,7 @@ export class Leases {
 
   /** Leases are settled by their ids, past their deliveries: nothing is left to renew, to wait for or to give back. */
   settledById(ids: readonly Uint8Array[]): void {
-    this.#byId ??= new Map([...this.#held].map((lease) => [lease.id.join(), lease]));
+    this.#byId ??= new Map(this.#chain.values().map((lease) => [lease.id.join(), lease]));
     for (const id of ids) {
       const lease = this.#byId.get(id.join());
       if (lease !== undefined) {
@@ -322,7 +343,7 @@ export class Leases {
       return;
     }
     this.#sweepDue = undefined;
-    for (const lease of this.#held) {
+    for (const lease of this.#held()) {
       beginWatching(lease);
       if (!lease.renew) {
         continue;
@@ -363,7 +384,7 @@ export class Leases {
   /** The broker asks for those of the messages that still wait, or it has ended their leases. */
   recall({ leaseIds, ended, cancel }: Recall): void {
     const named = new Set(leaseIds.map((id) => id.join()));
-    const recalled = [...this.#held].filter((lease) => named.has(lease.id.join()));
+    const recalled = this.#chain.values().filter((lease) => named.has(lease.id.join()));
     if (ended === "") {
       recalled.filter(isWaiting).forEach((lease) => this.#withdraw(lease));
       return;
@@ -422,7 +443,7 @@ export class Leases {
 
   /** The broker has taken back the leases of a subscription. */
   loseSubscription(subscription: number): void {
-    for (const lease of this.#held) {
+    for (const lease of this.#held()) {
       if (lease.source === subscription) {
         this.#lose(lease, "its subscription has ended");
       }
@@ -436,7 +457,7 @@ export class Leases {
    */
   giveBack(subscription?: number): void {
     const fetches = new Set<Source>();
-    for (const lease of this.#held) {
+    for (const lease of this.#held()) {
       if (lease.detached || (subscription !== undefined && (lease.source !== subscription || lease.holder === "handler"))) {
         continue;
       }
@@ -450,7 +471,7 @@ export class Leases {
   /** Gives everything back uncounted that is neither detached nor claimable, because the connection is about to end. */
   release(): void {
     this.#noteSurvivors();
-    for (const lease of this.#held) {
+    for (const lease of this.#held()) {
       if (!lease.detached && !this.#isClaimable(lease)) {
         this.#lose(lease, "the broker is going away");
         this.#write({ opcode: Opcode.Release }, lease.id, undefined);
@@ -469,7 +490,7 @@ export class Leases {
 
     const queued = this.takeNotes();
     this.#notes = queued.filter(({ say }) => settles(say)).map((note) => ({ ...note, say: { ...note.say, claim: 0 } }));
-    for (const lease of this.#held) {
+    for (const lease of this.#held()) {
       lease.renewedAt = performance.now();
       this.#write({ opcode: Opcode.ExtendVisibility, visibilityTimeoutMs: BigInt(lease.lengthMs), claim: lease.source as number }, lease.id, undefined);
     }
@@ -483,7 +504,7 @@ export class Leases {
     if (!this.#claims) {
       this.close();
     }
-    for (const lease of this.#held) {
+    for (const lease of this.#held()) {
       if (!this.#isClaimable(lease)) {
         this.#lose(lease, CONNECTION_ENDED);
       } else if (lease.run === undefined && lease.holder !== "program") {
@@ -516,13 +537,13 @@ export class Leases {
   }
 
   #noteSurvivors(): void {
-    this.#held.forEach(({ handlers, run }) => run && handlers?.survive(run));
+    this.#chain.values().forEach(({ handlers, run }) => run && handlers?.survive(run));
   }
 
   /** Gives up all leases and notes. */
   close(): void {
     this.#closed = true;
-    for (const lease of this.#held) {
+    for (const lease of this.#held()) {
       this.#lose(lease, CONNECTION_ENDED);
     }
     this.#byId = undefined;
@@ -551,7 +572,11 @@ export class Leases {
     }
     lease.unwatched = undefined;
     lease.state = state;
-    this.#held.delete(lease);
+    if (lease.link !== undefined) {
+      lease.link.remove();
+      lease.link = undefined;
+      this.#count -= 1;
+    }
     this.#byId?.delete(lease.id.join());
   }
 
@@ -627,7 +652,8 @@ export function failNote(note: Note, error: unknown): void {
 
 /** The message of the frame that says it. The leases, which may be many, are written by hand. */
 export function encodeNote(note: Note): Uint8Array {
-  const rest = encode(SettleSchema, { ...note.say, confirm: note.waiters !== undefined });
+  const isPlainAck = note.say === ACK && note.waiters === undefined;
+  const rest = isPlainAck ? NO_FIELDS : encode(SettleSchema, { ...note.say, confirm: note.waiters !== undefined });
   const bytes = new Uint8Array(note.leases.reduce((sum, lease) => sum + 2 + lease.length, rest.length));
   let at = 0;
   for (const lease of note.leases) {
