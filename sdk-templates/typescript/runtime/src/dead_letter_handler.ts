@@ -24,7 +24,7 @@ export function deadLetterOptions(job: ConsumeOptions): ConsumeOptions {
   const inherited = Object.entries({ group, startAt, timeoutMs, visibilityTimeoutMs, reads });
   return {
     ...Object.fromEntries(inherited.filter(([, value]) => value !== undefined)),
-    deadLetters: true,
+    isDeadLetterHandler: true,
     // An older broker would deliver live jobs.
     needs: [V0_1_3, "a dead letter handler"],
   };

@@ -1,9 +1,12 @@
 // The features of HELLO: what needs one, and the error when a broker lacks it. An older broker would ignore the new fields. Only the connection
 // that writes a frame knows its broker, so `session` checks for the feature each time that it sends.
 
+import type { DescMessage } from "@bufbuild/protobuf";
+
 import { RefusedError } from "./errors.js";
 import { PUBLISH, QUEUE, type Table } from "./option_features.js";
 import type { PublishOptions } from "./publish.js";
+import { PublishItemSchema, QueueOptionsSchema } from "./wire_pb.js";
 
 export { V0_1_1, V0_1_2 } from "./option_features.js";
 
@@ -12,21 +15,23 @@ export type Need = readonly [feature: string, what: string];
 
 /** The newest feature that the options of a message need. */
 export function neededByMessage(options: PublishOptions): Need | undefined {
-  return neededBy(PUBLISH, options);
+  return neededBy(PUBLISH, PublishItemSchema, options);
 }
 
 /** The newest feature that the options of a queue need. */
 export function neededByQueue(options: Readonly<Record<string, unknown>>): Need | undefined {
-  return neededBy(QUEUE, options);
+  return neededBy(QUEUE, QueueOptionsSchema, options);
 }
 
-function neededBy(table: Table, options: object): Need | undefined {
+/** The tables also list options that this client lacks. A program's own key of such a name is not sent, so it needs nothing. */
+function neededBy(table: Table, sent: DescMessage, options: object): Need | undefined {
   for (const [path, need, neutral] of table) {
     let value: unknown = options;
     for (const name of path) {
       value = (value as Record<string, unknown> | null | undefined)?.[name];
     }
-    if (value !== undefined && value !== null && !neutral.includes(String(value === false ? 0 : value))) {
+    const isSent = value !== undefined && value !== null && (path[0] as string) in sent.field;
+    if (isSent && (typeof value === "object" || !neutral.includes(String(value === false ? 0 : value)))) {
       return need;
     }
   }

@@ -3,6 +3,7 @@
 import type { DescMessage, Message, MessageShape } from "@bufbuild/protobuf";
 
 import type { OnDeadLetter } from "./dead_letter_handler.js";
+import type { DeadLetter } from "./dead_letters.js";
 import type { Delivery } from "./delivery.js";
 import { invalid } from "./errors.js";
 import type { Returned } from "./handlers.js";
@@ -56,8 +57,14 @@ type OptionsOf<Q> =
   Q extends Typed<infer T extends StrictTypes>
     ? InGroup<HandleOptions, T["group"]> & OnDeadLetter<T["body"]>
     : Q extends Queue<infer D>
-      ? HandleOptions & OnDeadLetter<MessageShape<D>>
+      ? HandleOptions & OnDeadLetterMethod<MessageShape<D>>
       : HandleOptions;
+
+/** Declared as a method, so that one router's options stay assignable to those of any router. */
+interface OnDeadLetterMethod<Body> {
+  /** Runs for each dead letter of the job type. See {@link OnDeadLetter}. */
+  onDeadLetter?(letter: DeadLetter<Body>, context: HandlerContext): Returned;
+}
 
 /** The queues of any router. */
 export type AnyJobs = Record<string, Queue<DescMessage>>;

@@ -64,7 +64,7 @@ export interface ConsumeOptions extends HandlerLimit {
   /** @internal A message is taken only when this has reserved a slot for it. */
   gate?: Gate | undefined;
   /** @internal It receives the queue's dead letters instead of its messages. */
-  deadLetters?: boolean;
+  isDeadLetterHandler?: boolean;
 }
 
 /** What the broker has agreed to. */
@@ -252,7 +252,7 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
   handlers(concurrency: number = this.#concurrency || 1): Handlers {
     this.#isAdaptive = this.#options.prefetch === undefined;
     // A dead letter does not wait for a survivor among the jobs.
-    const group = `${this.#options.group || "default"}${this.#options.deadLetters ? ":dead-letters" : ""}`;
+    const group = `${this.#options.group || "default"}${this.#options.isDeadLetterHandler ? ":dead-letters" : ""}`;
     this.#handlers = new Handlers(this.#connection, this.queue, group, concurrency, this.#options.timeoutMs);
     return this.#handlers;
   }
@@ -421,7 +421,7 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
   }
 
   #consume(): Uint8Array {
-    const { group, visibilityTimeoutMs, startAt, tail, reads, deadLetters } = this.#options;
+    const { group, visibilityTimeoutMs, startAt, tail, reads, isDeadLetterHandler } = this.#options;
     const begin = this.#leaseless && this.#position !== undefined ? { offset: this.#position } : startAt;
     return encodeExactly(ConsumeSchema, {
       subscription: this.#number,
@@ -436,9 +436,9 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
       followsControls: tail !== true,
       claims: tail !== true && this.#connection.agreed?.claims,
       // Apart from dead letter handlers, only a handler that returns results needs a feature.
-      returnsResults: this.#options.needs !== undefined && !deadLetters,
+      returnsResults: this.#options.needs !== undefined && !isDeadLetterHandler,
       visibilityTimeoutMs: millis("visibilityTimeoutMs", visibilityTimeoutMs),
-      role: deadLetters ? DEAD_LETTERS : tail === true ? TAIL : undefined,
+      role: isDeadLetterHandler ? DEAD_LETTERS : tail === true ? TAIL : undefined,
       contract: this.#contract,
       startAt: begin && wireStartAt(begin),
       reads: reads && { fields: [...reads] },

@@ -52,7 +52,7 @@ export function driverOf(transaction: Transaction): Driver {
   // Neon has both methods, and its `unsafe` only builds a fragment.
   if (has("unsafe") && !has("query")) {
     refuseIf(has("begin") && !has("savepoint") && !has("release"), "a pool", "the argument of `sql.begin(async (tx) => ...)`");
-    const assignId = has("savepoint") || has("release") ? () => given.unsafe!(ASSIGN_ID, []) : undefined;
+    const assignId = typeof transaction === "function" && (has("savepoint") || has("release")) ? () => given.unsafe!(ASSIGN_ID, []) : undefined;
     return { execute: (statement, parameter) => given.unsafe!(statement, [parameter]), needsCheck: true, assignId };
   }
   if (has("query")) {

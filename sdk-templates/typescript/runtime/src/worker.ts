@@ -34,7 +34,7 @@ export { RejectError, RetryError, SnoozeError, isSnooze } from "./verdicts.js";
 const OLDER_OUTPUT = "the client is of an older output than this worker; generate both with the same version of qwer-q";
 
 /** How a worker consumes a queue. */
-export type HandleOptions = Omit<ConsumeOptions, "signal" | "tail" | "shared" | "gate" | "deadLetters"> & {
+export type HandleOptions = Omit<ConsumeOptions, "signal" | "tail" | "shared" | "gate" | "isDeadLetterHandler"> & {
   /** A limit shared with other handlers, which replaces that of the worker. `concurrency` defaults to its size, and cannot exceed it. */
   limit?: SharedLimit;
   /** Its share of the turns under a shared limit, from 1 to 1,000. While several queues have jobs waiting, they get free slots in that proportion. Default: 1. */

@@ -1,0 +1,67 @@
+// Programs that work with release 0.1.2, and that new options and checks could break.
+
+import assert from "node:assert/strict";
+
+import type { DescMessage } from "@bufbuild/protobuf";
+import { StringValueSchema } from "@bufbuild/protobuf/wkt";
+
+import { type ImplementOptions, type Queue, connectClient, makeOutbox } from "../src/index.js";
+import * as Opcode from "../src/opcode.js";
+import { TestBroker } from "../src/testing.js";
+import { ConsumeSchema, QueueCreateSchema, QueueInfoSchema } from "../src/wire_pb.js";
+import { test } from "./support/patience.js";
+import { scene } from "./support/scene.js";
+
+const PAYLOAD = Uint8Array.of(1);
+
+test("a_programs_own_keys_in_queue_options_are_ignored", async (context) => {
+  const { client, peer } = await scene(context);
+  const settings = { maxDeliveries: 3, groups: ["billing"], deadLetterQueue: "failed" };
+  const answer = async (): Promise<void> => {
+    const { id, message } = await peer.expect(Opcode.QueueCreate, QueueCreateSchema);
+    assert.equal(message.options?.maxDeliveries, 3);
+    peer.send(Opcode.QueueInfoResponse, QueueInfoSchema, {}, id);
+  };
+
+  await Promise.all([client.admin.createQueue("q", settings), answer()]);
+});
+
+test("a_programs_own_keys_in_publish_options_are_ignored", async (context) => {
+  const { client, peer } = await scene(context);
+  const settings = { orderingKey: "ada", contract: "c-1" };
+
+  await Promise.all([client.publish("q", PAYLOAD, settings), peer.acceptPublish()]);
+});
+
+test("a_programs_own_keys_in_consume_options_are_ignored", async (context) => {
+  const { client, peer } = await scene(context);
+  const settings = { group: "billing", deadLetters: true };
+  client.consume("q", settings);
+
+  const { message } = await peer.expect(Opcode.Consume, ConsumeSchema);
+  assert.equal(message.role, 0);
+});
+
+test("an_option_may_be_an_object_without_a_prototype", async () => {
+  const broker = new TestBroker();
+  await using client = await connectClient("test", { dial: broker.dial });
+  const parts = Object.assign(Object.create(null) as object, { count: 2 });
+
+  await client.publish("q", PAYLOAD, { delayKey: "set", delayMs: 60_000, parts });
+  assert.equal(broker.makeDue("q"), 1);
+});
+
+test("a_double_of_a_postgres_js_transaction_gets_one_statement", async (context) => {
+  const unsafe = context.mock.fn(() => Promise.resolve({ count: 1 }));
+  const transaction = { unsafe, savepoint: context.mock.fn() };
+
+  await makeOutbox(StringValueSchema, "q", "").publish(transaction, {});
+  assert.equal(unsafe.mock.callCount(), 1);
+});
+
+/** Compiles only if one router's options can be passed to a helper for all routers. */
+export function forAnyRouter(
+  options: ImplementOptions<{ resize: Queue<typeof StringValueSchema> }>,
+): ImplementOptions<Record<string, Queue<DescMessage>>> {
+  return options;
+}
