@@ -71,6 +71,7 @@ fn links_between_documents_lead_somewhere() {
     );
     for document in documents {
         let text = fs::read_to_string(&document).expect("just listed");
+        let text = without_code_blocks(&text);
         let folder = document.parent().expect("a file is in a folder");
         for link in
             text.split("](").skip(1).filter_map(|rest| rest.split_once(')')).map(|(link, _)| link)
@@ -160,6 +161,11 @@ fn the_image_is_built_with_the_pinned_toolchain() {
         dockerfile.contains(&label),
         "the image's label says another version than Cargo.toml: {label}"
     );
+}
+
+/// Removes fenced code, in which a generic call such as Go's `New[T](value)` looks like a link.
+fn without_code_blocks(page: &str) -> String {
+    page.split("\n```").step_by(2).collect()
 }
 
 /// Returns the anchor that GitHub generates for a heading.
