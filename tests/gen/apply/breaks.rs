@@ -2,9 +2,11 @@
 
 use qwerq_proto::{Opcode, wire};
 
-use super::{apply, exits_with, queue, shop};
+use super::{apply, command, exits_with, queue, shop};
 use crate::support::broker::Broker;
+use crate::support::child::Finish;
 use crate::support::cli::contains_all;
+use crate::support::patience::until;
 use crate::support::project::Project;
 use crate::support::raw::Raw;
 
@@ -24,6 +26,11 @@ fn approval(said: &str) -> &str {
 
 /// Connects the service `billing`, which reads every field.
 fn reader(broker: &Broker) -> Raw {
+    reader_of(broker, None)
+}
+
+/// Connects the service `billing`, which declares the fields that it reads.
+fn reader_of(broker: &Broker, reads: Option<wire::Reads>) -> Raw {
     let mut raw = Raw::connect(broker.address);
     let hello = wire::Hello {
         min_protocol: qwerq_proto::PROTOCOL_VERSION,
@@ -33,7 +40,14 @@ fn reader(broker: &Broker) -> Raw {
     };
     raw.send(Opcode::Hello, None, &hello);
     raw.expect::<wire::HelloAck>(Opcode::HelloAck);
-    raw.consume("orders", "billing", 1);
+    raw.consume_as(&wire::Consume {
+        subscription: 1,
+        queue: "orders".to_owned(),
+        group: "billing".to_owned(),
+        prefetch: 1,
+        reads,
+        ..wire::Consume::default()
+    });
     raw
 }
 
@@ -108,6 +122,22 @@ fn protected_readers_stop_a_change_under_every_rule() {
         apply(&broker, &orders(protects, &keys, &format!("{TOTAL} string note = 9;")), &[]);
         apply(&broker, &orders(protects, &keys, reserved), &["--force", "orders"]);
     }
+}
+
+#[test]
+fn an_updated_reader_replaces_its_earlier_build() {
+    let broker = Broker::start(&[]);
+    apply(&broker, &orders("", "", TOTAL), &[]);
+    let removed = orders("protect_readers = true", "", "reserved 3; reserved 'total_cents';");
+
+    let earlier = reader(&broker);
+    let _updated = reader_of(&broker, Some(wire::Reads { fields: vec!["id".to_owned()] }));
+    exits_with(1, &broker, &removed, &["apply"]);
+
+    drop(earlier);
+    until("the change is accepted", || {
+        command(&broker, &removed, &["apply"]).finish().status.success()
+    });
 }
 
 #[test]

@@ -77,7 +77,7 @@ impl Planner<'_> {
             return Progress::Done(Checked::default());
         }
 
-        let readers = self.reading_clients(queue, known, now);
+        let readers = self.reading_clients(queue, known, protected, now);
         let wanted = readers.wanted();
         let mut rolled_back = self.rolled_back_versions(queue);
         rolled_back.retain(|version| known.is_none() && !versions.contains(version));

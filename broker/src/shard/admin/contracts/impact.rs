@@ -34,11 +34,16 @@ impl Planner<'_> {
         &self,
         queue: &Queue,
         known: Option<u32>,
+        protected: Protected,
         now: Millis,
     ) -> ReadingClients {
         let schemas = queue.schemas();
         let Some(active) = schemas.active() else { return ReadingClients(Vec::new()) };
-        let clients = self.view.clients_of(queue, now);
+        let mut clients = self.view.clients_of(queue, now);
+        if protected == Protected::Readers {
+            remove_replaced_builds(&mut clients);
+        }
+
         let mut versions: Vec<u32> =
             clients.iter().map(|seen| seen.version).filter(|version| *version != 0).collect();
         versions.sort_unstable_by(|a, b| b.cmp(a));
@@ -207,6 +212,14 @@ struct ListedClients {
     /// The number of broken clients that are not listed.
     further: u32,
     spared: Vec<usize>,
+}
+
+/// Removes each disconnected client whose service is connected in the same role and group.
+/// Otherwise the earlier build of an updated service would block changes for 30 days.
+fn remove_replaced_builds(clients: &mut Vec<SeenClient>) {
+    let service = |seen: &SeenClient| (seen.client.name.to_string(), seen.what.role.clone());
+    let running: BTreeSet<_> = clients.iter().filter(|seen| seen.connected).map(service).collect();
+    clients.retain(|seen| seen.connected || !running.contains(&service(seen)));
 }
 
 fn name_of(seen: &SeenClient) -> String {
