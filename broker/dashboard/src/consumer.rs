@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use qwerq_broker::quantity::count;
 use qwerq_http::dashboard::{self, Consumer};
 use qwerq_proto::ErrorCode;
+use qwerq_proto::name::HANDLER_SUFFIX;
 
 use super::chart::handler_time;
 use super::frame::ErrorPage;
@@ -13,6 +14,8 @@ use super::visit::Visit;
 /// One row of the consumer table.
 pub(super) struct ConsumerView {
     pub(super) queue: String,
+    /// The queue whose page the row links to.
+    pub(super) source_queue: String,
     pub(super) client: String,
     pub(super) group: String,
     pub(super) role: String,
@@ -30,7 +33,8 @@ pub(super) struct ConsumerView {
 impl From<Consumer> for ConsumerView {
     fn from(consumer: Consumer) -> ConsumerView {
         ConsumerView {
-            concurrency: concurrency(std::slice::from_ref(&consumer)),
+            concurrency: concurrency(&[&consumer]),
+            source_queue: source_queue(&consumer).to_owned(),
             is_shared: consumer.shared_limit.is_some(),
             client: consumer.client,
             queue: consumer.queue,
@@ -50,9 +54,20 @@ impl From<Consumer> for ConsumerView {
     }
 }
 
+/// Whether a consumer is a dead letter handler.
+pub(super) fn handles_dead_letters(consumer: &Consumer) -> bool {
+    consumer.group.as_deref() == Some(HANDLER_SUFFIX)
+}
+
+/// Returns the queue that a consumer serves. A dead letter handler reads an internal queue, whose
+/// name is that of its source followed by a space and a description.
+pub(super) fn source_queue(consumer: &Consumer) -> &str {
+    consumer.queue.split(' ').next().unwrap_or_default()
+}
+
 /// Formats the number of messages that some consumers of one connection can handle concurrently.
 /// Readers and fetches have no such limit.
-pub(super) fn concurrency(consumers: &[Consumer]) -> String {
+pub(super) fn concurrency(consumers: &[&Consumer]) -> String {
     // For each shared limit, the sum of its members' own limits, capped at the shared one.
     let mut pools = BTreeMap::<Option<u32>, u64>::new();
     for consumer in consumers {

@@ -42,8 +42,16 @@ pub(super) fn of(consumers: Vec<Consumer>) -> Vec<WorkerView> {
 
 fn view(connection: u64, role: &'static str, mut consumers: Vec<Consumer>) -> WorkerView {
     consumers.sort_by(|one, other| one.queue.cmp(&other.queue));
+
+    // Dead letter handlers take no job slots, so they count only in a worker that has nothing else.
+    let mut jobs: Vec<&Consumer> =
+        consumers.iter().filter(|consumer| !consumer::handles_dead_letters(consumer)).collect();
+    if jobs.is_empty() {
+        jobs.extend(&consumers);
+    }
+
     let groups: BTreeSet<&str> =
-        consumers.iter().filter_map(|consumer| consumer.group.as_deref()).collect();
+        jobs.iter().filter_map(|consumer| consumer.group.as_deref()).collect();
     let group = match groups.len() {
         0 | 1 => groups.into_iter().collect(),
         several => format!("{several} groups"),
@@ -54,10 +62,10 @@ fn view(connection: u64, role: &'static str, mut consumers: Vec<Consumer>) -> Wo
         connection,
         role,
         is_silent: consumers.iter().any(|consumer| consumer.silent),
-        queues: summary(&consumers.iter().map(|consumer| consumer.queue.as_str()).collect()),
+        queues: summary(&consumers.iter().map(consumer::source_queue).collect()),
         group,
         in_flight: count(consumers.iter().map(|consumer| consumer.in_flight).sum()),
-        concurrency: consumer::concurrency(&consumers),
+        concurrency: consumer::concurrency(&jobs),
         time: handler_time(consumers.iter().filter_map(|consumer| consumer.handler_ms).max()),
         consumers: consumers.into_iter().map(ConsumerView::from).collect(),
     }
