@@ -1,11 +1,12 @@
 """Plain handlers under Django's `TestCase` see the test's rows, and their writes are rolled back."""
 
 import asyncio
+import threading
 import unittest
 
 import django
 from django.conf import settings
-from django.db import connection, transaction
+from django.db import close_old_connections, connection, transaction
 
 settings.configure(DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "shop.db"}})
 django.setup()
@@ -48,6 +49,39 @@ class Orders(TestCase):
             broker.client.queue("orders").publish_all([b""] * 20)
             broker.drain(worker)
         self.assertEqual(count(), 21)
+
+    def test_a_handler_cannot_close_the_connection_of_the_test(self) -> None:
+        self.assertTrue(asyncio.run(testing.handle(lambda _: close_old_connections(), b"")).acked)
+        self.assertEqual(count(), 1)
+
+    def test_commit_callbacks_of_a_handler_run(self) -> None:
+        called: list[str] = []
+        transaction.on_commit(lambda: called.append("test"))
+
+        def notify(_: qwerq.Message[bytes]) -> None:
+            with transaction.atomic():
+                transaction.on_commit(lambda: called.append("committed"))
+            with transaction.atomic():
+                transaction.on_commit(lambda: called.append("rolled back"))
+                raise RuntimeError("no stock")
+
+        self.assertTrue(asyncio.run(testing.handle(notify, b"")).retried)
+        self.assertEqual(called, ["committed"])
+
+    async def test_handlers_without_queries_run_concurrently(self) -> None:
+        barrier = threading.Barrier(2, timeout=60)
+        async with testing.StandIn():
+            calls = [testing.handle(lambda _: barrier.wait(), b"") for _ in range(2)]
+            with self.assertNoLogs("qwerq"):
+                self.assertTrue(all(outcome.acked for outcome in await asyncio.gather(*calls)))
+
+    async def test_a_handler_can_wait_for_another_that_queries(self) -> None:
+        def ask(_: qwerq.Message[bytes]) -> None:
+            count()
+            qwerq.SyncClient(worker.client).service("stock")(b"", timeout=60)
+
+        async with testing.StandIn({"stock": lambda _: bytes(count())}):
+            self.assertTrue((await testing.handle(ask, b"")).acked)
 
 
 connection.cursor().execute("create table orders (id text)")

@@ -9,9 +9,10 @@ from __future__ import annotations
 import asyncio
 import sys
 import threading
-from collections.abc import Callable, Iterable
-from contextlib import ExitStack
+from collections.abc import Callable, Generator, Iterable
+from contextlib import ExitStack, contextmanager
 from contextvars import ContextVar
+from functools import cache, partial
 from typing import Any
 
 from .event_loop import running_loop
@@ -27,6 +28,9 @@ __all__ = [
 
 ORM = "django.db"
 """The module that is loaded in a program that uses Django's ORM."""
+
+TURN_TIMEOUT = 5.0
+"""Seconds that a handler waits for a test's connection, whose holder may hang or wait for it."""
 
 
 def with_fresh_connections(function: Callable[[Any], Any], argument: Any) -> Any:
@@ -73,15 +77,66 @@ class SharedConnections:
         if not in_transaction:
             return function(argument)
 
-        # The savepoints of concurrent handlers would interleave.
-        with self._lock, ExitStack() as stack:
-            own = sys.modules[ORM].connections
-            for connection in in_transaction:
-                connection.inc_thread_sharing()
-                stack.callback(connection.dec_thread_sharing)
-                stack.callback(own.__setitem__, connection.alias, own[connection.alias])
+        own = sys.modules[ORM].connections
+        lazy = sys.modules["django.utils.functional"].SimpleLazyObject
+        with ExitStack() as stack:
+            take_turn = cache(lambda: stack.enter_context(self._turn()))
+
+            def borrow(connection: Any) -> Any:
+                take_turn()
+                stack.enter_context(_borrowed(connection))
                 own[connection.alias] = connection
+                return connection
+
+            # A handler that does not use the database never waits for its turn.
+            for connection in in_transaction:
+                stack.callback(own.__setitem__, connection.alias, own[connection.alias])
+                own[connection.alias] = lazy(partial(borrow, connection))
             return function(argument)
+
+    @contextmanager
+    def _turn(self) -> Generator[None]:
+        """Excludes other handlers, because the savepoints of concurrent ones would interleave."""
+        with ExitStack() as stack:
+            if self._lock.acquire(timeout=TURN_TIMEOUT):
+                stack.callback(self._lock.release)
+            else:
+                warn(
+                    "two handlers share the test's transaction, because one has held it for "
+                    f"{TURN_TIMEOUT:g} s; use `TransactionTestCase` to test concurrent handlers"
+                )
+            yield
+
+
+@contextmanager
+def _borrowed(connection: Any) -> Generator[None]:
+    """Lends a test's connection to a handler that was written for one of its own."""
+    with ExitStack() as stack:
+        connection.inc_thread_sharing()
+        stack.callback(connection.dec_thread_sharing)
+
+        # A handler's `close_old_connections()` would end the test's transaction.
+        connection.close = lambda: None
+        stack.callback(connection.__dict__.pop, "close", None)
+
+        stack.callback(_run_commit_callbacks, connection, len(connection.run_on_commit))
+        yield
+
+
+def _run_commit_callbacks(connection: Any, first: int) -> None:
+    """Runs the `on_commit` callbacks from index `first`, because a `TestCase` never commits."""
+    try:
+        while len(connection.run_on_commit) > first:
+            # Django 4.2 has added the `robust` flag.
+            _savepoints, callback, *robust = connection.run_on_commit.pop(first)
+            try:
+                callback()
+            except Exception as error:
+                if not any(robust):
+                    raise
+                warn(f"a robust `on_commit` callback has failed: {error}", error=error)
+    finally:
+        del connection.run_on_commit[first:]
 
 
 shared_connections: ContextVar[SharedConnections | None] = ContextVar(
