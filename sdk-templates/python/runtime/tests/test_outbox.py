@@ -115,6 +115,14 @@ class Connection:
         return self
 
 
+class AutocommitConnection(Connection):
+    """Answers the transaction probe as PostgreSQL does in autocommit mode."""
+
+    def execute(self, statement: str, parameters: object) -> Connection:
+        self.rowcount = int(statement.split()[-2])
+        return self
+
+
 def inserts_nothing(statement: str, parameter: str) -> str:
     """Returns asyncpg's command tag for an insert whose row a trigger has dropped."""
     return "INSERT 0 0"
@@ -127,11 +135,18 @@ def test_a_test_double_that_reports_no_rows_is_accepted() -> None:
     assert double.inserts == 2
 
 
+@pytest.mark.parametrize("rows", [1, 2, 3])
+def test_a_test_double_with_a_fixed_row_count_is_accepted(rows: int) -> None:
+    double = Connection(selected=rows, inserted=rows)
+    qwerq.SyncQueueOutbox(NOTES).publish_all(double, [StringValue()] * rows)
+    assert double.inserts == 1
+
+
 @pytest.mark.parametrize(
     ("transaction", "expected"),
     [
         (Connection(selected=1, inserted=0), "inserted 0 of 1 rows"),
-        (Connection(selected=2, inserted=1), "without a transaction"),
+        (AutocommitConnection(selected=1, inserted=1), "without a transaction"),
         (inserts_nothing, "inserted 0 of 1 rows"),
     ],
 )
