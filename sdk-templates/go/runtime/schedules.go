@@ -5,6 +5,7 @@ package qwerq
 import (
 	"cmp"
 	"context"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"time"
@@ -57,16 +58,17 @@ type Schedule[M proto.Message] struct {
 	// FromCode is true if a client upserted the schedule, so `qwer-q apply --prune` keeps it.
 	FromCode bool
 
-	// others is a wireScheduleSet with the remaining options that differ from their defaults. It is
-	// encoded, so that a Schedule stays comparable.
-	others string
+	// EncodedOptions is opaque; call [Schedule.Options] to read it. It is empty if the remaining
+	// options have their defaults. As an exported string, it works with == and with go-cmp.
+	EncodedOptions string `json:"-"`
 }
 
 // Options returns all options of the schedule, including its jitter, headers, lane, priority and
 // TTL. Pass them to [Queue.UpsertSchedule] to change a part of the schedule and keep the rest.
 func (s Schedule[M]) Options() ScheduleOptions {
 	var set wireScheduleSet
-	_ = unmarshal([]byte(s.others), &set) // It cannot fail, because newSchedule has encoded it.
+	encoded, _ := hex.DecodeString(s.EncodedOptions)
+	_ = unmarshal(encoded, &set) // Neither step fails for a value from newSchedule.
 
 	options := ScheduleOptions{
 		Cron: s.Cron, Every: s.Every, TZ: s.TZ,
@@ -239,7 +241,7 @@ func newSchedule[M proto.Message](info *wireScheduleInfo, message *wirePublishIt
 
 	schedule := Schedule[M]{
 		Name: info.Name, Body: body, Cron: info.Cron, Every: duration(info.EveryMS), TZ: info.Tz,
-		Paused: info.Paused, FromCode: info.FromCode, others: string(marshal(others)),
+		Paused: info.Paused, FromCode: info.FromCode, EncodedOptions: hex.EncodeToString(marshal(others)),
 	}
 	if len(info.Next) > 0 {
 		schedule.NextRun = timeOrZero(&info.Next[0].AtMS)
