@@ -137,8 +137,8 @@ func readable(err error) (same error) {
 		return fmt.Errorf("the handler returned a nil %T as its error, which is a non-nil interface value; return a literal nil", err)
 	}
 	defer func() {
-		if action := recover(); action != nil {
-			same = fmt.Errorf("the handler returned a %T that cannot be read: %v", err, action)
+		if value := recover(); value != nil {
+			same = fmt.Errorf("the handler returned a %T that cannot be read: %v", err, value)
 		}
 	}()
 	_ = err.Error()

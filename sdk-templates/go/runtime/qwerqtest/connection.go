@@ -75,6 +75,8 @@ type connection struct {
 	out    chan []byte
 	// Closed when the connection has ended.
 	gone chan struct{}
+	// Whether HELLO was answered. Guarded by the broker's lock.
+	isGreeted bool
 }
 
 func (b *Broker) accept() {
@@ -84,7 +86,7 @@ func (b *Broker) accept() {
 		if err != nil {
 			return
 		}
-		c := &connection{b, conn, make(chan []byte, 1024), make(chan struct{})}
+		c := &connection{broker: b, conn: conn, out: make(chan []byte, 1024), gone: make(chan struct{})}
 		b.mu.Lock()
 		if b.closed {
 			conn.Close()
@@ -185,6 +187,7 @@ func (c *connection) receive(op byte, request uint32, m fields) {
 	defer b.forward()
 	switch op {
 	case opHello:
+		c.isGreeted = true
 		ack := bytes(bytes(number(nil, 1, 1), 2, []byte("flow-control")), 2, []byte("0.1.1"))
 		ack = text(text(ack, 2, "0.1.2"), 2, "0.1.3")
 		for field, value := range []uint64{3: 16 << 20, 4: 1 << 20, 5: 64, 6: 16 << 20, 7: 60_000} {

@@ -33,7 +33,7 @@ func (b *Broker) dispatch() {
 		b.lease(c, batch)
 	}
 	if isDraining {
-		d.endIfIdle(b.given)
+		b.endIfIdle(d)
 	}
 }
 

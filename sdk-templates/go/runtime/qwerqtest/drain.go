@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"sync"
@@ -14,6 +15,10 @@ import (
 )
 
 const defaultDrainLimit = 1000
+
+// A client writes its settlements before its publishes, so only the answer to a second probe proves
+// that the messages submitted before the first have arrived.
+const probeRounds = 2
 
 // FailedJob is a message that was rejected or ran out of attempts.
 type FailedJob struct {
@@ -56,6 +61,9 @@ type drain struct {
 	// Closed when no message is in flight and none can be delivered.
 	idle   chan struct{}
 	isIdle bool
+	// The latest round of probes, and the number of rounds since a message was in flight.
+	probes []*given
+	rounds int
 }
 
 // admits counts a delivery, and returns false if it would exceed the limit.
@@ -160,15 +168,39 @@ func (b *Broker) beginDrain() (*drain, error) {
 	return d, nil
 }
 
-// endIfIdle ends the drain if no published message is in flight.
-func (d *drain) endIfIdle(leases map[uint64]*given) {
-	for _, holder := range leases {
+// endIfIdle ends the drain if no published message is in flight or on its way from a client. The
+// caller must hold the lock.
+func (b *Broker) endIfIdle(d *drain) {
+	for _, holder := range b.given {
 		if holder.stored != nil {
+			d.rounds = 0
+			return
+		}
+	}
+	if slices.ContainsFunc(d.probes, func(probe *given) bool { return len(probe.settled) == 0 }) {
+		return
+	}
+
+	if d.rounds < probeRounds {
+		d.rounds++
+		if d.probes = b.probeClients(); len(d.probes) > 0 {
 			return
 		}
 	}
 	d.isIdle = true
 	close(d.idle)
+}
+
+// probeClients forces a round trip with each client. It sends a message for a subscription that
+// does not exist, which a client releases silently. The caller must hold the lock.
+func (b *Broker) probeClients() (probes []*given) {
+	for c := range b.connections {
+		if c.isGreeted {
+			nobody := &consumer{connection: c, subscription: math.MaxUint32}
+			probes = append(probes, b.hand(nobody, []Message{{}}, [][]byte{nil})...)
+		}
+	}
+	return probes
 }
 
 // newFailures returns the failed jobs that no drain has reported. The caller must hold the lock.

@@ -82,13 +82,35 @@ func (b *Broker) upsertSchedule(m fields) (byte, []byte) {
 	info := text(text(nil, 1, queue), 2, name)
 	info = number(text(info, 3, m.text(3)), 4, m.number(4))
 	info = text(info, 5, cmp.Or(m.text(5), "UTC"))
-	info = bytes(info, 7, bytes(nil, 1, m.bytes(7)))
+	info = text(info, 6, cmp.Or(m.text(6), "last"))
+	info = bytes(info, 7, scheduledItem(m))
+	info = number(info, 20, m.number(14))
 	info = number(info, 21, m.number(15))
 	if b.schedules[queue] == nil {
 		b.schedules[queue] = map[string][]byte{}
 	}
 	b.schedules[queue][name] = info
 	return opScheduleInfoResponse, info
+}
+
+// scheduledItem returns the PublishItem that a ScheduleSet describes.
+func scheduledItem(m fields) []byte {
+	item := text(bytes(nil, 1, m.bytes(7)), 9, m.text(11))
+	for _, header := range m.all(8) {
+		item = bytes(item, 2, header)
+	}
+	if m.has(12) {
+		item = present(item, 10, m.number(12)) // priority
+	}
+	if m.has(13) {
+		item = present(item, 7, m.number(13)) // ttl_ms
+	}
+
+	orderingKey := m.text(2)
+	if m.has(10) {
+		orderingKey = m.text(10)
+	}
+	return text(item, 3, orderingKey)
 }
 
 func (b *Broker) scheduleInfo(m fields) (byte, []byte) {

@@ -377,7 +377,11 @@ class StandIn:
                     self._encode(lent, kept.sent, kept.headers(), kept.attempt, is_last)
                 )
             consumer.send(deliveries)
-        if not any(consumer.held for consumer in self._consumers):
+        # Messages that a handler has submitted follow its ack, in the same write.
+        drain.idle.get_loop().call_soon(self._end_if_idle, drain)
+
+    def _end_if_idle(self, drain: Drain) -> None:
+        if not drain.idle.done() and not any(consumer.held for consumer in self._consumers):
             drain.idle.set_result(None)
 
     def _disconnected(self, transport: _Transport) -> None:

@@ -59,7 +59,16 @@ class Management:
             cron=request.cron or "",
             every_ms=request.every_ms or 0,
             tz=request.tz or "UTC",
-            message=wire.PublishItem(request.payload or b""),
+            missed=request.missed or "last",
+            jitter_ms=request.jitter_ms or 0,
+            message=wire.PublishItem(
+                payload=request.payload or b"",
+                headers=request.headers,
+                ordering_key=request.name if request.ordering_key is None else request.ordering_key,
+                lane=request.lane or "",
+                priority=request.priority,
+                ttl_ms=request.ttl_ms,
+            ),
             from_code=request.from_code,
         )
         return opcode.SCHEDULE_INFO_RESPONSE, schedule

@@ -71,3 +71,32 @@ def test_a_missing_binary_is_explained(tmp_path: Path, monkeypatch: pytest.Monke
     monkeypatch.setenv("QWERQ_BINARY", str(tmp_path / "missing"))
     with pytest.raises(RuntimeError, match="set QWERQ_BINARY"):
         testing.StandIn(config="qwerq.toml")
+
+
+def test_a_drain_runs_the_jobs_that_a_handler_has_only_submitted() -> None:
+    worker = qwerq.Worker()
+    seen: list[bytes] = []
+
+    @worker.handler("notes")
+    async def shorten(message: qwerq.Message[bytes]) -> None:
+        seen.append(message.body)
+        if message.body:
+            await worker.client.queue("notes").submit(message.body[1:])
+
+    with testing.SyncStandIn() as broker:
+        broker.client.queue("notes").publish(b"abc")
+        broker.drain(worker)
+    assert seen == [b"abc", b"bc", b"c", b""]
+
+
+def test_a_listed_schedule_has_its_options() -> None:
+    plain = qwerq.ScheduleOptions(every=60, ordering_key=None, priority=None, ttl=None)
+    tuned = qwerq.ScheduleOptions(every=60, missed="all", jitter=5, headers={"a": "b"}, lane="acme")
+    zeros = qwerq.ScheduleOptions(every=60, ordering_key="", priority=0, ttl=0)
+
+    with testing.SyncStandIn(realistic=True) as broker:
+        notes = broker.client.queue(NOTES)
+        for options in (plain, tuned, zeros):
+            notes.upsert_schedule("digest", StringValue(), **options)
+            [listed] = notes.schedules()
+            assert options.items() <= listed.options().items()
