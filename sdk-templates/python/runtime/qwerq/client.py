@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 from collections.abc import Awaitable, Callable, Generator, Iterable, Sequence
+from contextlib import AbstractContextManager
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Generic, Protocol, TypedDict, TypeVar, cast, overload
 
@@ -23,6 +24,7 @@ from .contract import (
     MessageType,
     ResultContract,
 )
+from .deadlock import waiting_for
 from .durations import Duration, seconds
 from .errors import ClosedError, QwerqError
 from .event_loop import call_soon
@@ -296,6 +298,10 @@ class Client:
         trace: TracebackType | None,
     ) -> None:
         await self.close()
+
+    def _waiting_for(self, queue: str) -> AbstractContextManager[str]:
+        """See `deadlock.waiting_for`. A pool's child forwards this to its worker."""
+        return waiting_for(queue)
 
     def _next_number(self) -> int:
         self._last_number += 1

@@ -40,12 +40,13 @@ current_slots: ContextVar[SlotWaits | None] = ContextVar("qwerq slots", default=
 
 
 @contextmanager
-def waiting_for(queue: str) -> Generator[str]:
+def waiting_for(queue: str, call: Calls | None = None) -> Generator[str]:
     """Records a wait for a job of `queue`, and logs when the calls in all slots wait.
 
     Yields an explanation if the caller holds a slot that the job needs, or else an empty string.
+    `call` identifies a handler call that runs in another process.
     """
-    slots, call = current_slots.get(), current_calls.get()
+    slots, call = current_slots.get(), call or current_calls.get()
     if slots is None or call is None or call.is_over or queue not in slots.queues:
         yield ""
         return

@@ -116,6 +116,7 @@ class Child:
             outcome = await self._ask(job)
         finally:
             self._host = None
+            host.close()
             for call in self._calls:
                 call.cancel()
 

@@ -4,17 +4,19 @@ from __future__ import annotations
 
 import itertools
 from collections.abc import Callable, Sequence
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from contextvars import copy_context
 from inspect import isawaitable
 from typing import Any
 
 from .client import Client
+from .deadlock import waiting_for
 from .delivery import Message, Source
 from .errors import QwerqError
 from .process_pickle import dumps
 from .process_protocol import Report
 from .request import Request
+from .unawaited import Calls
 
 __all__ = ["Host"]
 
@@ -32,6 +34,14 @@ class Host:
         self._is_stopping = is_stopping
         # Publish hooks see the context variables of the attempt, such as its tracing span.
         self.context = copy_context()
+        # The handler's pending waits for other jobs, and its identity in `deadlock`.
+        self._waits: dict[int, ExitStack] = {}
+        self._call = Calls()
+
+    def close(self) -> None:
+        """Ends the waits that the job has left, for example because its child was killed."""
+        while self._waits:
+            self._waits.popitem()[1].close()
 
     def pickled_messages(self) -> bytes:
         """Returns the messages for `Job`, with their decoded bodies and without their leases."""
@@ -63,6 +73,17 @@ class Host:
     async def request(self, fields: dict[str, Any]) -> bytes:
         """Sends a request to the broker, and returns the payload of its reply."""
         return await self._client.admin.send(Request(**fields))
+
+    async def begin_wait(self, queue: str) -> tuple[int, str]:
+        """Records a wait for a job. Returns its key, and the cause of a possible deadlock."""
+        key = next(_keys)
+        self._waits[key] = ExitStack()
+        return key, self._waits[key].enter_context(waiting_for(queue, self._call))
+
+    async def end_wait(self, key: int) -> None:
+        """Ends a wait, unless it belongs to an earlier job."""
+        if (wait := self._waits.pop(key, None)) is not None:
+            wait.close()
 
     async def state(self) -> str:
         """Returns the connection state."""

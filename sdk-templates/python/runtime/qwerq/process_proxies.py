@@ -10,9 +10,9 @@ import asyncio
 import itertools
 import os
 import threading
-from collections.abc import Awaitable, Iterable
+from collections.abc import Awaitable, Generator, Iterable
 from concurrent.futures import Future
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from functools import cached_property
 from queue import SimpleQueue
 from typing import TYPE_CHECKING, Any, ClassVar, NoReturn, cast
@@ -130,6 +130,7 @@ class _ClientProxy(Client):
     """A client that works in any event loop. Its own loop serves `sync.connect(worker.client)`."""
 
     def __init__(self, parent: Parent) -> None:
+        self._parent = parent
         self._connection = cast(Any, _ConnectionProxy(parent))
         self._publisher = cast(Any, _PublisherProxy(parent))
         self._process = os.getpid()
@@ -138,6 +139,14 @@ class _ClientProxy(Client):
         self._loop = asyncio.new_event_loop()
         threading.Thread(target=self._loop.run_forever, name="qwerq client", daemon=True).start()
         asyncio.run_coroutine_threadsafe(asyncio.sleep(0), self._loop).result()
+
+    @contextmanager
+    def _waiting_for(self, queue: str) -> Generator[str]:
+        key, cause = self._parent.call("begin_wait", queue).result()
+        try:
+            yield cause
+        finally:
+            self._parent.call("end_wait", key)
 
     def _next_number(self) -> int:
         _unsupported()

@@ -20,7 +20,6 @@ from .contract import (
 )
 from .controls import QueueCounts, control, inspect_queue
 from .dead_letters import DeadLetter, DeadLetterFilter, Redriven, dead_letters, redrive, reporting
-from .deadlock import waiting_for
 from .delivery import Message, Source, raw
 from .delivery_decoder import decode_fetched, read_message
 from .durations import Duration, milliseconds, seconds
@@ -348,7 +347,7 @@ class BaseQueue(Generic[T, Group, Body, Records]):
         letter's error, `message-not-found` or `records-off`).
         """
         question = MessageStatus(self.name, MessageId.of(id), group or "", waits=True)
-        with waiting_for(self.name) as deadlock:
+        with self._client._waiting_for(self.name) as deadlock:
             return await finished(
                 MessageId.of(id),
                 seconds(timeout),

@@ -111,3 +111,8 @@ def read_trace(_: qwerq.Message[bytes]) -> bytes:
 
     span = trace.get_current_span().get_span_context()
     return f"{span.trace_id} {span.span_id} {baggage.get_baggage('tenant')}".encode()
+
+
+def wait_for_a_scan(message: qwerq.Message[bytes]) -> None:
+    scans = qwerq.SyncClient(worker.client).queue("scans")
+    scans.wait(scans.publish(b"").id, timeout=float(message.body))

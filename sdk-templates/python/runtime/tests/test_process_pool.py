@@ -188,3 +188,24 @@ def test_a_child_that_holds_the_gil_dies_with_a_killed_worker(run: Run) -> None:
 def test_a_program_exits_without_stopping_its_pool() -> None:
     ended = run_python("-c", PROGRAM, "")
     assert (ended.returncode, ended.stdout, ended.stderr) == (0, "acked\n", "")
+
+
+def test_children_that_wait_for_their_own_queue_report_the_deadlock(
+    run: Run, caplog: pytest.LogCaptureFixture
+) -> None:
+    async def main() -> None:
+        async with testing.StandIn() as broker:
+            scans = broker.client.queue("scans")
+            pool = qwerq.ProcessPool()
+            handling = scans.handle(pool_jobs.wait_for_a_scan, pool=pool, concurrency=2)
+            assert "possible deadlock" in (await broker.deliver("scans", b"0.01")).reason
+            assert "every slot" not in caplog.text
+
+            both = asyncio.gather(*(broker.deliver("scans", b"3600") for _ in range(2)))
+            await until("the deadlock is logged", lambda: "every slot" in caplog.text)
+            for sent in broker.published:
+                broker.ack(sent)
+            assert all(outcome.acked for outcome in await both)
+            await handling.stop()
+
+    run(main())
