@@ -196,6 +196,7 @@ impl Delivery {
             && !lease.settle(settlement)
         {
             debug!(
+                target: "qwerq::delivery",
                 queue = &*self.queue,
                 seq = self.seq,
                 "the lease had ended; the message is delivered again"
