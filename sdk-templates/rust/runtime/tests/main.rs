@@ -11,6 +11,7 @@ mod consume;
 mod ctx;
 mod dead_letters;
 mod defaults;
+mod drain;
 mod edges;
 mod filters;
 mod flow_control;

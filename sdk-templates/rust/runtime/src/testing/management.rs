@@ -92,14 +92,23 @@ fn control(kept: &mut Kept, control: wire::Control, id: Option<u32>) -> BytesMut
 }
 
 fn schedule(request: wire::ScheduleSet) -> wire::ScheduleInfo {
-    let payload = request.payload.unwrap_or_default();
-    let message = wire::PublishItem { payload, ..wire::PublishItem::default() };
+    let message = wire::PublishItem {
+        payload: request.payload.unwrap_or_default(),
+        headers: request.headers,
+        ordering_key: request.ordering_key.unwrap_or_else(|| request.name.clone()),
+        lane: request.lane.unwrap_or_default(),
+        priority: request.priority,
+        ttl_ms: request.ttl_ms,
+        ..wire::PublishItem::default()
+    };
     wire::ScheduleInfo {
         queue: request.queue,
         name: request.name,
         cron: request.cron.unwrap_or_default(),
         every_ms: request.every_ms.unwrap_or_default(),
         tz: request.tz.unwrap_or_else(|| "UTC".to_owned()),
+        missed: request.missed.unwrap_or_else(|| "last".to_owned()),
+        jitter_ms: request.jitter_ms.unwrap_or_default(),
         message: Some(message),
         from_code: request.from_code,
         ..wire::ScheduleInfo::default()

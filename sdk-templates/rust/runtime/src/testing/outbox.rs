@@ -1,5 +1,6 @@
 //! A test's handle on a [`StandIn`](super::StandIn), and the dispatch of messages to its workers.
 
+use std::cmp::Reverse;
 use std::ops::DerefMut;
 use std::sync::{Arc, Weak};
 
@@ -15,6 +16,7 @@ use crate::testing::management::Management;
 use crate::testing::worker::SNOOZES_MAX;
 use crate::testing::{Outgoing, TestWorker};
 use crate::worker::attempt::caught;
+use crate::worker::deadlock::SlotWaits;
 
 /// The messages published to a [`StandIn`](super::StandIn).
 #[derive(Debug, Clone, Default)]
@@ -29,6 +31,8 @@ pub(super) struct State {
     workers: Option<Weak<[TestWorker]>>,
     /// The number of running attempts of each worker.
     running: Vec<u32>,
+    /// Each worker's balance in the weighted round-robin of its shared limit.
+    credits: Vec<i64>,
     is_on_demand: bool,
     /// After a drain that did not end, nothing is delivered until the next one.
     is_halted: bool,
@@ -54,11 +58,15 @@ impl Outbox {
     ) -> Outbox {
         for worker in workers.iter() {
             kept.add_group(&worker.source(), worker.group());
+            if let Some(limit) = &worker.worker().limit {
+                limit.waits.add_queue(worker.worker().queue);
+            }
         }
         Outbox(Arc::new(Unpoisoned::new(State {
             kept,
             workers: Some(Arc::downgrade(workers)),
             running: vec![0; workers.len()],
+            credits: vec![0; workers.len()],
             is_on_demand,
             drain_limit,
             ..State::default()
@@ -92,6 +100,13 @@ impl Outbox {
     /// # Panics
     /// Panics if the stand-in has no worker, its client is gone, or another drain is in progress.
     pub async fn drain(&self) -> Result<(), DrainError> {
+        let workers = self.0.lock().workers();
+        if let Some(workers) = workers {
+            for worker in workers.iter() {
+                worker.flush_publishes(&workers).await;
+            }
+        }
+
         let (ended, end) = oneshot::channel();
         self.change(|state| {
             assert!(
@@ -146,25 +161,30 @@ impl Outbox {
     fn start_attempts(&self, mut state: impl DerefMut<Target = State>) {
         let Some(workers) = state.workers() else { return };
         let mut attempts = Vec::new();
-        for (number, worker) in workers.iter().enumerate() {
-            while let Some(job) = state.next_job(number, worker) {
-                let attempts_max = state.kept.attempts(job).unwrap_or(worker.attempts_max());
-                attempts.push((number, job, state.kept.begin(job, attempts_max)));
-                state.running[number] += 1;
-            }
+        while let Some((number, job)) = state.next_attempt(&workers) {
+            let attempts_max = state.kept.attempts(job).unwrap_or(workers[number].attempts_max());
+            attempts.push((number, job, state.kept.begin(job, attempts_max)));
+            state.running[number] += 1;
         }
+        let is_exact = state.is_exact();
         state.end_drain_if_idle();
         drop(state);
 
         for (number, job, parcel) in attempts {
             let outbox = self.clone();
             let workers = Arc::clone(&workers);
+            let waits = match &workers[number].worker().limit {
+                Some(limit) if is_exact => Arc::clone(&limit.waits),
+                _ => Arc::new(SlotWaits::new(1)),
+            };
             tokio::spawn(async move {
+                let attempt = waits.holding(workers[number].attempt(parcel));
                 // A worker with missing state panics. Report that as the message's failure.
-                let (settlement, result) = match caught(workers[number].attempt(parcel)).await {
+                let (settlement, result) = match caught(attempt).await {
                     Ok(handled) => (handled.settlement, handled.result),
                     Err(reason) => (Settlement::Reject { reason }, None),
                 };
+                workers[number].flush_publishes(&workers).await;
                 outbox.change(|state| {
                     state.running[number] -= 1;
                     state.kept.settle(job, settlement, result);
@@ -187,28 +207,63 @@ impl State {
         self.kept.is_realistic || self.drain.is_some()
     }
 
-    /// Returns the job that a worker should begin now, if any.
-    fn next_job(&mut self, number: usize, worker: &TestWorker) -> Option<JobId> {
-        let queue = &*worker.source();
+    /// Returns the next job to begin and the number of its worker, if any.
+    fn next_attempt(&mut self, workers: &[TestWorker]) -> Option<(usize, JobId)> {
         if self.drain.is_none() && (self.is_on_demand || self.is_halted) {
             return None;
         }
         if !self.is_exact() {
-            return self.kept.first_ready(queue);
-        }
-        if self.running[number] >= worker.worker().at_once() {
-            return None;
+            return (0..workers.len()).find_map(|number| {
+                self.kept.first_ready(&workers[number].source()).map(|job| (number, job))
+            });
         }
 
-        let job = self.kept.next_ready(queue, worker.group())?;
+        let (number, job) = self.next_by_weight(workers)?;
         if let Some(drain) = &mut self.drain {
             if drain.deliveries_left == 0 {
-                drain.endless = Some((queue.to_owned(), self.kept.last_error(job).to_owned()));
+                let queue = workers[number].source().into_owned();
+                drain.endless = Some((queue, self.kept.last_error(job).to_owned()));
                 return None;
             }
             drain.deliveries_left -= 1;
         }
-        Some(job)
+        Some((number, job))
+    }
+
+    /// Picks one of the workers that have a job and a slot, as a shared limit does.
+    fn next_by_weight(&mut self, workers: &[TestWorker]) -> Option<(usize, JobId)> {
+        let mut ready: Vec<(usize, JobId)> = Vec::new();
+        for (number, worker) in workers.iter().enumerate() {
+            let competes =
+                ready.first().is_none_or(|(first, _)| share_a_limit(&workers[*first], worker));
+            if competes
+                && self.has_slot(workers, number)
+                && let Some(job) = self.kept.next_ready(&worker.source(), worker.group())
+            {
+                ready.push((number, job));
+            }
+        }
+
+        let mut total = 0;
+        for &(number, _) in &ready {
+            let weight = i64::from(workers[number].worker().weight.max(1));
+            self.credits[number] += weight;
+            total += weight;
+        }
+        let richest = ready.into_iter().min_by_key(|(number, _)| Reverse(self.credits[*number]))?;
+        self.credits[richest.0] -= total;
+        Some(richest)
+    }
+
+    /// Whether a worker is below both its own concurrency and its shared limit.
+    fn has_slot(&self, workers: &[TestWorker], number: usize) -> bool {
+        let members =
+            (0..workers.len()).filter(|other| share_a_limit(&workers[*other], &workers[number]));
+        let taken: u32 = members.map(|member| self.running[member]).sum();
+
+        let worker = workers[number].worker();
+        self.running[number] < worker.at_once()
+            && worker.limit.as_ref().is_none_or(|limit| taken < limit.size)
     }
 
     fn end_drain_if_idle(&mut self) {
@@ -219,5 +274,12 @@ impl State {
         let is_clean = failures.is_empty() && endless.is_none();
         // The test may have stopped waiting.
         let _ = ended.send(if is_clean { Ok(()) } else { Err(DrainError { failures, endless }) });
+    }
+}
+
+fn share_a_limit(one: &TestWorker, other: &TestWorker) -> bool {
+    match (&one.worker().limit, &other.worker().limit) {
+        (Some(one), Some(other)) => one.id == other.id,
+        _ => false,
     }
 }

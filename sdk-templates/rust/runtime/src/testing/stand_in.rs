@@ -114,7 +114,9 @@ impl StandIn {
         StandIn::default()
     }
 
-    /// Adds a [worker](StandIn::worker) for each job type of a router.
+    /// Adds a [worker](StandIn::worker) for each job type of a router. While the stand-in is
+    /// [realistic](StandIn::realistic) or [draining](Outbox::drain), the router's weights and
+    /// [concurrency](Jobs::concurrency) apply, which is 1 by default.
     pub fn jobs<R>(self, jobs: Jobs<R>) -> StandIn {
         jobs.into_workers().map(TestWorker::new).fold(self, StandIn::worker)
     }

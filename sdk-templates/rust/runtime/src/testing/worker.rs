@@ -78,7 +78,9 @@ pub enum Fate {
 }
 
 impl TestWorker {
-    pub(crate) fn new(worker: Worker) -> TestWorker {
+    pub(crate) fn new(mut worker: Worker) -> TestWorker {
+        // There is no app whose limit could replace a router's default.
+        worker.limit = worker.limit.take().or(worker.fallback_limit.take());
         let (stopper, stop) = Stopper::new();
         TestWorker {
             worker,
@@ -118,6 +120,14 @@ impl TestWorker {
     /// Gives the handlers the client of the stand-in that runs them, unless they have their own.
     pub(crate) fn set_default_client(&self, client: &Client) {
         self.states.set_client(client);
+    }
+
+    /// Waits until the messages that its client has submitted for `workers` have arrived.
+    pub(super) async fn flush_publishes(&self, workers: &[TestWorker]) {
+        let Some(client) = self.states.client() else { return };
+        for other in workers {
+            client.after_earlier_publishes(other.worker.queue).await;
+        }
     }
 
     /// Sets the maximum number of attempts for [`TestWorker::deliver_until_settled`]. Defaults to
