@@ -29,6 +29,9 @@ __all__ = ["Starter"]
 SLOW_STARTUP = 60.0
 """Seconds after which a job stops waiting for a child that is still starting."""
 
+HUNG_STARTUP = 3600.0
+"""Seconds after which a child that is still starting is killed, unless `max_lease` is longer."""
+
 RETRY_FIRST = 0.5
 RETRY_LONGEST = 30.0
 """The bounds of the delay after a failed start, in seconds. It doubles with each retry."""
@@ -179,11 +182,11 @@ class Starter:
                 await asyncio.sleep(self._retry_delay)
 
     async def _acquire_in_time(self) -> Child:
-        limit = None if self._max_lease == inf else self._max_lease
+        limit = None if self._max_lease == inf else max(self._max_lease, HUNG_STARTUP)
         try:
             return await asyncio.wait_for(self._pooled.acquire(), limit)
         except asyncio.TimeoutError:
-            raise ChildProcessError(f"startup took longer than `max_lease`, {limit} s") from None
+            raise ChildProcessError(f"startup took longer than {limit} s") from None
 
     def _update_pause(self) -> None:
         """Pauses the subscription while no job can run, and resumes it otherwise."""

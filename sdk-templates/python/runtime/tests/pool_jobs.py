@@ -86,6 +86,11 @@ def load_slowly() -> None:
     time.sleep(1.5)
 
 
+def load_slowly_and_mark(marker: Path) -> None:
+    load_slowly()
+    marker.touch()
+
+
 def load_model(path: Path) -> None:
     path.read_bytes()
 

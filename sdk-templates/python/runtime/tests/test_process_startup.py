@@ -93,6 +93,21 @@ def test_a_job_is_released_if_its_child_never_finishes_starting(
     run(main())
 
 
+def test_an_initializer_may_take_longer_than_max_lease(run: Run, tmp_path: Path) -> None:
+    marker = tmp_path / "loaded"
+    pool = qwerq.ProcessPool(initializer=partial(pool_jobs.load_slowly_and_mark, marker))
+
+    async def main() -> None:
+        async with testing.StandIn() as broker:
+            broker.client._connection.work.leases.max_lease = 0.2
+            handling = broker.client.queue("scans").process(pool_jobs.obey, pool=pool)
+            await broker.deliver("scans", b"")
+            await until("the initializer finishes", marker.exists)
+            await handling.stop()
+
+    run(main())
+
+
 def test_a_hook_can_skip_or_repeat_a_pooled_handler(run: Run) -> None:
     async def main() -> None:
         async with testing.StandIn(hooks=[Counting()]) as broker:
