@@ -82,8 +82,17 @@ export class Management {
   #upsertSchedule(payload: Uint8Array): Reply {
     const request = fromBinary(ScheduleSetSchema, payload);
     const { queue, name, cron = "", everyMs = 0n, tz = "UTC", fromCode } = request;
-    const message = { payload: request.payload ?? EMPTY };
-    const schedule = create(ScheduleInfoSchema, { name, cron, everyMs, tz, fromCode, message });
+    const { missed = "last", jitterMs = 0n, priority, ttlMs } = request;
+    const message = {
+      payload: request.payload ?? EMPTY,
+      headers: request.headers,
+      orderingKey: request.orderingKey ?? name,
+      lane: request.lane ?? "",
+      ...(priority !== undefined && { priority }),
+      ...(ttlMs !== undefined && { ttlMs }),
+    };
+    const times = { cron, everyMs, tz, missed, jitterMs };
+    const schedule = create(ScheduleInfoSchema, { name, ...times, fromCode, message });
     this.#schedules.set(`${queue} ${name}`, schedule);
     return scheduleReply(schedule);
   }
