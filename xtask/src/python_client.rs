@@ -12,12 +12,14 @@ fn step(name: &'static str, program: &str, arguments: &[&str]) -> Step {
 
 /// Runs ruff, mypy and pyright on the runtime.
 pub(crate) fn checks() -> [Step; 4] {
+    // pyright resolves imports through this interpreter, which has the pinned packages.
+    let python = tool("python").display().to_string();
+    let pyright = ["../tools/node_modules/pyright/index.js", "--pythonpath", &python];
     [
         step("python format", "ruff", &["format", "--check"]),
         step("python lints", "ruff", &["check"]),
         step("python types", "mypy", &[]),
-        Step::new("python types again", "node", &["../tools/node_modules/pyright/index.js"])
-            .directory(&root().join(RUNTIME)),
+        Step::new("python types again", "node", &pyright).directory(&root().join(RUNTIME)),
     ]
 }
 
