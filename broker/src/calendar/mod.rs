@@ -128,7 +128,7 @@ impl LocalTimes {
             } else if is_fixed && at == period.start && self.has_time_in_gap(&period) {
                 each(at, &[0])?;
                 found_at = at;
-                at = at + 1;
+                at += 1;
             }
             while at < period.end.min(to).min(found_at + HORIZON_S) {
                 let (midnight, minutes, end) = self.rest_of_day(

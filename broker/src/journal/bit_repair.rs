@@ -117,7 +117,7 @@ pub(super) fn rest(batch: &[u8], from: usize, last_crc: u32) -> Option<IntactTai
             let Some(next) = record::parse(batch, start, previous) else { break };
             start = next.end;
             previous = next.crc;
-            records = records + 1;
+            records += 1;
         }
 
         if records > 0 && previous == last_crc {

@@ -373,7 +373,7 @@ impl<F: Files> Salvage<F> {
                 });
             }
             at = raw.end;
-            index = index + 1;
+            index += 1;
         }
 
         walk.number = header.number;

@@ -117,8 +117,8 @@ fn punch(
     let mut cushion = CUSHION_BYTES;
     for mut free in pages::free_ranges(&path).map_err(fail)? {
         let spared = cushion.min(free.end - free.start);
-        free.start = free.start + spared;
-        cushion = cushion - spared;
+        free.start += spared;
+        cushion -= spared;
         while !free.is_empty() {
             let end = free.end.min(free.start + HOLE_BYTES_MAX);
             punch_hole(&file, free.start..end).map_err(fail)?;

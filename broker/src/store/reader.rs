@@ -117,7 +117,7 @@ impl StoreReader {
             if !block.has_locations() {
                 start = start.min(block.first().number);
                 next = block.end();
-                bytes = bytes + block.touch();
+                bytes += block.touch();
                 continue;
             }
 

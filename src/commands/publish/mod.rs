@@ -243,7 +243,7 @@ enum Submitted {
     /// The line is unreadable, or does not match the contract.
     Invalid(Failure),
     /// The client refused to submit the message.
-    NotSubmitted(Error),
+    Refused(Error),
 }
 
 async fn send_lines(
@@ -259,7 +259,7 @@ async fn send_lines(
             Ok(payload) => publisher
                 .submit(message(args, payload, index))
                 .await
-                .map_or_else(Submitted::NotSubmitted, Submitted::Sent),
+                .map_or_else(Submitted::Refused, Submitted::Sent),
             Err(failure) => Submitted::Invalid(failure),
         };
         // A refused line still uses up its index, so that the part indexes stay the same once that
@@ -289,7 +289,7 @@ async fn report_attempts(
     while let Some(Attempt { line, submitted, permit: _permit }) = attempts.recv().await {
         let outcome = match submitted {
             Submitted::Sent(receipt) => receipt.await,
-            Submitted::NotSubmitted(error) => Err(error),
+            Submitted::Refused(error) => Err(error),
             Submitted::Invalid(failure) => {
                 report_refusal(&progress, &mut refusals, line, &failure);
                 continue;

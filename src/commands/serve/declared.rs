@@ -74,7 +74,7 @@ fn declared(start: usize, table: &DeTable<'_>, settings: &[String]) -> Result<De
     for (key, value) in table.iter() {
         let at: usize = key.span().start;
         let key: &str = key.get_ref();
-        let value: _ = value.get_ref();
+        let value = value.get_ref();
         let wrong = |why: &str| (at, format!("`{key}` {why}"));
         match (key, Right::named(key)) {
             ("name", _) => {

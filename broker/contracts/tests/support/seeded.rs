@@ -71,7 +71,7 @@ const TEXTS: [&str; 17] = [
 
 /// The type and the payload of each message of a seed.
 pub(crate) fn messages(seed: u64, count: usize) -> Vec<(&'static str, Vec<u8>)> {
-    let mut rng: _ = Rng::new(seed);
+    let mut rng = Rng::new(seed);
     let names: Vec<&str> = CONTRACTS.keys().map(String::as_str).collect();
     (0..count)
         .map(|at| names[at % names.len()])

@@ -126,7 +126,7 @@ fn uploaded_crate(body: &[u8]) -> Upload {
     let (length, rest) = body.split_first_chunk().unwrap();
     let (about, rest) = rest.split_at(u32::from_le_bytes(*length) as usize);
     let about: Value = serde_json::from_slice(about).unwrap();
-    let archive: _ = &rest[4..];
+    let archive = &rest[4..];
     let name = about["name"].as_str().unwrap();
     let sum = hex::encode(Sha256::digest(archive));
     let entry = json!({ "name": name, "vers": about["vers"], "deps": [], "cksum": sum, "features": {}, "yanked": false });
