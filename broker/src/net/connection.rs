@@ -487,11 +487,8 @@ impl Reader<'_> {
                     Some(PartialFrame { reserved, moved: (Instant::now(), buffer.len()) });
             }
 
-            buffer.reserve(if self.partial.is_some() {
-                missing.max(READ_BYTES)
-            } else {
-                READ_BYTES
-            });
+            // Reserving more than a large frame lacks would copy the frame when it is almost complete.
+            buffer.reserve(if self.partial.is_some() { missing } else { READ_BYTES });
             let drain_end = draining;
             let read = async {
                 let read = read_more(source, &mut buffer, &mut self.partial, &self.shared.budget);
