@@ -40,18 +40,17 @@ pub(super) struct Found {
 
 /// Searches `dir` recursively.
 pub(super) fn find(dir: &Path) -> Result<Found, Diagnostic> {
-    fs::metadata(dir).map_err(|error| refused(dir, &error))?;
+    let root = fs::canonicalize(dir).map_err(|error| refused(dir, &error))?;
     let mut walk = Walk::default();
-    walk.folder(dir)?;
+    walk.folder(dir, &root)?;
     // Follow symlinks last, so that a file with two paths is listed under its real one.
     while let Some(link) = walk.links.pop() {
         let Some(target) = real(&link).map_err(|error| refused(&link, &error))? else { continue };
-        let is_above = real(dir).ok().flatten().is_some_and(|dir| dir.starts_with(&target));
-        if is_above || walk.seen.contains(&target) {
+        if root.starts_with(&target) || walk.seen.contains(&target) {
             continue;
         }
         if target.is_dir() {
-            walk.folder(&link)?;
+            walk.folder(&link, &target)?;
         } else {
             walk.seen.insert(target);
             walk.files.push(link);
@@ -73,15 +72,21 @@ struct Walk {
 }
 
 impl Walk {
-    fn folder(&mut self, dir: &Path) -> Result<(), Diagnostic> {
+    /// Searches `dir`, whose path without symlinks is `path`.
+    fn folder(&mut self, dir: &Path, path: &Path) -> Result<(), Diagnostic> {
         let fail = |error: io::Error| refused(dir, &error);
-        let Some(path) = real(dir).map_err(fail)?.filter(|path| !self.seen.contains(path)) else {
+        if !self.seen.insert(path.to_owned()) {
             return Ok(());
-        };
-        self.seen.insert(path.clone());
+        }
         self.folders.push(dir.to_owned());
         let mut entries =
             fs::read_dir(dir).map_err(fail)?.collect::<Result<Vec<_>, _>>().map_err(fail)?;
+
+        // Most entries of a repository are other source files, so drop them before any more work.
+        entries.retain(|entry| {
+            !entry.file_type().is_ok_and(|kind| kind.is_file())
+                || is_schema(Path::new(&entry.file_name()))
+        });
 
         // The last link is followed first.
         entries.sort_by_cached_key(|entry| std::cmp::Reverse(entry.file_name()));
@@ -101,7 +106,7 @@ impl Walk {
             if kind.is_symlink() && (is_file || entry_path.is_dir()) {
                 self.links.push(entry_path);
             } else if kind.is_dir() {
-                self.folder(&entry_path)?;
+                self.folder(&entry_path, &path.join(&name))?;
             } else if is_file {
                 self.seen.insert(path.join(&name));
                 self.files.push(entry_path);
