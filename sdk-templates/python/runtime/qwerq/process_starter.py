@@ -163,7 +163,9 @@ class Starter:
         while True:
             try:
                 child = await self._acquire_in_time()
-            except CannotStartError:
+            except CannotStartError as error:
+                # A program that does not await its handler never sees the exception.
+                warn(str(error), queue=self._subscription.queue)
                 raise
             except Exception as error:
                 self._log_failure(error)

@@ -185,6 +185,13 @@ def test_a_child_that_holds_the_gil_dies_with_a_killed_worker(run: Run) -> None:
     run(until("both processes are killed", lambda: not any(map(is_running, processes))))
 
 
+def test_a_missing_main_guard_is_logged_if_nothing_awaits_the_handler(tmp_path: Path) -> None:
+    (tmp_path / "program.py").write_text(PROGRAM)
+    ended = run_python(str(tmp_path / "program.py"), "")
+    assert 'if __name__ == "__main__":' in ended.stderr
+    assert ended.stdout == "released\n"
+
+
 def test_a_program_exits_without_stopping_its_pool() -> None:
     ended = run_python("-c", PROGRAM, "")
     assert (ended.returncode, ended.stdout, ended.stderr) == (0, "acked\n", "")
