@@ -632,7 +632,7 @@ test("a contract is checked by pasting it, registered, compared, rolled back and
 test("a queue is made, changed, emptied and deleted", async (t) => {
   const { page } = await visit(t, "/new", { refusals: [400, 404] });
   await page.getByLabel("Name").fill("made.here");
-  await page.getByText(/^Options;/).click();
+  await page.getByText(/^Options \(/).click();
   await page.locator("[name=visibility_timeout_ms]").fill("a while");
   await page.getByRole("button", { name: "Create" }).click();
   await page.getByText('"a while" is written as').waitFor();
