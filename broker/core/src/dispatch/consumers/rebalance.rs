@@ -126,6 +126,24 @@ impl Dispatch {
                 *live.bounces.entry(lease.seq).or_default() += 1;
             }
         }
+
+        if !has_surplus && !recalled.is_empty() {
+            self.move_to_back(key);
+        }
         recalled.len() < leases.len()
+    }
+
+    /// Puts a consumer that only looked idle behind its equally loaded peers. Otherwise a message
+    /// could return to it, for a longer wait, before it reaches one that really is idle.
+    fn move_to_back(&mut self, key: SubscriptionKey) {
+        let subscription = self.subscriptions.get_mut(&key).expect("the caller has found it");
+        let live = self.groups.get_mut(&subscription.group).expect("a subscription's group exists");
+        let was_offered = live.is_offered(key, subscription);
+
+        live.withdraw(key, subscription);
+        subscription.last_lease = self.leases.next_number();
+        if was_offered {
+            live.offer(key, subscription);
+        }
     }
 }

@@ -85,7 +85,8 @@ pub(crate) struct Subscription {
     /// Whether it receives notices.
     pub(crate) follows_controls: bool,
     pub(crate) starts: Starts,
-    /// The counter of its newest lease, or 0 if it has had none.
+    /// The counter of its newest lease, or 0 if it has had none. It orders equally loaded
+    /// consumers, so a recall may advance it.
     pub(crate) last_lease: u64,
     pub(crate) shared_limit: Option<SharedLimit>,
     /// Whether a pool counts its handler slots.
