@@ -63,9 +63,12 @@ fn existing_letters_are_reported_once_and_stay_as_they_are() {
     fail(&mut raw, "q", "", "one");
     fail(&mut raw, "q", "", "two");
     let visible = || {
-        ["queue list", "group list q", "group list q.dlq", "dlq list q --json", "export"]
-            .map(|command| stdout(&broker.run(&words(command))))
-            .map(|text| text.lines().count())
+        let lines = ["queue list", "group list q", "group list q.dlq", "dlq list q --json"]
+            .map(|command| stdout(&broker.run(&words(command))).lines().count());
+
+        let folder = tempfile::tempdir().unwrap();
+        run_ok(&broker, &["export", "--output", folder.path().to_str().unwrap()]);
+        (lines, std::fs::read_to_string(folder.path().join("qwerq.toml")).unwrap())
     };
     let before = (visible(), raw.dead_letters("q"));
 
