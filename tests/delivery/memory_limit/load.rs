@@ -138,8 +138,15 @@ fn run_all(broker: &Broker, loads: &mut [Load], work: fn(&mut Load, SocketAddr))
         let threads: Vec<_> =
             loads.iter_mut().map(|load| scope.spawn(move || work(load, address))).collect();
         while !threads.iter().all(|thread| thread.is_finished()) {
-            for client in &mut clients {
-                let error = refusal(client, "small", wire::PublishItem::default());
+            for index in 0..SMALL_CLIENTS {
+                // On a busy machine, a round takes longer than the broker's heartbeat timeout.
+                if index % 30 == 0 {
+                    for client in &mut clients {
+                        client.send(Opcode::Heartbeat, None, &wire::Heartbeat {});
+                    }
+                }
+
+                let error = refusal(&mut clients[index], "small", wire::PublishItem::default());
                 assert!(error.is_none_or(|error| error.name == "storage-full"));
             }
         }
