@@ -78,9 +78,13 @@ impl Walk {
         if !self.seen.insert(path.to_owned()) {
             return Ok(());
         }
+        let listing = match fs::read_dir(dir) {
+            // A parallel build may delete a folder after its parent was listed.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+            listing => listing.map_err(fail)?,
+        };
+        let mut entries = listing.collect::<Result<Vec<_>, _>>().map_err(fail)?;
         self.folders.push(dir.to_owned());
-        let mut entries =
-            fs::read_dir(dir).map_err(fail)?.collect::<Result<Vec<_>, _>>().map_err(fail)?;
 
         // Most entries of a repository are other source files, so drop them before any more work.
         entries.retain(|entry| {
@@ -204,6 +208,14 @@ mod tests {
             "target/debug/x.proto",
         ]);
         assert_eq!(found(dir.path()), ["ads/target/v1/a.proto", "image.binpb", "order.proto"]);
+    }
+
+    #[test]
+    fn a_deleted_folder_is_skipped_unless_it_is_the_root() {
+        let dir = folder(&[]);
+        let deleted = dir.path().join("build");
+        assert!(Walk::default().folder(&deleted, &deleted).is_ok());
+        assert!(find(&deleted).is_err());
     }
 
     #[cfg(unix)]
