@@ -9,6 +9,7 @@ use crate::support::child::Finish;
 use crate::support::examples::{broker_with_contract, copy_sources};
 use crate::support::link::Link;
 use crate::support::patience::TimeoutReader;
+use crate::support::postgres::Postgres;
 use crate::support::report::{in_target, installed};
 
 const GUNICORN: &str =
@@ -102,6 +103,15 @@ fn django_handlers_see_the_rows_of_a_test_case() {
 }
 
 #[test]
+fn django_handlers_share_a_test_case_on_postgres() {
+    let Some(python) = installed(in_target("python-drivers/bin/python")) else { return };
+    let Some(postgres) = Postgres::empty() else { return };
+    let ended =
+        script(&python, "django_test_case.py").env("QWERQ_TEST_DATABASE", postgres.url()).finish();
+    assert!(ended.status.success(), "{ended:?}");
+}
+
+#[test]
 fn django_handlers_recover_from_a_lost_database_connection() {
     let Some(ended) = run_with_django("django_worker.py") else { return };
     assert_eq!(ended.stdout, b"retried acked\n".repeat(4), "{ended:?}");
@@ -110,13 +120,17 @@ fn django_handlers_recover_from_a_lost_database_connection() {
 /// Runs a program of tests/data/python, or returns `None` if Django is not installed.
 fn run_with_django(program: &str) -> Option<std::process::Output> {
     let django = installed(in_target("python/bin/django-admin"))?;
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let folder = tempfile::tempdir().expect("a temporary directory");
-    let ended = Command::new(django.with_file_name("python"))
+    Some(script(&django.with_file_name("python"), program).current_dir(folder.path()).finish())
+}
+
+/// Returns the command that runs a program of tests/data/python with the client's sources.
+fn script(python: &Path, program: &str) -> Command {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let mut command = Command::new(python);
+    command
         .arg("-B")
         .arg(root.join("tests/data/python").join(program))
-        .env("PYTHONPATH", root.join("sdk-templates/python/runtime"))
-        .current_dir(folder.path())
-        .finish();
-    Some(ended)
+        .env("PYTHONPATH", root.join("sdk-templates/python/runtime"));
+    command
 }

@@ -1,14 +1,18 @@
 """Plain handlers under Django's `TestCase` see the test's rows, and their writes are rolled back."""
 
 import asyncio
+import os
 import threading
 import unittest
 
 import django
 from django.conf import settings
-from django.db import close_old_connections, connection, transaction
+from django.db import IntegrityError, close_old_connections, connection, models, transaction
 
-settings.configure(DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "shop.db"}})
+database = {"ENGINE": "django.db.backends.sqlite3", "NAME": "shop.db"}
+if url := os.environ.get("QWERQ_TEST_DATABASE"):
+    database = {"ENGINE": "django.db.backends.postgresql", "NAME": "shop", "OPTIONS": {"conninfo": url}}
+settings.configure(DATABASES={"default": database})
 django.setup()
 
 from django.test import TestCase
@@ -17,6 +21,13 @@ import qwerq
 from qwerq import testing
 
 worker = qwerq.Worker()
+
+
+class Invoice(models.Model):
+    number = models.IntegerField(unique=True)
+
+    class Meta:
+        app_label = "shop"
 
 
 def count() -> int:
@@ -68,6 +79,28 @@ class Orders(TestCase):
         self.assertTrue(asyncio.run(testing.handle(notify, b"")).retried)
         self.assertEqual(called, ["committed"])
 
+    def test_a_handler_continues_after_a_failed_statement(self) -> None:
+        def bill(_: qwerq.Message[bytes]) -> None:
+            Invoice.objects.create(number=1)
+            with self.assertRaises(IntegrityError):
+                Invoice.objects.create(number=1)
+            with self.assertRaises(IntegrityError):
+                Invoice.objects.bulk_create([Invoice(number=2), Invoice(number=1)], batch_size=1)
+            with transaction.atomic(durable=True):
+                Invoice.objects.create(number=3)
+                with self.assertRaises(IntegrityError), transaction.atomic():
+                    Invoice.objects.create(number=3)
+            self.assertEqual(len(list(Invoice.objects.iterator())), 2)
+
+        self.assertTrue(asyncio.run(testing.handle(bill, b"")).acked)
+        self.assertCountEqual(Invoice.objects.values_list("number", flat=True), [1, 3])
+
+    def test_the_test_continues_after_a_handler_fails_on_a_statement(self) -> None:
+        Invoice.objects.create(number=1)
+        outcome = asyncio.run(testing.handle(lambda _: Invoice.objects.create(number=1), b""))
+        self.assertTrue(outcome.retried)
+        self.assertEqual(Invoice.objects.count(), 1)
+
     async def test_handlers_without_queries_run_concurrently(self) -> None:
         barrier = threading.Barrier(2, timeout=60)
         async with testing.StandIn():
@@ -85,4 +118,6 @@ class Orders(TestCase):
 
 
 connection.cursor().execute("create table orders (id text)")
+with connection.schema_editor() as editor:
+    editor.create_model(Invoice)
 unittest.main()

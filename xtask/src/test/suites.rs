@@ -113,8 +113,16 @@ const SLOW: &[(Slow, &[&str])] = &[
         ],
     ),
     (Slow::Waits, &["http::routers::a_stopped_worker"]),
+    (
+        Slow::Database,
+        &[
+            "cli::outbox::",
+            "clients::outbox::",
+            "clients::python_web::django_handlers_share_a_test_case_on_postgres",
+            "docs::shop::",
+        ],
+    ),
     (Slow::WebServer, &["clients::python_web::", "docs::frameworks::"]),
-    (Slow::Database, &["cli::outbox::", "clients::outbox::", "docs::shop::"]),
     (Slow::Sdk, &["sqs::sdks::"]),
     (
         Slow::Shipping,

@@ -15,6 +15,7 @@ from contextvars import ContextVar
 from functools import cache, partial
 from typing import Any
 
+from .django_savepoints import nested_connection
 from .event_loop import running_loop
 from .report import warn
 
@@ -84,9 +85,8 @@ class SharedConnections:
 
             def borrow(connection: Any) -> Any:
                 take_turn()
-                stack.enter_context(_borrowed(connection))
-                own[connection.alias] = connection
-                return connection
+                own[connection.alias] = nested_connection(connection)
+                return own[connection.alias]
 
             # A handler that does not use the database never waits for its turn.
             for connection in in_transaction:
@@ -106,37 +106,6 @@ class SharedConnections:
                     f"{TURN_TIMEOUT:g} s; use `TransactionTestCase` to test concurrent handlers"
                 )
             yield
-
-
-@contextmanager
-def _borrowed(connection: Any) -> Generator[None]:
-    """Lends a test's connection to a handler that was written for one of its own."""
-    with ExitStack() as stack:
-        connection.inc_thread_sharing()
-        stack.callback(connection.dec_thread_sharing)
-
-        # A handler's `close_old_connections()` would end the test's transaction.
-        connection.close = lambda: None
-        stack.callback(connection.__dict__.pop, "close", None)
-
-        stack.callback(_run_commit_callbacks, connection, len(connection.run_on_commit))
-        yield
-
-
-def _run_commit_callbacks(connection: Any, first: int) -> None:
-    """Runs the `on_commit` callbacks from index `first`, because a `TestCase` never commits."""
-    try:
-        while len(connection.run_on_commit) > first:
-            # Django 4.2 has added the `robust` flag.
-            _savepoints, callback, *robust = connection.run_on_commit.pop(first)
-            try:
-                callback()
-            except Exception as error:
-                if not any(robust):
-                    raise
-                warn(f"a robust `on_commit` callback has failed: {error}", error=error)
-    finally:
-        del connection.run_on_commit[first:]
 
 
 shared_connections: ContextVar[SharedConnections | None] = ContextVar(
