@@ -1,6 +1,7 @@
 // Inserts outbox rows, and verifies that they were inserted within a transaction.
 
 import { invalid } from "./errors.js";
+import { Log } from "./log.js";
 import { type Driver, refuseIf } from "./transaction.js";
 
 const INSERT =
@@ -29,6 +30,9 @@ const UNVERIFIED_ATTEMPT = `${SECOND_ATTEMPT} or pg_current_xact_id_if_assigned(
 
 /** Always returns a row, which tells a real driver's empty result from a test double's. */
 const PROBE = "select 1 as inserted where cast($1 as text) is not null";
+
+/** An outbox has no client, and so no logger of its own. */
+let log: Log | undefined;
 
 /** Inserts the `count` rows in `parameter`. Rejects if the driver reports fewer, or autocommits. */
 export async function insertRows(driver: Driver, parameter: string, count: number): Promise<void> {
@@ -80,6 +84,14 @@ async function insertChecked(
 
   const second = await insertIf(SECOND_ATTEMPT);
   const inserted = rowCount(second) ?? returnedRows(second);
+  if (inserted === 0 && sequelizeRows(second) !== undefined) {
+    // Existing programs publish this way, so it is not refused.
+    log ??= new Log(console);
+    log.warnOnce("the outbox commits a message by itself", {
+      why: "a rollback will not remove it; pass `transaction` to `sequelize.query`",
+    });
+    return returnedRows(await insertIf("true"));
+  }
   refuseIf(inserted === 0, "a pool or a client without a transaction", "the transaction itself");
   return inserted;
 }
@@ -111,12 +123,16 @@ function probedRows(result: unknown): number | undefined {
 
 /** Counts the returned rows, for libraries that report no row count. */
 function returnedRows(result: unknown): number | undefined {
-  // Sequelize returns the rows together with metadata.
-  const [head] = Array.isArray(result) ? (result as unknown[]) : [];
-  const rows = Array.isArray(head) ? head : ((result as { rows?: unknown } | null)?.rows ?? result);
+  const rows = sequelizeRows(result) ?? (result as { rows?: unknown } | null)?.rows ?? result;
   const isReturned = (row: unknown): boolean =>
     typeof row === "object" && row !== null && "inserted" in row;
   return Array.isArray(rows) && rows.every(isReturned) ? rows.length : undefined;
+}
+
+/** Returns the rows of a result in Sequelize's form, `[rows, metadata]`. */
+function sequelizeRows(result: unknown): unknown[] | undefined {
+  const [head] = Array.isArray(result) ? (result as unknown[]) : [];
+  return Array.isArray(head) ? head : undefined;
 }
 
 /** Qualifies the table with the schema in `QWERQ_DATABASE_SCHEMA`, if that is set. */

@@ -1,6 +1,7 @@
 // Publishes to the outbox with each driver. `tests/clients/outbox/mod.rs` says what every such program does.
 
 import assert from "node:assert/strict";
+import { mock } from "node:test";
 
 import { neon, neonConfig } from "@neondatabase/serverless";
 import { drizzle as overPg } from "drizzle-orm/node-postgres";
@@ -102,7 +103,15 @@ const builder = knex({ client: "pg", connection: url });
 await use("knex", (work) => builder.transaction((tx) => work(tx)), builder);
 const sequelize = new Sequelize(url, { logging: false });
 const bound = (options: object): OutboxTransaction => ({ query: (text, bind) => sequelize.query(text, { bind, ...options }) });
-await use("sequelize", (work) => sequelize.transaction((transaction) => work(bound({ transaction }))), bound({}));
+await use("sequelize", (work) => sequelize.transaction((transaction) => work(bound({ transaction }))));
+// Without a transaction, Sequelize inserts each row once, and the client warns once.
+const warn = mock.method(console, "warn", () => {});
+await outbox.outbox.publish(bound({}), {});
+await outbox.outbox.publishAll(bound({}), [{}, {}]);
+assert.equal((await pool.query(`delete from "My queues".qwerq_outbox where queue = 'outbox'`)).rowCount, 3);
+assert.equal(warn.mock.callCount(), 1);
+assert.match(String(warn.mock.calls[0]?.arguments[0]), /commits a message by itself/);
+warn.mock.restore();
 await Promise.all([sequelize.close(), orm.destroy(), promised.$pool.end(), builder.destroy()]);
 
 // Neon's HTTP endpoint commits each statement. The local pool plays its part.
