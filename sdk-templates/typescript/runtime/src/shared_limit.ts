@@ -8,6 +8,7 @@
 import { SlotWaits } from "./deadlock.js";
 import { atOnce } from "./encode.js";
 import { invalid } from "./errors.js";
+import { Log, type Warner } from "./log.js";
 
 /** Several copies of the runtime can share a connection, so the id counter is global. */
 const LAST_ID = Symbol.for("qwerq.lastSharedLimitId");
@@ -116,11 +117,20 @@ export class SharedLimit {
   }
 }
 
-/** Throws a RefusedError unless the weight is absent or valid. */
-export function checkWeight(weight: number | undefined): void {
-  if (weight !== undefined && !(Number.isInteger(weight) && weight >= 1 && weight <= WEIGHT_MAX)) {
-    throw invalid(`the weight is ${weight}; use a whole number from 1 to ${WEIGHT_MAX}`);
+/**
+ * Returns the weight if it is valid. Any other is ignored with a warning, because a program may
+ * pass its own settings as options, with a `weight` that means something else.
+ */
+export function validWeight(weight: number | undefined, logger: Warner): number | undefined {
+  if (weight === undefined || (Number.isInteger(weight) && weight >= 1 && weight <= WEIGHT_MAX)) {
+    return weight;
   }
+  const log = new Log(logger);
+  log.warn("a handler's weight is ignored", {
+    why: `it is ${weight}; use a whole number from 1 to ${WEIGHT_MAX}`,
+  });
+  log.flush();
+  return undefined;
 }
 
 /** One handler's access to a shared limit. It reserves a slot for the handler's next call. */

@@ -20,7 +20,7 @@ import { type Processed, RAW_RESULTS, RESULTS, type ResultWriter, returning } fr
 import type { RouterControls } from "./router.js";
 import { type AnyJobs, type CheckHandlers, type HandlersOf, type ImplementOptions, routes } from "./router_handlers.js";
 import type { Service } from "./service.js";
-import { Gate, SharedLimit, checkWeight } from "./shared_limit.js";
+import { Gate, SharedLimit, validWeight } from "./shared_limit.js";
 import { TIMER_MS_MAX } from "./shutdown.js";
 import { closeOnSignals } from "./signals.js";
 import type { CheckResult, InGroup, Reply, StrictQueue, StrictResultQueue, StrictService, StrictTypes, Typed } from "./strict.js";
@@ -371,7 +371,7 @@ export class Worker {
     handling: (attempt: Attempting, gate: Gate | undefined) => (message: Delivery<unknown>, done: () => void) => void,
   ): this {
     checkLimit(given);
-    checkWeight(weight);
+    weight = validWeight(weight, this.#client.logger ?? console);
     const options: ConsumeOptions = given;
     let gate: Gate | undefined;
     if (limit !== undefined) {

@@ -73,11 +73,21 @@ test("a_limit_is_a_whole_number_from_one", () => {
   }
 });
 
-test("a_weight_is_a_whole_number_up_to_a_thousand", async () => {
-  await using client = await connectClient("test", { dial: new TestBroker().dial });
-  for (const weight of [0, -1, 1.5, NaN, 1_001]) {
-    const handle = (): Worker => new Worker({ client }).handle("a", () => {}, { weight });
-    assert.throws(handle, { code: "invalid-argument" });
+test("an_invalid_weight_is_ignored_with_a_warning", async () => {
+  for (const weight of [0, -1, 0.5, NaN, 1_001]) {
+    const broker = new TestBroker();
+    const warnings: string[] = [];
+    const logger = { warn: (line: string) => void warnings.push(line) };
+    await using client = await connectClient("test", { dial: broker.dial, logger });
+    await client.publish("a", BYTE);
+
+    let handled = 0;
+    const worker = new Worker({ client }, { concurrency: 2 });
+    await broker.drain(worker.handle("a", () => void (handled += 1), { weight }));
+    assert.equal(handled, 1);
+    assert.deepEqual(warnings, [
+      `qwerq: a handler's weight is ignored: it is ${weight}; use a whole number from 1 to 1000`,
+    ]);
   }
 });
 
