@@ -81,7 +81,13 @@ impl Load {
     /// stored, and delayed ones free theirs when they fall due, so a count ends the load too.
     fn fill(&mut self, address: SocketAddr) {
         let mut client = Raw::hello(address);
-        let end = self.stored + if self.kind == Kind::Large { 150 } else { 800_000 };
+        let count = match self.kind {
+            Kind::Large => 150,
+            // These keep their memory, so they reach the limit however slow the machine is.
+            Kind::UniqueKeys => 8_000_000,
+            _ => 800_000,
+        };
+        let end = self.stored + count;
         let mut refusals = 0;
         while refusals < REFUSALS_MAX && self.stored < end {
             match self.publish_batch(&mut client) {
