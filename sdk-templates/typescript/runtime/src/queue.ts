@@ -18,7 +18,7 @@ import { type OutMessage, type Receipt, refusalOf, withPlaces } from "./publishe
 import { type PauseOptions, type QueueCounts, type RedriveResult, type ResumeOptions, inspectQueue, redrive, setPaused } from "./queue_controls.js";
 import { decodeSubset, partsOf } from "./reads.js";
 import { type Processed, RESULTS, type ResultWriter, returning } from "./results.js";
-import { type Schedule, type ScheduleInput, Schedules } from "./schedules.js";
+import { type Schedule, type ScheduleInput, type ScheduleOptions, Schedules } from "./schedules.js";
 import type { Status, StatusOptions } from "./status.js";
 import type { ConsumeOptions, Subscription } from "./subscription.js";
 import { UnknownMembers } from "./unknown_members.js";
@@ -175,6 +175,9 @@ export class Queue<D extends DescMessage, Result = unknown> {
   }
 
   /** Creates or replaces a schedule that publishes `body`. The next run moves only if the times change, so this is safe at every startup. */
+  upsertSchedule(name: string, body: MessageInput<D>, options: ScheduleInput): Promise<Schedule<MessageShape<D>>>;
+  // `Parameters<>` reads the last signature, and programs expect `ScheduleOptions` from it.
+  upsertSchedule(name: string, body: MessageInput<D>, options: ScheduleOptions): Promise<Schedule<MessageShape<D>>>;
   async upsertSchedule(name: string, body: MessageInput<D>, options: ScheduleInput): Promise<Schedule<MessageShape<D>>> {
     return this.#schedules().upsert(name, this.#encode(body), options);
   }

@@ -16,7 +16,7 @@ import type { ContractInfo, Queue } from "./queue.js";
 import type { PauseOptions, RedriveResult, ResumeOptions } from "./queue_controls.js";
 import type { CallContext, Responder, ServeOptions } from "./responder.js";
 import type { Processed } from "./results.js";
-import type { Schedule, ScheduleInput } from "./schedules.js";
+import type { Schedule, ScheduleInput, ScheduleOptions } from "./schedules.js";
 import type { Status, StatusOptions } from "./status.js";
 import type { Check, Complete, Input } from "./strict_fields.js";
 import type { ConsumeOptions, Subscription } from "./subscription.js";
@@ -140,6 +140,13 @@ export interface StrictQueue<in out T extends StrictTypes>
     name: string,
     body: V,
     options: ScheduleInput,
+  ): Promise<Schedule<T["message"]>>;
+  // `Parameters<>` reads the last signature, and programs expect `ScheduleOptions` from it.
+  upsertSchedule<V extends Input<T["message"]>>(
+    this: CheckMessage<V, T>,
+    name: string,
+    body: V,
+    options: ScheduleOptions,
   ): Promise<Schedule<T["message"]>>;
   /** Lists the queue's schedules. */
   schedules(): Promise<Schedule<T["message"]>[]>;

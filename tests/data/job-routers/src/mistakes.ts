@@ -74,3 +74,10 @@ export async function withListedSchedules(q: strict.Queues, plain: loose.Queues)
     await plain.photos.erase.upsertSchedule(schedule.name, schedule.body, schedule);
   }
 }
+
+export function withDerivedOptions(
+  first: Parameters<strict.Queues["photos"]["erase"]["upsertSchedule"]>[2],
+  second: Parameters<loose.Queues["photos"]["erase"]["upsertSchedule"]>[2],
+): loose.ScheduleOptions[] {
+  return [first, second];
+}
