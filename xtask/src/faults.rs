@@ -11,7 +11,6 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
 
-use crate::simulate::OPTIMISED_CORE;
 use crate::source_copy::copy_sources;
 use crate::step::{Outcome, Step, root, target_dir};
 
@@ -122,8 +121,8 @@ fn apply(fault: &Fault, copy: &Path, how: &[&str]) -> Result<()> {
 fn is_noticed(fault: &Fault, copy: &Path) -> Result<bool> {
     let build = target_dir().join("faults").join("build");
     let test = |name, more: &[&str]| {
-        let arguments =
-            ["test", OPTIMISED_CORE].into_iter().chain(fault.caught_by.iter().map(String::as_str));
+        // Most faults show within a few seeds, so optimising the core costs more than it saves.
+        let arguments = ["test"].into_iter().chain(fault.caught_by.iter().map(String::as_str));
         let arguments: Vec<_> = arguments.chain(more.iter().copied()).collect();
         // All faults share one target directory, so that dependencies are built once. In the
         // workspace's own, cargo would confuse the copy's crates with the originals.
