@@ -18,6 +18,8 @@ pub struct ManagedGo {
     rules: Vec<Rule>,
     /// The files and folders that managed mode leaves alone. An empty path covers all.
     disabled: Vec<String>,
+    /// The entries of `inputs`. Empty if buf may generate any file.
+    inputs: Vec<Yaml>,
 }
 
 #[derive(Debug)]
@@ -48,7 +50,8 @@ impl ManagedGo {
 
     fn parse(path: PathBuf, text: &str) -> Option<ManagedGo> {
         let documents = YamlLoader::load_from_str(text).ok()?;
-        let managed = &documents.first()?["managed"];
+        let document = documents.first()?;
+        let managed = &document["managed"];
         if managed["enabled"].as_bool() != Some(true) {
             return None;
         }
@@ -56,7 +59,24 @@ impl ManagedGo {
         let mut rules = v1_rules(managed);
         rules.extend(items(&managed["override"]).filter_map(v2_rule));
         let disabled = items(&managed["disable"]).filter_map(disabled_path).collect();
-        (!rules.is_empty()).then_some(ManagedGo { path, rules, disabled })
+        let inputs = limiting_inputs(&path, document);
+        (!rules.is_empty()).then_some(ManagedGo { path, rules, disabled, inputs })
+    }
+
+    /// Returns whether `source` is an existing file that the template's `inputs` select.
+    #[must_use]
+    pub fn generates(&self, source: &Path) -> bool {
+        let Ok(source) = source.canonicalize() else { return false };
+        let covers = |path: &Yaml| {
+            let path = path.as_str().map(|path| self.path.with_file_name(path).canonicalize());
+            matches!(path, Some(Ok(path)) if source.starts_with(&path))
+        };
+        let selects = |input: &Yaml| {
+            (covers(&input["directory"]) || covers(&input["proto_file"]))
+                && (items(&input["paths"]).next().is_none() || items(&input["paths"]).any(covers))
+                && !items(&input["exclude_paths"]).any(covers)
+        };
+        self.inputs.is_empty() || self.inputs.iter().any(selects)
     }
 
     /// Returns the key and value for an output's `files` table that map `file` to buf's package.
@@ -80,6 +100,21 @@ impl ManagedGo {
         let key = tree.map_or_else(|| file.to_owned(), |tree| format!("{tree}/"));
         Some((key, rule.value.clone()))
     }
+}
+
+/// Returns the template's `inputs`, or none if they do not determine which files buf generates.
+fn limiting_inputs(template: &Path, document: &Yaml) -> Vec<Yaml> {
+    let any_sets =
+        |list: &str, flag: &str| items(&document[list]).any(|it| it[flag].as_bool() == Some(true));
+    let inputs = || items(&document["inputs"]);
+
+    // With `--template`, the paths may be relative to another folder.
+    let runs_elsewhere = inputs()
+        .filter_map(|input| input["directory"].as_str().or(input["proto_file"].as_str()))
+        .any(|path| !template.with_file_name(path).exists());
+    let adds_files =
+        any_sets("plugins", "include_imports") || any_sets("inputs", "include_package_files");
+    if runs_elsewhere || adds_files { Vec::new() } else { inputs().cloned().collect() }
 }
 
 fn v1_rules(managed: &Yaml) -> Vec<Rule> {
@@ -133,6 +168,33 @@ managed:
     - { file_option: go_package_prefix, value: a.com/gen }
     - { file_option: java_package_prefix, value: com }
     - { file_option: go_package_prefix, path: acme/money, value: a.com/money }";
+
+    #[test]
+    fn inputs_select_the_files_that_buf_generates() {
+        let folder = tempfile::tempdir().unwrap();
+        let source = folder.path().join("proto/shop/order.proto");
+        fs::create_dir_all(folder.path().join("proto/shop")).unwrap();
+        fs::create_dir_all(folder.path().join("proto/jobs")).unwrap();
+        fs::write(&source, "").unwrap();
+
+        for (inputs, expected) in [
+            ("", true),
+            ("{ directory: . }", true),
+            ("{ directory: proto/jobs }", false),
+            ("{ directory: proto/jobs }, { directory: ./proto/shop/ }", true),
+            ("{ directory: proto, paths: [proto/shop] }", true),
+            ("{ directory: proto, paths: [proto/jobs] }", false),
+            ("{ directory: proto, exclude_paths: [proto/shop] }", false),
+            ("{ proto_file: proto/shop/order.proto }", true),
+            ("{ module: buf.build/acme/shop }", false),
+            ("{ directory: elsewhere }", true),
+            ("{ directory: proto/jobs }]\nplugins: [{ include_imports: true }", true),
+        ] {
+            let text = format!("{V2}\ninputs: [{inputs}]");
+            let managed = ManagedGo::parse(folder.path().join("buf.gen.yaml"), &text).unwrap();
+            assert_eq!(managed.generates(&source), expected, "{inputs}");
+        }
+    }
 
     #[test]
     fn each_file_maps_to_the_package_of_its_last_rule() {

@@ -35,9 +35,9 @@ pub(super) fn warnings(plan: &Plan, target: &Target, generated: &Output) -> Diag
     let mut mappings = BTreeMap::new();
     for file in generated.registered.files.keys() {
         let Some((key, package)) = managed.mapping(file) else { continue };
-        let is_local = import_dirs.iter().any(|dir| dir.join(file).is_file())
+        let is_generated = import_dirs.iter().any(|dir| managed.generates(&dir.join(file)))
             || module.as_ref().is_some_and(|module| module.has_file(&package, file));
-        if is_local && file_map::lookup(&options.files, file).is_none() {
+        if is_generated && file_map::lookup(&options.files, file).is_none() {
             copies.insert(file.as_str());
             mappings.insert(key, package);
         }
