@@ -43,26 +43,34 @@ fn with_python_tools(requirements: &str) -> Project {
     project
 }
 
+// This version compiles to ES2021 and CommonJS.
 #[test]
-fn nestjs_builds_and_passes_its_jest_tests() {
+fn nestjs_10_builds_and_passes_its_jest_tests() {
+    check_nestjs("10");
+}
+
+// This version compiles to ES2023 with `nodenext`.
+#[test]
+fn nestjs_11_builds_and_passes_its_jest_tests() {
+    check_nestjs("11");
+}
+
+fn check_nestjs(version: &str) {
     if !tool::are_installed(&["npm"]) {
         return;
     }
-    // The ES2021 and CommonJS of NestJS 10, and the ES2023 and `nodenext` of NestJS 11.
-    for version in ["10", "11"] {
-        let project = Project::empty();
-        Terminal::new(&project, ".")
-            .run(&format!("npx -y @nestjs/cli@{version} new app -p npm --skip-git --skip-install"));
-        let app = Terminal::new(&project, "app");
+    let project = Project::empty();
+    Terminal::new(&project, ".")
+        .run(&format!("npx -y @nestjs/cli@{version} new app -p npm --skip-git --skip-install"));
+    let app = Terminal::new(&project, "app");
 
-        let printed = app.init(&[]);
-        assert_eq!(printed.contains("`strictNullChecks` is off"), version == "10", "{printed}");
-        app.deliver(&printed);
+    let printed = app.init(&[]);
+    assert_eq!(printed.contains("`strictNullChecks` is off"), version == "10", "{printed}");
+    app.deliver(&printed);
 
-        contains_all(&app.run("npm run build; npm test"), &["2 passed, 2 total"]);
-        assert!(project.path("app/dist/main.js").is_file(), "the output has moved");
-        assert!(!project.path("app/dist/billing.spec.js").exists());
-    }
+    contains_all(&app.run("npm run build; npm test"), &["2 passed, 2 total"]);
+    assert!(project.path("app/dist/main.js").is_file(), "the output has moved");
+    assert!(!project.path("app/dist/billing.spec.js").exists());
 }
 
 #[test]
