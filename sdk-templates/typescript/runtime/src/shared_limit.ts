@@ -125,9 +125,10 @@ export function validWeight(weight: number | undefined, logger: Warner): number 
   if (weight === undefined || (Number.isInteger(weight) && weight >= 1 && weight <= WEIGHT_MAX)) {
     return weight;
   }
+  const shown = typeof weight === "number" ? weight : "not a number";
   const log = new Log(logger);
   log.warn("a handler's weight is ignored", {
-    why: `it is ${weight}; use a whole number from 1 to ${WEIGHT_MAX}`,
+    why: `it is ${shown}; use a whole number from 1 to ${WEIGHT_MAX}`,
   });
   log.flush();
   return undefined;
