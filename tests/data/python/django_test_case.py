@@ -101,6 +101,27 @@ class Orders(TestCase):
         self.assertTrue(outcome.retried)
         self.assertEqual(Invoice.objects.count(), 1)
 
+    def test_a_rollback_covers_statements_that_bypass_django(self) -> None:
+        def load(_: qwerq.Message[bytes]) -> None:
+            with transaction.atomic():
+                connection.connection.execute("insert into orders values ('raw')")
+                raise RuntimeError("no stock")
+
+        self.assertTrue(asyncio.run(testing.handle(load, b"")).retried)
+        self.assertEqual(count(), 1)
+
+    def test_only_committed_writes_outlast_a_handler_that_reconnects(self) -> None:
+        def bill(_: qwerq.Message[bytes]) -> None:
+            connection.close()
+            connection.connect()
+            transaction.set_autocommit(False)
+            Invoice.objects.create(number=1)
+            transaction.commit()
+            Invoice.objects.create(number=2)
+
+        self.assertTrue(asyncio.run(testing.handle(bill, b"")).acked)
+        self.assertEqual(Invoice.objects.get().number, 1)
+
     async def test_handlers_without_queries_run_concurrently(self) -> None:
         barrier = threading.Barrier(2, timeout=60)
         async with testing.StandIn():

@@ -10,7 +10,7 @@ import asyncio
 import sys
 import threading
 from collections.abc import Callable, Generator, Iterable
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from contextvars import ContextVar
 from functools import cache, partial
 from typing import Any
@@ -85,7 +85,7 @@ class SharedConnections:
 
             def borrow(connection: Any) -> Any:
                 take_turn()
-                own[connection.alias] = nested_connection(connection)
+                own[connection.alias] = stack.enter_context(closing(nested_connection(connection)))
                 return own[connection.alias]
 
             # A handler that does not use the database never waits for its turn.

@@ -6,11 +6,18 @@ callbacks run. A `TestCase` must never commit, so each of the handler's transact
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Callable
 from contextlib import closing
 from typing import Any
 
 __all__ = ["nested_connection"]
+
+_IN_FAILED_TRANSACTION = 3
+"""libpq's `PQTRANS_INERROR`."""
+
+_statement_lock = threading.RLock()
+"""Keeps the savepoints around the statements of concurrent handlers from interleaving."""
 
 
 def nested_connection(outer: Any) -> Any:
@@ -20,63 +27,72 @@ def nested_connection(outer: Any) -> Any:
     nested.autocommit = True
 
     savepoint = _Savepoint(nested)
-    nested.execute_wrappers.append(savepoint.execute)
-    nested._commit = savepoint.release
+    nested.execute_wrappers = [*outer.execute_wrappers, savepoint.execute]
+    nested._set_autocommit = savepoint.set_autocommit
+    nested._start_transaction_under_autocommit = savepoint.begin
+    nested._commit = savepoint.commit
     nested._rollback = savepoint.roll_back
 
-    # Each of these would fail inside the test's transaction, or end it.
-    nested._set_autocommit = _ignore
-    nested._start_transaction_under_autocommit = _ignore
-    nested.close = _ignore
+    # A real reconnect would leave the test's transaction.
+    nested.close = savepoint.roll_back
+    nested.connect = lambda: None
     return nested
 
 
-def _ignore(*_arguments: object) -> None:
-    pass
-
-
 class _Savepoint:
-    """The current transaction of a nested connection. It begins with its first statement."""
+    """The current transaction of a nested connection."""
 
     def __init__(self, connection: Any) -> None:
         self._connection = connection
         self._is_open = False
+        # Only PostgreSQL aborts the whole transaction when a statement fails.
+        self._is_postgres: bool = connection.vendor == "postgresql"
 
     def execute(self, run: Callable[..., Any], *arguments: Any) -> Any:
         """Runs one of the handler's statements."""
         if not self._connection.autocommit:
-            self._begin()
+            self.begin()
+        if self._is_open or not self._is_postgres:
             return run(*arguments)
 
-        # Only PostgreSQL aborts the whole transaction when a statement fails.
-        if self._connection.vendor != "postgresql":
-            return run(*arguments)
+        with _statement_lock:
+            self.begin()
+            try:
+                return run(*arguments)
+            finally:
+                self.commit()
 
-        self._begin()
-        try:
-            result = run(*arguments)
-        except BaseException:
+    def set_autocommit(self, is_on: bool) -> None:
+        """Begins the transaction at once, because a statement such as COPY bypasses `execute`."""
+        if is_on:
+            self.commit()
+        else:
+            self.begin()
+
+    def begin(self) -> None:
+        """Begins a transaction, unless one is open."""
+        if not self._is_open:
+            self._send(self._connection.ops.savepoint_create_sql)
+            self._is_open = True
+
+    def commit(self) -> None:
+        """Ends the transaction. Like COMMIT, it rolls back one that an error has aborted."""
+        driver = self._connection.connection
+        if self._is_postgres and driver.info.transaction_status == _IN_FAILED_TRANSACTION:
             self.roll_back()
-            raise
-        self.release()
-        return result
-
-    def release(self) -> None:
-        """Ends the transaction, and keeps its changes."""
-        if self._is_open and self._connection.features.can_release_savepoints:
-            self._send(self._connection.ops.savepoint_commit_sql)
-        self._is_open = False
+        else:
+            self._release()
 
     def roll_back(self) -> None:
         """Ends the transaction, and discards its changes."""
         if self._is_open:
             self._send(self._connection.ops.savepoint_rollback_sql)
-        self.release()
+        self._release()
 
-    def _begin(self) -> None:
-        if not self._is_open:
-            self._send(self._connection.ops.savepoint_create_sql)
-            self._is_open = True
+    def _release(self) -> None:
+        if self._is_open and self._connection.features.can_release_savepoints:
+            self._send(self._connection.ops.savepoint_commit_sql)
+        self._is_open = False
 
     def _send(self, statement: Callable[[str], str]) -> None:
         # The driver's own cursor bypasses `execute`.
