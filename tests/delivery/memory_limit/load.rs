@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use prost::Message as _;
 use qwerq_proto::{Opcode, wire};
@@ -143,10 +143,12 @@ fn run_all(broker: &Broker, loads: &mut [Load], work: fn(&mut Load, SocketAddr))
     thread::scope(|scope| {
         let threads: Vec<_> =
             loads.iter_mut().map(|load| scope.spawn(move || work(load, address))).collect();
+        let mut last_heartbeat = Instant::now();
         while !threads.iter().all(|thread| thread.is_finished()) {
             for index in 0..SMALL_CLIENTS {
                 // On a busy machine, a round takes longer than the broker's heartbeat timeout.
-                if index % 30 == 0 {
+                if last_heartbeat.elapsed() >= Duration::from_secs(1) {
+                    last_heartbeat = Instant::now();
                     for client in &mut clients {
                         client.send(Opcode::Heartbeat, None, &wire::Heartbeat {});
                     }
