@@ -2,6 +2,7 @@
 
 pub(crate) mod column;
 pub(crate) mod interval;
+pub(crate) mod paged_vec;
 pub(crate) mod partitioned_map;
 pub(crate) mod presence;
 pub(crate) mod removed_seqs;

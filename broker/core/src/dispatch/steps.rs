@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::collections::paged_vec::PagedVec;
 use crate::dispatch::context::Context;
 use crate::dispatch::group_dispatch::GroupDispatch;
 use crate::dispatch::select::budget::{Interrupted, StepBudget};
@@ -43,7 +44,7 @@ pub(crate) struct StepScheduler {
     /// Large key tables left by a seek or a group deletion. Each tick frees a part.
     retired: Vec<Keys>,
     /// Large lane tables, which are freed in the same way.
-    retired_lanes: Vec<Vec<Lane>>,
+    retired_lanes: Vec<PagedVec<Lane>>,
     /// The number of groups that the last step interrupted.
     resumed: usize,
     /// The times at which a rate limit or a pause may let a group continue.

@@ -7,6 +7,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::collections::paged_vec::PagedVec;
 use crate::collections::partitioned_map::PartitionedMap;
 use crate::dispatch::context::Context;
 use crate::dispatch::select::limits::{self, Bottleneck, NEVER};
@@ -118,7 +119,7 @@ impl Lane {
 
 #[derive(Debug)]
 pub(crate) struct Lanes {
-    all: Vec<Lane>,
+    all: PagedVec<Lane>,
     slots: PartitionedMap<Slot>,
     free: Vec<Slot>,
     /// The open lanes that have messages. A rank may be too favourable if its message was settled
@@ -152,7 +153,7 @@ pub(crate) struct Lanes {
 impl Default for Lanes {
     fn default() -> Lanes {
         Lanes {
-            all: vec![Lane::default()],
+            all: PagedVec::of(Lane::default()),
             slots: PartitionedMap::default(),
             free: Vec::new(),
             turns: Turns::default(),
@@ -416,8 +417,7 @@ impl Lanes {
             self.review_all();
         }
         if self.free.len() > WASTE_KEPT && self.slots.is_empty() {
-            self.all.truncate(1);
-            self.all.shrink_to_fit();
+            self.all = PagedVec::of(std::mem::take(&mut self.all[Slot::UNNAMED.index()]));
             (self.slots, self.free, self.turns, self.turns_by_deliveries) = Default::default();
             self.review_all();
         }
@@ -490,7 +490,7 @@ impl Lanes {
 
     /// Drops all messages and ranks, but keeps the rate meters of the lanes that have a timer.
     /// Returns the former lanes, because freeing many of them is slow.
-    pub(crate) fn restart(&mut self) -> Vec<Lane> {
+    pub(crate) fn restart(&mut self) -> PagedVec<Lane> {
         self.end_waits_for_disk();
         let mut former = std::mem::take(&mut self.all);
         let timers = std::mem::take(&mut self.timers);
@@ -543,7 +543,7 @@ impl Lanes {
 
         let is_idle = |lane: &Lane| lane.name != 0 && !lane.is_needed();
         assert!(
-            !self.all[self.unreviewed..].iter().any(is_idle),
+            !self.all.iter().skip(self.unreviewed).any(is_idle),
             "a lane that nothing needs is forgotten"
         );
     }
