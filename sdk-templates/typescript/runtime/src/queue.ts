@@ -176,7 +176,8 @@ export class Queue<D extends DescMessage, Result = unknown> {
 
   /** Creates or replaces a schedule that publishes `body`. The next run moves only if the times change, so this is safe at every startup. */
   upsertSchedule(name: string, body: MessageInput<D>, options: ScheduleInput): Promise<Schedule<MessageShape<D>>>;
-  // `Parameters<>` reads the last signature, and programs expect `ScheduleOptions` from it.
+  // Keep this overload last: `Parameters<>` uses the last one, so an options type that a program
+  // derives from this method stays assignable to `ScheduleOptions`.
   upsertSchedule(name: string, body: MessageInput<D>, options: ScheduleOptions): Promise<Schedule<MessageShape<D>>>;
   async upsertSchedule(name: string, body: MessageInput<D>, options: ScheduleInput): Promise<Schedule<MessageShape<D>>> {
     return this.#schedules().upsert(name, this.#encode(body), options);

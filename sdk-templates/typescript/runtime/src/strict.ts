@@ -141,7 +141,8 @@ export interface StrictQueue<in out T extends StrictTypes>
     body: V,
     options: ScheduleInput,
   ): Promise<Schedule<T["message"]>>;
-  // `Parameters<>` reads the last signature, and programs expect `ScheduleOptions` from it.
+  // Keep this overload last: `Parameters<>` uses the last one, so an options type that a program
+  // derives from this method stays assignable to `ScheduleOptions`.
   upsertSchedule<V extends Input<T["message"]>>(
     this: CheckMessage<V, T>,
     name: string,
