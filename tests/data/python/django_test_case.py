@@ -43,17 +43,34 @@ def copy_order(message: qwerq.Message[bytes]) -> None:
         cursor.execute("insert into orders values ('copy')")
 
 
+def handle(handler) -> testing.Outcome:
+    with testing.SyncStandIn() as broker:
+        return broker.run(testing.handle(handler, b""))
+
+
 class Orders(TestCase):
     def setUp(self) -> None:
         self.assertEqual(count(), 0)
         connection.cursor().execute("insert into orders values ('o-1')")
 
     def test_asyncio_run(self) -> None:
-        self.assertTrue(asyncio.run(testing.handle(copy_order, b"")).acked)
+        with testing.SyncStandIn():
+            self.assertTrue(asyncio.run(testing.handle(copy_order, b"")).acked)
         self.assertEqual(count(), 2)
 
+    def test_only_sqlite_shares_its_rows_without_an_opt_in(self) -> None:
+        Invoice.objects.create(number=1)
+        handling = testing.handle(lambda _: Invoice.objects.get(), b"")
+        if url:
+            with self.assertLogs("qwerq") as logs:
+                self.assertTrue(asyncio.run(handling).retried)
+            self.assertIn("use `testing.SyncStandIn()`", "".join(logs.output))
+        else:
+            self.assertTrue(asyncio.run(handling).acked)
+
     async def test_async_method(self) -> None:
-        self.assertTrue((await testing.handle(copy_order, b"")).acked)
+        async with testing.StandIn(realistic=True):
+            self.assertTrue((await testing.handle(copy_order, b"")).acked)
 
     def test_blocking_drain(self) -> None:
         with testing.SyncStandIn() as broker:
@@ -62,7 +79,7 @@ class Orders(TestCase):
         self.assertEqual(count(), 21)
 
     def test_a_handler_cannot_close_the_connection_of_the_test(self) -> None:
-        self.assertTrue(asyncio.run(testing.handle(lambda _: close_old_connections(), b"")).acked)
+        self.assertTrue(handle(lambda _: close_old_connections()).acked)
         self.assertEqual(count(), 1)
 
     def test_commit_callbacks_of_a_handler_run(self) -> None:
@@ -76,7 +93,7 @@ class Orders(TestCase):
                 transaction.on_commit(lambda: called.append("rolled back"))
                 raise RuntimeError("no stock")
 
-        self.assertTrue(asyncio.run(testing.handle(notify, b"")).retried)
+        self.assertTrue(handle(notify).retried)
         self.assertEqual(called, ["committed"])
 
     def test_a_handler_continues_after_a_failed_statement(self) -> None:
@@ -92,12 +109,12 @@ class Orders(TestCase):
                     Invoice.objects.create(number=3)
             self.assertEqual(len(list(Invoice.objects.iterator())), 2)
 
-        self.assertTrue(asyncio.run(testing.handle(bill, b"")).acked)
+        self.assertTrue(handle(bill).acked)
         self.assertCountEqual(Invoice.objects.values_list("number", flat=True), [1, 3])
 
     def test_the_test_continues_after_a_handler_fails_on_a_statement(self) -> None:
         Invoice.objects.create(number=1)
-        outcome = asyncio.run(testing.handle(lambda _: Invoice.objects.create(number=1), b""))
+        outcome = handle(lambda _: Invoice.objects.create(number=1))
         self.assertTrue(outcome.retried)
         self.assertEqual(Invoice.objects.count(), 1)
 
@@ -107,7 +124,7 @@ class Orders(TestCase):
                 connection.connection.execute("insert into orders values ('raw')")
                 raise RuntimeError("no stock")
 
-        self.assertTrue(asyncio.run(testing.handle(load, b"")).retried)
+        self.assertTrue(handle(load).retried)
         self.assertEqual(count(), 1)
 
     def test_only_committed_writes_outlast_a_handler_that_reconnects(self) -> None:
@@ -119,12 +136,12 @@ class Orders(TestCase):
             transaction.commit()
             Invoice.objects.create(number=2)
 
-        self.assertTrue(asyncio.run(testing.handle(bill, b"")).acked)
+        self.assertTrue(handle(bill).acked)
         self.assertEqual(Invoice.objects.get().number, 1)
 
     async def test_handlers_without_queries_run_concurrently(self) -> None:
         barrier = threading.Barrier(2, timeout=60)
-        async with testing.StandIn():
+        async with testing.StandIn(realistic=True):
             calls = [testing.handle(lambda _: barrier.wait(), b"") for _ in range(2)]
             with self.assertNoLogs("qwerq"):
                 self.assertTrue(all(outcome.acked for outcome in await asyncio.gather(*calls)))
@@ -134,8 +151,65 @@ class Orders(TestCase):
             count()
             qwerq.SyncClient(worker.client).service("stock")(b"", timeout=60)
 
-        async with testing.StandIn({"stock": lambda _: bytes(count())}):
+        async with testing.StandIn({"stock": lambda _: bytes(count())}, realistic=True):
             self.assertTrue((await testing.handle(ask, b"")).acked)
+
+    def test_a_handler_controls_its_transactions_in_sql(self) -> None:
+        def load(_: qwerq.Message[bytes]) -> None:
+            with connection.cursor() as cursor:
+                for end in ["COMMIT;", "rollback"]:
+                    cursor.execute("BEGIN")
+                    if url:
+                        cursor.execute("SET TRANSACTION ISOLATION LEVEL SERIALIZABLE")
+                    cursor.execute("insert into orders values ('copy')")
+                    cursor.execute(end)
+                cursor.execute("VACUUM")
+
+        with transaction.atomic():
+            self.assertTrue(handle(load).acked)
+            self.assertEqual(count(), 2)
+            transaction.set_rollback(True)
+        self.assertEqual(count(), 1)
+
+
+class WithoutOptIn(TestCase):
+    def test_a_handler_has_a_real_connection(self) -> None:
+        def import_prices(_: qwerq.Message[bytes]) -> None:
+            with connection.schema_editor() as editor:
+                if url:
+                    editor.execute("create temp table prices (cents int) on commit drop")
+                else:
+                    editor.execute("create table if not exists prices (cents int)")
+
+        if url:
+            Invoice.objects.create(number=1)
+        for _ in range(2):
+            self.assertTrue(asyncio.run(testing.handle(import_prices, b"")).acked)
+
+
+class OptIn(unittest.TestCase):
+    def test_writes_are_rolled_back_although_the_test_has_no_rows(self) -> None:
+        billing = qwerq.Worker()
+
+        @billing.handler("orders")
+        def bill(_: qwerq.Message[bytes]) -> None:
+            Invoice.objects.create(number=1)
+
+        async def realistic() -> None:
+            async with testing.StandIn(realistic=True):
+                await testing.handle(bill, b"")
+
+        async def drained() -> None:
+            async with testing.StandIn() as broker:
+                await broker.client.queue("orders").publish(b"")
+                await broker.drain(billing)
+
+        for run in [lambda: handle(bill), lambda: asyncio.run(realistic()), lambda: asyncio.run(drained())]:
+            with transaction.atomic():
+                run()
+                self.assertEqual(Invoice.objects.count(), 1)
+                transaction.set_rollback(True)
+            self.assertEqual(Invoice.objects.count(), 0)
 
 
 connection.cursor().execute("create table orders (id text)")

@@ -1,7 +1,7 @@
 """Closes Django's stale database connections around handlers, as Django does around requests.
 
 Django reconnects on the next query. Nothing happens unless the program has loaded Django's ORM.
-Under `qwerq.testing`, plain handlers share the connections of the test's transaction.
+Under `qwerq.testing`, plain handlers can share the connections of the test's transaction.
 """
 
 from __future__ import annotations
@@ -50,6 +50,8 @@ class SharedConnections:
     def __init__(self, connections: list[Any]) -> None:
         self._connections = connections
         self._lock = threading.Lock()
+        self.is_enabled = False
+        """Whether the test has opted in. A savepoint cannot replace every real transaction."""
 
     @classmethod
     def of_this_thread(cls) -> SharedConnections:
@@ -83,15 +85,21 @@ class SharedConnections:
         with ExitStack() as stack:
             take_turn = cache(lambda: stack.enter_context(self._turn()))
 
-            def borrow(connection: Any) -> Any:
-                take_turn()
-                own[connection.alias] = stack.enter_context(closing(nested_connection(connection)))
-                return own[connection.alias]
+            def choose(of_test: Any, separate: Any) -> Any:
+                if self.is_enabled or _holds_sqlite_lock(of_test):
+                    take_turn()
+                    chosen = stack.enter_context(closing(nested_connection(of_test)))
+                else:
+                    chosen = separate
+                    stack.push(_explain_failure)
+                own[of_test.alias] = chosen
+                return chosen
 
             # A handler that does not use the database never waits for its turn.
             for connection in in_transaction:
-                stack.callback(own.__setitem__, connection.alias, own[connection.alias])
-                own[connection.alias] = lazy(partial(borrow, connection))
+                separate = own[connection.alias]
+                stack.callback(own.__setitem__, connection.alias, separate)
+                own[connection.alias] = lazy(partial(choose, connection, separate))
             return function(argument)
 
     @contextmanager
@@ -106,6 +114,28 @@ class SharedConnections:
                     f"{TURN_TIMEOUT:g} s; use `TransactionTestCase` to test concurrent handlers"
                 )
             yield
+
+
+def _holds_sqlite_lock(connection: Any) -> bool:
+    """Returns whether a transaction has locked SQLite, so that another connection is of no use."""
+    if connection.vendor != "sqlite":
+        return False
+    try:
+        # In every journal mode, this fails once the transaction has read or written.
+        connection.connection.execute("PRAGMA wal_checkpoint").close()
+    except connection.Database.Error:
+        return True
+    return False
+
+
+def _explain_failure(kind: type[BaseException] | None, *_: object) -> None:
+    """Adds a hint if a handler outside the test's transaction has not found a row."""
+    missing = sys.modules["django.core.exceptions"].ObjectDoesNotExist
+    if kind is not None and issubclass(kind, (missing, sys.modules[ORM].IntegrityError)):
+        warn(
+            "the handler ran outside the test's transaction, and could not see its rows; to share "
+            "it, use `testing.SyncStandIn()` or `testing.StandIn(realistic=True)`"
+        )
 
 
 shared_connections: ContextVar[SharedConnections | None] = ContextVar(

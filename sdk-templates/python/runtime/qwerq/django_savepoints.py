@@ -6,6 +6,7 @@ callbacks run. A `TestCase` must never commit, so each of the handler's transact
 
 from __future__ import annotations
 
+import re
 import threading
 from collections.abc import Callable
 from contextlib import closing
@@ -15,6 +16,17 @@ __all__ = ["nested_connection"]
 
 _IN_FAILED_TRANSACTION = 3
 """libpq's `PQTRANS_INERROR`."""
+
+_TRANSACTION_CONTROL = re.compile(
+    r"""\s* (?:
+        (?P<begin> (?:BEGIN | START \s+ TRANSACTION) \b [\w\s,]* )
+        | (?: (?P<commit> COMMIT | END) | (?P<rollback> ROLLBACK) )
+            (?: \s+ (?:TRANSACTION | WORK) )?
+        | (?: SET \s+ TRANSACTION \s+ ISOLATION | VACUUM (?! .* \b INTO \b) ) \b [^;]*
+    ) [\s;]*""",
+    re.IGNORECASE | re.VERBOSE,
+)
+"""Statements that would end the test's transaction, or fail within it."""
 
 _statement_lock = threading.RLock()
 """Keeps the savepoints around the statements of concurrent handlers from interleaving."""
@@ -48,17 +60,27 @@ class _Savepoint:
         # Only PostgreSQL aborts the whole transaction when a statement fails.
         self._is_postgres: bool = connection.vendor == "postgresql"
 
-    def execute(self, run: Callable[..., Any], *arguments: Any) -> Any:
+    def execute(self, run: Callable[..., Any], sql: Any, *arguments: Any) -> Any:
         """Runs one of the handler's statements."""
+        if isinstance(sql, str) and (control := _TRANSACTION_CONTROL.fullmatch(sql)):
+            # An isolation level and VACUUM are skipped, because they change no rows.
+            if control["begin"]:
+                self.begin()
+            elif control["commit"]:
+                self.commit()
+            elif control["rollback"]:
+                self.roll_back()
+            return None
+
         if not self._connection.autocommit:
             self.begin()
         if self._is_open or not self._is_postgres:
-            return run(*arguments)
+            return run(sql, *arguments)
 
         with _statement_lock:
             self.begin()
             try:
-                return run(*arguments)
+                return run(sql, *arguments)
             finally:
                 self.commit()
 

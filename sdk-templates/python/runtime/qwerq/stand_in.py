@@ -144,6 +144,7 @@ class StandIn:
 
     async def __aenter__(self) -> StandIn:
         connections = await SharedConnections.of_test()
+        connections.is_enabled = self._is_realistic
         self._transport = _Transport(self._hear, self._disconnected)
         self.client = self._connect(self._hooks, self._transport)
         self._outer = current_stand_in.get(), shared_connections.get()
@@ -200,6 +201,9 @@ class StandIn:
         await asyncio.sleep(0)
         if self._drain is not None:
             raise RuntimeError("another drain is in progress")
+
+        if (connections := shared_connections.get()) is not None:
+            connections.is_enabled = True
 
         async with AsyncExitStack() as stack:
             tasks = [

@@ -59,9 +59,12 @@ class SyncStandIn:
             stack.callback(lambda: self.run(self._broker.__aexit__(None, None, None)))
             self.client = SyncClient(self._broker.client)
 
+            connections = SharedConnections.of_this_thread()
+            connections.is_enabled = True
+
             # Each call passes this thread's context on to the event loop.
             stack.callback(make_current, current_stand_in.get(), shared_connections.get())
-            make_current(self._broker, SharedConnections.of_this_thread())
+            make_current(self._broker, connections)
             self._cleanup = stack.pop_all()
         return self
 
