@@ -73,12 +73,8 @@ fn a_new_go_output_copies_a_published_package_that_go_mod_lacks() {
     assert!(project.path(COPY).exists());
 }
 
-#[test]
-fn a_program_written_for_a_copy_runs_with_the_imported_package() {
-    if go::is_missing() {
-        return;
-    }
-
+/// Returns a Go project that already has generated code for money.proto.
+fn with_existing_package() -> Project {
     let module = go::module("example.com/shop");
     let read = |name: &str| fs::read_to_string(module.path().join(name)).expect("it was written");
     let project = go_project(&read("go.mod"), "example.com/shop/gen/money");
@@ -89,6 +85,51 @@ fn a_program_written_for_a_copy_runs_with_the_imported_package() {
     // This output stands in for the code of protoc-gen-go.
     project.write("existing/money.proto", &project.read("proto/money.proto"));
     project.exits_with(0, NOBODY, &["--lang", "go", "--out", "gen", "--from", "existing"]);
+    project
+}
+
+#[track_caller]
+fn run_go(project: &Project, args: &[&str]) -> String {
+    let mut run = Command::new("go");
+    run.args(args).current_dir(project.folder.path()).env("GOFLAGS", go::FLAGS);
+    let output = run.output().expect("go starts");
+    assert!(output.status.success(), "{}", stderr(&output));
+    stdout(&output)
+}
+
+#[test]
+fn a_fresh_build_works_with_an_imported_package_that_is_older_than_its_file() {
+    if go::is_missing() {
+        return;
+    }
+
+    let project = with_existing_package();
+    project.edit("proto/money.proto", "CASH = 0;", "CASH = 0; CARD = 1;");
+    project.write(
+        "cmd/shop/main.go",
+        r#"package main
+
+import shopv1 "example.com/shop/queues/shop/v1"
+
+func main() { println(new(shopv1.Order).GetSum().GetCents()) }
+"#,
+    );
+
+    for args in [&["--lang", "go", "--out", "queues", "--from", "proto"][..], &[], &["--locked"]] {
+        project.exits_with(0, NOBODY, args);
+        run_go(&project, &["build", "./..."]);
+        project.exits_with(0, NOBODY, &[args, &["--check"]].concat());
+        fs::remove_dir_all(project.path("queues")).expect("it exists");
+    }
+}
+
+#[test]
+fn a_program_written_for_a_copy_runs_with_the_imported_package() {
+    if go::is_missing() {
+        return;
+    }
+
+    let project = with_existing_package();
     project.write(
         "main.go",
         r#"package main
@@ -111,10 +152,7 @@ func main() {
     project.ok(NOBODY, &[]);
     project.exits_with(0, NOBODY, &["--check"]);
 
-    let mut run = Command::new("go");
-    run.args(["run", "."]).current_dir(project.folder.path()).env("GOFLAGS", go::FLAGS);
-    let output = run.output().expect("go starts");
-    assert_eq!(stdout(&output), "CASH 7\n", "{}", stderr(&output));
+    assert_eq!(run_go(&project, &["run", "."]), "CASH 7\n");
 
     project.write("qwerq.toml", &(project.read("qwerq.toml") + "go_packages = 'import'\n"));
     project.ok(NOBODY, &[]);

@@ -17,6 +17,7 @@ use qwerq_text::quantity::counted;
 use super::conflicts;
 use super::contracts::Input;
 use super::folder_locks::FolderLocks;
+use super::go_aliases::Aliases;
 use super::go_imports::GoImports;
 use super::one_program;
 use super::plan::{Plan, lock_failure};
@@ -58,7 +59,7 @@ impl Choices {
         let stable = StablePaths::assign(plan, target, request, before, &settings.known);
         settings.file_paths = stable.paths.clone();
         settings.go_imports.clone_from(&imports.packages);
-        settings.go_aliases = imports.has_aliases;
+        settings.go_aliases = imports.aliases != Aliases::Omit;
         settings.groups.clone_from(groups);
         settings.without_records = plan.without_records(&contracts.routers);
         settings.routers.clone_from(&contracts.routers);
@@ -113,7 +114,7 @@ impl Emission {
             let Choices { imports, stable, settings } = choices;
             lock.go_imports
                 .extend(imports.packages.iter().map(|path| (name.clone(), path.clone())));
-            if imports.has_aliases {
+            if imports.aliases.apply(target, &mut generated) {
                 lock.go_aliases.insert(name.clone());
             }
             lock.remember(&name, &generated.members);

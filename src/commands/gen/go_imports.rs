@@ -19,6 +19,7 @@ use qwerq_codegen::lock::Lock;
 use qwerq_codegen::output::{MANIFEST, Output};
 use qwerq_contracts::bundled;
 
+use super::go_aliases::Aliases;
 use super::go_module::{GoModule, below};
 use super::paths;
 use super::target::Target;
@@ -64,7 +65,7 @@ pub(super) struct GoImports {
     /// The import paths of the imported packages.
     pub(super) packages: BTreeSet<String>,
     /// Whether the imported packages get aliases in the output.
-    pub(super) has_aliases: bool,
+    pub(super) aliases: Aliases,
     /// The files whose copy in the output may clash with another package.
     at_risk: BTreeSet<String>,
 }
@@ -105,7 +106,11 @@ impl GoImports {
         let copied = &external - &imported;
         let at_risk = files.iter().filter(|file| copied.contains(file.package()));
         GoImports {
-            has_aliases: !imported.is_empty() && needs_aliases(target, name, before),
+            aliases: if imported.is_empty() {
+                Aliases::Omit
+            } else {
+                Aliases::decide(target, name, before)
+            },
             packages: imported.into_iter().map(str::to_owned).collect(),
             at_risk: at_risk.map(|file| file.name.clone()).collect(),
         }
@@ -135,24 +140,6 @@ impl GoImports {
             update your imports and run `go mod tidy`; `files` maps single packages, and \
             `go_packages = \"copy\"` keeps the copy without this warning";
         warning.help(help).into()
-    }
-}
-
-/// Returns whether a program may expect copies of the imported packages in the output.
-///
-/// An output that has worked without aliases gets none, because they do not compile if the imported
-/// package is older than its .proto file.
-fn needs_aliases(target: &Target, name: &str, before: &Lock) -> bool {
-    if matches!(target.go_packages, GoPackages::Import) {
-        return false;
-    }
-    if before.go_imports.iter().any(|(output, _)| output == name) {
-        return before.go_aliases.contains(name);
-    }
-
-    match text::file(&target.out.join(MANIFEST)) {
-        Ok(manifest) => manifest.lines().any(|path| path.ends_with("/aliases.go")),
-        Err(_) => true,
     }
 }
 
