@@ -9,6 +9,7 @@ use crate::support::broker::Broker;
 use crate::support::browser;
 use crate::support::child::Finish;
 use crate::support::cli::{contains_all, json_lines, run_ok, stdout};
+use crate::support::handlers::handler;
 use crate::support::http::ask;
 use crate::support::patience::until;
 use crate::support::raw::Raw;
@@ -211,4 +212,22 @@ fn a_worker_is_one_row_with_the_number_of_jobs_that_it_can_run() {
 
     let (_, page) = broker.get("/queues/photos.job0/consumers");
     assert_eq!(between(&page, ">shared</span> ", "<"), ["8", "1"]);
+}
+
+#[test]
+fn a_dead_letter_handler_takes_no_job_slot_and_links_to_its_source_queue() {
+    let broker = Broker::start(&[]);
+    let mut worker = Raw::hello(broker.address);
+    worker.consume_as(&wire::Consume {
+        subscription: 2,
+        queue: "orders".to_owned(),
+        concurrency: 3,
+        ..wire::Consume::default()
+    });
+    worker.consume_as(&handler("orders", ""));
+
+    let (_, page) = broker.get("/connections");
+    assert_eq!(between(&page, "data-label=\"Concurrency\">", "<"), ["3"]);
+    let links = between(&page, "<li><a class=\"mono\" href=\"", "\"");
+    assert_eq!(links, ["/queues/orders/consumers"; 2]);
 }

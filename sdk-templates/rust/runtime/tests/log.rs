@@ -173,6 +173,26 @@ async fn lost_leases_and_the_wait_for_a_broker_are_logged_with_their_causes() {
     }
 }
 
+/// Programs name the target in their log filters, so it must not follow the module's path.
+#[tokio::test(start_paused = true)]
+async fn settling_a_lost_lease_is_logged_under_the_target_qwerq_delivery() {
+    let (client, mut peer, broker) = connected().await;
+    let (orders, consume) =
+        tokio::join!(client.consume("orders", ConsumeOptions::new()), peer.consume_ack());
+    let deliver = wire::Deliver {
+        subscription: consume.subscription,
+        messages: vec![crate::support::delivered(1)],
+        ..wire::Deliver::default()
+    };
+    peer.send(Opcode::Message, None, &deliver).await;
+    let delivery = orders.unwrap().next().await.unwrap().unwrap();
+
+    drop((peer, broker));
+    crate::support::settle_down().await;
+    delivery.ack().unwrap();
+    assert_eq!(lines("qwerq::delivery: the lease had ended").len(), 1);
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_slow_answer_to_a_publish_and_an_unknown_contract_are_logged() {
     let (client, mut peer, _broker) = connected().await;

@@ -27,6 +27,7 @@ impl std::io::Write for Lines {
 pub(super) fn listen() {
     static ONCE: Once = Once::new();
     if std::env::var_os(NO_SUBSCRIBER).is_none() {
-        ONCE.call_once(|| tracing_subscriber::fmt().with_ansi(false).with_writer(|| Lines).init());
+        let subscriber = tracing_subscriber::fmt().with_env_filter("info,qwerq::delivery=debug");
+        ONCE.call_once(|| subscriber.with_ansi(false).with_writer(|| Lines).init());
     }
 }
