@@ -108,6 +108,13 @@ export class Log {
   }
 }
 
+/** Logs a warning immediately, without folding it into similar ones. */
+export function warnNow(logger: Warner, event: string, about: About): void {
+  const log = new Log(logger);
+  log.warn(event, about);
+  log.flush();
+}
+
 /** Says that the broker does not know the contract that the program was generated from. */
 export function warnOfContract(log: Log, queue: string): void {
   const why = "it checks messages against the active version. Register the contract, or run `qwer-q gen` again.";

@@ -5,7 +5,7 @@ import { type DescMessage, type Message, fromBinary } from "@bufbuild/protobuf";
 
 import { RefusedError } from "./errors.js";
 import { limited } from "./failure.js";
-import { Log, type Warner } from "./log.js";
+import { type Warner, warnNow } from "./log.js";
 import { planOf } from "./message_plan.js";
 import { ValueError, below } from "./value_error.js";
 import { conversionTo } from "./well_known.js";
@@ -104,9 +104,7 @@ function logOnce(
   LOGGED_KEYS.set(logger, types.set(schema.typeName, keys.add(shortKey)));
 
   // The client's own log would fold `line1` and `line2` into one warning.
-  const log = new Log(logger);
-  log.warn(event, { why: why() });
-  log.flush();
+  warnNow(logger, event, { why: why() });
 }
 
 function describeKey(schema: DescMessage, key: string): string {

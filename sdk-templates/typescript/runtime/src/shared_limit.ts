@@ -8,7 +8,7 @@
 import { SlotWaits } from "./deadlock.js";
 import { atOnce } from "./encode.js";
 import { invalid } from "./errors.js";
-import { Log, type Warner } from "./log.js";
+import { type Warner, warnNow } from "./log.js";
 
 /** Several copies of the runtime can share a connection, so the id counter is global. */
 const LAST_ID = Symbol.for("qwerq.lastSharedLimitId");
@@ -126,11 +126,9 @@ export function validWeight(weight: number | undefined, logger: Warner): number 
     return weight;
   }
   const shown = typeof weight === "number" ? weight : "not a number";
-  const log = new Log(logger);
-  log.warn("a handler's weight is ignored", {
+  warnNow(logger, "a handler's weight is ignored", {
     why: `it is ${shown}; use a whole number from 1 to ${WEIGHT_MAX}`,
   });
-  log.flush();
   return undefined;
 }
 

@@ -4,7 +4,7 @@
 import { type DescField, type DescMessage, type Message, isMessage } from "@bufbuild/protobuf";
 
 import type { Decode } from "./delivery.js";
-import { Log, type Warner } from "./log.js";
+import { type Warner, warnNow } from "./log.js";
 import { type Parts, UNREAD, valuesOf } from "./reads.js";
 
 const WARNINGS_MAX = 16;
@@ -35,12 +35,10 @@ export class UnknownMembers {
         if (this.#logged.size < WARNINGS_MAX && !this.#logged.has(finding)) {
           this.#logged.add(finding);
           // The client's own log would fold warnings that differ only in the field number.
-          const log = new Log(this.#logger);
-          log.warn(`a message has ${finding}`, {
+          warnNow(this.#logger, `a message has ${finding}`, {
             ...(message && { queue: message.queue, id: message.id }),
             why: "it may be a new member: regenerate and deploy this consumer",
           });
-          log.flush();
         }
       });
       return body;
