@@ -32,7 +32,8 @@ pub fn project(modules: &Path) -> tempfile::TempDir {
     folder
 }
 
-/// Compiles `src` to `build`, with the strictest settings.
+/// Compiles `src` to `build`, with the strictest settings. It skips the declarations of libraries,
+/// which the runtime's own build checks.
 ///
 /// # Panics
 /// When it does not compile.
@@ -44,7 +45,8 @@ pub fn compile(modules: &Path, folder: &Path) {
 pub fn try_compile(modules: &Path, folder: &Path) -> Result<(), String> {
     let config = r#"{ "compilerOptions": { "target": "es2022", "module": "nodenext", "lib": ["es2022", "esnext.disposable"], "types": ["node"],
         "rootDir": "src", "outDir": "build", "strict": true, "exactOptionalPropertyTypes": true, "noUncheckedIndexedAccess": true,
-        "noPropertyAccessFromIndexSignature": true, "verbatimModuleSyntax": true, "typeRoots": [TYPES] }, "include": ["src"] }"#;
+        "noPropertyAccessFromIndexSignature": true, "verbatimModuleSyntax": true, "skipLibCheck": true,
+        "typeRoots": [TYPES] }, "include": ["src"] }"#;
     let types = format!("{:?}", modules.join("@types"));
     fs::write(folder.join("tsconfig.json"), config.replace("TYPES", &types)).expect("writable");
     let tsc = Command::new("node")

@@ -32,7 +32,8 @@ pub(crate) use suites::Suite;
 const AREAS_IN_EACH_MODE: [&str; 2] = ["delivery", "durability"];
 
 /// The values of `QWERQ_TEST_COMMITS`.
-const COMMIT_MODES: [&str; 2] = ["inline", "overlapped"];
+const INLINE: &str = "inline";
+const OVERLAPPED: &str = "overlapped";
 
 /// Arguments of `test`.
 #[derive(clap::Args)]
@@ -251,6 +252,10 @@ fn slow_steps(args: &Args, tests: &[&Test], report: &mut Report) -> Result<Vec<S
         );
     }
 
+    let mut repeated = in_suite(tests, Suite::Standard);
+    repeated.retain(|test| has_commit_modes(test));
+    steps.extend(repeated.iter().map(|test| with_built_programs(in_mode(test, INLINE))));
+
     if args.has_all_of("durability") {
         // The same journal and store, with the substitutes for the system calls that macOS lacks.
         let portable =
@@ -263,17 +268,26 @@ fn slow_steps(args: &Args, tests: &[&Test], report: &mut Report) -> Result<Vec<S
 
 /// Returns the steps that run a test. `binary` replaces the build's own `qwer-q`.
 fn steps_of(test: &Test, binary: Option<&Path>) -> Vec<Step> {
-    let steps = match AREAS_IN_EACH_MODE.contains(&test.binary.name.as_str()) {
-        true => COMMIT_MODES
-            .iter()
-            .map(|mode| test.step(&format!(" ({mode})")).env("QWERQ_TEST_COMMITS", mode))
-            .collect(),
-        false => vec![test.step("")],
+    let steps = if !has_commit_modes(test) {
+        vec![test.step("")]
+    } else if Suite::of(test) == Suite::Standard {
+        // Overlapped commits allow more orders of events. The suite `slow` adds the other mode.
+        vec![in_mode(test, OVERLAPPED)]
+    } else {
+        vec![in_mode(test, INLINE), in_mode(test, OVERLAPPED)]
     };
     let with_binary = |step: Step| {
         binary.into_iter().fold(step, |step, binary| step.env("QWERQ_TEST_BINARY", binary))
     };
     steps.into_iter().map(with_built_programs).map(with_binary).collect()
+}
+
+fn has_commit_modes(test: &Test) -> bool {
+    AREAS_IN_EACH_MODE.contains(&test.binary.name.as_str())
+}
+
+fn in_mode(test: &Test, mode: &str) -> Step {
+    test.step(&format!(" ({mode})")).env("QWERQ_TEST_COMMITS", mode)
 }
 
 /// Tells a test that the scripted broker and the examples are built. Without this it would run

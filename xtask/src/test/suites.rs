@@ -18,7 +18,7 @@ pub(crate) enum Suite {
     Database,
     /// A rolling upgrade from the last release, and that release's client tests.
     Compat,
-    /// Tests that run cargo, use public schemas or third-party tools, or try new seeds.
+    /// Tests that run cargo, use public schemas or third-party tools, or try many inputs.
     Slow,
     /// Load, memory, packages and the image, which need a release build.
     Release,
@@ -43,8 +43,12 @@ impl Suite {
 pub(super) enum Slow {
     /// It puts a broker under load or measures its memory, so it gets a release build.
     Load,
-    /// It takes a cluster through many failures in a row.
+    /// It takes a cluster or a worker through many failures in a row.
     Failures,
+    /// It tries many or very large inputs of a feature that also has quicker tests.
+    Exhaustive,
+    /// It follows a whole guide or the demo.
+    Walkthrough,
     /// It waits until a fixed time limit of the broker has passed.
     Waits,
     /// It runs cargo. Such tests run one at a time, because cargo locks the target directory.
@@ -102,7 +106,40 @@ const SLOW: &[(Slow, &[&str])] = &[
         ],
     ),
     (Slow::LastRelease, &["cluster::upgrade::", "durability::stored::an_older_version_opens"]),
-    (Slow::Failures, &["cluster::slow_disks::", "cluster::together::"]),
+    (
+        Slow::Failures,
+        &[
+            "cluster::slow_disks::",
+            "cluster::together::",
+            "clients::go::a_worker_survives_",
+            "clients::python::a_worker_survives_",
+            "clients::typescript::a_worker_survives_",
+        ],
+    ),
+    (
+        Slow::Exhaustive,
+        &[
+            "contracts::size::cyclic_types_",
+            "contracts::size::queues_that_share_a_contract",
+            "durability::damage::any_single_flipped_bit",
+            "durability::damage::the_doctor_repairs_every_segment",
+            "gen::apply::evolution::random_",
+            "gen::apply::handovers::no_apply_changes_",
+            "gen::apply::random::",
+            "gen::merges::no_gen_loses_",
+            "gen::option_order::the_same_sources_give_the_same_lock_in_100",
+            "http::metrics::the_metrics_page_stays_small",
+            "http::routers::a_router_of_sixty_job_types",
+        ],
+    ),
+    (
+        Slow::Walkthrough,
+        &[
+            "clients::go::the_commands_of_the_page",
+            "clients::typescript::the_commands_of_the_page",
+            "http::dashboard::the_problems_of_the_demo",
+        ],
+    ),
     (
         Slow::Packages,
         &[
