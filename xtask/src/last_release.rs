@@ -15,8 +15,8 @@ use crate::source_copy::copy_sources;
 use crate::step::{Step, output_of, root, run_all, target_dir};
 use crate::typescript;
 
-/// The commit of the last release, 0.1.2.
-const COMMIT: &str = "4d5bd948";
+/// The commit of the last release, 0.1.3.
+const COMMIT: &str = "20054567";
 
 /// Git pathspecs for the client tests and their data.
 const CLIENT_TESTS: [&str; 5] = [
