@@ -86,6 +86,8 @@ fields! {
     message_ttl_ms,
     on_expiry,
     on_unmatched,
+    on_incompatible,
+    redrive_scope,
     delay_ms,
     groups,
     group_expiry_ms,

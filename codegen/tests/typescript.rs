@@ -87,7 +87,7 @@ const UNUSED_FIELDS: &[(&str, &[&str])] = &[
     ("SchemaVersion", &["router", "owner", "token"]),
     ("Parts", &["ended"]),
     ("MessageStatusResponse", &["result_version", "published_at_ms", "due_at_ms", "ended_at_ms"]),
-    ("QueueOptions", &["groups", "dead_letter_queue", "on_unmatched"]),
+    ("QueueOptions", &["groups", "dead_letter_queue", "on_unmatched", "on_incompatible"]),
     ("QueueUpdate", &["labels", "removed_labels", "changes_mode"]),
     ("QueueInfo", &["unmatched", "unmatched_dropped", "records", "owner"]),
     ("GroupInfo", &["owner"]),

@@ -1,7 +1,9 @@
 //! The HELLO features that a request may need. A broker without a feature would ignore its new
 //! fields, so a client does not send them.
 
-use crate::{DEAD_LETTER_QUEUE, FLOW_CONTROL, GROUPS, STATUS, V0_1_1, V0_1_2, V0_1_3, VALUES};
+use crate::{
+    DEAD_LETTER_QUEUE, FLOW_CONTROL, GROUPS, STATUS, V0_1_1, V0_1_2, V0_1_3, V0_1_4, VALUES,
+};
 
 /// A feature that the Rust client asks for, and that this version of the broker grants. Newer
 /// features compare greater.
@@ -24,11 +26,13 @@ pub enum Feature {
     V0_1_2,
     /// The additions of version 0.1.3; see [`V0_1_3`].
     V0_1_3,
+    /// The additions of version 0.1.4; see [`V0_1_4`].
+    V0_1_4,
 }
 
 impl Feature {
     /// All features, in declaration order.
-    pub const ALL: [Feature; 8] = [
+    pub const ALL: [Feature; 9] = [
         Feature::FlowControl,
         Feature::Status,
         Feature::Values,
@@ -37,6 +41,7 @@ impl Feature {
         Feature::V0_1_1,
         Feature::V0_1_2,
         Feature::V0_1_3,
+        Feature::V0_1_4,
     ];
 
     /// Returns the feature's name in HELLO.
@@ -51,13 +56,14 @@ impl Feature {
             Feature::V0_1_1 => V0_1_1,
             Feature::V0_1_2 => V0_1_2,
             Feature::V0_1_3 => V0_1_3,
+            Feature::V0_1_4 => V0_1_4,
         }
     }
 
     /// The feature that a client names in HELLO to be granted this one.
     #[must_use]
     pub fn requested_as(self) -> Feature {
-        if matches!(self, Feature::V0_1_2 | Feature::V0_1_3) { Feature::V0_1_1 } else { self }
+        self.min(Feature::V0_1_1)
     }
 
     /// Marks this feature as required. `what` completes the error "the broker is too old for ...".

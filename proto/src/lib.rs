@@ -116,6 +116,10 @@ pub const V0_1_2: &str = "0.1.2";
 /// together with [`V0_1_1`].
 pub const V0_1_3: &str = "0.1.3";
 
+/// The feature that brings everything added in version 0.1.4. It is also granted together with
+/// [`V0_1_1`].
+pub const V0_1_4: &str = "0.1.4";
+
 /// The queue label that holds the queue's owner, and the prefix of the other labels about owners.
 pub const OWNER_LABEL: &str = "owner";
 

@@ -6,7 +6,9 @@
 
 use prost::encoding::{WireType, decode_key, decode_varint};
 
-use crate::feature::Feature::{DeadLetterQueue, FlowControl, Groups, V0_1_1, V0_1_2, Values};
+use crate::feature::Feature::{
+    DeadLetterQueue, FlowControl, Groups, V0_1_1, V0_1_2, V0_1_4, Values,
+};
 use crate::feature::{Feature, Needed};
 
 /// One field of a wire message, and the feature that it needs.
@@ -65,6 +67,9 @@ pub const QUEUE: &[Row] = &[
     needs(34, "find_by", V0_1_1, "finding messages by a field").unless(&["", "none"]),
     needs(35, "burst", V0_1_1, "a burst").unless(&["0"]),
     needs(36, "lane_burst", V0_1_1, "a burst").unless(&["0"]),
+    needs(37, "redrive_scope", V0_1_4, "redrives for one group").unless(&["stream"]),
+    needs(38, "on_incompatible", V0_1_4, "dead-lettering incompatible messages")
+        .unless(&["deliver"]),
 ];
 
 /// The fields of [`PublishItem`](crate::wire::PublishItem).

@@ -157,6 +157,26 @@ words! {
 }
 
 words! {
+    /// Who reads the copy that a redrive for one group appends to a stream.
+    RedriveScope, "redrive_scope", "stream, group" {
+        /// The group, and also readers without a group, new groups and replays.
+        Stream = "stream";
+        /// Only the group.
+        Group = "group";
+    }
+}
+
+words! {
+    /// What happens to a message that its consumer's contract version would misread.
+    OnIncompatible, "on_incompatible", "deliver, dlq" {
+        /// It is delivered, with a warning.
+        Deliver = "deliver";
+        /// It moves to the dead letter queue.
+        Dlq = "dlq";
+    }
+}
+
+words! {
     /// How much of a contract a new version must keep.
     Level, "compatibility level", "none, wire, wire-json, source" {
         /// Any change is allowed.

@@ -321,6 +321,27 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         scope: Scope::Queue,
     },
     QueueOption {
+        number: 38,
+        name: "on_incompatible",
+        flag: Some("on-incompatible"),
+        kind: ValueKind::Word("deliver|dlq"),
+        default: "deliver",
+        sentence: "What happens to a message that its consumer's contract version would misread.",
+        field: Field::Text(|options| &mut options.on_incompatible),
+        scope: Scope::Queue,
+    },
+    QueueOption {
+        number: 37,
+        name: "redrive_scope",
+        flag: Some("redrive-scope"),
+        kind: ValueKind::Word("stream|group"),
+        default: "stream",
+        sentence: "Who reads the copy that a redrive appends to a stream: also replays and new \
+            readers, or only the group that failed.",
+        field: Field::Text(|options| &mut options.redrive_scope),
+        scope: Scope::Queue,
+    },
+    QueueOption {
         number: 18,
         name: "delay_ms",
         flag: Some("delay"),

@@ -415,6 +415,14 @@ pub struct ConsumeAck {
     /// that fails does not become a dead letter.
     #[prost(string, tag = "6")]
     pub on_failure: ::prost::alloc::string::String,
+    /// Only for a stream reader without a group: the offset at which it begins. A reader that
+    /// reconnects before its first message resumes there. Brokers before `0.1.4` never set it.
+    #[prost(uint64, optional, tag = "7")]
+    pub start_offset: ::core::option::Option<u64>,
+    /// With `start_offset`: the offset of the next message to be published. A reader that resumes
+    /// beyond it has seen messages that the stream no longer has, for example after a restore.
+    #[prost(uint64, optional, tag = "8")]
+    pub end_offset: ::core::option::Option<u64>,
 }
 /// MESSAGE: deliveries to one subscription.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -482,6 +490,11 @@ pub struct Delivered {
     /// never set it.
     #[prost(bool, tag = "16")]
     pub last_attempt: bool,
+    /// A warning for the consumer's log, for example that its contract version misreads this message.
+    /// It is a complete text with its remedy, and is not repeated for the subscription's later
+    /// messages. Brokers before `0.1.4` never set it.
+    #[prost(string, tag = "17")]
+    pub warning: ::prost::alloc::string::String,
 }
 /// CREDIT: changes how much a subscription may hold.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1128,6 +1141,10 @@ pub struct QueueOptions {
     pub burst: ::core::option::Option<u32>,
     #[prost(uint32, optional, tag = "36")]
     pub lane_burst: ::core::option::Option<u32>,
+    #[prost(string, optional, tag = "37")]
+    pub redrive_scope: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "38")]
+    pub on_incompatible: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// QUEUE_CREATE: creates a queue. If it exists with the same options, that is no error. With other options the reply is `queue-exists`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -12,8 +12,11 @@ const featureDeadLetterQueue = "dead-letter-queue"
 const featureV011 = "0.1.1"
 const featureV012 = "0.1.2"
 const featureV013 = "0.1.3"
+const featureV014 = "0.1.4"
 
 var queueOptionFeatures = []optionFeature{
+	{fieldPath{37}, need{featureV014, "redrives for one group"}, []string{"stream"}},
+	{fieldPath{38}, need{featureV014, "dead-lettering incompatible messages"}, []string{"deliver"}},
 	{fieldPath{31}, need{featureV011, "keeping unmatched messages"}, []string{"drop"}},
 	{fieldPath{32}, need{featureV011, "records of finished messages"}, []string{"0"}},
 	{fieldPath{33}, need{featureV011, "records of finished messages"}, []string{}},

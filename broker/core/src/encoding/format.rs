@@ -77,9 +77,12 @@ impl Format {
     /// Everything that version 0.1.3 adds; see docs/operations/upgrading.md.
     pub const V0_1_3: Format = Format(11);
 
+    /// Everything that version 0.1.4 adds; see docs/operations/upgrading.md.
+    pub const V0_1_4: Format = Format(12);
+
     /// The newest format of entries and rows that this version reads. A node announces it to the
     /// other nodes.
-    pub const NEWEST: Format = Format::V0_1_3;
+    pub const NEWEST: Format = Format::V0_1_4;
 
     /// Returns the oldest release that reads this format, as the changelog names it.
     #[must_use]
@@ -90,7 +93,8 @@ impl Format {
             4..=8 => "e62baadc",
             9 => "0.1.1",
             10 => "0.1.2",
-            11.. => "0.1.3",
+            11 => "0.1.3",
+            12.. => "0.1.4",
         }
     }
 

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 pub use qwerq_proto::option_value::{
-    Against, Compatibility, Direction, Groups, Level, Mode, OnExpiry, OnFailure, OnFull, OnInvalid,
-    OnUnmatched, Rules, SchemaMode, UnknownWord,
+    Against, Compatibility, Direction, Groups, Level, Mode, OnExpiry, OnFailure, OnFull,
+    OnIncompatible, OnInvalid, OnUnmatched, RedriveScope, Rules, SchemaMode, UnknownWord,
 };
 
 use crate::encoding::codec::{DecodeError, Decoder, put_bytes};
@@ -46,6 +46,8 @@ stored_values! {
     OnFull, "on_full" { Reject = 0, DropOldest = 1 }
     OnExpiry, "on_expiry" { Drop = 0, Dlq = 1 }
     OnUnmatched, "on_unmatched" { Drop = 0, Dlq = 1 }
+    OnIncompatible, "on_incompatible" { Deliver = 0, Dlq = 1 }
+    RedriveScope, "redrive_scope" { Stream = 0, Group = 1 }
     Level, "compatibility level" { None = 0, Wire = 1, WireJson = 2, Source = 3 }
     Direction, "compatibility direction" { Backward = 0, Forward = 1, Full = 2 }
     Against, "compatibility base" { Last = 0, All = 1 }
@@ -126,6 +128,10 @@ pub struct QueueOptions {
     pub dead_letter_queue: String,
     /// What happens to a new message that matches no group's filter.
     pub on_unmatched: OnUnmatched,
+    /// What happens to a message that its consumer's contract version would misread.
+    pub on_incompatible: OnIncompatible,
+    /// Who reads the copy that a redrive for one group appends to a stream.
+    pub redrive_scope: RedriveScope,
     /// How long the [record](crate::record) of a finished message is kept. 0 disables records.
     pub keep_finished_ms: u64,
     /// The maximum stored bytes of all records, or 0 for no limit.
@@ -187,6 +193,8 @@ impl Default for QueueOptions {
             groups: Groups::Auto,
             dead_letter_queue: String::new(),
             on_unmatched: OnUnmatched::Drop,
+            on_incompatible: OnIncompatible::Deliver,
+            redrive_scope: RedriveScope::Stream,
             keep_finished_ms: 0,
             keep_finished_bytes: KEEP_FINISHED_BYTES,
             find_by: String::new(),
@@ -298,6 +306,10 @@ impl QueueOptions {
         // The text of `find_by` is stored last.
         let later =
             later.chain([Field::since(Format::V0_1_1, u64::from(!self.find_by.is_empty()))]);
+        let later = later.chain([
+            Field::since(Format::V0_1_4, self.redrive_scope.number()),
+            Field::since(Format::V0_1_4, self.on_incompatible.number()),
+        ]);
         first
             .into_iter()
             .map(Field::first)
@@ -371,7 +383,7 @@ impl QueueOptions {
         let _names_a_queue = from.varint()?;
         let has_key = from.varint()? != 0;
         let labels = from.count("labels")?;
-        let third = QueueOptions {
+        let mut third = QueueOptions {
             on_unmatched: if format < Format::V0_1_1 {
                 OnUnmatched::Drop
             } else {
@@ -388,6 +400,10 @@ impl QueueOptions {
             ..second
         };
         let _has_find_by = if format < Format::V0_1_1 { 0 } else { from.varint()? };
+        if format >= Format::V0_1_4 {
+            third.redrive_scope = RedriveScope::from_number(from.varint()?)?;
+            third.on_incompatible = OnIncompatible::from_number(from.varint()?)?;
+        }
         Ok(QueueOptions {
             lane_by: from.text()?.to_owned(),
             dead_letter_queue: from.text()?.to_owned(),
@@ -513,6 +529,20 @@ mod tests {
             let mut from = Decoder::new(&bytes);
             assert_eq!(QueueOptions::decode(&mut from).unwrap(), options);
             from.finish().unwrap();
+        }
+    }
+
+    #[test]
+    fn redrive_scope_and_on_incompatible_need_format_12_and_round_trip() {
+        let plain = || QueueOptions { find_by: "id".to_owned(), ..QueueOptions::default() };
+        for options in [
+            QueueOptions { redrive_scope: RedriveScope::Group, ..plain() },
+            QueueOptions { on_incompatible: OnIncompatible::Dlq, ..plain() },
+        ] {
+            let mut bytes = Vec::new();
+            options.encode(&mut bytes);
+            assert_eq!((options.format(), bytes[0]), (Format::V0_1_4, 12));
+            assert_eq!(QueueOptions::decode(&mut Decoder::new(&bytes)).unwrap(), options);
         }
     }
 

@@ -490,6 +490,7 @@ mod tests {
             delay_key: "d".to_owned(),
             payload: "payload".into(),
             last_attempt: true,
+            warning: String::new(),
         };
         let read = wire::Delivered {
             lease_id: Bytes::new(),

@@ -17,8 +17,11 @@ DEAD_LETTER_QUEUE = "dead-letter-queue"
 V0_1_1 = "0.1.1"
 V0_1_2 = "0.1.2"
 V0_1_3 = "0.1.3"
+V0_1_4 = "0.1.4"
 
 QUEUE: Table = [
+    (["redrive_scope"], (V0_1_4, "redrives for one group"), ["stream"]),
+    (["on_incompatible"], (V0_1_4, "dead-lettering incompatible messages"), ["deliver"]),
     (["on_unmatched"], (V0_1_1, "keeping unmatched messages"), ["drop"]),
     (["keep_finished_ms"], (V0_1_1, "records of finished messages"), [0]),
     (["keep_finished_bytes"], (V0_1_1, "records of finished messages"), []),

@@ -228,6 +228,8 @@ class ConsumeAck:
     visibility_timeout_ms: int = 0
     contract_unknown: bool = False
     on_failure: str = ""
+    start_offset: int | None = None
+    end_offset: int | None = None
 
 
 @dataclass
@@ -374,6 +376,8 @@ class QueueOptions:
     find_by: str | None = None
     burst: int | None = None
     lane_burst: int | None = None
+    redrive_scope: str | None = None
+    on_incompatible: str | None = None
 
 
 @dataclass

@@ -13,8 +13,11 @@ export const DEAD_LETTER_QUEUE = "dead-letter-queue";
 export const V0_1_1 = "0.1.1";
 export const V0_1_2 = "0.1.2";
 export const V0_1_3 = "0.1.3";
+export const V0_1_4 = "0.1.4";
 
 export const QUEUE: Table = [
+  [["redriveScope"], [V0_1_4, "redrives for one group"], ["stream"]],
+  [["onIncompatible"], [V0_1_4, "dead-lettering incompatible messages"], ["deliver"]],
   [["onUnmatched"], [V0_1_1, "keeping unmatched messages"], ["drop"]],
   [["keepFinishedMs"], [V0_1_1, "records of finished messages"], ["0"]],
   [["keepFinishedBytes"], [V0_1_1, "records of finished messages"], []],

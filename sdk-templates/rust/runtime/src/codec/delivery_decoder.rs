@@ -201,6 +201,7 @@ mod tests {
                     .collect(),
                 payload: payload.into(),
                 last_attempt: small[0] % 2 == 0,
+                warning: String::new(),
             },
         )
     }
