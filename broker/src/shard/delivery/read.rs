@@ -38,7 +38,8 @@ impl Shard {
         Ok(self.filter_tail(key, consume).and_then(|()| self.begin_reading(key, id, end, consume)))
     }
 
-    /// Opens a reader at the requested position of a stream, by default at its end.
+    /// Opens a reader at the requested position of a stream, by default at its end. If retention
+    /// has passed a requested offset, the reader's first message reports the gap.
     pub(super) fn open_reader(
         &mut self,
         key: SubscriptionKey,
@@ -48,12 +49,14 @@ impl Shard {
         self.commit()?;
         let queue = self.state.queue(id).expect("just found or created");
         let end = wire::StartAt { at: Some(At::End(true)) };
-        let start = start_of(queue, &self.clock, Some(consume.start_at.as_ref().unwrap_or(&end)))
-            .max(queue.first_seq());
+        let start = start_of(queue, &self.clock, Some(consume.start_at.as_ref().unwrap_or(&end)));
+        let end_offset = Some(queue.next_seq());
         let declared =
             DeclaredContract { contract: &consume.contract, reads: consume.reads.as_ref() };
         self.leader.clients.consumed(key.session, id, "", declared, self.clock.now());
-        Ok(self.begin_reading(key, id, start, consume))
+
+        let ack = self.begin_reading(key, id, start, consume);
+        Ok(ack.map(|ack| wire::ConsumeAck { start_offset: Some(start), end_offset, ..ack }))
     }
 
     /// Opens a reader in dispatch at the position `from`.
