@@ -136,12 +136,14 @@ type wireReads struct {
 }
 
 type wireConsumeAck struct {
-	Subscription        uint32 `wire:"1,subscription"`
-	Group               string `wire:"2,group"`
-	GroupExisted        bool   `wire:"3,group_existed"`
-	VisibilityTimeoutMS uint64 `wire:"4,visibility_timeout_ms"`
-	ContractUnknown     bool   `wire:"5,contract_unknown"`
-	OnFailure           string `wire:"6,on_failure"`
+	Subscription        uint32  `wire:"1,subscription"`
+	Group               string  `wire:"2,group"`
+	GroupExisted        bool    `wire:"3,group_existed"`
+	VisibilityTimeoutMS uint64  `wire:"4,visibility_timeout_ms"`
+	ContractUnknown     bool    `wire:"5,contract_unknown"`
+	OnFailure           string  `wire:"6,on_failure"`
+	StartOffset         *uint64 `wire:"7,start_offset"`
+	EndOffset           *uint64 `wire:"8,end_offset"`
 }
 
 type wireDeliver struct {
@@ -167,6 +169,7 @@ type wireDelivered struct {
 	DelayKey      string        `wire:"13,delay_key"`
 	Payload       []byte        `wire:"15,payload"`
 	LastAttempt   bool          `wire:"16,last_attempt"`
+	Warning       string        `wire:"17,warning"`
 }
 
 type wireCredit struct {
@@ -435,6 +438,8 @@ type wireQueueOptions struct {
 	FindBy              *string `wire:"34,find_by"`
 	Burst               *uint32 `wire:"35,burst"`
 	LaneBurst           *uint32 `wire:"36,lane_burst"`
+	RedriveScope        *string `wire:"37,redrive_scope"`
+	OnIncompatible      *string `wire:"38,on_incompatible"`
 }
 
 type wireQueueCreate struct {

@@ -21,7 +21,7 @@ PublishAck resultsK*PublishResult durabilityM contract_unknownH
 PublishResult idL seqD? schema_versionM duplicateH errorKError dead_letteredH replacedH lateH
 Error codeM nameI messageI detailsK% retry_after_msD subscriptionM?
 Deliver subscriptionM messagesK*Delivered searchedKSearched report_begunH
-Delivered lease_idL seqD attemptM skippedD lease_msD idL published_at_msD schema_versionM headersK*Header ordering_keyI laneI priorityM? delay_keyI payloadL15 last_attemptH
+Delivered lease_idL seqD attemptM skippedD lease_msD idL published_at_msD schema_versionM headersK*Header ordering_keyI laneI priorityM? delay_keyI payloadL15 last_attemptH warningI
 Searched readD unevaluatedD reasonI leftD
 Progress lease_idL confirmH percentM textI`);
 
@@ -278,6 +278,11 @@ export type Delivered = Message<"qwerq.v1.Delivered"> & {
    * @generated from field: bool last_attempt = 16;
    */
   lastAttempt: boolean;
+
+  /**
+   * @generated from field: string warning = 17;
+   */
+  warning: string;
 };
 
 /**
