@@ -162,6 +162,10 @@ pub const FIND_RULE: &str = "find-field";
 /// a version.
 pub const ONEOF_MEMBER_RULE: &str = "oneof-member-added";
 
+/// The id of the warning that a version misreads stored messages, or ignores one of their fields.
+/// It never refuses a version.
+pub const STORED_RULE: &str = "stored-messages";
+
 /// The compatibility rule id reported when a version of a contract refuses the message of a
 /// schedule. `force` cannot override it.
 pub const SCHEDULE_RULE: &str = "schedule-message";

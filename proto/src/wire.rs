@@ -1059,6 +1059,32 @@ pub struct SchemaListResponse {
     #[prost(message, repeated, tag = "1")]
     pub versions: ::prost::alloc::vec::Vec<SchemaVersion>,
 }
+/// SCHEMA_COUNTS_RESPONSE: the stored messages of a queue, by contract version.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SchemaCounts {
+    /// The versions that have messages, by number.
+    #[prost(message, repeated, tag = "1")]
+    pub versions: ::prost::alloc::vec::Vec<SchemaCount>,
+    /// The broker stopped counting after a few seconds, so all numbers are lower bounds.
+    #[prost(bool, tag = "2")]
+    pub incomplete: bool,
+}
+/// The stored messages of one contract version.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SchemaCount {
+    /// The version number. 0 stands for the messages that no current version has validated.
+    #[prost(uint32, tag = "1")]
+    pub version: u32,
+    /// The messages in the queue, including those in flight. For a stream, all that it retains.
+    #[prost(uint64, tag = "2")]
+    pub waiting: u64,
+    /// The messages that are not due yet.
+    #[prost(uint64, tag = "3")]
+    pub delayed: u64,
+    /// The dead letters.
+    #[prost(uint64, tag = "4")]
+    pub dead: u64,
+}
 /// SCHEMA_CHANGED: another version of a contract is active. Only clients with the feature `schema-events` get it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SchemaChanged {
@@ -1178,7 +1204,7 @@ pub struct QueueUpdate {
     #[prost(bool, tag = "5")]
     pub changes_mode: bool,
 }
-/// QUEUE_INFO, QUEUE_PURGE, RECORDS_PURGE, QUEUE_DELETE, CONTROLS_GET, REFUSALS_GET, SCHEMA_DELETE and SCHEMA_CLIENTS: names a queue.
+/// QUEUE_INFO, QUEUE_PURGE, RECORDS_PURGE, QUEUE_DELETE, CONTROLS_GET, REFUSALS_GET, SCHEMA_DELETE, SCHEMA_CLIENTS and SCHEMA_COUNTS: names a queue.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct QueueName {
     /// The name of the queue.
@@ -1824,7 +1850,7 @@ pub struct DeadLetters {
     #[prost(bytes = "bytes", tag = "3")]
     pub id: ::prost::bytes::Bytes,
     /// The dead letter reason: `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`,
-    /// `unmatched` or `parts-failed`.
+    /// `unmatched`, `incompatible` or `parts-failed`.
     #[prost(string, tag = "4")]
     pub reason: ::prost::alloc::string::String,
     /// Selects messages dead-lettered at or after this time.

@@ -49,6 +49,7 @@ fn the_stalls_scenario_reports_latency_during_each_operation() {
         "reads",
         "list",
         "explain",
+        "count_versions",
         "new_queues",
         "checkpoint",
         "deletion",

@@ -23,6 +23,8 @@ mod results;
 mod rules_option;
 // Large, deeply nested or cyclic contracts.
 mod size;
+// Stored messages across a contract change.
+mod stored;
 // `contract get` prints text that compiles to the same contract.
 mod text;
 // History, rollback, retirement, deletion, diff.

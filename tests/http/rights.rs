@@ -145,6 +145,7 @@ pub(crate) fn send(raw: &mut Raw, opcode: Opcode, id: u32) -> bool {
         | Opcode::QueueDelete
         | Opcode::QueuePurge
         | Opcode::SchemaClients
+        | Opcode::SchemaCounts
         | Opcode::SchemaDelete => {
             raw.send(opcode, id, &named);
         }

@@ -96,7 +96,8 @@ async function act(form, submitter) {
     const answer = await (data.queues ? sendForEach(data, body) : send(data.method, filled(data.path, body), body));
     if (data.then?.startsWith("/")) return location.assign(data.then.replace("{name}", encodeURIComponent(answer?.name ?? "")));
     if (data.notRemoved && !answer.removed) return await refresh().then(() => say(data.notRemoved, "bad"));
-    const notes = (answer?.notes ?? []).map((note) => `${note}.`);
+    const stored = (answer?.verdict?.warnings ?? []).filter(({ rule }) => rule === "stored-messages");
+    const notes = [...(answer?.notes ?? []), ...stored.map(({ path, what }) => `${path}: ${what}`)].map((note) => `${note}.`);
     await done([sentence(data.done ?? "Done.", { ...answer, ...answer?.effect }), ...notes].join(" "), command);
   } catch (problem) {
     if (output?.isConnected) {

@@ -4,6 +4,7 @@
 use askama::Template;
 use axum::response::Response;
 use qwerq_contracts::{Answer, bundled};
+use qwerq_json::StoredCount;
 use qwerq_proto::{op, wire};
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -36,6 +37,8 @@ struct VersionView {
     registered_by: String,
     token: String,
     fingerprint: String,
+    /// The waiting, delayed and dead messages.
+    stored: [String; 3],
     is_shown: bool,
     /// Whether this is the version just before the one shown.
     is_older: bool,
@@ -106,6 +109,10 @@ pub(super) async fn contract(
         }
     };
     let clients = visit.ask(op::SchemaClients, &wire::QueueName { name: name.clone() }).await?;
+    let mut counts = wire::SchemaCounts::default();
+    if got.is_some() {
+        counts = visit.ask(op::SchemaCounts, &wire::QueueName { name: name.clone() }).await?;
+    }
     let (current, sources) =
         got.map(|got| (got.version.unwrap_or_default(), got.sources)).unwrap_or_default();
     let older = list
@@ -114,7 +121,8 @@ pub(super) async fn contract(
         .map(|version| version.version)
         .filter(|version| *version < current.version)
         .max();
-    let view = |version: wire::SchemaVersion| version_view(version, current.version, older);
+    let view =
+        |version: wire::SchemaVersion| version_view(version, &counts, current.version, older);
     let mut versions: Vec<VersionView> = list.versions.into_iter().map(view).collect();
     versions.sort_by_key(|version| std::cmp::Reverse(version.number));
     let files: Vec<FileView> = sources.into_iter().filter(bundled::is_shown).map(file).collect();
@@ -141,7 +149,12 @@ pub(super) async fn contract(
     }))
 }
 
-fn version_view(version: wire::SchemaVersion, shown: u32, older: Option<u32>) -> VersionView {
+fn version_view(
+    version: wire::SchemaVersion,
+    counts: &wire::SchemaCounts,
+    shown: u32,
+    older: Option<u32>,
+) -> VersionView {
     let (state, state_class) = match (version.active, version.retired) {
         (true, _) => ("active", "on"),
         (false, true) => ("retired", "warn"),
@@ -168,6 +181,7 @@ fn version_view(version: wire::SchemaVersion, shown: u32, older: Option<u32>) ->
             .chars()
             .take(FINGERPRINT_DIGITS)
             .collect(),
+        stored: StoredCount::new(counts, version.version).cells(),
         is_shown: version.version == shown,
         is_older: Some(version.version) == older,
         can_activate: !version.active,

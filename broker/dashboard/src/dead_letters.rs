@@ -167,6 +167,7 @@ pub(super) async fn list(visit: &mut Visit, listing: &Listing<'_>) -> Result<Lis
         "damaged",
         "unmatched",
         "parts-failed",
+        "incompatible",
     ]
     .map(|reason| (reason, if reason.is_empty() { "any" } else { reason }));
     let named = QueueNames {

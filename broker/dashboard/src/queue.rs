@@ -55,8 +55,8 @@ pub(super) struct Params {
     pub(super) before: String,
     /// The cursor from the previous page, for lists that are not ordered by position.
     pub(super) after: String,
-    /// Dead letters: `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`, `unmatched` or
-    /// `parts-failed`.
+    /// Dead letters: `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`, `unmatched`,
+    /// `incompatible` or `parts-failed`.
     pub(super) reason: String,
     /// Dead letters: the group in which they failed.
     pub(super) group: String,

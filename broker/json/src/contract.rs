@@ -48,6 +48,51 @@ pub struct SchemaVersion {
     pub active: bool,
     /// Whether the version is retired. The broker refuses publishers of a retired version.
     pub retired: bool,
+    /// Its stored messages, if they were counted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stored: Option<StoredCount>,
+}
+
+/// The stored messages of one contract version.
+#[derive(Debug, Clone, Copy, Serialize, ToSchema)]
+pub struct StoredCount {
+    /// The messages in the queue, including those in flight. For a stream, all that it retains.
+    pub waiting: u64,
+    /// The messages that are not due yet.
+    pub delayed: u64,
+    /// The dead letters.
+    pub dead: u64,
+    /// Whether the backlog was too large to count, so that the numbers are lower bounds.
+    pub incomplete: bool,
+}
+
+impl StoredCount {
+    /// Selects one version from the counts of its queue.
+    #[must_use]
+    pub fn new(counts: &wire::SchemaCounts, version: u32) -> StoredCount {
+        let found = counts.versions.iter().find(|count| count.version == version);
+        let wire::SchemaCount { waiting, delayed, dead, .. } = found.copied().unwrap_or_default();
+        StoredCount { waiting, delayed, dead, incomplete: counts.incomplete }
+    }
+
+    /// Formats the three numbers for a table. A `+` marks a lower bound.
+    #[must_use]
+    pub fn cells(self) -> [String; 3] {
+        let mark = if self.incomplete { "+" } else { "" };
+        [self.waiting, self.delayed, self.dead].map(|number| format!("{number}{mark}"))
+    }
+}
+
+impl SchemaVersion {
+    /// Converts a version, and adds its stored messages if its queue was counted.
+    #[must_use]
+    pub fn with_counts(
+        version: wire::SchemaVersion,
+        counts: Option<&wire::SchemaCounts>,
+    ) -> SchemaVersion {
+        let stored = counts.map(|counts| StoredCount::new(counts, version.version));
+        SchemaVersion { stored, ..version.into() }
+    }
 }
 
 impl From<wire::SchemaVersion> for SchemaVersion {
@@ -66,6 +111,7 @@ impl From<wire::SchemaVersion> for SchemaVersion {
             owner: non_empty(version.owner),
             active: version.active,
             retired: version.retired,
+            stored: None,
         }
     }
 }

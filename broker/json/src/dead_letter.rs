@@ -10,8 +10,8 @@ use crate::{Message, NestedError, ProblemBody, non_empty};
 /// A dead letter: the message, and the failure details from its headers.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Letter {
-    /// `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`, `unmatched` or
-    /// `parts-failed`.
+    /// `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`, `unmatched`,
+    /// `incompatible` or `parts-failed`.
     pub reason: Option<String>,
     /// The error text. For a contract violation, it includes the field path, offset and version.
     pub error: Option<String>,

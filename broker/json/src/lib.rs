@@ -29,7 +29,9 @@ mod tracked;
 pub use audit::{AuditChange, AuditRecord};
 pub use cluster::{Cluster, ClusterMember, role_of};
 pub use compatibility::{Finding, FindingClient, SchemaChange, Verdict, level};
-pub use contract::{Schema, SchemaClient, SchemaDiff, SchemaVersion, Source, TextChange};
+pub use contract::{
+    Schema, SchemaClient, SchemaDiff, SchemaVersion, Source, StoredCount, TextChange,
+};
 pub use dead_letter::{Letter, LetterKind, Purged, Redriven, Searched};
 pub use findings::Findings;
 pub use group::{Group, GroupEffect, Lane, Pause};

@@ -179,6 +179,8 @@ pub struct QueueStats {
     pub handler_backlogs: Vec<HandlerBacklog>,
     /// For a dead letter queue, the messages that arrived in the last ten seconds.
     pub arrived_lately: u64,
+    /// Its recent deliveries to consumers whose contract version misreads them.
+    pub misreads: Vec<MisreadStats>,
     /// Its last responder left a moment ago, and may come back.
     pub awaits_responder: bool,
     /// How late the most overdue schedule is.
@@ -347,6 +349,25 @@ impl Occurrences {
     pub(crate) fn if_recent(self, now: u64) -> u64 {
         if now < self.last_at + Occurrences::RECENT_MS { self.count } else { 0 }
     }
+}
+
+/// The deliveries of one contract version to a group whose consumers misread it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MisreadStats {
+    /// The group's name. It is empty for readers without a group, and for dead letter handlers.
+    pub group: String,
+    /// The name of the last such consumer.
+    pub client: String,
+    /// The version of the messages.
+    pub written: u32,
+    /// The version of the consumers.
+    pub read: u32,
+    /// The full name of a field that is misread.
+    pub field: String,
+    /// The number of deliveries.
+    pub deliveries: u64,
+    /// The time of the last one, in milliseconds since 1970.
+    pub last_ms: u64,
 }
 
 /// The statistics of one group.

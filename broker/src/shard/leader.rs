@@ -22,6 +22,7 @@ use super::delivery::DeliverFrames;
 use super::delivery::drain::Drain;
 use super::delivery::failed_attempts::FailedAttempts;
 use super::delivery::fetch::Fetches;
+use super::delivery::misreads::Misreads;
 use super::delivery::pauses::PauseDetector;
 use super::delivery::progress::Reports;
 use super::delivery::transit::Transits;
@@ -58,6 +59,7 @@ pub(super) struct Leader {
     pub(super) pauses: PauseDetector,
     pub(super) drain: Option<Drain>,
     pub(super) fetches: Fetches,
+    pub(super) misreads: Misreads,
     pub(super) filters: Filters,
     pub(super) postponed: Postponed,
     /// Whether more delayed messages are due than the last turn moved.
@@ -100,6 +102,7 @@ impl Leader {
             pauses: PauseDetector::default(),
             drain: None,
             fetches: Fetches::default(),
+            misreads: Misreads::default(),
             filters: Filters::default(),
             postponed: Postponed::default(),
             more_due: false,

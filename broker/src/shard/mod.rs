@@ -46,6 +46,7 @@ mod tests;
 mod timers;
 mod views;
 mod waiting;
+mod written_version;
 
 use std::sync::Arc;
 use std::sync::mpsc::Receiver;
@@ -377,13 +378,8 @@ impl Shard {
             Command::Audited(caller, record) => {
                 self.audit_log(context).record_outside_change(&caller, *record)
             }
-            Command::Register(command) => self.change_contract(command.requester, |shard| {
-                shard.committer(context).schema_register(*command)
-            })?,
-            Command::SchemaActivate(command) => self
-                .change_contract(command.requester, |shard| {
-                    shard.committer(context).schema_activate(*command)
-                })?,
+            Command::Register(command) => self.register_contract(context, *command)?,
+            Command::SchemaActivate(command) => self.activate_contract(context, *command)?,
             Command::Query(query) => query.answer(self)?,
             Command::Spare(outcome) => {
                 if let Some(journal) = self.log.journal()

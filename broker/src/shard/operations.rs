@@ -9,8 +9,10 @@ use qwerq_core::dispatch::Intervention;
 use qwerq_proto::op::{self, Operation as _};
 use qwerq_proto::{Opcode, wire};
 
+use super::command::{ActivateCommand, RegisterCommand};
 use super::connections::reply::{self, Handled, NoReply, deferred};
 use super::context::RequestContext;
+use super::inspect::stored_impact::ImpactJob;
 use super::{Fault, Shard};
 use crate::session::local::LocalRequest;
 use crate::session::{Operation, Requester};
@@ -63,6 +65,9 @@ impl Shard {
             SchemaList(list) => self.view().schema_list(requester, list),
             SchemaRetire(select) => self.committer(context).schema_retire(select),
             SchemaClients(queue) => self.view().schema_clients(&queue.name),
+            SchemaCounts(queue) => {
+                self.start_read(requester, self.view().schema_counts(requester, &queue.name))
+            },
             SchemaDelete(queue) => self.committer(context).schema_delete(&queue.name),
             Peek(peek) => deferred(if peek.filter.is_empty() {
                 self.peek(requester, peek)
@@ -148,15 +153,44 @@ impl Shard {
         self.respond(requester, Opcode::Done, handled).map(drop)
     }
 
-    /// Runs a SCHEMA_REGISTER or SCHEMA_ACTIVATE whose connection has compiled the contract, and
-    /// queues its reply.
-    pub(super) fn change_contract(
+    /// Runs a SCHEMA_REGISTER whose connection has compiled the contract.
+    pub(super) fn register_contract(
+        &mut self,
+        context: RequestContext,
+        command: RegisterCommand,
+    ) -> Result<(), Fault> {
+        let requester = command.requester;
+        let impact = self.view().stored_impact(requester, &command.queue, command.contract.clone());
+        let handled = self.committer(context).schema_register(command);
+        self.respond_with_impact(requester, handled, impact)
+    }
+
+    /// Runs a SCHEMA_ACTIVATE.
+    pub(super) fn activate_contract(
+        &mut self,
+        context: RequestContext,
+        command: ActivateCommand,
+    ) -> Result<(), Fault> {
+        let requester = command.requester;
+        let impact = self.view().rollback_impact(requester, &command.select);
+        let handled = self.committer(context).schema_activate(command);
+        self.respond_with_impact(requester, handled, impact)
+    }
+
+    /// Replies to a contract change, once `impact` has added its warnings.
+    fn respond_with_impact(
         &mut self,
         requester: Requester,
-        handler: impl FnOnce(&mut Shard) -> Handled<wire::SchemaResponse>,
+        handled: Handled<wire::SchemaResponse>,
+        impact: Option<ImpactJob>,
     ) -> Result<(), Fault> {
-        let handled = handler(self);
-        self.respond(requester, Opcode::SchemaResponse, handled).map(drop)
+        match (handled, impact) {
+            (Ok(response), Some(mut job)) => {
+                job.response = response;
+                self.start_job(requester.session, Box::new(job))
+            }
+            (handled, _) => self.respond(requester, Opcode::SchemaResponse, handled).map(drop),
+        }
     }
 
     /// Queues the frame for a handler's result: its reply under `opcode`, or an ERROR. Returns

@@ -11,7 +11,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use qwerq::{Client, Explain, Message, QueueOptions, StartAt};
+use qwerq::{Client, ErrorCode, Explain, Message, QueueOptions, StartAt};
 use tokio::task::JoinSet;
 
 use crate::latency::Latency;
@@ -132,6 +132,7 @@ pub(crate) async fn run(launch: &Launch, sizes: Sizes) -> Result<Vec<Stall>, Fai
         .await?,
     );
     stalls.push(during("explain", &target, explain(&target, sizes)).await?);
+    stalls.push(during("count_versions", &target, count_versions(&target)).await?);
     stalls.push(
         during("new_queues", &target, async {
             use_queues(&target, sizes.queues..sizes.queues + sizes.made).await.map(drop)
@@ -150,6 +151,14 @@ pub(crate) async fn run(launch: &Launch, sizes: Sizes) -> Result<Vec<Stall>, Fai
     drop(broker);
     stalls.extend(with_low_rate_queues(launch, sizes).await?);
     Ok(stalls)
+}
+
+/// Counts the stream's messages by contract version. A broker before 0.1.4 does nothing.
+async fn count_versions(target: &Target) -> Result<(), Failure> {
+    match target.connect(1).await?.schema_counts(STREAM).await {
+        Err(error) if error.code() != Some(ErrorCode::Unsupported) => Err(error.into()),
+        _ => Ok(()),
+    }
 }
 
 /// Measures checkpoints that each follow a publish to many queues.

@@ -148,6 +148,8 @@ macro_rules! opcode_table {
                     { needs: Right(Contract), queue: name, audit: "contract.delete" };
                 SchemaClients = 0x73, "SCHEMA_CLIENTS", client, QueueName -> SchemaClientsResponse
                     { repeat: always, needs: Right(Look), queue: name };
+                SchemaCounts = 0xda, "SCHEMA_COUNTS", client, QueueName -> SchemaCountsResponse
+                    { repeat: always, id: always, feature: V0_1_4("counting messages by version"), needs: Right(Look), queue: name };
                 ScheduleCreate = 0xa8, "SCHEDULE_CREATE", client, ScheduleSet -> ScheduleInfoResponse {
                     repeat: always, feature: FlowControl("schedules"),
                     needs: Right(Manage), queue: queue, also: publishing, audit: "schedule.create"
@@ -210,6 +212,7 @@ macro_rules! opcode_table {
                 StoredPage = 0xa3, "STORED_PAGE", broker, StoredPage;
                 Redriven = 0x6e, "REDRIVEN", broker, Redriven;
                 SchemaClientsResponse = 0x74, "SCHEMA_CLIENTS_RESPONSE", broker, SchemaClients;
+                SchemaCountsResponse = 0xdb, "SCHEMA_COUNTS_RESPONSE", broker, SchemaCounts;
                 ScheduleInfoResponse = 0xb0, "SCHEDULE_INFO_RESPONSE", broker, ScheduleInfo;
                 ScheduleListResponse = 0xb1, "SCHEDULE_LIST_RESPONSE", broker, ScheduleListResponse;
                 AuditRecords = 0x76, "AUDIT_RECORDS", broker, AuditRecords;

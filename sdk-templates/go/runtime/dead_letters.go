@@ -18,8 +18,8 @@ type DeadLetter struct {
 	ID MessageID
 	// Position is the message's sequence number in the dead letter queue.
 	Position uint64
-	// Reason is "max-deliveries", "rejected", "invalid", "expired", "damaged", "unmatched" or
-	// "parts-failed".
+	// Reason is "max-deliveries", "rejected", "invalid", "expired", "damaged", "unmatched",
+	// "incompatible" or "parts-failed".
 	Reason string
 	// Error is the consumer's error message, or a description of the contract violation.
 	Error string

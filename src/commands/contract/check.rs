@@ -28,7 +28,8 @@ pub(super) struct CheckArgs {
     /// Full name of the type that a handler returns with its ack
     #[arg(long, value_name = "TYPE", conflicts_with = "reply")]
     result: Option<String>,
-    /// Also check this many of the newest stored messages and dead letters against the new version
+    /// Also check this many of the newest stored messages and dead letters, and of the next delayed
+    /// messages, against the new version
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     last: Option<u32>,
     #[command(flatten)]

@@ -1,6 +1,8 @@
 //! `qwer-q contract history`.
 
 use clap::Args;
+use qwerq::{Client, ErrorCode};
+use qwerq_proto::wire::SchemaCounts;
 
 use super::version;
 use crate::broker::{self, BrokerArgs};
@@ -28,5 +30,22 @@ pub(super) async fn run(args: HistoryArgs) -> Result<(), Failure> {
             .await
             .map_err(|error| broker::failure(error, Some(&args.queue)))?;
     }
-    version::print(&versions, args.json)
+    let counts = stored_counts(&client, &args.queue).await?;
+    version::print(&versions, counts.as_ref(), args.json)
+}
+
+/// Counts a queue's messages by version. Returns `None` if the broker is too old for that, or if
+/// the token may not look at the queue.
+pub(crate) async fn stored_counts(
+    client: &Client,
+    queue: &str,
+) -> Result<Option<SchemaCounts>, qwerq::Error> {
+    match client.schema_counts(queue).await {
+        Err(error)
+            if matches!(error.code(), Some(ErrorCode::Unsupported | ErrorCode::Forbidden)) =>
+        {
+            Ok(None)
+        }
+        counts => counts.map(Some),
+    }
 }

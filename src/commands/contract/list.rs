@@ -24,5 +24,5 @@ pub(super) async fn run(args: ListArgs) -> Result<(), Failure> {
         Some(queue) => client.schema_versions(queue).await?,
         None => client.list_schemas().await?,
     };
-    version::print(&versions, args.json)
+    version::print(&versions, None, args.json)
 }

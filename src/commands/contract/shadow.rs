@@ -1,5 +1,5 @@
-//! The shadow check: validates stored messages and dead letters against a candidate contract before
-//! it is registered.
+//! The shadow check: validates waiting, delayed and dead messages against a candidate contract
+//! before it is registered.
 
 use qwerq::{Client, Peeked};
 use qwerq_contracts::{Answer, Contract, Unknown, Violation, ViolationKind};
@@ -28,6 +28,15 @@ struct Checked {
     refused: Vec<Refused>,
     /// Messages that break a value rule. Where the queue enforces its rules, they are refused too.
     breaking_rules: Vec<Refused>,
+    delayed: Delayed,
+}
+
+/// The results for a queue's delayed messages. They do not affect the exit code.
+#[derive(Default)]
+struct Delayed {
+    messages: u32,
+    refused: u32,
+    first_violation: Option<String>,
 }
 
 #[derive(Clone)]
@@ -76,8 +85,22 @@ async fn check(
     let strict =
         info.options.and_then(|options| options.schema_mode).is_some_and(|mode| mode == "strict");
     let unknown = if strict { Unknown::Refuse } else { Unknown::Accept };
-    let mut checked =
-        Checked { queue, messages: 0, refused: Vec::new(), breaking_rules: Vec::new() };
+    let mut checked = Checked {
+        queue,
+        messages: 0,
+        refused: Vec::new(),
+        breaking_rules: Vec::new(),
+        delayed: Delayed::default(),
+    };
+    if info.delayed > 0 {
+        checked.delayed = check_delayed(client, &checked.queue, last, |message| {
+            let now = now_ms(message.published_at);
+            let violation = contract.validate_with_rules(&message.payload, unknown, now).err();
+            violation.filter(|violation| enforces || violation.kind != ViolationKind::Rule)
+        })
+        .await?;
+    }
+
     let mut from = newest(client, &checked.queue, (info.first_seq, info.next_seq), last).await?;
     while from < info.next_seq {
         let messages = peek(client, &checked.queue, from).await?;
@@ -101,6 +124,34 @@ async fn check(
         from = newest + 1;
     }
     Ok(Some(checked))
+}
+
+/// Checks the `max` delayed messages that are due first.
+async fn check_delayed(
+    client: &Client,
+    queue: &str,
+    max: u32,
+    refusal: impl Fn(&Peeked) -> Option<Violation>,
+) -> Result<Delayed, Failure> {
+    let mut delayed = Delayed::default();
+    let mut after = None;
+    while delayed.messages < max {
+        let wanted = PAGE.min(max - delayed.messages);
+        let page = match client.peek_delayed(queue, after.as_deref(), wanted).await {
+            Err(error) if error.code() == Some(ErrorCode::Unsupported) => break,
+            page => page.map_err(|error| broker::failure(error, Some(queue)))?,
+        };
+        for stored in &page.messages {
+            delayed.messages += 1;
+            if let Some(violation) = refusal(&stored.message) {
+                delayed.refused += 1;
+                delayed.first_violation.get_or_insert_with(|| violation.to_string());
+            }
+        }
+        let Some(next) = page.next else { break };
+        after = Some(next);
+    }
+    Ok(delayed)
 }
 
 /// Returns the position of the oldest of the newest `last` messages. Positions may have gaps, so
@@ -171,6 +222,16 @@ impl Shadow {
                 queue.refused.len(),
                 queue.messages
             ))?;
+
+            let Delayed { messages, refused, first_violation } = &queue.delayed;
+            if *messages > 0 {
+                let example = first_violation.as_ref().map(|first| format!("; the first: {first}"));
+                output.line(format!(
+                    "stored: {}: {refused} of {messages} delayed messages would be refused{}",
+                    queue.queue,
+                    example.unwrap_or_default()
+                ))?;
+            }
         }
         Ok(())
     }
@@ -193,6 +254,11 @@ impl Shadow {
                 "messages": queue.messages,
                 "refused": queue.refused.iter().map(refused).collect::<Vec<_>>(),
                 "breaking_rules": queue.breaking_rules.iter().map(refused).collect::<Vec<_>>(),
+                "delayed": {
+                    "messages": queue.delayed.messages,
+                    "refused": queue.delayed.refused,
+                    "first_violation": queue.delayed.first_violation,
+                },
             })
         };
         self.queues.iter().map(queue).collect()

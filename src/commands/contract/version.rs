@@ -2,33 +2,42 @@
 
 use qwerq::SchemaVersion;
 use qwerq_contracts::Answer;
+use qwerq_json::StoredCount;
+use qwerq_proto::wire::SchemaCounts;
 use qwerq_text::timestamp;
 
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::output::table::{Overflow, Table};
 
-/// Prints versions as a table or as JSON lines.
-pub(super) fn print(versions: &[SchemaVersion], json: bool) -> Result<(), Failure> {
+/// Prints versions as a table or as JSON lines, with their stored messages if `counts` is given.
+pub(super) fn print(
+    versions: &[SchemaVersion],
+    counts: Option<&SchemaCounts>,
+    json: bool,
+) -> Result<(), Failure> {
     let mut output = Output::stdout();
     if json {
         versions.iter().try_for_each(|version| {
-            output.json(&qwerq_json::SchemaVersion::from(version.clone()))
+            output.json(&qwerq_json::SchemaVersion::with_counts(version.clone(), counts))
         })?;
     } else {
-        version_table(versions).print(&mut output)?;
+        version_table(versions, counts).print(&mut output)?;
     }
     output.flush()
 }
 
 /// Builds the table. It has OWNER and TOKEN columns only if some version has such a value.
-fn version_table(versions: &[SchemaVersion]) -> Table {
+fn version_table(versions: &[SchemaVersion], counts: Option<&SchemaCounts>) -> Table {
     let has_owners = versions.iter().any(|version| !version.owner.is_empty());
     let has_tokens = versions.iter().any(|version| !version.token.is_empty());
     let mut columns =
         vec!["QUEUE", ">VERSION", "MESSAGE", "REPLY", "STATE", "REGISTERED", "BY", "FINGERPRINT"];
     columns.extend(has_owners.then_some("OWNER"));
     columns.extend(has_tokens.then_some("TOKEN"));
+    if counts.is_some() {
+        columns.extend([">WAITING", ">DELAYED", ">DEAD"]);
+    }
 
     let overflow = [
         ("FINGERPRINT", Overflow::Hide),
@@ -59,6 +68,9 @@ fn version_table(versions: &[SchemaVersion]) -> Table {
         let or_dash = |text: &str| if text.is_empty() { "-" } else { text }.to_owned();
         cells.extend(has_owners.then(|| or_dash(&version.owner)));
         cells.extend(has_tokens.then(|| or_dash(&version.token)));
+        if let Some(counts) = counts {
+            cells.extend(StoredCount::new(counts, version.version).cells());
+        }
         table.row(cells);
     }
     table
@@ -89,6 +101,6 @@ mod tests {
 
     #[test]
     fn a_version_without_a_fingerprint_can_be_listed() {
-        version_table(&[version(), SchemaVersion::default()]);
+        version_table(&[version(), SchemaVersion::default()], None);
     }
 }

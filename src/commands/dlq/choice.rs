@@ -23,8 +23,16 @@ use crate::output::{self, Output};
 const PAGE: u64 = 256;
 
 /// Why a message becomes a dead letter.
-const REASONS: &[&str] =
-    &["max-deliveries", "rejected", "invalid", "expired", "damaged", "unmatched", "parts-failed"];
+const REASONS: &[&str] = &[
+    "max-deliveries",
+    "rejected",
+    "invalid",
+    "expired",
+    "damaged",
+    "unmatched",
+    "parts-failed",
+    "incompatible",
+];
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Dead letter selection")]
@@ -36,7 +44,7 @@ pub(crate) struct ChoiceArgs {
     #[arg(long, value_name = "ID")]
     id: Option<MessageId>,
     /// Only dead letters with this reason
-    #[arg(long, value_name = "max-deliveries|rejected|invalid|expired|damaged|unmatched|parts-failed", value_parser = |text: &str| setting::one_of(text, REASONS))]
+    #[arg(long, value_name = "max-deliveries|rejected|invalid|expired|damaged|unmatched|parts-failed|incompatible", value_parser = |text: &str| setting::one_of(text, REASONS))]
     reason: Option<String>,
     /// Only dead letters with this kind of error, as `dlq list --by-error` prints it; <*> stands
     /// for any number or id

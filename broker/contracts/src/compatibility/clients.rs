@@ -58,7 +58,7 @@ fn broken(client: &wire::FindingClient, with_reads: bool) -> String {
 }
 
 /// Joins names as `a`, `a and b`, or `a, b and c`.
-fn listed(names: &[String]) -> String {
+pub(super) fn listed(names: &[String]) -> String {
     match names {
         [] => String::new(),
         [one] => one.clone(),

@@ -7,6 +7,9 @@
 //! `reads` finds the affected clients. `verdict` applies a queue's compatibility rule to the
 //! changes; the broker decides what to do about a break. docs/reference/compatibility.md is the
 //! reference of the rules.
+//!
+//! `reading` decides whether one version misreads the payloads of another, and `stored` turns that
+//! into warnings about stored messages.
 
 mod change;
 mod clients;
@@ -16,11 +19,13 @@ mod field;
 mod message;
 mod new_members;
 mod oneof;
+mod reading;
 mod reads;
 mod reserved;
 mod rule;
 mod scalar;
 mod source_locations;
+mod stored;
 mod stricter;
 mod verdict;
 mod walk;
@@ -31,9 +36,11 @@ use bytes::Bytes;
 
 pub use self::{
     change::{Breaks, Change, Layer},
+    reading::{Difference, Effect, Reading},
     reads::Reader,
     rule::Rule,
     source_locations::{SourceLocation, SourceLocations},
+    stored::{VersionUsers, new_harm},
     verdict::{Candidate, Verdict, allow_rollback, describe, is_break, is_stricter_rule},
 };
 use crate::descriptors::{find::find_message, link, schema::LinkedFiles, split};

@@ -27,13 +27,13 @@ pub struct Reader {
 
 /// A tree of the field paths that a client reads.
 #[derive(Debug)]
-enum Part {
+pub(super) enum Part {
     All,
     Some(BTreeMap<String, Part>),
 }
 
 impl Part {
-    fn of(fields: Option<&[String]>) -> Part {
+    pub(super) fn of(fields: Option<&[String]>) -> Part {
         let Some(fields) = fields else { return Part::All };
         let mut part = Part::Some(BTreeMap::new());
         fields.iter().for_each(|path| part.add(&steps(path)));

@@ -288,6 +288,7 @@ pub fn describe(finding: &wire::SchemaFinding) -> String {
     let at = |place: &str| if place.is_empty() { String::new() } else { format!("  ({place})") };
     let breaks = match (finding.breaks_new_readers, finding.breaks_old_readers) {
         _ if is_stricter_rule(finding) => "publishers, if the queue enforces its rules",
+        _ if finding.rule == qwerq_proto::STORED_RULE => "new readers of stored messages",
         (true, true) => "new readers of old messages, old readers of new messages",
         (true, false) => "new readers of old messages",
         (false, true) => "old readers of new messages",

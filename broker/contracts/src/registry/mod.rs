@@ -5,6 +5,7 @@
 
 mod choice;
 mod filters;
+mod readings;
 mod rules;
 
 use std::{
@@ -32,6 +33,7 @@ pub struct Registry {
     /// it.
     tables: Mutex<HashMap<Fingerprint, Weak<Tables>>>,
     filters: filters::RecentFilters,
+    readings: readings::Readings,
 }
 
 type Shard = HashMap<String, Arc<QueueContract>, FxBuildHasher>;
@@ -135,6 +137,7 @@ impl Default for Registry {
             shards: (0..SHARDS).map(|_| ArcSwap::default()).collect(),
             tables: Mutex::default(),
             filters: Default::default(),
+            readings: Default::default(),
         }
     }
 }

@@ -17,6 +17,8 @@ pub(crate) struct Declarations {
     defaults: Box<[(usize, DefaultValue)]>,
     /// The JSON names that were chosen with `json_name`, ordered by field.
     json_names: Box<[(usize, Box<str>)]>,
+    /// The message, index and name of each oneof, in that order.
+    oneof_names: Box<[(u32, u32, Box<str>)]>,
     /// By message.
     well_known: Box<[WellKnown]>,
     pub(crate) enums: Box<[EnumDeclaration]>,
@@ -59,7 +61,13 @@ impl Declarations {
         let mut presence = Vec::new();
         let mut defaults = Vec::new();
         let mut json_names = Vec::new();
-        for message in closure.messages.iter().map(|index| schema.message(*index)) {
+        let mut oneof_names = Vec::new();
+        for (number, index) in (0..).zip(&closure.messages) {
+            let message = schema.message(*index);
+            for (index, oneof) in (0..).zip(&message.oneofs).filter(|(_, it)| !it.synthetic) {
+                oneof_names.push((number, index, oneof.name.as_str().into()));
+            }
+
             let mut fields: Vec<&Field> = message.all_fields().collect();
             fields.sort_unstable_by_key(|field| field.number);
             for field in fields {
@@ -93,6 +101,7 @@ impl Declarations {
             presence: presence.into(),
             defaults: defaults.into(),
             json_names: json_names.into(),
+            oneof_names: oneof_names.into(),
             well_known: closure
                 .messages
                 .iter()
@@ -122,6 +131,12 @@ impl Declarations {
         Some(&self.json_names[at].1)
     }
 
+    pub(crate) fn oneof_name(&self, message: u32, oneof: u32) -> Option<&str> {
+        let at =
+            self.oneof_names.binary_search_by_key(&(message, oneof), |it| (it.0, it.1)).ok()?;
+        Some(&self.oneof_names[at].2)
+    }
+
     #[inline]
     pub(crate) fn well_known(&self, message: u32) -> WellKnown {
         self.well_known[message as usize]
@@ -137,6 +152,7 @@ impl Declarations {
         self.presence.len()
             + size_of_val(&*self.defaults)
             + size_of_val(&*self.json_names)
+            + size_of_val(&*self.oneof_names)
             + self.well_known.len()
             + enums.sum::<usize>()
     }

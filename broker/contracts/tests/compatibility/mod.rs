@@ -2,5 +2,6 @@
 //! for every rule.
 
 mod evolution;
+mod reading;
 mod rules;
 mod stricter;

@@ -54,7 +54,7 @@ pub(crate) struct LettersQuery {
     /// Only the message with this id.
     id: Option<String>,
     /// Only for this reason: `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`,
-    /// `unmatched` or `parts-failed`.
+    /// `unmatched`, `incompatible` or `parts-failed`.
     reason: Option<String>,
     /// Only those with this kind of error, as returned by `by-error`. `<*>` matches any number or
     /// id.
@@ -85,7 +85,7 @@ pub(crate) struct LetterChoice {
     /// Only the messages with these ids.
     ids: Option<Vec<String>>,
     /// Only for this reason: `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`,
-    /// `unmatched` or `parts-failed`.
+    /// `unmatched`, `incompatible` or `parts-failed`.
     #[schema(example = "max-deliveries")]
     reason: Option<String>,
     /// Only those with this kind of error, as returned by `by-error`. `<*>` matches any number or
@@ -189,7 +189,7 @@ pub(crate) struct KindsQuery {
     /// Only dead letters of this group.
     group: Option<String>,
     /// Only for this reason: `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`,
-    /// `unmatched` or `parts-failed`.
+    /// `unmatched`, `incompatible` or `parts-failed`.
     reason: Option<String>,
     /// Only those with this kind of error, as returned by `by-error`. `<*>` matches any number or
     /// id.
@@ -262,7 +262,7 @@ pub(crate) struct RedriveRequest {
     /// Only the messages with these ids.
     ids: Option<Vec<String>>,
     /// Only for this reason: `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`,
-    /// `unmatched` or `parts-failed`.
+    /// `unmatched`, `incompatible` or `parts-failed`.
     #[schema(example = "max-deliveries")]
     reason: Option<String>,
     /// Only those with this kind of error, as returned by `by-error`. `<*>` matches any number or

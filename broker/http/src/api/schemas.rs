@@ -52,14 +52,24 @@ pub(crate) async fn list(Session(mut session): Session) -> Result<Json<Versions>
     Ok(Json(Versions { versions: listed.versions.into_iter().map(SchemaVersion::from).collect() }))
 }
 
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct HistoryQuery {
+    /// Also count the stored messages of each version. This needs the `look` permission, and takes
+    /// a few seconds for a large backlog.
+    #[serde(default)]
+    stored: bool,
+}
+
 /// List the versions of a contract
 #[utoipa::path(
-    get, path = "/api/v1/schemas/{queue}", tag = "schemas", params(("queue" = String, Path, description = "The queue")),
+    get, path = "/api/v1/schemas/{queue}", tag = "schemas", params(("queue" = String, Path, description = "The queue"), HistoryQuery),
     responses((status = 200, description = "Every version, by number", body = Versions))
 )]
 pub(crate) async fn history(
     Session(mut session): Session,
     Path(queue): Path<String>,
+    Query(query): Query<HistoryQuery>,
 ) -> Result<Json<Versions>, Problem> {
     let of = wire::SchemaList { all_versions: true, queue: queue.clone() };
     let listed = session.ask(op::SchemaList, &of).await?;
@@ -69,7 +79,13 @@ pub(crate) async fn history(
             .detail("queue", &queue);
         return Err(error.into());
     }
-    Ok(Json(Versions { versions: listed.versions.into_iter().map(SchemaVersion::from).collect() }))
+
+    let mut counts = None;
+    if query.stored {
+        counts = Some(session.ask(op::SchemaCounts, &wire::QueueName { name: queue }).await?);
+    }
+    let convert = |version| SchemaVersion::with_counts(version, counts.as_ref());
+    Ok(Json(Versions { versions: listed.versions.into_iter().map(convert).collect() }))
 }
 
 /// A version that was registered.

@@ -137,11 +137,15 @@ impl Clients {
         declared: DeclaredContract<'_>,
         now: Millis,
     ) {
-        let DeclaredContract { contract, reads } = declared;
         let role = Role::Consume(group.to_owned());
         self.used(
             session,
-            Use { queue, role, contract: contract.try_into().ok(), reads: reads.and_then(fields) },
+            Use {
+                queue,
+                role,
+                contract: declared.contract.try_into().ok(),
+                reads: declared.fields(),
+            },
             now,
         );
     }
@@ -366,10 +370,14 @@ pub(in crate::shard) struct DeclaredContract<'a> {
     pub(in crate::shard) reads: Option<&'a wire::Reads>,
 }
 
-fn fields(reads: &wire::Reads) -> Option<Arc<[String]>> {
-    let (count_max, bytes_max) = READS_MAX;
-    let bytes: usize = reads.fields.iter().map(String::len).sum();
-    (reads.fields.len() <= count_max && bytes <= bytes_max).then(|| reads.fields.as_slice().into())
+impl DeclaredContract<'_> {
+    /// Returns the fields that it reads, or `None` if it counts as reading all of them.
+    pub(in crate::shard) fn fields(self) -> Option<Arc<[String]>> {
+        let fields = &self.reads?.fields;
+        let (count_max, bytes_max) = READS_MAX;
+        let bytes: usize = fields.iter().map(String::len).sum();
+        (fields.len() <= count_max && bytes <= bytes_max).then(|| fields.as_slice().into())
+    }
 }
 
 impl Shard {

@@ -146,6 +146,7 @@ impl Shard {
         }
 
         self.leader.filters.tails.closed(session);
+        self.leader.misreads.closed(session);
         for proposal in self.leader.dispatch.disconnect(&self.state, now, session, graceful) {
             self.note_failure(&proposal, "");
             self.propose_with(

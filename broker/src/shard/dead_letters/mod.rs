@@ -19,7 +19,7 @@ use crate::dead_letter::Cause;
 use crate::limits::MOVED_BYTES;
 use crate::replay::MovedMessage;
 
-pub(super) use named::{arriving_in, contract_queue, is_kept, version_in};
+pub(super) use named::{arriving_in, is_kept, version_in};
 
 impl Shard {
     /// Writes the dead letters that dispatch has proposed into the batch. Nothing was committed
@@ -164,7 +164,7 @@ impl Shard {
         now: Millis,
     ) -> MovedMessage {
         let target = self.state.named_dead_letter_queue(queue);
-        let earlier = named::prepare(&mut stored, queue, target);
+        let earlier = named::prepare(self.view(), &mut stored, queue, target);
         cause.attempts = cause.attempts.saturating_add(earlier.attempts);
         let added = cause.append(&mut stored);
         let size = u32::try_from(

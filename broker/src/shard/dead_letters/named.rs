@@ -4,16 +4,17 @@
 //! `admin/dead_letters/target_queue.rs` decides which queues may be named.
 
 use prost::Message;
-use qwerq_core::dispatch::Reason;
 use qwerq_core::stored::{self, Content, Fields, split_attachment};
 use qwerq_core::{MessageId, Millis, Properties, Queue};
 use qwerq_proto::wire;
 
-use crate::dead_letter::{ATTEMPTS, CONTRACT_QUEUE, REASON, SOURCE_QUEUE};
+use crate::dead_letter::{ATTEMPTS, CONTRACT_QUEUE};
 use crate::session::RESERVED_HEADER;
+use crate::shard::inspect::View;
 use crate::shard::publish::priority_of;
 use crate::shard::publish::relations::PARTS_HEADERS;
 use crate::shard::publish::scheduled::SCHEDULE_HEADERS;
+use crate::shard::written_version::{contract_queue, written_version};
 
 /// The history of a message that has been a dead letter before.
 #[derive(Default)]
@@ -44,23 +45,6 @@ pub(in crate::shard) fn arriving_in(
     }
 }
 
-/// Returns the queue whose contract validated a message of `holder`, if any.
-pub(in crate::shard) fn contract_queue<'a>(
-    holder: &'a Queue,
-    message: &'a wire::Delivered,
-) -> Option<&'a str> {
-    let header = |name| {
-        message
-            .headers
-            .iter()
-            .find(|header| header.name == name)
-            .map(|header| header.value.as_str())
-    };
-    let own = holder.schemas().active().map(|_| &*holder.name);
-    let is_accepted = message.schema_version != 0 && header(REASON) != Some(Reason::Invalid.word());
-    header(CONTRACT_QUEUE).or(own).or_else(|| header(SOURCE_QUEUE)).filter(|_| is_accepted)
-}
-
 /// Translates a contract version of `from` to its number in the contract of `queue`. Falls back to
 /// the active version, or to 0 if there is none.
 pub(in crate::shard) fn version_in(queue: &Queue, from: &Queue, version: u32) -> u32 {
@@ -71,9 +55,28 @@ pub(in crate::shard) fn version_in(queue: &Queue, from: &Queue, version: u32) ->
         .map_or(0, |found| found.version)
 }
 
+/// Returns the version that a message of `source` gets in the typed queue `target`. Returns `None`
+/// if `target` lacks its version and would misread it, so that it must keep its own.
+fn translated_version(
+    view: View<'_>,
+    source: &Queue,
+    target: &Queue,
+    message: &wire::Delivered,
+) -> Option<u32> {
+    let registry = &view.deps.registry;
+    let Some(written) = written_version(view.state, registry, source, message) else {
+        return Some(version_in(target, source, message.schema_version));
+    };
+    let contract = registry.get(&target.name)?;
+    let read = contract.by_fingerprint(written.contract.fingerprint()).or(contract.active())?;
+    let reading = registry.reading(&read.contract, &written.contract, None);
+    reading.misread(&message.payload).is_none().then_some(read.version)
+}
+
 /// Prepares a stored message of `source` for dead letter headers. Removes any earlier ones, and
 /// translates its contract version to that of `target`.
 pub(super) fn prepare(
+    view: View<'_>,
     stored: &mut Vec<u8>,
     source: &Queue,
     target: Option<&Queue>,
@@ -86,13 +89,12 @@ pub(super) fn prepare(
 
     let message =
         wire::Delivered::decode(stored.as_slice()).expect("what is stored was encoded by us");
-    let schema_version = target.map_or(message.schema_version, |target| {
-        version_in(target, source, message.schema_version)
-    });
+    let translated = target.and_then(|target| translated_version(view, source, target, &message));
+    let schema_version = translated.unwrap_or(message.schema_version);
     let (kept, lost): (Vec<_>, Vec<_>) =
         message.headers.iter().partition(|header| is_kept(&header.name));
     let contract = contract_queue(source, &message)
-        .filter(|queue| target.is_none() && *queue != &*source.name);
+        .filter(|queue| translated.is_none() && (target.is_some() || *queue != &*source.name));
     let mut anew = Vec::with_capacity(stored.len());
     stored::attachment(&mut anew, split_attachment(stored).0);
     let content = Content {

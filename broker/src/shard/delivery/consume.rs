@@ -9,6 +9,7 @@ use qwerq_proto::name::DEFAULT_GROUP;
 use qwerq_proto::wire::{self, Role};
 use qwerq_proto::{ErrorCode, Opcode, encode_frame};
 
+use super::misreads::TypedConsumer;
 use crate::limits::{PREFETCH_BYTES_DEFAULT, PREFETCH_MAX, VISIBILITY_TIMEOUT_MS_MAX};
 use crate::session::{Requester, wire_number};
 use crate::shard::clients::seen::DeclaredContract;
@@ -46,6 +47,9 @@ impl Shard {
                     session: requester.session,
                     number: consume.subscription.into(),
                 };
+                let declared =
+                    DeclaredContract { contract: &consume.contract, reads: consume.reads.as_ref() };
+                self.leader.misreads.opened(key, TypedConsumer::new(declared));
                 let end = queue.map_or(0, Queue::next_seq);
                 if requester.request_id.is_some() && self.is_preparing(self.clock.now(), key, end) {
                     self.leader
@@ -292,6 +296,7 @@ impl Shard {
         self.send_deferred_ack(key);
         self.mark_leaving_consumer(key);
         self.leader.filters.tails.ended(key);
+        self.leader.misreads.ended(key);
         self.leader.replies.push(
             if self.leader.dispatch.unsubscribe(key, keep) || self.deps.calls.unsubscribe(key, keep)
             {
@@ -329,6 +334,7 @@ impl Shard {
     fn end_subscription(&mut self, key: SubscriptionKey, reason: wire::Error) {
         self.send_deferred_ack(key);
         self.leader.filters.tails.ended(key);
+        self.leader.misreads.ended(key);
         let ended =
             wire::SubscriptionEnded { subscription: wire_number(key), reason: Some(reason) };
         self.send(key.session, |out| encode_frame(out, Opcode::SubscriptionEnded, None, &ended));

@@ -12,6 +12,7 @@ use qwerq_proto::name::DEFAULT_GROUP;
 use qwerq_proto::{ErrorCode, MAX_FRAME_BYTES, Opcode, encode_frame, encode_payload_frame, wire};
 
 use super::consume::{check_group_and_timeout, or_default};
+use super::misreads::{TypedConsumer, WARNINGS_BYTES};
 use super::receipts::LeasedReplies;
 use super::{Deliveries, put_delivered};
 use crate::limits::ALLOWANCE_BYTES;
@@ -32,6 +33,10 @@ const BEHIND_WAIT_MS: Millis = 5_000;
 /// The retry delay for a fetch that is refused because it cannot wait.
 const BEHIND_RETRY_MS: u64 = 100;
 
+/// How long a fetch without a wait time still waits if all its messages were dead-lettered as
+/// incompatible. Others may be behind them.
+const WITHHELD_WAIT_MS: Millis = 1_000;
+
 /// The field number of `Fetched.messages`.
 pub(super) const FETCHED_MESSAGES: u8 = 1;
 
@@ -42,6 +47,7 @@ pub(in crate::shard) struct Fetch {
     subscribe: Subscribe,
     detached: bool,
     receipts: Option<WithReceipts>,
+    typed: Option<Box<TypedConsumer>>,
     /// The deadline, or `None` if the fetch does not wait.
     until: Option<Millis>,
     /// The end of the queue at the first try. The fetch waits for its group's filter only up to
@@ -247,14 +253,25 @@ impl Shard {
             self.clock.now(),
         );
         let rules = found.rules(&found.groups()[&group.group]);
-        let bounds = Bounds { messages: fetch.max.max(1), bytes: u64::from(MAX_FRAME_BYTES) };
+        let typed = TypedConsumer::new(declared).map(Box::new);
+        let reserved = if typed.is_some() { WARNINGS_BYTES as u64 } else { 0 };
+        let bounds =
+            Bounds { messages: fetch.max.max(1), bytes: u64::from(MAX_FRAME_BYTES) - reserved };
         let visibility_timeout_ms = match receipts {
             Some(WithReceipts { hides_nothing: true, .. }) => 0,
             _ => or_default(fetch.visibility_timeout_ms, rules.visibility_timeout_ms()),
         };
         let subscribe = Subscribe { group, bounds, concurrency: 1, visibility_timeout_ms };
         let until = (fetch.wait_ms > 0).then(|| self.clock.now().saturating_add(fetch.wait_ms));
-        Ok(Fetch { requester, subscribe, detached: fetch.detached, receipts, until, end: None })
+        Ok(Fetch {
+            requester,
+            subscribe,
+            detached: fetch.detached,
+            receipts,
+            typed,
+            until,
+            end: None,
+        })
     }
 
     /// Validates the fields of a FETCH, and the limit on its connection's waiting fetches.
@@ -309,6 +326,7 @@ impl Shard {
             return Ok(());
         }
 
+        self.leader.misreads.opened(key, fetch.typed.as_deref().cloned());
         let dispatch = &mut self.leader.dispatch;
         match fetch.receipts {
             None => dispatch.open_pull(key, &fetch.subscribe, fetch.detached),
@@ -336,7 +354,7 @@ impl Shard {
         self.run_group_filters()?;
         while self.leader.dispatch.is_sorting(&self.state, now, key) {
             if fetch.can_wait() {
-                self.leader.dispatch.close_pull(key);
+                self.close_pull(key);
                 self.leader.fetches.postponed.push(fetch);
                 return Ok(());
             }
@@ -346,8 +364,9 @@ impl Shard {
         }
 
         let (fetched, messages) = self.pull_ready(now, key, &fetch)?;
+        let has_withheld = self.handle_misreads(now) > 0;
         if messages == 0 && self.leader.dispatch.is_filtering(&self.state, now, key, end) {
-            self.leader.dispatch.close_pull(key);
+            self.close_pull(key);
             if fetch.can_wait() {
                 self.leader.fetches.postponed.push(fetch);
             } else {
@@ -361,7 +380,8 @@ impl Shard {
 
         self.deps.metrics.consumed.add(messages);
         self.leader.large_replies.count_built(fetched.bytes.len());
-        match fetch.until {
+        let brief_wait = (has_withheld && fetch.can_wait()).then_some(now + WITHHELD_WAIT_MS);
+        match fetch.until.or(brief_wait) {
             Some(until) if messages == 0 => self.leader.fetches.wait(key, &fetch, until),
             _ => self.end_fetch(now, key, fetch.requester, &fetched),
         }
@@ -369,7 +389,7 @@ impl Shard {
     }
 
     /// Leases and encodes the messages that are ready for a fetch. Also returns their number, which
-    /// excludes damaged ones.
+    /// excludes damaged and withheld ones.
     fn pull_ready(
         &mut self,
         now: Millis,
@@ -383,11 +403,22 @@ impl Shard {
                 self.put_with_receipt(now, fetch.subscribe.group, &delivery, &mut fetched.bytes)?
             } else {
                 let put = |stored: &[u8]| put_fetched(&mut fetched, &delivery, stored);
-                self.payloads.with(delivery.queue, delivery.seq, put)?.is_some()
+                self.leader.misreads.read(
+                    &self.state,
+                    &self.deps.registry,
+                    &mut self.payloads,
+                    (&delivery).into(),
+                    put,
+                )?
             };
             messages += u64::from(is_read);
         }
         Ok((fetched, messages))
+    }
+
+    fn close_pull(&mut self, key: SubscriptionKey) {
+        self.leader.dispatch.close_pull(key);
+        self.leader.misreads.ended(key);
     }
 
     /// Sends an ERROR as the reply to a fetch, without waiting for a commit.
@@ -406,7 +437,7 @@ impl Shard {
         requester: Requester,
         fetched: &Deliveries,
     ) {
-        self.leader.dispatch.close_pull(key);
+        self.close_pull(key);
         if self.leader.fetches.leased.hold(requester, &fetched.bytes) {
             return;
         }
@@ -455,7 +486,7 @@ impl Shard {
     /// Ends a waiting fetch with an error, and closes its pull if that is still open.
     pub(super) fn fail_fetch(&mut self, key: SubscriptionKey, error: &wire::Error) {
         if let Some(LongPoll { requester, .. }) = self.leader.fetches.take(key) {
-            self.leader.dispatch.close_pull(key);
+            self.close_pull(key);
             self.send_fetch_error(requester, error);
         }
     }

@@ -5,7 +5,8 @@
 //! settlements, `fetch.rs` single requests for messages, `receipts.rs` the fetches of front ends,
 //! `read.rs` subscriptions without a group, and `serve.rs` those of responders. `transit.rs` keeps
 //! leases alive until their messages arrive, and `recalls.rs` takes messages back. `drain.rs` and
-//! `claims.rs` carry running jobs over a restart.
+//! `claims.rs` carry running jobs over a restart. `misreads.rs` compares the contract versions of
+//! each message and its consumer.
 
 mod claims;
 pub(super) mod consume;
@@ -14,6 +15,7 @@ pub(super) mod failed_attempts;
 pub(super) mod fetch;
 mod group_permissions;
 mod handlers;
+pub(super) mod misreads;
 pub(super) mod new_groups;
 pub(super) mod pauses;
 pub(super) mod progress;
@@ -38,6 +40,7 @@ use super::lookup::{peeked, queue_of};
 use super::{Fault, Shard};
 use crate::limits::{ALLOWANCE_BYTES, DELIVER_BYTES};
 use crate::session::Requester;
+use misreads::Outgoing;
 
 /// The maximum number of messages delivered to consumers in one turn.
 const DELIVERIES_PER_TURN: usize = 4_096;
@@ -88,8 +91,8 @@ pub(super) struct DeliverFrames {
     /// same reason, CONSUME_ACK waits while the group sorts that backlog into lanes, or its filter
     /// has not yet found a match in it.
     unanswered: BTreeMap<SubscriptionKey, (Requester, wire::ConsumeAck, Seq)>,
-    /// Whether the last turn stopped at a limit or found a damaged message. If so, the next turn
-    /// follows at once.
+    /// Whether the last turn stopped at a limit or found a message to dead-letter. If so, the next
+    /// turn follows at once.
     pub(super) has_more: bool,
 }
 
@@ -113,7 +116,8 @@ impl Shard {
         let delivered = self.deliver_to_consumers(now, &subscribed, bytes_max)?;
         self.answer_fetches(now)?;
         let read = self.deliver_to_readers(now, &subscribed, bytes_max)?;
-        self.deps.metrics.consumed.add((delivered.messages + read.messages) as u64);
+        let withheld = self.handle_misreads(now);
+        self.deps.metrics.consumed.add((delivered.messages + read.messages - withheld) as u64);
 
         self.send_collected_frames(now);
         // These notices may refer to messages of this turn.
@@ -124,7 +128,9 @@ impl Shard {
             || read.messages == READINGS_PER_TURN
             || self.is_tail_budget_spent()
             || delivered.bytes.max(read.bytes) >= BYTES_PER_TURN;
-        self.leader.frames.has_more = has_reached_limit || !self.payloads.damages.is_empty();
+        let has_withheld = std::mem::take(&mut self.leader.misreads.has_withheld);
+        self.leader.frames.has_more =
+            has_reached_limit || has_withheld || !self.payloads.damages.is_empty();
         Ok(())
     }
 
@@ -206,8 +212,7 @@ impl Shard {
             sent.messages += 1;
             self.activities.of(reading.queue).delivered += 1;
             let put = |frame: &mut Vec<u8>, stored: &[u8]| put_reading(frame, &reading, stored);
-            sent.bytes +=
-                self.put_message(now, reading.subscription, reading.queue, reading.seq, None, put)?;
+            sent.bytes += self.put_message(now, Outgoing::from(&reading), put)?;
         }
         Ok(sent)
     }
@@ -257,8 +262,14 @@ impl Shard {
         if delivery.subscription.is_pull() {
             let fetches = &mut self.leader.fetches;
             if !fetches.keep_for_receipt(delivery) {
-                self.payloads
-                    .with(delivery.queue, delivery.seq, |stored| fetches.put(delivery, stored))?;
+                let put = |stored: &[u8]| fetches.put(delivery, stored);
+                self.leader.misreads.read(
+                    &self.state,
+                    &self.deps.registry,
+                    &mut self.payloads,
+                    delivery.into(),
+                    put,
+                )?;
             }
             return Ok(0);
         }
@@ -266,27 +277,18 @@ impl Shard {
         let put = |frame: &mut Vec<u8>, stored: &[u8]| {
             put_delivered(frame, DELIVER_MESSAGES, delivery, stored)
         };
-        self.put_message(
-            now,
-            delivery.subscription,
-            delivery.queue,
-            delivery.seq,
-            Some(delivery.lease_id.counter),
-            put,
-        )
+        self.put_message(now, delivery.into(), put)
     }
 
     /// Adds a message to a subscription's frame, and sends the frame once it is large. Returns the
-    /// bytes added.
+    /// bytes to count against the turn's limit.
     fn put_message(
         &mut self,
         now: Millis,
-        key: SubscriptionKey,
-        queue: QueueId,
-        seq: Seq,
-        lease: Option<u64>,
+        message: Outgoing,
         put: impl FnOnce(&mut Vec<u8>, &[u8]),
     ) -> Result<usize, Fault> {
+        let key = message.to;
         let frames = &mut self.leader.frames;
         let frame = frames.frames.entry(key).or_insert_with(|| {
             frames.order.push(key);
@@ -295,8 +297,15 @@ impl Shard {
             frame
         });
         let before = frame.bytes.len();
-        self.payloads.with(queue, seq, |stored| put(&mut frame.bytes, stored))?;
-        frame.leases.extend(lease);
+        let put = |stored: &[u8]| put(&mut frame.bytes, stored);
+        let misreads = &mut self.leader.misreads;
+        if !misreads.read(&self.state, &self.deps.registry, &mut self.payloads, message, put)? {
+            // Reading it was work too.
+            let facts =
+                self.state.queue(message.queue).and_then(|it| it.messages().get(message.seq));
+            return Ok(facts.map_or(0, |facts| facts.size as usize));
+        }
+        frame.leases.extend(message.lease.map(|lease| lease.counter));
         let bytes = frame.bytes.len() - before;
         if frame.bytes.len() >= DELIVER_BYTES {
             let mut frame = std::mem::take(frame);

@@ -21,6 +21,8 @@ pub(super) mod queues;
 pub(super) mod records;
 pub(super) mod schedules;
 pub(super) mod stats;
+pub(super) mod stored_impact;
+pub(super) mod version_counts;
 
 use qwerq_core::dispatch::UniqueKeys;
 use qwerq_core::schedule::Agenda;

@@ -64,6 +64,7 @@ impl View<'_> {
                 .active()
                 .map_or(self.clock.wall_at(queue.created_at), |record| record.registered_at),
             activity: self.activities.get(queue.id),
+            misreads: self.activities.misreads.get(queue.id, self.clock.wall_at(now)),
             schedules,
             schedules_waiting,
             stuck_sets: self.stuck_sets.count(queue),

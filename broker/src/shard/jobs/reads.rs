@@ -8,6 +8,8 @@ use crate::shard::inspect::Step;
 use crate::shard::inspect::diagnosis::explain::ExplainJob;
 use crate::shard::inspect::find::scan::FindJob;
 use crate::shard::inspect::lanes::LaneListJob;
+use crate::shard::inspect::stored_impact::ImpactJob;
+use crate::shard::inspect::version_counts::CountJob;
 use crate::shard::{Fault, Shard};
 
 impl Job for ExplainJob {
@@ -20,6 +22,20 @@ impl Job for ExplainJob {
 impl Job for FindJob {
     fn step(self: Box<Self>, shard: &mut Shard, meter: &mut Meter) -> Result<Remainder, Fault> {
         let step = shard.reader().find_step(self, meter)?;
+        Ok(finish_step(step, &mut shard.leader.replies))
+    }
+}
+
+impl Job for CountJob {
+    fn step(self: Box<Self>, shard: &mut Shard, meter: &mut Meter) -> Result<Remainder, Fault> {
+        let step = shard.reader().count_step(self, meter)?;
+        Ok(finish_step(step, &mut shard.leader.replies))
+    }
+}
+
+impl Job for ImpactJob {
+    fn step(self: Box<Self>, shard: &mut Shard, meter: &mut Meter) -> Result<Remainder, Fault> {
+        let step = shard.reader().impact_step(self, meter)?;
         Ok(finish_step(step, &mut shard.leader.replies))
     }
 }

@@ -3,5 +3,6 @@
 
 pub(super) mod activity;
 pub(super) mod latencies;
+mod misreads;
 mod stats;
 pub(super) mod traces;

@@ -51,8 +51,8 @@ class DeadLetter(StoredMessage[T], Generic[T]):
     def reason(self) -> str:
         """Why the message was dead-lettered.
 
-        One of `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`, `unmatched` or
-        `parts-failed`.
+        One of `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`, `unmatched`,
+        `incompatible` or `parts-failed`.
         """
         return self.headers.get("qwerq-reason", "")
 

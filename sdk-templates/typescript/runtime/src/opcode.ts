@@ -124,5 +124,7 @@ export const RecordList = 0xd5;
 export const Records = 0xd6;
 export const RecordGet = 0xd7;
 export const RecordsPurge = 0xd8;
+export const SchemaCounts = 0xda;
+export const SchemaCountsResponse = 0xdb;
 export const MessagesPurge = 0xe8;
 export const MessagesPurged = 0xe9;

@@ -14,7 +14,7 @@ use qwerq_core::options::{Against, Level, Rules};
 use qwerq_proto::wire::SchemaRegister;
 use qwerq_proto::{
     DEAD_LETTER_RULE, ErrorCode, FILTER_RULE, FIND_RULE, LANE_RULE, ONEOF_MEMBER_RULE,
-    SCHEDULE_RULE,
+    SCHEDULE_RULE, STORED_RULE,
 };
 use toml::Value;
 
@@ -82,7 +82,7 @@ impl Compiled {
         Rc::clone(self.printed.borrow_mut().entry(set.clone()).or_insert_with(print))
     }
 
-    fn of_broker(&self, stored: &Stored) -> Result<Rc<Typed>, String> {
+    pub(super) fn of_broker(&self, stored: &Stored) -> Result<Rc<Typed>, String> {
         let Stored { version, descriptor_set, .. } = stored;
         self.get(&version.fingerprint, descriptor_set, &version.message_type, stored.answer())
     }
@@ -220,7 +220,11 @@ impl Planner<'_> {
         let number = known.unwrap_or_else(|| {
             versions.iter().map(|version| version.version).max().unwrap_or(0) + 1
         });
-        let checked = self.ask_broker(run, new).await?;
+        let mut checked = self.ask_broker(run, new).await?;
+        let about_stored = match &mut checked {
+            Some(checked) => checked.findings.extract_if(.., |it| it.rule == STORED_RULE).collect(),
+            None => self.stored_findings(run, &versions).await?,
+        };
         let before = old.map(|old| &old.version).map(|old| {
             keys([&old.message_type, &old.reply_type, &old.result_type], Some(old.version))
         });
@@ -324,6 +328,7 @@ impl Planner<'_> {
             Phase::Contract,
             Step::Register(SchemaRegister { force: is_forced || needs_force, ..new.clone() }),
         );
+        change.findings.extend(about_stored);
         self.plan.changes.push(change);
         Ok(())
     }

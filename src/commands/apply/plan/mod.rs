@@ -16,6 +16,7 @@ mod router;
 mod schedules;
 mod sources;
 mod sqs;
+mod stored;
 mod undeclared;
 
 use std::rc::Rc;

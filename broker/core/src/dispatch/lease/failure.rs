@@ -25,6 +25,8 @@ pub enum Reason {
     Unmatched,
     /// It required all of its parts to succeed, and some did not.
     PartsFailed,
+    /// Its consumer's contract version would misread it.
+    Incompatible,
 }
 
 impl Reason {
@@ -39,6 +41,7 @@ impl Reason {
             Reason::Damaged => "damaged",
             Reason::Unmatched => "unmatched",
             Reason::PartsFailed => "parts-failed",
+            Reason::Incompatible => "incompatible",
         }
     }
 }
@@ -187,6 +190,27 @@ impl Dispatch {
         let counter = self.check(session, id)?;
         let failure = Failure { cause: Cause::Nack, now, not_before: now, error };
         Ok(fail_by(OnFailure::Dlq, state, self.mark_settling(counter), Reason::Rejected, &failure))
+    }
+
+    /// Dead-letters a leased message that was not sent, because its consumer would misread it. This
+    /// ignores `on_failure`, and counts no attempt. The queue must not be a dead letter queue.
+    ///
+    /// # Errors
+    /// Returns [`Rejection::StaleLease`] unless `session` may settle the lease.
+    pub fn withhold(
+        &mut self,
+        state: &State,
+        now: Millis,
+        session: SessionId,
+        id: LeaseId,
+        error: &str,
+    ) -> Result<Proposal, Rejection> {
+        let mut proposal = self.reject_result(state, now, session, id, error)?;
+        if let Proposal::DeadLetter(dead_letter) = &mut proposal {
+            dead_letter.reason = Reason::Incompatible;
+            dead_letter.attempts -= 1;
+        }
+        Ok(proposal)
     }
 
     /// Returns the time of a lease's retry: after `delay_ms`, or else after the group's backoff.

@@ -4,3 +4,4 @@ pub(super) mod moves;
 pub(super) mod redrive;
 pub(in crate::shard) mod redrive_cursors;
 pub(super) mod target_queue;
+mod versions;

@@ -23,8 +23,9 @@ use crate::shard::admin::committer::Committer;
 use crate::shard::admin::{Admin, Planner};
 use crate::shard::audit::value;
 use crate::shard::connections::reply::Handled;
-use crate::shard::dead_letters::{arriving_in, contract_queue};
+use crate::shard::dead_letters::arriving_in;
 use crate::shard::lookup::queue_of;
+use crate::shard::written_version::contract_queue;
 use crate::token::Right;
 
 impl Committer<'_> {
@@ -149,8 +150,9 @@ impl Admin<'_> {
         let for_all_groups = source != Some(&self.planner().found(to).name)
             || self.planner().found(to).groups().is_empty();
         let contract = contract_queue(self.planner().found(from), message).map(str::to_owned);
-        let transfer = Transfer { message, to, contract: contract.as_deref(), for_all_groups };
-        Ok(self.admit_unchanged(from, seq, transfer)?.map(|(only, mut message)| {
+        let transfer =
+            Transfer { message, from, to, contract: contract.as_deref(), for_all_groups };
+        Ok(self.admit_unchanged(seq, transfer)?.map(|(only, mut message)| {
             message.head.properties = arriving_in(
                 self.planner().found(to),
                 message.head.properties,

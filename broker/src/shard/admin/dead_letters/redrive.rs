@@ -38,6 +38,7 @@ use crate::shard::inspect::dead_letters::source_name;
 use crate::shard::lookup::{group_of, queue_of};
 use crate::shard::publish::lane::{assign_lane, check_lane};
 use crate::shard::publish::priority_of;
+use crate::shard::written_version::Versioned;
 use crate::{runtime, timestamp};
 
 /// The default number of dead letters that DEAD_LETTERS returns.
@@ -57,6 +58,7 @@ pub(in crate::shard::admin) type Admitted = (Option<GroupId>, MovedMessage);
 #[derive(Clone, Copy)]
 pub(super) struct Transfer<'a> {
     pub(super) message: &'a wire::Delivered,
+    pub(super) from: QueueId,
     pub(super) to: QueueId,
     /// The queue whose contract version the message keeps if `to` has no contract.
     pub(super) contract: Option<&'a str>,
@@ -92,11 +94,7 @@ pub(in crate::shard::admin) fn header<'a>(
     dead_letter: &'a wire::Delivered,
     name: &str,
 ) -> Option<&'a str> {
-    dead_letter
-        .headers
-        .iter()
-        .find(|header| header.name == name)
-        .map(|header| header.value.as_str())
+    dead_letter.header(name)
 }
 
 /// Returns the original position and the id of a dead letter's message, or `None` if it never
@@ -174,8 +172,9 @@ impl Admin<'_> {
             max: if wanted.max == 0 { LISTED_DEFAULT } else { wanted.max },
             ..wanted.clone()
         };
-        let Chosen { base, dead_letters, next_page, searched, .. } =
+        let Chosen { queue, base, mut dead_letters, next_page, searched, .. } =
             self.choose(&wanted, Seq::MAX, Scope::BothQueues)?;
+        self.planner().translate_versions(queue, source_name(&wanted.queue), &mut dead_letters);
         let messages = dead_letters
             .into_iter()
             .map(|(seq, _, dead_letter)| wire::Delivered { seq: base + seq, ..dead_letter })
@@ -261,11 +260,10 @@ impl Admin<'_> {
     /// Admits the stored message at a position, with its payload and its attachment.
     pub(super) fn admit_unchanged(
         &mut self,
-        from: QueueId,
         seq: Seq,
         transfer: Transfer<'_>,
     ) -> Result<Result<Admitted, wire::Error>, Fault> {
-        let message = transfer.message;
+        let Transfer { message, from, .. } = transfer;
         let damaged = || {
             ErrorCode::InvalidArgument
                 .with("the disk has damaged this message: redrive it with its original payload")
@@ -316,11 +314,11 @@ impl Admin<'_> {
         properties: Properties,
         now_ms: u64,
     ) -> Result<Admitted, wire::Error> {
-        let Transfer { message: dead_letter, to, contract, for_all_groups } = transfer;
+        let Transfer { message: dead_letter, from, to, contract, for_all_groups } = transfer;
         let queue = self.view.state.queue(to).expect("just looked up");
         let only =
             if for_all_groups { None } else { self.planner().failed_group(queue, dead_letter)? };
-        let schema_version = self.planner().check_dead_letter(queue, dead_letter)?;
+        let schema_version = self.planner().version_after_move(from, queue, dead_letter)?;
         let warning =
             self.planner().check_values(queue, &dead_letter.payload, schema_version, now_ms)?;
         let mut lane = dead_letter.lane.clone();
@@ -472,10 +470,6 @@ impl Admin<'_> {
                 .extend(dead_letter.map(|dead_letter| (seq, facts.properties, dead_letter)));
         }
 
-        if is_shared {
-            self.planner().translate_versions(id, source, &mut dead_letters);
-        }
-
         let searched =
             search.map(|search| self.reader.end_search(search, next.map_or(0, |next| end - next)));
         let next_holder = self
@@ -588,6 +582,7 @@ impl Committer<'_> {
         let began = self.planner().evaluates_arrivals(to).then(runtime::now);
         let mut by_group: BTreeMap<Option<GroupId>, (Vec<Seq>, Vec<MovedMessage>)> =
             BTreeMap::new();
+        let from = chosen.queue;
         let for_all_groups = redrive.all_groups || !redrive.to.is_empty();
         for (seq, properties, mut dead_letter) in chosen.dead_letters {
             if outcome.redriven + outcome.refused > 0
@@ -600,16 +595,22 @@ impl Committer<'_> {
             let admitted = match &redrive.payload {
                 None => {
                     let contract = header(&dead_letter, CONTRACT_QUEUE);
-                    let transfer = Transfer { message: &dead_letter, to, contract, for_all_groups };
-                    self.admin().admit_unchanged(chosen.queue, seq, transfer)?
+                    let transfer =
+                        Transfer { message: &dead_letter, from, to, contract, for_all_groups };
+                    self.admin().admit_unchanged(seq, transfer)?
                 }
                 Some(payload) => {
                     // No version of the contract has accepted the new payload, and the attachment
                     // may describe the old one.
                     dead_letter.payload = payload.clone();
                     dead_letter.schema_version = 0;
-                    let transfer =
-                        Transfer { message: &dead_letter, to, contract: None, for_all_groups };
+                    let transfer = Transfer {
+                        message: &dead_letter,
+                        from,
+                        to,
+                        contract: None,
+                        for_all_groups,
+                    };
                     // Rounded up, as for a publish.
                     let now_ms = self.clock().wall() + 1;
                     self.admin().admit_dead_letter(transfer, &[], properties, now_ms)
@@ -668,7 +669,9 @@ impl Planner<'_> {
         let holder = state.queue(holder).filter(|holder| holder.schemas().active().is_some());
         let Some((holder, source)) = holder.zip(state.queue_named(source)) else { return };
         for (.., message) in dead_letters {
-            message.schema_version = version_in(source, holder, message.schema_version);
+            if header(message, CONTRACT_QUEUE).is_none() {
+                message.schema_version = version_in(source, holder, message.schema_version);
+            }
         }
     }
 
@@ -715,30 +718,6 @@ impl Planner<'_> {
                 .detail("queue", to));
         }
         Ok(queue_of(self.view.state, to)?.id)
-    }
-
-    /// Validates a dead letter against the target's contract. Returns the active version if it
-    /// passes, or else the version that originally accepted it.
-    fn check_dead_letter(
-        &self,
-        queue: &Queue,
-        dead_letter: &wire::Delivered,
-    ) -> Result<u32, wire::Error> {
-        let Some(contract) = self.view.deps.registry.get(&queue.name) else { return Ok(0) };
-        let Some(active) = contract.active() else { return Ok(0) };
-        let unknown = self.view.deps.policies.unknown(&queue.name);
-        let accepted = || {
-            let version = contract.version(dead_letter.schema_version)?;
-            version.contract.validate(&dead_letter.payload, unknown).ok().map(|()| version.version)
-        };
-        match active.contract.validate(&dead_letter.payload, unknown) {
-            // After a rollback, only the newer version describes all of its fields.
-            Ok(()) if dead_letter.schema_version > active.version => {
-                Ok(accepted().unwrap_or(active.version))
-            }
-            Ok(()) => Ok(active.version),
-            Err(violation) => accepted().ok_or_else(|| violation.to_error(active.version)),
-        }
     }
 
     /// Checks a valid payload of `version` against the target's value rules. Returns a violation

@@ -516,6 +516,16 @@ impl Client {
         Ok(response.clients)
     }
 
+    /// Counts a queue's waiting, delayed and dead messages by contract version. For a large backlog
+    /// this takes a few seconds, and the numbers are lower bounds.
+    ///
+    /// # Errors
+    /// Fails with `queue-not-found`, or with `unsupported` if the broker is older than 0.1.4; see
+    /// [`Error`].
+    pub async fn schema_counts(&self, queue: &str) -> Result<wire::SchemaCounts, Error> {
+        self.ask(op::SchemaCounts, &wire::QueueName { name: queue.to_owned() }).await
+    }
+
     /// Returns the active version of every contract.
     ///
     /// # Errors

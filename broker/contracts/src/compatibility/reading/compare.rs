@@ -1,0 +1,362 @@
+//! Pairs the types of a writer and a reader, from the root through the fields that are read, and
+//! collects their differences.
+
+use std::collections::{HashMap, HashSet};
+use std::ptr;
+
+use qwerq_proto::excerpt;
+
+use super::narrowing::{Check, Integer, PayloadChecks};
+use super::{Difference, Effect, Reading};
+use crate::canonical::default_json_name;
+use crate::compatibility::reads::Part;
+use crate::descriptors::schema::Label;
+use crate::validator::tables::{FieldInfo, FieldKind, Tables};
+use crate::values::declarations::WellKnown;
+use crate::values::reader::Stored;
+
+/// The maximum number of fields and enum values to visit, which take some tens of milliseconds.
+/// Two cycles of types can produce as many pairs as the product of their lengths.
+const VISITS_MAX: usize = 400_000;
+
+/// The maximum number of differences to keep for each effect.
+const DIFFERENCES_MAX: usize = 100;
+
+/// The number of a map entry's key field.
+const MAP_KEY: u32 = 1;
+
+/// The selection of a reader that reads a whole message. Pairs are identified by its address.
+static WHOLE: Part = Part::All;
+
+/// A field of one version.
+#[derive(Clone, Copy)]
+struct Field<'a> {
+    tables: &'a Tables,
+    index: u32,
+    info: &'a FieldInfo,
+}
+
+/// The message types that the writer and the reader have at the same place.
+#[derive(Clone, Copy)]
+struct Pair<'a> {
+    written: u32,
+    read: u32,
+    part: &'a Part,
+    /// The reader's map field, if these are its entries.
+    map: Option<Field<'a>>,
+}
+
+struct Comparison<'a> {
+    writer: &'a Tables,
+    reader: &'a Tables,
+    pairs: Vec<Pair<'a>>,
+    pair_numbers: HashMap<(u32, u32, *const Part), usize>,
+    /// The number of the pair that is being compared.
+    current: usize,
+    compared_enums: HashSet<(u32, u32)>,
+    visits: usize,
+    /// The number of differences for each effect.
+    found: [usize; 4],
+    reading: Reading,
+}
+
+pub(super) fn compare(writer: &Tables, reader: &Tables, part: &Part) -> Reading {
+    let mut comparison = Comparison {
+        writer,
+        reader,
+        pairs: Vec::new(),
+        pair_numbers: HashMap::new(),
+        current: 0,
+        compared_enums: HashSet::new(),
+        visits: 0,
+        found: [0; 4],
+        reading: Reading::default(),
+    };
+    comparison.schedule(Pair { written: 0, read: 0, part, map: None });
+    while let Some(&pair) = comparison.pairs.get(comparison.current) {
+        if comparison.visits > VISITS_MAX {
+            comparison.reading.is_partial = true;
+            break;
+        }
+        comparison.compare_messages(pair);
+        comparison.current += 1;
+    }
+
+    let mut reading = comparison.reading;
+    if reading.first().is_none_or(|first| first.effect != Effect::Narrowed) {
+        reading.checks = PayloadChecks::default();
+    }
+    reading
+}
+
+impl<'a> Comparison<'a> {
+    /// Returns the number of a pair, and schedules its comparison if it is new.
+    fn schedule(&mut self, mut pair: Pair<'a>) -> usize {
+        // A client that names an unknown field is assumed to read everything.
+        let is_known = |name: &String| fields(self.reader, pair.read).any(|it| it.is_called(name));
+        match pair.part {
+            Part::Some(parts) if pair.map.is_some() || parts.keys().all(is_known) => {}
+            _ => pair.part = &WHOLE,
+        }
+
+        let key = (pair.written, pair.read, ptr::from_ref(pair.part));
+        *self.pair_numbers.entry(key).or_insert_with(|| {
+            self.pairs.push(pair);
+            self.pairs.len() - 1
+        })
+    }
+
+    fn compare_messages(&mut self, pair: Pair<'a>) {
+        let written_by_name: HashMap<&str, Field<'a>> =
+            fields(self.writer, pair.written).map(|field| (field.name(), field)).collect();
+        let read_names: HashSet<&str> = fields(self.reader, pair.read).map(Field::name).collect();
+        self.visits += 1 + written_by_name.len() + read_names.len();
+        let joined_oneofs = self.joined_oneofs(pair);
+
+        for read in fields(self.reader, pair.read) {
+            let Some(part) = pair.part_below(read) else { continue };
+            let namesake = written_by_name.get(read.name()).copied();
+            if namesake.is_some_and(|written| written.info.number != read.info.number) {
+                self.report(Effect::Misread, namesake, Some(read));
+                continue;
+            }
+            let Some(written) = numbered(self.writer, pair.written, read.info.number) else {
+                if read.info.label == Label::Required {
+                    self.report(Effect::Misread, None, Some(read));
+                }
+                continue;
+            };
+
+            let is_renamed = namesake.is_none();
+            let gets_other_field = is_renamed && read_names.contains(written.name());
+            let is_joined = read.info.oneof.is_some_and(|oneof| joined_oneofs.contains(&oneof));
+            if gets_other_field || is_joined || !has_same_form(written, read) {
+                self.report(Effect::Misread, Some(written), Some(read));
+                continue;
+            }
+            if is_renamed {
+                self.report(Effect::Renamed, Some(written), Some(read));
+            }
+            self.compare_types(written, read, part);
+        }
+
+        if matches!(pair.part, Part::All) {
+            for written in fields(self.writer, pair.written) {
+                if self.reader.find_field(pair.read, written.info.number).is_none() {
+                    self.report(Effect::Dropped, Some(written), None);
+                }
+            }
+        }
+    }
+
+    /// Returns the reader's oneofs of which the writer can set several members. The reader keeps
+    /// only the last one.
+    fn joined_oneofs(&self, pair: Pair<'a>) -> HashSet<u32> {
+        let mut origins = HashMap::new();
+        let mut joined = HashSet::new();
+        for read in fields(self.reader, pair.read) {
+            if let Some(oneof) = read.info.oneof
+                && let Some(written) = numbered(self.writer, pair.written, read.info.number)
+                && let Some(earlier) = origins.insert(oneof, written.info.oneof)
+                && (earlier.is_none() || earlier != written.info.oneof)
+            {
+                joined.insert(oneof);
+            }
+        }
+        joined
+    }
+
+    fn compare_types(&mut self, written: Field<'a>, read: Field<'a>, part: &'a Part) {
+        let kinds = (written.info.kind, read.info.kind);
+        let check = match kinds {
+            (FieldKind::Message, FieldKind::Message) | (FieldKind::Group, FieldKind::Group)
+                if !confuses_time_and_duration(written, read) =>
+            {
+                Some(Check::Message(self.schedule(Pair {
+                    written: written.info.target,
+                    read: read.info.target,
+                    part,
+                    map: read.info.map.then_some(read),
+                })))
+            }
+            (FieldKind::Enum, FieldKind::Enum) => return self.compare_enums(written, read),
+            (FieldKind::Float, FieldKind::Float)
+            | (FieldKind::Double, FieldKind::Double)
+            | (FieldKind::String, FieldKind::String | FieldKind::Bytes)
+            | (FieldKind::Bytes, FieldKind::Bytes) => None,
+            (FieldKind::Bytes, FieldKind::String) => self
+                .report(Effect::Narrowed, Some(written), Some(read))
+                .map(|difference| Check::Text { difference }),
+            _ => self.compare_as_integers(written, read),
+        };
+        if let Some(check) = check {
+            self.reading.checks.0.insert((self.current, read.info.number), check);
+        }
+    }
+
+    /// Reports two types unless they are integers with the same encoding. Returns a check if the
+    /// reader's type is narrower.
+    fn compare_as_integers(&mut self, written: Field<'a>, read: Field<'a>) -> Option<Check> {
+        let types = Integer::from_kind(written.info.kind).zip(Integer::from_kind(read.info.kind));
+        let Some((from, to)) = types.filter(|(from, to)| from.encoding == to.encoding) else {
+            self.report(Effect::Misread, Some(written), Some(read));
+            return None;
+        };
+        if to.includes(from) {
+            return None;
+        }
+        let difference = self.report(Effect::Narrowed, Some(written), Some(read))?;
+        Some(Check::Range { written: from, read: to, difference })
+    }
+
+    fn compare_enums(&mut self, written: Field<'a>, read: Field<'a>) {
+        if !self.compared_enums.insert((written.info.target, read.info.target)) {
+            return;
+        }
+        let read_enum = &self.reader.declarations.enums[read.info.target as usize];
+        let numbers: HashMap<&str, i32> = read_enum.values().collect();
+        let names: HashMap<i32, &str> =
+            read_enum.values().map(|(name, number)| (number, name)).collect();
+        self.visits += numbers.len();
+
+        for (name, number) in self.writer.declarations.enums[written.info.target as usize].values()
+        {
+            self.visits += 1;
+            let (effect, read_as) = match (numbers.get(name), names.get(&number)) {
+                (Some(same), _) if *same == number => continue,
+                (Some(other), _) => (Effect::Misread, format!("{} = {other}", excerpt(name))),
+                (None, Some(other)) => (Effect::Renamed, format!("{} = {number}", excerpt(other))),
+                (None, None) => (Effect::Dropped, String::new()),
+            };
+            self.add(effect, read, || (format!("{} = {number}", excerpt(name)), read_as));
+        }
+    }
+
+    /// Adds a difference between two fields, of which one may be missing.
+    fn report(
+        &mut self,
+        effect: Effect,
+        written: Option<Field<'a>>,
+        read: Option<Field<'a>>,
+    ) -> Option<usize> {
+        let declarations =
+            || [written, read].map(|it| it.map(Field::declaration).unwrap_or_default());
+        self.add(effect, read.or(written)?, || declarations().into())
+    }
+
+    /// Adds a difference at a field, and returns its index. Returns `None` if there are too many.
+    fn add(
+        &mut self,
+        effect: Effect,
+        field: Field<'a>,
+        declarations: impl FnOnce() -> (String, String),
+    ) -> Option<usize> {
+        self.found[effect as usize] += 1;
+        if self.found[effect as usize] > DIFFERENCES_MAX {
+            return None;
+        }
+        let path = self.pairs[self.current].map.unwrap_or(field).path();
+        let (written, read) = declarations();
+        self.reading.differences.push(Difference { effect, path, written, read });
+        Some(self.reading.differences.len() - 1)
+    }
+}
+
+impl<'a> Pair<'a> {
+    /// Returns what is read of a field of the reader's type, or `None` if it is not read.
+    fn part_below(self, field: Field<'_>) -> Option<&'a Part> {
+        let Part::Some(parts) = self.part else { return Some(&WHOLE) };
+        if self.map.is_some() {
+            // A path continues in a map's values.
+            return Some(if field.info.number == MAP_KEY { &WHOLE } else { self.part });
+        }
+        let mut named = parts.iter().filter(|(name, _)| field.is_called(name));
+        let (_, part) = named.next()?;
+        Some(if named.next().is_some() { &WHOLE } else { part })
+    }
+}
+
+fn fields(tables: &Tables, message: u32) -> impl Iterator<Item = Field<'_>> {
+    tables.field_range(message).map(|index| Field::new(tables, index))
+}
+
+fn numbered(tables: &Tables, message: u32, number: u32) -> Option<Field<'_>> {
+    tables.find_field(message, number).map(|index| Field::new(tables, index))
+}
+
+/// Whether two fields agree on the number of values, and on the meaning of an absent one.
+fn has_same_form(written: Field<'_>, read: Field<'_>) -> bool {
+    match (written.info.label, read.info.label) {
+        (Label::Optional, Label::Optional) => written.default_text() == read.default_text(),
+        (Label::Required, Label::Optional) => true,
+        (written, read) => written == read,
+    }
+}
+
+/// `Timestamp` and `Duration` have the same fields, but not the same meaning.
+fn confuses_time_and_duration(written: Field<'_>, read: Field<'_>) -> bool {
+    let types = [written, read].map(|it| it.tables.declarations.well_known(it.info.target));
+    types.contains(&WellKnown::Timestamp) && types.contains(&WellKnown::Duration)
+}
+
+impl<'a> Field<'a> {
+    fn new(tables: &'a Tables, index: u32) -> Field<'a> {
+        Field { tables, index, info: tables.field(index) }
+    }
+
+    fn name(self) -> &'a str {
+        self.tables.field_name(self.info)
+    }
+
+    fn path(self) -> String {
+        let message = self.tables.message_name(self.tables.message_of(self.index));
+        format!("{}.{}", excerpt(message), excerpt(self.name()))
+    }
+
+    fn oneof_name(self) -> Option<&'a str> {
+        let oneof = self.info.oneof?;
+        self.tables.declarations.oneof_name(self.tables.message_of(self.index), oneof)
+    }
+
+    /// Whether a client may declare the field by this name.
+    fn is_called(self, name: &str) -> bool {
+        if self.name() == name || self.oneof_name() == Some(name) {
+            return true;
+        }
+        match self.tables.declarations.chosen_json_name(self.index) {
+            Some(json_name) => json_name == name,
+            None => default_json_name(self.name()) == name,
+        }
+    }
+
+    /// Formats the default value, unless it is zero or empty.
+    fn default_text(self) -> Option<String> {
+        match (self.tables.declarations.default(self.index)?, self.info.kind) {
+            (Stored::Bytes([]) | Stored::Message(_), _) => None,
+            (Stored::Bytes(bytes), _) => Some(format!("\"{}\"", bytes.escape_ascii())),
+            (Stored::Number(bits), FieldKind::Double) => Some(f64::from_bits(bits).to_string()),
+            (Stored::Number(bits), FieldKind::Float) => {
+                Some(f32::from_bits(u32::try_from(bits).ok()?).to_string())
+            }
+            (Stored::Number(raw), kind) => Some(Integer::from_kind(kind)?.decode(raw).to_string()),
+        }
+    }
+
+    /// Formats the field much as a .proto file declares it.
+    fn declaration(self) -> String {
+        let label = match self.info.label {
+            Label::Repeated if !self.info.map => "repeated ",
+            Label::Required => "required ",
+            _ => "",
+        };
+        let type_name = self.tables.type_name(self.info);
+        let mut text = format!("{label}{type_name} {} = {}", self.name(), self.info.number);
+        if let Some(default) = self.default_text() {
+            text.push_str(&format!(" [default = {default}]"));
+        }
+        if let Some(oneof) = self.oneof_name() {
+            text = format!("oneof {oneof} {{ {text} }}");
+        }
+        excerpt(&text).to_string()
+    }
+}

@@ -1,0 +1,116 @@
+//! Decides whether one version of a contract decodes the payloads of another one correctly.
+//!
+//! The rest of `compatibility` asks whether a change could break any client, which includes JSON
+//! and generated code. This module asks only what happens to the values of a binary payload, in
+//! one direction. It works on the validator's tables, so it is fast enough for the shard's thread.
+//!
+//! `compare.rs` compares the types, and `narrowing.rs` checks single payloads.
+
+mod compare;
+mod narrowing;
+
+use std::fmt;
+
+use super::reads::Part;
+use crate::Contract;
+use narrowing::PayloadChecks;
+
+/// What a reader makes of the payloads that another version has written.
+#[derive(Debug, Default)]
+pub struct Reading {
+    differences: Vec<Difference>,
+    checks: PayloadChecks,
+    /// Whether the types were too large to compare completely.
+    is_partial: bool,
+}
+
+/// A field or an enum value that the writer and the reader declare differently.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Difference {
+    /// What happens to its value.
+    pub effect: Effect,
+    /// The full name of the field or enum value.
+    pub path: String,
+    /// The writer's declaration, or empty if it has none.
+    pub written: String,
+    /// The reader's declaration, or empty if it has none.
+    pub read: String,
+}
+
+/// What a [`Difference`] does to a value, the most serious first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Effect {
+    /// The reader gets another value, or cannot decode the payload.
+    Misread,
+    /// The types are wire-compatible, but the reader's cannot hold all values of the writer's.
+    Narrowed,
+    /// The reader does not declare it.
+    Dropped,
+    /// The reader gets the value under another name.
+    Renamed,
+}
+
+impl Contract {
+    /// Determines how this version reads the messages of `writer`. `fields` are the paths that the
+    /// reader declares, or `None` if it reads everything.
+    #[must_use]
+    pub fn reading(&self, writer: &Contract, fields: Option<&[String]>) -> Reading {
+        if self.fingerprint() == writer.fingerprint() {
+            return Reading::default();
+        }
+        compare::compare(writer.tables(), self.tables(), &Part::of(fields))
+    }
+}
+
+impl Reading {
+    /// Whether every value is known to arrive unchanged, and under its own name.
+    #[must_use]
+    pub fn is_exact(&self) -> bool {
+        self.differences.is_empty() && !self.is_partial
+    }
+
+    /// Whether there are payloads for which [`Reading::misread`] finds a difference.
+    #[must_use]
+    pub fn may_misread(&self) -> bool {
+        self.first().is_some_and(|difference| difference.effect <= Effect::Narrowed)
+    }
+
+    /// Returns the difference that makes the reader decode a payload wrongly.
+    ///
+    /// The payload matters only for narrowed types. A change such as `int64` to `uint64` passes the
+    /// compatibility check, so it must not affect the messages whose values fit.
+    #[must_use]
+    pub fn misread(&self, payload: &[u8]) -> Option<&Difference> {
+        let first = self.first()?;
+        match first.effect {
+            Effect::Misread => Some(first),
+            Effect::Narrowed => self.differences.get(self.checks.first_failure(payload)?),
+            Effect::Dropped | Effect::Renamed => None,
+        }
+    }
+
+    /// Returns the most serious difference.
+    #[must_use]
+    pub fn first(&self) -> Option<&Difference> {
+        self.differences.iter().min_by_key(|difference| difference.effect)
+    }
+
+    /// Returns the differences, those of outer messages first.
+    #[must_use]
+    pub fn differences(&self) -> &[Difference] {
+        &self.differences
+    }
+}
+
+impl fmt::Display for Difference {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Difference { path, written, read, .. } = self;
+        if written.is_empty() {
+            write!(f, "`{path}` is not written, but is read as `{read}`")
+        } else if read.is_empty() {
+            write!(f, "`{path}` is written as `{written}`, but is not read")
+        } else {
+            write!(f, "`{path}` is written as `{written}`, but read as `{read}`")
+        }
+    }
+}

@@ -1,0 +1,113 @@
+//! Chooses the contract version of a message that moves into a queue, and warns if the move may
+//! change its meaning. Bytes of one type often parse as another, so validation alone proves little.
+
+use std::sync::Arc;
+
+use qwerq_contracts::registry::ContractVersion;
+use qwerq_core::dispatch::Reason;
+use qwerq_core::{Queue, QueueId};
+use qwerq_proto::wire;
+
+use crate::dead_letter::{REASON, SOURCE_QUEUE};
+use crate::shard::admin::Planner;
+use crate::shard::written_version::{Versioned, written_version};
+
+impl Planner<'_> {
+    /// Validates a message of `from` against the contract of `queue`. Returns the active version if
+    /// that reads it correctly, or else the version that originally accepted it.
+    pub(super) fn version_after_move(
+        &self,
+        from: QueueId,
+        queue: &Queue,
+        message: &wire::Delivered,
+    ) -> Result<u32, wire::Error> {
+        let registry = &self.view.deps.registry;
+        let Some(contract) = registry.get(&queue.name) else { return Ok(0) };
+        let Some(active) = contract.active() else { return Ok(0) };
+        let written = self.version_before_move(from, message);
+        let own =
+            written.and_then(|written| contract.by_fingerprint(written.contract.fingerprint()));
+
+        let unknown = self.view.deps.policies.unknown(&queue.name);
+        let number = own.map_or(message.schema_version, |own| own.version);
+        let accepted = || {
+            let version = contract.version(number)?;
+            version.contract.validate(&message.payload, unknown).ok().map(|()| number)
+        };
+        if let Err(violation) = active.contract.validate(&message.payload, unknown) {
+            return accepted().ok_or_else(|| violation.to_error(active.version));
+        }
+
+        if let Some(own) = own {
+            let reading = registry.reading(&active.contract, &own.contract, None);
+            // The consumer that could not read it need not have had the active version.
+            let was_withheld = message.header(REASON) == Some(Reason::Incompatible.word());
+            if was_withheld || reading.misread(&message.payload).is_some() {
+                return Ok(number);
+            }
+            // After a rollback, only the newer version describes all of its fields.
+            if number > active.version {
+                return Ok(accepted().unwrap_or(active.version));
+            }
+        }
+        Ok(active.version)
+    }
+
+    /// Returns a warning unless the contract of `to` is known to read a message of `from` correctly.
+    pub(super) fn type_warning(
+        &self,
+        from: QueueId,
+        to: QueueId,
+        message: &wire::Delivered,
+    ) -> Option<String> {
+        let registry = &self.view.deps.registry;
+        let name = &*self.view.state.queue(to)?.name;
+        let contract = registry.get(name)?;
+        let active = contract.active()?;
+        let read_type = active.contract.message_type();
+
+        let Some(written) = self.version_before_move(from, message) else {
+            // Its publisher meant it for this contract, which has since been corrected.
+            let was_invalid_here = message.header(REASON) == Some(Reason::Invalid.word())
+                && message.header(SOURCE_QUEUE) == Some(name);
+            return (!was_invalid_here).then(|| {
+                format!(
+                    "the type of some messages is unknown, because they had no contract or it was \
+                     deleted. `{name}` reads their bytes as {read_type}; check the values with \
+                     `qwer-q peek {name}`"
+                )
+            });
+        };
+
+        let reading = registry.reading(&active.contract, &written.contract, None);
+        if let Some(own) = contract.by_fingerprint(written.contract.fingerprint()) {
+            let difference = reading.misread(&message.payload)?;
+            return Some(format!(
+                "some messages keep contract version {0} of `{name}`, because the active version \
+                 {1} misreads them: {difference}. Handle them with a consumer of version {0}, or \
+                 convert them with `qwer-q queue dump --bodies` and `qwer-q queue load`",
+                own.version, active.version
+            ));
+        }
+
+        let example = reading.first().map(|difference| format!(": {difference}"));
+        (!reading.is_exact()).then(|| {
+            format!(
+                "`{name}` reads the bytes of {} as its own {read_type}, which is not known to be \
+                 compatible{}. Check the values with `qwer-q peek {name}`. To convert messages, use \
+                 `qwer-q queue dump --bodies` and `qwer-q queue load`",
+                written.contract.message_type(),
+                example.unwrap_or_default()
+            )
+        })
+    }
+
+    fn version_before_move(
+        &self,
+        from: QueueId,
+        message: &wire::Delivered,
+    ) -> Option<Arc<ContractVersion>> {
+        let state = self.view.state;
+        written_version(state, &self.view.deps.registry, state.queue(from)?, message)
+    }
+}

@@ -1,0 +1,295 @@
+//! Stored messages across a contract change: counts, warnings, deliveries and redrives.
+
+use std::fs;
+
+use bytes::Bytes;
+use qwerq_proto::{Opcode, wire};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use crate::support::broker::Broker;
+use crate::support::cli::{contains_all, json_lines, stderr, stdout, words};
+use crate::support::patience::until;
+use crate::support::raw::{Raw, header};
+
+const OLD: &str = "string id = 1; int64 cents = 2;";
+const NEW: &str = "string id = 1; sint64 cents = 2;";
+const PAYMENT: &str = r#"{"id":"p","cents":991}"#;
+
+/// A broker, and a folder with the contract of a payment.
+struct Bank {
+    broker: Broker,
+    folder: TempDir,
+}
+
+impl Bank {
+    fn new() -> Bank {
+        Bank::on(Broker::start(&[]))
+    }
+
+    fn on(broker: Broker) -> Bank {
+        Bank { broker, folder: tempfile::tempdir().expect("a folder") }
+    }
+
+    /// Runs a command in the folder, and returns its stdout and stderr.
+    #[track_caller]
+    fn run(&self, line: &str) -> String {
+        let mut command = self.broker.command(&words(line));
+        let output = command.current_dir(&self.folder).output().expect("it starts");
+        let printed = stdout(&output) + &stderr(&output);
+        assert!(output.status.success(), "{line}: {printed}");
+        printed
+    }
+
+    fn write(&self, fields: &str) {
+        let text = format!("syntax = \"proto3\"; message Payment {{ {fields} }}");
+        fs::write(self.folder.path().join("bank.proto"), text).expect("it is writable");
+    }
+
+    fn register(&self, queue: &str, fields: &str) -> String {
+        self.write(fields);
+        self.run(&format!("contract register {queue} -p bank.proto -m Payment --force"))
+    }
+
+    fn publish(&self, flags: &str) {
+        self.run(format!("publish pay {PAYMENT} {flags}").trim());
+    }
+
+    fn dead_letter(&self) {
+        self.publish("");
+        self.run("consume pay -n 1 --reject no");
+    }
+
+    fn raw(&self) -> Raw {
+        Raw::hello(self.broker.address)
+    }
+
+    fn fingerprint(&self, version: u32) -> Bytes {
+        let get = wire::SchemaGet { queue: "pay".into(), version, ..Default::default() };
+        let found: wire::SchemaResponse =
+            self.raw().ask(Opcode::SchemaGet, &get, Opcode::SchemaResponse);
+        found.version.expect("a version").fingerprint
+    }
+
+    /// Subscribes a consumer that was generated from `version`.
+    fn consumer(&self, version: u32, change: impl FnOnce(&mut wire::Consume)) -> Raw {
+        let mut consume = wire::Consume {
+            subscription: 1,
+            queue: "pay".into(),
+            contract: self.fingerprint(version),
+            ..Default::default()
+        };
+        change(&mut consume);
+        let mut raw = self.raw();
+        raw.consume_as(&consume);
+        raw
+    }
+
+    fn counts(&self) -> Vec<Value> {
+        let history = json_lines(&self.broker, &["contract", "history", "pay", "--json"]);
+        let numbers =
+            |it: &Value| json!(["waiting", "delayed", "dead"].map(|key| &it["stored"][key]));
+        history.iter().map(numbers).collect()
+    }
+}
+
+#[test]
+fn a_break_names_the_messages_publishers_and_schedules_of_the_old_version() {
+    let bank = Bank::new();
+    bank.register("pay", OLD);
+    bank.dead_letter();
+    bank.publish("--delay 30d");
+    bank.run(&format!("schedule create rent -q pay --every 30d --body {PAYMENT}"));
+    let mut publisher = bank.raw();
+    publisher.publish(&wire::Publish {
+        queue: "pay".into(),
+        items: vec![wire::PublishItem::default(); 2_500],
+        contract: bank.fingerprint(1),
+        ..Default::default()
+    });
+
+    contains_all(
+        &bank.register("pay", NEW),
+        &[
+            "warning: Payment.cents: this version misreads the messages of version 1: 2500 \
+             waiting, 1 delayed and 1 dead messages; the connected publisher `",
+            "the schedule `rent`",
+        ],
+    );
+    bank.publish("");
+    assert_eq!(bank.counts(), [json!([2500, 1, 1]), json!([1, 0, 0])]);
+    contains_all(&bank.broker.get("/queues/pay/contract").1, &["\"Waiting\">2500<"]);
+    contains_all(&bank.broker.get("/api/v1/schemas/pay?stored=true").1, &["\"waiting\":2500"]);
+
+    let harmless = bank.register("pay", &format!("{NEW} string note = 3;"));
+    assert!(!harmless.contains("warning"), "{harmless}");
+    let rollback = bank.run("contract rollback pay --version 1 --force");
+    contains_all(&rollback, &["misreads the messages of version 2: 1 waiting message"]);
+}
+
+#[test]
+fn a_first_contract_and_a_removed_field_warn_about_the_backlog() {
+    let bank = Bank::new();
+    bank.publish("");
+    contains_all(&bank.register("pay", OLD), &["1 waiting message that this contract has not"]);
+
+    bank.publish("");
+    let removal = bank.register("pay", "string id = 1; reserved 2; reserved \"cents\";");
+    contains_all(
+        &removal,
+        &["Payment.cents: this version ignores", "version 1: 1 waiting message"],
+    );
+}
+
+#[test]
+fn looking_is_enough_for_a_plan_and_not_needed_for_a_registration() {
+    let bank = Bank::on(Broker::protected(&[]));
+    bank.register("pay", OLD);
+    bank.publish("");
+    bank.write(NEW);
+    let file = "from = \".\"\n[[queue]]\nname = \"pay\"\nmessage = \"Payment\"\n";
+    fs::write(bank.folder.path().join("qwerq.toml"), file).expect("it is writable");
+
+    bank.broker.limit(&["--look", "pay"]);
+    let mut plan = bank.broker.command(&words("apply --dry-run --force pay"));
+    let plan = plan.current_dir(&bank.folder).output().expect("it starts");
+    contains_all(&(stdout(&plan) + &stderr(&plan)), &["version 1: 1 waiting message"]);
+
+    bank.broker.limit(&["--contract", "pay"]);
+    assert!(!bank.register("pay", NEW).contains("waiting"));
+    assert!(!bank.run("contract history pay").contains("WAITING"));
+}
+
+#[test]
+fn check_reports_delayed_messages_without_failing() {
+    let bank = Bank::new();
+    bank.run("queue create pay --compatibility none");
+    bank.register("pay", OLD);
+    bank.publish("--delay 30d");
+    bank.write("string cents = 2;");
+    let checked = bank.run("contract check pay -p bank.proto -m Payment --last 10");
+    contains_all(&checked, &["stored: pay: 1 of 1 delayed messages would be refused"]);
+}
+
+#[test]
+fn a_consumer_is_warned_once_about_a_version_that_it_misreads() {
+    let bank = Bank::new();
+    bank.run("queue create pay --mode stream");
+    for fields in [OLD, NEW] {
+        bank.register("pay", fields);
+        bank.publish("");
+        bank.publish("");
+    }
+    let warned = |mut consumer: Raw| -> Vec<u64> {
+        let messages = consumer.take(4).into_iter();
+        messages.filter(|it| it.warning.contains("`Payment.cents`")).map(|it| it.seq).collect()
+    };
+
+    let subset = bank.consumer(2, |consume| {
+        consume.group = "ids".into();
+        consume.reads = Some(wire::Reads { fields: vec!["id".into()] });
+    });
+    let unknown = bank.consumer(2, |consume| {
+        consume.group = "unknown".into();
+        consume.contract = vec![7; 32].into();
+    });
+    assert!(warned(subset).is_empty() && warned(unknown).is_empty());
+    assert!(!bank.run("status").contains("misread"));
+
+    assert_eq!(warned(bank.consumer(2, |consume| consume.group = "new".into())), [0]);
+    let start = wire::StartAt { at: Some(wire::start_at::At::Beginning(true)) };
+    assert_eq!(warned(bank.consumer(1, |consume| consume.start_at = Some(start))), [2]);
+
+    until("the note appears", || bank.run("status").contains("misread"));
+    contains_all(&bank.run("status --check"), &["version 1", "version 2", "Payment.cents"]);
+    until("the dashboard has it", || bank.broker.get("/").1.contains("Payment.cents"));
+}
+
+#[test]
+fn incompatible_messages_become_dead_letters_and_keep_their_version() {
+    let bank = Bank::new();
+    bank.run("queue create pay --on-incompatible dlq --on-failure drop");
+    for fields in [OLD, NEW] {
+        bank.register("pay", fields);
+        bank.publish("");
+    }
+    let mut consumer = bank.consumer(2, |consume| consume.prefetch = 1);
+    let delivered = consumer.take_one();
+    assert_eq!((delivered.schema_version, &*delivered.warning), (2, ""));
+
+    let letter = bank.raw().dead_letters("pay").remove(0);
+    assert_eq!(header(&letter, "qwerq-reason"), Some("incompatible"));
+    assert_eq!(header(&letter, "qwerq-attempts"), Some("0"));
+    let error = header(&letter, "qwerq-error").expect("an error");
+    contains_all(error, &["version 1", "version 2", "`Payment.cents`"]);
+    let mut handler = bank.consumer(2, |consume| consume.set_role(wire::Role::DeadLetters));
+    contains_all(&handler.take_one().warning, &["consumer of `pay`", "`Payment.cents`"]);
+
+    let redriven = bank.run("dlq redrive pay --reason incompatible");
+    contains_all(&redriven, &["warning: some messages keep contract version 1"]);
+    assert_eq!(bank.consumer(1, |_| ()).take_one().schema_version, 1);
+}
+
+#[test]
+fn a_fetch_passes_over_incompatible_messages() {
+    let bank = Bank::new();
+    bank.run("queue create pay --on-incompatible dlq");
+    for detached in [false, true] {
+        for fields in [OLD, OLD, NEW] {
+            bank.register("pay", fields);
+            bank.publish("");
+        }
+        let fetch = wire::Fetch {
+            queue: "pay".into(),
+            contract: bank.fingerprint(2),
+            wait_ms: 30_000,
+            detached,
+            ..Default::default()
+        };
+        let mut raw = bank.raw();
+        raw.send(Opcode::Fetch, Some(1), &fetch);
+        let messages = raw.expect::<wire::Fetched>(Opcode::Fetched).messages;
+        assert_eq!(messages.iter().map(|it| it.schema_version).collect::<Vec<_>>(), [2]);
+        raw.ack(&messages[0]);
+    }
+    assert_eq!(bank.counts(), [json!([0, 0, 4]), json!([0, 0, 0])]);
+}
+
+#[test]
+fn a_named_dead_letter_queue_does_not_relabel_a_version_that_it_lacks() {
+    let bank = Bank::new();
+    bank.register("pay", OLD);
+    bank.publish("");
+    bank.register("pay", NEW);
+    bank.register("failed", NEW);
+    bank.run("queue update pay --dead-letter-queue failed");
+    bank.run("consume pay -n 1 --reject no");
+    bank.dead_letter();
+    assert_eq!(bank.counts(), [json!([0, 0, 1]), json!([0, 0, 1])]);
+
+    bank.run("dlq redrive pay");
+    assert_eq!(bank.counts(), [json!([1, 0, 0]), json!([1, 0, 0])]);
+    assert_eq!(bank.run("peek pay -n 2").matches("\"991\"").count(), 2);
+}
+
+#[test]
+fn a_redrive_warns_unless_the_types_are_known_to_be_compatible() {
+    let bank = Bank::new();
+    bank.register("pay", OLD);
+    bank.register("wider", &format!("{OLD} string note = 3;"));
+    bank.register("stock", "string id = 1; int64 quantity = 2;");
+    for _ in 0..4 {
+        bank.dead_letter();
+    }
+    assert!(!bank.run("dlq redrive pay -n 1").contains("warning"));
+    assert!(!bank.run("dlq redrive pay -n 1 --to wider").contains("warning"));
+    let moved = bank.run("dlq redrive pay -n 1 --to stock");
+    contains_all(&moved, &["warning: ", "`int64 cents = 2`, but read as `int64 quantity = 2`"]);
+
+    bank.run("queue delete pay --yes");
+    bank.register("pay", NEW);
+    contains_all(
+        &bank.run("dlq redrive pay --all-groups"),
+        &["warning: the type of some messages"],
+    );
+}
