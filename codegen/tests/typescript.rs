@@ -87,7 +87,7 @@ const UNUSED_FIELDS: &[(&str, &[&str])] = &[
     ("SchemaVersion", &["router", "owner", "token"]),
     ("Parts", &["ended"]),
     ("MessageStatusResponse", &["result_version", "published_at_ms", "due_at_ms", "ended_at_ms"]),
-    ("QueueOptions", &["groups", "dead_letter_queue", "on_unmatched", "on_incompatible"]),
+    ("QueueOptions", &["groups", "dead_letter_queue", "on_unmatched"]),
     ("QueueUpdate", &["labels", "removed_labels", "changes_mode"]),
     ("QueueInfo", &["unmatched", "unmatched_dropped", "records", "owner"]),
     ("GroupInfo", &["owner"]),
@@ -116,9 +116,10 @@ const MANAGEMENT_FIELDS: &[(&str, &[&str])] = &[
     ("Controls", &["pause"]),
     ("Done", &[]),
     ("PublishItem", &["payload", "headers", "ordering_key", "ttl_ms", "lane", "priority"]),
+    ("QueueCreate", &[]),
     ("QueueInfo", &["options", "depth", "ready", "delayed", "backing_off", "in_flight"]),
     ("QueueName", &[]),
-    ("QueueOptions", &["dead_letter_queue"]),
+    ("QueueOptions", &[]),
     (
         "ScheduleInfo",
         &[

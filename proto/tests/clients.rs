@@ -20,15 +20,18 @@ const PYTHON_MESSAGES: &str = "Hello HelloAck Header Error Parts Part PublishIte
     DelayedCancelled DeadLetters Redrive Redriven ClusterMember ClusterStatusResponse \
     MessageStatus MessageStatusResponse Progress PauseFor OptionChanges Control Pause Controlled \
     Controls ScheduleSet ScheduleName ScheduleList ScheduleTime ScheduleRun ScheduleInfo \
-    ScheduleListResponse";
+    ScheduleListResponse SourceFile SchemaRegister SchemaGet SchemaVersion SchemaResponse \
+    SchemaList SchemaListResponse";
 
 /// The last field that the Python client reads of these messages. It skips the others.
-const PYTHON_LAST_FIELDS: [(&str, u32); 5] = [
+const PYTHON_LAST_FIELDS: [(&str, u32); 7] = [
     ("QueueInfo", 10),
     ("ClusterMember", 3),
     ("ClusterStatusResponse", 12),
     ("Control", 6),
     ("Controls", 2),
+    ("SchemaVersion", 10),
+    ("SchemaResponse", 3),
 ];
 
 #[test]

@@ -44,7 +44,8 @@ func WithMeterProvider(provider metric.MeterProvider) Option {
 // Hooks returns hooks that create a "send QUEUE" span for each published message and a "process
 // QUEUE" span for each handler call. The traceparent header makes the process span a child of the
 // send span, even across programs. The span of a batch links to its messages' send spans instead. A
-// handler's context carries its span, so messages published with it join the trace.
+// handler's context carries its span, so messages published with it join the trace. A
+// request/reply call has the spans "call QUEUE" and "serve QUEUE".
 //
 // The hooks also record the metrics messaging.client.sent.messages,
 // messaging.client.consumed.messages, messaging.client.operation.duration and
@@ -111,7 +112,29 @@ func Hooks(options ...Option) qwerq.Hooks {
 			finish(err)
 			return err
 		},
+		AroundCall: func(ctx context.Context, request *qwerq.Publishing, next func(context.Context) (qwerq.Reply, error)) (qwerq.Reply, error) {
+			facts := trace.WithAttributes(about("send", request.Queue)...)
+			ctx, span := tracer.Start(ctx, "call "+request.Queue, trace.WithSpanKind(trace.SpanKindClient), facts)
+			propagator().Inject(ctx, outgoing{request})
+			return inSpan(ctx, span, next)
+		},
+		AroundServe: func(ctx context.Context, request *qwerq.Request, next func(context.Context) (qwerq.Reply, error)) (qwerq.Reply, error) {
+			// A call without a trace must not join the one in which the responder was started.
+			ctx = Context(trace.ContextWithSpanContext(ctx, trace.SpanContext{}), request.Headers)
+			facts := trace.WithAttributes(about("process", request.Queue)...)
+			ctx, span := tracer.Start(ctx, "serve "+request.Queue, trace.WithSpanKind(trace.SpanKindServer), facts)
+			return inSpan(ctx, span, next)
+		},
 	}
+}
+
+// inSpan runs one side of a call, and ends its span even if it panics.
+func inSpan(ctx context.Context, span trace.Span, next func(context.Context) (qwerq.Reply, error)) (qwerq.Reply, error) {
+	outcome := errPanic
+	defer func() { end(span, outcome) }()
+	reply, err := next(ctx)
+	outcome = err
+	return reply, err
 }
 
 var errPanic = errors.New("the handler panicked")

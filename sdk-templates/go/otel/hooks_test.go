@@ -100,6 +100,36 @@ func TestAHandlerGoesOnWithTheTraceOfThePublish(t *testing.T) {
 	}
 }
 
+func TestACallContinuesTheTrace(t *testing.T) {
+	s := begin(t)
+	tracer := s.provider.Tracer("test")
+	go s.client.Serve(t.Context(), "prices", func(ctx context.Context, _ *qwerq.Request) (qwerq.Reply, error) {
+		_, lookup := tracer.Start(ctx, "lookup")
+		lookup.End()
+		return qwerq.Reply{}, nil
+	})
+	ctx, request := tracer.Start(t.Context(), "request")
+	var err error = qwerq.ErrNoResponders
+	for errors.Is(err, qwerq.ErrNoResponders) {
+		s.spans.Reset()
+		_, err = s.client.Call(ctx, "prices", nil)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	request.End()
+
+	chain := []string{"request", "call prices", "serve prices", "lookup"}
+	for i, child := range chain[1:] {
+		if s.span(child).Parent.SpanID() != s.span(chain[i]).SpanContext.SpanID() {
+			t.Errorf("%s is no child of %s", child, chain[i])
+		}
+	}
+	if spans := s.spans.GetSpans(); len(spans) != len(chain) {
+		t.Errorf("the hooks for messages ran too: %v", spans)
+	}
+}
+
 func TestFailuresAreOnTheSpans(t *testing.T) {
 	s := begin(t)
 	s.work(s.client.Handler("orders", func(context.Context, *qwerq.Delivery) error {

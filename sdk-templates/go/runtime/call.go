@@ -48,11 +48,19 @@ func (c *Client) Call(ctx context.Context, queue string, payload []byte, options
 }
 
 func (c *Client) call(ctx context.Context, to destination, payload []byte, options []PublishOption) (Reply, error) {
-	var o publishOptions
-	for _, option := range options {
-		option(&o)
-	}
-	if err := o.headers.check(); err != nil {
+	request := &Publishing{Queue: to.queue}
+	return c.aroundCall(ctx, request, func(ctx context.Context) (Reply, error) {
+		var o publishOptions
+		for _, option := range options {
+			option(&o)
+		}
+		request.addHeaders(&o)
+		return c.sendCall(ctx, to, payload, o.headers)
+	})
+}
+
+func (c *Client) sendCall(ctx context.Context, to destination, payload []byte, headers Headers) (Reply, error) {
+	if err := headers.check(); err != nil {
 		return Reply{}, err
 	}
 	deadline, ok := ctx.Deadline()
@@ -63,7 +71,7 @@ func (c *Client) call(ctx context.Context, to destination, payload []byte, optio
 		deadline, _ = ctx.Deadline()
 	}
 	call := &wireCall{
-		Queue: to.queue, Payload: payload, Headers: toWireHeaders(o.headers), TimeoutMS: milliseconds(time.Until(deadline)),
+		Queue: to.queue, Payload: payload, Headers: toWireHeaders(headers), TimeoutMS: milliseconds(time.Until(deadline)),
 		Contract: []byte(to.contract),
 	}
 	var response wireCallResponse
@@ -222,7 +230,7 @@ func (i *incomingCall) serve(ctx context.Context, c *Client, queue string, handl
 		}
 	}()
 	request := &Request{queue, i.wire.Payload, fromWireHeaders(i.wire.Headers), i.wire.SchemaVersion}
-	reply, err := handler(ctx, request)
+	reply, err := c.aroundServe(ctx, request, handler)
 	answered = true
 	if err = cmp.Or(readable(err), checkReply(reply)); err != nil {
 		said := toWireError(err)

@@ -193,6 +193,7 @@ func (d *Delivery) awaitTurn(ctx context.Context) {
 
 func (d *Delivery) settle(action leaseAction) error {
 	if d.lease == nil {
+		d.warnIfDropped(action)
 		return nil
 	}
 	d.cleanup.Stop()
@@ -202,6 +203,7 @@ func (d *Delivery) settle(action leaseAction) error {
 
 func (d *Delivery) settleConfirmed(ctx context.Context, action leaseAction) error {
 	if d.lease == nil {
+		d.warnIfDropped(action)
 		return nil
 	}
 	d.cleanup.Stop()
@@ -210,4 +212,13 @@ func (d *Delivery) settleConfirmed(ctx context.Context, action leaseAction) erro
 		return err
 	}
 	return await(ctx, waiter)
+}
+
+// warnIfDropped warns that failing a message without a lease has no effect. A Delivery that the
+// application has built for a test has no client.
+func (d *Delivery) warnIfDropped(action leaseAction) {
+	if d.client != nil && (action.op == opNack || action.op == opReject) {
+		const event = "a consumer without a group drops failed and snoozed messages"
+		d.client.log.report(line{event: event, queue: d.Queue, why: "name a group to get retries and dead letters", once: true})
+	}
 }

@@ -27,6 +27,9 @@ func (c *Client) Fetch(ctx context.Context, queue string, limit int, options ...
 	if err := a.frame.decode(opFetched, &fetched); err != nil {
 		return nil, err
 	}
+	for _, d := range fetched.Messages {
+		logDelivery(c.log.report, queue, d)
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.lastFetch++

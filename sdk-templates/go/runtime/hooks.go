@@ -7,7 +7,7 @@ import (
 	"slices"
 )
 
-// Hooks is middleware that runs around publishes and handlers. Either function may be nil.
+// Hooks is middleware that runs around publishes, handlers and calls. Any function may be nil.
 type Hooks struct {
 	// Publish is called once for each message before it is queued for sending, and must not block.
 	// It may return a callback, which receives the result before the publisher does.
@@ -17,6 +17,10 @@ type Hooks struct {
 	// the handler's error or skip the handler entirely. Decoding errors and snoozes are also
 	// returned by next; use [IsSnooze] to tell a snooze from a failure.
 	Handle func(ctx context.Context, attempt *Attempt, next func(context.Context) error) error
+	// AroundCall wraps each outgoing request/reply call. Set headers before calling next.
+	AroundCall func(ctx context.Context, request *Publishing, next func(context.Context) (Reply, error)) (Reply, error)
+	// AroundServe wraps each call of a responder's handler. The caller receives its result.
+	AroundServe func(ctx context.Context, request *Request, next func(context.Context) (Reply, error)) (Reply, error)
 }
 
 // WithHooks adds middleware to the client. The first hook is the outermost: it starts first and
@@ -98,6 +102,32 @@ func (s *Subscription) aroundHandler(ctx context.Context, messages []*Delivery, 
 		if hooks.Handle != nil {
 			inner := next
 			next = func(ctx context.Context) error { return readable(hooks.Handle(ctx, attempt, inner)) }
+		}
+	}
+	return next(ctx)
+}
+
+// aroundCall sends a call with the hooks around it.
+func (c *Client) aroundCall(ctx context.Context, request *Publishing, next func(context.Context) (Reply, error)) (Reply, error) {
+	for _, hooks := range slices.Backward(c.settings.hooks) {
+		if hooks.AroundCall != nil {
+			inner := next
+			next = func(ctx context.Context) (Reply, error) { return hooks.AroundCall(ctx, request, inner) }
+		}
+	}
+	return next(ctx)
+}
+
+// aroundServe calls a responder's handler with the hooks around it.
+func (c *Client) aroundServe(ctx context.Context, request *Request, handler func(context.Context, *Request) (Reply, error)) (Reply, error) {
+	next := func(ctx context.Context) (Reply, error) {
+		reply, err := handler(ctx, request)
+		return reply, readable(err)
+	}
+	for _, hooks := range slices.Backward(c.settings.hooks) {
+		if hooks.AroundServe != nil {
+			inner := next
+			next = func(ctx context.Context) (Reply, error) { return hooks.AroundServe(ctx, request, inner) }
 		}
 	}
 	return next(ctx)

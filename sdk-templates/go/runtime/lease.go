@@ -286,7 +286,7 @@ func (s *session) partWith(subscription uint32, taken bool) (said []settlement) 
 		}
 		action := leaseAction{op: opRelease}
 		if l.taken {
-			action = leaseAction{op: opNack, reason: closedUnsettled}
+			action = l.interrupted()
 		}
 		s.client.stopAwaiting(l)
 		s.drop(l)

@@ -30,6 +30,12 @@ type line struct {
 	stack   string
 	isError bool // else it is a warning
 	unique  bool // do not aggregate across messages
+	once    bool // log each distinct text only once
+}
+
+// brokerWarning returns the line for a warning that the broker has sent.
+func brokerWarning(queue, text string) line {
+	return line{event: "a warning from the broker", queue: queue, why: text, once: true}
 }
 
 // key is the same for lines that differ only in their messages and numbers.
@@ -60,13 +66,19 @@ type logger struct {
 
 	mu     sync.Mutex
 	folded map[line]*folded
+	logged map[line]bool // at most foldedMax lines with once; further ones are aggregated
 }
 
-func newLogger(to *slog.Logger) *logger { return &logger{to: to, folded: map[line]*folded{}} }
+func newLogger(to *slog.Logger) *logger {
+	return &logger{to: to, folded: map[line]*folded{}, logged: map[line]bool{}}
+}
 
 // report logs a line immediately the first time, and later logs the number of repeats.
 func (g *logger) report(l line) {
 	l.why = reasonOf(l.why)
+	if l.once && g.reportOnce(l) {
+		return
+	}
 	key, repeated := l.key(), l
 	repeated.stack = ""
 	g.mu.Lock()
@@ -84,6 +96,21 @@ func (g *logger) report(l line) {
 	if known == nil {
 		g.write(l, 0)
 	}
+}
+
+// reportOnce logs a line unless it was logged before. It returns false if it cannot track the line.
+func (g *logger) reportOnce(l line) bool {
+	g.mu.Lock()
+	known := g.logged[l]
+	isFirst := !known && len(g.logged) < foldedMax
+	if isFirst {
+		g.logged[l] = true
+	}
+	g.mu.Unlock()
+	if isFirst {
+		g.write(l, 0)
+	}
+	return known || isFirst
 }
 
 func (g *logger) count(key line) {

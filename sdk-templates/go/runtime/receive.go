@@ -194,6 +194,7 @@ func (s *session) onConsumeAck(sub *Subscription, f frame) error {
 	if ack.ContractUnknown {
 		s.logUnknownContract(sub.queue)
 	}
+	sub.notePosition(&ack)
 	if sub.agreed {
 		return nil
 	}
@@ -331,7 +332,7 @@ func (s *session) onMessage(f frame, now time.Time) error {
 		return err
 	}
 	sub := s.client.subscriptions[deliver.Subscription]
-	for _, d := range deliver.Messages {
+	for i, d := range deliver.Messages {
 		var l *lease
 		if len(d.LeaseID) > 0 {
 			l = s.hold(d.LeaseID, deliver.Subscription, duration(d.LeaseMS), true, now)
@@ -341,10 +342,10 @@ func (s *session) onMessage(f frame, now time.Time) error {
 			s.client.release(l) // it crossed an UNSUBSCRIBE
 			continue
 		}
-		if l == nil {
-			next := d.Seq + 1
-			sub.position = &next
+		if l == nil && i == len(deliver.Messages)-1 {
+			sub.position = &wireStartAt{Offset: optional(d.Seq + 1)}
 		}
+		logDelivery(s.client.reportBeforeClose, sub.queue, d)
 		sub.add(s.client.newDelivery(sub.queue, d, l))
 	}
 	if sub != nil {

@@ -120,7 +120,11 @@ func (r *run) fail(action leaseAction, err error) {
 	s := r.subscription
 	action.stack = stackOfFailure(err, s.options.handlerPlace)
 	r.settle(action)
-	s.client.log.report(failure(r.line("", action.reason), err))
+	failed := failure(r.line("", action.reason), err)
+	if r.deliveries[0].lease == nil {
+		failed.event = "a handler failed, and its message is dropped"
+	}
+	s.client.log.report(failed)
 	if later := new(delayed); action.hasDelay && errors.As(err, &later) {
 		r.deliveries[0].warnIfNegative(later.delay)
 	}

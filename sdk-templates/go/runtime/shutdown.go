@@ -294,6 +294,12 @@ func (c *Client) cancelWaiting(waits ...opcode) {
 	}
 }
 
+// interrupted returns the settlement of a message that is in progress when its consumer ends. A
+// subscription's message skips the backoff, so that later ones do not overtake it.
+func (l *lease) interrupted() leaseAction {
+	return leaseAction{op: opNack, hasDelay: l.subscription != 0, reason: closedUnsettled}
+}
+
 // giveBack returns all leases except detached ones. If counts is true, messages in progress use up
 // an attempt. Of a fetch, only the oldest does, because fetched messages are assumed to be
 // processed in order. If counts is false, claimable leases are kept for the next connection.
@@ -305,7 +311,7 @@ func (s *session) giveBack(counts bool) {
 			continue
 		case counts && l.taken && !failed[l.fetch]:
 			failed[l.fetch] = l.fetch != 0
-			s.write(leaseAction{op: opNack, reason: closedUnsettled}, l.id, false)
+			s.write(l.interrupted(), l.id, false)
 		default:
 			s.write(leaseAction{op: opRelease}, l.id, false)
 		}

@@ -53,8 +53,8 @@ type Subscription struct {
 	ending     bool
 	over       bool
 	err        error
-	position   *uint64 // next offset, for readers without a group
-	takenCount uint32  // by a reader without leases, since its last CREDIT
+	position   *wireStartAt // where a reader without a group resumes
+	takenCount uint32       // by a reader without leases, since its last CREDIT
 	takenBytes uint64
 	credit     *wireCredit // latest SetPrefetch limits
 }
@@ -371,9 +371,10 @@ func (s *Subscription) toWire() *wireConsume {
 			consume.SharedLimit = uint32(o.limit.size)
 		}
 	}
-	// A reader without a group resumes from its own position after a reconnect.
-	if s.position != nil && (o.tail || o.group == "") {
-		consume.StartAt = &wireStartAt{Offset: s.position}
+	// A reader without a group resumes from its own position after a reconnect. A tail always
+	// starts at the end.
+	if s.position != nil && !o.tail && o.group == "" {
+		consume.StartAt = s.position
 	}
 	return consume
 }

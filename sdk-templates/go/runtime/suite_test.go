@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -110,6 +111,7 @@ type options struct {
 	Concurrency     uint32
 	Prefetch        uint32
 	Weight          int
+	Tail            bool
 	DeadLetters     bool `json:"dead_letters"`
 	Lane, ID, Rate  string
 	Shared, Group   string
@@ -153,6 +155,7 @@ type player struct {
 	limits   map[string]*qwerq.SharedLimit
 	ends     map[string]chan error
 	mu       sync.Mutex
+	log      strings.Builder
 	begun    map[string]chan struct{}
 	finish   map[string]chan struct{}
 }
@@ -306,6 +309,23 @@ func (p *player) run(s *step) (any, error) {
 		return nil, p.createQueue(ctx, &o)
 	case "pause", "resume", "counts", "upsert_schedule", "edit_schedules", "schedules", "delete_schedule":
 		return p.manage(ctx, s.verb, &o)
+	case "create_named":
+		queue := qwerq.NewQueue[*wrapperspb.StringValue](p.client, &qwerq.Contract{Queue: o.Queue})
+		if err := queue.CreateNamed(ctx, o.Name); err != nil {
+			return nil, err
+		}
+		return queue.Named(o.Name).Publish(ctx, wrapperspb.String(""))
+	case "fetch":
+		messages, err := p.client.Fetch(ctx, o.Queue, 1)
+		if err == nil {
+			p.messages[s.As] = messages[0]
+		}
+		return nil, err
+	case "logged":
+		for p.logged(word) == 0 && ctx.Err() == nil {
+			time.Sleep(time.Millisecond)
+		}
+		return float64(p.logged(word)), ctx.Err()
 	case "look":
 		m := p.messages[word]
 		return fmt.Sprintf("lane=%s priority=%d delay_key=%s", m.Lane, m.Priority, m.DelayKey), nil
@@ -374,6 +394,19 @@ func (p *player) run(s *step) (any, error) {
 	default:
 		return nil, errors.New("this runner does not know the step")
 	}
+}
+
+// Write collects the client's log.
+func (p *player) Write(line []byte) (int, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.log.Write(line)
+}
+
+func (p *player) logged(text string) int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return strings.Count(p.log.String(), text)
 }
 
 func milliseconds(ms int) time.Duration { return time.Duration(ms) * time.Millisecond }
@@ -480,6 +513,9 @@ func reading(o *options) []qwerq.ConsumeOption {
 	if o.Concurrency != 0 {
 		reading = append(reading, qwerq.Concurrency(o.Concurrency))
 	}
+	if o.Tail {
+		reading = append(reading, qwerq.Tail())
+	}
 	if o.Prefetch != 0 {
 		reading = append(reading, qwerq.Prefetch(o.Prefetch))
 	}
@@ -489,6 +525,7 @@ func reading(o *options) []qwerq.ConsumeOption {
 func (p *player) connect(ctx context.Context, o *options) (err error) {
 	dialling := []qwerq.DialOption{
 		qwerq.WithReconnect(qwerq.Reconnect{First: time.Millisecond, Max: 20 * time.Millisecond}), qwerq.WithWait(milliseconds(o.WaitMs)),
+		qwerq.WithLogger(slog.New(slog.NewTextHandler(p, nil))),
 	}
 	if o.GraceMs != 0 {
 		dialling = append(dialling, qwerq.WithGrace(milliseconds(o.GraceMs)))

@@ -123,7 +123,9 @@ func verdict(ctx, graceful context.Context, err error) leaseAction {
 		// The handler declined the message because of the shutdown.
 		return leaseAction{op: opRelease}
 	default:
-		return leaseAction{op: opNack, reason: reasonOf(withType(err))}
+		// A message that the end of the grace period interrupted skips the backoff, so that later
+		// ones do not overtake it.
+		return leaseAction{op: opNack, hasDelay: graceful.Err() != nil, reason: reasonOf(withType(err))}
 	}
 }
 

@@ -222,8 +222,9 @@ def log_failure(
     group: str, messages: Sequence[Message[Any]], reason: str, error: BaseException | None
 ) -> None:
     """Logs a failed attempt, with the stack of the error."""
+    dropped = ", and is dropped" if messages[0]._source.is_leaseless else ""
     warn(
-        f"{describe(messages)}: not handled: {reason}",
+        f"{describe(messages)}: not handled{dropped}: {reason}",
         queue=messages[0].queue,
         error=error,
         extra=fields(group, messages, error=reason),

@@ -7,15 +7,19 @@ depend on a protobuf library.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from copy import copy
 from functools import partial
 from types import WrapperDescriptorType
-from typing import Any, Generic, Protocol, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar, cast
 
 from .errors import invalid
 from .reads import cut, parts_of
 from .subset_mark import INCOMPLETE, MARKED_SERIALIZERS, hide_mark
 from .type_parameters import Body, Group, KeepsRecords, Records
 from .value_rules import check_message
+
+if TYPE_CHECKING:
+    from typing_extensions import Self
 
 __all__ = [
     "AnyContract",
@@ -72,6 +76,12 @@ class BaseContract(Generic[M, Group, Body, Records]):
         """
         self.reads = reads
         """The paths of the fields that consumers read, or None for all fields."""
+
+    def named(self, name: str) -> Self:
+        """Returns the same contract for the queue called `name`; see `Queue.create_named`."""
+        renamed = copy(self)
+        renamed.queue = name
+        return renamed
 
     def __repr__(self) -> str:
         return (

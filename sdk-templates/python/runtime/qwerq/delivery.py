@@ -19,7 +19,7 @@ from .lease import ACK, HELD, LOST, RELEASE, Lease, LeaseAction, snoozed
 from .message_id import MessageId
 from .parts import PartCounts
 from .progress import progress_of
-from .report import warn
+from .report import warn, warn_once
 from .unawaited import check_calls
 
 __all__ = ["Decode", "Message", "Source", "StoredMessage", "raw"]
@@ -38,12 +38,14 @@ def raw(payload: bytes) -> bytes:
 class Source:
     """The queue name and decoder shared by the messages of a subscription or request."""
 
-    __slots__ = ("check", "decode", "message_type", "queue")
+    __slots__ = ("check", "decode", "is_leaseless", "message_type", "queue")
 
     def __init__(self, queue: str, decode: Decode = raw, message_type: str = "message") -> None:
         self.queue = queue
         self.decode = decode
         self.message_type = message_type
+        # Whether the subscription has no group, so that nothing is retried.
+        self.is_leaseless = False
         # Called for each decoded message; see `unknown_members`.
         self.check: Callable[[StoredMessage[Any]], None] | None = None
 
@@ -81,6 +83,7 @@ class StoredMessage(Generic[T]):
     _headers: Sequence[tuple[str, str]] = ()
     _lease_id: bytes = b""
     _lease_ms: int = 0
+    _warning: str = ""
     _body: Any = None
 
     def __init__(self, source: Source) -> None:
@@ -244,6 +247,7 @@ class Message(StoredMessage[T]):
     def _settle(self, action: LeaseAction) -> None:
         lease = self._lease
         if lease is None:
+            self._warn_if_dropped(action)
             return
         leases = lease.grant.leases
         if leases.thread != get_ident():
@@ -254,6 +258,14 @@ class Message(StoredMessage[T]):
         ) and action is not RELEASE:
             self._log_too_late(lease)
         leases.settle(lease, action)
+
+    def _warn_if_dropped(self, action: LeaseAction) -> None:
+        if self._source.is_leaseless and action.opcode in (opcode.NACK, opcode.REJECT):
+            warn_once(
+                "a consumer without a group drops failed and snoozed messages; name a group to get "
+                "retries and dead letters",
+                queue=self.queue,
+            )
 
     def _returned(self, result: bytes, contract: bytes) -> None:
         """Stores the handler's result, to be sent with the ack."""
@@ -306,6 +318,7 @@ class Message(StoredMessage[T]):
     def _settle_confirmed(self, action: LeaseAction) -> Awaitable[None]:
         lease = self._lease
         if lease is None:
+            self._warn_if_dropped(action)
             return DONE
         leases = lease.grant.leases
         return confirmed(leases.loop, lambda: leases.settle_confirmed(lease, action))

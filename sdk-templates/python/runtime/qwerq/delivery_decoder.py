@@ -142,6 +142,10 @@ def read_message(message: StoredMessage[Any], data: bytes, at: int, end: int) ->
         elif tag == 0x80 and data[at] == 0x01:  # field 16 has a two-byte tag
             is_last, at = varint.read(data, at + 1)
             message.is_last_attempt = is_last != 0
+        elif tag == 0x8A and data[at] == 0x01:
+            size, at = varint.read(data, at + 1)
+            message._warning = data[at : at + size].decode()
+            at += size
         else:
             tag, at = varint.read(data, at - 1)
             at = skip(data, at, tag)

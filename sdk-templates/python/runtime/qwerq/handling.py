@@ -506,7 +506,9 @@ class Handling:
     def _abandon(self, task: Task[None], messages: Sequence[Message[Any]], reason: str) -> None:
         """Fails the attempt, and goes on without waiting for the handler."""
         log_failure(self._subscription.group, messages, reason, None)
-        action = LeaseAction(opcode.NACK, limited(reason), stack=stack_of_task(task))
+        # A message that a shutdown interrupts skips the backoff, so that it is not overtaken.
+        delay_ms = 0 if reason == CANCELLED else None
+        action = LeaseAction(opcode.NACK, limited(reason), delay_ms, stack=stack_of_task(task))
         for message in messages:
             message._settle(action)
         task.cancel(reason)

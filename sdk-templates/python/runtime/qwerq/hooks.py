@@ -6,15 +6,18 @@ after `b`, after `a`.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any
+from functools import partial
+from typing import Any, TypeVar
 
 from .delivery import Message
 from .errors import QwerqError
 from .publish import Published
 
 __all__ = ["Attempt", "Hooks", "Publishing"]
+
+T = TypeVar("T")
 
 Done = Callable[[Published | QwerqError], None]
 """A callback that receives the confirmation or the error of a publish."""
@@ -40,7 +43,7 @@ class Attempt:
 
 
 class Hooks:
-    """The base class for middleware. Override `publish`, `handle` or both.
+    """The base class for middleware. Override the methods that you need.
 
     Example::
 
@@ -67,3 +70,33 @@ class Hooks:
         `Snooze` is not a failure; let it propagate.
         """
         await next()
+
+    async def around_call(
+        self, queue: str, headers: dict[str, str], next: Callable[[], Awaitable[T]]
+    ) -> T:
+        """Wraps an outgoing request/reply call, and returns the result of `await next()`.
+
+        Add to `headers` before calling `next`. The caller's own headers take precedence.
+        """
+        return await next()
+
+    async def around_serve(
+        self, queue: str, headers: Mapping[str, str], next: Callable[[], Awaitable[T]]
+    ) -> T:
+        """Wraps a responder's handler. Return the result of `await next()`, or raise to fail."""
+        return await next()
+
+
+def run_around(
+    hooks: Sequence[Hooks],
+    method: str,
+    queue: str,
+    headers: dict[str, str],
+    next: Callable[[], Awaitable[T]],
+) -> Awaitable[T]:
+    """Runs `next` inside each hook's `around_call` or `around_serve`."""
+    for hook in reversed(hooks):
+        # A hook that does not derive from `Hooks` may lack the method.
+        if (around := getattr(hook, method, None)) is not None:
+            next = partial(around, queue, headers, next)
+    return next()

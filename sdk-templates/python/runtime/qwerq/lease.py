@@ -97,6 +97,9 @@ RELEASE = LeaseAction(opcode.RELEASE)
 UNSETTLED = LeaseAction(opcode.NACK, "the consumer ended before it had settled the message")
 """The settlement of messages still in progress when the client closes."""
 
+INTERRUPTED = UNSETTLED._replace(delay_ms=0)
+"""The same for a subscription. It skips the backoff, so that later messages do not overtake."""
+
 HELD = 0
 LOST = 1
 SETTLED = 2
@@ -511,7 +514,8 @@ class Leases:
             has_failed = lease.is_taken and source not in fetches
             if not isinstance(source, int):
                 fetches.add(source)
-            self._give_back(lease, UNSETTLED if has_failed else RELEASE)
+            nack = INTERRUPTED if isinstance(source, int) else UNSETTLED
+            self._give_back(lease, nack if has_failed else RELEASE)
 
     def release_unclaimable(self) -> None:
         """Releases the leases that would end with the connection, without using up an attempt."""

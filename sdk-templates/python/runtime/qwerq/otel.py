@@ -6,11 +6,11 @@ configured.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Generator
+from collections.abc import Awaitable, Callable, Generator, Mapping
 from contextlib import contextmanager
 from importlib import import_module
 from time import monotonic
-from typing import Any
+from typing import Any, TypeVar
 
 from .errors import QwerqError
 from .failure import Snooze, verdict_of
@@ -21,6 +21,8 @@ from .version import VERSION
 
 __all__ = ["OpenTelemetry"]
 
+T = TypeVar("T")
+
 SYSTEM = "qwerq"
 
 BUCKETS = (0.005, 0.01, 0.025, 0.05, 0.075, 0.1, 0.25, 0.5, 0.75, 1.0, 2.5, 5.0, 7.5, 10.0)
@@ -30,7 +32,7 @@ BUCKETS = (0.005, 0.01, 0.025, 0.05, 0.075, 0.1, 0.25, 0.5, 0.75, 1.0, 2.5, 5.0,
 class OpenTelemetry(Hooks):
     """Hooks that record a span and metrics for each publish and handler call.
 
-    A handler's span joins the publisher's trace.
+    A handler's span joins the publisher's trace, and a responder's span joins the caller's.
 
     Example::
 
@@ -127,6 +129,36 @@ class OpenTelemetry(Hooks):
                 measured = {**attributes, **self._failed(span, error)}
                 self._handle_seconds.record(monotonic() - began, measured)
                 self._consumed.add(len(attempt.messages), measured)
+
+    async def around_call(
+        self, queue: str, headers: dict[str, str], next: Callable[[], Awaitable[T]]
+    ) -> T:
+        """Runs the call in a client span, and injects its context into the request's headers."""
+        with self._span(f"call {queue}", self._trace.SpanKind.CLIENT, _attributes(queue, "send")):
+            inject(headers, None)
+            return await next()
+
+    async def around_serve(
+        self, queue: str, headers: Mapping[str, str], next: Callable[[], Awaitable[T]]
+    ) -> T:
+        """Runs the responder's handler in a server span of the caller's trace."""
+        attributes = _attributes(queue, "process")
+        with (
+            self._attached(extract(dict(headers))),
+            self._span(f"serve {queue}", self._trace.SpanKind.SERVER, attributes),
+        ):
+            return await next()
+
+    @contextmanager
+    def _span(self, name: str, kind: Any, attributes: dict[str, str]) -> Generator[None]:
+        with self._tracer.start_as_current_span(
+            name, kind=kind, attributes=attributes, set_status_on_exception=False
+        ) as span:
+            try:
+                yield
+            except BaseException as error:
+                self._failed(span, error)
+                raise
 
     @contextmanager
     def _attached(self, context: Any) -> Generator[None]:

@@ -10,12 +10,12 @@ import asyncio
 import itertools
 import os
 import threading
-from collections.abc import Awaitable, Generator, Iterable
+from collections.abc import Awaitable, Callable, Generator, Iterable
 from concurrent.futures import Future
 from contextlib import contextmanager, suppress
 from functools import cached_property
 from queue import SimpleQueue
-from typing import TYPE_CHECKING, Any, ClassVar, NoReturn, cast
+from typing import TYPE_CHECKING, Any, ClassVar, NoReturn, TypeVar, cast
 
 from . import opcode
 from .admin import Admin
@@ -23,15 +23,19 @@ from .client import Client
 from .delivery import Message
 from .durations import Duration
 from .event_loop import DONE
+from .hooks import Hooks
 from .lease import LeaseAction
 from .process_protocol import Call, Job, Load, Reply, Report, Setup
 from .progress import Progress, progress_of
 from .request import Request
+from .trace_context import current_trace
 
 if TYPE_CHECKING:
     from multiprocessing.connection import Connection
 
 __all__ = ["MessageProxy", "Parent"]
+
+T = TypeVar("T")
 
 _REQUEST_FIELDS = ("opcode", "payload", "expect", "repeats", "may_wait", "need")
 
@@ -126,6 +130,16 @@ class MessageProxy(Message[Any]):
         return self._parent.call("message", self._key, member, *arguments).result()
 
 
+class _ContinueTrace(Hooks):
+    """Passes the job's trace to responders, because the worker's hooks do not run in a child."""
+
+    async def around_call(
+        self, queue: str, headers: dict[str, str], next: Callable[[], Awaitable[T]]
+    ) -> T:
+        headers.update(current_trace())
+        return await next()
+
+
 class _ClientProxy(Client):
     """A client that works in any event loop. Its own loop serves `sync.connect(worker.client)`."""
 
@@ -133,6 +147,7 @@ class _ClientProxy(Client):
         self._parent = parent
         self._connection = cast(Any, _ConnectionProxy(parent))
         self._publisher = cast(Any, _PublisherProxy(parent))
+        self._hooks = [_ContinueTrace()]
         self._process = os.getpid()
         self.admin = Admin(self._connection)
 

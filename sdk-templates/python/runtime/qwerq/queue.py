@@ -27,6 +27,7 @@ from .errors import DecodeError, QwerqError, checked_count, invalid
 from .flow_control import DELAY_KEY_BYTES_MAX, checked_text
 from .handling import Batching, HandlerOptions, Handling
 from .message_id import MessageId
+from .named_queue import create_named
 from .option_features import FLOW_CONTROL, V0_1_1
 from .parts import Part, Parts
 from .publish import NO_OPTIONS, Published, PublishedParts, PublishOptions
@@ -37,6 +38,7 @@ from .results import Around, ResultWriter, ignoring, returning
 from .schedules import Schedule, ScheduleOptions, delete_schedule, list_schedules, upsert_schedule
 from .shared_limit import SharedLimit, checked_weight
 from .status import Status, finished, status_of
+from .stream_position import log_deliveries
 from .subscription import (
     ConsumeOptions,
     StartAt,
@@ -60,7 +62,7 @@ from .wire import (
 )
 
 if TYPE_CHECKING:
-    from typing_extensions import Unpack
+    from typing_extensions import Self, Unpack
 
     from .client import Client
 
@@ -118,6 +120,26 @@ class BaseQueue(Generic[T, Group, Body, Records]):
             self.name, self.contract, self._fingerprint = queue, None, b""
             self._encode = payload_of
             self._message_type = "message"
+
+    def named(self, name: str) -> Self:
+        """Returns a handle with the same contract for the queue called `name`.
+
+        This does not contact the broker; see `create_named`.
+        """
+        queue = name if self.contract is None else self.contract.named(name)
+        return type(self)(self._client, queue)
+
+    @watched
+    async def create_named(self, name: str) -> None:
+        """Creates queue `name` with the options and the contract that this queue has on the broker.
+
+        Groups and schedules are not copied. It is safe to call this at every startup: an existing
+        queue keeps its options, and gets this queue's active contract version.
+
+        Raises `RefusedError` if the queue exists with another mode (`queue-exists`), or if the
+        version would break its contract (`schema-incompatible`).
+        """
+        await create_named(self._client.admin, self.name, name)
 
     @watched
     async def publish(
@@ -575,6 +597,7 @@ class BaseQueue(Generic[T, Group, Body, Records]):
             fetched: Message[Body] = Message(source)
             read_message(fetched, payload, at, end)
             messages.append(fetched)
+        log_deliveries(messages)
         if messages and messages[0]._lease_id:
             ids = [fetched._lease_id for fetched in messages]
             for fetched, lease in zip(

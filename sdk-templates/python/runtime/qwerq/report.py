@@ -17,7 +17,7 @@ from weakref import WeakKeyDictionary
 
 from .event_loop import running_loop
 
-__all__ = ["BLOCKED_ADVICE", "flush", "log", "printable", "warn", "warn_of_contract"]
+__all__ = ["BLOCKED_ADVICE", "flush", "log", "printable", "warn", "warn_of_contract", "warn_once"]
 
 FOLD_INTERVAL = 10.0
 """Seconds during which repeats of a line are counted instead of logged."""
@@ -48,6 +48,8 @@ class _Repeats:
 
 _folded: WeakKeyDictionary[asyncio.AbstractEventLoop, dict[object, _Repeats]] = WeakKeyDictionary()
 
+_logged: set[tuple[str, str]] = set()
+
 
 def warn(
     text: str,
@@ -76,6 +78,16 @@ def warn(
         table[key] = _Repeats(line)
         loop.call_later(FOLD_INTERVAL, _end_interval, table, key)
     _write(line, error, extra)
+
+
+def warn_once(text: str, *, queue: str) -> None:
+    """Logs each distinct line once. Beyond `FOLDED_MAX` lines, further ones are folded instead."""
+    if (queue, text) in _logged:
+        return
+    is_full = len(_logged) >= FOLDED_MAX
+    if not is_full:
+        _logged.add((queue, text))
+    warn(text, queue=queue, fold=is_full)
 
 
 def warn_of_contract(queue: str) -> None:

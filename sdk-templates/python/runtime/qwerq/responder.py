@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from asyncio import Future
 from collections import deque
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextvars import copy_context
 from time import monotonic
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
@@ -17,6 +17,7 @@ from .delivery import Decode
 from .delivery_decoder import Deliver
 from .errors import ClosedError, DecodeError, QwerqError
 from .failure import INTERNAL, wire_error
+from .hooks import Hooks, run_around
 from .option_features import Need
 from .report import warn
 from .subscription import PREFETCH_MAX, TURN, checked
@@ -80,6 +81,7 @@ class Responder:
         encode: Callable[[Any], bytes],
         message_type: str,
         handler: Callable[[Any], Any],
+        hooks: Sequence[Hooks] = (),
     ) -> None:
         """Internal; use `Service.serve`."""
         self.number = number
@@ -95,6 +97,7 @@ class Responder:
         self._decode = decode
         self._encode = encode
         self._message_type = message_type
+        self._hooks = hooks
         self._abandoned = Abandoned(queue)
         self._threads = Threads(
             f"qwerq {queue}",
@@ -283,7 +286,9 @@ class Responder:
         )
         if monotonic() >= until:
             return CallResponse(call_id=call.call_id, error=TOO_LATE)
-        reply = await self._call(request)
+        reply = await run_around(
+            self._hooks, "around_serve", self.queue, headers, lambda: self._call(request)
+        )
         try:
             return CallResponse(
                 call_id=call.call_id,

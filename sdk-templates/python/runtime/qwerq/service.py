@@ -12,6 +12,7 @@ from .contract import CallContract, decoder, encode_message, type_name
 from .delivery import raw
 from .durations import Duration, milliseconds, seconds
 from .errors import DecodeError, UnavailableError, from_wire
+from .hooks import run_around
 from .queue import payload_of
 from .request import Request as Asked
 from .responder import Request, Responder, headers_of
@@ -77,6 +78,18 @@ class Service(Generic[I, O]):
         `overloaded` or `timeout`), or the error that the responder sent.
         """
         limit = seconds(timeout)
+        added: dict[str, str] = {}
+        return await run_around(
+            self._client._hooks,
+            "around_call",
+            self.name,
+            added,
+            lambda: self._send(request, limit, {**added, **(headers or {})}),
+        )
+
+    call = __call__
+
+    async def _send(self, request: I, limit: float, headers: Mapping[str, str]) -> O:
         call = Call(
             self.name,
             self._encode[0](request),
@@ -101,8 +114,6 @@ class Service(Generic[I, O]):
         except Exception as error:
             raise DecodeError(f"the reply (queue {self.name})", self._types[1], error) from error
 
-    call = __call__
-
     def serve(
         self, handler: Callable[[Request[I]], O | Awaitable[O]], *, concurrency: int | None = None
     ) -> Responder:
@@ -121,6 +132,7 @@ class Service(Generic[I, O]):
             self._encode[1],
             self._types[0],
             handler,
+            self._client._hooks,
         )
 
     def __repr__(self) -> str:

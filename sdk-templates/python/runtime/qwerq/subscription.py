@@ -25,6 +25,7 @@ from .option_features import V0_1_1, V0_1_3, Need
 from .orphans import Orphans
 from .report import warn
 from .shared_limit import Share
+from .stream_position import log_deliveries, resume_position
 from .unawaited import watched
 from .wire import ROLE_CONSUME, ROLE_DEAD_LETTERS, ROLE_TAIL, Call, Consume, ConsumeAck, Reads
 from .wire import StartAt as WireStartAt
@@ -232,7 +233,7 @@ class Subscription(Generic[T]):
         self._ready.add_done_callback(lambda ready: ready.cancelled() or ready.exception())
         # A reader without leases keeps its own position and asks for more as it goes.
         self._is_leaseless = bool(options.get("tail"))
-        self._position: int | None = None
+        self._position: WireStartAt | None = None
         self._taken = 0
         self._taken_bytes = 0
         self._turn_due = 0.0
@@ -526,8 +527,9 @@ class Subscription(Generic[T]):
         options = self._options
         reads = options.get("reads")
         start_at = self._start_at
-        if self._is_leaseless and self._position is not None:
-            start_at = WireStartAt(offset=self._position)
+        # A tail always starts at the end.
+        if self._is_leaseless and not options.get("tail"):
+            start_at = self._position or start_at
         role = ROLE_TAIL if options.get("tail") else ROLE_CONSUME
         return Consume(
             subscription=self.number,
@@ -555,6 +557,9 @@ class Subscription(Generic[T]):
         self.was_open = True
         self.group = ack.group
         self._is_leaseless = bool(self._options.get("tail")) or not ack.group
+        self._source.is_leaseless = self._is_leaseless
+        if self._is_leaseless:
+            self._position = resume_position(self.queue, self._position or self._start_at, ack)
         self._taken = self._taken_bytes = 0
         if self._prefetch == 0 and self._connection.session is not None:
             self._connection.session.credit(self.number, 0, self._prefetch_bytes)
@@ -577,6 +582,7 @@ class Subscription(Generic[T]):
             message: Message[T] = Message(source)
             read_message(message, data, at, end)
             arrived.append(message)
+        log_deliveries(arrived)
         if arrived and arrived[0]._lease_id:
             for length_ms, alike in groupby(arrived, attrgetter("_lease_ms")):
                 part = list(alike)
@@ -590,7 +596,7 @@ class Subscription(Generic[T]):
                     message._lease = lease
             self._line_up(arrived)
         elif arrived:
-            self._position = arrived[-1].seq + 1
+            self._position = WireStartAt(offset=arrived[-1].seq + 1)
             self._items.extend(arrived)
         self._wake_takers(len(arrived))
 

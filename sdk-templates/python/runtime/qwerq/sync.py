@@ -53,7 +53,7 @@ from .subscription import StartAt, SubscriptionOptions
 from .type_parameters import Body, Group, KeepsRecords, Records
 
 if TYPE_CHECKING:
-    from typing_extensions import Unpack
+    from typing_extensions import Self, Unpack
 
 __all__ = [
     "BaseSyncQueue",
@@ -266,6 +266,15 @@ class BaseSyncQueue(Generic[T, Group, Body, Records]):
 
     def _on(self, client: Client) -> Queue[Any]:
         return Queue(client, self._queue)
+
+    def named(self, name: str) -> Self:
+        """Returns a handle with the same contract for the queue called `name`."""
+        queue = name if isinstance(self._queue, str) else self._queue.named(name)
+        return type(self)(self._client, queue)
+
+    def create_named(self, name: str) -> None:
+        """Creates queue `name` with this queue's options and contract; see `Queue.create_named`."""
+        self._client.run(lambda client: self._on(client).create_named(name))
 
     def publish(
         self, message: T, *, timeout: Duration | None = None, **options: Unpack[PublishOptions]

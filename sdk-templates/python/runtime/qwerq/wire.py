@@ -64,9 +64,16 @@ __all__ = [
     "ScheduleRun",
     "ScheduleSet",
     "ScheduleTime",
+    "SchemaGet",
+    "SchemaList",
+    "SchemaListResponse",
+    "SchemaRegister",
+    "SchemaResponse",
+    "SchemaVersion",
     "Searched",
     "Settle",
     "Settled",
+    "SourceFile",
     "StartAt",
     "SubscriptionEnded",
     "Unsubscribe",
@@ -659,3 +666,62 @@ class ScheduleInfo:
 class ScheduleListResponse:
     schedules: list[ScheduleInfo] = field(default_factory=list[ScheduleInfo])
     next: str = ""
+
+
+@dataclass
+class SourceFile:
+    path: str = ""
+    text: str = ""
+
+
+@dataclass
+class SchemaRegister:
+    queue: str = ""
+    descriptor_set: bytes = b""
+    message_type: str = ""
+    reply_type: str = ""
+    sources: list[SourceFile] = field(default_factory=list[SourceFile])
+    force: bool = False
+    dry_run: bool = False
+    compatibility_for: str = ""
+    rules: str = ""
+    result_type: str = ""
+
+
+@dataclass
+class SchemaGet:
+    queue: str = ""
+    version: int = 0
+    fingerprint: bytes = b""
+
+
+@dataclass
+class SchemaVersion:
+    queue: str = ""
+    version: int = 0
+    message_type: str = ""
+    reply_type: str = ""
+    fingerprint: bytes = b""
+    registered_at_ms: int = 0
+    registered_by: str = ""
+    active: bool = False
+    retired: bool = False
+    result_type: str = ""
+
+
+@dataclass
+class SchemaResponse:
+    version: SchemaVersion | None = None
+    descriptor_set: bytes = b""
+    sources: list[SourceFile] = field(default_factory=list[SourceFile])
+
+
+@dataclass
+class SchemaList:
+    all_versions: bool = False
+    queue: str = ""
+
+
+@dataclass
+class SchemaListResponse:
+    versions: list[SchemaVersion] = field(default_factory=list[SchemaVersion])

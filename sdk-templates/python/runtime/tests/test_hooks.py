@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any
@@ -207,6 +208,41 @@ def test_a_handler_joins_the_publishers_trace(run: Run) -> None:
     }
     assert process.parent.span_id == send.context.span_id
     assert process.attributes["error.type"] == "Reject"
+
+
+@pytest.mark.parametrize("is_blocking", [False, True])
+def test_a_call_continues_the_trace_and_runs_no_message_hooks(run: Run, is_blocking: bool) -> None:
+    sdk = pytest.importorskip("opentelemetry.sdk.trace")
+    export = pytest.importorskip("opentelemetry.sdk.trace.export")
+    memory = pytest.importorskip("opentelemetry.sdk.trace.export.in_memory_span_exporter")
+    from qwerq.otel import OpenTelemetry
+
+    exporter = memory.InMemorySpanExporter()
+    provider = sdk.TracerProvider()
+    provider.add_span_processor(export.SimpleSpanProcessor(exporter))
+    tracer = provider.get_tracer("test")
+    events: list[str] = []
+    hooks = [Marked("a", events), OpenTelemetry(tracer_provider=provider)]
+
+    def answer(request: qwerq.Request[bytes]) -> bytes:
+        tracer.start_span("lookup").end()
+        return request.body
+
+    async def main() -> None:
+        async with testing.StandIn(hooks=hooks) as broker:
+            await broker.client.service("prices").serve(answer).ready()
+            blocking = qwerq.SyncClient(broker.client).service("prices")
+            with tracer.start_as_current_span("request"):
+                if is_blocking:
+                    assert await asyncio.to_thread(blocking, b"tea") == b"tea"
+                else:
+                    assert await broker.client.service("prices")(b"tea") == b"tea"
+
+    run(main())
+    spans = exporter.get_finished_spans()
+    assert [span.name for span in spans] == ["lookup", "serve prices", "call prices", "request"]
+    assert [one.parent.span_id for one in spans[:-1]] == [one.context.span_id for one in spans[1:]]
+    assert events == []
 
 
 def test_baggage_reaches_the_handler_and_times_have_fine_buckets(run: Run) -> None:

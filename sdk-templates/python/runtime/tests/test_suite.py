@@ -31,16 +31,21 @@ def suite() -> str:
 
 
 @pytest.mark.parametrize("path", CASES, ids=[path.stem for path in CASES])
-def test_case(path: Path, suite: str, run: Callable[[Coroutine[Any, Any, Any]], Any]) -> None:
-    run(play(suite, path))
+def test_case(
+    path: Path,
+    suite: str,
+    run: Callable[[Coroutine[Any, Any, Any]], Any],
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    run(play(suite, path, caplog))
 
 
-async def play(suite: str, path: Path) -> None:
+async def play(suite: str, path: Path, log: pytest.LogCaptureFixture) -> None:
     broker = await asyncio.create_subprocess_exec(
         suite, str(path), stdin=PIPE, stdout=PIPE, stderr=PIPE
     )
     assert broker.stdout is not None and broker.stderr is not None and broker.stdin is not None
-    player = Player(broker, (await broker.stdout.readline()).decode().strip())
+    player = Player(broker, (await broker.stdout.readline()).decode().strip(), log)
     failure: BaseException | None = None
     try:
         for place, step in enumerate(json.loads(path.read_text())["client"], 1):
@@ -120,7 +125,8 @@ class Player:
     client: qwerq.Client | None = None
     is_closed = False
 
-    def __init__(self, broker: Process, address: str) -> None:
+    def __init__(self, broker: Process, address: str, log: pytest.LogCaptureFixture) -> None:
+        self.log = log
         self.broker = broker
         self.address = address
         self.loops: dict[str, Subscription[bytes]] = {}
@@ -193,6 +199,17 @@ class Player:
             options["keep_finished"] = options.pop("keep_finished_ms") / 1000
         await self.connected().admin.create_queue(o["queue"], **options)
 
+    async def do_create_named(self, o: dict[str, Any], _: dict[str, Any]) -> None:
+        await self.queue(o["queue"]).create_named(o["name"])
+        await self.queue(o["queue"]).named(o["name"]).publish(b"")
+
+    async def do_fetch(self, o: dict[str, Any], step: dict[str, Any]) -> None:
+        [self.messages[step["as"]]] = await self.queue(o["queue"]).fetch()
+
+    async def do_logged(self, text: str, _: dict[str, Any]) -> int:
+        await until("the line is logged", lambda: any(text in line for line in self.log.messages))
+        return sum(text in line for line in self.log.messages)
+
     async def do_limit(self, size: int, step: dict[str, Any]) -> None:
         self.limits[step["as"]] = qwerq.SharedLimit(size)
 
@@ -248,7 +265,7 @@ class Player:
 
     async def do_consume(self, o: dict[str, Any], step: dict[str, Any]) -> None:
         subscription = self.queue(o["queue"]).consume(
-            concurrency=o.get("concurrency"), prefetch=o.get("prefetch")
+            concurrency=o.get("concurrency"), prefetch=o.get("prefetch"), tail=o.get("tail", False)
         )
         await subscription.ready()
         self.loops[step["as"]] = subscription

@@ -6,6 +6,10 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 
+use bytes::Bytes;
+
+use crate::call::status::Status;
+use crate::call::{CallInfo, Replied};
 use crate::error::Error;
 use crate::publish::message::{Headers, Message, Published};
 use crate::worker::ctx::Ctx;
@@ -56,7 +60,32 @@ pub trait Hooks: Send + Sync + 'static {
         let _ = ctx;
         next.run()
     }
+
+    /// Called before a request/reply call is sent. Must not block. The returned callback receives
+    /// the result before the caller does, and is dropped if the call is cancelled.
+    fn before_call(&self, request: &mut Publishing<'_>) -> Option<CallEnd> {
+        let _ = request;
+        None
+    }
+
+    /// Wraps the handler of a service, which runs when `next` is awaited. The caller receives the
+    /// output of the returned future. A manual [`Responder`](crate::Responder) loop has no hooks.
+    fn around_serve<'a>(
+        &'a self,
+        queue: &'a str,
+        call: &'a CallInfo,
+        next: ReplyFuture<'a>,
+    ) -> ReplyFuture<'a> {
+        let _ = (queue, call);
+        next
+    }
 }
+
+/// A callback that receives the result of a call.
+pub type CallEnd = Box<dyn FnOnce(&Result<Replied, Error>) + Send + Sync>;
+
+/// The future of a service's handler. Its output is the encoded reply.
+pub type ReplyFuture<'a> = Pin<Box<dyn Future<Output = Result<Bytes, Status>> + Send + 'a>>;
 
 /// A callback that receives the result of a publish.
 pub type PublishEnd = Box<dyn FnOnce(&Result<Published, Error>) + Send>;
@@ -83,6 +112,14 @@ impl Publishing<'_> {
         let name = name.into();
         self.headers = self.headers.iter().filter(|(other, _)| *other != name).collect();
         self.headers.push(name, value);
+    }
+
+    fn add_headers_to(&self, message: &mut Message) {
+        for (name, value) in self.headers.iter() {
+            if message.options.headers.get(name).is_none() {
+                message.options.headers.push(name, value);
+            }
+        }
     }
 }
 
@@ -123,6 +160,27 @@ impl HookList {
         &self.0
     }
 
+    /// Runs the call hooks, adds their headers to the request and returns their callbacks.
+    pub(crate) fn before_call(&self, queue: &str, request: &mut Message) -> Vec<CallEnd> {
+        let mut publishing = Publishing { queue, headers: Headers::new() };
+        let ends = self.0.iter().filter_map(|hooks| hooks.before_call(&mut publishing)).collect();
+        publishing.add_headers_to(request);
+        ends
+    }
+
+    /// Wraps a service's handler in the hooks. No hook runs before the outer ones have awaited it.
+    pub(crate) fn around_serve<'a>(
+        &'a self,
+        queue: &'a str,
+        call: &'a CallInfo,
+        mut next: ReplyFuture<'a>,
+    ) -> ReplyFuture<'a> {
+        for hooks in self.0.iter().rev() {
+            next = Box::pin(async move { hooks.around_serve(queue, call, next).await });
+        }
+        next
+    }
+
     /// Runs the publish hooks, adds their headers to the message and returns their combined
     /// callback.
     pub(crate) fn publish(&self, queue: &str, message: &mut Message) -> Option<PublishEnd> {
@@ -132,11 +190,7 @@ impl HookList {
         let mut publishing = Publishing { queue, headers: Headers::new() };
         let mut ends: Vec<PublishEnd> =
             self.0.iter().filter_map(|hooks| hooks.publish(&mut publishing)).collect();
-        for (name, value) in publishing.headers.iter() {
-            if message.options.headers.get(name).is_none() {
-                message.options.headers.push(name, value);
-            }
-        }
+        publishing.add_headers_to(message);
         match ends.len() {
             0 | 1 => ends.pop(),
             _ => Some(Box::new(move |result| ends.into_iter().rev().for_each(|end| end(result)))),

@@ -134,7 +134,7 @@ pub use contract::value_rules::{RuleCheck, ValueRules};
 pub use contract::{CallContract, Contract, ContractInfo, ResultContract};
 pub use error::{BrokenRule, ConnectError, DecodeError, Error, Refusal};
 pub use field::{Field, FieldError};
-pub use hooks::{HandlerFuture, Hooks, Next, PublishEnd, Publishing};
+pub use hooks::{CallEnd, HandlerFuture, Hooks, Next, PublishEnd, Publishing, ReplyFuture};
 pub use id::{MessageId, ParseIdError};
 pub use publish::all::{BatchError, Outgoing};
 pub use publish::message::{Durability, Headers, Message, PublishOptions, Published};

@@ -3,7 +3,7 @@
 //! A line is written at once. Its repeats are counted, and the count is written at most every 10 s.
 //! Callers pass no payload and no token.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::fmt;
 use std::io::Write;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,6 +12,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tracing::subscriber::NoSubscriber;
 
+use crate::codec::delivery_decoder::Arrival;
 use crate::contract::ContractInfo;
 use crate::id::MessageId;
 use crate::sync::unpoisoned::Unpoisoned;
@@ -40,6 +41,8 @@ pub(crate) struct Log {
     to_stderr: bool,
     has_said_that_snooze_counts: AtomicBool,
     lines: Unpoisoned<HashMap<String, Repeats>>,
+    /// The lines that are written only once.
+    written: Unpoisoned<HashSet<String>>,
     /// The field numbers that were logged as unknown oneof members, by queue.
     unknown_members: Unpoisoned<HashMap<&'static str, Vec<u32>>>,
 }
@@ -56,6 +59,7 @@ impl Log {
             to_stderr,
             has_said_that_snooze_counts: AtomicBool::new(false),
             lines: Unpoisoned::default(),
+            written: Unpoisoned::default(),
             unknown_members: Unpoisoned::default(),
         }
     }
@@ -66,9 +70,66 @@ impl Log {
         }
     }
 
+    /// Logs each distinct line once. Beyond [`LINES_MAX`] lines, further ones are folded instead.
+    pub(crate) fn warn_once(&self, text: fmt::Arguments<'_>) {
+        let line = one_line(&text.to_string());
+        let mut written = self.written.lock();
+        if written.contains(&line) {
+            return;
+        }
+        let is_tracked = written.len() < LINES_MAX && written.insert(line.clone());
+        drop(written);
+
+        if is_tracked {
+            self.write(&line, None);
+        } else {
+            self.warn(text);
+        }
+    }
+
+    /// Logs the gaps before deliveries, and the broker's warnings about them.
+    pub(crate) fn deliveries(&self, queue: &str, arrivals: &[Arrival]) {
+        for arrival in arrivals {
+            if arrival.skipped > 0 {
+                self.gap(queue, arrival.skipped, arrival.seq);
+            }
+            if !arrival.warning.is_empty() {
+                self.warn_once(format_args!("queue {queue}: {}", arrival.warning));
+            }
+        }
+    }
+
+    /// Logs a gap. Another gap in the same stream counts as a repeat.
+    fn gap(&self, queue: &str, skipped: u64, offset: u64) {
+        let text = format_args!(
+            "queue {queue}: the stream deleted messages before this consumer read them"
+        );
+        if let Some(line) = self.unless_repeated(text, LINES_MAX) {
+            let remedy = "raise its retention limits, or consume faster";
+            self.write(
+                &format!("{line}: skipped {skipped} before offset {offset}; {remedy}"),
+                None,
+            );
+        }
+    }
+
+    /// Warns once per queue if a message that failed or was snoozed will not be redelivered.
+    pub(crate) fn warn_if_dropped(&self, ctx: &Ctx) {
+        if ctx.group().is_empty() {
+            self.warn_once(format_args!(
+                "queue {}: a consumer without a group drops failed and snoozed messages; name a \
+                 group to get retries and dead letters",
+                ctx.queue()
+            ));
+        }
+    }
+
     /// Logs a failed attempt. The same reason for another message counts as a repeat.
     pub(crate) fn failed(&self, worker: &str, ctx: &Ctx, reason: &str) {
-        let text = format_args!("handler {worker} of queue {} failed: {reason}", ctx.queue());
+        self.warn_if_dropped(ctx);
+        let dropped = if ctx.group().is_empty() { ", and its message is dropped" } else { "" };
+        let text =
+            format_args!("handler {worker} of queue {} failed{dropped}: {reason}", ctx.queue());
         if let Some(line) = self.unless_repeated(text, FAILURES_MAX) {
             self.write(&line, Some(ctx));
         }

@@ -11,7 +11,8 @@ use opentelemetry::trace::{SpanKind, Status, TraceContextExt, Tracer};
 use opentelemetry::{Context, KeyValue};
 use opentelemetry_sdk::propagation::TraceContextPropagator;
 
-use crate::hooks::{HandlerFuture, Hooks, Next, PublishEnd, Publishing};
+use crate::call::CallInfo;
+use crate::hooks::{CallEnd, HandlerFuture, Hooks, Next, PublishEnd, Publishing, ReplyFuture};
 use crate::id::MessageId;
 use crate::publish::message::Headers;
 use crate::worker::ctx::Ctx;
@@ -31,7 +32,8 @@ use crate::worker::ctx::Ctx;
 ///
 /// Creates a `send QUEUE` span for each publish and a `process QUEUE` span for each handler
 /// attempt. The `traceparent` header makes the latter a child of the former, even across processes.
-/// Messages that a handler publishes join the same trace.
+/// Messages that a handler publishes join the same trace. A request/reply call has the spans
+/// `call QUEUE` and `serve QUEUE`.
 #[derive(Debug)]
 pub struct OpenTelemetry {
     tracer: BoxedTracer,
@@ -87,13 +89,8 @@ impl Hooks for OpenTelemetry {
             match result {
                 Ok(published) => span.set_attribute(message_id(published.id)),
                 Err(error) => {
-                    let kind = KeyValue::new(
-                        "error.type",
-                        error.code().map_or("_OTHER", |code| code.name()),
-                    );
-                    span.set_attribute(kind.clone());
-                    span.set_status(Status::error(error.to_string()));
-                    facts.push(kind);
+                    let kind = error.code().map_or("_OTHER", |code| code.name());
+                    facts.push(fail(&context, kind, error.to_string()));
                 }
             }
 
@@ -125,10 +122,7 @@ impl Hooks for OpenTelemetry {
             let result = next.run().with_context(context.clone()).await;
             let span = context.span();
             if let Err(failure) = &result {
-                let kind = KeyValue::new("error.type", "_OTHER");
-                span.set_attribute(kind.clone());
-                span.set_status(Status::error(failure.reason().to_owned()));
-                facts.push(kind);
+                facts.push(fail(&context, "_OTHER", failure.reason().to_owned()));
             }
             span.end();
             self.consumed.add(1, &facts);
@@ -136,6 +130,60 @@ impl Hooks for OpenTelemetry {
             result
         })
     }
+
+    fn before_call(&self, request: &mut Publishing<'_>) -> Option<CallEnd> {
+        let span = self
+            .tracer
+            .span_builder(format!("call {}", request.queue()))
+            .with_kind(SpanKind::Client)
+            .with_attributes(about("send", request.queue()))
+            .start(&self.tracer);
+        let context = Context::current_with_span(span);
+        self.propagator.inject_context(&context, &mut Outgoing(request));
+        Some(Box::new(move |result| {
+            if let Err(error) = result {
+                fail(
+                    &context,
+                    error.code().map_or("_OTHER", |code| code.name()),
+                    error.to_string(),
+                );
+            }
+            context.span().end();
+        }))
+    }
+
+    fn around_serve<'a>(
+        &'a self,
+        queue: &'a str,
+        call: &'a CallInfo,
+        next: ReplyFuture<'a>,
+    ) -> ReplyFuture<'a> {
+        let caller =
+            self.propagator.extract_with_context(&Context::new(), &Incoming(&call.headers));
+        let span = self
+            .tracer
+            .span_builder(format!("serve {queue}"))
+            .with_kind(SpanKind::Server)
+            .with_attributes(about("process", queue))
+            .start_with_context(&self.tracer, &caller);
+        let context = caller.with_span(span);
+        Box::pin(async move {
+            let result = next.with_context(context.clone()).await;
+            if let Err(status) = &result {
+                fail(&context, status.code.name(), status.message.clone());
+            }
+            context.span().end();
+            result
+        })
+    }
+}
+
+/// Marks the context's span as failed, and returns the error's attribute for metrics.
+fn fail(context: &Context, kind: &'static str, text: String) -> KeyValue {
+    let kind = KeyValue::new("error.type", kind);
+    context.span().set_attribute(kind.clone());
+    context.span().set_status(Status::error(text));
+    kind
 }
 
 fn about(operation: &'static str, queue: &str) -> Vec<KeyValue> {

@@ -5,7 +5,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use crate::support::{broker, connect, delivered, message};
+use crate::support::{Peer, broker, connect, delivered, message};
 use opentelemetry::Context;
 use opentelemetry::context::FutureExt;
 use opentelemetry::global;
@@ -14,7 +14,7 @@ use opentelemetry_sdk::error::OTelSdkResult;
 use opentelemetry_sdk::trace::{SdkTracerProvider, SpanData, SpanExporter};
 use qwerq::otel::OpenTelemetry;
 use qwerq::proto::{Opcode, wire};
-use qwerq::{App, Client, Ctx, Failure, Raw};
+use qwerq::{App, Client, ContractInfo, Ctx, Failure, Raw, Service};
 
 #[derive(Debug, Clone, Default)]
 struct Spans(Arc<Mutex<Vec<SpanData>>>);
@@ -53,7 +53,7 @@ async fn bill(_order: Raw, ctx: Ctx) -> Result<(), Failure> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_handler_continues_the_trace_of_the_publish() {
+async fn handlers_and_responders_continue_the_trace_of_the_sender() {
     let spans = Spans::default();
     global::set_tracer_provider(
         SdkTracerProvider::builder().with_simple_exporter(spans.clone()).build(),
@@ -72,7 +72,7 @@ async fn a_handler_continues_the_trace_of_the_publish() {
     publishing.await.unwrap().unwrap();
     request.span().end();
 
-    let app = tokio::spawn(App::new(client).worker(bill).run_until(std::future::pending()));
+    let app = tokio::spawn(App::new(client.clone()).worker(bill).run_until(std::future::pending()));
     let subscription = peer.consume_ack().await.subscription;
     let headers = publish.items[0].headers.clone();
     let messages = vec![wire::Delivered { headers: headers.clone(), ..delivered(7) }];
@@ -112,5 +112,36 @@ async fn a_handler_continues_the_trace_of_the_publish() {
     .await;
     peer.expect::<wire::Settle>(Opcode::Nack).await;
     assert_eq!(spans.named("process orders").status, Status::error("no such customer"));
+
+    // The tracer provider is global, so this cannot be a test of its own.
+    a_call_continues_the_trace(&client, &mut peer, &spans).await;
     app.abort();
+}
+
+async fn a_call_continues_the_trace(client: &Client, peer: &mut Peer, spans: &Spans) {
+    spans.0.lock().unwrap().clear();
+    let contract = ContractInfo::new("prices", "Article", [0; 32], 0);
+    let prices = Service::<u64, u64>::of(client, contract, "Price");
+    let responder = prices.clone();
+    tokio::spawn(async move {
+        responder
+            .serve(|_, _| async { Ok(global::tracer("shop").in_span("lookup", |_| 990)) })
+            .await
+    });
+    let subscription = peer.consume_ack().await.subscription;
+
+    let request = Context::current_with_span(global::tracer("shop").start("request"));
+    let calling = tokio::spawn(async move { prices.call(&7).await }.with_context(request.clone()));
+    let (id, call) = peer.expect::<wire::Call>(Opcode::Call).await;
+    peer.send(Opcode::Call, None, &wire::Call { subscription, ..call }).await;
+    let (_, response) = peer.expect::<wire::CallResponse>(Opcode::CallResponse).await;
+    peer.send(Opcode::CallResponse, id, &response).await;
+    assert_eq!(calling.await.unwrap().unwrap(), 990);
+    request.span().end();
+
+    let chain = ["request", "call prices", "serve prices", "lookup"].map(|name| spans.named(name));
+    for pair in chain.windows(2) {
+        assert_eq!(pair[1].parent_span_id, pair[0].span_context.span_id(), "{}", pair[1].name);
+    }
+    assert_eq!(spans.0.lock().unwrap().len(), chain.len(), "the hooks for messages do not run");
 }

@@ -681,3 +681,12 @@ async fn create_and_delete(client: Client) -> Result<(), Box<dyn Error>> {
     client.delete_queue("imports").await?;
     Ok(())
 }
+
+async fn named_queue(client: Client, order: Order) -> Result<(), Box<dyn Error>> {
+    let orders = client.queue::<Order>();
+    orders.create_named("orders.acme").await?;
+    orders.named("orders.acme").publish(&order).await?;
+
+    App::new(client).state(Ledger::default()).worker_named(book, "orders.acme").run().await?;
+    Ok(())
+}

@@ -3,6 +3,9 @@
 
 #![expect(clippy::unwrap_used, reason = "tests panic when something is not as the case says")]
 
+#[path = "support/log.rs"]
+mod log;
+
 use std::cell::RefCell;
 use std::collections::HashMap;
 use std::io::{BufRead, BufReader, Write};
@@ -33,6 +36,7 @@ const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[tokio::test]
 async fn the_client_passes_the_cases_of_all_languages() {
+    log::listen();
     let program = program();
     let mut cases: Vec<PathBuf> = Path::new(REPOSITORY)
         .join("sdk-templates/suite/cases")
@@ -44,6 +48,7 @@ async fn the_client_passes_the_cases_of_all_languages() {
     assert!(!cases.is_empty());
     let mut failures = Vec::new();
     for case in &cases {
+        log::LINES.lock().unwrap().clear();
         if let Err(failure) = LocalSet::new().run_until(play(&program, case)).await {
             failures.push(format!("{}: {failure}", case.file_stem().unwrap().display()));
         }
@@ -196,6 +201,14 @@ impl Player {
                     .await
                     .map_err(name_of)?;
             }
+            "fetch" => {
+                let fetched =
+                    self.client().fetch(&text(&what["queue"]), FetchOptions::default()).await;
+                self.messages
+                    .borrow_mut()
+                    .insert(name, fetched.map_err(name_of)?.pop().map(Rc::new));
+            }
+            "logged" => return Ok(logged(&word).await.into()),
             "look" => {
                 let message = self.messages.borrow()[&word].clone().unwrap();
                 let (lane, delay_key) = (
@@ -260,7 +273,7 @@ impl Player {
                 self.limits.borrow_mut().insert(name, limit);
             }
             "pause" | "resume" | "counts" | "upsert_schedule" | "edit_schedules" | "schedules"
-            | "delete_schedule" => {
+            | "delete_schedule" | "create_named" => {
                 return self.manage(verb, what).await.map_err(name_of);
             }
             "handle" => self.run(name, |stop| self.handle(what, stop)),
@@ -382,6 +395,10 @@ impl Player {
         Ok(match verb {
             "pause" => orders.pause_with(pause).await?.into(),
             "resume" => orders.resume_with(pause).await?.into(),
+            "create_named" => {
+                orders.create_named(&name).await?;
+                orders.named(&name).publish(&String::new()).await?.seq.into()
+            }
             "counts" => {
                 let QueueCounts { ready, delayed, in_flight, backing_off, dead, paused, .. } =
                     orders.counts().await?;
@@ -494,6 +511,7 @@ impl Player {
             ("orders", None) => app.worker_with(obey, options),
             ("orders", Some(limit)) => app.worker_limited_with(obey, limit, options),
             ("mails", None) => app.worker_with(obey_mails, options),
+            ("orders.acme", None) => app.worker_named(obey, "orders.acme"),
             ("mails", Some(limit)) => app.worker_limited_with(obey_mails, limit, options),
             (other, _) => panic!("no handler consumes {other}"),
         };
@@ -755,8 +773,20 @@ fn publishing(what: &Value) -> PublishOptions {
     )
 }
 
+/// Waits for a log line that contains `text`, and returns the number of such lines.
+async fn logged(text: &str) -> usize {
+    loop {
+        let count =
+            log::LINES.lock().unwrap().iter().filter(|(_, line)| line.contains(text)).count();
+        if count > 0 {
+            return count;
+        }
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+}
+
 fn reading(what: &Value) -> ConsumeOptions {
-    ConsumeOptions::new()
+    ConsumeOptions { tail: what["tail"] == true, ..ConsumeOptions::new() }
         .concurrency(number(what, "concurrency"))
         .prefetch(number(what, "prefetch"))
 }

@@ -33,6 +33,7 @@ import { Loop, TIMER_MS_MAX } from "./shutdown.js";
 import type { Hooks } from "./hooks.js";
 import { closeOnSignals } from "./signals.js";
 import { type Limit, type Status, type StatusOptions, finished, statusOf } from "./status.js";
+import { logDelivery } from "./stream_position.js";
 import { type ConsumeOptions, type StartAt, Subscription, wireStartAt } from "./subscription.js";
 import { type Dial, dial } from "./transport.js";
 import { Window } from "./publish_window.js";
@@ -423,6 +424,7 @@ export class Client implements AsyncDisposable {
     const now = performance.now();
     const arrivals = decodeFetched(reply.payload);
     return arrivals.map((arrival) => {
+      logDelivery(this.#connection.work.log, queue, arrival);
       const lease = arrival.leaseId.length === 0 ? undefined : reply.leases.hold(queue, arrival, arrivals, options.detached === true, now);
       const delivery = new Delivery(queue, arrival, decode, lease);
       if (options.detached !== true) {
@@ -458,6 +460,12 @@ export class Client implements AsyncDisposable {
    * `timeout`), RefusedError when request or reply break the contract, or what the responder answered.
    */
   async call(queue: string, payload: Uint8Array, options: CallOptions = {}, contract: Uint8Array = NO_CONTRACT): Promise<Replied> {
+    const send = (hooked: CallOptions): Promise<Replied> => this.#call(queue, payload, hooked, contract);
+    // The hooks of an older output lack `wrapCall` and `wrapServe`.
+    return this.hooks.reduceRight((next, hook) => hook.wrapCall?.(queue, next) ?? next, send)(options);
+  }
+
+  async #call(queue: string, payload: Uint8Array, options: CallOptions, contract: Uint8Array): Promise<Replied> {
     const timeoutMs = Math.max(1, Number(millis("timeoutMs", options.timeoutMs ?? CALL_TIMEOUT_MS)));
     const call = encodeExactly(CallSchema, { queue, payload, headers: wireHeaders(options.headers), timeoutMs: BigInt(timeoutMs), contract });
     const reply = await this.#ask(Opcode.Call, call, Opcode.CallResponse, {
@@ -482,7 +490,8 @@ export class Client implements AsyncDisposable {
 
   /** @internal */
   serveAs<T>(queue: string, handler: Handler<T>, options: ServeOptions, contract: Uint8Array, decode: Decode<T>): Responder<T> {
-    return new Responder(this.#connection, this.#nextSubscription(), queue, contract, options, decode, handler);
+    const hooked = this.hooks.reduceRight((next, hook) => hook.wrapServe?.(queue, next) ?? next, handler);
+    return new Responder(this.#connection, this.#nextSubscription(), queue, contract, options, decode, hooked);
   }
 
   /** @internal One request of any kind and its decoded reply. */

@@ -7,6 +7,7 @@ import { reasonOf } from "./failure.js";
 import { PRIORITY_DEFAULT } from "./flow_control.js";
 import type { Handlers, Run } from "./handlers.js";
 import { ACK, type Lease, type Say } from "./lease.js";
+import type { Log } from "./log.js";
 import { formatId } from "./message_id.js";
 import * as Opcode from "./opcode.js";
 import { type PartCounts, partCounts } from "./parts.js";
@@ -127,14 +128,16 @@ export class Delivery<T> extends StoredMessage<T> {
   /** The broker wants to hear when the program takes it. */
   readonly #reportsBegun: boolean;
   readonly #lease: Lease | undefined;
+  readonly #log: Log | undefined;
   /** The ack with the handler's result. */
   #returned: Say | undefined;
 
-  constructor(queue: string, arrival: Arrival, decode: Decode<T>, lease: Lease | undefined) {
+  constructor(queue: string, arrival: Arrival, decode: Decode<T>, lease: Lease | undefined, log?: Log) {
     super(queue, arrival, decode);
     this.isLastAttempt = arrival.lastAttempt === true;
     this.#reportsBegun = arrival.reportBegun === true;
     this.#lease = lease;
+    this.#log = log;
     lease?.leases.watch(this, lease);
     // A handler may destructure its message, as in `({ body, progress })`. A loop over the names would be much slower.
     this.progress = this.progress.bind(this);
@@ -309,11 +312,19 @@ export class Delivery<T> extends StoredMessage<T> {
     this.warn("a result is not confirmed", why);
   }
 
+  #warnIfDropped({ opcode }: Say): void {
+    if (this.#lease === undefined && (opcode === Opcode.Nack || opcode === Opcode.Reject)) {
+      this.#log?.warnDistinct("a consumer without a group drops failed and snoozed messages", this.queue, "name a group to get retries and dead letters");
+    }
+  }
+
   #settle(say: Say): void {
+    this.#warnIfDropped(say);
     this.#lease?.leases.settle(this.#lease, say);
   }
 
   #settleConfirmed(say: Say): Promise<void> {
+    this.#warnIfDropped(say);
     return this.#lease === undefined ? Promise.resolve() : optional(this.#lease.leases.settleConfirmed(this.#lease, say));
   }
 }

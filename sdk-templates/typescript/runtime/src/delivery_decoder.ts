@@ -19,6 +19,7 @@ export interface Arrival {
   delayKey?: string;
   payload: Uint8Array;
   lastAttempt?: boolean;
+  warning?: string;
   /** Of its frame: the broker wants to hear when the program takes the message. */
   reportBegun?: boolean;
 }
@@ -135,6 +136,9 @@ function readArrival(reader: Reader): Arrival {
         break;
       case 0x80:
         arrival.lastAttempt = reader.number() !== 0;
+        break;
+      case 0x8a:
+        arrival.warning = reader.text();
         break;
       default:
         reader.skip(tag);

@@ -8,7 +8,7 @@ import { SlotWaits } from "./deadlock.js";
 import type { Delivery } from "./delivery.js";
 import { DecodeError, type QwerqError, UnavailableError, invalid } from "./errors.js";
 import { reasonOf, stackOf, typedReasonOf } from "./failure.js";
-import { RAN_OUT } from "./lease.js";
+import { CONSUMER_ENDED, RAN_OUT } from "./lease.js";
 import type { About } from "./log.js";
 import { Outbox } from "./outbox.js";
 import { type Scope, scopes } from "./scope.js";
@@ -159,23 +159,25 @@ export class Handlers {
       return;
     }
     const [why, stack] = [reasonOf(thrown), stackOf(thrown)];
+    const dropped = messages[0]?.leaseId === undefined ? "a handler failed, and its message is dropped" : undefined;
     if (verdict instanceof RetryError) {
       messages.forEach((message) => message.failed({ reason: why, delayMs: verdict.delayMs }, stack));
-      log.warn("a handler asks for a retry", { ...about, why });
+      log.warn(dropped ?? "a handler asks for a retry", { ...about, why });
     } else if (verdict !== undefined || is(thrown, DecodeError)) {
       messages.forEach((message) => message.failed({ reject: why }, stack));
-      log.warn("a message is rejected", { ...about, why });
+      log.warn(dropped ?? "a message is rejected", { ...about, why });
     } else {
       const reason = typedReasonOf(thrown);
       messages.forEach((message) => message.failed({ reason }, stack));
-      log.warn("a handler failed", { ...about, thrown });
+      log.warn(dropped ?? "a handler failed", { ...about, thrown });
     }
   }
 
   #abandon(messages: Messages<unknown>, run: Run, reason: string): void {
     const { log, leases, survivors } = this.#connection.work;
     const about = this.#about(messages);
-    messages.forEach((message) => message.nack({ reason }));
+    // A message that a shutdown interrupts skips the backoff, so that later ones do not overtake it.
+    messages.forEach((message) => message.nack(reason === CONSUMER_ENDED ? { reason, delayMs: 0 } : { reason }));
     // The handler may never return.
     run.unlessEnded(this.#timeoutMs === Infinity ? leases.maxLeaseMs : Math.max(this.#timeoutMs, OVERLAP_WAIT_MS_MIN), () => survivors.remove(run));
     log.warn("a handler is cancelled", { ...about, why: reason });

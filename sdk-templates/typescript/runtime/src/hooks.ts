@@ -1,9 +1,10 @@
 // What a program wants done around each publish and each call of a handler, such as spans and log lines. Clients without hooks do not load this
 // file: `client` knows only its types. Handlers are called by `worker`.
 
+import type { CallOptions, Handler, Replied } from "./client.js";
 import type { Delivery } from "./delivery.js";
 import { QwerqError } from "./errors.js";
-import { type Published, type PublishOptions, wireHeaders } from "./publish.js";
+import { type HeadersInit, type Published, type PublishOptions, wireHeaders } from "./publish.js";
 import { type Publisher, refusalOf } from "./publisher.js";
 
 /** A message that is about to be published. */
@@ -27,7 +28,7 @@ export interface Attempt {
 /** Told what became of a message. */
 type Done = (result: Published | QwerqError) => void;
 
-/** What is done; either may be missing. */
+/** What is done; each may be missing. */
 export interface HookFunctions {
   /**
    * Called for each message before it is published. What it returns is called with the result. What it throws refuses the publish; what the returned
@@ -39,6 +40,10 @@ export interface HookFunctions {
    * error into another one, or leave out a message that was seen before. `next` also rejects at a snooze, which `isSnooze` tells from a failure.
    */
   handle?(attempt: Attempt, next: () => Promise<void>): Promise<void>;
+  /** Wraps an outgoing request/reply call. Add headers before calling `next`, and return its result. */
+  aroundCall?<T>(request: Publishing, next: () => Promise<T>): Promise<T>;
+  /** Wraps a responder's handler. Return the result of `next`, or throw to fail the call. */
+  aroundServe?<T>(request: { readonly queue: string; readonly headers: ReadonlyMap<string, string> }, next: () => Promise<T>): Promise<T>;
 }
 
 /** Hooks for a client: `connect(address, { hooks: [new Hooks({ publish, handle })] })`. The first of several is the outermost. */
@@ -80,17 +85,42 @@ export class Hooks {
     return this.#functions.handle === undefined ? next() : this.#functions.handle(attempt, next);
   }
 
+  /** @internal Puts `aroundCall` around the function that sends a call. */
+  wrapCall(queue: string, send: (options: CallOptions) => Promise<Replied>): (options: CallOptions) => Promise<Replied> {
+    const around = this.#functions.aroundCall?.bind(this.#functions);
+    if (around === undefined) {
+      return send;
+    }
+    return async (options) => {
+      const headers = {};
+      return around({ queue, headers }, () => send({ ...options, headers: merged(headers, options.headers) }));
+    };
+  }
+
+  /** @internal Puts `aroundServe` around a responder's handler. */
+  wrapServe<T>(queue: string, handler: Handler<T>): Handler<T> {
+    const around = this.#functions.aroundServe?.bind(this.#functions);
+    if (around === undefined) {
+      return handler;
+    }
+    return (request, context) => around({ queue, headers: context.headers }, async () => handler(request, context));
+  }
+
   #publish(queue: string, options: PublishOptions = {}): { options: PublishOptions; tell: (result: Promise<Published>) => void } {
     const headers = {};
     const done = (this.#functions.publish?.({ queue, headers }) as Done | undefined) ?? ((): void => {});
-    const given = Object.fromEntries(wireHeaders(options.headers).map(({ name, value }) => [name, value]));
     return {
-      options: { ...options, headers: { ...headers, ...given } },
+      options: { ...options, headers: merged(headers, options.headers) },
       tell(result) {
         result.then(done, (error: unknown) => done(refusalOf(error))).catch(() => {});
       },
     };
   }
+}
+
+/** Combines a hook's headers with the sender's, which take precedence. */
+function merged(added: Record<string, string>, given: HeadersInit | undefined): Record<string, string> {
+  return { ...added, ...Object.fromEntries(wireHeaders(given).map(({ name, value }) => [name, value])) };
 }
 
 /** Calls a handler with the hooks around it. */

@@ -119,6 +119,9 @@ const NO_FIELDS = new Uint8Array(0);
 /** What is said about a message that the program had when it closed its client. */
 const UNSETTLED: Say = { opcode: Opcode.Nack, reason: CONSUMER_ENDED };
 
+/** The message of a subscription skips the backoff, so that later ones do not overtake it. */
+const INTERRUPTED: Say = { ...UNSETTLED, delayMs: 0n };
+
 /** Stops the renewal of leases whose deliveries nobody can settle any more. */
 const forgotten = new FinalizationRegistry<Lease>((lease) => lease.leases.drop(lease));
 
@@ -464,7 +467,8 @@ export class Leases {
       const failed = typeof lease.source === "number" ? lease.holder !== "nobody" : !fetches.has(lease.source);
       fetches.add(lease.source);
       this.#remove(lease, "lost");
-      this.#write(failed ? UNSETTLED : { opcode: Opcode.Release }, lease.id, undefined);
+      const nack = typeof lease.source === "number" ? INTERRUPTED : UNSETTLED;
+      this.#write(failed ? nack : { opcode: Opcode.Release }, lease.id, undefined);
     }
   }
 

@@ -72,6 +72,25 @@ export class Log {
     }
   }
 
+  /** Writes each distinct line once. Beyond `LINES_MAX` of them, further ones are folded instead. */
+  warnDistinct(event: string, queue: string, why: string): void {
+    const line = `qwerq: ${event} (queue ${queue}): ${why}`;
+    if (this.#said.has(line)) {
+      return;
+    }
+    if (this.#said.size < LINES_MAX) {
+      this.#said.add(line);
+      this.#write(escaped(line));
+    } else {
+      this.warn(event, { queue, why });
+    }
+  }
+
+  /** Writes a warning that the broker has sent, once. */
+  warnFromBroker(queue: string, text: string): void {
+    this.warnDistinct("a warning from the broker", queue, text);
+  }
+
   /** Writes the counts that are still open. */
   flush(): void {
     for (const folded of this.#folded.values()) {

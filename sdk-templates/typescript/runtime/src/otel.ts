@@ -20,6 +20,10 @@ const NO_TRACE = /^0*$/;
 /** The buckets that the conventions advise for durations, in seconds. */
 const BUCKETS = [0.005, 0.01, 0.025, 0.05, 0.075, 0.1, 0.25, 0.5, 0.75, 1, 2.5, 5, 7.5, 10];
 
+/** The values of `SpanKind` for the two sides of a call. */
+const SERVER = 1;
+const CLIENT = 2;
+
 type Attributes = Record<string, string | number>;
 
 /** OpenTelemetry's own, which is only handed on. */
@@ -89,7 +93,29 @@ export function otel(api: OpenTelemetry): Hooks {
     return { "error.type": type };
   }
 
+  async function inSpan<T>(span: Span, parent: Context, next: () => Promise<T>): Promise<T> {
+    try {
+      return await api.context.with(api.trace.setSpan(parent, span), next);
+    } catch (error) {
+      fail(span, error);
+      throw error;
+    } finally {
+      span.end();
+    }
+  }
+
   return new Hooks({
+    aroundCall({ queue, headers }, next) {
+      const parent = api.context.active();
+      const span = tracer.startSpan(`call ${queue}`, { kind: CLIENT, attributes: about("send", queue) }, parent);
+      api.propagation.inject(api.trace.setSpan(parent, span), headers);
+      addTraceparent(headers, span.spanContext());
+      return inSpan(span, parent, next);
+    },
+    aroundServe({ queue, headers }, next) {
+      const caller = publisherOf(api, headers);
+      return inSpan(tracer.startSpan(`serve ${queue}`, { kind: SERVER, attributes: about("process", queue) }, caller), caller, next);
+    },
     publish({ queue, headers }) {
       const attributes = about("send", queue);
       const around = api.context.active();

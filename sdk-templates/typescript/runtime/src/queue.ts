@@ -11,6 +11,7 @@ import { V0_1_1, V0_1_2, neededByMessage } from "./features.js";
 import type { Cancellation } from "./handlers.js";
 import { type Encode, encoder } from "./message_encoder.js";
 import type { MessageInput } from "./message_input.js";
+import { createNamed } from "./named_queue.js";
 import { watched } from "./outbox.js";
 import { type PartsOptions, type PublishedParts, publishSet } from "./parts.js";
 import type { Published, PublishOptions } from "./publish.js";
@@ -60,6 +61,21 @@ export class Queue<D extends DescMessage, Result = unknown> {
     this.#encode = encoder(schema, contract.strict, client.logger);
     this.#fingerprint = fingerprintBytes(contract);
     this.#unknownMembers = new UnknownMembers(schema, client.logger);
+  }
+
+  /** Returns a handle with the same contract for the queue called `name`. This does not contact the broker; see `createNamed`. */
+  named(name: string): Queue<D, Result> {
+    return new Queue(this.#client, this.#schema, { ...this.contract, queue: name }, this.#decodeResult);
+  }
+
+  /**
+   * Creates the queue called `name` with the options and the contract that this queue has on the broker. Groups and schedules are not copied.
+   *
+   * It is safe to call at every startup. An existing queue keeps its options, and gets this queue's active contract version. Throws RefusedError
+   * if it has another mode (`queue-exists`), or if the version would break its contract (`schema-incompatible`).
+   */
+  createNamed(name: string): Promise<void> {
+    return createNamed(this.#client, this.contract.queue, name);
   }
 
   /** Publishes one message and resolves when it is durable. Waits for room in the client's window. */
@@ -246,12 +262,18 @@ export class Queue<D extends DescMessage, Result = unknown> {
 export class ResultQueue<D extends DescMessage, R extends DescMessage> extends Queue<D, MessageShape<R>> {
   /** @internal For workers. */
   readonly results: ResultWriter<MessageInput<R>>;
+  readonly #named: (name: string) => ResultQueue<D, R>;
 
   /** @internal Use `makeResultQueue`. */
   constructor(client: Client, schema: D, result: R, contract: ContractInfo) {
     super(client, schema, contract, decoder(result));
+    this.#named = (queue) => new ResultQueue(client, schema, result, { ...contract, queue });
     const encode = encoder(result, contract.strict, client.logger);
     this.results = { contract: fingerprintBytes(contract), encode: (value) => encode(checkType(result, value)), fits: (value) => looksLike(result, value) };
+  }
+
+  override named(name: string): ResultQueue<D, R> {
+    return this.#named(name);
   }
 
   /** As `consume(options).forEach(handler)`, and what the handler returns is the message's result. A worker has `process` too. */

@@ -11,6 +11,7 @@ import { type Leases, type Lease, leaveLoop } from "./lease.js";
 import type { Receiver } from "./request.js";
 import type { Gate } from "./shared_limit.js";
 import { Loop } from "./shutdown.js";
+import { logDelivery, resumePosition } from "./stream_position.js";
 import { type ConsumeAck, ConsumeSchema, type StartAt as WireStartAt } from "./wire_pb.js";
 
 /** `ROLE_TAIL`: follows the tail without a group and without leases. */
@@ -118,7 +119,7 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
   #error: QwerqError | undefined;
   // A reader without leases: it keeps its own position and asks for more as it goes.
   #leaseless = false;
-  #position: bigint | undefined;
+  #position: StartAt | undefined;
   readonly #concurrency: number | undefined;
   #prefetch: number;
   #prefetchBytes: number;
@@ -422,7 +423,8 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
 
   #consume(): Uint8Array {
     const { group, visibilityTimeoutMs, startAt, tail, reads, isDeadLetterHandler } = this.#options;
-    const begin = this.#leaseless && this.#position !== undefined ? { offset: this.#position } : startAt;
+    // A tail always starts at the end.
+    const begin = this.#leaseless && tail !== true ? (this.#position ?? startAt) : startAt;
     return encodeExactly(ConsumeSchema, {
       subscription: this.#number,
       queue: this.queue,
@@ -447,6 +449,9 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
 
   #opened(ack: ConsumeAck): void {
     this.#leaseless = this.#options.tail === true || ack.group === "";
+    if (this.#leaseless) {
+      this.#position = resumePosition(this.#connection.work.log, this.queue, this.#position ?? this.#options.startAt, ack);
+    }
     this.#taken = 0;
     this.#takenBytes = 0;
     if (this.#prefetch === 0) {
@@ -460,11 +465,13 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
 
   #delivered(messages: readonly Arrival[], leases: Leases): void {
     const now = performance.now();
+    const { log } = this.#connection.work;
     for (const arrival of messages) {
+      logDelivery(log, this.queue, arrival);
       const lease = arrival.leaseId.length === 0 ? undefined : leases.hold(this.queue, arrival, this.#number, false, now);
-      this.#position = arrival.seq + 1n;
-      const message = new Delivery(this.queue, arrival, this.#decode, lease);
+      const message = new Delivery(this.queue, arrival, this.#decode, lease, log);
       if (lease === undefined) {
+        this.#position = { offset: arrival.seq + 1n };
         this.#items.push(message);
       } else {
         this.#insert(message);

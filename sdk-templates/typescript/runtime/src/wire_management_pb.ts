@@ -19,7 +19,8 @@ export const file_qwerq_v1_wire: GenFile = /*@__PURE__*/
   wireFile(`Header nameI valueI
 PublishItem payloadL headersK*Header ordering_keyI ttl_msD7? laneI9 priorityM?
 Done droppedD? removedD? repeatedD?
-QueueOptions dead_letter_queueI30?
+QueueOptions modeI? visibility_timeout_msD? max_deliveriesM? on_failureI? retry_backoff_first_msD? retry_backoff_max_msD? schema_modeI? on_invalidI? compatibilityI? max_messagesD? max_bytesD? max_age_msD? on_fullI? dedup_window_msD? dedup_max_keysD? message_ttl_msD? on_expiryI? delay_msD? max_message_bytesD? group_expiry_msD? max_unsettledD? lane_byI? lane_max_messagesD? max_in_flightD? rateI? lane_max_in_flightD? lane_rateI? rulesI? groupsI? dead_letter_queueI? on_unmatchedI? keep_finished_msD? keep_finished_bytesD? find_byI? burstM? lane_burstM? redrive_scopeI? on_incompatibleI?
+QueueCreate nameI optionsKQueueOptions
 QueueName nameI
 QueueInfo optionsK2QueueOptions depthD readyD5 delayedD backing_offD in_flightD
 Control queueI groupI laneI? pauseKPauseFor|change resumeH|change
@@ -131,9 +132,194 @@ export const DoneSchema: GenMessage<Done> = /*@__PURE__*/
  */
 export type QueueOptions = Message<"qwerq.v1.QueueOptions"> & {
   /**
+   * @generated from field: optional string mode = 1;
+   */
+  mode?: string | undefined;
+
+  /**
+   * @generated from field: optional uint64 visibility_timeout_ms = 2;
+   */
+  visibilityTimeoutMs?: bigint | undefined;
+
+  /**
+   * @generated from field: optional uint32 max_deliveries = 3;
+   */
+  maxDeliveries?: number | undefined;
+
+  /**
+   * @generated from field: optional string on_failure = 4;
+   */
+  onFailure?: string | undefined;
+
+  /**
+   * @generated from field: optional uint64 retry_backoff_first_ms = 5;
+   */
+  retryBackoffFirstMs?: bigint | undefined;
+
+  /**
+   * @generated from field: optional uint64 retry_backoff_max_ms = 6;
+   */
+  retryBackoffMaxMs?: bigint | undefined;
+
+  /**
+   * @generated from field: optional string schema_mode = 7;
+   */
+  schemaMode?: string | undefined;
+
+  /**
+   * @generated from field: optional string on_invalid = 8;
+   */
+  onInvalid?: string | undefined;
+
+  /**
+   * @generated from field: optional string compatibility = 9;
+   */
+  compatibility?: string | undefined;
+
+  /**
+   * @generated from field: optional uint64 max_messages = 10;
+   */
+  maxMessages?: bigint | undefined;
+
+  /**
+   * @generated from field: optional uint64 max_bytes = 11;
+   */
+  maxBytes?: bigint | undefined;
+
+  /**
+   * @generated from field: optional uint64 max_age_ms = 12;
+   */
+  maxAgeMs?: bigint | undefined;
+
+  /**
+   * @generated from field: optional string on_full = 13;
+   */
+  onFull?: string | undefined;
+
+  /**
+   * @generated from field: optional uint64 dedup_window_ms = 14;
+   */
+  dedupWindowMs?: bigint | undefined;
+
+  /**
+   * @generated from field: optional uint64 dedup_max_keys = 15;
+   */
+  dedupMaxKeys?: bigint | undefined;
+
+  /**
+   * @generated from field: optional uint64 message_ttl_ms = 16;
+   */
+  messageTtlMs?: bigint | undefined;
+
+  /**
+   * @generated from field: optional string on_expiry = 17;
+   */
+  onExpiry?: string | undefined;
+
+  /**
+   * @generated from field: optional uint64 delay_ms = 18;
+   */
+  delayMs?: bigint | undefined;
+
+  /**
+   * @generated from field: optional uint64 max_message_bytes = 19;
+   */
+  maxMessageBytes?: bigint | undefined;
+
+  /**
+   * @generated from field: optional uint64 group_expiry_ms = 20;
+   */
+  groupExpiryMs?: bigint | undefined;
+
+  /**
+   * @generated from field: optional uint64 max_unsettled = 21;
+   */
+  maxUnsettled?: bigint | undefined;
+
+  /**
+   * @generated from field: optional string lane_by = 22;
+   */
+  laneBy?: string | undefined;
+
+  /**
+   * @generated from field: optional uint64 lane_max_messages = 23;
+   */
+  laneMaxMessages?: bigint | undefined;
+
+  /**
+   * @generated from field: optional uint64 max_in_flight = 24;
+   */
+  maxInFlight?: bigint | undefined;
+
+  /**
+   * @generated from field: optional string rate = 25;
+   */
+  rate?: string | undefined;
+
+  /**
+   * @generated from field: optional uint64 lane_max_in_flight = 26;
+   */
+  laneMaxInFlight?: bigint | undefined;
+
+  /**
+   * @generated from field: optional string lane_rate = 27;
+   */
+  laneRate?: string | undefined;
+
+  /**
+   * @generated from field: optional string rules = 28;
+   */
+  rules?: string | undefined;
+
+  /**
+   * @generated from field: optional string groups = 29;
+   */
+  groups?: string | undefined;
+
+  /**
    * @generated from field: optional string dead_letter_queue = 30;
    */
   deadLetterQueue?: string | undefined;
+
+  /**
+   * @generated from field: optional string on_unmatched = 31;
+   */
+  onUnmatched?: string | undefined;
+
+  /**
+   * @generated from field: optional uint64 keep_finished_ms = 32;
+   */
+  keepFinishedMs?: bigint | undefined;
+
+  /**
+   * @generated from field: optional uint64 keep_finished_bytes = 33;
+   */
+  keepFinishedBytes?: bigint | undefined;
+
+  /**
+   * @generated from field: optional string find_by = 34;
+   */
+  findBy?: string | undefined;
+
+  /**
+   * @generated from field: optional uint32 burst = 35;
+   */
+  burst?: number | undefined;
+
+  /**
+   * @generated from field: optional uint32 lane_burst = 36;
+   */
+  laneBurst?: number | undefined;
+
+  /**
+   * @generated from field: optional string redrive_scope = 37;
+   */
+  redriveScope?: string | undefined;
+
+  /**
+   * @generated from field: optional string on_incompatible = 38;
+   */
+  onIncompatible?: string | undefined;
 };
 
 /**
@@ -142,6 +328,28 @@ export type QueueOptions = Message<"qwerq.v1.QueueOptions"> & {
  */
 export const QueueOptionsSchema: GenMessage<QueueOptions> = /*@__PURE__*/
   messageDesc(file_qwerq_v1_wire, 3);
+
+/**
+ * @generated from message qwerq.v1.QueueCreate
+ */
+export type QueueCreate = Message<"qwerq.v1.QueueCreate"> & {
+  /**
+   * @generated from field: string name = 1;
+   */
+  name: string;
+
+  /**
+   * @generated from field: qwerq.v1.QueueOptions options = 2;
+   */
+  options?: QueueOptions | undefined;
+};
+
+/**
+ * Describes the message qwerq.v1.QueueCreate.
+ * Use `create(QueueCreateSchema)` to create a new message.
+ */
+export const QueueCreateSchema: GenMessage<QueueCreate> = /*@__PURE__*/
+  messageDesc(file_qwerq_v1_wire, 4);
 
 /**
  * @generated from message qwerq.v1.QueueName
@@ -158,7 +366,7 @@ export type QueueName = Message<"qwerq.v1.QueueName"> & {
  * Use `create(QueueNameSchema)` to create a new message.
  */
 export const QueueNameSchema: GenMessage<QueueName> = /*@__PURE__*/
-  messageDesc(file_qwerq_v1_wire, 4);
+  messageDesc(file_qwerq_v1_wire, 5);
 
 /**
  * @generated from message qwerq.v1.QueueInfo
@@ -200,7 +408,7 @@ export type QueueInfo = Message<"qwerq.v1.QueueInfo"> & {
  * Use `create(QueueInfoSchema)` to create a new message.
  */
 export const QueueInfoSchema: GenMessage<QueueInfo> = /*@__PURE__*/
-  messageDesc(file_qwerq_v1_wire, 5);
+  messageDesc(file_qwerq_v1_wire, 6);
 
 /**
  * @generated from message qwerq.v1.Control
@@ -244,7 +452,7 @@ export type Control = Message<"qwerq.v1.Control"> & {
  * Use `create(ControlSchema)` to create a new message.
  */
 export const ControlSchema: GenMessage<Control> = /*@__PURE__*/
-  messageDesc(file_qwerq_v1_wire, 6);
+  messageDesc(file_qwerq_v1_wire, 7);
 
 /**
  * @generated from message qwerq.v1.PauseFor
@@ -261,7 +469,7 @@ export type PauseFor = Message<"qwerq.v1.PauseFor"> & {
  * Use `create(PauseForSchema)` to create a new message.
  */
 export const PauseForSchema: GenMessage<PauseFor> = /*@__PURE__*/
-  messageDesc(file_qwerq_v1_wire, 7);
+  messageDesc(file_qwerq_v1_wire, 8);
 
 /**
  * @generated from message qwerq.v1.Controlled
@@ -278,7 +486,7 @@ export type Controlled = Message<"qwerq.v1.Controlled"> & {
  * Use `create(ControlledSchema)` to create a new message.
  */
 export const ControlledSchema: GenMessage<Controlled> = /*@__PURE__*/
-  messageDesc(file_qwerq_v1_wire, 8);
+  messageDesc(file_qwerq_v1_wire, 9);
 
 /**
  * @generated from message qwerq.v1.Pause
@@ -300,7 +508,7 @@ export type Pause = Message<"qwerq.v1.Pause"> & {
  * Use `create(PauseSchema)` to create a new message.
  */
 export const PauseSchema: GenMessage<Pause> = /*@__PURE__*/
-  messageDesc(file_qwerq_v1_wire, 9);
+  messageDesc(file_qwerq_v1_wire, 10);
 
 /**
  * @generated from message qwerq.v1.Controls
@@ -317,7 +525,7 @@ export type Controls = Message<"qwerq.v1.Controls"> & {
  * Use `create(ControlsSchema)` to create a new message.
  */
 export const ControlsSchema: GenMessage<Controls> = /*@__PURE__*/
-  messageDesc(file_qwerq_v1_wire, 10);
+  messageDesc(file_qwerq_v1_wire, 11);
 
 /**
  * @generated from message qwerq.v1.ScheduleSet
@@ -404,7 +612,7 @@ export type ScheduleSet = Message<"qwerq.v1.ScheduleSet"> & {
  * Use `create(ScheduleSetSchema)` to create a new message.
  */
 export const ScheduleSetSchema: GenMessage<ScheduleSet> = /*@__PURE__*/
-  messageDesc(file_qwerq_v1_wire, 11);
+  messageDesc(file_qwerq_v1_wire, 12);
 
 /**
  * @generated from message qwerq.v1.ScheduleName
@@ -426,7 +634,7 @@ export type ScheduleName = Message<"qwerq.v1.ScheduleName"> & {
  * Use `create(ScheduleNameSchema)` to create a new message.
  */
 export const ScheduleNameSchema: GenMessage<ScheduleName> = /*@__PURE__*/
-  messageDesc(file_qwerq_v1_wire, 12);
+  messageDesc(file_qwerq_v1_wire, 13);
 
 /**
  * @generated from message qwerq.v1.ScheduleList
@@ -448,7 +656,7 @@ export type ScheduleList = Message<"qwerq.v1.ScheduleList"> & {
  * Use `create(ScheduleListSchema)` to create a new message.
  */
 export const ScheduleListSchema: GenMessage<ScheduleList> = /*@__PURE__*/
-  messageDesc(file_qwerq_v1_wire, 13);
+  messageDesc(file_qwerq_v1_wire, 14);
 
 /**
  * @generated from message qwerq.v1.ScheduleListResponse
@@ -470,7 +678,7 @@ export type ScheduleListResponse = Message<"qwerq.v1.ScheduleListResponse"> & {
  * Use `create(ScheduleListResponseSchema)` to create a new message.
  */
 export const ScheduleListResponseSchema: GenMessage<ScheduleListResponse> = /*@__PURE__*/
-  messageDesc(file_qwerq_v1_wire, 14);
+  messageDesc(file_qwerq_v1_wire, 15);
 
 /**
  * @generated from message qwerq.v1.ScheduleInfo
@@ -537,7 +745,7 @@ export type ScheduleInfo = Message<"qwerq.v1.ScheduleInfo"> & {
  * Use `create(ScheduleInfoSchema)` to create a new message.
  */
 export const ScheduleInfoSchema: GenMessage<ScheduleInfo> = /*@__PURE__*/
-  messageDesc(file_qwerq_v1_wire, 15);
+  messageDesc(file_qwerq_v1_wire, 16);
 
 /**
  * @generated from message qwerq.v1.ScheduleTime
@@ -559,7 +767,7 @@ export type ScheduleTime = Message<"qwerq.v1.ScheduleTime"> & {
  * Use `create(ScheduleTimeSchema)` to create a new message.
  */
 export const ScheduleTimeSchema: GenMessage<ScheduleTime> = /*@__PURE__*/
-  messageDesc(file_qwerq_v1_wire, 16);
+  messageDesc(file_qwerq_v1_wire, 17);
 
 /**
  * @generated from message qwerq.v1.ScheduleRun
@@ -586,5 +794,5 @@ export type ScheduleRun = Message<"qwerq.v1.ScheduleRun"> & {
  * Use `create(ScheduleRunSchema)` to create a new message.
  */
 export const ScheduleRunSchema: GenMessage<ScheduleRun> = /*@__PURE__*/
-  messageDesc(file_qwerq_v1_wire, 17);
+  messageDesc(file_qwerq_v1_wire, 18);
 

@@ -7,7 +7,7 @@ import { AsyncLocalStorageContextManager } from "@opentelemetry/context-async-ho
 import { W3CTraceContextPropagator } from "@opentelemetry/core";
 import { BasicTracerProvider, InMemorySpanExporter, type ReadableSpan, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-base";
 
-import { connectClient } from "../src/index.js";
+import { Hooks, connectClient } from "../src/index.js";
 import { otel } from "../src/otel.js";
 import { TestBroker } from "../src/testing.js";
 import { Worker } from "../src/worker.js";
@@ -61,6 +61,31 @@ for (const propagator of [undefined, new W3CTraceContextPropagator()]) {
     assert.equal(handled.attributes["messaging.message.id"], sent.attributes["messaging.message.id"]);
   });
 }
+
+test("a_call_continues_the_trace_and_runs_no_message_hooks", async (t) => {
+  t.after(() => spans.reset());
+  const forMessages = new Hooks({ publish: () => assert.fail("publish"), handle: () => assert.fail("handle") });
+  await using client = await connectClient("test", { dial: new TestBroker().dial, hooks: [forMessages, otel(api)] });
+  const tracer = api.trace.getTracer("shop");
+  await client.serve("prices", (_, { headers }) => {
+    tracer.startSpan("lookup").end();
+    throw new TypeError(`no price for ${headers.get("tenant")}`);
+  }).ready;
+  await tracer.startActiveSpan("request", async (request) => {
+    await assert.rejects(client.call("prices", bytes("tea"), { headers: { tenant: "acme" } }), /no price for acme/);
+    request.end();
+  });
+
+  const all = spans.getFinishedSpans();
+  const { INTERNAL, SERVER, CLIENT } = api.SpanKind;
+  assert.deepEqual(all.map(({ name, kind, attributes }) => [name, kind, attributes["error.type"]]), [
+    ["lookup", INTERNAL, undefined],
+    ["serve prices", SERVER, "TypeError"],
+    ["call prices", CLIENT, "internal"],
+    ["request", INTERNAL, undefined],
+  ]);
+  all.forEach((span, at) => assert.equal(span.parentSpanContext?.spanId, all[at + 1]?.spanContext().spanId));
+});
 
 test("a_batch_links_to_all_of_its_publishers", async (t) => {
   t.after(() => spans.reset());

@@ -58,6 +58,7 @@ interface Options {
   timeout_ms?: number;
   weight?: number;
   dead_letters?: boolean;
+  tail?: boolean;
   after_ms?: number;
   wait_ms?: number;
   grace_ms?: number;
@@ -161,6 +162,7 @@ class Player {
   readonly #address: string;
   #client: Client | undefined;
   #isClosed = false;
+  readonly #log: string[] = [];
   readonly #subscriptions = new Map<string, Subscription<Uint8Array>>();
   readonly #messages = new Map<string, Delivery<Uint8Array>>();
   readonly #started = new Map<string, Promise<{ value: unknown } | { error: unknown }>>();
@@ -258,6 +260,16 @@ class Player {
         }
         return void (await this.#ready.admin.createQueue(queue ?? "", fromJson(QueueOptionsSchema, rest as JsonValue)));
       }
+      case "create_named":
+        await this.#typed(options).createNamed(have(options.name));
+        return this.#typed(options).named(have(options.name)).publish({});
+      case "fetch":
+        return void this.#messages.set(name, have((await this.#ready.fetch(have(options.queue)))[0]));
+      case "logged":
+        while (!this.#isClosed && !this.#log.some((line) => line.includes(word))) {
+          await new Promise((resolve) => setTimeout(resolve, 1));
+        }
+        return this.#log.filter((line) => line.includes(word)).length;
       case "look":
         return `lane=${message().lane ?? ""} priority=${message().priority} delay_key=${message().delayKey ?? ""}`;
       case "publish_batch":
@@ -348,6 +360,7 @@ class Player {
   async #connect({ wait_ms: waitMs, grace_ms: graceMs, max_lease_ms: maxLeaseMs, name }: Options): Promise<void> {
     this.#client = await connectClient(this.#address, {
       reconnect: { firstMs: 1, maxMs: 20 },
+      logger: { warn: (line) => this.#log.push(line) },
       ...(waitMs === undefined ? {} : { waitMs }),
       ...(graceMs === undefined ? {} : { graceMs }),
       ...(maxLeaseMs === undefined ? {} : { maxLeaseMs }),
@@ -460,8 +473,9 @@ function defined(options: object): object {
   return Object.fromEntries(Object.entries(options).filter(([, value]) => value !== undefined));
 }
 
-function reading({ concurrency, prefetch, timeout_ms: timeoutMs }: Options): ConsumeOptions {
+function reading({ concurrency, prefetch, tail, timeout_ms: timeoutMs }: Options): ConsumeOptions {
   return {
+    ...(tail === undefined ? {} : { tail }),
     ...(concurrency === undefined ? {} : { concurrency }),
     ...(prefetch === undefined ? {} : { prefetch }),
     ...(timeoutMs === undefined ? {} : { timeoutMs }),

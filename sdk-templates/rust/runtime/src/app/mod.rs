@@ -144,6 +144,17 @@ impl App {
         self
     }
 
+    /// Like [`App::worker`], but consumes the queue called `name`, which has the same contract as
+    /// the one in the attribute. See [`Queue::create_named`](crate::Queue::create_named).
+    pub fn worker_named<F, Args>(self, function: F, name: &str) -> App
+    where
+        F: ConsumerFn<Args>,
+    {
+        let mut app = self.worker(function);
+        app.workers.last_mut().expect("a worker was just added").named = Some(name.to_owned());
+        app
+    }
+
     /// Like [`App::worker`], but the handler takes its slots from `limit` instead of the app's
     /// [limit](App::concurrency).
     pub fn worker_limited<F, Args>(self, function: F, limit: &SharedLimit) -> App

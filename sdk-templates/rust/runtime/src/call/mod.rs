@@ -97,6 +97,21 @@ impl Client {
         &self,
         queue: &str,
         contract: Option<[u8; 32]>,
+        mut request: Message,
+        timeout: Duration,
+    ) -> Result<Replied, Error> {
+        let ends = self.shared().settings.hooks.before_call(queue, &mut request);
+        let result = self.send_call(queue, contract, request, timeout).await;
+        for end in ends.into_iter().rev() {
+            end(&result);
+        }
+        result
+    }
+
+    async fn send_call(
+        &self,
+        queue: &str,
+        contract: Option<[u8; 32]>,
         request: Message,
         timeout: Duration,
     ) -> Result<Replied, Error> {

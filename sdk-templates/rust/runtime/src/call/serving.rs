@@ -3,7 +3,7 @@
 
 use std::fmt;
 use std::future::Future;
-use std::pin::{Pin, pin};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,6 +19,7 @@ use crate::client::shared::Shared;
 use crate::consume::yielding;
 use crate::contract::ContractInfo;
 use crate::error::Error;
+use crate::hooks::{HookList, ReplyFuture};
 use crate::log::Log;
 use crate::payload::{Encode, Payload};
 use crate::publish::message::Message;
@@ -42,14 +43,12 @@ pub trait Serve {
     fn methods(self) -> Vec<Method>;
 }
 
-type Answering = Pin<Box<dyn Future<Output = Result<Bytes, Status>> + Send>>;
-
 /// A service method: a contract and its handler. Cheap to clone.
 #[derive(Clone)]
 pub struct Method {
     service: &'static str,
     contract: ContractInfo,
-    handler: Arc<dyn Fn(Bytes, CallInfo) -> Answering + Send + Sync>,
+    handler: Arc<dyn Fn(Bytes, CallInfo) -> ReplyFuture<'static> + Send + Sync>,
 }
 
 impl Method {
@@ -62,7 +61,7 @@ impl Method {
         H: Fn(Req, CallInfo) -> F + Send + Sync + 'static,
         F: Future<Output = Result<Rep, Status>> + Send + 'static,
     {
-        let handler = move |payload: Bytes, info: CallInfo| -> Answering {
+        let handler = move |payload: Bytes, info: CallInfo| -> ReplyFuture<'static> {
             let answering = match Req::decode_payload(payload) {
                 Ok(request) => Ok(handler(request, info)),
                 Err(error) => {
@@ -105,9 +104,11 @@ impl Method {
         &self,
         payload: Bytes,
         info: CallInfo,
+        hooks: &HookList,
         log: &Log,
     ) -> Result<Bytes, Status> {
-        match caught(async { (self.handler)(payload, info).await }).await {
+        let handler = Box::pin(async { (self.handler)(payload, info.clone()).await });
+        match caught(hooks.around_serve(self.queue(), &info, handler)).await {
             Ok(Err(status)) if status.code == ErrorCode::Internal => {
                 log.call_failed(self.queue(), &status.message);
                 Err(status)
@@ -183,7 +184,9 @@ async fn answer(method: Method, call: Call, shared: Arc<Shared>, at_once: usize)
     yielding::before_handler(&shared, u32::try_from(at_once).unwrap_or(u32::MAX)).await;
     let queue = method.queue();
     let answered = {
-        let mut answering = pin!(method.answer(call.payload.clone(), call.info(), &shared.log));
+        let hooks = &shared.settings.hooks;
+        let mut answering =
+            pin!(method.answer(call.payload.clone(), call.info(), hooks, &shared.log));
         match tokio::time::timeout_at(call.deadline + STUCK_AFTER, &mut answering).await {
             Ok(answered) => answered,
             Err(_) => {

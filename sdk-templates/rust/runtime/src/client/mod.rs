@@ -343,6 +343,7 @@ impl Client {
         };
         let reply = self.exchange(Encoded::new(None, op::Fetch, &request)).await?;
         let arrivals = Fetched::decode(&reply.payload)?.arrivals;
+        self.shared().log.deliveries(queue, &arrivals);
         let keep = if options.detached { Keep::Detached } else { Keep::Renewed };
         let mut deliveries = reply.leases.deliveries(
             &queue.into(),

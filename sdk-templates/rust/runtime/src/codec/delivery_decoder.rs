@@ -45,6 +45,7 @@ pub(crate) struct Arrival {
     pub(crate) priority: Option<u8>,
     pub(crate) delay_key: Option<String>,
     pub(crate) payload: Bytes,
+    pub(crate) warning: String,
     /// The `report_begun` flag of the enclosing frame.
     pub(crate) report_begun: bool,
 }
@@ -137,6 +138,7 @@ impl Arrival {
                 }
                 (15, Value::Bytes(payload)) => arrival.payload = frame.slice_ref(payload),
                 (16, Value::Varint(flag)) => arrival.last_attempt = flag != 0,
+                (17, Value::Bytes(warning)) => arrival.warning = text(warning)?,
                 _ => {}
             }
         }
@@ -167,6 +169,7 @@ mod tests {
             priority: message.priority.and_then(|priority| u8::try_from(priority).ok()),
             delay_key: Some(message.delay_key).filter(|key| !key.is_empty()),
             payload: message.payload,
+            warning: message.warning,
             report_begun: false,
         }
     }
@@ -201,7 +204,7 @@ mod tests {
                     .collect(),
                 payload: payload.into(),
                 last_attempt: small[0] % 2 == 0,
-                warning: String::new(),
+                warning: "w".repeat(small[1] as usize % 3),
             },
         )
     }

@@ -8,6 +8,7 @@ use std::task::{Context, Poll, Waker};
 
 use qwerq_proto::wire::Searched;
 
+use crate::consume::subscription::StartAt;
 use crate::error::Error;
 use crate::sync::unpoisoned::Unpoisoned;
 use crate::worker::limit::SharedLimit;
@@ -36,8 +37,8 @@ struct State<T> {
     items: VecDeque<T>,
     waker: Option<Waker>,
     end: End,
-    /// The position after the last item, for readers that keep their own.
-    position: Option<u64>,
+    /// Where a reader without a group resumes.
+    position: Option<StartAt>,
     /// The message and byte limits, if the consumer changed them after subscribing.
     credit: Option<(u32, u64)>,
     /// The messages that the filter could not evaluate.
@@ -95,7 +96,7 @@ impl<T> SubscriptionBuffer<T> {
         let mut state = self.state.lock();
         if matches!(state.end, End::Open) {
             state.items.extend(items);
-            state.position = position.or(state.position);
+            state.position = position.map(StartAt::Offset).or(state.position);
         }
         state.wake();
     }
@@ -154,8 +155,12 @@ impl<T> SubscriptionBuffer<T> {
     }
 
     /// Returns the resume position of a reader without a group.
-    pub(crate) fn position(&self) -> Option<u64> {
+    pub(crate) fn position(&self) -> Option<StartAt> {
         self.state.lock().position
+    }
+
+    pub(crate) fn set_position(&self, position: StartAt) {
+        self.state.lock().position = Some(position);
     }
 
     /// Appends all buffered items to `into`. A closed, empty buffer returns its error once, if any,

@@ -4,6 +4,7 @@
 pub(crate) mod buffer;
 pub(crate) mod credit;
 pub(crate) mod delivery;
+mod position;
 pub(crate) mod progress;
 pub(crate) mod settlement;
 pub(crate) mod subscription;

@@ -720,7 +720,9 @@ impl State {
                 return Settlement::Release;
             }
             counted.extend(held.together());
-            Settlement::Nack { delay: None, reason: UNSETTLED.to_owned() }
+            // A subscription's message skips the backoff, so that later ones do not overtake it.
+            let delay = held.subscription.map(|_| Duration::ZERO);
+            Settlement::Nack { delay, reason: UNSETTLED.to_owned() }
         });
         self.counted = counted;
     }

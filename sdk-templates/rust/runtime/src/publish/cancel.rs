@@ -77,7 +77,7 @@ impl<M: Payload> Queue<M> {
     /// # Errors
     /// See [`Client::cancel`].
     pub async fn cancel(&self, delay_key: &str) -> Result<bool, Error> {
-        self.publisher().client().cancel(self.contract().queue, delay_key).await
+        self.publisher().client().cancel(self.queue_name(), delay_key).await
     }
 
     /// Removes the delayed message with that id, and returns whether there was one.
@@ -85,6 +85,6 @@ impl<M: Payload> Queue<M> {
     /// # Errors
     /// See [`Client::cancel`].
     pub async fn cancel_by_id(&self, id: MessageId) -> Result<bool, Error> {
-        self.publisher().client().cancel_by_id(self.contract().queue, id).await
+        self.publisher().client().cancel_by_id(self.queue_name(), id).await
     }
 }

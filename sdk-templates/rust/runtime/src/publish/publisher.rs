@@ -63,6 +63,11 @@ impl Publisher {
         Publisher { value_rules, ..self }
     }
 
+    /// Returns a publisher with the same value rules for another queue.
+    pub(crate) fn named(&self, queue: &str, contract: Option<[u8; 32]>) -> Publisher {
+        self.client.publisher_under(queue, contract).with_value_rules(self.value_rules)
+    }
+
     /// Validates the message's options, size and value rules.
     pub(crate) fn check(&self, message: &Message) -> Result<(), Error> {
         self.client.check(message)?;

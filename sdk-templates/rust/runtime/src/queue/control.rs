@@ -88,7 +88,7 @@ impl<M: Payload> Queue<M> {
     /// # Errors
     /// See [`Client::pause`].
     pub async fn pause_with(&self, options: PauseOptions) -> Result<(), Error> {
-        let target = options.target(self.contract().queue);
+        let target = options.target(self.queue_name());
         self.publisher().client().pause(&target, options.duration).await.map(drop)
     }
 
@@ -105,7 +105,7 @@ impl<M: Payload> Queue<M> {
     /// # Errors
     /// See [`Client::resume`].
     pub async fn resume_with(&self, options: PauseOptions) -> Result<(), Error> {
-        self.publisher().client().resume(&options.target(self.contract().queue)).await.map(drop)
+        self.publisher().client().resume(&options.target(self.queue_name())).await.map(drop)
     }
 
     /// Counts the queue's messages by state. Dead letters are counted by a separate request, so the
@@ -114,7 +114,7 @@ impl<M: Payload> Queue<M> {
     /// # Errors
     /// Fails with `queue-not-found`; see [`Error`].
     pub async fn counts(&self) -> Result<QueueCounts, Error> {
-        let (counts, _) = count(self.publisher().client(), self.contract().queue).await?;
+        let (counts, _) = count(self.publisher().client(), self.queue_name()).await?;
         Ok(counts)
     }
 }

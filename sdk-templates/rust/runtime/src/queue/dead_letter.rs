@@ -75,7 +75,7 @@ impl<M: Payload> Queue<M> {
         from_seq: u64,
     ) -> Result<DeadLetters<M>, Error> {
         let page =
-            self.publisher().client().dead_letters(self.contract().queue, filter, from_seq).await?;
+            self.publisher().client().dead_letters(self.queue_name(), filter, from_seq).await?;
         let typed = |stored: Peeked| DeadLetter {
             body: self.decode(stored.seq, &stored.payload),
             info: stored.headers.dead_letter().unwrap_or_default(),
@@ -99,7 +99,7 @@ impl<M: Payload> Queue<M> {
     ) -> Result<TypedSubscription<M>, Error> {
         // Each dead letter keeps its original contract version.
         self.consume_from(
-            &format!("{}{QUEUE_SUFFIX}", self.contract().queue),
+            &format!("{}{QUEUE_SUFFIX}", self.queue_name()),
             ConsumeOptions { contract: None, ..options },
         )
         .await

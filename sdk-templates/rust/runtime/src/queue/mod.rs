@@ -2,6 +2,7 @@
 
 pub(crate) mod control;
 pub(crate) mod dead_letter;
+mod named;
 pub(crate) mod result;
 pub(crate) mod schedules;
 pub(crate) mod tracking;
@@ -205,7 +206,7 @@ impl<M: Payload> Queue<M> {
     /// See [`Client::consume`].
     pub async fn consume(&self, options: ConsumeOptions) -> Result<TypedSubscription<M>, Error> {
         let options = ConsumeOptions { contract: self.contract.known_fingerprint(), ..options };
-        self.consume_from(self.contract.queue, options).await
+        self.consume_from(self.queue_name(), options).await
     }
 
     /// Consumes another queue with messages of this one's type.
@@ -237,7 +238,7 @@ impl<M: Payload> Queue<M> {
         let deliveries = self
             .publisher
             .client()
-            .fetch_reading(self.contract.queue, options, self.contract.reads)
+            .fetch_reading(self.queue_name(), options, self.contract.reads)
             .await?;
         let log = &self.publisher.client().shared().log;
         Ok(deliveries
@@ -271,7 +272,7 @@ impl<M: Payload> Queue<M> {
     /// Reads a stored payload.
     pub(crate) fn decode(&self, seq: u64, payload: &Bytes) -> Result<M, DecodeError> {
         M::decode_payload(payload.clone()).map_err(|source| DecodeError {
-            queue: self.contract.queue.to_owned(),
+            queue: self.queue_name().to_owned(),
             seq,
             message_type: self.contract.message_type.to_owned(),
             source,

@@ -135,6 +135,12 @@ impl Client {
 }
 
 impl<M: Payload, R: Payload> ResultQueue<M, R> {
+    /// Like [`Queue::named`], but keeps the result type.
+    #[must_use]
+    pub fn named(&self, name: &str) -> ResultQueue<M, R> {
+        ResultQueue { queue: self.queue.named(name), ..*self }
+    }
+
     /// Acknowledges a message with its result, for use in a manual consumer loop. A function
     /// annotated with `#[qwerq::consumer]` returns the result instead.
     ///
@@ -180,7 +186,7 @@ impl<M: Payload, R: Payload> ResultQueue<M, R> {
     }
 
     fn decode_result(&self, result: Bytes) -> Result<R, Error> {
-        let queue = self.contract().queue.to_owned();
+        let queue = self.queue_name().to_owned();
         let message_type = self.result_type.to_owned();
         R::decode_payload(result).map_err(|source| {
             Error::Decode(Arc::new(DecodeError { queue, seq: 0, message_type, source }))

@@ -209,7 +209,7 @@ impl<M: Payload> Queue<M> {
         let message = self.encode(body)?;
         self.publisher().check(&message)?;
         let request = wire::ScheduleSet {
-            queue: self.contract().queue.to_owned(),
+            queue: self.queue_name().to_owned(),
             name: name.to_owned(),
             payload: Some(message.payload.clone()),
             replaces_headers: true,
@@ -245,7 +245,7 @@ impl<M: Payload> Queue<M> {
     /// Fails with `queue-not-found`, or with [`Error::Decode`] if a message is not an `M`.
     pub async fn schedules(&self) -> Result<Vec<Schedule<M>>, Error> {
         let client = self.publisher().client();
-        let queue = self.contract().queue;
+        let queue = self.queue_name();
 
         let mut schedules = Vec::new();
         for listed in client.list_schedules(Some(queue)).await? {
@@ -264,7 +264,7 @@ impl<M: Payload> Queue<M> {
     /// # Errors
     /// Fails if the broker refuses the request or the connection is lost; see [`Error`].
     pub async fn delete_schedule(&self, name: &str) -> Result<bool, Error> {
-        match self.publisher().client().delete_schedule(self.contract().queue, name).await {
+        match self.publisher().client().delete_schedule(self.queue_name(), name).await {
             Err(error) if error.code() == Some(ErrorCode::ScheduleNotFound) => Ok(false),
             deleted => deleted.map(|()| true),
         }

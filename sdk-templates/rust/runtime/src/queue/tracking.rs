@@ -268,7 +268,7 @@ impl<M: Payload> Queue<M> {
     /// # Errors
     /// See [`Client::message_status`].
     pub async fn status(&self, id: MessageId, group: Option<&str>) -> Result<MessageStatus, Error> {
-        self.publisher().client().message_status(self.contract().queue, id, group).await
+        self.publisher().client().message_status(self.queue_name(), id, group).await
     }
 
     /// Waits until the message with that id is acknowledged.
@@ -282,6 +282,6 @@ impl<M: Payload> Queue<M> {
         timeout: Duration,
         group: Option<&str>,
     ) -> Result<Option<Bytes>, Error> {
-        self.publisher().client().wait(self.contract().queue, id, timeout, group).await
+        self.publisher().client().wait(self.queue_name(), id, timeout, group).await
     }
 }

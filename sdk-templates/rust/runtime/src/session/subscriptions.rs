@@ -62,6 +62,7 @@ impl Session {
         if ack.contract_unknown {
             self.shared.log.contract_unknown(opened.open.buffer.queue());
         }
+        opened.open.note_position(&ack, &self.shared.log);
         if let Some(reply) = opened.reply.take() {
             if !matches!(ack.on_failure.as_str(), "" | "dlq") {
                 self.shared.log.warn(format_args!(
@@ -162,6 +163,7 @@ impl Session {
         }
 
         let queue = buffer.map_or_else(|| Arc::from(""), |buffer| Arc::clone(&buffer.queue));
+        self.shared.log.deliveries(&queue, &arrivals);
         let deliveries = self.leases.deliveries(&queue, arrivals, Some(number), Keep::Renewed, now);
         match buffer.filter(|_| opened.is_some_and(|opened| !opened.ending)) {
             Some(buffer) => {

@@ -209,6 +209,7 @@ impl Parcel {
             delay_key: self.flow.delay_key,
             payload: self.payload,
             report_begun: false,
+            warning: String::new(),
         };
         Ctx::new(Delivery::new(queue.into(), arrival, None), group.into(), states, stop)
     }

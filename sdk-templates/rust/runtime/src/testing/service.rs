@@ -5,6 +5,7 @@ use std::time::Duration;
 use crate::call::serving::{Method, Serve};
 use crate::call::status::Status;
 use crate::call::{CallInfo, TIMEOUT_DEFAULT};
+use crate::hooks::HookList;
 use crate::log::Log;
 use crate::payload::{Encode, Payload};
 use crate::publish::message::Headers;
@@ -65,7 +66,8 @@ impl TestService {
         let request = request
             .encode_payload()
             .map_err(|error| Status::new(crate::ErrorCode::InvalidArgument, error.unsent()))?;
-        let reply = method.answer(request.into(), info, &Log::new(false)).await?;
+        let reply =
+            method.answer(request.into(), info, &HookList::default(), &Log::new(false)).await?;
         match Rep::decode_payload(reply) {
             Ok(reply) => Ok(reply),
             Err(error) => panic!(

@@ -21,6 +21,7 @@ use crate::client::Client;
 use crate::client::builder::Reconnect;
 use crate::codec::wire_time::from_epoch_millis;
 use crate::connection::dial::Dial;
+use crate::hooks::HookList;
 use crate::id::MessageId;
 use crate::log::Log;
 use crate::payload::Payload;
@@ -332,7 +333,10 @@ impl Connection {
             deadline: tokio::time::Instant::now() + Duration::from_millis(call.timeout_ms),
         };
         tokio::spawn(async move {
-            let response = match method.answer(call.payload, info, &Log::new(false)).await {
+            let response = match method
+                .answer(call.payload, info, &HookList::default(), &Log::new(false))
+                .await
+            {
                 Ok(payload) => wire::CallResponse { payload, ..wire::CallResponse::default() },
                 Err(status) => wire::CallResponse {
                     error: Some(status.code.with(status.message)),

@@ -8,6 +8,7 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
+use std::time::Duration;
 
 use tracing::{Instrument as _, Level, Span};
 
@@ -176,12 +177,21 @@ pub(crate) async fn settle(worker: Arc<Worker>, shared: Arc<Shared>, ctx: Ctx) {
             }));
         }
         Err(failure) => {
-            if ctx.settle(failure.clone().into_action(&worker)) && failure.snoozes().is_none() {
-                shared.log.failed(worker.name, &ctx, failure.reason());
+            if ctx.settle(failure.clone().into_action(&worker)) {
+                match failure.snoozes() {
+                    Some(_) => shared.log.warn_if_dropped(&ctx),
+                    None => shared.log.failed(worker.name, &ctx, failure.reason()),
+                }
             }
         }
     }
     std::mem::forget(unfinished);
+}
+
+/// Returns the failure of an attempt that the app has cut short. It skips the backoff, so that
+/// later messages do not overtake this one.
+pub(crate) fn interrupted() -> Failure {
+    Failure::retry_after(Duration::ZERO, STOPPED)
 }
 
 /// A guard that nacks the message if its handler is aborted.
@@ -189,7 +199,7 @@ struct Unfinished<'c>(&'c Ctx, &'c Worker);
 
 impl Drop for Unfinished<'_> {
     fn drop(&mut self) {
-        self.0.settle(Failure::retry(STOPPED).into_action(self.1));
+        self.0.settle(interrupted().into_action(self.1));
     }
 }
 

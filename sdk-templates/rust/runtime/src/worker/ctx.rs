@@ -323,10 +323,11 @@ impl Ctx {
     }
 
     /// Fails the attempt and tells its handler. Returns false if the attempt had ended before.
-    pub(crate) fn cancel(&self, worker: &Worker, reason: &str) -> bool {
-        let is_first = self.settle(Failure::retry(reason).into_action(worker));
+    pub(crate) fn cancel(&self, worker: &Worker, failure: Failure) -> bool {
+        let reason = failure.reason().to_owned();
+        let is_first = self.settle(failure.into_action(worker));
         if is_first {
-            self.attempt.cancelled.get_or_init(|| reason.to_owned());
+            self.attempt.cancelled.get_or_init(|| reason);
             self.attempt.cancellation.notify_waiters();
         }
         is_first

@@ -26,7 +26,8 @@ impl Worker {
             return Ok(());
         }
 
-        let siblings = workers.into_iter().filter(|worker| worker.queue == self.queue);
+        let siblings =
+            workers.into_iter().filter(|worker| worker.queue_name() == self.queue_name());
         let mut groups: BTreeSet<_> = siblings.map(|worker| &worker.options.group).collect();
         if groups.len() > 1 {
             let text = "the app consumes this queue in several groups; give the dead letter \

@@ -19,7 +19,7 @@ tokio::task_local! {
 pub(crate) struct SlotWaits {
     size: u32,
     /// The queues whose handlers take these slots.
-    queues: Unpoisoned<BTreeSet<&'static str>>,
+    queues: Unpoisoned<BTreeSet<String>>,
     waiting: AtomicU32,
 }
 
@@ -34,8 +34,8 @@ impl SlotWaits {
         SlotWaits { size, queues: Unpoisoned::new(BTreeSet::new()), waiting: AtomicU32::new(0) }
     }
 
-    pub(crate) fn add_queue(&self, queue: &'static str) {
-        self.queues.lock().insert(queue);
+    pub(crate) fn add_queue(&self, queue: &str) {
+        self.queues.lock().insert(queue.to_owned());
     }
 
     /// Runs a handler that holds one of the slots.

@@ -23,6 +23,7 @@ use crate::consume::delivery::Delivery;
 use crate::sync::wake_up::WakeUp;
 use crate::worker::ctx::Ctx;
 use crate::worker::deadlock::SlotWaits;
+use crate::worker::failure::Failure;
 use crate::worker::limit::Slot;
 use crate::worker::{Worker, attempt, stack};
 
@@ -176,7 +177,7 @@ impl Handlers {
         for Handler { ctx, .. } in
             self.running.values().filter(|handler| handler.ctx.begun_at().is_some())
         {
-            if ctx.cancel(&self.worker, attempt::STOPPED) {
+            if ctx.cancel(&self.worker, attempt::interrupted()) {
                 self.shared.log.cancelled(self.worker.name, ctx, attempt::STOPPED);
             }
         }
@@ -205,7 +206,7 @@ impl Handlers {
             // Nothing would run a last attempt again, so it finishes even if its claim is refused.
             let is_spared = |why: &str| why == CLAIM_REFUSED && ctx.is_last_attempt();
             if let Some(why) = ctx.taken_back().filter(|why| !is_spared(why)) {
-                if ctx.cancel(worker, &why) {
+                if ctx.cancel(worker, Failure::retry(&*why)) {
                     self.shared.log.cancelled(worker.name, ctx, &why);
                 }
                 return true;
@@ -225,7 +226,7 @@ impl Handlers {
                     return false;
                 }
             };
-            if ctx.cancel(worker, &reason) {
+            if ctx.cancel(worker, Failure::retry(&*reason)) {
                 self.shared.log.failed(worker.name, ctx, &reason);
             }
             true

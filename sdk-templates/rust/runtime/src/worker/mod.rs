@@ -53,6 +53,8 @@ pub struct Worker {
     /// The source location of the attribute.
     pub(crate) place: &'static Location<'static>,
     pub(crate) queue: &'static str,
+    /// The queue that it consumes instead of the declared one.
+    pub(crate) named: Option<String>,
     pub(crate) contract: Option<ContractInfo>,
     pub(crate) oneofs: Oneofs,
     pub(crate) options: ConsumeOptions,
@@ -94,6 +96,7 @@ impl Worker {
             name,
             place,
             queue,
+            named: None,
             contract: None,
             oneofs: &[],
             options,
@@ -210,6 +213,11 @@ impl Worker {
     #[must_use]
     pub fn options(&self) -> &ConsumeOptions {
         &self.options
+    }
+
+    /// Returns the queue to subscribe to.
+    pub(crate) fn queue_name(&self) -> &str {
+        self.named.as_deref().unwrap_or(self.queue)
     }
 
     /// Returns the effective concurrency.

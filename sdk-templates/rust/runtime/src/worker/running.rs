@@ -45,7 +45,8 @@ impl Running {
         let reads = worker.contract.and_then(|contract| contract.reads);
         // A prefetch that the user has chosen stays as it is.
         let adaptive = worker.options.prefetch == 0;
-        let mut buffer = SubscriptionBuffer::new(client.next_subscription(), worker.queue.into());
+        let mut buffer =
+            SubscriptionBuffer::new(client.next_subscription(), worker.queue_name().into());
         buffer.returns_results = worker.returns_results;
         buffer.limit.clone_from(&worker.limit);
         buffer.weight = worker.weight;
@@ -59,7 +60,7 @@ impl Running {
             None => Arc::new(SlotWaits::new(worker.at_once())),
         };
         if !worker.handles_dead_letters {
-            waits.add_queue(worker.queue);
+            waits.add_queue(worker.queue_name());
         }
         Ok(Running {
             worker: Arc::new(worker),

@@ -1,0 +1,40 @@
+//! The position of a stream reader without a group.
+
+use std::time::SystemTime;
+
+use qwerq_proto::wire;
+
+use crate::client::shared::{AnyBuffer, Open};
+use crate::consume::subscription::StartAt;
+use crate::log::Log;
+
+impl Open {
+    /// Records where a reader resumes if it reconnects before its next message.
+    pub(crate) fn note_position(&self, ack: &wire::ConsumeAck, log: &Log) {
+        let AnyBuffer::Deliveries(buffer) = &self.buffer else { return };
+        if self.options.tail || !ack.group.is_empty() {
+            return;
+        }
+
+        let requested = buffer.position().or(self.options.start_at).unwrap_or(StartAt::End);
+        let Some(start) = ack.start_offset else {
+            // A broker before 0.1.4 reports no offset, so the current time stands in for the end.
+            if requested == StartAt::End {
+                buffer.set_position(StartAt::Time(SystemTime::now()));
+            }
+            return;
+        };
+
+        if let StartAt::Offset(offset) = requested
+            && ack.end_offset.is_some_and(|end| offset > end)
+        {
+            log.warn(format_args!(
+                "queue {}: a reader resumes beyond the end of the stream: it expected offset \
+                 {offset}, and continues at {start}; if the stream was restored or recreated, \
+                 rebuild the reader's state",
+                buffer.queue
+            ));
+        }
+        buffer.set_position(StartAt::Offset(start));
+    }
+}
