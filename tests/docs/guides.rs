@@ -21,6 +21,7 @@ const GUIDES: &[&str] = &[
     "docs/guides/calls.md",
     "docs/guides/dead-letters.md",
     "docs/guides/deduplication.md",
+    "docs/guides/events.md",
     "docs/guides/fan-in.md",
     "docs/guides/filters.md",
     "docs/guides/flow-control.md",
