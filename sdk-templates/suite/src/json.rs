@@ -74,10 +74,10 @@ fn to_single(field: &FieldDescriptor, value: &Value) -> Result<Field> {
             let mut bytes = value.as_str().context("this is text")?.as_bytes().to_vec();
             let length = length(field);
             ensure!(length == 0 || bytes.len() <= length, "an id has at most {length} bytes");
-// An empty id is absent.
-if !bytes.is_empty() {
-bytes.resize(bytes.len().max(length), 0);
-}
+            // An empty id is absent.
+            if !bytes.is_empty() {
+                bytes.resize(bytes.len().max(length), 0);
+            }
             Field::Bytes(Bytes::from(bytes))
         }
         Kind::Enum(values) => {

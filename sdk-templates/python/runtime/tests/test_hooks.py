@@ -5,9 +5,11 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Coroutine
+from pathlib import Path
 from typing import Any
 
 import pytest
+import support
 
 import qwerq
 from qwerq import testing
@@ -211,7 +213,9 @@ def test_a_handler_joins_the_publishers_trace(run: Run) -> None:
 
 
 @pytest.mark.parametrize("is_blocking", [False, True])
-def test_a_call_continues_the_trace_and_runs_no_message_hooks(run: Run, is_blocking: bool) -> None:
+def test_a_call_continues_the_trace_and_runs_no_message_hooks(
+    run: Run, tmp_path: Path, is_blocking: bool
+) -> None:
     sdk = pytest.importorskip("opentelemetry.sdk.trace")
     export = pytest.importorskip("opentelemetry.sdk.trace.export")
     memory = pytest.importorskip("opentelemetry.sdk.trace.export.in_memory_span_exporter")
@@ -228,17 +232,28 @@ def test_a_call_continues_the_trace_and_runs_no_message_hooks(run: Run, is_block
         tracer.start_span("lookup").end()
         return request.body
 
-    async def main() -> None:
-        async with testing.StandIn(hooks=hooks) as broker:
-            await broker.client.service("prices").serve(answer).ready()
-            blocking = qwerq.SyncClient(broker.client).service("prices")
+    async def main(address: str) -> None:
+        async with qwerq.connect(address, hooks=hooks) as client:
+            await client.service("prices").serve(answer).ready()
+            blocking = qwerq.SyncClient(client).service("prices")
             with tracer.start_as_current_span("request"):
                 if is_blocking:
                     assert await asyncio.to_thread(blocking, b"tea") == b"tea"
                 else:
-                    assert await broker.client.service("prices")(b"tea") == b"tea"
+                    assert await client.service("prices")(b"tea") == b"tea"
 
-    run(main())
+    forwarded = {"call_id": "1", "payload": "tea", "headers": "$call.headers", "timeout_ms": 60_000}
+    steps: list[dict[str, Any]] = [
+        {"accept": {}},
+        {"expect": "CONSUME"},
+        {"answer": "CONSUME_ACK"},
+        {"expect": "CALL", "as": "call"},
+        {"send": "CALL", "with": forwarded},
+        {"expect": "CALL_RESPONSE", "as": "reply"},
+        {"answer": "CALL_RESPONSE", "to": "call", "with": {"payload": "$reply.payload"}},
+    ]
+    with support.broker(tmp_path, steps) as address:
+        run(main(address))
     spans = exporter.get_finished_spans()
     assert [span.name for span in spans] == ["lookup", "serve prices", "call prices", "request"]
     assert [one.parent.span_id for one in spans[:-1]] == [one.context.span_id for one in spans[1:]]
