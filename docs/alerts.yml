@@ -123,6 +123,14 @@ groups:
         annotations:
           summary: "A group is behind"
           description: "Messages of {{ $labels.queue }} on {{ $labels.instance }} wait {{ $value | humanizeDuration }} for group {{ $labels.group }}."
+      # Exclude the streams that are lossy on purpose, with a matcher such as {queue!="ticks"}.
+      - alert: QwerqGroupSkipped
+        expr: increase(qwerq_group_skipped_total[15m]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "A group has missed messages"
+          description: "{{ $labels.queue }} on {{ $labels.instance }} deleted messages that group {{ $labels.group }} had not handled; raise its retention, or consume faster."
       - alert: QwerqLagGrows
         expr: >-
           deriv(qwerq_group_lag[30m]) > 0 and qwerq_group_lag > 1000 unless (qwerq_group_paused{queue!="_all"} > 0)

@@ -39,6 +39,17 @@ pub(crate) const GROUP: &str = "qwerq-group";
 /// When it became a dead letter.
 pub(crate) const FAILED_AT: &str = "qwerq-failed-at";
 
+/// On the copy that a redrive appends to a stream for one group: that group.
+pub(crate) const REDRIVE_GROUP: &str = "qwerq-redrive-group";
+
+/// On such a copy: the offset of the original message.
+pub(crate) const REDRIVE_OFFSET: &str = "qwerq-redrive-offset";
+
+/// Whether a header is one of the two that mark a redriven copy.
+pub(crate) fn is_redrive_mark(name: &str) -> bool {
+    name == REDRIVE_GROUP || name == REDRIVE_OFFSET
+}
+
 /// Ends the [`ERROR`] of a `damaged` dead letter that has lost only its delay, and can be redriven.
 pub(crate) const PAYLOAD_IS_INTACT: &str = "; its payload is intact";
 

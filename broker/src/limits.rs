@@ -46,12 +46,15 @@ pub(crate) const PARTS_HEADERS: usize = 4;
 /// contract.
 pub(crate) const DEAD_LETTER_HEADERS: usize = 9;
 
+/// The number of headers that mark a redriven copy in a stream. They stay if it fails again.
+const REDRIVE_HEADERS: usize = 2;
+
 /// The length in bytes at which a dead letter's error text and stack trace are truncated. Consumers
 /// may send any length.
 pub(crate) const DEAD_LETTER_TEXT_BYTES_MAX: usize = 4 << 10;
 
-/// The maximum total size of those headers. Besides the two texts, they hold two queue names, a
-/// group name, and short times and numbers.
+/// The maximum total size of those headers. Besides the two texts, they hold two queue names, two
+/// group names, and short times and numbers.
 pub(crate) const DEAD_LETTER_OVERHEAD_BYTES: usize = 12 << 10;
 
 /// The maximum size of an attachment: opaque bytes that a front end stores with a message.
@@ -72,13 +75,14 @@ const DELIVERY_FIELDS_BYTES: usize = 128;
 
 const _: () = assert!(HEADER_BYTES_MAX < MESSAGE_BYTES_MAX as usize);
 const _: () = assert!(
-    2 * DEAD_LETTER_TEXT_BYTES_MAX + 3 * NAME_BYTES_MAX + 512 <= DEAD_LETTER_OVERHEAD_BYTES
+    2 * DEAD_LETTER_TEXT_BYTES_MAX + 4 * NAME_BYTES_MAX + 512 <= DEAD_LETTER_OVERHEAD_BYTES
 );
 const _: () = assert!(
     KEY_BYTES_MAX
         + qwerq_proto::LANE_BYTES_MAX
         + qwerq_proto::DELAY_KEY_BYTES_MAX
-        + (HEADERS_MAX + PARTS_HEADERS + DEAD_LETTER_HEADERS + 1) * HEADER_TAGS_BYTES
+        + (HEADERS_MAX + PARTS_HEADERS + DEAD_LETTER_HEADERS + 1 + REDRIVE_HEADERS)
+            * HEADER_TAGS_BYTES
         + DELIVERY_FIELDS_BYTES
         <= DELIVERY_BYTES
 );

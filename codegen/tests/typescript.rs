@@ -92,7 +92,7 @@ const UNUSED_FIELDS: &[(&str, &[&str])] = &[
     ("QueueInfo", &["unmatched", "unmatched_dropped", "records", "owner"]),
     ("GroupInfo", &["owner"]),
     ("Consume", &["filter"]),
-    ("Peek", &["start_at", "filter"]),
+    ("Peek", &["start_at", "filter", "with_copies"]),
     ("Fetched", &["searched"]),
     ("DeadLetters", &["error", "filter"]),
     ("Purged", &["searched"]),

@@ -4,7 +4,7 @@
 //! It needs only the request and the reply of QUEUE_UPDATE, so it works with brokers of every
 //! version. The options are in [`queue_option`](crate::queue_option).
 
-use crate::wire::{QueueInfo, QueueOptions};
+use crate::wire::{Controls, QueueInfo, QueueOptions};
 
 /// Returns a note for each of `changes` that does not apply to stored messages or that deletes
 /// some. `queue` is the reply to the update.
@@ -93,4 +93,30 @@ pub fn notes(changes: &QueueOptions, queue: &QueueInfo) -> Vec<String> {
         )
     })
     .collect()
+}
+
+/// Returns a warning if `changes` sets a `group_expiry` that can delete a group which was set up on
+/// purpose: it had to be declared, or has an owner, a filter or options of its own.
+#[must_use]
+pub fn expiry_warning(
+    changes: &QueueOptions,
+    queue: &QueueInfo,
+    controls: &Controls,
+) -> Option<String> {
+    if changes.group_expiry_ms() == 0 {
+        return None;
+    }
+    let are_declared = queue.options.as_ref().is_some_and(|options| options.groups() == "declared");
+    let declared = queue.groups.iter().find(|group| are_declared || !group.owner.is_empty());
+    let configured = controls.groups.iter().find(|group| {
+        !group.filter.is_empty()
+            || group.options.as_ref().is_some_and(|own| *own != QueueOptions::default())
+    });
+
+    let group = configured.map(|group| &group.name).or(declared.map(|group| &group.name))?;
+    Some(format!(
+        "warning: group_expiry also deletes declared groups such as {group}, with their positions, \
+         filters and options; `qwer-q queue update {} --group-expiry none` keeps them",
+        queue.name
+    ))
 }

@@ -1730,6 +1730,9 @@ pub struct Peek {
     /// those that match. Requires the `values` feature.
     #[prost(string, tag = "5")]
     pub filter: ::prost::alloc::string::String,
+    /// Also read the redriven copies that `redrive_scope = group` hides.
+    #[prost(bool, tag = "6")]
+    pub with_copies: bool,
 }
 /// PEEK_DELAYED: reads delayed messages in the order in which they become due.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1952,6 +1955,9 @@ pub struct Redriven {
     /// The `end_seq` for the next request, if this request had one.
     #[prost(uint64, optional, tag = "6")]
     pub end_seq: ::core::option::Option<u64>,
+    /// Warnings for the user, each with its remedy. Later steps of a redrive may repeat them.
+    #[prost(string, repeated, tag = "7")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// SCHEDULE_CREATE and SCHEDULE_UPDATE: a message that the broker publishes on a schedule. An absent
 /// field has its default in a new schedule, and keeps its value in an update. Creating the same
@@ -2640,6 +2646,10 @@ pub struct StatusResponse {
     /// Up to three of the checked queues that hold the most memory, largest first.
     #[prost(message, repeated, tag = "14")]
     pub memory_queues: ::prost::alloc::vec::Vec<QueueMemory>,
+    /// Findings that may be intended, with the severity `note`. They do not count in `total` or
+    /// `troubled_queues`.
+    #[prost(message, repeated, tag = "15")]
+    pub notes: ::prost::alloc::vec::Vec<Trouble>,
 }
 /// The memory that one queue holds.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -144,7 +144,8 @@ fn print(args: &StatusArgs, status: &StatusResponse) -> Result<(), Failure> {
     let mut output = Output::stdout();
     if args.json {
         let mut object = Status::from(status.clone());
-        for remedy in object.troubles.iter_mut().flat_map(|problem| &mut problem.remedies) {
+        let findings = object.troubles.iter_mut().chain(&mut object.notes);
+        for remedy in findings.flat_map(|problem| &mut problem.remedies) {
             remedy.command = args.broker.for_same_broker(&remedy.command);
         }
         output.json(&object)?;
@@ -152,7 +153,7 @@ fn print(args: &StatusArgs, status: &StatusResponse) -> Result<(), Failure> {
     }
 
     output.line(headline(status, args.queue.0.as_deref()))?;
-    for problem in &status.troubles {
+    for problem in status.troubles.iter().chain(&status.notes) {
         let since = problem
             .since_ms
             .map_or_else(|| "now".to_owned(), |since| age(status.at_ms.saturating_sub(since)));
@@ -183,7 +184,7 @@ fn print(args: &StatusArgs, status: &StatusResponse) -> Result<(), Failure> {
     if status.data_format == 0 && status.troubles.iter().any(|it| it.kind == "disk-stalled") {
         return output.flush();
     }
-    if status.total > 0 {
+    if status.total > 0 || !status.notes.is_empty() {
         output.line("")?;
     }
 

@@ -44,6 +44,8 @@ mod names;
 mod partitions;
 // Sets of parts and unique keys when another node leads.
 mod parts;
+// Projections of a stream through deploys, kills, restarts, failovers and redrives.
+mod projections;
 // Records of finished messages through a failover and a snapshot.
 mod records;
 // Recovery after the permanent loss of a majority.

@@ -21,7 +21,7 @@ const JOBS: u32 = 200;
 type Starts = Arc<Mutex<Vec<u64>>>;
 
 /// Connects to the nodes by name, because a restarted node has a new port.
-async fn connect(addresses: watch::Receiver<Vec<SocketAddr>>) -> Client {
+pub(super) async fn connect(addresses: watch::Receiver<Vec<SocketAddr>>) -> Client {
     const NAMES: [&str; 3] = ["a:1", "b:1", "c:1"];
     let dial = Dial::new(move |name: String| {
         let index = NAMES.iter().position(|known| *known == name);

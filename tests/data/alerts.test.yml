@@ -189,6 +189,22 @@ tests:
           - { labels: '{alertname="QwerqNoConsumers"}', value: 1 }
           - { labels: '{alertname="QwerqLagGrows"}', value: 1 }
 
+  - name: a group that retention overtakes
+    interval: 1m
+    input_series:
+      - { series: 'qwerq_group_skipped_total{instance="b", queue="events", group="search"}', values: "0x5 90x30" }
+      - { series: 'qwerq_group_skipped_total{instance="b", queue="events", group="mail"}', values: "0x36" }
+    alert_rule_test:
+      - { eval_time: 5m, alertname: QwerqGroupSkipped }
+      - eval_time: 7m
+        alertname: QwerqGroupSkipped
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: b, queue: events, group: search }
+            exp_annotations:
+              summary: "A group has missed messages"
+              description: "events on b deleted messages that group search had not handled; raise its retention, or consume faster."
+      - { eval_time: 30m, alertname: QwerqGroupSkipped }
+
   - name: a queue that is nearly full
     interval: 1m
     input_series:

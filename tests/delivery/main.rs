@@ -57,6 +57,8 @@ mod slow_jobs;
 mod slow_links;
 // Snoozing: a later redelivery that costs no attempt.
 mod snooze;
+// Redriven copies and gaps in a stream, and the warnings about its groups.
+mod stream_history;
 // Maximum delays, unique keys and fan-in.
 mod relations;
 // Retrying a set of parts, sets that cannot complete, and sets that require success.

@@ -55,7 +55,10 @@ fn a_tail_follows_the_end_and_creates_nothing() {
     for mode in ["queue", "stream"] {
         create(&mut publisher, mode, mode);
         publisher.publish_payloads(mode, &[b"before"]);
-        let ack = subscribe(&mut raw, &consume(mode, wire::Role::Tail));
+        // Older clients send an offset when they reconnect.
+        let start_at = (mode == "stream").then_some(wire::StartAt { at: Some(At::Offset(0)) });
+        let ack =
+            subscribe(&mut raw, &wire::Consume { start_at, ..consume(mode, wire::Role::Tail) });
         assert_eq!(
             (ack.subscription, ack.group.as_str(), ack.group_existed, ack.visibility_timeout_ms),
             (5, "", false, 0)

@@ -7,7 +7,9 @@ import { say } from "./page.js";
 /** Redrives each selection in `choices`, and returns a summary. */
 export async function redrive(path, choices, rate = "") {
   const all = { redriven: 0, refused: 0, refusal: null };
-  const add = ({ redriven, refused, refusal }) => {
+  const warned = new Set();
+  const add = ({ redriven, refused, refusal, warnings = [] }) => {
+    for (const warning of warnings) warned.add(` Warning: ${warning}.`);
     Object.assign(all, { redriven: all.redriven + redriven, refused: all.refused + refused, refusal: all.refusal ?? refusal });
   };
   for (const choice of choices) {
@@ -16,7 +18,7 @@ export async function redrive(path, choices, rate = "") {
   }
   if (all.refused > 0 && all.redriven === 0) throw new Problem(422, all.refusal);
   const refused = all.refused === 0 ? "" : ` Refused and kept: ${all.refused}, the first because ${all.refusal?.detail}`;
-  return `Redriven: ${all.redriven}.${refused}`;
+  return `Redriven: ${all.redriven}.${[...warned].join("")}${refused}`;
 }
 
 /**

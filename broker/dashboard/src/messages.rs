@@ -366,6 +366,7 @@ pub(super) async fn stored(
             max: ROWS,
             filter: query.condition.clone(),
             start_at: None,
+            with_copies: true,
         };
         let fetched = visit.ask(op::Peek, &peek).await?;
         step.searched = fetched.searched.unwrap_or_default();

@@ -290,7 +290,13 @@ pub(super) async fn peek(
     from_seq: u64,
     max: u32,
 ) -> Result<Vec<wire::Delivered>, ErrorPage> {
-    let peek = wire::Peek { queue: queue.to_owned(), from_seq, max, ..wire::Peek::default() };
+    let peek = wire::Peek {
+        queue: queue.to_owned(),
+        from_seq,
+        max,
+        with_copies: true,
+        ..wire::Peek::default()
+    };
     let peeked = visit.ask(op::Peek, &peek).await?;
     Ok(peeked.messages)
 }

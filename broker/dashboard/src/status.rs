@@ -16,6 +16,8 @@ use super::visit::Visit;
 pub(super) struct StatusView {
     /// The problems, most severe first.
     pub(super) troubles: Vec<TroubleRow>,
+    /// Findings that do not count as problems.
+    pub(super) notes: Vec<TroubleRow>,
     pub(super) total: u64,
     /// How many queues there are, and how many are healthy.
     pub(super) summary: String,
@@ -83,7 +85,13 @@ impl StatusView {
             total: status.total,
             summary: summary(&status),
             troubles: status.troubles.into_iter().map(row).collect(),
+            notes: status.notes.into_iter().map(row).collect(),
         }
+    }
+
+    /// Returns the problems, followed by the notes.
+    pub(super) fn rows(&self) -> impl Iterator<Item = &TroubleRow> {
+        self.troubles.iter().chain(&self.notes)
     }
 
     pub(super) fn headline(&self) -> String {

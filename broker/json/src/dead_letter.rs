@@ -100,6 +100,9 @@ pub struct Redriven {
     /// Why the target refused the first of them.
     #[schema(value_type = Option<ProblemBody>)]
     pub refusal: Option<NestedError>,
+    /// Warnings, each with its remedy. Absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
     /// Present if a rate-limited redrive has not finished. Repeat the request with `after` set to
     /// this value, and with `max` reduced by the number of dead letters already processed.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -15,6 +15,8 @@ use crate::non_empty;
 pub struct Status {
     /// The problems, most severe first.
     pub troubles: Vec<Trouble>,
+    /// Findings that may be intended, such as gaps in a stream. They do not count as problems.
+    pub notes: Vec<Trouble>,
     /// The total number of problems. It is 0 if everything is healthy.
     pub total: u64,
     /// How many queues and streams were checked.
@@ -86,6 +88,7 @@ impl From<wire::StatusResponse> for Status {
         };
         Status {
             troubles: status.troubles.into_iter().map(trouble).collect(),
+            notes: status.notes.into_iter().map(trouble).collect(),
             total: status.total,
             queues: status.queues,
             troubled_queues: status.troubled_queues,
@@ -107,7 +110,7 @@ pub struct Trouble {
     /// The stable name of its kind.
     #[schema(example = "stuck-keys")]
     pub kind: String,
-    /// `bad` or `warn`.
+    /// `bad` or `warn`, or `note` for an entry of `notes`.
     pub severity: String,
     /// The affected queue, or null for a problem of the whole broker.
     pub queue: Option<String>,

@@ -407,6 +407,7 @@ fn additions_of(body: Body, state: &State) -> Option<Body> {
         | Body::Claimable(_)
         | Body::Floor { .. }
         | Body::Removed { .. }
+        | Body::CopiesHidden { .. }
         | Body::Cancelled { which: Cancelled::At(_), .. }
         | Body::Purged { .. }
         | Body::Sought { .. }

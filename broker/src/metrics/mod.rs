@@ -32,7 +32,7 @@ pub use instrument::{Counter, Gauge, Histogram, Tally};
 use refusals::Refusals;
 pub use refusals::{Outcome, Refusal, Sender, Sent, readable_payload, text_of_payload};
 pub use stats::{
-    Activity, Baseline, GroupStats, GroupsOf, HandlerBacklog, MemoryStats, MisreadStats,
+    Activity, Baseline, GroupGap, GroupStats, GroupsOf, HandlerBacklog, MemoryStats, MisreadStats,
     Occurrences, QueueStats, Stats,
 };
 pub use warnings::Warnings;

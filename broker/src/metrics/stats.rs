@@ -177,6 +177,10 @@ pub struct QueueStats {
     pub symptoms: Vec<(GroupId, Symptom)>,
     /// Its dead letter handlers that fail or are behind.
     pub handler_backlogs: Vec<HandlerBacklog>,
+    /// The sum of its groups' [`GroupStats::skipped`].
+    pub skipped: u64,
+    /// The groups of a stream that have recently missed messages.
+    pub gaps: Vec<GroupGap>,
     /// For a dead letter queue, the messages that arrived in the last ten seconds.
     pub arrived_lately: u64,
     /// Its recent deliveries to consumers whose contract version misreads them.
@@ -370,6 +374,18 @@ pub struct MisreadStats {
     pub last_ms: u64,
 }
 
+/// Messages that a stream deleted before one of its groups had settled them.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct GroupGap {
+    /// The group's name.
+    pub group: String,
+    /// The number of messages.
+    pub skipped: u64,
+    /// When the last one was deleted, in milliseconds since 1970, or `None` if that was before
+    /// startup.
+    pub last_ms: Option<u64>,
+}
+
 /// The statistics of one group.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct GroupStats {
@@ -403,6 +419,9 @@ pub struct GroupStats {
     pub handler_ms: u64,
     /// The number of messages that its filters have settled, or `None` if it has no filter.
     pub filtered: Option<u64>,
+    /// The messages that were deleted before it had settled them, since startup. `None` unless its
+    /// queue is a stream.
+    pub skipped: Option<u64>,
 }
 
 impl GroupStats {

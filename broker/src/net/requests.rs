@@ -15,6 +15,7 @@ use qwerq_proto::{
 };
 use tokio::sync::oneshot;
 
+use crate::dead_letter::is_redrive_mark;
 use crate::limits::{
     ALLOWANCE_BYTES, ENTRY_MEMORY_BYTES, ITEM_MEMORY_BYTES, PUBLISH_WINDOW_BYTES,
     PUBLISH_WINDOW_REQUESTS,
@@ -475,6 +476,10 @@ pub(crate) async fn submit_publish(
     client: &Client,
     mut command: Box<PublishCommand>,
 ) {
+    // A handler that forwards all headers of its message must also work on a redriven copy.
+    for item in command.publish.items.iter_mut().filter(|item| !item.headers.is_empty()) {
+        item.headers.retain(|header| !is_redrive_mark(&header.name));
+    }
     if shared.tracer.is_some() {
         command.traced = traced(&command.publish.items);
     }

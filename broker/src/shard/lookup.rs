@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use qwerq_contracts::Fingerprint;
 use qwerq_contracts::registry::Registry;
+use qwerq_core::options::Mode;
 use qwerq_core::{GroupId, Queue, SchemaRecord, Seq, State};
 use qwerq_proto::wire::start_at::At;
 use qwerq_proto::{ErrorCode, excerpt, name, wire};
@@ -76,9 +77,17 @@ pub(super) fn start_of(queue: &Queue, clock: &Clock, start: Option<&wire::StartA
     }
 }
 
-/// The positions of the stored messages from `from` on.
-pub(super) fn stored_from(queue: &Queue, from: Seq) -> impl Iterator<Item = Seq> {
-    std::iter::successors(queue.messages().next_at(from), |seq| queue.messages().next_at(seq + 1))
+/// The positions of the stored messages from `from` on. Hidden redriven copies are left out, unless
+/// `with_copies` is set.
+pub(super) fn stored_from(
+    queue: &Queue,
+    from: Seq,
+    with_copies: bool,
+) -> impl Iterator<Item = Seq> {
+    let next_at = move |from| {
+        if with_copies { queue.messages().next_at(from) } else { queue.next_in_history(from) }
+    };
+    std::iter::successors(next_at(from), move |seq| next_at(seq + 1))
 }
 
 /// Returns the positions and sizes of the messages for a PEEK without a filter. The first message
@@ -90,7 +99,8 @@ pub(super) fn peeked<'a>(
 ) -> impl Iterator<Item = (Seq, usize)> + use<'a> {
     let from =
         peek.start_at.as_ref().map_or(peek.from_seq, |start| start_of(queue, clock, Some(start)));
-    let seqs = stored_from(queue, from).take((peek.max as usize).clamp(1, LISTED_MAX));
+    let seqs =
+        stored_from(queue, from, peek.with_copies).take((peek.max as usize).clamp(1, LISTED_MAX));
     let mut bytes = 0;
     seqs.map(|seq| (seq, queue.messages().get(seq).map_or(0, |facts| facts.size as usize)))
         .take_while(move |(_, size)| {
@@ -98,6 +108,16 @@ pub(super) fn peeked<'a>(
             bytes += (*size).max(1);
             is_first || bytes <= LISTED_BYTES_MAX
         })
+}
+
+/// Counts the messages that a PEEK misses because its stream has deleted the offset in `start_at`.
+pub(super) fn gap_before(queue: &Queue, peek: &wire::Peek) -> u64 {
+    match peek.start_at.and_then(|start| start.at) {
+        Some(At::Offset(offset)) if queue.options.mode == Mode::Stream => {
+            queue.count_in_history(offset..queue.next_in_history(offset).unwrap_or(offset))
+        }
+        _ => 0,
+    }
 }
 
 /// Checks the name of a queue that a client is about to create.

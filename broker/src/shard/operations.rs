@@ -40,7 +40,10 @@ impl Shard {
     ) -> Result<(), Fault> {
         let succeeded = handle!(self, requester, operation, {
             QueueCreate(create) => self.committer(context).queue_create(requester, create),
-            QueueUpdate(update) => self.committer(context).queue_update(update),
+            QueueUpdate(update) => {
+                let updated = self.committer(context).queue_update(update);
+                updated.and_then(|info| self.hide_earlier_copies(requester, update, info))
+            },
             QueueDelete(queue) => self.committer(context).queue_delete(requester, &queue.name),
             QueueInfo(queue) => self.view().queue_info(&queue.name),
             QueuePurge(queue) => self.committer(context).queue_purge(requester, &queue.name),

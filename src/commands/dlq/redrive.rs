@@ -9,7 +9,7 @@ use super::choice::ChoiceArgs;
 use crate::broker::{self, BrokerArgs, valid_name};
 use crate::failure::Failure;
 use crate::output::search::SearchReport;
-use crate::output::{Output, progress};
+use crate::output::{Output, note, progress};
 
 #[derive(Debug, Args)]
 pub(super) struct RedriveArgs {
@@ -60,13 +60,23 @@ pub(super) async fn run(mut args: RedriveArgs) -> Result<(), Failure> {
                 done.refusal.as_ref().map(|refusal| NestedError::Text(refusal.to_string()));
             let redriven = done.redriven;
             let refused = done.refused;
-            let outcome =
-                json::Redriven { redriven, refused, refusal, next: None, wait_ms: None, searched };
+            let outcome = json::Redriven {
+                redriven,
+                refused,
+                refusal,
+                warnings: done.warnings.clone(),
+                next: None,
+                wait_ms: None,
+                searched,
+            };
             output.json(&args.choice.json(&outcome, outcome.searched.as_ref()))?;
         }
         false => output.line(redriven_words(&done, queue, &to))?,
     }
     output.flush()?;
+    for warning in &done.warnings {
+        note(format!("warning: {warning}"));
+    }
     refused(&done, queue)
 }
 

@@ -9,7 +9,7 @@ use crate::commands::preview;
 use crate::failure::Failure;
 use crate::input::queue_arg::QueueArg;
 use crate::input::queue_option::QueueChangeArgs;
-use crate::output::say;
+use crate::output::{note, say};
 
 #[derive(Debug, Args)]
 pub(super) struct UpdateArgs {
@@ -51,6 +51,13 @@ pub(super) async fn run(args: UpdateArgs) -> Result<(), Failure> {
     };
     let queue = client.update_queue(&args.queue, changes.clone()).await?;
     super::warn_of_age(&queue, is_aged);
+    if changes.group_expiry_ms() > 0 {
+        // The oldest brokers have no controls, and the update has succeeded in any case.
+        let controls = client.controls(&args.queue).await.unwrap_or_default();
+        if let Some(warning) = queue_update::expiry_warning(&changes, &queue, &controls) {
+            note(warning);
+        }
+    }
     say(format!("queue {} is updated", queue.name))?;
     counts.into_iter().chain(erased).chain(queue_update::notes(&changes, &queue)).try_for_each(say)
 }

@@ -126,6 +126,15 @@ impl IntervalSet {
         self.intervals.iter().map(|(&start, &end)| start..end)
     }
 
+    /// Returns the parts of the intervals that lie in `range`, in ascending order.
+    pub fn within(&self, range: Range<Seq>) -> impl Iterator<Item = Range<Seq>> + '_ {
+        let Range { start: from, end: to } = range;
+        let first = self.find(from).map_or(from, |found| found.start);
+        let parts =
+            self.intervals.range(first..).map(move |(start, end)| from.max(*start)..to.min(*end));
+        parts.take_while(|part| !part.is_empty())
+    }
+
     /// Returns the largest number plus one.
     #[must_use]
     pub fn end(&self) -> Option<Seq> {
@@ -162,6 +171,7 @@ mod tests {
                 assert_eq!(set.end(), plain.last().map(|last| last + 1));
                 for n in 0..70 { assert_eq!(set.contains(n), plain.contains(&n), "{n} in {set:?}"); }
                 for n in (0..70).filter(|n| !plain.contains(n)) { assert_eq!(set.next_start(n), plain.range(n..).next().copied()); }
+                assert!(set.within(start..start + 20).flatten().eq(plain.range(start..start + 20).copied()));
                 let all: Vec<_> = set.iter().collect();
                 for pair in all.windows(2) { assert!(pair[0].end < pair[1].start); }
             }

@@ -6,7 +6,7 @@ use crate::dispatch::context::Context;
 use crate::dispatch::select::meter::InitialRates;
 use crate::dispatch::select::suspects::Isolation;
 use crate::dispatch::{Dispatch, GroupKey};
-use crate::entry::{Applied, AttemptEnded, Origin, Rerouted};
+use crate::entry::{Applied, AttemptEnded, Cause, Origin, Rerouted};
 use crate::group::Group;
 use crate::ids::{GroupId, Millis, QueueId, Seq};
 use crate::state::State;
@@ -237,7 +237,12 @@ impl Dispatch {
         };
 
         for ended in &attempt.ended {
-            let Some(live) = self.groups.get(&key) else { return };
+            let Some(live) = self.groups.get_mut(&key) else { return };
+            if live.leased.contains_key(&ended.seq) && !live.returns.pending.contains(&ended.seq) {
+                // It has failed in a consumer that continues.
+                live.returns.forget(ended.seq);
+                live.reported_gaps.remove(&ended.seq);
+            }
             let lease = live.leased.get(&ended.seq).copied().map(|counter| self.free(counter));
             // A purge in the same batch may have removed the message.
             if group.is_settled(ended.seq) {
@@ -247,6 +252,9 @@ impl Dispatch {
             let live = self.groups.get_mut(&key).expect("looked up above");
             live.avoided.extend(lease.map(|lease| (ended.seq, lease.subscription.session)));
             live.bounces.remove(&ended.seq);
+            if ended.cause == Cause::Expired && lease.is_some_and(|it| !it.subscription.is_pull()) {
+                live.returns.released.insert(ended.seq);
+            }
             // An operator's retry may hit a message that is backing off, or is a suspect.
             if let Some(at) = live.backing_off.remove(&ended.seq) {
                 self.retries.remove(&(at, key, ended.seq));
@@ -332,6 +340,8 @@ impl Dispatch {
         for (group, count) in skipped {
             if let Some(live) = self.groups.get_mut(&GroupKey { queue, group: *group }) {
                 live.skipped += count;
+                live.gaps.skipped += count;
+                live.gaps.last_at = Some(self.leases.applied_at);
             }
         }
     }

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
+use crate::dispatch::Gaps;
 use crate::dispatch::consumers::offers::Offers;
 use crate::dispatch::consumers::subscription::Subscription;
 use crate::dispatch::consumers::throughput::GroupThroughput;
@@ -21,6 +22,7 @@ use crate::dispatch::select::keys::{KeyBatches, Keys};
 use crate::dispatch::select::lanes::{Lanes, Slot};
 use crate::dispatch::select::line::PlaceInLine;
 use crate::dispatch::select::meter::Meter;
+use crate::dispatch::select::returns::Returns;
 use crate::dispatch::select::suspects::{Isolation, Suspect};
 use crate::group::Group;
 use crate::ids::{Millis, Seq, SessionId, SubscriptionKey};
@@ -60,6 +62,7 @@ pub(crate) struct GroupDispatch {
     pub(crate) ready: BTreeSet<Seq>,
     /// The subset of `ready` that is not sorted into lanes yet.
     pub(crate) returned: Vec<Seq>,
+    pub(crate) returns: Returns,
     /// Messages that wait to be delivered alone.
     pub(crate) suspects: BTreeMap<Seq, Suspect>,
     pub(crate) isolation: Option<Isolation>,
@@ -84,6 +87,9 @@ pub(crate) struct GroupDispatch {
     pub(crate) leaving: FxHashSet<Seq>,
     /// The number of messages that retention removed since the last delivery.
     pub(crate) skipped: u64,
+    /// The unsettled messages whose deliveries reported a gap, and its size.
+    pub(crate) reported_gaps: BTreeMap<Seq, u64>,
+    pub(crate) gaps: Gaps,
     /// Every message below this position is settled or was delivered.
     pub(crate) delivered_below: Cell<Seq>,
     /// When the group began to fall behind, if it is late. `inspect/symptoms.rs` maintains it.
@@ -197,6 +203,10 @@ impl GroupDispatch {
     /// Drops all state of a settled message. Returns the time of its retry, if it was backing off.
     pub(crate) fn forget(&mut self, seq: Seq, group: &Group) -> Option<Millis> {
         self.forget_copy(seq);
+        self.returns.forget(seq);
+        if !self.reported_gaps.is_empty() {
+            self.reported_gaps.remove(&seq);
+        }
         if !self.avoided.is_empty() {
             self.avoided.remove(&seq);
         }
@@ -276,6 +286,8 @@ impl GroupDispatch {
     /// retries.
     pub(crate) fn forget_below(&mut self, to: Seq, group: &Group) -> Vec<(Seq, Millis)> {
         self.forget_copies_below(to);
+        self.returns.forget_below(to);
+        self.reported_gaps = self.reported_gaps.split_off(&to);
         self.avoided = self.avoided.split_off(&to);
         self.bounces = self.bounces.split_off(&to);
         self.restored = self.restored.split_off(&to);
@@ -302,7 +314,7 @@ impl GroupDispatch {
 
     /// Resets the group to `floor`, once its lanes are retired. Consumers and rate meters stay.
     pub(crate) fn restart(&mut self, floor: Seq) {
-        let GroupDispatch { is_new, last_consumer, settled, .. } = *self;
+        let GroupDispatch { is_new, last_consumer, settled, gaps, .. } = *self;
         let GroupDispatch {
             lanes,
             meter,
@@ -328,11 +340,15 @@ impl GroupDispatch {
         self.is_new = is_new;
         self.last_consumer = last_consumer;
         self.settled = settled;
+        self.gaps = gaps;
     }
 
     /// Panics if the counts disagree. `leases` yields the lane of each of the group's leases.
     pub(crate) fn check_invariants(&self, leases: impl Iterator<Item = Slot>) {
         self.lanes.check_invariants(leases, self.keys.waiting() + self.tried.len() as u64);
         self.check_batches();
+        for seq in &self.returns.pending {
+            assert!(self.leased.contains_key(seq), "{seq} is about to return, so it is leased");
+        }
     }
 }

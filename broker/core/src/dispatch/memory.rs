@@ -10,7 +10,7 @@ use crate::dispatch::{Dispatch, GroupKey};
 use crate::queue::Queue;
 
 /// The memory of a named lane that has messages.
-const LANE_BYTES: u64 = 280;
+const LANE_BYTES: u64 = 304;
 
 /// The memory of a message that waits in a lane or for its ordering key.
 const WAITING_BYTES: u64 = 16;

@@ -192,6 +192,19 @@ pub struct GroupStats {
     pub settlement_ms: u64,
     /// Like `settlement_ms`, without the time spent waiting in a consumer's prefetch.
     pub handler_ms: u64,
+    /// The messages that its stream deleted before the group had settled them.
+    pub gaps: Gaps,
+}
+
+/// Counts the messages that a stream deleted before a group had settled them.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Gaps {
+    /// The number since startup, or since this node began to lead.
+    pub skipped: u64,
+    /// The number from before that, in gaps that no consumer had passed by then.
+    pub inherited: u64,
+    /// When the last one was deleted or inherited, or `None` if both numbers are 0.
+    pub last_at: Option<Millis>,
 }
 
 /// Leases and credit of one shard.
@@ -308,6 +321,10 @@ impl Dispatch {
             }
         }
 
+        if live.skipped > 0 {
+            live.gaps = Gaps { skipped: 0, inherited: live.skipped, last_at: Some(context.now) };
+        }
+        live.restore_returns(context);
         self.leases.restore(context, &mut live);
         if queue.options.receipt_key.is_some() {
             live.restore_keys(context);
@@ -410,6 +427,7 @@ impl Dispatch {
         let subscription = self.subscriptions.get_mut(&to).expect("offered subscriptions are open");
         if live.withdraw_if_window_full(context, to, subscription)
             || live.wait_for_slot(&mut self.leases.pools, context.now, to, subscription)
+            || live.awaits_returns(subscription)
         {
             return None;
         }
@@ -478,7 +496,7 @@ impl Dispatch {
             let Lease { subscription: key, serial, visibility_timeout_ms, holder, .. } =
                 *self.leases.get(counter).expect("it has just run out");
             if holder == Holder::Unclaimed {
-                self.release_lease(counter);
+                self.interrupt_lease(counter);
                 continue;
             }
 
@@ -577,6 +595,7 @@ impl Dispatch {
             settlements: live.settled.count,
             settlement_ms: live.settled.held_ms,
             handler_ms: live.settled.worked_ms,
+            gaps: live.gaps,
         })
     }
 

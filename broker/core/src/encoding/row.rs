@@ -28,6 +28,7 @@
 //! | `Q` queue `14` block slot | idempotency keys of that block, from this slot on |
 //! | `Q` queue `15` block | tombstones for a block of 1,024 delayed messages |
 //! | `Q` queue `15` block slot | delayed messages of that block, starting with the one in this slot |
+//! | `Q` queue `16` | the positions of redriven copies, in a stream with `redrive_scope = group` |
 //! | `T` name | a token: its format from format 6 on, a hash of its secret, and what it may do |
 //! | `a` to `z`; `Q` queue `128` to `255` | optional rows of later formats, which this version skips: see `format.rs` |
 //!
@@ -91,6 +92,7 @@ stored_kinds! {
         Member = 13, since V0_1_2;
         KeyBlock = 14, since V0_1_2;
         DelayedBlock = 15, since V0_1_2;
+        HiddenCopies = 16, since V0_1_4;
         SchemaMarks = 30, since FIRST;
     }
 }
@@ -185,6 +187,15 @@ pub(crate) fn schema(queue: &Queue, version: u32) -> RowChange {
 
 pub(crate) fn schema_marks(queue: &Queue) -> RowChange {
     put(queue_key(queue.id, QueueRow::SchemaMarks), |out| queue.schemas.encode_marks(out))
+}
+
+pub(crate) fn hidden_copies(queue: &Queue) -> RowChange {
+    let key = queue_key(queue.id, QueueRow::HiddenCopies);
+    if queue.hidden_copies.is_empty() {
+        RowChange::Delete { key }
+    } else {
+        put(key, |out| queue.encode_hidden_copies(out))
+    }
 }
 
 pub(crate) fn group(queue: &Queue, group: GroupId) -> RowChange {
@@ -572,6 +583,7 @@ fn load_part(
             queue.dedup.load_single(text, remembered);
         }
         QueueRow::SchemaMarks => queue.schemas.decode_marks(from)?,
+        QueueRow::HiddenCopies => queue.decode_hidden_copies(from)?,
         QueueRow::Delayed => {
             from.version("delayed message version", VERSION)?;
             let key = DelayedKey {

@@ -74,6 +74,9 @@ impl State {
             (Some(QueueRow::Delayed), _) => {
                 "delayed messages with a lane, a priority or a delay key".to_owned()
             }
+            (Some(QueueRow::HiddenCopies), _) => {
+                "its hidden redriven copies (`--redrive-scope stream` reveals them)".to_owned()
+            }
             (Some(QueueRow::KeyBlock), _) => {
                 "more than a million idempotency keys (wait until they expire)".to_owned()
             }

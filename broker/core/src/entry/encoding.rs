@@ -193,7 +193,7 @@ impl Entry {
                 put_varint(out, u64::from(queue.0));
                 put_varint(out, u64::from(*version));
             }
-            Body::Removed { queue, seqs } => {
+            Body::Removed { queue, seqs } | Body::CopiesHidden { queue, seqs } => {
                 put_varint(out, u64::from(queue.0));
                 put_seqs(out, seqs);
             }
@@ -345,6 +345,9 @@ impl Body {
             EntryKind::Finished => Body::Finished(Box::new(Finished::decode(from)?)),
             EntryKind::Moved => Body::Moved(Moved::decode(from)?),
             EntryKind::Removed => Body::Removed { queue: queue(from)?, seqs: seqs(from)? },
+            EntryKind::CopiesHidden => {
+                Body::CopiesHidden { queue: queue(from)?, seqs: seqs(from)? }
+            }
             EntryKind::Cancelled => {
                 Body::Cancelled { queue: queue(from)?, which: Cancelled::decode(from)? }
             }
@@ -544,6 +547,7 @@ mod tests {
                 record: SchemaRecord::decode(&mut Decoder::new(&RECORD)).unwrap(),
             },
             Body::Removed { queue: QueueId(1), seqs: vec![4, 9] },
+            Body::CopiesHidden { queue: QueueId(1), seqs: vec![4, 9] },
             Body::Cancelled {
                 queue: QueueId(1),
                 which: Cancelled::ByDelayKey("order-17".to_owned()),

@@ -25,6 +25,7 @@ stored_kinds! {
         Purged = 16, since FIRST;
         Sought = 17, since FIRST;
         SettledThrough = 18, since FIRST;
+        CopiesHidden = 24, since V0_1_4;
         HandlerAdded = 25, since V0_1_3;
         Claimable = 26, since V0_1_2;
         DelayedKeysForgotten = 27, since V0_1_1;
@@ -80,6 +81,7 @@ impl Body {
             Body::SchemaActive { .. } => EntryKind::SchemaActive,
             Body::Moved(_) => EntryKind::Moved,
             Body::Removed { .. } => EntryKind::Removed,
+            Body::CopiesHidden { .. } => EntryKind::CopiesHidden,
             Body::Purged { .. } => EntryKind::Purged,
             Body::Sought { .. } => EntryKind::Sought,
             Body::SettledThrough { .. } => EntryKind::SettledThrough,

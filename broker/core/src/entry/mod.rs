@@ -260,6 +260,13 @@ pub enum Body {
         /// Their positions in that queue.
         seqs: Vec<Seq>,
     },
+    /// Hides copies that were redriven before their stream had `redrive_scope = group`.
+    CopiesHidden {
+        /// The stream.
+        queue: QueueId,
+        /// The positions of the copies.
+        seqs: Vec<Seq>,
+    },
     /// Deletes the idempotency keys of delayed messages that a purge removes.
     DelayedKeysForgotten {
         /// Their queue.

@@ -44,7 +44,10 @@ impl Queue {
             .map(|settled| settled.end.min(to).saturating_sub(settled.start))
             .sum();
         let dropped = to.saturating_sub(group.floor) - settled_below;
-        let repeated = self.stored_in(to..self.next_seq).saturating_sub(self.lag(group) - dropped);
+        let passed: u64 =
+            self.copies_to_pass(group, to).iter().map(|seqs| self.stored_in(seqs)).sum();
+        let replayed = self.stored_in(to..self.next_seq) - passed;
+        let repeated = replayed.saturating_sub(self.lag(group) - dropped);
         GroupEffect { dropped, removed: self.removable_without(group, to), repeated }
     }
 

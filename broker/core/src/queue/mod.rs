@@ -8,12 +8,14 @@ pub(crate) mod lane_counts;
 pub(crate) mod memory;
 pub mod options;
 pub(crate) mod rate;
+mod redrive_copies;
 pub(crate) mod schema;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
+use crate::collections::interval::IntervalSet;
 use crate::controls::Controls;
 use crate::dedup::Dedup;
 use crate::dedup::retries::{Retries, RetryKey};
@@ -55,6 +57,8 @@ pub struct Queue {
     pub created_at: Millis,
     pub(crate) next_seq: Seq,
     pub(crate) messages: Messages,
+    /// The positions of redriven copies, while the queue [hides them](Queue::hides_copies).
+    pub(crate) hidden_copies: IntervalSet,
     /// The number that the next delayed message gets.
     pub(crate) next_delayed: u64,
     pub(crate) delayed: Delayed,
@@ -86,6 +90,7 @@ impl Queue {
             created_at,
             next_seq: 0,
             messages: Messages::default(),
+            hidden_copies: IntervalSet::default(),
             next_delayed: 0,
             delayed: Delayed::default(),
             relations: Relations::default(),

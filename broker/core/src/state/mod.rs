@@ -104,6 +104,7 @@ struct Dirty {
     retries: BTreeSet<(QueueId, ClientId)>,
     schemas: BTreeSet<(QueueId, u32)>,
     schema_marks: BTreeSet<QueueId>,
+    hidden_copies: BTreeSet<QueueId>,
     schedules: BTreeSet<schedule::Key>,
     schedule_progress: BTreeSet<schedule::Key>,
     files: BTreeSet<[u8; 32]>,
@@ -354,6 +355,10 @@ impl State {
             Body::Schedule { key, change } => self.schedule_changed(key, change),
             Body::Moved(moved) => self.moved(now, moved),
             Body::Removed { queue, seqs } => self.removed(queue, seqs),
+            Body::CopiesHidden { queue, seqs } => {
+                self.hide_copies(queue, &seqs);
+                Applied::Nothing
+            }
             Body::Cancelled { queue, which } => self.cancelled(queue, which),
             Body::Purged { queue, to, delayed_to } => self.purged(queue, to, delayed_to),
             Body::Sought { queue, group, to } => self.sought(queue, group, to),
@@ -615,6 +620,10 @@ impl State {
         self.unlist_dead_letter_source(id);
         let Some(queue) = self.queues.get_mut(&id) else { return Applied::Nothing };
         queue.options = options;
+        if !queue.hides_copies() && !queue.hidden_copies.is_empty() {
+            queue.hidden_copies = IntervalSet::default();
+            self.dirty.hidden_copies.insert(id);
+        }
         self.list_dead_letter_source(id);
         self.follow_record_options(now, id);
         self.dirty.queues.insert(id);
@@ -677,7 +686,8 @@ impl State {
         let group = GroupId(group.0.max(self.next_group));
         self.next_group = group.0 + 1;
         queue.group_names.insert(name.clone(), group);
-        let mut new = Group::new(group, name, 0);
+        // It is the recipient of no redriven copy, like a group that has settled everything.
+        let mut new = Group::new(group, name, queue.next_seq);
         queue.begin_group(&mut new, floor);
         queue.groups.insert(group, new);
         self.dirty.groups.insert((id, group));
@@ -822,6 +832,7 @@ impl State {
                 .filter_map(|(id, version)| Some(row::schema(queue(id)?, version))),
         );
         rows.extend(dirty.schema_marks.into_iter().filter_map(queue).map(row::schema_marks));
+        rows.extend(dirty.hidden_copies.into_iter().filter_map(queue).map(row::hidden_copies));
         rows.extend(
             dirty
                 .schedules
@@ -939,13 +950,18 @@ impl Queue {
     }
 
     /// Starts a group at `floor`. Messages that were already removed count as settled for it, so
-    /// every unsettled message is stored.
+    /// every unsettled message is stored. So do the redriven copies that it passes over.
     fn begin_group(&self, group: &mut Group, floor: Seq) {
+        let copies = self.copies_to_pass(group, floor);
         group.restart(floor.min(self.next_seq));
         group.raise_floor(self.messages.next_at(group.floor).unwrap_or(self.next_seq));
         for gap in self.messages.gaps(group.floor, self.next_seq) {
             group.settled.insert(gap);
         }
+        for seqs in copies.within(group.floor..Seq::MAX) {
+            group.settled.insert(seqs);
+        }
+        group.raise_floor(group.next_unsettled(group.floor));
     }
 }
 

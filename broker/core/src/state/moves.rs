@@ -53,6 +53,7 @@ impl State {
             if let Some(handled) = self.handled_mut(to) {
                 handled.possibly.insert(seqs.clone());
             }
+            self.hide_copies(to, &Vec::from_iter(seqs.clone()));
         }
 
         if let Origin::Failed { queue, seqs, .. } | Origin::Redriven { from: queue, seqs, .. } =
@@ -67,6 +68,14 @@ impl State {
         self.move_parts(&origin, &parts, &taken, to, first);
         self.note_dead_lettered(now, &origin, last_leases, &taken, to, first);
         Applied::Moved { origin, to, first, moved: taken, expiry }
+    }
+
+    /// Records redriven copies that are for one group, if their queue hides such copies.
+    pub(super) fn hide_copies(&mut self, id: QueueId, seqs: &[Seq]) {
+        if let Some(queue) = self.queues.get_mut(&id).filter(|queue| queue.hides_copies()) {
+            queue.hide_copies(seqs);
+            self.dirty.hidden_copies.insert(id);
+        }
     }
 
     /// Whether the destination exists. If not, the messages stay where they are.

@@ -53,7 +53,10 @@ fn an_old_backlog_takes_turns_as_the_unnamed_lane() {
 #[test]
 fn in_a_lane_the_oldest_goes_first_and_retries_alternate_with_new_messages() {
     check("publish a:A/k b:A c:A d:A/k; lease 30s x1; ack a; ack b; ack c", "a; b; c; d");
-    check("publish a:A b:A c:A d:A; lease 30s x2; close; lease 30s", "a; b; a; c; b; d");
+    check(
+        "publish a:A b:A c:A d:A; lease 30s x2; credit x0; release a; release b; lease 30s",
+        "a; b; a; c; b; d",
+    );
 }
 
 #[test]
@@ -373,7 +376,7 @@ fn a_group_at_its_lookahead_continues_when_memory_is_free_again() {
 fn a_message_keeps_its_lane_when_expired_ones_make_room_in_the_lookahead() {
     // The lookahead ends after one lane with two messages.
     check(
-        "lookahead 300; stop A; stop B; publish a:A~5s b:A~5s c:B d:C; lease 30s; +5s; mark; \
+        "lookahead 324; stop A; stop B; publish a:A~5s b:A~5s c:B d:C; lease 30s; +5s; mark; \
          resume A; +1s",
         "mark; d",
     );

@@ -41,6 +41,7 @@ mod receipts;
 mod rows;
 mod scenario;
 mod steps;
+mod streams;
 mod symptoms;
 mod unmatched;
 mod workers;
@@ -223,7 +224,7 @@ fn one_message_of_a_key_is_in_flight_and_the_next_waits_for_it() {
 #[test]
 fn fresh_and_redelivered_messages_alternate() {
     let seen = "deliver a #1; deliver b #1; deliver a #1; deliver c #1; deliver b #1; deliver d #1";
-    check("publish a b; lease 60s; close; publish c d; lease 60s", seen);
+    check("publish a b; lease 60s; credit x0; release a; release b; publish c d; lease 60s", seen);
 }
 
 #[test]

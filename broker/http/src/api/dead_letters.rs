@@ -396,6 +396,11 @@ pub(crate) async fn redrive(
             all.refused += done.refused;
             all.refusal =
                 all.refusal.or_else(|| done.refusal.map(|error| Problem::from(error).nested()));
+            for warning in done.warnings {
+                if !all.warnings.contains(&warning) {
+                    all.warnings.push(warning);
+                }
+            }
             left.took(done.redriven + done.refused);
             match done.next_seq {
                 Some(next) => letters.from_seq = next,

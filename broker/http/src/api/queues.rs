@@ -156,7 +156,10 @@ pub(crate) async fn update(
         )
         .await?;
     notes.extend(queue_update::notes(&changes, &queue));
-    Ok(Json(Queue { notes, ..with_controls(&mut session, queue).await? }))
+    let controls =
+        session.ask(op::ControlsGet, &wire::QueueName { name: queue.name.clone() }).await?;
+    notes.extend(queue_update::expiry_warning(&changes, &queue, &controls));
+    Ok(Json(Queue { notes, ..Queue::new(queue, controls) }))
 }
 
 /// Options of a deletion.

@@ -39,7 +39,8 @@ pub(crate) struct ReadQuery {
 
 /// Read a stream
 ///
-/// To continue, pass the response's `next` as `from=offset=N`.
+/// To continue, pass the response's `next` as `from=offset=N`. If retention has deleted that
+/// offset, the first message reports the gap in `skipped`.
 #[utoipa::path(
     get, path = "/api/v1/streams/{queue}/messages", tag = "streams",
     params(("queue" = String, Path, description = "Name of the queue"), ReadQuery),

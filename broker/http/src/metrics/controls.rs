@@ -1,5 +1,5 @@
-//! Metric families for the pauses, limits and filters of groups. No family has a label for lanes,
-//! because clients choose their names.
+//! Metric families for the pauses, limits, filters and gaps of groups. No family has a label for
+//! lanes, because clients choose their names.
 //!
 //! `families.rs` decides whether each group gets its own series.
 
@@ -17,7 +17,7 @@ type OfGroup = fn(&GroupStats) -> Option<String>;
 /// not aggregated.
 type Sum = Option<fn(&QueueStats) -> u64>;
 
-const FAMILIES: [(&str, &str, OfGroup, Sum); 6] = [
+const FAMILIES: [(&str, &str, OfGroup, Sum); 7] = [
     (
         "qwerq_group_paused",
         "1: an operator has paused the group or its queue.",
@@ -58,6 +58,12 @@ const FAMILIES: [(&str, &str, OfGroup, Sum); 6] = [
         "Messages that the filter of a group has settled, if it has one.",
         |group| group.filtered.map(|filtered| filtered.to_string()),
         None,
+    ),
+    (
+        "qwerq_group_skipped_total",
+        "Messages that a stream deleted before the group had settled them.",
+        |group| group.skipped.map(|skipped| skipped.to_string()),
+        Some(|queue| queue.skipped),
     ),
 ];
 

@@ -269,6 +269,7 @@ impl AuditLog<'_> {
             | Body::Moved(_)
             | Body::Schedule { .. }
             | Body::Removed { .. }
+            | Body::CopiesHidden { .. }
             | Body::Cancelled { .. }
             | Body::SettledThrough { .. }
             | Body::KeysForgotten { .. }
@@ -293,6 +294,17 @@ impl AuditLog<'_> {
     /// messages, this is logged and audited.
     pub(in crate::shard) fn expire_group(&mut self, GroupKey { queue, group }: GroupKey) {
         let body = Body::GroupDeleted { queue, group };
+        if let Some(queue) = self.view.state.queue(queue)
+            && let Some(group) = queue.groups().get(&group).filter(|group| group.filter().is_some())
+        {
+            tracing::warn!(
+                queue = &*queue.name,
+                group = group.name,
+                "a group has expired with its filter; create it again before its consumer returns, \
+                 and set group_expiry to none if it must keep its position"
+            );
+        }
+
         let Some(effect) =
             self.view.effect_of(&body).filter(|effect| *effect != GroupEffect::default())
         else {

@@ -8,7 +8,7 @@ use qwerq_core::stored::{self, Content, Fields, split_attachment};
 use qwerq_core::{MessageId, Millis, Properties, Queue};
 use qwerq_proto::wire;
 
-use crate::dead_letter::{ATTEMPTS, CONTRACT_QUEUE};
+use crate::dead_letter::{ATTEMPTS, CONTRACT_QUEUE, is_redrive_mark};
 use crate::session::RESERVED_HEADER;
 use crate::shard::inspect::View;
 use crate::shard::publish::priority_of;
@@ -91,8 +91,10 @@ pub(super) fn prepare(
         wire::Delivered::decode(stored.as_slice()).expect("what is stored was encoded by us");
     let translated = target.and_then(|target| translated_version(view, source, target, &message));
     let schema_version = translated.unwrap_or(message.schema_version);
-    let (kept, lost): (Vec<_>, Vec<_>) =
-        message.headers.iter().partition(|header| is_kept(&header.name));
+    let (kept, lost): (Vec<_>, Vec<_>) = message
+        .headers
+        .iter()
+        .partition(|header| is_kept(&header.name) || is_redrive_mark(&header.name));
     let contract = contract_queue(source, &message)
         .filter(|queue| translated.is_none() && (target.is_some() || *queue != &*source.name));
     let mut anew = Vec::with_capacity(stored.len());

@@ -36,7 +36,7 @@ use qwerq_proto::{LEASE_ID_BYTES, MAX_FRAME_BYTES, Opcode, encode_payload_frame,
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::connections::reply;
-use super::lookup::{peeked, queue_of};
+use super::lookup::{gap_before, peeked, queue_of};
 use super::{Fault, Shard};
 use crate::limits::{ALLOWANCE_BYTES, DELIVER_BYTES};
 use crate::session::Requester;
@@ -353,18 +353,19 @@ impl Shard {
 
     /// Handles a PEEK without a filter, which returns messages without leasing them.
     pub(super) fn peek(&mut self, requester: Requester, peek: &wire::Peek) -> Result<(), Fault> {
-        let (id, seqs) = match queue_of(&self.state, &peek.queue) {
-            Ok(queue) => {
-                (queue.id, peeked(queue, &self.clock, peek).map(|(seq, _)| seq).collect::<Vec<_>>())
-            }
+        let queue = match queue_of(&self.state, &peek.queue) {
+            Ok(queue) => queue,
             Err(error) => {
                 self.leader.replies.push(reply::error(requester, &error));
                 return Ok(());
             }
         };
         let mut fetched = Vec::new();
-        for seq in seqs {
-            self.payloads.with(id, seq, |stored| put_peeked(&mut fetched, seq, stored))?;
+        let mut gap = gap_before(queue, peek);
+        for (seq, _) in peeked(queue, &self.clock, peek) {
+            let put =
+                |stored: &[u8]| put_peeked(&mut fetched, seq, std::mem::take(&mut gap), stored);
+            self.payloads.with(queue.id, seq, put)?;
         }
 
         let mut bytes = Vec::with_capacity(fetched.len() + 16);
@@ -411,11 +412,15 @@ pub(super) fn put_delivered(frame: &mut Vec<u8>, field: u8, delivery: &Delivery,
 }
 
 /// Appends a stored message to the FETCHED of a PEEK.
-pub(super) fn put_peeked(fetched: &mut Vec<u8>, seq: Seq, stored: &[u8]) {
+pub(super) fn put_peeked(fetched: &mut Vec<u8>, seq: Seq, skipped: u64, stored: &[u8]) {
     let (_, stored) = split_attachment(stored);
     fetched.push(1 << 3 | 2);
-    varint(fetched, (1 + varint_len(seq) + stored.len()) as u64);
+    let skipped_len = if skipped == 0 { 0 } else { 1 + varint_len(skipped) };
+    varint(fetched, (1 + varint_len(seq) + skipped_len + stored.len()) as u64);
     field_varint(fetched, 2, seq);
+    if skipped > 0 {
+        field_varint(fetched, 4, skipped);
+    }
     fetched.extend_from_slice(stored);
 }
 

@@ -18,8 +18,9 @@ impl Shard {
         key: SubscriptionKey,
         consume: &wire::Consume,
     ) -> Result<Result<wire::ConsumeAck, wire::Error>, Fault> {
-        let is_elsewhere =
-            consume.start_at.is_some_and(|start| !matches!(start.at, None | Some(At::End(_))));
+        // An offset is ignored, because clients before 0.1.4 send one when a tail reconnects.
+        let start = consume.start_at.and_then(|start| start.at);
+        let is_elsewhere = matches!(start, Some(At::Beginning(_) | At::TimeMs(_)));
         if is_elsewhere || !consume.group.is_empty() {
             return Ok(Err(ErrorCode::InvalidArgument.with(
                 "a tail has no group and begins at the end; subscribe with the role CONSUME \

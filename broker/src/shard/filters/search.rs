@@ -16,7 +16,7 @@ use crate::shard::connections::reply::{self, Reply};
 use crate::shard::delivery::put_peeked;
 use crate::shard::inspect::View;
 use crate::shard::jobs::budget::{Budget, Meter};
-use crate::shard::lookup::{queue_of, start_of};
+use crate::shard::lookup::{gap_before, queue_of, start_of, stored_from};
 use crate::shard::{Fault, Shard};
 
 /// Why a filter cannot evaluate some records.
@@ -98,7 +98,9 @@ impl Shard {
             .start_at
             .as_ref()
             .map_or(peek.from_seq, |start| start_of(queue, &self.clock, Some(start)));
-        let mut next = messages.next_at(from);
+        let mut seqs = stored_from(queue, from, peek.with_copies);
+        let mut next = seqs.next();
+        let mut gap = gap_before(queue, peek);
         let mut found = 0;
         let mut fetched = Vec::new();
         let size = |seq: Seq| messages.get(seq).map_or(0, |facts| facts.size as usize);
@@ -109,14 +111,14 @@ impl Shard {
         {
             let read = self.payloads.with(id, seq, |stored| {
                 if search.takes(stored, true) {
-                    put_peeked(&mut fetched, seq, stored);
+                    put_peeked(&mut fetched, seq, std::mem::take(&mut gap), stored);
                     found += 1;
                 }
             })?;
             if read.is_none() {
                 search.takes(&[], false);
             }
-            next = messages.next_at(seq + 1);
+            next = seqs.next();
         }
 
         let left = next.map_or(0, |next| queue.next_seq() - next);

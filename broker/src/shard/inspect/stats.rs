@@ -6,12 +6,15 @@ use qwerq_core::{Group, Millis, Queue};
 use qwerq_proto::router;
 
 use super::View;
-use crate::metrics::{GroupStats, GroupsOf, QueueStats, Stats};
+use crate::metrics::{GroupGap, GroupStats, GroupsOf, QueueStats, Stats};
 use crate::problems::LATELY_MS;
 use crate::shard::schedules::{overdue_schedule, schedules_ahead};
 
 /// The maximum number of queues per reply, so that other commands wait about a millisecond at most.
 const QUEUES_AT_ONCE: usize = 1_000;
+
+/// How long a gap is still reported although its group has passed it: a day.
+const GAP_REPORTED_MS: u64 = 24 * 3_600_000;
 
 impl View<'_> {
     /// Adds one page of queues to `stats`, starting after the name `after`.
@@ -116,6 +119,10 @@ impl View<'_> {
         for group in queue.groups().values() {
             let of_group = self.group_stats(queue, group, now);
             stats.lag += of_group.lag;
+            if let Some(skipped) = of_group.skipped {
+                stats.skipped += skipped;
+                stats.gaps.extend(self.recent_gap(queue, group, now));
+            }
             stats.has_filters |= of_group.filtered.is_some();
             stats.in_flight += of_group.in_flight;
             stats.backing_off += of_group.backing_off;
@@ -147,6 +154,20 @@ impl View<'_> {
 
         stats.groups.sort_by(|a, b| a.name.cmp(&b.name));
         largest_lag
+    }
+
+    /// Returns the messages that a group has missed, unless its last gap is old and behind it.
+    fn recent_gap(&self, queue: &Queue, group: &Group, now: Millis) -> Option<GroupGap> {
+        let gaps = self.dispatch.group_stats(GroupKey { queue: queue.id, group: group.id }).gaps;
+        let last_at = gaps.last_at?;
+        if group.skipped() == 0 && now >= last_at + GAP_REPORTED_MS {
+            return None;
+        }
+        Some(GroupGap {
+            group: group.name.clone(),
+            skipped: gaps.inherited + gaps.skipped,
+            last_ms: (gaps.skipped > 0).then(|| self.clock.wall_at(last_at)),
+        })
     }
 
     /// Adds how far a queue's schedules are overdue, or ahead of a clock that was set back.
@@ -199,6 +220,7 @@ impl View<'_> {
             settlement_ms: stats.settlement_ms,
             handler_ms: stats.handler_ms,
             filtered: group.filter().map(|filter| filter.filtered),
+            skipped: (queue.options.mode == Mode::Stream).then_some(stats.gaps.skipped),
         }
     }
 }

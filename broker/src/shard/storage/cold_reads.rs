@@ -42,7 +42,7 @@ impl Shard {
         let are_ready = if group.is_empty() && self.is_stream(queue.id) {
             // A reader without a start begins at the end.
             let from = start_of(queue, &self.clock, Some(start_at?));
-            self.payloads.are_ready(queue, stored_from(queue, from).take(count))
+            self.payloads.are_ready(queue, stored_from(queue, from, false).take(count))
         } else {
             let group = queue.group(if group.is_empty() { DEFAULT_GROUP } else { group })?;
             self.payloads.are_ready(queue, self.leader.dispatch.upcoming(queue, group).take(count))

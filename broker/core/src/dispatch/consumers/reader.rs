@@ -80,14 +80,14 @@ impl Reader {
             return None;
         }
         let queue = state.queue(self.queue)?;
-        let seq = queue.messages().next_at(self.next)?;
+        let seq = queue.next_in_history(self.next)?;
         self.awaits_payload = !is_ready(self.queue, seq);
         if self.awaits_payload {
             return None;
         }
 
         let skipped = if queue.options.mode == Mode::Stream {
-            seq - self.next + std::mem::take(&mut self.unreported)
+            queue.count_in_history(self.next..seq) + std::mem::take(&mut self.unreported)
         } else {
             0
         };
@@ -266,7 +266,7 @@ impl Readers {
 
             let waits = reader.has_credit()
                 && !reader.awaits_payload
-                && queue.messages().next_at(reader.next).is_some();
+                && queue.next_in_history(reader.next).is_some();
             assert!(
                 reader.queued || !waits,
                 "reader {key:?} has credit and something to read, so it is in line"

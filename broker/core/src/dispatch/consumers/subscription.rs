@@ -271,7 +271,7 @@ impl Dispatch {
         };
         if !keep_leases {
             for counter in self.leases.of(subscription.leases).collect::<Vec<_>>() {
-                self.release_lease(counter);
+                self.interrupt_lease(counter);
             }
         } else if !subscription.leases.is_empty() {
             self.closed.insert((key, subscription.serial), subscription);
@@ -291,6 +291,9 @@ impl Dispatch {
             live.withdraw(key, &subscription);
             live.consumers -= 1;
             live.last_consumer = Some(key.session);
+            if live.consumers == 0 && subscription.pull.is_none() {
+                live.interrupt_released();
+            }
             self.retention.use_changed(subscription.group);
         }
         Some(subscription)
@@ -338,9 +341,13 @@ impl Dispatch {
                 if counts {
                     let failure =
                         Failure { cause: Cause::Disconnected, now, not_before: now, error: "" };
-                    proposals.push(self.end_attempt(state, counter, &failure));
+                    let proposal = self.end_attempt(state, counter, &failure);
+                    if let Proposal::AttemptEnded { group, ended } = &proposal {
+                        self.interrupt_attempt(*group, ended.seq);
+                    }
+                    proposals.push(proposal);
                 } else {
-                    self.release_lease(counter);
+                    self.interrupt_lease(counter);
                 }
             }
         }

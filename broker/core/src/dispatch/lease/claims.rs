@@ -167,6 +167,8 @@ impl Dispatch {
             ..lease
         };
         let live = self.groups.get_mut(&group).expect("a lease's group exists");
+        // A client claims its prefetched messages only to release them.
+        live.returns.interrupted.insert(lease.seq);
         if is_open {
             live.withdraw(to, subscription);
         }
@@ -210,6 +212,7 @@ impl Dispatch {
     /// Keeps a lease for its client, whose connection has ended.
     pub(crate) fn await_claim(&mut self, now: Millis, counter: u64) {
         let lease = self.detach(counter);
+        self.live_mut(lease.group).returns.pending.insert(lease.seq);
         self.leases.insert_unclaimed(now, counter, lease);
     }
 

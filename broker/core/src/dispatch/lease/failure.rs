@@ -115,11 +115,17 @@ impl Dispatch {
     ) -> Result<Proposal, Rejection> {
         let counter = self.check(session, id)?;
         let not_before = self.retry_at(state, now, counter, delay_ms);
-        Ok(self.end_attempt(
-            state,
-            counter,
-            &Failure { cause: Cause::Nack, now, not_before, error },
-        ))
+        let failure = Failure { cause: Cause::Nack, now, not_before, error };
+        let proposal = self.end_attempt(state, counter, &failure);
+
+        // This is how a stopping worker returns a message whose handler it has cancelled.
+        if delay_ms == Some(0)
+            && let Proposal::AttemptEnded { group, ended } = &proposal
+            && self.leases.get(counter).is_some_and(|lease| self.has_left(lease))
+        {
+            self.interrupt_attempt(*group, ended.seq);
+        }
+        Ok(proposal)
     }
 
     /// Ends a delivery without counting an attempt. The message keeps its ordering key, and is

@@ -64,6 +64,9 @@ impl Leases {
         self.attach(subscription, counter, lease);
         live.offer(to, subscription);
         live.leased.insert(seq, counter);
+        if live.skipped > 0 {
+            *live.reported_gaps.entry(seq).or_default() += live.skipped;
+        }
         Delivery {
             subscription: to,
             lease_id,
@@ -116,6 +119,9 @@ impl Leases {
     ) -> Lease {
         let (lease, link) = self.remove(counter).expect("a group names leases in force");
         let was_alone = live.end_isolation(counter);
+        if !live.returns.pending.is_empty() {
+            live.returns.pending.remove(&lease.seq);
+        }
         let key = lease.subscription;
         let serial = lease.serial;
         if let Some(subscription) = open.get_mut(&key).filter(|open| open.serial == serial) {
@@ -191,6 +197,7 @@ impl Dispatch {
     /// Returns [`Rejection::StaleLease`] unless `session` may settle the lease.
     pub fn release(&mut self, session: SessionId, id: LeaseId) -> Result<(), Rejection> {
         let counter = self.check(session, id)?;
+        self.note_release(counter);
         self.release_lease(counter);
         Ok(())
     }

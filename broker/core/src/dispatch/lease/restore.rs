@@ -105,6 +105,7 @@ impl Leases {
                     self.insert_unclaimed(now, counter, lease);
                     self.claims.add_alias(stored.id, counter);
                     live.restored.insert(seq);
+                    live.returns.pending.insert(seq);
 
                     // With a receipt key, `restore_keys` locks the ordering keys.
                     let key = meta.properties.key;

@@ -4,7 +4,7 @@
 //! messages in flight do not count, so the lanes are served round-robin.
 //!
 //! `eligibility.rs` sorts the deliverable messages into their lanes first. A suspect bypasses this
-//! order (`lease/isolation.rs`).
+//! order (`lease/isolation.rs`). An interrupted message does not alternate (`returns.rs`).
 
 use crate::dispatch::IsReady;
 use crate::dispatch::consumers::subscription::Subscription;
@@ -187,11 +187,15 @@ impl GroupDispatch {
                     .filter(|meta| !meta.is_expired(context.now));
                 meta.filter(|_| !may_be_settled || !context.group.is_settled(place.seq()))
             };
+            let lane = self.lanes.get(slot);
             let (spent, is_redelivery) = match alive(next.place) {
                 Some(meta) if next.oldest == next.place || alive(next.oldest).is_some() => {
-                    return Some((next, meta));
+                    match lane.interrupted.first() {
+                        Some(&first) if alive(first).is_none() => (first, true),
+                        _ => return Some((next, meta)),
+                    }
                 }
-                Some(_) => (next.oldest, !next.is_redelivery),
+                Some(_) => (next.oldest, lane.redeliveries.contains(&next.oldest)),
                 None => (next.place, next.is_redelivery),
             };
             self.lanes.take(slot, spent, is_redelivery);
@@ -244,7 +248,7 @@ impl GroupDispatch {
     }
 
     /// Removes a message from where it was picked. Returns whether it is a redelivery, or `None` if
-    /// it is outside its lane's order.
+    /// it takes no part in its lane's alternation.
     #[inline]
     fn remove_picked(&mut self, picked: &Picked) -> Option<bool> {
         match picked.from {
@@ -258,16 +262,20 @@ impl GroupDispatch {
                 Some(false)
             }
             Source::Redelivery(place) => {
+                let is_retry = !self.lanes.get(picked.lane).interrupted.contains(&place);
                 self.lanes.take(picked.lane, place, true);
                 self.ready.remove(&picked.seq);
-                Some(true)
+                self.returns.forget(picked.seq);
+                is_retry.then_some(true)
             }
             Source::Suspects => {
                 self.suspects.remove(&picked.seq);
+                self.returns.forget(picked.seq);
                 None
             }
             Source::Batch(key) => {
                 self.batches.join(key, picked.seq);
+                self.returns.forget(picked.seq);
                 None
             }
         }

@@ -52,6 +52,8 @@ pub(crate) struct Lane {
     pub(crate) new: Line,
     /// Messages that wait for redelivery.
     pub(crate) redeliveries: BTreeSet<PlaceInLine>,
+    /// The subset of `redeliveries` that keeps its place among the new messages (`returns.rs`).
+    pub(crate) interrupted: BTreeSet<PlaceInLine>,
     pub(crate) in_flight: u32,
     /// The number of its messages outside the lines, which keep the lane allocated. They wait for
     /// their key, their retry or their isolation.
@@ -101,6 +103,7 @@ impl Lane {
             self.redeliveries.range(slice.clone()).filter(|place| !stays(place)).copied().collect();
         for place in &gone {
             self.redeliveries.remove(place);
+            self.interrupted.remove(place);
         }
         self.new.retain(slice, stays);
         rest
@@ -260,8 +263,12 @@ impl Lanes {
     }
 
     /// Adds a message for redelivery, unless its lane already has it.
-    pub(crate) fn add_redelivery(&mut self, slot: Slot, place: PlaceInLine) {
-        self.waiting += usize::from(self.all[slot.index()].redeliveries.insert(place));
+    pub(crate) fn add_redelivery(&mut self, slot: Slot, place: PlaceInLine, keeps_place: bool) {
+        let lane = &mut self.all[slot.index()];
+        self.waiting += usize::from(lane.redeliveries.insert(place));
+        if keeps_place {
+            lane.interrupted.insert(place);
+        }
         self.arrange(slot);
     }
 
@@ -271,7 +278,9 @@ impl Lanes {
         let lane = &mut self.all[slot.index()];
         if !is_redelivery {
             lane.new.remove(place);
-        } else if !lane.redeliveries.remove(&place) {
+        } else if lane.redeliveries.remove(&place) {
+            lane.interrupted.remove(&place);
+        } else {
             return;
         }
         self.waiting -= 1;

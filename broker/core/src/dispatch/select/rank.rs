@@ -68,18 +68,26 @@ impl Next {
 pub(crate) fn next_of(lane: &Lane, horizon: Seq) -> Option<Next> {
     let new = lane.new.first_below(horizon);
     let retry = lane.redeliveries.first().copied();
-    let (place, oldest) = match (new, retry) {
+    let (mut place, oldest) = match (new, retry) {
         (Some(new), Some(retry)) if new.level() == retry.level() => {
             (if lane.redelivered_last { new } else { retry }, new.min(retry))
         }
         (Some(new), Some(retry)) => (new.min(retry), new.min(retry)),
         _ => new.or(retry).map(|only| (only, only))?,
     };
+    if retry.is_some()
+        && let Some(&interrupted) = lane.interrupted.first()
+        && interrupted.level() == place.level()
+    {
+        // A restart makes returned messages new again, so a new message may be the older one.
+        place = new.map_or(interrupted, |new| new.min(interrupted));
+    }
+
     let since = lane.last_delivery.max(Moment::arrival(oldest.seq()));
     let in_flight = lane.in_flight.min((1 << 28) - 1);
     let rank = Rank::from(place.level()) << 124
         | Rank::from(in_flight) << 96
         | Rank::from(since.arrived) << 32
         | Rank::from(since.delivered);
-    Some(Next { place, is_redelivery: retry == Some(place), oldest, rank })
+    Some(Next { place, is_redelivery: new != Some(place), oldest, rank })
 }

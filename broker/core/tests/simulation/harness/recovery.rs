@@ -30,7 +30,7 @@ fn assert_same_queue(left: &Queue, right: &Queue, what: &str) {
     let messages = |queue: &Queue| {
         let messages = queue.messages();
         let seqs = successors(messages.next_at(0), |seq| messages.next_at(seq + 1));
-        Vec::from_iter(seqs.map(|seq| (seq, messages.get(seq))))
+        Vec::from_iter(seqs.map(|seq| (seq, messages.get(seq), queue.is_hidden_copy(seq))))
     };
     assert_eq!(messages(left), messages(right), "{what}: messages of {name}");
 

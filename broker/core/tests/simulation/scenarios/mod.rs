@@ -10,4 +10,5 @@ mod receipts;
 mod records;
 mod relations;
 mod schedules;
+mod streams;
 mod together;

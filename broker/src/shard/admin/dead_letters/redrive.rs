@@ -19,6 +19,7 @@ use qwerq_proto::error_kind::{ErrorKind, Tally};
 use qwerq_proto::{ErrorCode, name, secret, wire};
 
 use super::redrive_cursors::Continuation;
+use super::stream_copies;
 use crate::dead_letter::{
     CONTRACT_QUEUE, ERROR, FAILED_AT, GROUP, PAYLOAD_IS_INTACT, REASON, SOURCE_QUEUE, SOURCE_SEQ,
 };
@@ -338,6 +339,8 @@ impl Admin<'_> {
         stored::attachment(&mut stored, attachment);
         let contract =
             contract.filter(|_| schema_version == 0).map(|queue| (CONTRACT_QUEUE, queue));
+        let mut added = stream_copies::marks(queue, only, dead_letter);
+        added.extend(contract);
         let content = Content {
             id,
             published_at: dead_letter.published_at_ms,
@@ -348,7 +351,7 @@ impl Admin<'_> {
             },
             headers: kept()
                 .map(|header| (header.name.as_str(), header.value.as_str()))
-                .chain(contract),
+                .chain(added.iter().copied()),
             ordering_key: &dead_letter.ordering_key,
             lane: &lane,
             priority,
@@ -366,10 +369,8 @@ impl Admin<'_> {
             self.note_broken_rule(to, &warning, &dead_letter.payload);
         }
 
-        let size = u32::try_from(
-            size + attachment.len() + contract.map_or(0, |(name, queue)| name.len() + queue.len()),
-        )
-        .expect("a message fits a frame");
+        let added: usize = added.iter().map(|(name, value)| name.len() + value.len()).sum();
+        let size = u32::try_from(size + attachment.len() + added).expect("a message fits a frame");
         Ok((
             only,
             MovedMessage { head: ItemHead { size, properties, due: 0, dedup: None }, stored },
@@ -630,6 +631,9 @@ impl Committer<'_> {
             }
         }
 
+        if by_group.keys().any(Option::is_some) {
+            outcome.warnings.extend(self.state().queue(to).and_then(stream_copies::warning));
+        }
         for (only, (seqs, messages)) in by_group {
             self.admin()
                 .push_moved(Origin::Redriven { from: chosen.queue, seqs, to, only }, messages);

@@ -2,3 +2,4 @@
 
 pub(super) mod filter;
 pub(super) mod manage;
+pub(super) mod warnings;

@@ -22,6 +22,7 @@ use crate::session::action_of_control;
 use crate::shard::admin::Planner;
 use crate::shard::admin::committer::Committer;
 use crate::shard::admin::groups::filter::check_filters_together;
+use crate::shard::admin::groups::warnings;
 use crate::shard::audit::value;
 use crate::shard::connections::reply::Handled;
 use crate::shard::inspect::controls::expression_of;
@@ -205,6 +206,12 @@ impl Planner<'_> {
                 secret::hidden(expression),
             ));
             notes.extend(self.warnings_of_filter(queue, expression));
+            notes.extend(warnings::wider_filter(queue, &request.group, expression));
+        }
+        let sets_options =
+            after.options != before.options && after.options != GroupOptions::default();
+        if group.is_some() && (sets_options || filter.is_some_and(|filter| !filter.is_empty())) {
+            notes.extend(warnings::expiry(queue, &request.group));
         }
 
         let reply =

@@ -111,8 +111,11 @@ impl Dump {
     fn page(&self, queue: &Queue, group: Option<&Group>, after: Option<Cursor>) -> Page {
         let messages = queue.messages();
         let at = move |seq| {
-            let facts =
-                messages.get(seq).filter(|_| group.is_none_or(|group| !group.is_settled(seq)))?;
+            let is_left_out = match group {
+                Some(group) => group.is_settled(seq),
+                None => queue.is_hidden_copy(seq),
+            };
+            let facts = messages.get(seq).filter(|_| !is_left_out)?;
             Some(Listed {
                 stored: (Space::Live, seq),
                 size: facts.size,

@@ -75,6 +75,9 @@ pub struct Redriven {
     pub refused: u64,
     /// The first refusal, if any.
     pub refusal: Option<Refusal>,
+    /// The broker's warnings, each with its remedy, for example that a stream's other readers see
+    /// the redriven messages twice.
+    pub warnings: Vec<String>,
 }
 
 /// Dead letter counts grouped by error. See [`DeadLetterSelection::by_error`].
@@ -331,6 +334,11 @@ impl<'a> DeadLetterSelection<'a> {
             total.redriven += piece.redriven;
             total.refused += piece.refused;
             total.refusal = total.refusal.or_else(|| piece.refusal.map(Refusal::from));
+            for warning in piece.warnings {
+                if !total.warnings.contains(&warning) {
+                    total.warnings.push(warning);
+                }
+            }
             if !progress.goes_on(piece.redriven + piece.refused, piece.next_seq)? {
                 break;
             }

@@ -71,6 +71,7 @@ impl Client {
             max,
             start_at: None,
             filter: checked(expression)?,
+            with_copies: false,
         };
         let reply = self.exchange(Encoded::new(needed(), op::Peek, &request)).await?;
         let Fetched { arrivals, next_seq, searched } = Fetched::decode(&reply.payload)?;

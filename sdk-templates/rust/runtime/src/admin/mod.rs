@@ -313,6 +313,7 @@ impl Client {
             max,
             start_at: None,
             filter: String::new(),
+            with_copies: false,
         };
         let reply = self.exchange(Encoded::new(None, op::Peek, &request)).await?;
         let arrivals = Fetched::decode(&reply.payload)?.arrivals;

@@ -122,8 +122,13 @@ impl Model {
             let since =
                 mine().next()?.stored.copy.max(group.served.get(&lane).copied().unwrap_or(0));
             let last = group.last.get(&lane).copied().unwrap_or(Class::Fresh);
-            let next =
-                mine().min_by_key(|head| (Reverse(group.class(head.seq) != last), head.seq))?;
+            let next = if mine().any(|head| group.keeps_place(head.seq)) {
+                mine().find(|head| {
+                    group.keeps_place(head.seq) || group.class(head.seq) == Class::Fresh
+                })?
+            } else {
+                mine().min_by_key(|head| (Reverse(group.class(head.seq) != last), head.seq))?
+            };
             Some((
                 if is_rate_scarce { 0 } else { self.in_flight(key, Some(lane)) },
                 since,

@@ -114,6 +114,7 @@ impl Model {
             owner: (!subscription.is_detached()).then_some(to.session),
             session: to.session,
             serial: subscription.serial,
+            is_pulled: subscription.pull.is_some(),
             visibility_timeout_ms: lease_ms,
             granted_at: now,
             deadline: now + lease_ms,
@@ -129,9 +130,12 @@ impl Model {
         let group = self.queues.get_mut(&queue).unwrap().groups.get_mut(&key.group).unwrap();
         group.delivered.insert(seq);
         group.served.insert(lane, self.next_copy);
-        if !suspect {
+        if !suspect && !group.keeps_place(seq) {
             group.last.insert(lane, class);
         }
+        group.interrupted.remove(&seq);
+        group.released.remove(&seq);
+        *group.reported_gaps.entry(seq).or_default() += skipped;
         group.skipped = 0;
     }
 
@@ -164,6 +168,7 @@ impl Model {
         if suspect {
             self.check_isolation(to.group, delivery.seq, to, now);
         } else if !asked {
+            assert!(!self.awaits_returns(to), "{:?} waits for an interrupted message", to.key);
             assert!(
                 !self.has_enough(to, now),
                 "{:?} holds {mine}, which is enough for its adaptive prefetch",

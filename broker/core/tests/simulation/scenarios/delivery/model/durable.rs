@@ -107,6 +107,7 @@ impl Model {
             Body::FilterSet { .. } | Body::FilteredOut(_) | Body::Rerouted(_) => {
                 unreachable!("`rules/filters.rs` simulates filters")
             }
+            Body::CopiesHidden { .. } => unreachable!("`tests/delivery/stream_history.rs` has it"),
             Body::HandlerAdded { .. } => unreachable!("`handlers.rs` simulates it"),
             Body::Finished(_) => unreachable!("`records.rs` simulates it"),
             Body::DelayedKeysForgotten { .. } => {
@@ -198,6 +199,14 @@ impl Model {
         };
         let failed = self.leases.iter().filter(|lease| has_failed(lease));
         group.failed_on.extend(failed.map(|lease| (lease.seq, lease.session)));
+        for lease in self.leases.iter().filter(|lease| has_failed(lease)) {
+            group.reported_gaps.remove(&lease.seq);
+            let mut ended = attempt.ended.iter();
+            if !lease.is_pulled && ended.any(|it| it.seq == lease.seq && it.cause == Cause::Expired)
+            {
+                group.released.insert(lease.seq);
+            }
+        }
         self.end_leases(has_failed);
         let group =
             self.queues.get_mut(&attempt.queue).unwrap().groups.get_mut(&attempt.group).unwrap();

@@ -21,6 +21,12 @@ pub(crate) struct Group {
     pub(crate) acked: BTreeSet<u64>,
     /// Delivered in this epoch.
     pub(crate) delivered: BTreeSet<Seq>,
+    /// The messages whose last delivery ended with its subscription.
+    pub(crate) interrupted: BTreeSet<Seq>,
+    /// The messages that a subscription has released or let time out since their last delivery.
+    pub(crate) released: BTreeSet<Seq>,
+    /// The gaps that deliveries have reported, until a handler has seen them.
+    pub(crate) reported_gaps: BTreeMap<Seq, u64>,
     /// The messages that are backing off, for which dispatch needs a timer.
     pub(crate) waiting: BTreeSet<Seq>,
     /// By lane: the number of its last delivery.
@@ -69,6 +75,10 @@ impl Group {
     /// Drops the volatile state.
     pub(crate) fn crash(&mut self) {
         self.delivered.clear();
+        let suspects = self.attempts.iter().filter(|(_, attempt)| attempt.suspect);
+        self.interrupted = suspects.map(|(seq, _)| *seq).collect();
+        self.released.clear();
+        self.reported_gaps.clear();
         self.waiting = self.attempts.keys().copied().collect();
         self.served.clear();
         self.last.clear();

@@ -21,6 +21,7 @@ pub(crate) struct Lease {
     /// The connection that received it.
     pub(super) session: SessionId,
     pub(crate) serial: u64,
+    pub(super) is_pulled: bool,
     pub(super) visibility_timeout_ms: u64,
     pub(super) granted_at: Millis,
     pub(super) deadline: Millis,
@@ -67,6 +68,9 @@ impl Model {
         let lease = self.in_force(session, id)?.clone();
         let not_before =
             delay_ms.map_or_else(|| self.backoff(now, &lease), |delay| now + delay..=now + delay);
+        if delay_ms == Some(0) && self.subscriber(&lease).is_some_and(|holder| !holder.open) {
+            self.interrupt_attempt(&lease);
+        }
         Some(self.end_attempt(id, Cause::Nack, now, not_before, error))
     }
 
@@ -186,11 +190,10 @@ impl Model {
     }
 
     pub(crate) fn release(&mut self, session: SessionId, id: LeaseId) -> bool {
-        let found = self.in_force(session, id).is_some();
-        if found {
-            self.leases.retain(|lease| lease.id != id);
-        }
-        found
+        let Some(lease) = self.in_force(session, id).cloned() else { return false };
+        self.note_release(&lease);
+        self.leases.retain(|lease| lease.id != id);
+        true
     }
 
     /// Renews a lease whose message is in transit. That never shortens it.

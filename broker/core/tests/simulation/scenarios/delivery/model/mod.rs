@@ -23,6 +23,7 @@ mod queue;
 mod reader;
 mod recall;
 mod retention;
+mod returns;
 mod subscription;
 mod suspect;
 mod timers;

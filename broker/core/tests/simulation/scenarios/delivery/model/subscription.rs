@@ -1,6 +1,8 @@
 //! The rules of subscriptions: how many messages each takes, and what happens to its leases when it
 //! closes.
 
+use std::collections::BTreeSet;
+
 use qwerq_core::dispatch::{Bounds, GroupKey, Subscribe};
 use qwerq_core::entry::Cause;
 use qwerq_core::{Millis, Rejection, SessionId, SubscriptionKey};
@@ -130,9 +132,15 @@ impl Model {
         subscription.open = false;
         let serial = subscription.serial;
         let group = subscription.group;
+        if subscription.pull.is_none() {
+            self.subscriber_left(group);
+        }
         self.use_changed(group);
         if !keep_leases {
-            self.leases.retain(|lease| lease.serial != serial || lease.settling);
+            let held = self.leases.iter().filter(|lease| lease.serial == serial && !lease.settling);
+            for lease in held.cloned().collect::<Vec<_>>() {
+                self.interrupt_lease(&lease);
+            }
         }
         true
     }
@@ -145,24 +153,31 @@ impl Model {
         session: SessionId,
         graceful: bool,
     ) -> Vec<Expected> {
+        let open = self.subscriptions.iter().filter(|it| it.open && it.key.session == session);
+        for key in open.map(|it| it.key).collect::<BTreeSet<_>>() {
+            self.unsubscribe(key, true);
+        }
+
         let mut expected = Vec::new();
         let gone =
             self.subscriptions.iter().filter(|subscription| subscription.key.session == session);
-        let gone: Vec<_> = gone
-            .map(|s| (s.serial, s.concurrency, s.open.then_some(s.group), s.is_detached()))
-            .collect();
+        let gone: Vec<_> = gone.map(|s| (s.serial, s.concurrency, s.is_detached())).collect();
         self.readers.retain(|reader| reader.key.session != session);
-        for (serial, concurrency, open, is_detached) in gone {
-            if let Some(group) = open {
-                self.use_changed(group);
-            }
+        for (serial, concurrency, is_detached) in gone {
             let ends = |lease: &&Lease| lease.serial == serial && !lease.settling && !is_detached;
-            let held: Vec<_> = self.leases.iter().filter(ends).map(|lease| lease.id).collect();
-            for (nth, id) in (0_u32..).zip(held) {
+            let held: Vec<_> = self.leases.iter().filter(ends).cloned().collect();
+            for (nth, lease) in (0_u32..).zip(held) {
                 if nth < concurrency && !graceful {
-                    expected.push(self.end_attempt(id, Cause::Disconnected, now, now..=now, ""));
+                    self.interrupt_attempt(&lease);
+                    expected.push(self.end_attempt(
+                        lease.id,
+                        Cause::Disconnected,
+                        now,
+                        now..=now,
+                        "",
+                    ));
                 } else {
-                    self.leases.retain(|lease| lease.id != id);
+                    self.interrupt_lease(&lease);
                 }
             }
         }
@@ -191,7 +206,10 @@ impl Model {
         now: Millis,
     ) -> impl Iterator<Item = &Subscription> {
         let takes = move |other: &Subscription| {
-            self.may_take(other) && !other.may_be_full() && !self.has_enough(other, now)
+            self.may_take(other)
+                && !other.may_be_full()
+                && !self.has_enough(other, now)
+                && !self.awaits_returns(other)
         };
         self.subscriptions.iter().filter(move |other| other.group == key && takes(other))
     }

@@ -1,0 +1,139 @@
+//! Keeps the order of messages that return through no fault of their own: their subscription has
+//! ended, or the broker has recalled them.
+//!
+//! Such an *interrupted* message takes its old place among the new messages of its lane, and does
+//! not alternate with them as a retry does (`rank.rs`). So the next consumer continues where the
+//! last one stopped.
+
+use std::collections::BTreeSet;
+
+use crate::dispatch::consumers::subscription::Subscription;
+use crate::dispatch::context::Context;
+use crate::dispatch::group_dispatch::GroupDispatch;
+use crate::dispatch::lease::record::Lease;
+use crate::dispatch::{Dispatch, GroupKey};
+use crate::group::Group;
+use crate::ids::Seq;
+
+/// An interrupted message with more failed attempts than this is an ordinary retry, so that one
+/// which crashes every consumer cannot block the others.
+const FAILED_ATTEMPTS_MAX: u32 = 3;
+
+/// How the delivered messages of a group return. A message leaves these sets with its next
+/// delivery.
+#[derive(Debug, Default)]
+pub(crate) struct Returns {
+    pub(crate) interrupted: BTreeSet<Seq>,
+    /// Messages that a subscription has released or let time out. It may be about to unsubscribe,
+    /// or its machine may be gone, so they become interrupted when the group's last consumer leaves.
+    pub(crate) released: BTreeSet<Seq>,
+    /// Leased messages that no consumer holds. They wait for a commit or for a claim.
+    pub(crate) pending: BTreeSet<Seq>,
+}
+
+impl Returns {
+    /// Whether a message takes its old place when it is sorted into its lane.
+    pub(crate) fn keeps_place(&self, group: &Group, seq: Seq) -> bool {
+        let failed = group.attempts().get(&seq).map_or(0, |attempt| attempt.ended);
+        failed <= FAILED_ATTEMPTS_MAX && self.interrupted.contains(&seq)
+    }
+
+    /// Drops the state of a message that is redelivered or settled.
+    #[inline]
+    pub(crate) fn forget(&mut self, seq: Seq) {
+        if !self.interrupted.is_empty() {
+            self.interrupted.remove(&seq);
+        }
+        if !self.released.is_empty() {
+            self.released.remove(&seq);
+        }
+    }
+
+    /// Drops the state of the messages below `to`, which are settled.
+    pub(crate) fn forget_below(&mut self, to: Seq) {
+        self.interrupted = self.interrupted.split_off(&to);
+        self.released = self.released.split_off(&to);
+    }
+}
+
+impl GroupDispatch {
+    /// Marks the messages whose consumers had vanished before a restart. Pulls with receipts let
+    /// leases time out on purpose, so their queues are left out.
+    pub(crate) fn restore_returns(&mut self, Context { queue, group, .. }: Context<'_>) {
+        if queue.options.receipt_key.is_some() {
+            return;
+        }
+        for (seq, attempt) in group.attempts() {
+            if attempt.suspect {
+                self.returns.interrupted.insert(*seq);
+            }
+        }
+    }
+
+    /// Marks a message as interrupted.
+    pub(crate) fn interrupt(&mut self, seq: Seq) {
+        self.returns.interrupted.insert(seq);
+        // No handler may have seen the gap that its delivery reported.
+        self.skipped += self.reported_gaps.remove(&seq).unwrap_or(0);
+    }
+
+    /// Marks the released messages as interrupted, because the group's last consumer has left.
+    pub(crate) fn interrupt_released(&mut self) {
+        for seq in std::mem::take(&mut self.returns.released) {
+            self.interrupt(seq);
+            if self.ready.contains(&seq) {
+                self.returned.push(seq);
+            }
+        }
+    }
+
+    /// Whether `consumer` must wait for messages that are about to return. Only a group's sole
+    /// consumer waits, and only if it handles one message at a time: the others have no order to
+    /// keep.
+    #[inline]
+    pub(crate) fn awaits_returns(&self, consumer: &Subscription) -> bool {
+        !self.returns.pending.is_empty()
+            && self.consumers == 1
+            && consumer.concurrency == 1
+            && consumer.pull.is_none()
+    }
+}
+
+impl Dispatch {
+    /// Releases a lease whose consumer is gone.
+    pub(crate) fn interrupt_lease(&mut self, counter: u64) {
+        if let Some(&Lease { group, seq, settling: false, .. }) = self.leases.get(counter) {
+            self.live_mut(group).interrupt(seq);
+            self.release_lease(counter);
+        }
+    }
+
+    /// Records that the attempt of a settling lease has ended because its consumer is gone.
+    pub(crate) fn interrupt_attempt(&mut self, group: GroupKey, seq: Seq) {
+        let live = self.live_mut(group);
+        live.interrupt(seq);
+        live.returns.pending.insert(seq);
+    }
+
+    /// Records why a client releases a lease.
+    pub(crate) fn note_release(&mut self, counter: u64) {
+        let lease = *self.leases.get(counter).expect("the caller has checked it");
+        if lease.is_recalled || self.has_left(&lease) {
+            self.live_mut(lease.group).interrupt(lease.seq);
+        } else if !lease.subscription.is_pull() {
+            self.live_mut(lease.group).returns.released.insert(lease.seq);
+        }
+    }
+
+    /// Whether the subscription that holds a lease has ended. A pull ends with its reply, although
+    /// its client continues.
+    pub(crate) fn has_left(&self, lease: &Lease) -> bool {
+        let closed = self.closed.get(&(lease.subscription, lease.serial));
+        closed.is_some_and(|closed| closed.pull.is_none())
+    }
+
+    /// Returns the volatile state of a group that has a lease.
+    pub(crate) fn live_mut(&mut self, group: GroupKey) -> &mut GroupDispatch {
+        self.groups.get_mut(&group).expect("a lease's group exists")
+    }
+}

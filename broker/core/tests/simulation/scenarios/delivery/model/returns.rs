@@ -1,0 +1,78 @@
+//! The rules for messages whose subscription has ended: they keep their place among the new
+//! messages, and a sole consumer that handles one message at a time waits for them.
+
+use qwerq_core::Seq;
+use qwerq_core::dispatch::GroupKey;
+use qwerq_core::options::OnFailure;
+
+use super::{Group, Lease, Model, Subscription};
+
+impl Group {
+    /// Whether a message does not alternate with new ones. That ends with its fourth failure.
+    pub(super) fn keeps_place(&self, seq: Seq) -> bool {
+        self.interrupted.contains(&seq)
+            && self.attempts.get(&seq).is_none_or(|attempt| attempt.ended < 4)
+    }
+
+    /// The next delivery repeats the gap that an interrupted one has reported.
+    fn interrupt(&mut self, seq: Seq) {
+        if !self.settled.contains(&seq) {
+            self.interrupted.insert(seq);
+            self.skipped += self.reported_gaps.remove(&seq).unwrap_or(0);
+        }
+    }
+}
+
+impl Model {
+    fn group_mut(&mut self, key: GroupKey) -> &mut Group {
+        self.queues.get_mut(&key.queue).unwrap().groups.get_mut(&key.group).unwrap()
+    }
+
+    /// Returns the subscription that holds a lease, unless it is a pull.
+    pub(super) fn subscriber(&self, lease: &Lease) -> Option<&Subscription> {
+        self.subscriptions.iter().find(|it| it.serial == lease.serial && it.pull.is_none())
+    }
+
+    /// Ends a lease whose consumer is gone, without counting an attempt.
+    pub(super) fn interrupt_lease(&mut self, lease: &Lease) {
+        self.group_mut(lease.group).interrupt(lease.seq);
+        self.leases.retain(|other| other.id != lease.id);
+    }
+
+    /// Notes that an attempt ends because its consumer is gone. The last attempt does not return.
+    pub(super) fn interrupt_attempt(&mut self, lease: &Lease) {
+        let queue = &self.queues[&lease.group.queue];
+        if lease.attempt < queue.max_deliveries(&queue.groups[&lease.group.group])
+            || queue.on_failure() == OnFailure::RetryForever
+        {
+            self.group_mut(lease.group).interrupt(lease.seq);
+        }
+    }
+
+    pub(super) fn note_release(&mut self, lease: &Lease) {
+        match self.subscriber(lease).map(|subscription| subscription.open) {
+            Some(true) => _ = self.group_mut(lease.group).released.insert(lease.seq),
+            Some(false) => self.group_mut(lease.group).interrupt(lease.seq),
+            None => {}
+        }
+    }
+
+    /// The released messages become interrupted when a group's last consumer leaves.
+    pub(super) fn subscriber_left(&mut self, key: GroupKey) {
+        if self.consumers(key) == 0 {
+            let group = self.group_mut(key);
+            for seq in std::mem::take(&mut group.released) {
+                group.interrupt(seq);
+            }
+        }
+    }
+
+    /// Whether a consumer gets nothing until the end of an interrupted attempt is durable.
+    pub(super) fn awaits_returns(&self, consumer: &Subscription) -> bool {
+        let key = consumer.group;
+        consumer.concurrency == 1
+            && consumer.pull.is_none()
+            && self.consumers(key) == 1
+            && self.group(key).unwrap().interrupted.iter().any(|seq| self.is_leased(key, *seq))
+    }
+}
