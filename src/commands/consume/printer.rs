@@ -33,6 +33,7 @@ pub(super) struct Printer<'a> {
     next: VecDeque<Delivery>,
     /// Printed but unsettled messages, each with the end offset of its line.
     printed: VecDeque<(u64, Delivery)>,
+    has_warned_of_gap: bool,
 }
 
 impl<'a> Printer<'a> {
@@ -46,6 +47,7 @@ impl<'a> Printer<'a> {
             lines,
             next: VecDeque::new(),
             printed: VecDeque::new(),
+            has_warned_of_gap: false,
         }
     }
 
@@ -90,6 +92,13 @@ impl<'a> Printer<'a> {
             }
         }
         let Some(delivery) = self.next.pop_front() else { return Ok(()) };
+        if delivery.skipped > 0 && !std::mem::replace(&mut self.has_warned_of_gap, true) {
+            output::note(
+                "warning: the stream deleted messages before they were read, which `skipped` \
+                 counts; raise its retention limits, or consume faster",
+            );
+        }
+
         let end = self.lines.written() + line.len() as u64 + 1;
         self.printed.push_back((end, delivery));
         self.lines.write(line).await

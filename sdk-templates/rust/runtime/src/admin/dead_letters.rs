@@ -336,6 +336,7 @@ impl<'a> DeadLetterSelection<'a> {
             total.refusal = total.refusal.or_else(|| piece.refusal.map(Refusal::from));
             for warning in piece.warnings {
                 if !total.warnings.contains(&warning) {
+                    self.client.shared().log.warn_once(format_args!("{warning}"));
                     total.warnings.push(warning);
                 }
             }
