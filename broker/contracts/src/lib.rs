@@ -50,7 +50,7 @@ mod values;
 pub use self::{
     answer::Answer,
     canonical::default_json_name,
-    cel::{EXPRESSION_BYTES_MAX, error::ExpressionError},
+    cel::{EXPRESSION_BYTES_MAX, error::ExpressionError, selection::narrows_filter},
     contract::{Contract, ContractFile, StoredFiles},
     descriptors::{
         descriptor_set,

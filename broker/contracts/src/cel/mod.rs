@@ -4,8 +4,8 @@
 //! `lexer` and `parser` build a syntax tree. `check` types it against the contract, and lowers it
 //! to a `Program`. `evaluate` runs that on wire bytes, with `arithmetic`, `functions`, `strings`,
 //! `time` and `format`. `guards` finds lookups that can fail, `cost` estimates nested loops, and
-//! `equivalence` compares two programs. `print` formats a tree. This module does not depend on
-//! rules or queues.
+//! `equivalence` compares two programs. `selection` bounds what a filter can select, and `print`
+//! formats a tree. This module does not depend on rules or queues.
 
 mod arithmetic;
 pub(crate) mod check;
@@ -20,6 +20,7 @@ mod lexer;
 mod parser;
 pub(crate) mod print;
 pub(crate) mod program;
+pub(crate) mod selection;
 mod signatures;
 mod strings;
 mod time;
