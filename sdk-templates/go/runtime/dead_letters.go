@@ -102,6 +102,9 @@ func (c *Client) Redrive(ctx context.Context, queue string, filter DeadLetterFil
 		if err := c.request(ctx, opRedrive, request, opRedriven, &piece, false); err != nil {
 			return total, err
 		}
+		for _, warning := range piece.Warnings {
+			c.log.report(brokerWarning(queue, warning))
+		}
 		total.Redriven += piece.Redriven
 		total.Refused += piece.Refused
 		if total.Refusal == nil {

@@ -15,7 +15,7 @@ from .delivery_decoder import decode_fetched, read_message
 from .durations import epoch_milliseconds
 from .errors import DecodeError, QwerqError, from_wire
 from .message_id import MessageId
-from .report import warn
+from .report import warn, warn_once
 from .request import Request
 from .wire import DeadLetters as WireDeadLetters
 from .wire import Redrive
@@ -144,6 +144,8 @@ async def redrive(admin: Admin, queue: str, chosen: DeadLetterFilter) -> Redrive
         piece = await admin.ask(
             opcode.REDRIVE, Redrive(_wire(queue, chosen, next_seq)), opcode.REDRIVEN, WireRedriven
         )
+        for warning in piece.warnings:
+            warn_once(warning, queue=queue)
         total.redriven += piece.redriven
         total.refused += piece.refused
         if total.refusal is None and piece.refusal is not None:

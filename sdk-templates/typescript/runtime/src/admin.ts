@@ -7,6 +7,7 @@ import { DeadLetter } from "./dead_letters.js";
 import { StoredMessage, raw } from "./delivery.js";
 import type { Fields } from "./encode.js";
 import { type Need, neededByQueue } from "./features.js";
+import type { Log } from "./log.js";
 import * as Opcode from "./opcode.js";
 import { RESULTS } from "./results.js";
 import { type StartAt, wireStartAt } from "./subscription.js";
@@ -66,10 +67,12 @@ type Ask = <I extends DescMessage, O extends DescMessage>(
 /** Requests about queues as a whole. Each throws RefusedError when the broker says no. */
 export class Admin {
   readonly #ask: Ask;
+  readonly #log: Log | undefined;
 
   /** @internal */
-  constructor(ask: Ask) {
+  constructor(ask: Ask, log?: Log) {
     this.#ask = ask;
+    this.#log = log;
   }
 
   /** Creates a queue. One that exists with the same options is not an error. */
@@ -160,8 +163,12 @@ export class Admin {
   }
 
   /** Sends dead letters back to their group, or elsewhere. */
-  redrive(request: MessageInitShape<typeof RedriveSchema>): Promise<Redriven> {
-    return this.#ask(Opcode.Redrive, RedriveSchema, request, Opcode.Redriven, RedrivenSchema, false);
+  async redrive(request: MessageInitShape<typeof RedriveSchema>): Promise<Redriven> {
+    const redriven = await this.#ask(Opcode.Redrive, RedriveSchema, request, Opcode.Redriven, RedrivenSchema, false);
+    for (const warning of redriven.warnings) {
+      this.#log?.warnFromBroker(request.letters?.queue ?? "", warning);
+    }
+    return redriven;
   }
 
   /** Removes dead letters; resolves with how many, and where to go on if there may be more. */

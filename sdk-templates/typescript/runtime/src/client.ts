@@ -221,7 +221,7 @@ export class Client implements AsyncDisposable {
     this.#isWorker = options.worker === true;
     this.hooks = options.hooks ?? [];
     this.#publisher = this.hooks.reduceRight((publisher, hook) => hook.wrap(publisher), new Publisher(this.#connection, window));
-    this.admin = new Admin(this.request.bind(this));
+    this.admin = new Admin(this.request.bind(this), this.#connection.work.log);
   }
 
   /** @internal */
