@@ -3,23 +3,50 @@
 
 use std::cmp::Reverse;
 
-use qwerq_proto::wire;
+use qwerq_proto::{name, wire};
 
 use super::{Report, remedy};
-use crate::metrics::{GroupGap, QueueStats};
+use crate::metrics::{GroupGap, MisreadStats, QueueStats};
 use crate::quantity::counted;
 
 /// The severity of every note.
 const NOTE: &str = "note";
 
-/// Returns up to `limit` notes about these queues, the largest gaps first.
+/// Returns up to `limit` notes about these queues: misread messages, and then the largest gaps.
 pub(crate) fn notes(queues: &[QueueStats], limit: usize) -> Vec<wire::Trouble> {
     let mut gaps = Vec::new();
     for queue in queues {
         gaps.extend(queue.gaps.iter().map(|gap| (&queue.name, gap)));
     }
     gaps.sort_by_key(|(_, gap)| Reverse(gap.skipped));
-    gaps.into_iter().take(limit).map(|(queue, gap)| describe_gap(queue, gap)).collect()
+
+    let misreads = queues
+        .iter()
+        .flat_map(|queue| queue.misreads.iter().map(|it| describe_misread(&queue.name, it)));
+    let gaps = gaps.into_iter().map(|(queue, gap)| describe_gap(queue, gap));
+    misreads.chain(gaps).take(limit).collect()
+}
+
+fn describe_misread(queue: &str, misread: &MisreadStats) -> wire::Trouble {
+    let MisreadStats { group, client, written, read, field, deliveries, last_ms } = misread;
+    let mut report = Report::of_queue("misread", NOTE, queue);
+    report
+        .since(*last_ms)
+        .in_group(group, !group.is_empty())
+        .text(" has delivered ")
+        .highlight(counted(*deliveries, "incompatible message", "incompatible messages"))
+        .end_title(": ")
+        .client(client)
+        .text(format!(" has contract version {read}, and misreads "))
+        .name(field)
+        .text(format!(" in messages of version {written}. Check what it did with the values."))
+        .detail("message_version", written)
+        .detail("consumer_version", read)
+        .detail("field", field);
+    if !group.is_empty() && !name::is_dlq(queue) {
+        report.remedy(remedy::withhold_incompatible(queue));
+    }
+    report.finish()
 }
 
 fn describe_gap(queue: &str, gap: &GroupGap) -> wire::Trouble {

@@ -135,6 +135,12 @@ pub(crate) fn keep_unmatched(queue: &str) -> wire::Remedy {
         .0
 }
 
+pub(crate) fn withhold_incompatible(queue: &str) -> wire::Remedy {
+    Line::of_queue("queue-update", "Dead-letter such messages", queue)
+        .with("--on-incompatible", "on_incompatible", "dlq")
+        .0
+}
+
 pub(crate) fn filters(queue: &str) -> wire::Remedy {
     of_queue("group-list", "Show the filters", queue)
 }

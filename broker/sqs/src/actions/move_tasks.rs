@@ -284,6 +284,7 @@ async fn run(
     let mut from_seq = 0;
     let mut end_seq = None;
     let mut failure = None;
+    let mut warned = Vec::new();
     while endpoint.move_tasks.with(&id, |task| task.status) == Some(Status::Running) {
         let step = match session
             .move_messages(MoveStep { from: from.clone(), to: to.clone(), max, from_seq, end_seq })
@@ -299,6 +300,14 @@ async fn run(
             .move_tasks
             .with(&id, |task| task.approximate_number_of_messages_moved += step.redriven);
         failure = failure.or(step.refusal);
+        // The SQS API has no place for a warning.
+        for warning in step.warnings {
+            if !warned.contains(&warning) {
+                tracing::warn!(queue = from, "a move task: {warning}");
+                warned.push(warning);
+            }
+        }
+
         let Some(next_seq) = step.next_seq else { break };
         from_seq = next_seq;
         end_seq = step.end_seq;

@@ -85,10 +85,11 @@ impl Committer<'_> {
             };
 
             match self.admin().admit_moving(requester, from, seq, &message, &step.to)? {
-                Ok((to, (only, message))) => {
+                Ok((to, (only, moved))) => {
+                    self.planner().warn_of_type(from, to, &message, &mut outcome.warnings);
                     let (seqs, messages) = by_destination.entry((to, only)).or_default();
                     seqs.push(seq);
-                    messages.push(message);
+                    messages.push(moved);
                     outcome.redriven += 1;
                 }
                 Err(error) => {

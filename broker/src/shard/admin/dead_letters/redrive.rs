@@ -623,6 +623,9 @@ impl Committer<'_> {
                     seqs.push(seq);
                     messages.push(message);
                     outcome.redriven += 1;
+                    if redrive.payload.is_none() {
+                        self.planner().warn_of_type(from, to, &dead_letter, &mut outcome.warnings);
+                    }
                 }
                 Err(error) => {
                     outcome.refused += 1;

@@ -12,6 +12,9 @@ use crate::dead_letter::{REASON, SOURCE_QUEUE};
 use crate::shard::admin::Planner;
 use crate::shard::written_version::{Versioned, written_version};
 
+/// The maximum number of warnings in one reply.
+const WARNINGS_MAX: usize = 10;
+
 impl Planner<'_> {
     /// Validates a message of `from` against the contract of `queue`. Returns the active version if
     /// that reads it correctly, or else the version that originally accepted it.
@@ -53,8 +56,23 @@ impl Planner<'_> {
         Ok(active.version)
     }
 
-    /// Returns a warning unless the contract of `to` is known to read a message of `from` correctly.
-    pub(super) fn type_warning(
+    /// Adds a warning unless the contract of `to` is known to read a message of `from` correctly.
+    pub(super) fn warn_of_type(
+        &self,
+        from: QueueId,
+        to: QueueId,
+        message: &wire::Delivered,
+        warnings: &mut Vec<String>,
+    ) {
+        if warnings.len() < WARNINGS_MAX
+            && let Some(warning) = self.type_warning(from, to, message)
+            && !warnings.contains(&warning)
+        {
+            warnings.push(warning);
+        }
+    }
+
+    fn type_warning(
         &self,
         from: QueueId,
         to: QueueId,
