@@ -192,3 +192,24 @@ fn text_that_is_not_utf_8_is_refused_with_the_cause_whatever_its_file_is_called(
     );
     contains_all(&said, &["has no message `Order`", "it defines no message at all"]);
 }
+
+#[test]
+fn register_accepts_a_short_message_name_only_if_it_is_unique() {
+    let broker = Broker::start(&[]);
+    let project = Project::empty();
+    let types = "message Order { message Line {} } message BackOrder { message Line {} }";
+    project.write("a.proto", &format!("syntax = 'proto3'; package shop.v1; {types}"));
+    let address = broker.broker();
+    let register = |exit, name| {
+        project.run_in(
+            "",
+            exit,
+            &["schema", "register", "orders", "-p", "a.proto", "-m", name, "-b", &address],
+        )
+    };
+    contains_all(
+        &register(1, "Line"),
+        &["ambiguous", "shop.v1.Order.Line, shop.v1.BackOrder.Line"],
+    );
+    contains_all(&register(0, "Order"), &["shop.v1.Order is version 1"]);
+}

@@ -132,8 +132,8 @@ fn shape(shape: Shape) -> Value {
         Shape::Word(words) => json!({ "enum": words }),
         Shape::Duration => duration(&format!("0|{SPAN}")),
         Shape::Boolean => json!({ "type": "boolean" }),
-        Shape::Fingerprints => {
-            let pattern = "^[0-9a-fA-F]{12,64}$";
+        Shape::Approvals => {
+            let pattern = r"^\s*(([0-9a-fA-F]{12,64}|[\w.:-]+:[0-9a-fA-F]{16})(\s+|$))*$";
             let one = json!({ "type": "string", "pattern": pattern });
             json!({ "type": ["string", "array"], "pattern": pattern, "items": one })
         }

@@ -15,8 +15,8 @@ pub(super) enum Shape {
     /// Text such as `30s`, or `0`.
     Duration,
     Boolean,
-    /// A fingerprint, or a list of them.
-    Fingerprints,
+    /// A string of approved breaks, or a list of such strings.
+    Approvals,
     /// A priority.
     Priority,
     /// A table or text.
@@ -97,9 +97,9 @@ const QUEUE: &[Key] = &[
     ),
     key(
         "approve_break",
-        Shape::Fingerprints,
-        "The fingerprint of a contract version that may break the compatibility rule, or a list of \
-         them. Other versions are checked as usual.",
+        Shape::Approvals,
+        "The intended breaking changes, as `apply` and `contract breaking` print them. Other \
+         changes are checked as usual.",
         &["force", "allow_break", "approved_break"],
     ),
     key(

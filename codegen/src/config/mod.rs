@@ -29,7 +29,7 @@ use crate::{
     output::MANIFEST,
 };
 
-pub use approval::Approvals;
+pub use approval::{ApprovalScope, Approvals, ContractBreaks};
 pub use json_schema::json_schema;
 pub use output::{Addition, GoPackages, LanguageName, OutputConfig, OutputTable};
 pub use queue::{Carried, GroupConfig, Options, QueueConfig, ScheduleConfig};

@@ -239,6 +239,16 @@ impl Lock {
         lock.map(Some).map_err(|what| LockError::Broken { path, what })
     }
 
+    /// Returns the queues whose contracts the lock in `folder` has from a broker. This needs no
+    /// descriptor file. Returns `None` if the lock exists but its text is unreadable.
+    #[must_use]
+    pub fn downloaded_queues(folder: &Path) -> Option<BTreeSet<String>> {
+        let Some(bytes) = read(&folder.join(LOCK)).ok()? else { return Some(BTreeSet::new()) };
+        let text: Text = toml::from_str(&saved_text::plain(&bytes)).ok()?;
+        let downloaded = text.contract.into_iter().filter(|contract| contract.version > 0);
+        Some(downloaded.map(|contract| contract.queue).collect())
+    }
+
     /// Parses the contents of a lock file and of its descriptor file, if that exists.
     ///
     /// # Errors

@@ -237,6 +237,28 @@ pub fn generator_version(folder: &Path) -> Option<String> {
     (!version.is_empty()).then(|| version.to_owned())
 }
 
+/// Returns the version number of each queue's contract, as the header of the code in `folder`
+/// states it. Files that cannot be read are skipped.
+#[must_use]
+pub fn contract_versions(folder: &Path) -> BTreeMap<String, u32> {
+    let mut versions = BTreeMap::new();
+    for path in Output::default().leftovers(folder).unwrap_or_default() {
+        let Ok(Some(text)) = read(&folder.join(path)) else { continue };
+        let header = text
+            .lines()
+            .find_map(|line| line.trim_start_matches(['#', '/']).strip_prefix(" Contracts: "));
+        let Some(summary) = header else { continue };
+        for contract in summary.trim_end_matches('.').split(", ") {
+            if let Some((queue, number)) = contract.split_once(" v")
+                && let Ok(number) = number.parse()
+            {
+                versions.insert(queue.to_owned(), number);
+            }
+        }
+    }
+    versions
+}
+
 /// Returns the lines that the user added to the attributes file, on either side of a merge
 /// conflict.
 fn added_attributes(text: &str) -> Vec<String> {

@@ -64,6 +64,7 @@ impl StartFile {
             compiled: Compiled::default(),
             forced: &[],
             take_over: TakeOver::default(),
+            has_token: false,
             is_dry: false,
             prunes: false,
         };

@@ -21,10 +21,10 @@ use crate::failure::Failure;
 #[derive(Debug, Clone, Default)]
 pub(super) struct Link {
     /// The name of its dead letter queue, or empty if it has none.
-    target: String,
-    is_stream: bool,
+    pub(super) target: String,
+    pub(super) is_stream: bool,
     /// The contract's message type, or `None` if the queue has no contract.
-    message_type: Option<String>,
+    pub(super) message_type: Option<String>,
 }
 
 impl Link {
@@ -44,7 +44,7 @@ impl Link {
         }
     }
 
-    fn found(info: &wire::QueueInfo) -> Link {
+    pub(super) fn found(info: &wire::QueueInfo) -> Link {
         let options = info.options.clone().unwrap_or_default();
         Link {
             target: queue_option::dead_letter_queue(&options).unwrap_or_default().to_owned(),
@@ -163,12 +163,13 @@ async fn is_forbidden(run: &Run<'_>, target: &str) -> Result<bool, qwerq::Error>
 /// Steps of several queues that do not depend on each other.
 pub(super) type Wave<'a> = Vec<(&'a str, &'a [(Phase, Step)])>;
 
-/// Orders the steps of all plans. A queue's contract is registered before that of its dead letter
-/// queue. Then the dead letter queues are set, starting from the end of each chain, so that no
-/// intermediate state has a cycle.
+/// Orders the steps of all plans. Links that would block a new contract are removed first. A queue's
+/// contract is registered before that of its dead letter queue. Then the dead letter queues are
+/// set, starting from the end of each chain, so that no intermediate state has a cycle.
 pub(super) fn waves(plans: &[Plan]) -> Vec<Wave<'_>> {
     let targets: BTreeMap<&str, &str> =
         plans.iter().map(|plan| (plan.queue.as_str(), plan.link.target.as_str())).collect();
+    let mut unlinking = Wave::new();
     let mut others = BTreeMap::<_, Wave<'_>>::new();
     let mut naming = BTreeMap::<_, Wave<'_>>::new();
     for plan in plans {
@@ -179,8 +180,14 @@ pub(super) fn waves(plans: &[Plan]) -> Vec<Wave<'_>> {
         let (first, last) = plan
             .steps
             .split_at(plan.steps.partition_point(|(phase, _)| *phase < Phase::DeadLetters));
+        let (early, first) =
+            first.split_at(first.partition_point(|(phase, _)| *phase <= Phase::Unlink));
+        unlinking.push((&plan.queue, early));
         others.entry(chain).or_default().push((&plan.queue, first));
         naming.entry(chain).or_default().push((&plan.queue, last));
     }
-    others.into_values().rev().chain(naming.into_values()).collect()
+    std::iter::once(unlinking)
+        .chain(others.into_values().rev())
+        .chain(naming.into_values())
+        .collect()
 }

@@ -28,6 +28,7 @@ pub(crate) fn run(config: &Path, broker: &BrokerArgs) -> Result<(), Failure> {
             compiled: Compiled::default(),
             forced: &names,
             take_over: TakeOver(&names),
+            has_token: false,
             is_dry: false,
             prunes: true,
         };

@@ -13,6 +13,7 @@ pub(super) mod offline;
 mod plan;
 mod print_options;
 mod registry;
+mod relinking;
 mod repeats;
 mod report;
 mod steps;
@@ -29,6 +30,7 @@ use qwerq_proto::{name, size};
 
 pub(super) use self::at_start::StartFile;
 use self::mistakes::Mistakes;
+pub(super) use self::plan::BACKLOG_ADVICE;
 use self::plan::{Action, Kind, Plan, Run, TakeOver, Undeclared, removed_jobs};
 use self::registry::Registry;
 use self::report::Report;
@@ -108,6 +110,7 @@ pub(crate) fn run(args: &ApplyArgs) -> Result<(), Failure> {
             compiled: plan::Compiled::default(),
             forced: &args.force.queues,
             take_over,
+            has_token: args.broker.has_token(),
             is_dry: args.dry_run,
             prunes: args.prune,
         };
@@ -209,7 +212,9 @@ fn unchanged(file: &str, plans: &[Plan], others: &[String]) -> String {
     if undeclared.peek().is_none() && others.is_empty() {
         return format!("the broker matches {file}; nothing to change");
     }
-    let advice = if undeclared.any(Undeclared::can_be_pruned) {
+    let advice = if plans.iter().any(|plan| plan.skips_pruning) {
+        "; --prune has skipped the settings of a queue that may be another team's"
+    } else if undeclared.any(Undeclared::can_be_pruned) {
         "; --prune resets options, and removes filters and schedules"
     } else {
         ""
@@ -272,6 +277,7 @@ async fn plan_all(
     let mut plans = plans.into_iter().collect::<Result<Vec<_>, _>>()?;
     check_schedule_limits(&mut plans, found.schedules);
     dead_letter_queues::check(run, queues, &mut plans).await?;
+    relinking::plan(run, queues, found, &mut plans).await?;
     Ok(plans)
 }
 

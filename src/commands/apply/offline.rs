@@ -6,9 +6,11 @@
 
 use std::path::Path;
 
+use qwerq_codegen::config::{Approvals, ContractBreaks};
 use qwerq_codegen::diagnostic::{Diagnostic, Diagnostics};
 use qwerq_codegen::lock::Lock;
 use qwerq_core::QueueOptions;
+use qwerq_core::options::Level;
 use qwerq_proto::wire;
 
 use super::mistakes::Mistakes;
@@ -33,14 +35,16 @@ impl Declared {
         Declared { queues: wanted::queues(repository, &mut mistakes), mistakes }
     }
 
-    /// Returns whether `approve_break` names the contract of `queue`.
-    pub(crate) fn approves_break(&self, queue: &str) -> bool {
-        self.queues.iter().any(|it| it.name == queue && it.is_break_approved())
-    }
-
-    /// Returns the line that would approve a break of `queue`, if the file declares its contract.
-    pub(crate) fn approval_line(&self, queue: &str) -> Option<String> {
-        self.queues.iter().find(|it| it.name == queue)?.approval_line()
+    /// Returns the approvals of `queue` and the breaks among its findings, if the file declares its
+    /// contract.
+    pub(crate) fn approvals(
+        &self,
+        queue: &str,
+        findings: &[wire::SchemaFinding],
+        level: Level,
+    ) -> Option<(&Approvals, ContractBreaks)> {
+        let queue = self.queues.iter().find(|it| it.name == queue)?;
+        Some((&queue.approvals, queue.breaks(findings, level)?))
     }
 
     /// Returns the errors that `apply` would report on a broker that matches `base`, and a warning
@@ -90,6 +94,7 @@ fn dry_run(base: &[Queue]) -> Run<'_> {
         compiled: Compiled::default(),
         forced: &[],
         take_over: TakeOver::default(),
+        has_token: false,
         is_dry: true,
         prunes: false,
     }

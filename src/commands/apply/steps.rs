@@ -21,6 +21,9 @@ pub(super) enum Phase {
     /// Claims the existing queue and groups, so that a concurrent run of another owner fails before
     /// it changes them.
     Owners,
+    /// Removes the dead letter queue while the message type changes, before the later steps of all
+    /// queues.
+    Unlink,
     /// Creates or updates the queue, with the options that need no contract.
     Queue,
     /// Claims a new queue.

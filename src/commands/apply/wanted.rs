@@ -8,11 +8,12 @@ use std::collections::btree_map::Entry;
 
 use qwerq::StartAt;
 use qwerq_codegen::config::{
-    Approvals, Carried, Config, GroupConfig, Options, QueueConfig, ScheduleConfig,
+    Approvals, Carried, Config, ContractBreaks, GroupConfig, Options, QueueConfig, ScheduleConfig,
 };
 use qwerq_codegen::diagnostic::Place;
 use qwerq_codegen::lock::Lock;
 use qwerq_contracts::Fingerprint;
+use qwerq_core::options::Level;
 use qwerq_proto::controls::{INHERIT, NO_FILTER};
 use qwerq_proto::queue_option::QueueOption;
 use qwerq_proto::{duration, excerpt, name, wire};
@@ -50,6 +51,8 @@ pub(super) struct Queue {
     /// The file's `owner`.
     pub(super) owner: Option<String>,
     pub(super) extent: Extent,
+    /// Whether the file declares no contract, and the lock has one from a broker.
+    pub(super) has_downloaded_contract: bool,
     pub(super) approvals: Approvals,
     pub(super) protect_readers: Option<bool>,
     pub(super) options: Vec<GivenOption>,
@@ -127,14 +130,14 @@ impl Queue {
             || !self.schedules.is_empty()
     }
 
-    /// Whether `approve_break` names the contract's fingerprint.
-    pub(super) fn is_break_approved(&self) -> bool {
-        self.contract.as_ref().is_some_and(|contract| self.approvals.contains(&contract.value.1))
-    }
-
-    /// The line of qwerq.toml that would approve a break by its contract.
-    pub(super) fn approval_line(&self) -> Option<String> {
-        self.contract.as_ref().map(|contract| Approvals::line_for(&contract.value.1))
+    /// Returns the breaks among the findings of its contract, if the file declares one.
+    pub(super) fn breaks(
+        &self,
+        findings: &[wire::SchemaFinding],
+        level: Level,
+    ) -> Option<ContractBreaks> {
+        let (_, fingerprint) = &self.contract.as_ref()?.value;
+        Some(ContractBreaks::new(&self.name, fingerprint, findings, level))
     }
 
     /// Whether the file declares nothing of the queue, except perhaps groups.
@@ -233,18 +236,12 @@ pub(super) fn queues(repository: &Repository, mistakes: &mut Mistakes) -> Vec<Qu
 
 /// Marks the tables that only refer to their queue.
 fn set_extents(queues: &mut [Queue], config: &Config) {
-    if !queues.iter().any(Queue::is_reference) {
-        return;
-    }
-    let lock = Lock::read(config.folder());
-    let is_from_broker = |name: &str| match &lock {
-        Ok(lock) => {
-            let mut contracts = lock.iter().flat_map(Lock::contracts);
-            contracts.any(|contract| contract.queue == name && contract.version > 0)
+    let downloaded = Lock::downloaded_queues(config.folder());
+    if let Some(downloaded) = &downloaded {
+        for queue in queues.iter_mut().filter(|queue| queue.contract.is_none()) {
+            queue.has_downloaded_contract = downloaded.contains(&queue.name);
         }
-        // A merge conflict in the lock must not expose another team's settings to `--prune`.
-        Err(_) => true,
-    };
+    }
 
     for at in 0..queues.len() {
         let queue = &queues[at];
@@ -253,7 +250,9 @@ fn set_extents(queues: &mut [Queue], config: &Config) {
         }
         // The queue of an rpc that was removed from the file's router is still its own.
         let was_own_job = removed_jobs::siblings(queues, &queue.name).next().is_some();
-        let is_foreign = is_from_broker(&queue.name) && !(was_own_job && queue.groups.is_empty());
+        // A merge conflict in the lock must not expose another team's settings to `--prune`.
+        let is_from_broker = queue.has_downloaded_contract || downloaded.is_none();
+        let is_foreign = is_from_broker && !(was_own_job && queue.groups.is_empty());
         queues[at].extent = if is_foreign { Extent::Foreign } else { Extent::Groups };
     }
 }
@@ -329,6 +328,7 @@ impl Reader<'_> {
                 router: type_name.filter(|_| is_router).map(|name| name.get_ref().clone()),
                 owner: None,
                 extent: Extent::Queue,
+                has_downloaded_contract: false,
                 approvals: table.approvals.clone(),
                 protect_readers: table.protect_readers,
                 options: options.clone(),

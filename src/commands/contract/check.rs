@@ -19,7 +19,7 @@ pub(super) struct CheckArgs {
     queue: QueueArg,
     #[command(flatten)]
     file: FileArgs,
-    /// Full name of the message type, such as shop.v1.Order
+    /// Name of the message type, such as shop.v1.Order, or just Order if that is unique
     #[arg(short, long, value_name = "TYPE")]
     message: String,
     /// Full name of the reply type, for a request/reply queue

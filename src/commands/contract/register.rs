@@ -19,7 +19,7 @@ pub(super) struct RegisterArgs {
     queue: OptionalQueueArg,
     #[command(flatten)]
     file: FileArgs,
-    /// Full name of the message type, such as shop.v1.Order
+    /// Name of the message type, such as shop.v1.Order, or just Order if that is unique
     #[arg(short, long, value_name = "TYPE", required_unless_present = "service")]
     message: Option<String>,
     /// Full name of the reply type, for a request/reply queue

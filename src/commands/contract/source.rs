@@ -56,24 +56,45 @@ impl FileArgs {
         result: Option<&str>,
     ) -> Result<SchemaRegister, Failure> {
         let compiled = self.compile()?;
-        for name in [Some(message_type), reply, result].into_iter().flatten() {
-            if !compiled.has_message(name) {
-                let failure =
-                    Failure::failed(format!("{} has no message `{name}`", self.proto.display()));
-                return Err(failure.next_step(match compiled.messages.join(", ") {
-                    none if none.is_empty() => {
-                        "it defines no message at all; is it the right file?".to_owned()
-                    }
-                    messages => format!("it has {messages}"),
-                }));
+        let resolve = |name| self.full_name(&compiled, name);
+        Ok(SchemaRegister {
+            queue: queue.to_owned(),
+            message_type: resolve(message_type)?,
+            reply_type: reply.map(resolve).transpose()?.unwrap_or_default(),
+            result_type: result.map(resolve).transpose()?.unwrap_or_default(),
+            ..schema(&compiled)
+        })
+    }
+
+    /// Resolves a message's full name, or the end of one, such as `Order`. The file's own messages
+    /// take precedence over imported ones.
+    fn full_name(&self, compiled: &Compiled, name: &str) -> Result<String, Failure> {
+        if compiled.has_message(name) {
+            return Ok(name.to_owned());
+        }
+
+        let file = self.proto.display();
+        let suffix = format!(".{name}");
+        for messages in [&compiled.messages, &compiled.imported_messages] {
+            let matching: Vec<&str> =
+                messages.iter().map(String::as_str).filter(|it| it.ends_with(&suffix)).collect();
+            match matching[..] {
+                [] => {}
+                [only] => return Ok(only.to_owned()),
+                _ => {
+                    return Err(Failure::failed(format!("`{name}` is ambiguous in {file}"))
+                        .next_step(format!("write one of {}", matching.join(", "))));
+                }
             }
         }
 
-        let queue = queue.to_owned();
-        let message_type = message_type.to_owned();
-        let [reply_type, result_type] =
-            [reply, result].map(|name| name.unwrap_or_default().to_owned());
-        Ok(SchemaRegister { queue, message_type, reply_type, result_type, ..schema(&compiled) })
+        let failure = Failure::failed(format!("{file} has no message `{name}`"));
+        Err(failure.next_step(match compiled.messages.join(", ") {
+            none if none.is_empty() => {
+                "it defines no message at all; is it the right file?".to_owned()
+            }
+            messages => format!("it has {messages}"),
+        }))
     }
 
     /// The rpcs of the file's service as the contracts of queues of their own.

@@ -62,6 +62,17 @@ impl Input {
         self.contracts.iter().any(|contract| contract.queue == queue)
     }
 
+    /// Numbers the contracts as the existing output in `out` does, because each broker counts its
+    /// own versions. The code of another contract still differs, at least by its fingerprint.
+    pub(super) fn keep_version_numbers(&mut self, out: &Path) {
+        let versions = qwerq_codegen::output::contract_versions(out);
+        for contract in &mut self.contracts {
+            if let Some(version) = versions.get(&contract.queue) {
+                contract.version = *version;
+            }
+        }
+    }
+
     /// Splits the job types into the project's own and those of other projects.
     pub(super) fn own_and_foreign_jobs(&self) -> (Routers, Routers) {
         self.routers.clone().into_iter().partition(|(queue, _)| self.sources.contains_key(queue))

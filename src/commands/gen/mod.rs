@@ -29,6 +29,7 @@ mod push;
 mod recovery;
 pub(crate) mod repository;
 pub(crate) mod routers;
+mod skipped_version;
 mod stable_paths;
 mod suffix;
 mod target;
@@ -220,7 +221,13 @@ pub(crate) fn run(args: GenArgs) -> Result<(), Failure> {
 fn generate(args: &RunArgs) -> Result<(), Failure> {
     let plan = Plan::of(args)?;
     let mut locks = FolderLocks::acquire(&plan);
-    let contracts = plan.contracts(&args.broker)?;
+    let mut contracts = plan.contracts(&args.broker)?;
+    if args.check
+        && plan.asks_broker()
+        && let Some(out) = &args.out
+    {
+        contracts.keep_version_numbers(out);
+    }
     if let Some(folder) = &args.emit_proto {
         if contracts.contracts.is_empty() {
             let failure = Failure::failed("there is no contract, so there is nothing to write");

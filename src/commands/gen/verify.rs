@@ -20,6 +20,7 @@ use super::ConfigArgs;
 use super::contracts::sorted_fingerprint;
 use super::plan::{self, Plan};
 use super::routers::are_siblings;
+use super::skipped_version::{self, findings};
 use crate::broker::{self, BrokerArgs};
 use crate::commands::contract::print_findings;
 use crate::failure::Failure;
@@ -30,6 +31,9 @@ const STRICT_REFUSAL: &str = "; the queue is strict, so it refuses this code's m
 const UNSORTED_REFUSAL: &str = "; the queue is strict, and refuses the random fingerprint that an \
     earlier release computed for this contract: run `qwer-q gen`, and deploy the result";
 const RETIRED_REFUSAL: &str = "; the lock's version is retired, so its messages are refused";
+
+/// The maximum number of earlier versions that help to place a contract unknown to the broker.
+const EARLIER_MAX: usize = 20;
 
 #[derive(Debug, Args)]
 pub(super) struct VerifyArgs {
@@ -315,10 +319,11 @@ async fn check(
     let ours = candidate(queue, known, &locked.descriptor_set, &locked.message_type, answer)?;
     let findings = match subset.filter(|_| known > 0) {
         Some(fields) => breaks_of_subset(ours, &theirs, fields, rule),
-        // A contract that the broker has never seen is the newer one, so its extra fields are
-        // additions, not removals.
-        None if number.is_none() => findings(theirs, &ours, rule),
-        None => findings(ours, &theirs, rule).map(|mut findings| {
+        None if number.is_none() => {
+            let earlier = earlier_versions(client, active).await?;
+            skipped_version::compare(&ours, &theirs, &earlier, rule)
+        }
+        None => findings(&ours, &theirs, rule).map(|mut findings| {
             if known > active.version {
                 allow_rollback(&mut findings);
             }
@@ -358,13 +363,24 @@ async fn version_with(
     }
 }
 
-fn findings(
-    old: Candidate,
-    new: &Candidate,
-    rule: Compatibility,
-) -> Result<Vec<SchemaFinding>, SchemaError> {
-    let versions = [old.version];
-    Ok(Verdict::check(new, &[old], &[])?.findings(&versions, rule))
+/// Downloads the versions before the active one, newest first.
+async fn earlier_versions(
+    client: &Client,
+    active: &SchemaVersion,
+) -> Result<Vec<Candidate>, Failure> {
+    let queue = &active.queue;
+    let mut earlier = Vec::new();
+    for number in (1..active.version).rev().take(EARLIER_MAX) {
+        let Schema { version, descriptor_set, .. } = match client.schema(queue, Some(number)).await
+        {
+            // The numbers continue after a contract was deleted.
+            Err(error) if error.code() == Some(ErrorCode::SchemaNotFound) => break,
+            found => found.map_err(|error| broker::failure(error, Some(queue)))?,
+        };
+        let answer = Answer::of(&version.reply_type, &version.result_type);
+        earlier.push(candidate(queue, number, &descriptor_set, &version.message_type, answer)?);
+    }
+    Ok(earlier)
 }
 
 /// Returns the changes that break code which reads only `fields`, as the broker determines them for
@@ -376,8 +392,8 @@ fn breaks_of_subset(
     rule: Compatibility,
 ) -> Result<Vec<SchemaFinding>, SchemaError> {
     let readers = [
-        Reader { version: locked.version, replies: false, fields: Some(fields) },
-        Reader { version: locked.version, replies: true, fields: None },
+        Reader { version: locked.version, fields: Some(fields), ..Reader::default() },
+        Reader { version: locked.version, replies: true, ..Reader::default() },
     ];
     let verdict = Verdict::check(active, &[locked], &readers)?;
     let mut breaks = verdict.breaks(&readers[0], rule);

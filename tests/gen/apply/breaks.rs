@@ -1,5 +1,6 @@
 //! `approve_break`, `protect_readers`, and a compatibility rule that was switched off.
 
+use qwerq_codegen::lock::Lock;
 use qwerq_proto::{Opcode, wire};
 
 use super::{apply, command, exits_with, queue, shop};
@@ -10,27 +11,27 @@ use crate::support::patience::until;
 use crate::support::project::Project;
 use crate::support::raw::Raw;
 
-const TOTAL: &str = "int64 total_cents = 3;";
+pub(super) const TOTAL: &str = "int64 total_cents = 3;";
 
 /// A repository whose `shop.v1.Order` has `field` in place of its total.
-fn orders(top: &str, keys: &str, field: &str) -> Project {
+pub(super) fn orders(top: &str, keys: &str, field: &str) -> Project {
     let project = shop(&format!("{top}\n{}{keys}\n", queue("orders", "shop.v1.Order")));
     project.edit("order.proto", TOTAL, field);
     project
 }
 
 /// Finds the line that an error suggests.
-fn approval(said: &str) -> &str {
+pub(super) fn approval(said: &str) -> &str {
     said.split('`').find(|part| part.starts_with("approve_break = ")).expect(said)
 }
 
 /// Connects the service `billing`, which reads every field.
 fn reader(broker: &Broker) -> Raw {
-    reader_of(broker, None)
+    reader_of(broker, None, &[])
 }
 
-/// Connects the service `billing`, which declares the fields that it reads.
-fn reader_of(broker: &Broker, reads: Option<wire::Reads>) -> Raw {
+/// Connects the service `billing`, which declares its contract and the fields that it reads.
+fn reader_of(broker: &Broker, reads: Option<wire::Reads>, fingerprint: &[u8]) -> Raw {
     let mut raw = Raw::connect(broker.address);
     let hello = wire::Hello {
         min_protocol: qwerq_proto::PROTOCOL_VERSION,
@@ -46,13 +47,14 @@ fn reader_of(broker: &Broker, reads: Option<wire::Reads>) -> Raw {
         group: "billing".to_owned(),
         prefetch: 1,
         reads,
+        contract: fingerprint.to_vec().into(),
         ..wire::Consume::default()
     });
     raw
 }
 
 #[test]
-fn an_approval_lets_one_fingerprint_pass_both_checks() {
+fn an_approval_lets_one_break_pass_both_checks() {
     let broker = Broker::start(&[]);
     let main = orders("", "", TOTAL);
     apply(&broker, &main, &[]);
@@ -131,7 +133,7 @@ fn an_updated_reader_replaces_its_earlier_build() {
     let removed = orders("protect_readers = true", "", "reserved 3; reserved 'total_cents';");
 
     let earlier = reader(&broker);
-    let _updated = reader_of(&broker, Some(wire::Reads { fields: vec!["id".to_owned()] }));
+    let _updated = reader_of(&broker, Some(wire::Reads { fields: vec!["id".to_owned()] }), &[]);
     exits_with(1, &broker, &removed, &["apply"]);
 
     drop(earlier);
@@ -151,4 +153,69 @@ fn an_approved_break_waits_for_protected_readers() {
 
     let _billing = reader(&broker);
     contains_all(&exits_with(1, &broker, &approved, &["apply"]), &["breaks `billing`"]);
+}
+
+/// Returns the fingerprint that a client generated from the project would declare.
+fn fingerprint(broker: &Broker, project: &Project) -> [u8; 32] {
+    project.ok(&broker.broker(), &[]);
+    let lock = Lock::of_earlier_run(project.folder.path());
+    lock.contract("orders").expect("it is locked").fingerprint
+}
+
+#[test]
+fn a_fingerprint_approves_only_its_own_contract() {
+    let broker = Broker::start(&[]);
+    apply(&broker, &orders("", "", TOTAL), &[]);
+    let text = "string total_cents = 3;";
+    let digits = hex::encode(fingerprint(&broker, &orders("", "", text)));
+    let line = format!("approve_break = ['{digits:.12}']");
+
+    exits_with(1, &broker, &orders("", &line, "double total_cents = 3;"), &["apply"]);
+    apply(&broker, &orders("", &line, text), &[]);
+}
+
+#[test]
+fn a_reader_built_from_the_new_contract_does_not_block_it() {
+    let broker = Broker::start(&[]);
+    apply(&broker, &orders("", "", TOTAL), &[]);
+    let removed = orders("protect_readers = true", "", "reserved 3; reserved 'total_cents';");
+
+    let _updated = reader_of(&broker, None, &fingerprint(&broker, &removed));
+    assert!(!apply(&broker, &removed, &[]).contains("breaks `billing`"));
+}
+
+#[test]
+fn a_reader_that_is_already_broken_blocks_only_further_breaks() {
+    for keys in ["", "compatibility = 'none'"] {
+        let broker = Broker::start(&[]);
+        let project = orders("protect_readers = true", keys, TOTAL);
+        apply(&broker, &project, &[]);
+        drop(reader_of(&broker, None, &fingerprint(&broker, &project)));
+        project.edit("order.proto", TOTAL, "string total_cents = 3;");
+        apply(&broker, &project, &["--force", "orders"]);
+
+        project.edit("order.proto", "string total", "string note = 9; optional string total");
+        let said = apply(&broker, &project, &[]);
+        assert_eq!(said.matches("breaks `billing`").count(), 1, "{said}");
+
+        project.edit("order.proto", "Customer customer = 2;", "reserved 2; reserved 'customer';");
+        let said = exits_with(1, &broker, &project, &["apply"]);
+        contains_all(&said, &["breaks `billing` at shop.v1.Order.customer\n"]);
+    }
+}
+
+#[test]
+fn an_approval_does_not_depend_on_the_versions_of_known_clients() {
+    let broker = Broker::start(&[]);
+    let main = orders("", "", TOTAL);
+    apply(&broker, &main, &[]);
+    let _old = reader_of(&broker, None, &fingerprint(&broker, &main));
+    main.edit("order.proto", TOTAL, "string total_cents = 3;");
+    apply(&broker, &main, &["--force", "orders"]);
+
+    let renamed = "string total = 3;";
+    let breaking = ["contract", "breaking", "--against", &main.path("").display().to_string()];
+    let said = exits_with(1, &broker, &orders("", "", renamed), &breaking);
+    contains_all(&said, &["on_incompatible = \"dlq\"", "drain ordered queues first"]);
+    apply(&broker, &orders("", approval(&said), renamed), &[]);
 }

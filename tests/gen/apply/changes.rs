@@ -354,9 +354,10 @@ fn the_plan_names_an_expiry_and_a_filter_that_make_a_group_miss_messages() {
     let project = shop(&format!("{file}where = \"total_cents > 100\"\n"));
     contains_all(
         &apply(&broker, &project, &[]),
-        &["note: group_expiry deletes the group after 1h without a consumer"],
+        &["warning: group_expiry also deletes the declared groups of orders (large) after 1h"],
     );
-    project.write("qwerq.toml", file);
+    let file = file.replace("1h", "none");
+    project.write("qwerq.toml", &file);
     contains_all(
         &apply(&broker, &project, &[]),
         &["? filter of group large of orders is not in qwerq.toml, and stays"],

@@ -51,3 +51,22 @@ fn an_invalid_dead_letter_target_is_an_error_and_changes_nothing() {
     }
     assert!(!broker.run(&["queue", "info", "a"]).status.success());
 }
+
+#[test]
+fn a_package_rename_keeps_a_typed_dead_letter_chain() {
+    let broker = Broker::start(&[]);
+    let chain = [("a", "b", TYPED), ("b", "c", TYPED), ("c", "none", TYPED)];
+    apply(&broker, &shop(&file(&chain)), &[]);
+    let renamed = |queues| {
+        let project = shop(&file(queues).replace("shop.v1", "store.v1"));
+        project.edit("order.proto", "shop.v1", "store.v1");
+        project
+    };
+
+    let said = exits_with(1, &broker, &renamed(&chain[1..]), &["apply"]);
+    contains_all(&said, &["`b` takes the dead letters of `a`", "nothing is changed"]);
+    contains_all(&apply(&broker, &renamed(&chain), &[]), &["go to a.dlq instead of b"]);
+
+    // The old target must not block a queue that leaves it in the same run.
+    apply(&broker, &shop(&file(&[("a", "d", TYPED), ("d", "none", TYPED)])), &[]);
+}

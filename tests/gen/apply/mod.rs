@@ -23,6 +23,8 @@ mod offline;
 mod order;
 // Owners, tables with only groups, and tokens for one group.
 mod owners;
+// Production gets only some of the versions that staging does.
+mod promotion;
 // Random files.
 mod random;
 // Records of finished messages, and result types.
@@ -31,6 +33,8 @@ mod records;
 mod repositories;
 // Job routers: overrides, removed rpcs, export, other repositories and the command line.
 mod routers;
+// Warnings about the filters and start positions of a stream's groups.
+mod streams;
 
 use std::collections::BTreeMap;
 use std::process::Command;

@@ -246,3 +246,46 @@ fn a_prune_without_publish_changes_nothing() {
     contains_all(&said, &["`publish`", "nothing is changed"]);
     assert_eq!(exported(&broker), before);
 }
+
+#[test]
+fn a_skipped_prune_names_each_setting_and_the_remedy() {
+    let broker = Broker::start(&[]);
+    apply(&broker, &orders("", SETTINGS), &[]);
+    run_ok(&broker, &words("queue create untyped --max-deliveries 7"));
+    let project = Project::new(&format!("[[queue]]\nname = 'orders'\n{OUTPUT}"));
+    project.ok(&broker.broker(), &[]);
+
+    let said = apply(&broker, &project, &["--prune"]);
+    contains_all(
+        &said,
+        &["? max_deliveries = 30", "? sqs_tags", "? schedule yearly", "`mode = \"queue\"`"],
+    );
+    assert!(!said.contains("matches"), "{said}");
+
+    // The lock's text is enough to tell the two queues apart.
+    std::fs::remove_file(project.path("qwerq.descriptors.binpb")).expect("gen has written it");
+    project.write(
+        "qwerq.lock",
+        &format!("\u{feff}{}", project.read("qwerq.lock").replace('\n', "\r\n")),
+    );
+    project.edit("qwerq.toml", OUTPUT, "[[queue]]\nname = 'untyped'\n");
+    contains_all(
+        &apply(&broker, &project, &["--prune"]),
+        &["-   max_deliveries = 7", "? schedule yearly"],
+    );
+
+    project.edit("qwerq.toml", "'orders'", "'orders'\nmode = 'queue'");
+    contains_all(&apply(&broker, &project, &["--prune"]), &["- schedule yearly"]);
+}
+
+#[test]
+fn creating_another_teams_deleted_queue_is_warned_of() {
+    let broker = Broker::start(&[]);
+    apply(&broker, &orders("owner = 'shop'", SETTINGS), &[]);
+    let consumer = Project::new(&format!("owner = 'billing'\n{CONSUMER}{OUTPUT}"));
+    consumer.ok(&broker.broker(), &[]);
+    assert!(!apply(&broker, &consumer, &["--prune"]).contains("warning"));
+
+    run_ok(&broker, &words("queue delete orders --yes"));
+    contains_all(&apply(&broker, &consumer, &[]), &["warning: this creates queue orders without"]);
+}

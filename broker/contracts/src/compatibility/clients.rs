@@ -3,6 +3,8 @@
 
 use qwerq_proto::{ONEOF_MEMBER_RULE, wire};
 
+use super::is_advisory;
+
 /// Describes the clients of a finding. Returns `None` if it has no known clients.
 pub(super) fn describe(finding: &wire::SchemaFinding) -> Option<String> {
     let (mut hit, others): (Vec<_>, Vec<_>) =
@@ -20,7 +22,8 @@ pub(super) fn describe(finding: &wire::SchemaFinding) -> Option<String> {
         hit.sort_by_key(|client| (identity(client), !client.connected, client.unseen_ms));
         hit.dedup_by_key(|client| identity(client));
         let is_new_member = finding.rule == ONEOF_MEMBER_RULE;
-        let hit: Vec<String> = hit.into_iter().map(|it| broken(it, !is_new_member)).collect();
+        let hit: Vec<String> =
+            hit.into_iter().map(|it| broken(it, !is_advisory(finding))).collect();
         parts.push(match is_new_member {
             true => format!("{}{further} cannot read it", hit.join(", ")),
             false => format!("breaks {}{further}", hit.join(", ")),

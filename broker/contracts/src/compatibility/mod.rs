@@ -16,6 +16,7 @@ mod clients;
 mod declaration;
 mod enumeration;
 mod field;
+mod inherited;
 mod message;
 mod new_members;
 mod oneof;
@@ -36,12 +37,15 @@ use bytes::Bytes;
 
 pub use self::{
     change::{Breaks, Change, Layer},
+    inherited::ALREADY_BROKEN_RULE,
     reading::{Difference, Effect, Reading},
     reads::Reader,
     rule::Rule,
     source_locations::{SourceLocation, SourceLocations},
     stored::{VersionUsers, new_harm},
-    verdict::{Candidate, Verdict, allow_rollback, describe, is_break, is_stricter_rule},
+    verdict::{
+        Candidate, Verdict, allow_rollback, describe, is_advisory, is_break, is_stricter_rule,
+    },
 };
 use crate::descriptors::{find::find_message, link, schema::LinkedFiles, split};
 use crate::value_rules::stricter::RulesOfVersion;

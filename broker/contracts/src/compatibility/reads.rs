@@ -11,10 +11,11 @@ use super::field;
 use super::oneof;
 use super::rule::Rule;
 use crate::canonical::default_json_name;
+use crate::cel::selection::required_fields;
 use crate::descriptors::schema::{Field, FieldType, LinkedFiles, Message};
 
 /// The part of one contract version that a client reads.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Reader {
     /// The version that the client was built for.
     pub version: u32,
@@ -23,6 +24,8 @@ pub struct Reader {
     /// Paths such as `total_cents`, `lines.article` and `[shop.weight]`, or `None` if the client
     /// reads everything.
     pub fields: Option<Vec<String>>,
+    /// The filter of the client's group. Empty if the client receives all messages.
+    pub filter: String,
 }
 
 /// A tree of the field paths that a client reads.
@@ -94,6 +97,34 @@ impl Read {
         read
     }
 
+    /// Returns the declarations that can be set in a message which `filter` selects. A filter that
+    /// requires one member of a oneof rules out the others. Returns `None` if anything can be set.
+    pub(super) fn selected_by(version: &Version, filter: &str) -> Option<Read> {
+        let schema = &version.schema;
+        let mut part = Part::Some(BTreeMap::new());
+        for path in required_fields(filter)? {
+            let mut message = schema.message(version.message);
+            for (depth, name) in path.iter().enumerate() {
+                let required = message.all_fields().find(|field| field.name == *name)?;
+                for other in message.all_fields().filter(|it| it.number != required.number) {
+                    if other.oneof.is_none() || other.oneof != required.oneof {
+                        part.add(&[&path[..depth], &[other.name.as_str()]].concat());
+                    }
+                }
+
+                if depth + 1 < path.len() {
+                    let FieldType::Message(target) = required.kind else { return None };
+                    message = Some(schema.message(target)).filter(|it| !it.map_entry)?;
+                }
+            }
+            part.add(&path);
+        }
+
+        let mut read = Read::default();
+        read.message(schema, version.message, &part);
+        Some(read)
+    }
+
     fn message(&mut self, schema: &LinkedFiles, root: u32, part: &Part) {
         // Types can be recursive, so messages that are read completely go on a work list.
         let mut whole = Vec::new();
@@ -159,9 +190,9 @@ impl Read {
         *self.declared.entry(name).or_default() |= whole;
     }
 
-    /// Whether the client reads any of the fields with these paths.
-    pub(super) fn includes_any(&self, paths: &[String]) -> bool {
-        paths.iter().any(|path| self.declared.contains_key(path))
+    /// Whether the client reads the field with this path.
+    pub(super) fn includes(&self, path: &str) -> bool {
+        self.declared.contains_key(path)
     }
 
     /// Whether the client reads what has changed.

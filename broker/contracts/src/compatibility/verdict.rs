@@ -9,8 +9,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use qwerq_proto::option_value::{Compatibility, Direction, Level};
-use qwerq_proto::{printable, wire};
+use qwerq_proto::{ONEOF_MEMBER_RULE, printable, wire};
 
+use super::inherited::{ALREADY_BROKEN_RULE, Active};
 use super::reads::{Read, Reader};
 use super::{Change, Rule, SourceLocation, Version, clients, field, walk};
 use crate::{Answer, Contract, SchemaError};
@@ -58,6 +59,8 @@ struct Finding {
     change: Change,
     old_place: Option<SourceLocation>,
     new_place: Option<SourceLocation>,
+    /// Whether the first base has the change too. Determined only for versions that have readers.
+    is_inherited: bool,
 }
 
 /// The changes in a candidate, for each version that it was compared with.
@@ -89,6 +92,7 @@ impl Verdict {
         let mut noticed = BTreeMap::new();
         let mut added_fields = HashSet::new();
         let mut new_members = BTreeMap::new();
+        let mut active: Option<Active> = None;
         for base in bases {
             let old = base.link()?;
             if compared.is_empty() && bases.len() > 1 {
@@ -103,22 +107,45 @@ impl Verdict {
                 .collect();
             let mut findings = Vec::with_capacity(changes.len());
             if !changes.is_empty() {
+                let inherited = match &active {
+                    Some(active) if readers.iter().any(|it| it.version == base.version) => {
+                        active.inherits(&old, &changes)?
+                    }
+                    _ => vec![false; changes.len()],
+                };
                 let old_places = old.places();
                 let new_places = new_places.get_or_insert_with(|| new.places());
-                findings.extend(changes.into_iter().map(|change| Finding {
-                    old_place: change.old_place(&old_places),
-                    new_place: change.new_place(new_places),
-                    change,
-                }));
+                findings.extend(changes.into_iter().zip(inherited).map(
+                    |(change, is_inherited)| Finding {
+                        is_inherited,
+                        old_place: change.old_place(&old_places),
+                        new_place: change.new_place(new_places),
+                        change,
+                    },
+                ));
             }
 
             for reader in readers.iter().filter(|reader| reader.version == base.version) {
                 let read = Read::new(&old, reader);
                 let places = (0..findings.len()).filter(|at| read.notices(&findings[*at].change));
                 noticed.insert(reader.clone(), places.collect());
-                let unknown =
-                    oneofs.iter().zip(&warnings).filter(|(it, _)| read.includes_any(&it.known));
-                new_members.insert(reader.clone(), unknown.map(|(_, it)| Arc::clone(it)).collect());
+                let unknown = oneofs
+                    .iter()
+                    .zip(&warnings)
+                    .filter(|(oneof, _)| oneof.known.iter().any(|path| read.includes(path)));
+                let mut unknown: Vec<_> = unknown.map(|(_, it)| Arc::clone(it)).collect();
+                if !unknown.is_empty()
+                    && let Some(selected) = Read::selected_by(&new, &reader.filter)
+                {
+                    let mut received = unknown.concat();
+                    received.retain(|warning| selected.includes(&warning.path));
+                    unknown = vec![received.into()];
+                }
+                new_members.insert(reader.clone(), unknown);
+            }
+
+            if active.is_none() {
+                active = Some(Active::new(old, findings.iter().map(|finding| &finding.change)));
             }
             compared.push((base.version, findings));
         }
@@ -131,13 +158,44 @@ impl Verdict {
         let compared = versions
             .iter()
             .all(|version| self.compared.iter().any(|(compared, _)| compared == version));
-        compared && readers.iter().all(|reader| self.noticed.contains_key(reader))
+        // Inherited changes and reused fields are relative to the first version.
+        let first = self.compared.first().map(|(version, _)| version);
+        compared
+            && first == versions.first()
+            && readers.iter().all(|reader| self.noticed.contains_key(reader))
     }
 
     /// The findings that break a reader: changes to fields that it reads, if `rule` forbids them or
     /// they remove the value.
     #[must_use]
     pub fn breaks(&self, reader: &Reader, rule: Compatibility) -> Vec<wire::SchemaFinding> {
+        let breaks = self.breaking(reader, rule);
+        breaks.iter().map(|finding| finding.to_wire(rule, reader.version)).collect()
+    }
+
+    /// Like [`Verdict::breaks`], but each change that the active version has too becomes an
+    /// `already-broken` warning. The first base must be the active version.
+    #[must_use]
+    pub fn new_breaks(&self, reader: &Reader, rule: Compatibility) -> Vec<wire::SchemaFinding> {
+        let mut findings = Vec::new();
+        for found in self.breaking(reader, rule) {
+            let mut finding = found.to_wire(rule, reader.version);
+            if found.is_inherited {
+                finding = wire::SchemaFinding {
+                    rule: ALREADY_BROKEN_RULE.to_owned(),
+                    breaks_new_readers: false,
+                    breaks_old_readers: false,
+                    what: "The active version has this change already.".to_owned(),
+                    instead: "update these clients, unless they are gone for good".to_owned(),
+                    ..finding
+                };
+            }
+            findings.push(finding);
+        }
+        findings
+    }
+
+    fn breaking(&self, reader: &Reader, rule: Compatibility) -> Vec<&Finding> {
         let found = self
             .compared
             .iter()
@@ -154,10 +212,11 @@ impl Verdict {
                     && rule.level != Level::None
                     && rule.direction != Direction::Backward)
         });
-        breaks.map(|finding| finding.to_wire(rule, reader.version)).collect()
+        breaks.collect()
     }
 
-    /// Returns a warning for each new member of a oneof that the reader reads.
+    /// Returns a warning for each new member of a oneof that the reader reads, unless its filter
+    /// rules the member out.
     #[must_use]
     pub fn unknown_members(&self, reader: &Reader) -> Vec<wire::SchemaFinding> {
         self.new_members.get(reader).map(|oneofs| oneofs.concat()).unwrap_or_default()
@@ -248,6 +307,13 @@ impl Finding {
 #[must_use]
 pub fn is_break(finding: &wire::SchemaFinding) -> bool {
     finding.breaks_new_readers || finding.breaks_old_readers
+}
+
+/// Whether a finding only informs about its clients, and never refuses a version on their behalf.
+/// A client that cannot read a new member of a oneof still reads the rest.
+#[must_use]
+pub fn is_advisory(finding: &wire::SchemaFinding) -> bool {
+    [ONEOF_MEMBER_RULE, ALREADY_BROKEN_RULE].contains(&finding.rule.as_str())
 }
 
 /// Turns the breaks that only undo an addition into warnings, for a version that was active before.

@@ -55,6 +55,8 @@ pub struct Group {
     pub options: wire::QueueOptions,
     /// The group's filter expression; empty if it has none.
     pub filter: String,
+    /// The number of messages that its filters have rejected.
+    pub filtered: u64,
     /// Whether the group itself is paused.
     pub is_paused: bool,
     /// Empty if it has no owner.
@@ -145,6 +147,7 @@ fn setup(info: wire::QueueInfo, controls: wire::Controls) -> Setup {
         let group = groups.entry(own.name).or_default();
         group.options = own.options.unwrap_or_default();
         group.filter = own.filter;
+        group.filtered = own.filtered;
         group.is_paused = own.pause.is_some();
     }
     Setup { options: info.options.clone().unwrap_or_default(), info, groups, ..Setup::default() }

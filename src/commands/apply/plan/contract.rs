@@ -6,9 +6,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use qwerq::{SchemaFinding, SchemaVersion, SourceFile};
-use qwerq_contracts::compatibility::{
-    Candidate, Verdict, allow_rollback, is_break, is_stricter_rule,
-};
+use qwerq_contracts::compatibility::{Candidate, Verdict, is_break, is_stricter_rule};
 use qwerq_contracts::{Answer, Contract, proto_text};
 use qwerq_core::options::{Against, Level, Rules};
 use qwerq_proto::wire::SchemaRegister;
@@ -40,7 +38,7 @@ impl Typed {
             .map_err(Clone::clone)
     }
 
-    fn candidate(&self, version: u32) -> Candidate {
+    pub(super) fn candidate(&self, version: u32) -> Candidate {
         Candidate::of(version, &self.contract)
     }
 }
@@ -279,80 +277,18 @@ impl Planner<'_> {
             });
         }
 
-        // A stale checkout still contains its old approval, which must not force a rollback.
-        let may_be_stale = match self.plan.rolls_back {
-            Some((_, older)) => self.needed_approval(run, &versions, older).await?,
-            None => false,
-        };
-        self.plan.is_break_approved = self.wanted.is_break_approved() && !may_be_stale;
-        self.is_forced |= self.plan.is_break_approved;
-        if self.plan.is_break_approved && change.findings.iter().any(is_break) {
-            change.notes.push("the file approves this break".to_owned());
-        }
-
         // The broker treats a return to an earlier version as a breaking change if it drops a field
         // that was added since. `apply` allows such a rollback, so its request must set `force`.
         let needs_force = known.is_some() && change.findings.iter().any(is_break);
-        if known.is_some() && !self.is_forced {
-            allow_rollback(&mut change.findings);
-        }
-
-        let breaks = change.findings.iter().find(|finding| is_break(finding));
-        let is_forced = self.is_forced;
-        if let Some(first) = breaks.filter(|_| !is_forced) {
-            let broken = match is_stricter_rule(first) {
-                true => "publishers, because the queue enforces its value rules".to_owned(),
-                false => format!("the rule {}", self.options.compatibility),
-            };
-            let mut help = format!(
-                "follow the `instead` suggestion, or use `--force {queue}` if no remaining client \
-                 is affected"
-            );
-            if let Some(line) = self.wanted.approval_line().filter(|_| !may_be_stale) {
-                help.push_str(&format!("; `{line}` in the queue's table does the same"));
-            } else if self.wanted.is_break_approved() {
-                help.push_str(&format!(
-                    "; `approve_break` does not count, because a stale checkout of version \
-                     {number} has the same line"
-                ));
-            }
-
-            self.plan.mistakes.note(
-                &place,
-                format!("the new contract of `{queue}` breaks {broken}"),
-                help,
-            );
-        }
+        self.judge_breaks(run, &versions, known, &mut change).await?;
 
         self.step(
             Phase::Contract,
-            Step::Register(SchemaRegister { force: is_forced || needs_force, ..new.clone() }),
+            Step::Register(SchemaRegister { force: self.is_forced || needs_force, ..new.clone() }),
         );
         change.findings.extend(about_stored);
         self.plan.changes.push(change);
         Ok(())
-    }
-
-    /// Returns whether the file's contract, which is the stored version `number`, broke the version
-    /// before it. Returns `true` if that cannot be determined.
-    async fn needed_approval(
-        &self,
-        run: &Run<'_>,
-        versions: &[SchemaVersion],
-        number: u32,
-    ) -> Result<bool, qwerq::Error> {
-        let earlier = versions.iter().map(|it| it.version).filter(|version| *version < number);
-        let Some(previous) = earlier.max() else { return Ok(false) };
-        let stored = run.broker.get(&self.wanted.name, previous).await?;
-        let (Some(new), Ok(base)) = (&self.contract, run.compiled.of_broker(&stored)) else {
-            return Ok(true);
-        };
-
-        let Ok(verdict) = Verdict::check(&new.candidate(0), &[base.candidate(previous)], &[])
-        else {
-            return Ok(true);
-        };
-        Ok(verdict.findings(&[previous], self.options.compatibility).iter().any(is_break))
     }
 
     /// Registers the contract as a dry run. Returns `None` if there is no broker, or if it does not

@@ -4,10 +4,14 @@
 //! Planning is read-only. Each submodule validates its settings against the final options and
 //! contract, and plans any steps that must precede the contract change.
 
+mod breaks;
 mod contract;
 mod filters;
+mod group_start;
+mod group_warnings;
 mod groups;
 mod mode;
+mod new_members;
 mod options;
 mod owners;
 mod readers;
@@ -30,6 +34,7 @@ use qwerq_proto::ErrorCode;
 use qwerq_proto::name::DLQ_SUFFIX;
 use toml::Value;
 
+pub(crate) use self::breaks::BACKLOG_ADVICE;
 pub(super) use self::contract::Compiled;
 use self::contract::Typed;
 pub(super) use self::options::on_wire;
@@ -139,6 +144,8 @@ pub(super) struct Plan {
     pub(super) steps: Vec<(Phase, Step)>,
     /// Settings that are not in the file and are left unchanged.
     pub(super) undeclared: Vec<Undeclared>,
+    /// Whether `--prune` skips some of them, because the queue may be another team's.
+    pub(super) skips_pruning: bool,
     /// The work that is left in the queue, if its rpc was removed from a router.
     pub(super) leftover: Option<removed_jobs::Leftover>,
     /// Whether the file declares the queue as a job type of a router.
@@ -178,6 +185,8 @@ pub(super) struct Run<'a> {
     pub(super) compiled: Compiled,
     pub(super) forced: &'a [String],
     pub(super) take_over: TakeOver<'a>,
+    /// Whether the user has given a token, which may lack some permissions.
+    pub(super) has_token: bool,
     /// A dry run needs only the `look` permission.
     pub(super) is_dry: bool,
     /// Whether to reset or remove settings that the file does not declare.
@@ -302,8 +311,12 @@ impl Run<'_> {
         planner.plan_sqs(broker.defaults.is_some());
         planner.plan_router(broker.defaults.is_some());
         planner.warn_of_shared_router(broker);
+        planner.warn_of_missing_queue();
         planner.plan_groups();
+        planner.warn_of_group_expiry();
+        planner.warn_of_wider_filters();
         if let Some(client) = self.broker.client() {
+            planner.check_new_members(client).await;
             planner.count_losses(client).await;
         }
 
@@ -319,6 +332,7 @@ impl Run<'_> {
         planner.plan.steps.sort_by_key(|(phase, _)| *phase);
         planner.plan.changes.sort_by_key(|change| change.kind);
         let Some(client) = self.broker.client() else { return Ok(()) };
+        planner.warn_of_ignored_starts(client, self.has_token).await;
         steps::check_features(client, queue, &planner.plan.steps).await?;
         if self.is_dry {
             Ok(())

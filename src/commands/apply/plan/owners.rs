@@ -57,7 +57,7 @@ pub(super) fn is_guest(wanted: &wanted::Queue, found: Option<&Setup>, is_taken_o
 }
 
 /// Whether the file and the queue have the same owner, or both have none.
-pub(super) fn has_same_owner(wanted: &wanted::Queue, found: Option<&Setup>) -> bool {
+fn has_same_owner(wanted: &wanted::Queue, found: Option<&Setup>) -> bool {
     let stored = found.map_or("", |found| found.info.owner.as_str());
     wanted.owner.as_deref().unwrap_or_default() == stored
 }
@@ -132,6 +132,21 @@ impl Planner<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Warns if the run creates a queue that another team has deleted, or has not deployed yet.
+    pub(super) fn warn_of_missing_queue(&mut self) {
+        let wanted = self.wanted;
+        // A table that sets options declares the team's own queue.
+        if self.found.is_none() && wanted.has_downloaded_contract && wanted.options.is_empty() {
+            let text = format!(
+                "this creates queue {0} without the contract that qwerq.lock has for it; if its \
+                 owner has deleted it, remove its table and run `qwer-q queue delete {0}`, and \
+                 otherwise let the owner deploy it",
+                wanted.name
+            );
+            self.warn(&wanted.place, text);
+        }
     }
 
     /// Refuses to declare another owner's queue, or to change another owner's group. A file without

@@ -4,11 +4,12 @@
 use std::collections::BTreeSet;
 
 use qwerq::SchemaFinding;
+use qwerq_contracts::compatibility::{ALREADY_BROKEN_RULE, is_advisory};
 use qwerq_core::options::Level;
+use qwerq_proto::ErrorCode;
 use qwerq_proto::wire::SchemaRegister;
-use qwerq_proto::{ErrorCode, ONEOF_MEMBER_RULE};
 
-use super::{Planner, Run};
+use super::{Kind, Planner, Run};
 use crate::broker::setup::Found;
 
 impl Planner<'_> {
@@ -70,7 +71,20 @@ impl Planner<'_> {
                 ),
             );
         }
+        self.warn_of_broken_readers(findings);
         Ok(())
+    }
+
+    /// Adds the warnings about readers that the active version breaks already, unless the check of
+    /// the queue's own rule has named those readers.
+    fn warn_of_broken_readers(&mut self, findings: Vec<SchemaFinding>) {
+        let contract = self.plan.changes.iter_mut().find(|change| change.kind == Kind::Contract);
+        let Some(change) = contract else { return };
+        for finding in findings.into_iter().filter(|it| it.rule == ALREADY_BROKEN_RULE) {
+            if change.findings.iter().all(|it| it.path != finding.path || it.clients.is_empty()) {
+                change.findings.push(finding);
+            }
+        }
     }
 
     /// Warns if the broker still has `compatibility = "none"` after the line was removed.
@@ -95,8 +109,7 @@ impl Planner<'_> {
 fn broken_readers(findings: &[SchemaFinding]) -> Option<String> {
     let mut clients = BTreeSet::new();
     let mut paths = BTreeSet::new();
-    // A client that cannot read a new member of a oneof still reads the rest.
-    for finding in findings.iter().filter(|finding| finding.rule != ONEOF_MEMBER_RULE) {
+    for finding in findings.iter().filter(|finding| !is_advisory(finding)) {
         for client in finding.clients.iter().filter(|client| client.breaks) {
             clients.insert(format!("`{}`", client.client));
             paths.insert(finding.path.as_str());

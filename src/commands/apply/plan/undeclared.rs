@@ -13,7 +13,7 @@ use qwerq_sqs::declared::Declared;
 use toml::Value;
 
 use super::options::{on_wire, overlay};
-use super::owners::{has_same_owner, is_another_owner};
+use super::owners::is_another_owner;
 use super::{Kind, Planner};
 use crate::broker::setup::{Group, HOLDING_GROUP, Setup};
 use crate::commands::apply::wanted::{self, Given, GivenOption, ScheduleKey};
@@ -104,24 +104,34 @@ pub(super) fn find(
 }
 
 impl Planner<'_> {
-    /// Warns if `--prune` skips the settings of a queue that may in fact belong to this file.
+    /// Lists the settings that `--prune` skips on a queue that may in fact belong to this file.
     pub(super) fn warn_of_spared_settings(&mut self, defaults: Option<&wire::QueueOptions>) {
         let wanted = self.wanted;
         let Some(found) = self.found else { return };
-        if !self.is_guest || !has_same_owner(wanted, Some(found)) {
+        if !self.is_guest || is_another_owner(&found.info.owner, wanted.owner.as_deref()) {
             return;
         }
 
-        let has_options = !options(&mut wanted.clone(), found, defaults, false).is_empty();
-        let has_schedules = found.schedules.values().any(|schedule| !schedule.is_from_code);
-        if has_options || has_schedules {
-            let text = format!(
-                "--prune leaves the options and schedules of {} alone, because the lock has its \
-                 contract from the broker; if the queue is yours, set `mode` in its table",
-                wanted.name
-            );
-            self.warn(&wanted.place, text);
+        let mut spared = options(&mut wanted.clone(), found, defaults, false);
+        spared.retain(|it| it.key.as_ref().is_none_or(|(key, _)| key != "mode"));
+        spared.extend(of_sqs(wanted, found));
+        for (name, _) in found.schedules.iter().filter(|(_, schedule)| !schedule.is_from_code) {
+            spared.push(Undeclared::new(Kind::Schedule, name));
         }
+        if spared.is_empty() {
+            return;
+        }
+
+        let text = format!(
+            "--prune leaves the listed options and schedules of {} alone, because the queue may be \
+             another repository's; if it is yours, add `mode = \"{}\"` to its table, and otherwise \
+             give each repository its own `owner`",
+            wanted.name,
+            found.options.mode()
+        );
+        self.warn(&wanted.place, text);
+        self.plan.undeclared.extend(spared);
+        self.plan.skips_pruning = true;
     }
 }
 

@@ -1,9 +1,10 @@
 //! Breaks that qwerq.toml approves with `approve_break`.
 
-use qwerq_codegen::config::CONFIG;
+use qwerq_codegen::config::{ApprovalScope, CONFIG};
 
 use super::contracts::Snapshot;
 use super::{BreakingArgs, Checked, Standing};
+use crate::commands::apply::BACKLOG_ADVICE;
 use crate::failure::Failure;
 
 /// Marks the approved breaks. For each other break of a declared contract, returns a sentence with
@@ -22,11 +23,17 @@ pub(super) fn approve(
 
     let mut hints = Vec::new();
     for one in broken {
-        if declared.approves_break(&one.queue) {
+        let Some((approvals, breaks)) =
+            declared.approvals(&one.queue, &one.findings, one.rule.level)
+        else {
+            continue;
+        };
+        if approvals.covers(&breaks, ApprovalScope::AnyContract) {
             one.standing = Standing::Approved;
-        } else if let Some(line) = declared.approval_line(&one.queue) {
+        } else {
+            let line = approvals.line_with(&breaks, ApprovalScope::AnyContract);
             hints.push(format!(
-                "if the break of {} is intended, add `{line}` to its table",
+                "if the break of {} is intended, set `{line}` in its table",
                 one.queue
             ));
         }
@@ -35,6 +42,9 @@ pub(super) fn approve(
     if hints.len() > 1 {
         hints
             .push("a table that needs several takes a list: approve_break = [..., ...]".to_owned());
+    }
+    if !hints.is_empty() {
+        hints.push(BACKLOG_ADVICE.to_owned());
     }
     Ok(hints)
 }

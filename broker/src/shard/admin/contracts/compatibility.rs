@@ -7,12 +7,13 @@
 
 use std::collections::BTreeSet;
 
+use qwerq_contracts::Fingerprint;
 use qwerq_contracts::compatibility::{
-    Candidate, Reader, Verdict, describe, is_break, is_stricter_rule,
+    Candidate, Reader, Verdict, describe, is_advisory, is_break, is_stricter_rule,
 };
 use qwerq_core::options::{Against, Compatibility, Direction, Level, Rules};
 use qwerq_core::{Queue, QueueOptions};
-use qwerq_proto::{ErrorCode, Excerpt, ONEOF_MEMBER_RULE, printable, wire};
+use qwerq_proto::{ErrorCode, Excerpt, printable, wire};
 
 use crate::shard::admin::Planner;
 use crate::shard::clients::seen::ClientName;
@@ -66,6 +67,7 @@ impl Planner<'_> {
         &self,
         queue: &Queue,
         known: Option<u32>,
+        fingerprint: &Fingerprint,
         protected: Protected,
         rules: Rules,
         check: &Check,
@@ -77,7 +79,7 @@ impl Planner<'_> {
             return Progress::Done(Checked::default());
         }
 
-        let readers = self.reading_clients(queue, known, protected, now);
+        let readers = self.reading_clients(queue, known, fingerprint, protected, now);
         let wanted = readers.wanted();
         let mut rolled_back = self.rolled_back_versions(queue);
         rolled_back.retain(|version| known.is_none() && !versions.contains(version));
@@ -99,7 +101,7 @@ impl Planner<'_> {
         findings.retain(|finding| !is_stricter_rule(finding) || finding.version == versions[0]);
         findings.splice(0..0, verdict.reused_fields(&rolled_back, rule));
         let by_rule = findings.iter().any(is_break);
-        let broken = readers.check(verdict, rule, &mut findings, now);
+        let broken = readers.check(verdict, rule, protected, &mut findings, now);
         let checked = Checked { findings, refused: by_rule, broken, ..Checked::default() };
         let mut checked = match (protected, self.view.incomplete_reason(now)) {
             (Protected::Everybody, _) => checked,
@@ -191,7 +193,7 @@ pub(in crate::shard::admin) fn refusal(
 ) -> Option<wire::Error> {
     let for_clients = protected != Protected::Everybody && checked.untrusted_because.is_empty();
     let hits = |finding: &wire::SchemaFinding| {
-        finding.rule != ONEOF_MEMBER_RULE && finding.clients.iter().any(|client| client.breaks)
+        !is_advisory(finding) && finding.clients.iter().any(|client| client.breaks)
     };
     let counts = |finding: &&wire::SchemaFinding| {
         if for_clients && !is_stricter_rule(finding) { hits(finding) } else { is_break(finding) }

@@ -3,7 +3,8 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
-use qwerq_contracts::compatibility::{Reader, Verdict, is_break};
+use qwerq_contracts::Fingerprint;
+use qwerq_contracts::compatibility::{Reader, Verdict, is_advisory, is_break};
 use qwerq_core::options::Compatibility;
 use qwerq_core::{Millis, Queue};
 use qwerq_proto::{ONEOF_MEMBER_RULE, wire};
@@ -28,12 +29,13 @@ const VERSIONS_MAX: usize = 20;
 pub(in crate::shard) struct ReadingClients(Vec<(SeenClient, Reader)>);
 
 impl Planner<'_> {
-    /// The clients that read the queue. `known` is the candidate's version if it is registered
-    /// already.
+    /// The clients that read the queue. `fingerprint` is the candidate's, and `known` is its
+    /// version if it is registered already.
     pub(in crate::shard) fn reading_clients(
         &self,
         queue: &Queue,
         known: Option<u32>,
+        fingerprint: &Fingerprint,
         protected: Protected,
         now: Millis,
     ) -> ReadingClients {
@@ -43,6 +45,8 @@ impl Planner<'_> {
         if protected == Protected::Readers {
             remove_replaced_builds(&mut clients);
         }
+        // A client may be deployed before the contract that it was generated from.
+        clients.retain(|seen| seen.what.contract.as_ref() != Some(fingerprint));
 
         let mut versions: Vec<u32> =
             clients.iter().map(|seen| seen.version).filter(|version| *version != 0).collect();
@@ -53,7 +57,8 @@ impl Planner<'_> {
             let version =
                 if versions.contains(&seen.version) { seen.version } else { active.version };
             let fields = seen.what.reads.as_ref().map(|fields| fields.to_vec());
-            (seen, Reader { version, replies: false, fields })
+            let filter = filter_for(queue, &seen.what.role).unwrap_or_default().to_owned();
+            (seen, Reader { version, replies: false, fields, filter })
         };
         let has_reply = active.reply_type.is_some();
 
@@ -78,6 +83,7 @@ impl Planner<'_> {
     pub(super) fn clients_hit(
         &self,
         queue: &Queue,
+        fingerprint: &Fingerprint,
         checked: &Checked,
         protected: Protected,
         now: Millis,
@@ -92,7 +98,8 @@ impl Planner<'_> {
             readers && seen.what.role.reads(has_reply) && seen.is_service() && !spared(seen)
         };
         let hit = |seen: &SeenClient| reads(seen) || writers && seen.what.role.writes(has_reply);
-        let hit: Vec<_> = self.view.clients_of(queue, now).into_iter().filter(hit).collect();
+        let mut hit: Vec<_> = self.view.clients_of(queue, now).into_iter().filter(hit).collect();
+        hit.retain(|seen| seen.what.contract.as_ref() != Some(fingerprint));
         let mut named: Vec<String> =
             hit.iter().take(NAMED_MAX).map(|seen| seen.in_words(now)).collect();
         if hit.len() > NAMED_MAX {
@@ -125,6 +132,7 @@ impl ReadingClients {
         &self,
         verdict: &Verdict,
         rule: Compatibility,
+        protected: Protected,
         findings: &mut Vec<wire::SchemaFinding>,
         now: Millis,
     ) -> BTreeSet<ClientName> {
@@ -148,8 +156,11 @@ impl ReadingClients {
         let mut hit: Vec<Vec<usize>> = vec![Vec::new(); findings.len()];
         let mut broken_kinds = BTreeSet::new();
         for (kind, reader) in kinds.iter().enumerate() {
-            let breaks = verdict.breaks(reader, rule);
-            if !breaks.is_empty() {
+            let breaks = match protected {
+                Protected::Everybody => verdict.breaks(reader, rule),
+                Protected::Readers | Protected::KnownClients => verdict.new_breaks(reader, rule),
+            };
+            if !breaks.iter().all(is_advisory) {
                 broken_kinds.insert(kind);
             }
             for broken in breaks.into_iter().chain(verdict.unknown_members(reader)) {
@@ -220,6 +231,12 @@ fn remove_replaced_builds(clients: &mut Vec<SeenClient>) {
     let service = |seen: &SeenClient| (seen.client.name.to_string(), seen.what.role.clone());
     let running: BTreeSet<_> = clients.iter().filter(|seen| seen.connected).map(service).collect();
     clients.retain(|seen| seen.connected || !running.contains(&service(seen)));
+}
+
+/// Returns the filter of a consumer's group.
+fn filter_for<'a>(queue: &'a Queue, role: &Role) -> Option<&'a str> {
+    let Role::Consume(group) = role else { return None };
+    Some(&queue.group(group)?.filter()?.expression)
 }
 
 fn name_of(seen: &SeenClient) -> String {
@@ -294,7 +311,7 @@ mod tests {
         let client = ClientName { name: format!("{number:0200}").into(), version: "1.4".into() };
         (
             SeenClient { client, what, version: 1, connected: true, last_ms: 0 },
-            Reader { version: 1, replies: false, fields },
+            Reader { version: 1, fields, ..Reader::default() },
         )
     }
 
@@ -309,7 +326,13 @@ mod tests {
             Verdict::check(&version(0, "string"), &[version(1, "int32")], &readers.wanted())
                 .expect("they can be compared");
         let mut findings = verdict.findings(&[1], queue.options.compatibility);
-        let broken = readers.check(&verdict, queue.options.compatibility, &mut findings, 0);
+        let broken = readers.check(
+            &verdict,
+            queue.options.compatibility,
+            Protected::Everybody,
+            &mut findings,
+            0,
+        );
         assert_eq!((broken.len(), findings.len()), (CLIENTS, FIELDS));
         for finding in &findings {
             let hit = if finding.path == "M.f1" { CLIENTS } else { CLIENTS / 2 };

@@ -69,15 +69,26 @@ impl Committer<'_> {
             self.planner().check_dependents(queue, command, rules)?;
         }
 
-        let checked =
-            match self.planner().check(queue, known, command.protected, rules, &command.check) {
-                Progress::Done(checked) => checked,
-                Progress::Compare(bases, readers) => {
-                    return compare_first(wanted, Compare { candidate: None, bases, readers });
-                }
-            };
-        let clients =
-            self.planner().clients_hit(queue, &checked, command.protected, self.clock().now());
+        let checked = match self.planner().check(
+            queue,
+            known,
+            fingerprint,
+            command.protected,
+            rules,
+            &command.check,
+        ) {
+            Progress::Done(checked) => checked,
+            Progress::Compare(bases, readers) => {
+                return compare_first(wanted, Compare { candidate: None, bases, readers });
+            }
+        };
+        let clients = self.planner().clients_hit(
+            queue,
+            fingerprint,
+            &checked,
+            command.protected,
+            self.clock().now(),
+        );
         let refused = refusal(queue, &checked, command.protected, clients);
         let rule_warnings = Vec::from_iter(without_effect);
         let response = wire::SchemaResponse {

@@ -39,6 +39,7 @@ impl Committer<'_> {
         let checked = match self.planner().check(
             queue,
             Some(select.version),
+            &version.fingerprint,
             command.protected,
             queue.options.rules,
             &command.check,
@@ -50,8 +51,13 @@ impl Committer<'_> {
             }
         };
         self.planner().check_version_accepts_schedules(queue, select.version)?;
-        let clients =
-            self.planner().clients_hit(queue, &checked, command.protected, self.clock().now());
+        let clients = self.planner().clients_hit(
+            queue,
+            &version.fingerprint,
+            &checked,
+            command.protected,
+            self.clock().now(),
+        );
         if let Some(error) =
             refusal(queue, &checked, command.protected, clients).filter(|_| !select.force)
         {

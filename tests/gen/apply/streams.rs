@@ -1,0 +1,108 @@
+//! Warnings about the groups of a stream: wider filters, a late `from`, and new oneof members.
+
+use super::{apply, exits_with, queue};
+use crate::support::broker::Broker;
+use crate::support::cli::{contains_all, run_ok, words};
+use crate::support::patience::until;
+use crate::support::project::Project;
+use crate::support::raw::Raw;
+
+const EVENT: &str = "syntax = 'proto3'; package bank;
+message Event { oneof kind { string opened = 1; Closed closed = 2; /* kinds */ } int64 cents = 9; }
+message Closed { oneof reason { string fraud = 1; /* reasons */ } }";
+
+/// A repository that declares the stream `accounts` with the group `mail`, which has these keys.
+fn accounts(keys: &str) -> Project {
+    let stream = queue("accounts", "bank.Event") + "mode = 'stream'\n";
+    let project = Project::new(&format!("{stream}[[queue.group]]\nname = 'mail'\n{keys}\n"));
+    project.write("event.proto", EVENT);
+    project
+}
+
+fn filtered(filter: &str) -> Project {
+    accounts(&format!("where = '{filter}'"))
+}
+
+#[test]
+fn only_a_filter_that_may_select_skipped_events_names_the_seek() {
+    let broker = Broker::start(&[]);
+    apply(&broker, &filtered("has(opened) || cents > 5"), &[]);
+    let seek = "qwer-q group seek accounts -g mail --from beginning";
+    let warns =
+        |filter| exits_with(4, &broker, &filtered(filter), &["apply", "--dry-run"]).contains(seek);
+    assert!(!warns("none"));
+
+    run_ok(&broker, &["publish", "accounts", r#"{"closed": {}}"#]);
+    until("the filter has rejected the event", || warns("none"));
+    for wider in ["has(opened) || has(closed)", "cents > 4", "!has(opened)"] {
+        assert!(warns(wider), "{wider}");
+    }
+    for narrower in ["has(opened)", "cents > 6 || has(opened)", "has(opened) && cents == 1"] {
+        assert!(!warns(narrower), "{narrower}");
+    }
+
+    let new_type = filtered("has(opened) || has(frozen)");
+    new_type.edit("event.proto", "/* kinds */", "string frozen = 3;");
+    assert!(!exits_with(4, &broker, &new_type, &["apply", "--dry-run"]).contains(seek));
+
+    contains_all(&apply(&broker, &filtered("has(closed)"), &[]), &[seek]);
+    run_ok(&broker, &words(seek)[1..]);
+    contains_all(&run_ok(&broker, &words("consume accounts -g mail -n 1")), &["closed"]);
+}
+
+#[test]
+fn from_is_reported_only_if_a_consumer_created_the_group() {
+    let broker = Broker::start(&[]);
+    let publish = || run_ok(&broker, &["publish", "accounts", r#"{"opened": "ada"}"#]);
+    let project = accounts("from = 'end'");
+    apply(&broker, &project, &[]);
+    publish();
+    assert!(!apply(&broker, &project, &[]).contains("warning"));
+
+    run_ok(&broker, &words("consume accounts -g search -n 1"));
+    project.edit("qwerq.toml", "'mail'", "'search'");
+    let seek = "qwer-q group seek accounts -g search --from end";
+    contains_all(&exits_with(0, &broker, &project, &["apply", "--dry-run"]), &["no effect", seek]);
+    run_ok(&broker, &words(seek)[1..]);
+    publish();
+    assert!(!apply(&broker, &project, &[]).contains("warning"));
+}
+
+#[test]
+fn a_new_oneof_member_is_reported_only_for_groups_that_can_receive_it() {
+    let broker = Broker::start(&[]);
+    apply(&broker, &accounts(""), &[]);
+    let mut worker = Raw::hello(broker.address);
+    worker.consume("accounts", "mail", 1);
+    let check = words("contract check accounts -p event.proto -m Event");
+
+    for (filter, oneof, is_reported) in [
+        ("has(opened) || has(closed)", "/* kinds */", false),
+        ("has(opened) && cents > 1", "/* kinds */", false),
+        ("has(opened) || cents > 1", "/* kinds */", true),
+        ("has(opened) || has(cents)", "/* kinds */", true),
+        ("!has(opened)", "/* kinds */", true),
+        ("has(closed)", "/* reasons */", true),
+        ("has(closed.fraud)", "/* reasons */", false),
+        ("has(opened)", "/* reasons */", false),
+    ] {
+        let project = filtered(filter);
+        exits_with(0, &broker, &project, &["apply"]);
+        project.edit("event.proto", oneof, "string frozen = 3;");
+        for (exit, command) in [(0, &check), (4, &words("apply --dry-run"))] {
+            let said = exits_with(exit, &broker, &project, command);
+            assert_eq!(said.contains("oneof-member-added"), is_reported, "{filter}: {said}");
+        }
+    }
+
+    // If the same run changes the filter, the new one counts.
+    for (old, new, is_reported) in
+        [("has(opened)", "has(frozen)", true), ("none", "has(opened)", false)]
+    {
+        exits_with(0, &broker, &filtered(old), &["apply"]);
+        let project = filtered(new);
+        project.edit("event.proto", "/* kinds */", "string frozen = 3;");
+        let said = exits_with(4, &broker, &project, &["apply", "--dry-run"]);
+        assert_eq!(said.contains("cannot read"), is_reported, "{said}");
+    }
+}
