@@ -4,7 +4,7 @@ use std::path::Path;
 
 use crate::areas::{GO, Need, PYTHON, TYPESCRIPT};
 use crate::step::{Step, target_dir};
-use crate::{go, python, python_client, typescript};
+use crate::{go, python, typescript};
 
 /// A client library with tests.
 pub(crate) struct Client {
@@ -29,7 +29,7 @@ pub(crate) const OTHER_LANGUAGES: [Client; 4] = [
         command: |excluded| go_test("go client", excluded),
     },
     Client { folder: go::OTEL, need: Some(GO), command: |excluded| go_test("go hooks", excluded) },
-    Client { folder: python_client::RUNTIME, need: Some(PYTHON), command: pytest },
+    Client { folder: python::RUNTIME, need: Some(PYTHON), command: pytest },
 ];
 
 impl Client {
@@ -52,10 +52,15 @@ impl Client {
     }
 }
 
+/// Runs in a copy of the workspace, but reuses the dependencies that the original has compiled.
+///
+/// Cargo would confuse the copy's own crates with the originals. It stores them separately if they
+/// are compiled through a wrapper, and `env` is a wrapper that changes nothing.
 fn cargo_test(excluded: &[&str]) -> Step {
-    let targets = ["--test", "client", "--test", "signals", "--test", "close_on_signals"];
-    let step =
-        Step::cargo("rust client", &["test", "--no-fail-fast", "--features", "otel"]).args(targets);
+    let step = Step::cargo("rust client", &["test", "--workspace", "--no-fail-fast"])
+        .args(["--test", "client", "--test", "signals", "--test", "close_on_signals"])
+        .env("CARGO_TARGET_DIR", target_dir())
+        .env("RUSTC_WORKSPACE_WRAPPER", "env");
     step.args(["--"]).args(excluded.iter().flat_map(|name| ["--skip", name]))
 }
 

@@ -33,8 +33,7 @@ const EXCLUSIONS: &str = "sdk-templates/last-release-exclusions.txt";
 /// The file that lists the private names that have changed since the release.
 const RENAMES: &str = "sdk-templates/last-release-renames.txt";
 
-/// Returns the release's binary: the one in `QWERQ_OLDER_BINARY`, a prebuilt one beside the
-/// repository, or else one built from Git.
+/// Returns the release's binary: the one in `QWERQ_OLDER_BINARY`, or else one built from Git.
 ///
 /// # Errors
 /// When the binary has to be built, and the clone lacks the commit or the build fails.
@@ -42,10 +41,6 @@ pub(crate) fn binary() -> Result<PathBuf> {
     if let Some(named) = std::env::var_os("QWERQ_OLDER_BINARY") {
         return fs::canonicalize(&named)
             .with_context(|| format!("QWERQ_OLDER_BINARY is {}", named.display()));
-    }
-    if let Ok(prebuilt) = root().join(format!("../shared/released/qwer-q-{COMMIT}")).canonicalize()
-    {
-        return Ok(prebuilt);
     }
 
     let sources = target_dir().join("last-release").join(COMMIT);
@@ -114,12 +109,9 @@ impl ClientTests {
                 .filter(|exclusion| exclusion.file.starts_with(client.folder));
             let excluded: Vec<&str> =
                 exclusions.filter_map(|exclusion| exclusion.test.as_deref()).collect();
-            let step = client
+            client
                 .step(&self.tree, &excluded, unavailable)
-                .variant(&format!(" (tests of {COMMIT})"));
-            // In the workspace's own target directory, cargo would confuse the copy's crates with
-            // the originals.
-            step.env("CARGO_TARGET_DIR", self.tree.with_file_name("build"))
+                .variant(&format!(" (tests of {COMMIT})"))
         };
         [RUST].iter().chain(&OTHER_LANGUAGES).map(step).collect()
     }

@@ -30,7 +30,6 @@ mod openapi;
 mod peers;
 mod pyright;
 mod python;
-mod python_client;
 mod release;
 mod simulate;
 mod soak;
@@ -57,8 +56,8 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Task {
-    /// Checks formatting, lints and dependencies. Warnings are errors.
-    Check,
+    /// Checks formatting, lints, types and dependencies. Warnings are errors.
+    Check(check::Args),
     /// Runs the tests in all four languages, or those of one area; with --full also the slow ones.
     Test(test::Args),
     /// Rewrites the committed files that tests compare with (golden output, snapshots).
@@ -97,7 +96,7 @@ enum Task {
 
 fn main() -> ExitCode {
     let done = match Cli::parse().task {
-        Task::Check => check::run(),
+        Task::Check(args) => check::run(&args),
         Task::Test(args) => test::run(&args),
         Task::Bless => bless::run(),
         Task::Book => book::run(),

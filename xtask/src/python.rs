@@ -15,6 +15,9 @@ use anyhow::{Context, Result, ensure};
 
 use crate::step::{in_ci, is_installed, root, target_dir};
 
+/// The client's folder.
+pub(crate) const RUNTIME: &str = "sdk-templates/python/runtime";
+
 /// The protobuf package that generated Python needs.
 pub(crate) const PROTOBUF: &str = "protobuf==7.36.2";
 

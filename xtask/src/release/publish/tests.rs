@@ -9,7 +9,7 @@ use super::super::upload::PAUSES_MAX;
 use super::mock::Mock;
 use super::*;
 use crate::go;
-use crate::step::{Outcome, in_ci, is_installed};
+use crate::step::{in_ci, is_installed};
 
 /// Keeps the tags that it has pushed in a file.
 const DOCKER: &str = r#"#!/bin/sh
@@ -385,15 +385,9 @@ fn a_release_resumes_after_the_go_tags_were_pushed_by_hand() {
 }
 
 #[test]
-fn a_release_has_a_workflow_that_actionlint_accepts_and_that_needs_no_stored_token() {
-    if are_installed(&["go"]) {
-        assert_eq!(go::lint_workflows("workflows", &[]).run().unwrap(), Outcome::Passed);
-        assert!(
-            !fs::read_to_string(root().join(".github/workflows/release.yml"))
-                .unwrap()
-                .contains("secrets.")
-        );
-    }
+fn the_release_workflow_needs_no_stored_token() {
+    let workflow = fs::read_to_string(root().join(".github/workflows/release.yml")).unwrap();
+    assert!(!workflow.contains("secrets."));
 }
 
 #[test]

@@ -1,0 +1,67 @@
+// Type-checks the given JavaScript and TypeScript files in strict mode, for `cargo xtask check`.
+//
+// Unlike tsc, it does not report errors in the files that they import, which may be exempt. It
+// also tolerates imports that exist only while a test runs, such as generated code.
+
+import { fileURLToPath } from "node:url";
+import ts from "typescript";
+
+/** The code of the error "Cannot find module". */
+const MISSING_MODULE = 2307;
+
+/** The errors that a missing module causes in correct code. */
+const CAUSED_BY_MISSING_MODULE = new Set([
+  MISSING_MODULE,
+  2347, // type arguments for an untyped function
+  2578, // an expected error that did not occur
+  7006, // a callback's parameter has no type
+  7019, // the same for a rest parameter
+  7031, // the same for a destructured parameter
+  18046, // `instanceof` did not narrow an unknown value
+]);
+
+/** @type {ts.CompilerOptions} */
+const options = {
+  strict: true,
+  allowJs: true,
+  checkJs: true,
+  noEmit: true,
+  jsx: ts.JsxEmit.Preserve,
+  target: ts.ScriptTarget.ESNext,
+  module: ts.ModuleKind.Preserve,
+  moduleDetection: ts.ModuleDetectionKind.Force,
+  experimentalDecorators: true,
+  types: ["node"],
+  typeRoots: [fileURLToPath(new URL("../runtime/node_modules/@types", import.meta.url))],
+};
+
+/**
+ * @param {ts.Program} program
+ * @param {string} path
+ * @returns {ts.Diagnostic[]}
+ */
+function errorsIn(program, path) {
+  const file = program.getSourceFile(path);
+  if (file === undefined) {
+    throw new Error(`cannot read ${path}`);
+  }
+
+  const errors = [
+    ...program.getSyntacticDiagnostics(file),
+    ...program.getSemanticDiagnostics(file),
+  ];
+  if (errors.some((error) => error.code === MISSING_MODULE)) {
+    return errors.filter((error) => !CAUSED_BY_MISSING_MODULE.has(error.code));
+  }
+  return errors;
+}
+
+const paths = process.argv.slice(2);
+const host = ts.createCompilerHost(options);
+const program = ts.createProgram(paths, options, host);
+const errors = [
+  ...program.getOptionsDiagnostics(),
+  ...paths.flatMap((path) => errorsIn(program, path)),
+];
+process.stdout.write(ts.formatDiagnostics(errors, host));
+process.exitCode = errors.length > 0 ? 1 : 0;

@@ -1,0 +1,96 @@
+//! `cargo xtask check`: formatting, lints, types and dependencies. CI runs the same checks.
+//!
+//! The checks find their [`files`] through Git, so a new file is checked wherever it is.
+
+mod files;
+mod go;
+mod javascript;
+mod python;
+mod rust;
+mod scripts;
+
+use std::thread;
+
+use anyhow::{Result, ensure};
+
+use crate::step::{Step, root, run_all};
+use files::Files;
+
+/// Arguments of `check`.
+#[derive(clap::Args)]
+pub(crate) struct Args {
+    /// The checks to run.
+    #[arg(default_values = ["rust", "dependencies", "go", "python", "javascript", "scripts"])]
+    checks: Vec<Check>,
+}
+
+/// A group of checks that can be run by itself.
+#[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+enum Check {
+    /// rustfmt and Clippy.
+    Rust,
+    /// The licences and sources of crates.
+    Dependencies,
+    /// gofmt and go vet.
+    Go,
+    /// Ruff, mypy and pyright.
+    Python,
+    /// Prettier, ESLint and tsc, on JavaScript and TypeScript.
+    Javascript,
+    /// ShellCheck, and actionlint on GitHub workflows.
+    Scripts,
+    /// `cargo doc`, and the Rust client without default features. They need further builds.
+    Builds,
+}
+
+impl Check {
+    fn steps(self) -> Result<Vec<Step>> {
+        match self {
+            Check::Rust => Ok(rust::lints()),
+            Check::Dependencies => Ok(vec![rust::dependencies()]),
+            Check::Go => Ok(go::steps(&Files::list(root())?)),
+            Check::Python => Ok(python::steps(&Files::list(root())?)),
+            Check::Javascript => Ok(javascript::steps(&Files::list(root())?)),
+            Check::Scripts => Ok(scripts::steps(&Files::list(root())?)),
+            Check::Builds => Ok(rust::builds()),
+        }
+    }
+}
+
+/// Runs every chosen check, also after one has failed.
+///
+/// # Errors
+/// Names the checks that failed.
+pub(crate) fn run(args: &Args) -> Result<()> {
+    let (compiling, others): (Vec<Check>, Vec<Check>) =
+        args.checks.iter().partition(|check| matches!(check, Check::Rust | Check::Builds));
+
+    // Most other tools and their installers use one core, so they run while cargo does.
+    let errors = thread::scope(|scope| {
+        let others = scope.spawn(|| run_in_order(&others));
+        let mut errors = run_in_order(&compiling);
+        errors.extend(others.join().expect("a check does not panic"));
+        errors
+    });
+    ensure!(errors.is_empty(), "{}", errors.join("; "));
+    Ok(())
+}
+
+/// Runs the checks, and returns their error messages.
+fn run_in_order(checks: &[Check]) -> Vec<String> {
+    let mut errors = Vec::new();
+    for check in checks {
+        if let Err(error) = check.steps().and_then(run_all) {
+            errors.push(format!("{error:#}"));
+        }
+    }
+    errors
+}
+
+/// Runs an installer, and only prints its error. The step that needs the missing tool is then
+/// skipped, or fails in CI, and the other steps still run.
+fn try_install(install: fn() -> Result<()>) {
+    if let Err(error) = install() {
+        eprintln!("xtask: {error:#}");
+    }
+}
