@@ -20,6 +20,7 @@ jobs:
       - uses: actions/checkout@v6
       - run: cargo publish --workspace --locked --dry-run
 
+  # Each runner builds for its own platform, starts the packed binary, and sends a message through it.
   pack:
     strategy:
       matrix:

@@ -53,7 +53,8 @@ pub(crate) struct Args {
 
 #[derive(Subcommand)]
 enum Part {
-    /// Builds the binary for this machine's platform and packs it, into target/packages.
+    /// Builds the binary for this machine's platform, packs it into target/packages, and sends a
+    /// message through the packed binary.
     Pack,
     /// Publishes the packages of all platforms, which are in target/packages, and the crates, the
     /// Go modules and the image.
@@ -77,7 +78,10 @@ pub(crate) fn run(args: &Args) -> Result<()> {
             publish::run(&folder(), &[], true)
         }
         (None, false) => anyhow::bail!("name a part, `pack` or `publish`, or give `--dry-run`"),
-        (Some(Part::Pack), _) => pack(&binary()?, &folder()).map(drop),
+        (Some(Part::Pack), _) => {
+            pack(&binary()?, &folder())?;
+            trial::start_packed_binary()
+        }
         (Some(Part::Publish { only }), dry_run) => publish::run(&folder(), only, dry_run),
     }
 }

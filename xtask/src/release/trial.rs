@@ -76,6 +76,17 @@ pub(super) fn run(binary: &Path, tally: &mut Tally) -> Result<()> {
     Ok(())
 }
 
+/// Unpacks this platform's archive, and sends a typed message through its broker. Unlike [`run`],
+/// it needs only `tar`, so that every platform can do it before a release.
+pub(super) fn start_packed_binary() -> Result<()> {
+    let name = archive::name(super::Platform::here()?);
+    let outside = tempfile::tempdir()?;
+    unpack_and_run(&project(outside.path().to_owned())?, &folder().join(&name))
+        .with_context(|| format!("the binary in {name} does not work"))?;
+    println!("ok: the binary in {name} delivers a message");
+    Ok(())
+}
+
 fn without_name_modules(binary: &Path, tally: &mut Tally) -> Result<()> {
     const NAME: &str = "the binary loads no name module of the host";
     if !name_modules::can_be_tried() {
@@ -94,6 +105,10 @@ fn from_archive(project: &Path, archive: &Path) -> Result<()> {
     let sums =
         archive.with_file_name(format!("{}.sha256", archive::name(super::Platform::here()?)));
     output_of(Command::new("sha256sum").arg("--check").arg(sums).current_dir(folder()))?;
+    unpack_and_run(project, archive)
+}
+
+fn unpack_and_run(project: &Path, archive: &Path) -> Result<()> {
     output_of(
         Command::new("tar")
             .args(["--strip-components=1", "-xzf"])
