@@ -12,11 +12,18 @@ concurrency:
 
 jobs:
   test:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    uses: ./.github/workflows/parts.yml
+    with:
+      parts: '["check", "quick", "standard", "database", "compat"]'
+
+  # The tests need Linux, but releases are also built for macOS.
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 30
     steps:
       - uses: actions/checkout@v6
+      - run: rustup toolchain install
+      - uses: Swatinem/rust-cache@v2
         with:
-          fetch-depth: 0 # the compatibility tests take the last release from Git
-      # Root is needed to install packages, and for the tests that mount small disks.
-      - run: sudo env "HOME=$HOME" "PATH=$PATH" .ci/run
+          save-if: ${{ github.ref == 'refs/heads/main' }}
+      - run: cargo check --locked --package qwer-q --package xtask

@@ -1,4 +1,4 @@
-# Runs every test suite, each night and before a release.
+# Runs every part of `.ci/run --all`, each night and before a release.
 name: nightly
 on:
   schedule:
@@ -10,14 +10,6 @@ permissions:
 
 jobs:
   test:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 150
-    steps:
-      - uses: actions/checkout@v6
-        with:
-          fetch-depth: 0 # the compatibility tests take the last release from Git
-      - uses: mamba-org/setup-micromamba@v2 # installs helm for the tests
-        with:
-          micromamba-version: 2.9.0-0
-          init-shell: none
-      - run: sudo env "HOME=$HOME" "PATH=$PATH" .ci/run --all
+    uses: ./.github/workflows/parts.yml
+    with:
+      parts: '["check", "quick", "standard", "database", "compat", "slow", "release", "builds", "faults"]'

@@ -14,6 +14,16 @@ use anyhow::{Context, Result, bail, ensure};
 use crate::source_copy::copy_sources;
 use crate::step::{Outcome, Step, root, target_dir};
 
+/// The faults of `--sample`. Each breaks a different guarantee.
+const SAMPLE: [&str; 6] = [
+    "ack-before-sync",
+    "acks-forgotten-on-reload",
+    "cluster-lease-ignored",
+    "dedup-lost-on-reload",
+    "delayed-message-early",
+    "key-order-lost-after-nack",
+];
+
 /// A planted fault.
 struct Fault {
     name: String,
@@ -29,6 +39,9 @@ struct Fault {
 pub(crate) struct Args {
     /// Only faults whose name contains this text.
     name: Option<String>,
+    /// Only the fixed sample that the nightly CI run plants.
+    #[arg(long, conflicts_with = "name")]
+    sample: bool,
 }
 
 /// Plants every fault, also after one went unnoticed.
@@ -39,6 +52,9 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     let mut unnoticed = Vec::new();
     let mut faults = all()?;
     faults.retain(|fault| args.name.as_ref().is_none_or(|name| fault.name.contains(name)));
+    if args.sample {
+        faults.retain(|fault| SAMPLE.contains(&fault.name.as_str()));
+    }
     ensure!(
         !faults.is_empty(),
         "no fault has such a name; `ls broker/tests/faults broker/core/tests/faults` lists them"
@@ -189,6 +205,14 @@ mod tests {
         });
         let stale: Vec<String> = stale.collect();
         assert!(stale.is_empty(), "update these for the current sources:\n{}", stale.concat());
+    }
+
+    #[test]
+    fn every_fault_of_the_sample_exists() {
+        let faults = all().unwrap();
+        for name in SAMPLE {
+            assert!(faults.iter().any(|fault| fault.name == name), "{name}");
+        }
     }
 
     #[test]

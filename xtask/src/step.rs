@@ -18,6 +18,9 @@ use crate::tally::Tally;
 /// In CI, a test runner that takes longer than this is considered hung.
 const TEST_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
+/// The same limit for a background step, which may have to wait for all other steps.
+const BACKGROUND_TIMEOUT: Duration = Duration::from_secs(60 * 60);
+
 /// The root of the workspace.
 pub(crate) fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("xtask is a folder of the workspace")
@@ -63,12 +66,25 @@ pub(crate) struct Step {
     command: Command,
     /// Why the step cannot run although its tool may be installed.
     blocker: Option<String>,
+    is_background: bool,
 }
 
 impl Step {
     /// `tool` with `arguments`, run in the root of the workspace.
     pub(crate) fn new(name: &str, tool: &str, arguments: &[&str]) -> Step {
         Step::of(name, Command::new(tool), arguments)
+    }
+
+    /// Like [`Step::new`], but with the lowest priority, so that the command uses the CPU time that
+    /// other steps leave. Its result must not depend on how fast it runs.
+    pub(crate) fn background(name: &str, tool: &str, arguments: &[&str]) -> Step {
+        let step = Step::new(name, "nice", &["-n", "19", tool]).args(arguments);
+        Step { is_background: true, ..step.variant(" (background)") }
+    }
+
+    /// Returns whether the step was made by [`Step::background`].
+    pub(crate) fn is_background(&self) -> bool {
+        self.is_background
     }
 
     fn of(name: &str, mut command: Command, arguments: &[&str]) -> Step {
@@ -78,6 +94,7 @@ impl Step {
             tool: command.get_program().to_string_lossy().into_owned(),
             command,
             blocker: None,
+            is_background: false,
         }
     }
 
@@ -114,6 +131,12 @@ impl Step {
     /// Sets an environment variable of the command.
     pub(crate) fn env(mut self, name: &str, value: impl AsRef<OsStr>) -> Step {
         self.command.env(name, value);
+        self
+    }
+
+    /// Keeps the command from inheriting an environment variable.
+    pub(crate) fn env_remove(mut self, name: &str) -> Step {
+        self.command.env_remove(name);
         self
     }
 
@@ -163,7 +186,8 @@ impl Step {
     /// failed test. So does a success without any count. In CI, a hung runner is killed with its
     /// children, so that the other steps still run.
     pub(crate) fn run_tests(self) -> Ran {
-        self.run_tests_within(in_ci().then_some(TEST_TIMEOUT))
+        let timeout = if self.is_background { BACKGROUND_TIMEOUT } else { TEST_TIMEOUT };
+        self.run_tests_within(in_ci().then_some(timeout))
     }
 
     fn run_tests_within(mut self, timeout: Option<Duration>) -> Ran {

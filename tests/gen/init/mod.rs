@@ -21,7 +21,6 @@ fn deliver(project: &Project, lang: &str) {
 fn the_printed_commands_deliver_an_order_in_typescript() {
     if tool::are_installed(&["npm"]) {
         deliver(&Project::empty(), "typescript");
-        deliver(&existing("package.json", "{}", "src/worker.ts"), "typescript");
     }
 }
 
@@ -36,13 +35,30 @@ fn the_printed_commands_deliver_an_order_in_python() {
 fn the_printed_commands_deliver_an_order_in_go() {
     if !go::is_missing() {
         deliver(&Project::empty(), "go");
-        deliver(&existing("go.mod", GO_MOD, "queues/notes.txt"), "go");
     }
 }
 
 #[test]
 fn the_printed_commands_deliver_an_order_in_rust() {
     deliver(&Project::empty(), "rust");
+}
+
+#[test]
+fn an_existing_project_delivers_an_order_in_typescript() {
+    if tool::are_installed(&["npm"]) {
+        deliver(&existing("package.json", "{}", "src/worker.ts"), "typescript");
+    }
+}
+
+#[test]
+fn an_existing_project_delivers_an_order_in_go() {
+    if !go::is_missing() {
+        deliver(&existing("go.mod", GO_MOD, "queues/notes.txt"), "go");
+    }
+}
+
+#[test]
+fn an_existing_project_delivers_an_order_in_rust() {
     deliver(&existing("Cargo.toml", CARGO_TOML, "src/lib.rs"), "rust");
 }
 

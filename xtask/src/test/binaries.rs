@@ -11,7 +11,7 @@ use std::sync::Arc;
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 
-use super::sources;
+use super::{sources, suites};
 use crate::step::Step;
 
 /// The variable with the folders of shared libraries. The tests of macros link Rust's standard
@@ -47,15 +47,25 @@ impl Test {
 
     /// The step that runs it. `variant` follows its name.
     pub(super) fn step(&self, variant: &str) -> Step {
-        self.binary.step(&(self.name() + variant), &["--exact", &self.path])
+        let name = self.name() + variant;
+        let executable = self.binary.executable.to_string_lossy();
+        let arguments = ["--exact", &self.path];
+        let step = if suites::runs_in_background(self) {
+            Step::background(&name, &executable, &arguments)
+        } else {
+            Step::new(&name, &executable, &arguments)
+        };
+        // Only the suite `compat` gets the last release. The tests of `cargo xtask older` read the
+        // same variable, but some of them need a much older binary.
+        self.binary.configure(step).env_remove("QWERQ_OLDER_BINARY")
     }
 }
 
 impl Binary {
-    fn step(&self, name: &str, arguments: &[&str]) -> Step {
-        let step =
-            Step::new(name, &self.executable.to_string_lossy(), arguments).directory(&self.folder);
-        step.env("CARGO_MANIFEST_DIR", &self.folder)
+    /// Gives a step the directory and the environment in which cargo would run the binary.
+    fn configure(&self, step: Step) -> Step {
+        step.directory(&self.folder)
+            .env("CARGO_MANIFEST_DIR", &self.folder)
             .env("CARGO_PKG_NAME", &self.package)
             .env(LIBRARY_PATH, &self.libraries)
     }
@@ -122,7 +132,8 @@ pub(super) fn build(selections: &[&[&str]]) -> Result<Vec<Test>> {
             folder,
             libraries: libraries.clone(),
         });
-        let listed = binary.step(&binary.name, &["--list", "--format", "terse"]).stdout()?;
+        let list = Step::new(&binary.name, &binary.executable.to_string_lossy(), &["--list"]);
+        let listed = binary.configure(list).args(["--format", "terse"]).stdout()?;
         let paths: Vec<String> = listed
             .lines()
             .filter_map(|line| line.strip_suffix(": test"))

@@ -6,6 +6,7 @@
 
 mod binaries;
 mod pool;
+mod promises;
 mod report;
 mod sources;
 mod suites;
@@ -34,6 +35,11 @@ const AREAS_IN_EACH_MODE: [&str; 2] = ["delivery", "durability"];
 /// The values of `QWERQ_TEST_COMMITS`.
 const INLINE: &str = "inline";
 const OVERLAPPED: &str = "overlapped";
+
+/// The flags with which trybuild compiles its cases. It first compiles their dependencies without
+/// the last flag, and then again with it. Setting the flags for both builds saves one of them.
+const TRYBUILD_FLAGS: [&str; 6] =
+    ["--cfg", "trybuild", "--verbose", "-A", "dead_code", "--diagnostic-width=140"];
 
 /// Arguments of `test`.
 #[derive(clap::Args)]
@@ -88,6 +94,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     let mut report = Report::new();
     let (tests, unavailable) = build_and_install(args, &mut report)?;
     suites::check(&tests)?;
+    report.add(trial("table of promises", |_| promises::check(&tests)));
     let tests: Vec<&Test> = tests.iter().filter(|test| args.wants(test)).collect();
 
     // Long steps come first, so that no core is idle at the end.
@@ -252,9 +259,8 @@ fn slow_steps(args: &Args, tests: &[&Test], report: &mut Report) -> Result<Vec<S
         );
     }
 
-    let mut repeated = in_suite(tests, Suite::Standard);
-    repeated.retain(|test| has_commit_modes(test));
-    steps.extend(repeated.iter().map(|test| with_built_programs(in_mode(test, INLINE))));
+    let repeated = tests.iter().filter(|test| is_inline_run_slow(test));
+    steps.extend(repeated.map(|test| with_built_programs(in_mode(test, INLINE))));
 
     if args.has_all_of("durability") {
         // The same journal and store, with the substitutes for the system calls that macOS lacks.
@@ -268,10 +274,11 @@ fn slow_steps(args: &Args, tests: &[&Test], report: &mut Report) -> Result<Vec<S
 
 /// Returns the steps that run a test. `binary` replaces the build's own `qwer-q`.
 fn steps_of(test: &Test, binary: Option<&Path>) -> Vec<Step> {
-    let steps = if !has_commit_modes(test) {
+    let steps = if test.binary.name == "client_cargo" {
+        vec![test.step("").env("CARGO_ENCODED_RUSTFLAGS", TRYBUILD_FLAGS.join("\x1f"))]
+    } else if !has_commit_modes(test) {
         vec![test.step("")]
-    } else if Suite::of(test) == Suite::Standard {
-        // Overlapped commits allow more orders of events. The suite `slow` adds the other mode.
+    } else if is_inline_run_slow(test) {
         vec![in_mode(test, OVERLAPPED)]
     } else {
         vec![in_mode(test, INLINE), in_mode(test, OVERLAPPED)]
@@ -284,6 +291,12 @@ fn steps_of(test: &Test, binary: Option<&Path>) -> Vec<Step> {
 
 fn has_commit_modes(test: &Test) -> bool {
     AREAS_IN_EACH_MODE.contains(&test.binary.name.as_str())
+}
+
+/// Returns whether a test's run with inline commits is left to the suite `slow`. Overlapped commits
+/// allow more orders of deliveries, whereas durability depends on both modes alike.
+fn is_inline_run_slow(test: &Test) -> bool {
+    test.binary.name == "delivery" && Suite::of(test) == Suite::Standard
 }
 
 fn in_mode(test: &Test, mode: &str) -> Step {

@@ -1,29 +1,48 @@
 //! Runs steps in parallel, starting them in order.
 
 use std::sync::Mutex;
-use std::sync::mpsc::channel;
-use std::thread;
+use std::sync::mpsc::{Sender, channel};
+use std::{thread, vec};
 
 use super::report::Report;
-use crate::step::Step;
+use crate::step::{Ran, Step};
 
 /// Concurrent steps per core. Tests of real brokers spend about half their time waiting for timers
 /// and syncs.
 const STEPS_PER_CORE: usize = 2;
 
-/// Runs the steps, and reports each when it ends.
+/// Runs the steps, and reports each when it ends. [Background](Step::background) steps have their
+/// own workers, one per core.
 pub(super) fn run(steps: Vec<Step>, report: &mut Report) {
-    let waiting = Mutex::new(steps.into_iter());
-    let next = || waiting.lock().expect("taking a step does not panic").next();
+    let (background, foreground): (Vec<Step>, Vec<Step>) =
+        steps.into_iter().partition(Step::is_background);
+    let background = Mutex::new(background.into_iter());
+    let foreground = Mutex::new(foreground.into_iter());
+    let cores = thread::available_parallelism().map_or(1, usize::from);
+
     let (sender, ended) = channel();
     thread::scope(|scope| {
-        for sender in
-            vec![sender; STEPS_PER_CORE * thread::available_parallelism().map_or(1, usize::from)]
-        {
-            scope.spawn(move || {
-                std::iter::from_fn(next).try_for_each(|step| sender.send(step.run_tests()))
-            });
+        for (waiting, workers) in [(&foreground, STEPS_PER_CORE * cores), (&background, cores)] {
+            for _ in 0..workers {
+                let sender = sender.clone();
+                scope.spawn(move || work(waiting, &sender));
+            }
         }
-        ended.into_iter().for_each(|ran| report.add(ran));
+        drop(sender);
+
+        for ran in ended {
+            report.add(ran);
+        }
     });
+}
+
+/// Runs steps until none is waiting.
+fn work(waiting: &Mutex<vec::IntoIter<Step>>, ended: &Sender<Ran>) {
+    loop {
+        let next = waiting.lock().expect("taking a step does not panic").next();
+        let Some(step) = next else { return };
+        if ended.send(step.run_tests()).is_err() {
+            return;
+        }
+    }
 }

@@ -2,6 +2,7 @@
 //! slowest, skipped and failed ones.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::time::{Duration, Instant};
 
@@ -74,19 +75,34 @@ impl Report {
         Ok(())
     }
 
+    /// Sums up the times by test binary and variant, such as `durability (inline)`.
+    fn totals(&self) -> Vec<String> {
+        let mut totals: BTreeMap<String, Duration> = BTreeMap::new();
+        for (took, name) in &self.times {
+            let group = match name.split_once("::") {
+                Some((binary, test)) => {
+                    let variant = test.trim_start_matches(|c| c != ' ');
+                    format!("{binary}{variant}")
+                }
+                None => name.clone(),
+            };
+            *totals.entry(group).or_default() += *took;
+        }
+        totals.iter().map(|(group, took)| format_time(*took, group)).collect()
+    }
+
     fn summary(&mut self) -> String {
         self.times.sort_by_key(|(took, _)| Reverse(*took));
-        let slowest = self
-            .times
-            .iter()
-            .take(SLOWEST)
-            .map(|(took, name)| format!("{:6.1} s  {name}", took.as_secs_f64()));
+        let slowest = self.times.iter().take(SLOWEST).map(|(took, name)| format_time(*took, name));
         let slowest: Vec<String> = slowest.collect();
         let title = format!("The slowest steps of {} s", self.began.elapsed().as_secs());
         let mut text = String::new();
-        for (title, lines) in
-            [(title.as_str(), &slowest), ("Skipped", &self.skips), ("Failed", &self.failed)]
-        {
+        for (title, lines) in [
+            ("Total time of the steps, which overlap", &self.totals()),
+            (title.as_str(), &slowest),
+            ("Skipped", &self.skips),
+            ("Failed", &self.failed),
+        ] {
             if !lines.is_empty() {
                 writeln!(text, "\n{title}:\n  {}", lines.join("\n  "))
                     .expect("a string takes text");
@@ -100,9 +116,25 @@ impl Report {
     }
 }
 
+fn format_time(took: Duration, name: &str) -> String {
+    format!("{:6.1} s  {name}", took.as_secs_f64())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn times_are_summed_by_binary_and_variant() {
+        let mut report = Report::new();
+        for name in ["cli::a::b (inline)", "cli::c (inline)", "cli::c", "go client"] {
+            report.times.push((Duration::from_secs(1), name.to_owned()));
+        }
+        assert_eq!(
+            report.totals(),
+            ["   1.0 s  cli", "   2.0 s  cli (inline)", "   1.0 s  go client"]
+        );
+    }
 
     #[test]
     fn the_summary_lists_the_slowest_steps_and_skip_reasons() {

@@ -18,7 +18,8 @@ pub(crate) enum Suite {
     Database,
     /// A rolling upgrade from the last release, and that release's client tests.
     Compat,
-    /// Tests that run cargo, use public schemas or third-party tools, or try many inputs.
+    /// Tests that use public schemas or third-party tools, try many inputs, or build further
+    /// projects.
     Slow,
     /// Load, memory, packages and the image, which need a release build.
     Release,
@@ -43,7 +44,7 @@ impl Suite {
 pub(super) enum Slow {
     /// It puts a broker under load or measures its memory, so it gets a release build.
     Load,
-    /// It takes a cluster or a worker through many failures in a row.
+    /// It takes a cluster through many failures in a row.
     Failures,
     /// It tries many or very large inputs of a feature that also has quicker tests.
     Exhaustive,
@@ -94,28 +95,21 @@ const SLOW: &[(Slow, &[&str])] = &[
     (
         Slow::Cargo,
         &[
-            "client_cargo::",
+            "client_cargo::rebuild::",
+            "client_cargo::tree::",
+            "client_cargo::ui::the_examples_",
             "codegen_toolchains::build_script::",
             "codegen_toolchains::compile::",
             "docs::examples::the_pipeline_",
             "docs::pages::a_stream_is_read_again",
-            "gen::init::the_printed_commands_",
+            "gen::init::an_existing_project_delivers_",
             "gen::init::toolchains::cargo_",
             "gen::buf_workspace::",
             "xtask::step::tests::every_test_that_a_command_names",
         ],
     ),
     (Slow::LastRelease, &["cluster::upgrade::", "durability::stored::an_older_version_opens"]),
-    (
-        Slow::Failures,
-        &[
-            "cluster::slow_disks::",
-            "cluster::together::",
-            "clients::go::a_worker_survives_",
-            "clients::python::a_worker_survives_",
-            "clients::typescript::a_worker_survives_",
-        ],
-    ),
+    (Slow::Failures, &["cluster::slow_disks::", "cluster::together::"]),
     (
         Slow::Exhaustive,
         &[
@@ -200,7 +194,6 @@ const SLOW: &[(Slow, &[&str])] = &[
             "contracts::text::the_text_of_a_contract_",
             "contracts::text::visibility_option_imports",
             "docs::compose::",
-            "docs::pages::every_command_does_what_the_readme_shows",
             "http::metrics::alerts_fire_",
             "http::metrics::panels_show_",
             "http::metrics::prometheus_takes_the_configuration",
@@ -211,6 +204,16 @@ const SLOW: &[(Slow, &[&str])] = &[
         ],
     ),
 ];
+
+/// The name prefixes of long tests that only compute: they neither sleep nor have a timeout.
+const BACKGROUND: [&str; 3] =
+    ["client_cargo::ui::drift_", "simulation::", crate::simulate::CLUSTER_TEST];
+
+/// Returns whether a test runs at the lowest priority, while the other tests wait for their brokers.
+pub(super) fn runs_in_background(test: &Test) -> bool {
+    let name = test.name();
+    BACKGROUND.iter().any(|prefix| name.starts_with(prefix))
+}
 
 /// The reason that the table gives for a test, if it lists the test.
 pub(super) fn slow(test: &Test) -> Option<Slow> {
@@ -228,6 +231,7 @@ pub(super) fn check(tests: &[Test]) -> Result<()> {
         .iter()
         .flat_map(|(_, beginnings)| *beginnings)
         .copied()
+        .chain(BACKGROUND)
         .chain(crate::simulate::NEW_SEEDS.map(|(name, _)| name));
     let stale: Vec<&str> =
         listed.filter(|beginning| !names.iter().any(|name| name.starts_with(beginning))).collect();

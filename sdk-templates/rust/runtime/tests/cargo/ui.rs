@@ -7,20 +7,34 @@
 
 use std::fs;
 use std::path::Path;
+use std::sync::Once;
 
 #[test]
 fn drift_does_not_compile() {
-    // Where trybuild makes its project, target/tests/trybuild/qwerq.
-    let target =
-        Path::new(env!("CARGO_TARGET_TMPDIR")).parent().expect("it lies in the target folder");
-    copy_lock("contracts", &target.join("tests"));
-    copy_lock("other-team", &target.join("tests/other-team"));
-    copy_lock("photos", &target.join("tests/photos"));
-
+    copy_locks();
+    // Without a case that must pass, trybuild checks all files in one run and generates no code.
     let cases = trybuild::TestCases::new();
     cases.compile_fail("tests/ui/*.rs");
     cases.compile_fail("tests/ui-worker/*.rs");
-    add_macro_examples(&cases);
+}
+
+#[test]
+fn the_examples_in_the_macro_documentation_compile() {
+    copy_locks();
+    add_macro_examples(&trybuild::TestCases::new());
+}
+
+/// Copies the lock files that the cases use, once per process.
+fn copy_locks() {
+    static COPIED: Once = Once::new();
+    COPIED.call_once(|| {
+        // Where trybuild makes its project, target/tests/trybuild/qwerq.
+        let target =
+            Path::new(env!("CARGO_TARGET_TMPDIR")).parent().expect("it lies in the target folder");
+        copy_lock("contracts", &target.join("tests"));
+        copy_lock("other-team", &target.join("tests/other-team"));
+        copy_lock("photos", &target.join("tests/photos"));
+    });
 }
 
 /// Copies the lock files of the test folder `name` to `to`.
