@@ -6,12 +6,13 @@
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
-use qwerq::{Client, ConsumeOptions, Message, StartAt};
+use qwerq::{Client, ConsumeOptions, Dial, Message, StartAt};
+use tokio::io::{copy_bidirectional, duplex};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinHandle;
 
-use crate::running_jobs::connect;
+use crate::running_jobs::{NAMES, dial};
 use crate::soak::variable;
 use crate::support::nodes::Nodes;
 use crate::support::patience::{awaited, until, until_count};
@@ -75,6 +76,21 @@ impl Projection {
             _ = event.ack();
         }
     }
+}
+
+/// Connects through a task of the current runtime. A client settles its messages when its runtime
+/// ends, which a killed process cannot do, and this task no longer forwards that.
+async fn connect(addresses: watch::Receiver<Vec<SocketAddr>>) -> Client {
+    let dial = Dial::new(move |name: String| {
+        let socket = dial(name, addresses.clone());
+        async move {
+            let mut socket = socket.await?;
+            let (near, mut far) = duplex(1 << 16);
+            tokio::spawn(async move { copy_bidirectional(&mut far, &mut socket).await });
+            std::io::Result::Ok(near)
+        }
+    });
+    Client::builder(NAMES.join(",")).dial(dial).connect().await.expect("a leader")
 }
 
 /// A worker with a runtime of its own. Dropping it closes its socket without a goodbye, like a kill.

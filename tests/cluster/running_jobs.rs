@@ -20,17 +20,22 @@ const JOBS: u32 = 200;
 /// The positions of the messages whose jobs have started.
 type Starts = Arc<Mutex<Vec<u64>>>;
 
-/// Connects to the nodes by name, because a restarted node has a new port.
-pub(super) async fn connect(addresses: watch::Receiver<Vec<SocketAddr>>) -> Client {
-    const NAMES: [&str; 3] = ["a:1", "b:1", "c:1"];
-    let dial = Dial::new(move |name: String| {
-        let index = NAMES.iter().position(|known| *known == name);
-        let address = index.map_or(name, |index| addresses.borrow()[index].to_string());
-        async move {
-            let stream = TcpStream::connect(address).await?;
-            stream.set_nodelay(true).map(|()| stream)
-        }
-    });
+/// Clients know the nodes by name, because a restarted node has a new port.
+pub(super) const NAMES: [&str; 3] = ["a:1", "b:1", "c:1"];
+
+/// Opens a socket to the node with this name or address.
+pub(super) async fn dial(
+    name: String,
+    addresses: watch::Receiver<Vec<SocketAddr>>,
+) -> std::io::Result<TcpStream> {
+    let index = NAMES.iter().position(|known| *known == name);
+    let address = index.map_or(name, |index| addresses.borrow()[index].to_string());
+    let stream = TcpStream::connect(address).await?;
+    stream.set_nodelay(true).map(|()| stream)
+}
+
+async fn connect(addresses: watch::Receiver<Vec<SocketAddr>>) -> Client {
+    let dial = Dial::new(move |name: String| dial(name, addresses.clone()));
     Client::builder(NAMES.join(",")).dial(dial).connect().await.expect("a leader")
 }
 

@@ -58,6 +58,7 @@ fn only_its_group_reads_a_redriven_copy() {
     assert!(!redrive(&broker, 0).contains("warning"));
     redrive(&broker, 2);
     publish(&mut raw, "orders", 2..3);
+    broker.kill();
     broker.restart();
 
     let read = open_reader(&broker, At::Beginning(true)).0.take(3);
@@ -122,6 +123,7 @@ fn a_gap_of_a_group_is_counted_and_noted_but_is_no_problem() {
     publish(&mut raw, "orders", 0..100);
     until("90 messages are counted", || broker.metric(counter) == 90.0);
 
+    broker.kill();
     broker.restart();
     assert_eq!(drain(&mut Raw::hello(broker.address), "orders", "mail").len(), 10);
     let status = run_ok(&broker, &["status", "--check"]);

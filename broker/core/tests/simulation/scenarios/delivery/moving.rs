@@ -80,7 +80,11 @@ impl World {
                 Reason::MaxDeliveries => &mut self.covered.dead_letters_after_max_deliveries,
                 Reason::Rejected => &mut self.covered.dead_letters_rejected,
                 Reason::Expired => &mut self.covered.dead_letters_expired,
-                Reason::Invalid | Reason::Damaged | Reason::Unmatched | Reason::PartsFailed => {
+                Reason::Invalid
+                | Reason::Damaged
+                | Reason::Unmatched
+                | Reason::PartsFailed
+                | Reason::Incompatible => {
                     panic!("dispatch knows neither contracts nor disks")
                 }
             } += 1;
