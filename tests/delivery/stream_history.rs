@@ -64,11 +64,10 @@ fn only_its_group_reads_a_redriven_copy() {
     let read = open_reader(&broker, At::Beginning(true)).0.take(3);
     let read: Vec<_> = read.iter().map(|message| (message.seq, message.skipped)).collect();
     assert_eq!(read, [(0, 0), (1, 0), (4, 0)]);
-    for command in
-        ["peek orders -n 9", "peek orders -n 9 --where total_cents>=0", "queue dump orders"]
-    {
+    for command in ["peek orders -n 9", "peek orders -n 9 --where total_cents>=0"] {
         assert_eq!(seqs(&json_lines(&broker, &words(command))), [0, 1, 4], "{command}");
     }
+    contains_all(&run(&broker, &words("queue dump orders")), &["\"end_of_dump\":3"]);
     let page = get(&broker, "/api/v1/streams/orders/messages");
     assert_eq!(seqs(page["messages"].as_array().unwrap()), [0, 1, 4]);
     let mut raw = Raw::hello(broker.address);
