@@ -4,7 +4,7 @@
 //!
 //! The clock records each change of the offset between the two, so that it can convert in both
 //! directions. The state stores the offsets for the next run of the broker. In a cluster, a new
-//! leader gets its starting time from `cluster/time.rs`.
+//! leader gets its starting time from `cluster/time/`.
 
 use std::time::Duration;
 
@@ -15,6 +15,10 @@ use crate::runtime;
 /// The smallest change of the offset that counts as a clock step. Reading two clocks takes less,
 /// and a gradual correction moves both clocks.
 pub(crate) const STEP_MS: u64 = 100;
+
+/// The smallest difference at which the clocks of two nodes disagree. A network delay within the
+/// leader lease stays below it.
+pub(crate) const SKEW_MS: u64 = 2_000;
 
 /// A wait does not count the time that the machine sleeps, so the shard reads the logical clock at
 /// least this often.
@@ -38,6 +42,9 @@ pub(crate) struct Clock {
     /// The offsets of the wall clock, sorted by logical time. Each entry holds a time, and how many
     /// milliseconds the wall clock was ahead from then on. The entries cover all times.
     ahead: Vec<(Millis, i64)>,
+    /// How far the wall clocks of a cluster's majority are ahead of logical time, if they
+    /// contradict this node's.
+    majority_ahead: Option<i64>,
 }
 
 impl Clock {
@@ -71,7 +78,7 @@ impl Clock {
         // must not jump by that difference. Every time of this run is later than all times of
         // earlier runs, because message ids depend on that.
         let base = wall.saturating_add_signed(-last.max(0)).max(recorded + 1);
-        Clock { started: runtime::steady(), base, ahead }
+        Clock { started: runtime::steady(), base, ahead, majority_ahead: None }
     }
 
     pub(crate) fn now(&self) -> Millis {
@@ -93,6 +100,30 @@ impl Clock {
     /// between.
     pub(crate) fn when(&self, wall: Millis) -> Millis {
         wall.saturating_add_signed(-self.is_ahead())
+    }
+
+    /// Converts an absolute delivery time to logical time. The result is stored and outlives this
+    /// leader, so it follows the majority's clock.
+    pub(crate) fn deadline(&self, wall: Millis) -> Millis {
+        wall.saturating_sub_signed(self.majority_ahead.unwrap_or(self.is_ahead()))
+    }
+
+    /// Converts a message's due or expiry time to wall-clock time. Reverses [`Clock::deadline`].
+    pub(crate) fn wall_deadline(&self, at: Millis) -> Millis {
+        match self.majority_ahead {
+            Some(ahead) => at.saturating_add_signed(ahead),
+            None => self.wall_at(at),
+        }
+    }
+
+    /// Records the wall-clock time of a majority that contradicts this node, or that there is none.
+    pub(crate) fn follow_majority(&mut self, now: Millis, wall: Option<Millis>) {
+        let ahead = wall.map(|wall| difference(wall, now));
+        match (self.majority_ahead, ahead) {
+            // Network jitter must not reorder messages that have the same delivery time.
+            (Some(known), Some(ahead)) if known.abs_diff(ahead) < STEP_MS => {}
+            _ => self.majority_ahead = ahead,
+        }
     }
 
     /// Returns the first logical time at which the wall clock showed `wall` or later.

@@ -52,6 +52,15 @@ fn a_leader_with_a_fast_clock_expires_nothing_early_and_is_reported() {
     until("`status` blames the fast node", || status().contains("The clock of node 2"));
     contains_all(&status(), &["ahead"]);
 
+    // By the leader's own clock, this time has passed.
+    let in_an_hour = jiff::Timestamp::now() + jiff::SignedDuration::from_hours(1);
+    let due = in_an_hour.strftime("%FT%R:30Z").to_string();
+    nodes.succeed(FAST_NODE, &["publish", "sales", "open", "--deliver-at", &due]);
+    let due_minute = in_an_hour.strftime("\"due_at\":\"%FT%R").to_string();
+    contains_all(&stdout(&nodes.run_anywhere(&["queue", "dump", "sales"])), &[&due_minute]);
+    nodes.make_first_node_leader();
+    contains_all(&stdout(&nodes.run_anywhere(&["queue", "dump", "sales"])), &[&due_minute]);
+
     // After a restart of all nodes, the cluster's time depends only on their saved offsets.
     until("every node has saved its offset", || {
         let hard_state = |id| fs::read_to_string(nodes.data(id).join("cluster.json"));

@@ -3,17 +3,15 @@
 use qwerq_proto::wire;
 
 use super::{Report, remedy};
+use crate::clock::SKEW_MS;
 use crate::cluster::ClusterStatus;
 use crate::quantity::age;
-
-/// Smaller differences are not reported. A network delay within the leader lease stays below it.
-const SKEW_MIN_MS: u64 = 2_000;
 
 /// Returns one problem for each node whose clock is off.
 pub(super) fn of_clocks(cluster: &ClusterStatus) -> impl Iterator<Item = wire::Trouble> {
     cluster.members.iter().filter_map(|member| {
         let skew_ms = *cluster.details.clock_skews.get(&member.id)?;
-        if skew_ms.unsigned_abs() < SKEW_MIN_MS {
+        if skew_ms.unsigned_abs() < SKEW_MS {
             return None;
         }
 

@@ -296,7 +296,12 @@ impl Shard {
             return;
         }
         let now = self.clock.now();
-        if let Some(ahead_ms) = self.clock.follow(now, wall_clock()) {
+        let wall = wall_clock();
+        if let Some(in_cluster) = &self.in_cluster {
+            let link = &in_cluster.link;
+            self.clock.follow_majority(now, link.time.outvoting_wall(wall, &link.lease));
+        }
+        if let Some(ahead_ms) = self.clock.follow(now, wall) {
             tracing::info!(ahead_ms, "the wall clock was set; leases and delays are not affected");
             self.log.push(now, Body::WallClock { ahead_ms });
         }

@@ -3,7 +3,7 @@
 //!
 //! A heartbeat is an AppendEntries without entries, `prev_log_id` and commit index, so nodes of
 //! every version answer it. It extends the leader's lease, and resets the followers' election
-//! timers. A TIME frame precedes it if the follower understands those (`cluster/time.rs`).
+//! timers. A TIME frame precedes it if the follower understands those (`cluster/time/`).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;

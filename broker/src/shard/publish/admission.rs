@@ -128,7 +128,7 @@ pub(super) fn add_to_pending(
     pending.add(queue, &new_message(item, size), id);
     let deliver_at = related
         .map(|related| related.due)
-        .or_else(|| item.deliver_at_ms.map(|wall| clock.when(wall)));
+        .or_else(|| item.deliver_at_ms.map(|wall| clock.deadline(wall)));
     let (due, expires_at) = due_and_expiry(&queue.options, item, now, deliver_at);
     let size = u32::try_from(size).expect("admission checked the size");
     let properties = properties(item, expires_at);

@@ -279,7 +279,7 @@ impl Shard {
     /// When an item is due by its own delay, or by that of its queue.
     fn wanted_due(&self, queue: &Queue, item: &PublishItem, now: Millis) -> Millis {
         let delayed = || now.saturating_add(item.delay_ms.unwrap_or(queue.options.delay_ms));
-        item.deliver_at_ms.map_or_else(delayed, |wall| self.clock.when(wall))
+        item.deliver_at_ms.map_or_else(delayed, |wall| self.clock.deadline(wall))
     }
 }
 

@@ -241,7 +241,7 @@ impl Shard {
         };
 
         // A quorum has answered in this term, so its clock reports have arrived.
-        let clock = Clock::continuing(&self.state, in_cluster.link.time.start_time());
+        let clock = Clock::continuing(&self.state, in_cluster.link.time.start_time(&self.state));
         self.log.push(clock.now(), Body::Epoch { epoch });
         self.log.push(clock.now(), Body::ClientsWatched);
         self.propose_broker_id(clock.now());
@@ -307,7 +307,7 @@ impl Shard {
 
     fn begin_leadership(&mut self, term: u64) -> Result<(), Fault> {
         let time = Arc::clone(&self.link().time);
-        self.clock = Clock::continuing(&self.state, time.start_time());
+        self.clock = Clock::continuing(&self.state, time.start_time(&self.state));
         time.lead(term, self.clock.now());
 
         self.deps.registry.clear();

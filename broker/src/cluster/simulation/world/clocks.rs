@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::{WORLD, World, dice, runtime, spawn_on, up_to};
+use crate::clock::{difference, wall_clock};
 
 const HOUR_MS: i64 = 3_600_000;
 
@@ -43,25 +44,78 @@ impl World {
     }
 }
 
-/// Publishes a message with a delay of a minute, and lets `interrupt` happen after 20 s without any
-/// traffic. The message must arrive on time: the ledger checks that it is not early.
+/// Runs [`check_delay`] with a few sets of random clocks.
 fn check_delay_across(interrupt: impl Fn(&mut World)) {
+    for seed in 0..3 {
+        check_delay(seed, &[], &interrupt);
+    }
+}
+
+/// Publishes a message with a delay of a minute, and lets `interrupt` happen after 20 s without any
+/// traffic. The message must arrive on time: the ledger checks that it is not early. `offsets` is
+/// passed to [`set_clocks`] first.
+fn check_delay(seed: u64, offsets: &[i64], interrupt: impl Fn(&mut World)) {
     const DELAY: Duration = Duration::from_secs(60);
 
-    for seed in 0..3 {
-        let _ending = runtime::begin(seed);
-        let mut world = World::of(3, false, false, false);
-        runtime::kill(WORLD);
-        world.await_healthy_leader();
-        let published_at = runtime::now();
-        world.publish_delayed(DELAY);
+    let _ending = runtime::begin(seed);
+    let mut world = World::of(3, false, false, false);
+    runtime::kill(WORLD);
+    world.await_healthy_leader();
+    set_clocks(offsets);
+    let published_at = runtime::now();
+    world.publish_delayed(DELAY);
 
-        world.pass(DELAY / 3);
-        interrupt(&mut world);
-        world.complete(|clients| async move { clients.take_job(false).await });
-        let waited = runtime::now() - published_at;
-        assert!(waited < DELAY * 9 / 8, "seed {seed}: the message arrived after {waited:?}");
-        world.nodes.iter_mut().for_each(|node| node.crash(false));
+    world.pass(DELAY / 3);
+    interrupt(&mut world);
+    world.complete(|clients| async move { clients.take_job(false).await });
+    let waited = runtime::now() - published_at;
+    assert!(waited < DELAY * 9 / 8, "seed {seed}: the message arrived after {waited:?}");
+    for node in &mut world.nodes {
+        node.crash(false);
+    }
+}
+
+/// Sets the wall clocks of the first nodes to these offsets from the true time, in hours.
+fn set_clocks(offsets: &[i64]) {
+    let true_ms = wall_of(WORLD);
+    for (node, hours) in (1..).zip(offsets) {
+        runtime::step_wall_clock(node, hours * HOUR_MS - difference(wall_of(node), true_ms));
+    }
+}
+
+fn wall_of(node: u64) -> u64 {
+    runtime::on_node(node, wall_clock)
+}
+
+/// Checks a delay across a downtime of all nodes, in which their clocks change from the offsets
+/// `before` to `after`. The third node starts last, so the first two decide the time.
+fn check_restart(seed: u64, before: [i64; 3], after: [i64; 3]) {
+    check_delay(seed, &before, |world| {
+        for node in &mut world.nodes {
+            node.crash(true);
+        }
+        world.pass(Duration::from_secs(20));
+        set_clocks(&after);
+        for node in &mut world.nodes[..2] {
+            node.start();
+        }
+        world.pass(Duration::from_secs(8));
+        assert!(world.leader().is_some(), "seed {seed}: two nodes elect no leader");
+        world.await_healthy_leader();
+    });
+}
+
+#[test]
+fn clocks_that_are_corrected_while_all_nodes_are_down_do_not_move_the_time() {
+    for (seed, before) in (0..).zip([[-2, -2, 0], [2, 0, 0], [2, 2, 0], [-24, 5, 2]]) {
+        check_restart(seed, before, [0; 3]);
+    }
+}
+
+#[test]
+fn two_clocks_that_stay_equally_wrong_do_not_move_the_time() {
+    for (seed, offsets) in (0..).zip([[2, 2, 0], [-2, -2, 0]]) {
+        check_restart(seed, offsets, offsets);
     }
 }
 

@@ -151,7 +151,7 @@ impl<'a> Explainer<'a> {
             text,
             vec![
                 ("remaining_ms", remaining_ms.to_string()),
-                ("due_ms", self.clock.wall_at(key.due).to_string()),
+                ("due_ms", self.clock.wall_deadline(key.due).to_string()),
             ],
         )
     }

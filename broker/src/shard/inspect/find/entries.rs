@@ -50,7 +50,7 @@ impl Reader<'_> {
         let queue = self.view.state.queue(id).expect("the caller has found it");
         Ok(match hit.place {
             Place::Delayed(key) => {
-                let due_at_ms = Some(self.view.clock.wall_at(key.due));
+                let due_at_ms = Some(self.view.clock.wall_deadline(key.due));
                 let set = queue.relations().set(key);
                 let (percent, progress_text) = set.map(|set| progress_of(&set)).unwrap_or_default();
                 vec![wire::Tracked {

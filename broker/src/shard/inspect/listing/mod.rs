@@ -140,9 +140,10 @@ impl Reader<'_> {
 
             let (seq, due_at_ms) = match cursor {
                 Cursor::Live(seq) => (seq, None),
-                Cursor::Delayed(key) => (0, Some(self.view.clock.wall_at(key.due))),
+                Cursor::Delayed(key) => (0, Some(self.view.clock.wall_deadline(key.due))),
             };
-            let expires_at_ms = (expires_at != 0).then(|| self.view.clock.wall_at(expires_at));
+            let expires_at_ms =
+                (expires_at != 0).then(|| self.view.clock.wall_deadline(expires_at));
             let place = match (space, cursor) {
                 (Space::Delayed, Cursor::Delayed(key)) => key,
                 _ => DelayedKey::of_position(number),
@@ -201,7 +202,7 @@ impl View<'_> {
                 id: Bytes::copy_from_slice(&set.id.0),
             })
         });
-        let latest_due_at_ms = (latest != 0).then(|| self.clock.wall_at(latest));
+        let latest_due_at_ms = (latest != 0).then(|| self.clock.wall_deadline(latest));
         Some(wire::StoredMessage {
             latest_due_at_ms,
             parts,

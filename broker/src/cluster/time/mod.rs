@@ -8,19 +8,22 @@
 //! None of this is in the log, so it needs no data format. See
 //! docs/adr/cluster/0088-cluster-time.md.
 
+mod agreement;
+
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use openraft::AsyncRuntime;
-use qwerq_core::Millis;
+use qwerq_core::{Millis, State};
 use serde::{Deserialize, Serialize};
 
+use self::agreement::Logged;
 use super::raft::lease::Lease;
 use super::raft::log::Log;
 use super::raft::moment::Moment;
 use super::raft::types::Runtime;
-use crate::clock::{STEP_MS, StartTime, difference, millis, wall_clock};
+use crate::clock::{SKEW_MS, STEP_MS, StartTime, difference, millis, wall_clock};
 use crate::files::Files;
 use crate::limits::LEADER_HEARTBEAT;
 
@@ -135,12 +138,31 @@ impl ClusterTime {
     }
 
     /// Returns the time at which this node would continue as the leader.
-    pub(crate) fn start_time(&self) -> StartTime {
+    pub(crate) fn start_time(&self, state: &State) -> StartTime {
         let now = Moment::now();
         let inner = self.lock();
         let mut reports = vec![inner.report(now, wall_clock())];
         reports.extend(inner.peer_reports(now).map(|(_, report)| report));
-        combine(&reports)
+
+        let ahead_ms = state.wall_clock().last().map_or(0, |(_, ahead_ms)| *ahead_ms);
+        agreement::start_time(&reports, Logged { time_ms: state.clock(), ahead_ms })
+    }
+
+    /// Returns the wall-clock time of a majority of the members, if it contradicts `own_wall`.
+    pub(crate) fn outvoting_wall(&self, own_wall: Millis, lease: &Lease) -> Option<Millis> {
+        let mut dissenters = BTreeMap::new();
+        for (peer, report) in self.lock().peer_reports(Moment::now()) {
+            if report.wall_ms.abs_diff(own_wall) >= SKEW_MS {
+                dissenters.insert(peer, report.wall_ms);
+            }
+        }
+        if dissenters.is_empty() {
+            return None;
+        }
+
+        let members = lease.members();
+        dissenters.retain(|peer, _| members.contains_key(peer));
+        agreement::majority_time(dissenters.into_values().collect(), members.len())
     }
 
     /// Returns how many milliseconds each member's wall clock is ahead of the median one. `own_id`
@@ -253,29 +275,6 @@ impl ClockReport {
     }
 }
 
-/// Chooses the best available source of the time. `reports` must not be empty.
-fn combine(reports: &[ClockReport]) -> StartTime {
-    let estimates = || reports.iter().filter_map(|report| report.estimate);
-    let Some(last_term) = estimates().map(|estimate| estimate.term).max() else {
-        return StartTime::Wall(lower_median(reports.iter().map(|report| report.wall_ms)));
-    };
-
-    // Network delays make a measured time too early, so the latest one is the best.
-    let measured = estimates()
-        .filter(|estimate| estimate.is_measured && estimate.term == last_term)
-        .map(|estimate| estimate.time_ms)
-        .max();
-    let from_walls = || lower_median(estimates().map(|estimate| estimate.time_ms));
-    StartTime::Logical(measured.unwrap_or_else(from_walls))
-}
-
-/// Of two middle values this returns the earlier one, because a late deadline loses nothing.
-fn lower_median(times: impl Iterator<Item = Millis>) -> Millis {
-    let mut sorted: Vec<_> = times.collect();
-    sorted.sort_unstable();
-    sorted[(sorted.len() - 1) / 2]
-}
-
 /// Subtracts the median from each offset. Of two middle values, the smaller offset is the median.
 fn relative_to_median(mut offsets: BTreeMap<u64, i64>) -> BTreeMap<u64, i64> {
     let mut sorted: Vec<i64> = offsets.values().copied().collect();
@@ -295,27 +294,6 @@ mod tests {
     use super::*;
 
     const HOUR: Millis = 3_600_000;
-
-    fn report(term: u64, time_ms: Millis, is_measured: bool) -> ClockReport {
-        ClockReport { wall_ms: 9 * HOUR, estimate: Some(Estimate { term, time_ms, is_measured }) }
-    }
-
-    #[test]
-    fn a_measured_time_of_the_last_term_beats_wall_clocks() {
-        let reports =
-            [report(3, 5 * HOUR, false), report(3, HOUR, true), report(2, 7 * HOUR, true)];
-        assert_eq!(combine(&reports), StartTime::Logical(HOUR));
-    }
-
-    #[test]
-    fn one_fast_clock_does_not_decide_after_a_restart_of_all_nodes() {
-        let [slow, right, fast] = [0, HOUR, 3 * HOUR].map(|time| report(3, time, false));
-        assert_eq!(combine(&[fast, right]), StartTime::Logical(HOUR));
-        assert_eq!(combine(&[fast, slow, right]), StartTime::Logical(HOUR));
-
-        let walls = [3 * HOUR, HOUR].map(|wall_ms| ClockReport { wall_ms, estimate: None });
-        assert_eq!(combine(&walls), StartTime::Wall(HOUR));
-    }
 
     #[test]
     fn stale_heartbeats_do_not_set_the_time_back() {
