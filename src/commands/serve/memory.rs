@@ -6,19 +6,13 @@ use std::path::{Path, PathBuf};
 
 use qwerq_broker::BUDGET_BYTES;
 
+use super::memory_setting::LimitSetting;
+
 /// Where control groups are mounted.
 const GROUPS: &str = "/sys/fs/cgroup";
 
-/// The value of `--memory-limit`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum LimitSetting {
-    /// The container's limit, if it has one.
-    Auto,
-    /// No limit, even in a container.
-    None,
-    /// This many bytes.
-    Bytes(u64),
-}
+/// The kernel rounds a control group's limit down to whole pages, which are at most this large.
+const PAGE_BYTES_MAX: u64 = 64 << 10;
 
 /// The memory that the broker may use.
 #[derive(Debug, Clone, Copy)]
@@ -41,7 +35,11 @@ impl Memory {
         let limit = match setting {
             LimitSetting::Auto => container,
             LimitSetting::None => None,
-            LimitSetting::Bytes(bytes) => Some(bytes),
+            LimitSetting::Size { binary, decimal } => {
+                // If the container was given the same text, its engine has decided what that means.
+                let readings = decimal.saturating_sub(PAGE_BYTES_MAX)..binary;
+                Some(container.filter(|limit| readings.contains(limit)).unwrap_or(binary))
+            }
         };
         if limit.zip(container).is_some_and(|(limit, container)| limit > container) {
             tracing::warn!(
@@ -96,14 +94,14 @@ fn lowest(mounted: &Path, group: &str, file: &str) -> Option<u64> {
 }
 
 #[cfg(target_os = "linux")]
-fn memory_of_machine() -> Option<u64> {
+pub(super) fn memory_of_machine() -> Option<u64> {
     let info = rustix::system::sysinfo();
     #[expect(clippy::useless_conversion, reason = "a field that is narrower on other machines")]
     Some(u64::from(info.totalram) * u64::from(info.mem_unit))
 }
 
 #[cfg(not(target_os = "linux"))]
-fn memory_of_machine() -> Option<u64> {
+pub(super) fn memory_of_machine() -> Option<u64> {
     None
 }
 
@@ -114,12 +112,14 @@ mod tests {
     #[test]
     fn the_limit_defaults_to_that_of_the_container() {
         const GIB: u64 = 1 << 30;
+        let size = LimitSetting::parse("512M", None).expect("a size");
         for (setting, container, limit) in [
             (LimitSetting::Auto, Some(GIB), Some(GIB)),
             (LimitSetting::Auto, None, None),
             (LimitSetting::Auto, Some(9_223_372_036_854_771_712), None),
             (LimitSetting::None, Some(GIB), None),
-            (LimitSetting::Bytes(GIB / 2), Some(GIB), Some(GIB / 2)),
+            (size, Some(GIB), Some(GIB / 2)),
+            (size, Some(512_000_000), Some(512_000_000)),
         ] {
             let memory = Memory::new(setting, container, Some(16 * GIB));
             assert_eq!(memory.limit, limit, "{setting:?} in {container:?}");

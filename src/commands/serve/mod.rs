@@ -6,6 +6,7 @@
 mod admin_token;
 mod declared;
 mod memory;
+mod memory_setting;
 mod proto_compiler;
 mod settings;
 mod sources;

@@ -16,7 +16,8 @@ use qwerq_proto::wire::QueueOptions;
 use qwerq_proto::{duration, size};
 
 use super::admin_token;
-use super::memory::LimitSetting;
+use super::memory::memory_of_machine;
+use super::memory_setting::LimitSetting;
 use crate::broker::address::without_secret;
 use crate::input::queue_option;
 use crate::input::setting::{Setting, one_of};
@@ -394,7 +395,7 @@ pub(crate) const BROKER_SETTINGS: &[BrokerSetting] = &[
         doc: "Memory that the broker may use, such as 512MiB, not counting the file cache. From 85% \
             of it on, publishes that need more memory are refused. auto: the container's limit, if \
             there is one.",
-        set: |s, text| store(&mut s.memory_limit, memory_limit(text)),
+        set: |s, text| store(&mut s.memory_limit, LimitSetting::parse(text, memory_of_machine())),
     },
     BrokerSetting {
         flag: "memory-budget",
@@ -586,20 +587,6 @@ fn connections(text: &str) -> Result<usize, String> {
         .ok()
         .filter(|number| *number > 0)
         .ok_or_else(|| format!("'{text}' is not a number of connections; the minimum is 1"))
-}
-
-fn memory_limit(text: &str) -> Result<LimitSetting, String> {
-    let least = qwerq_broker::MEMORY_LIMIT_MIN;
-    match text {
-        "auto" => Ok(LimitSetting::Auto),
-        "none" => Ok(LimitSetting::None),
-        _ => match size::parse(text)? {
-            bytes if bytes >= least => Ok(LimitSetting::Bytes(bytes)),
-            _ => {
-                Err(format!("'{text}' is too small; use at least {}, or none", size::format(least)))
-            }
-        },
-    }
 }
 
 fn memory_budget(text: &str) -> Result<Option<u64>, String> {
