@@ -75,6 +75,30 @@ func (id *MessageID) UnmarshalJSON(data []byte) error {
 	return id.parse(text)
 }
 
+// UnmarshalTOML accepts the same values as [MessageID.UnmarshalText], or an array of 16 numbers.
+// The package github.com/BurntSushi/toml encodes an ID as that array, and needs this method to
+// decode it.
+func (id *MessageID) UnmarshalTOML(value any) error {
+	if text, ok := value.(string); ok {
+		return id.UnmarshalText([]byte(text))
+	}
+
+	numbers, ok := value.([]any)
+	if !ok || len(numbers) != len(id) {
+		return Fail(ErrInvalidArgument, "a message id is a string, or an array of 16 numbers")
+	}
+	var decoded MessageID
+	for i, element := range numbers {
+		number, ok := element.(int64)
+		if !ok || number < 0 || number > 255 {
+			return Fail(ErrInvalidArgument, "the numbers of a message id must be from 0 to 255")
+		}
+		decoded[i] = byte(number)
+	}
+	*id = decoded
+	return nil
+}
+
 // parse sets id from its text, and leaves it unchanged on an error.
 func (id *MessageID) parse(text string) error {
 	parsed, err := ParseMessageID(text)

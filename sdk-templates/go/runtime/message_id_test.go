@@ -49,3 +49,25 @@ func TestUnmarshalTextAcceptsTheTextAndTheRawBytesOfAnID(t *testing.T) {
 		}
 	}
 }
+
+func TestUnmarshalTOMLAcceptsTheTextAndTheNumbersOfAnID(t *testing.T) {
+	id := NewMessageID()
+	var numbers []any
+	for _, number := range id {
+		numbers = append(numbers, int64(number))
+	}
+	for _, value := range []any{id.String(), numbers} {
+		var decoded MessageID
+		if err := decoded.UnmarshalTOML(value); err != nil || decoded != id {
+			t.Error(value, err)
+		}
+	}
+
+	numbers[15] = int64(256)
+	for _, value := range []any{"o-1", int64(1), numbers[:15], numbers} {
+		var decoded MessageID
+		if err := decoded.UnmarshalTOML(value); !errors.Is(err, ErrInvalidArgument) || decoded != (MessageID{}) {
+			t.Error(value, err)
+		}
+	}
+}
