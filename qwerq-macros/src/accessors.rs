@@ -113,10 +113,10 @@ fn of_single_enum(
     let (number, stored) = if field.cardinality == Cardinality::Optional {
         (
             quote!(self.#place.unwrap_or(#default)),
-            quote!(::core::option::Option::Some(value as i32)),
+            quote!(::core::option::Option::Some(__value as i32)),
         )
     } else {
-        (quote!(self.#place), quote!(value as i32))
+        (quote!(self.#place), quote!(__value as i32))
     };
 
     [
@@ -129,7 +129,7 @@ fn of_single_enum(
         },
         quote! {
             #[doc = #set_doc]
-            pub fn #setter(&mut self, value: #path) {
+            pub fn #setter(&mut self, __value: #path) {
                 self.#place = #stored;
             }
         },
@@ -150,13 +150,13 @@ fn of_enum_list(member: &Member<'_>, path: &Path) -> [TokenStream; 2] {
                 ::core::iter::Cloned<::core::slice::Iter<'_, i32>>,
                 fn(i32) -> ::core::option::Option<#path>,
             > {
-                self.#place.iter().cloned().filter_map(|number| ::core::convert::TryFrom::try_from(number).ok())
+                self.#place.iter().cloned().filter_map(|__number| ::core::convert::TryFrom::try_from(__number).ok())
             }
         },
         quote! {
             #[doc = #push_doc]
-            pub fn #push(&mut self, value: #path) {
-                self.#place.push(value as i32);
+            pub fn #push(&mut self, __value: #path) {
+                self.#place.push(__value as i32);
             }
         },
     ]
@@ -167,26 +167,26 @@ fn of_enum_map(member: &Member<'_>, path: &Path, key: Scalar) -> [TokenStream; 2
     let (name, _) = names(member);
     let get = format_ident!("get_{name}");
     let insert = format_ident!("insert_{name}");
-    let get_doc = format!("Returns the value for `key` in `{name}`, if the enum has it.");
+    let get_doc = format!("Returns the value for a key in `{name}`, if the enum has it.");
     let insert_doc = format!("Inserts a value into `{name}`, and returns the previous one.");
 
     let owned_key = scalar_type(key);
     let (borrowed_key, lookup) = match key {
-        Scalar::String => (quote!(&str), quote!(key)),
-        _ => (owned_key.clone(), quote!(&key)),
+        Scalar::String => (quote!(&str), quote!(__key)),
+        _ => (owned_key.clone(), quote!(&__key)),
     };
 
     [
         quote! {
             #[doc = #get_doc]
-            pub fn #get(&self, key: #borrowed_key) -> ::core::option::Option<#path> {
+            pub fn #get(&self, __key: #borrowed_key) -> ::core::option::Option<#path> {
                 ::core::convert::TryFrom::try_from(*self.#place.get(#lookup)?).ok()
             }
         },
         quote! {
             #[doc = #insert_doc]
-            pub fn #insert(&mut self, key: #owned_key, value: #path) -> ::core::option::Option<#path> {
-                ::core::convert::TryFrom::try_from(self.#place.insert(key, value as i32)?).ok()
+            pub fn #insert(&mut self, __key: #owned_key, __value: #path) -> ::core::option::Option<#path> {
+                ::core::convert::TryFrom::try_from(self.#place.insert(__key, __value as i32)?).ok()
             }
         },
     ]

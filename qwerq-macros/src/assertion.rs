@@ -51,15 +51,13 @@ fn matches(
     let fields =
         has_outline(ty, &quote_spanned!(ty.span()=> <#ty as ::qwerq::#of>), expected, expectation);
     let before = format!("{expectation}; `{}` is ", code(ty));
+    let check = fail_if(&quote!(!::qwerq::__private::is_same(NAME, #name)), ty);
     quote_spanned! {ty.span()=>
-        #[allow(clippy::manual_assert)]
         const _: () = {
             const NAME: &str = <#ty as ::qwerq::#of>::NAME;
             const PARTS: &[&str] = &[#before, NAME];
             const TEXT: &[u8] = &::qwerq::__private::joined::<{ ::qwerq::__private::length(PARTS) }>(PARTS);
-            if !::qwerq::__private::is_same(NAME, #name) {
-                ::core::panic!("{}", ::qwerq::__private::text(TEXT));
-            }
+            #check
         };
         #fields
     }
@@ -74,23 +72,30 @@ pub(crate) fn has_outline(
     expectation: &str,
 ) -> TokenStream {
     let before = format!("{expectation}; `{}` was built from another version: ", code(ty));
+    let check = fail_if(&quote!(FOUND.is_conflict()), ty);
     quote_spanned! {ty.span()=>
-        #[allow(long_running_const_eval, clippy::manual_assert)]
+        #[allow(long_running_const_eval)]
         const _: () = {
             const FOUND: ::qwerq::__private::Comparison = ::qwerq::__private::compare(#implementation::OUTLINE, #expected);
             const PARTS: &[&str] = &FOUND.explanation(#before);
             const TEXT: &[u8] = &::qwerq::__private::joined::<{ ::qwerq::__private::length(PARTS) }>(PARTS);
             ::qwerq::__private::UnknownFields::<{ FOUND.has_unknown_fields() }>::report();
-            if FOUND.is_conflict() {
-                ::core::panic!("{}", ::qwerq::__private::text(TEXT));
-            }
+            #check
         };
     }
+}
+
+/// Generates a compile error at `place` with the constant `TEXT`, if `condition` holds. Only the
+/// panic has the user's span, so that Clippy ignores the `if`.
+pub(crate) fn fail_if(condition: &TokenStream, place: &impl ToTokens) -> TokenStream {
+    let failure =
+        quote_spanned!(place.span()=> ::core::panic!("{}", ::qwerq::__private::text(TEXT)));
+    quote!(if #condition { #failure; })
 }
 
 /// Asserts that `ty` is `expected` or an alias of it.
 pub(crate) fn is_type(ty: &impl ToTokens, expected: &TokenStream) -> TokenStream {
     quote_spanned! {ty.span()=>
-        const _: fn(#ty) -> #expected = |value| value;
+        const _: fn(#ty) -> #expected = |__value| __value;
     }
 }

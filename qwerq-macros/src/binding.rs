@@ -26,18 +26,18 @@ pub(crate) fn consumer_info(contract: &LockedContract, rust: &Type) -> TokenStre
     let info = contract_info(contract);
     let reads = reads_of(rust);
     quote! {{
-        let mut info = #info;
-        info.reads = #reads;
-        info
+        let mut __info = #info;
+        __info.reads = #reads;
+        __info
     }}
 }
 
 /// Generates a constant expression for the fields that a type reads, if it is a subset.
 pub(crate) fn reads_of(rust: &impl ToTokens) -> TokenStream {
+    // The import is unused where the type is bound, so it must not have the user's span.
+    let fallback = quote!(::qwerq::__private::NotBound as _);
     quote_spanned! {rust.span()=> {
-        // Not used where the type is bound.
-        #[allow(unused_imports)]
-        use ::qwerq::__private::NotBound as _;
+        use #fallback;
         if ::qwerq::__private::Bound::<#rust>::READS.is_some() {
             ::qwerq::__private::Bound::<#rust>::READS
         } else {
@@ -81,18 +81,15 @@ pub(crate) fn returns_results(output: &Type, scope: Scope<'_>, result_type: &str
     let processed = quote_spanned!(output.span()=> <#output as ::qwerq::__private::Processed>);
     let fields =
         assertion::has_outline(output, &processed, &scope.expected(result_type), &expectation);
+    let is_wrong = quote!(!RETURNS && !::qwerq::__private::is_same(NAME, "google.protobuf.Empty"));
+    let check = assertion::fail_if(&is_wrong, output);
     quote_spanned! {output.span()=> {
         #fields
         const NAME: &str = #processed::NAME;
         const PARTS: &[&str] = &[#before, NAME];
         const TEXT: &[u8] = &::qwerq::__private::joined::<{ ::qwerq::__private::length(PARTS) }>(PARTS);
         const RETURNS: bool = ::qwerq::__private::is_same(NAME, #result_type) || ::qwerq::__private::is_same(NAME, "");
-        #[allow(clippy::manual_assert)]
-        const _: () = {
-            if !RETURNS && !::qwerq::__private::is_same(NAME, "google.protobuf.Empty") {
-                ::core::panic!("{}", ::qwerq::__private::text(TEXT));
-            }
-        };
+        const _: () = #check;
         RETURNS
     }}
 }
@@ -109,13 +106,13 @@ pub(crate) fn oneofs(Scope { lock, contract }: Scope<'_>) -> TokenStream {
     quote!(&[#(#rows),*])
 }
 
-/// Generates an expression that converts the variable `error` to a `Failure`. If that is not
+/// Generates an expression that converts the variable `__error` to a `Failure`. If that is not
 /// possible, the compiler points at the handler's return type `output`.
 pub(crate) fn into_failure(output: &Type) -> TokenStream {
-    let kind = quote_spanned!(output.span()=> (&error).failure_kind());
+    let kind = quote_spanned!(output.span()=> (&__error).failure_kind());
     quote! {{
         use ::qwerq::__private::{ByCauses as _, ByDebug as _, ByIntoFailure as _, ByText as _, NotDebug as _};
-        let (kind, debug) = (#kind, (&error).failure_debug());
-        kind.failure(error).with_debug(&debug)
+        let (__kind, __debug) = (#kind, (&__error).failure_debug());
+        __kind.failure(__error).with_debug(&__debug)
     }}
 }

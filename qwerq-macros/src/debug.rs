@@ -43,12 +43,12 @@ pub(crate) fn of_struct(
         let Member { cfgs, place, ident, .. } = entry.member;
         let label = ident.iter().map(ToString::to_string);
         let value = entry.value(&quote!(&self.#place));
-        quote!(#(#cfgs)* builder.field(#(#label,)* #value);)
+        quote!(#(#cfgs)* __builder.field(#(#label,)* #value);)
     });
     let body = quote! {
-        let builder = &mut formatter.#builder(#name);
+        let __builder = &mut __formatter.#builder(#name);
         #(#fields)*
-        builder.finish()
+        __builder.finish()
     };
     implementation(ident, condition, &body)
 }
@@ -62,8 +62,8 @@ pub(crate) fn of_oneof(
     let arms = entries.iter().map(|entry| {
         let Member { cfgs, place, .. } = entry.member;
         let name = quote!(#place).to_string();
-        let value = entry.value(&quote!(value));
-        quote!(#(#cfgs)* Self::#place(value) => formatter.debug_tuple(#name).field(#value).finish())
+        let value = entry.value(&quote!(__value));
+        quote!(#(#cfgs)* Self::#place(__value) => __formatter.debug_tuple(#name).field(#value).finish())
     });
     implementation(ident, condition, &quote!(match self { #(#arms),* }))
 }
@@ -75,7 +75,7 @@ fn implementation(ident: &Ident, condition: &TokenStream, body: &TokenStream) ->
         #[automatically_derived]
         #[allow(deprecated)]
         impl ::core::fmt::Debug for #ident #condition {
-            fn fmt(&self, formatter: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+            fn fmt(&self, __formatter: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
                 #body
             }
         }

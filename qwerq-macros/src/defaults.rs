@@ -14,7 +14,7 @@ use crate::definition::Definition;
 use crate::derivation::{attribute, is_prost, skips_debug};
 use crate::lock::schema::{Cardinality, FieldType, Message};
 use crate::member::Member;
-use crate::{accessors, debug};
+use crate::{accessors, debug, ignored_default};
 
 /// Rewrites the prost attributes of `item`, and returns the impls that prost no longer generates.
 pub(crate) fn correct(
@@ -22,6 +22,7 @@ pub(crate) fn correct(
     members: &[Member<'_>],
     definition: &Definition<'_, Message>,
 ) -> TokenStream {
+    let mut impls = TokenStream::new();
     let mut methods = TokenStream::new();
     for (rust_field, member) in item.fields.iter_mut().zip(members) {
         let Some(field) = member.field_in(definition.of) else { continue };
@@ -32,18 +33,20 @@ pub(crate) fn correct(
         for own in rust_field.attrs.iter_mut().filter(|own| is_prost(own)) {
             *own = with_zero_default(own, &field.kind);
         }
+        impls.extend(ignored_default::warning(member, definition));
         methods.extend(accessors::of_enum(member, field, definition));
     }
 
     if methods.is_empty() {
-        return methods;
+        return impls;
     }
 
     let ident = &item.ident;
-    let mut impls = quote! {
-        #[allow(dead_code, deprecated)]
+    impls.extend(quote! {
+        #[allow(dead_code)]
+        #[allow(deprecated)]
         impl #ident { #methods }
-    };
+    });
     if !skips_debug(&item.attrs) {
         let entries: Vec<_> = members.iter().map(debug::Entry::direct).collect();
         impls.extend(debug::of_struct(ident, &TokenStream::new(), &entries));

@@ -77,7 +77,7 @@ impl Derive {
         let paths = paths.iter().filter(|path| is_named(path, &[self.name()]));
         remove(attributes, &[self.name()]);
         attributes.retain(|attribute| !is_prost(attribute));
-        quote!(#(const _: () = { #[allow(unused_imports)] use #paths as _; };)*)
+        quote!(#(const _: () = { use #paths as _; };)*)
     }
 
     /// Whether the attributes already include this derive.

@@ -29,16 +29,16 @@ pub(crate) fn open(item: &ItemEnum, other: &Ident) -> TokenStream {
         #[automatically_derived]
         #[allow(deprecated)]
         impl ::core::convert::From<i32> for #ident {
-            fn from(number: i32) -> Self {
-                match number { #variants _ => Self::#other(number) }
+            fn from(__number: i32) -> Self {
+                match __number { #variants _ => Self::#other(__number) }
             }
         }
 
         #[automatically_derived]
         #[allow(deprecated)]
         impl ::core::convert::From<#ident> for i32 {
-            fn from(value: #ident) -> Self {
-                match value { #numbers #ident::#other(number) => number }
+            fn from(__value: #ident) -> Self {
+                match __value { #numbers #ident::#other(__number) => __number }
             }
         }
 
@@ -46,11 +46,11 @@ pub(crate) fn open(item: &ItemEnum, other: &Ident) -> TokenStream {
         #[allow(deprecated)]
         impl ::qwerq::Field<i32> for #ident {
             fn to_wire(&self) -> ::core::result::Result<i32, ::qwerq::FieldError> {
-                ::core::result::Result::Ok(match *self { #numbers #ident::#other(number) => number })
+                ::core::result::Result::Ok(match *self { #numbers #ident::#other(__number) => __number })
             }
 
-            fn from_wire(wire: i32) -> ::core::result::Result<Self, ::qwerq::FieldError> {
-                ::core::result::Result::Ok(::core::convert::From::from(wire))
+            fn from_wire(__wire: i32) -> ::core::result::Result<Self, ::qwerq::FieldError> {
+                ::core::result::Result::Ok(::core::convert::From::from(__wire))
             }
         }
     }
@@ -70,17 +70,16 @@ pub(crate) fn closed(item: &ItemEnum, default: &Ident) -> TokenStream {
     }
 
     quote! {
-        #[allow(dead_code)]
         impl #ident {
-            /// Returns `true` if `value` is the number of a variant.
-            pub const fn is_valid(value: i32) -> bool {
-                match value { #validity _ => false }
+            /// Returns `true` if the argument is the number of a variant.
+            pub const fn is_valid(__value: i32) -> bool {
+                match __value { #validity _ => false }
             }
 
-            /// Returns the variant whose number is `value`.
+            /// Returns the variant whose number is the argument.
             #[deprecated = "Use the TryFrom<i32> implementation instead"]
-            pub fn from_i32(value: i32) -> ::core::option::Option<Self> {
-                <Self as ::core::convert::TryFrom<i32>>::try_from(value).ok()
+            pub fn from_i32(__value: i32) -> ::core::option::Option<Self> {
+                <Self as ::core::convert::TryFrom<i32>>::try_from(__value).ok()
             }
         }
 
@@ -94,8 +93,8 @@ pub(crate) fn closed(item: &ItemEnum, default: &Ident) -> TokenStream {
 
         #[automatically_derived]
         impl ::core::convert::From<#ident> for i32 {
-            fn from(value: #ident) -> Self {
-                value as Self
+            fn from(__value: #ident) -> Self {
+                __value as Self
             }
         }
 
@@ -104,10 +103,10 @@ pub(crate) fn closed(item: &ItemEnum, default: &Ident) -> TokenStream {
         impl ::core::convert::TryFrom<i32> for #ident {
             type Error = ::qwerq::prost::UnknownEnumValue;
 
-            fn try_from(value: i32) -> ::core::result::Result<Self, ::qwerq::prost::UnknownEnumValue> {
-                match value {
+            fn try_from(__value: i32) -> ::core::result::Result<Self, ::qwerq::prost::UnknownEnumValue> {
+                match __value {
                     #variants
-                    _ => ::core::result::Result::Err(::qwerq::prost::UnknownEnumValue(value)),
+                    _ => ::core::result::Result::Err(::qwerq::prost::UnknownEnumValue(__value)),
                 }
             }
         }

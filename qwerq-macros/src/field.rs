@@ -17,7 +17,7 @@ pub(crate) fn expand(item: TokenStream) -> TokenStream {
     let implementation = if is_string(&item.attrs, &mut errors) {
         let span = item.ident.span();
         let to_wire = quote_spanned!(span=> ::qwerq::__private::to_text(self));
-        let from_wire = quote_spanned!(span=> ::qwerq::__private::from_text::<Self>(&wire));
+        let from_wire = quote_spanned!(span=> ::qwerq::__private::from_text::<Self>(&__wire));
         Some(implement(&item, None, &to_wire, &from_wire))
     } else {
         newtype(&item, &mut errors)
@@ -47,14 +47,14 @@ fn newtype(item: &DeriveInput, errors: &mut Diagnostics) -> Option<TokenStream> 
     let ty = &field.ty;
     let (inner, to_wire, value) = if is_string(&field.attrs, errors) {
         let to_wire = quote_spanned!(ty.span()=> ::qwerq::__private::to_text::<#ty>(&self.#place));
-        (None, to_wire, quote_spanned!(ty.span()=> ::qwerq::__private::from_text::<#ty>(&wire)))
+        (None, to_wire, quote_spanned!(ty.span()=> ::qwerq::__private::from_text::<#ty>(&__wire)))
     } else {
         let field = quote!(<#ty as ::qwerq::Field<__Wire>>);
-        (Some(ty), quote!(#field::to_wire(&self.#place)), quote!(#field::from_wire(wire)))
+        (Some(ty), quote!(#field::to_wire(&self.#place)), quote!(#field::from_wire(__wire)))
     };
 
     let markers = markers.iter().map(|(_, place)| place);
-    let from_wire = quote!(#value.map(|value| Self { #place: value, #(#markers: ::core::marker::PhantomData),* }));
+    let from_wire = quote!(#value.map(|__value| Self { #place: __value, #(#markers: ::core::marker::PhantomData),* }));
     Some(implement(item, inner, &to_wire, &from_wire))
 }
 
@@ -83,7 +83,7 @@ fn implement(
                 #to_wire
             }
 
-            fn from_wire(wire: #wire) -> ::core::result::Result<Self, ::qwerq::FieldError> {
+            fn from_wire(__wire: #wire) -> ::core::result::Result<Self, ::qwerq::FieldError> {
                 #from_wire
             }
         }

@@ -99,7 +99,7 @@ fn check_default(
 }
 
 /// Compares default values, treating `1`, `1.0` and `1e0` as equal.
-fn is_same_value(one: &str, other: &str) -> bool {
+pub(crate) fn is_same_value(one: &str, other: &str) -> bool {
     one == other
         || matches!((one.parse::<f64>(), other.parse::<f64>()), (Ok(one), Ok(other)) if one.to_bits() == other.to_bits())
 }

@@ -156,15 +156,15 @@ fn router(item: &ItemTrait, jobs: &[Job<'_>], errors: &mut Diagnostics) -> Token
             impl #router {
                 /// Creates a router that uses `client`.
                 #[must_use]
-                pub fn new(client: &::qwerq::Client) -> Self {
-                    let all = ::qwerq::Router::new(client, &[#(#queues),*]);
-                    Self { client: ::core::clone::Clone::clone(client), all }
+                pub fn new(__client: &::qwerq::Client) -> Self {
+                    let __all = ::qwerq::Router::new(__client, &[#(#queues),*]);
+                    Self { client: ::core::clone::Clone::clone(__client), all: __all }
                 }
 
                 /// Creates a worker for each job type. Pass the result to [`::qwerq::App::jobs`].
                 #[track_caller]
-                pub fn implement(handlers: impl #ident) -> ::qwerq::Jobs<Self> {
-                    ::qwerq::__private::JobsBuilder::new(handlers) #(#registrations)* .finish()
+                pub fn implement(__handlers: impl #ident) -> ::qwerq::Jobs<Self> {
+                    ::qwerq::__private::JobsBuilder::new(__handlers) #(#registrations)* .finish()
                 }
 
                 #(#members)*
@@ -219,8 +219,8 @@ impl Job<'_> {
             info.as_ref().map(|(_, of)| Ident::new("__ctx", ctx.span().located_at(of.span())));
         let failure = binding::into_failure(output);
         quote! {
-            .#register::<#marker>(|handlers, job, #ctx| ::std::boxed::Box::pin(async move {
-                #handlers::#name(handlers, job, #context).await #discard .map_err(|error| #failure)
+            .#register::<#marker>(|__handlers, __job, #ctx| ::std::boxed::Box::pin(async move {
+                #handlers::#name(__handlers, __job, #context).await #discard .map_err(|__error| #failure)
             }))
         }
     }

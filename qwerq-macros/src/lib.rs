@@ -28,6 +28,8 @@ mod enum_impls;
 mod enumeration;
 mod field;
 mod field_check;
+mod hygiene;
+mod ignored_default;
 mod inference;
 mod jobs;
 mod lock;
@@ -99,7 +101,7 @@ use proc_macro::TokenStream;
 /// the struct does not match the contract. Run `qwer-q gen` to create or update the lock file.
 #[proc_macro_attribute]
 pub fn queue(arguments: TokenStream, item: TokenStream) -> TokenStream {
-    queue::expand(arguments.into(), item.into()).into()
+    hygiene::expand_type(queue::expand, arguments.into(), item.into()).into()
 }
 
 /// Checks a struct against a protobuf message in `qwerq.lock`. Use it for nested messages, replies
@@ -125,7 +127,7 @@ pub fn queue(arguments: TokenStream, item: TokenStream) -> TokenStream {
 /// differently and `queue` is not set.
 #[proc_macro_attribute]
 pub fn message(arguments: TokenStream, item: TokenStream) -> TokenStream {
-    message::expand(arguments.into(), item.into()).into()
+    hygiene::expand_type(message::expand, arguments.into(), item.into()).into()
 }
 
 /// Checks an enum against a protobuf enum in `qwerq.lock`.
@@ -157,7 +159,7 @@ pub fn message(arguments: TokenStream, item: TokenStream) -> TokenStream {
 /// value is missing and `subset` is not set.
 #[proc_macro_attribute]
 pub fn enumeration(arguments: TokenStream, item: TokenStream) -> TokenStream {
-    enumeration::expand(arguments.into(), item.into()).into()
+    hygiene::expand_type(enumeration::expand, arguments.into(), item.into()).into()
 }
 
 /// Checks an enum against a protobuf oneof in `qwerq.lock`.
@@ -185,7 +187,7 @@ pub fn enumeration(arguments: TokenStream, item: TokenStream) -> TokenStream {
 /// field.
 #[proc_macro_attribute]
 pub fn oneof(arguments: TokenStream, item: TokenStream) -> TokenStream {
-    oneof::expand(arguments.into(), item.into()).into()
+    hygiene::expand_type(oneof::expand, arguments.into(), item.into()).into()
 }
 
 /// Implements `qwerq::Field`, so that a type can be a field of a message.

@@ -291,7 +291,6 @@ impl Target<'_> {
 /// Generates a constant expression that is true unless all of the types are prost messages.
 fn any_converts(types: &[TokenStream]) -> TokenStream {
     quote! {
-        #[allow(unused_imports)]
         use ::qwerq::__private::probe::Fallback as _;
         #(!::qwerq::__private::probe::Prost::<#types>::SUPPORTED)||*
     }

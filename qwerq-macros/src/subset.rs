@@ -43,7 +43,7 @@ pub(crate) fn for_struct(
             (None, Some(field)) => search(member, field)?,
             (None, None) => search_oneof(RustType::of(member.ty).inner),
         };
-        Some(quote!(.or_else(|| #values.find_map(|value| #search))))
+        Some(quote!(.or_else(|| #values.find_map(|__value| #search))))
     });
     method(&quote!(::core::option::Option::None #(#searches)*))
 }
@@ -53,7 +53,7 @@ pub(crate) fn for_oneof(members: &[Member<'_>], message: &Message) -> TokenStrea
     let arms = members.iter().filter(|member| is_searchable(member)).filter_map(|member| {
         let variant = member.ident?;
         let search = search(member, member.field_in(message)?)?;
-        Some(quote!(Self::#variant(value) => #search,))
+        Some(quote!(Self::#variant(__value) => #search,))
     });
     method(&quote!(match self { #(#arms)* _ => ::core::option::Option::None }))
 }
@@ -73,19 +73,18 @@ fn oneof_path<'m>(member: &'m Member<'_>) -> Option<&'m syn::Path> {
 fn search(member: &Member<'_>, field: &Field) -> Option<TokenStream> {
     let name = &field.name;
     let ty = RustType::of(member.ty).inner;
-    let inside = quote!(::qwerq::__private::probe::Message::<#ty>::omitted_field(value));
+    let inside = quote!(::qwerq::__private::probe::Message::<#ty>::omitted_field(__value));
     field.kind.holds_messages().then(|| quote!(::qwerq::__private::omitted_below(#name, #inside)))
 }
 
 fn search_oneof(ty: &impl ToTokens) -> TokenStream {
-    quote!(::qwerq::__private::probe::Oneof::<#ty>::omitted_field(value))
+    quote!(::qwerq::__private::probe::Oneof::<#ty>::omitted_field(__value))
 }
 
 fn method(body: &TokenStream) -> TokenStream {
     quote! {
         #[allow(deprecated)]
         fn omitted_field(&self) -> ::core::option::Option<::std::string::String> {
-            #[allow(unused_imports)]
             use ::qwerq::__private::probe::Fallback as _;
             #body
         }

@@ -14,7 +14,7 @@ use crate::lock::schema::Message;
 use crate::member::Member;
 use crate::own_types::{self, Layout};
 use crate::slot::{Content, Fit, Slot, is_string};
-use crate::{defaults, field_check};
+use crate::{defaults, field_check, ignored_default};
 
 /// The result of checking an item's members.
 #[derive(Default)]
@@ -75,6 +75,9 @@ impl<'a> Untagged<'a> {
                 defaults::correct(item, members, definition)
             }
             (Some(definition), _) => {
+                for member in members {
+                    self.assertions.extend(ignored_default::warning(member, definition));
+                }
                 self.own(&ident, skipped, definition).of_struct(&mut item.attrs)
             }
             (None, Layout::Own) => own_types::placeholder(&ident, &mut item.attrs),

@@ -112,7 +112,7 @@ fn worker(
 ) -> TokenStream {
     let name = &function.sig.ident;
     let vis = &function.vis;
-    let consumer = format_ident!("__qwerq_consumer_{}", name.unraw());
+    let consumer = format_ident!("__qwerq_consumer_{}", name.unraw(), span = Span::call_site());
     let (outer, inner): (Vec<&Attribute>, Vec<&Attribute>) =
         function.attrs.iter().partition(|attribute| belongs_on_wrapper(attribute));
     let cfgs: Vec<&Attribute> =
@@ -143,8 +143,7 @@ fn worker(
         .map(|other| quote_spanned!(other.span()=> <#other as ::qwerq::FromCtx>::check))
         .collect();
 
-    // Generated names must not shadow the user's function. Hygiene covers variables, but not items.
-    let ctx = Ident::new("ctx", Span::mixed_site());
+    let ctx = Ident::new("__ctx", Span::mixed_site());
     let returned = match locked.returns_results {
         Some(_) => {
             quote_spanned!(output.span()=> <#output as ::qwerq::__private::Processed>::into_result(#name(#(#arguments),*).await, &#ctx))
@@ -162,41 +161,41 @@ fn worker(
             // The inner function would hide a parameter that has the same name.
             #(let #arguments = #parameters;)*
             {
-                // A consumer must be async even if it awaits nothing.
-                #[allow(clippy::unused_async)]
                 #(#inner)*
                 #asyncness fn #name(#inputs) -> #output #block
+                // A consumer must be async even if it awaits nothing. Clippy's `unused_async` accepts
+                // that of a function which is used as a value.
+                let _ = #name;
                 #call
             }
         }
 
         #(#cfgs)*
         #[doc(hidden)]
-        #[allow(non_camel_case_types)]
         #vis enum #consumer {}
 
         #(#cfgs)*
         #[automatically_derived]
         impl ::qwerq::worker::Consumer for #consumer {
             fn worker() -> ::qwerq::worker::Worker {
-                fn __qwerq_check(states: &::qwerq::worker::States) -> ::core::result::Result<(), ::qwerq::worker::MissingState> {
-                    let _ = states;
-                    #(#check(states)?;)*
+                fn __qwerq_check(__states: &::qwerq::worker::States) -> ::core::result::Result<(), ::qwerq::worker::MissingState> {
+                    let _ = __states;
+                    #(#check(__states)?;)*
                     ::core::result::Result::Ok(())
                 }
                 fn __qwerq_handle(#ctx: ::qwerq::Ctx) -> ::qwerq::__private::Attempting {
                     ::std::boxed::Box::pin(async move {
                         let #first = match #decode(::core::clone::Clone::clone(#ctx.payload())) {
-                            ::core::result::Result::Ok(message) => message,
-                            ::core::result::Result::Err(error) => return ::qwerq::__private::Outcome::Undecodable(error),
+                            ::core::result::Result::Ok(__message) => __message,
+                            ::core::result::Result::Err(__error) => return ::qwerq::__private::Outcome::Undecodable(__error),
                         };
                         #(let #rest = match #make(&#ctx) {
-                            ::core::result::Result::Ok(argument) => argument,
-                            ::core::result::Result::Err(failure) => return ::qwerq::__private::Outcome::Failed(failure),
+                            ::core::result::Result::Ok(__argument) => __argument,
+                            ::core::result::Result::Err(__failure) => return ::qwerq::__private::Outcome::Failed(__failure),
                         };)*
                         match #returned {
                             ::core::result::Result::Ok(()) => ::qwerq::__private::Outcome::Done,
-                            ::core::result::Result::Err(error) => ::qwerq::__private::Outcome::Failed(#failure),
+                            ::core::result::Result::Err(__error) => ::qwerq::__private::Outcome::Failed(#failure),
                         }
                     })
                 }

@@ -9,19 +9,23 @@ use crate::casing;
 
 /// Returns a distinct name for each parameter of `function`.
 ///
-/// The names are hygienic, so they hide nothing that the function's body refers to.
+/// The names are hygienic, so they hide nothing that the function's body refers to. A name that
+/// the user has not bound starts with `__`, because it could be a unit struct in scope.
 pub(super) fn names(function: &ItemFn) -> Vec<Ident> {
     let mut names: Vec<String> = Vec::new();
     for (index, input) in function.sig.inputs.iter().enumerate() {
         let FnArg::Typed(parameter) = input else { continue };
         let mut name = preferred_name(parameter).unwrap_or_else(|| "argument".to_owned());
+        if binding(&parameter.pat).as_ref() != Some(&name) {
+            name.insert_str(0, "__");
+        }
         while names.contains(&name) {
             name = format!("{name}_{index}");
         }
         names.push(name);
     }
 
-    // A type's name in snake case may be a keyword.
+    // The user's name may be a keyword.
     names.iter().map(|name| Ident::new_raw(name, Span::mixed_site())).collect()
 }
 
@@ -60,7 +64,7 @@ mod tests {
         let function = syn::parse_quote! {
             async fn bill(mut order: Order, _ctx: Ctx, State(ledger): State<Ledger>) {}
         };
-        check(&function, &["order", "ctx", "ledger"]);
+        check(&function, &["order", "__ctx", "ledger"]);
     }
 
     #[test]
@@ -68,6 +72,6 @@ mod tests {
         let function = syn::parse_quote! {
             async fn bill(NewOrder { id, .. }: NewOrder, _: State<A>, _: State<B>, _: Crate, _: Type) {}
         };
-        check(&function, &["new_order", "state", "state_2", "argument", "type"]);
+        check(&function, &["__new_order", "__state", "__state_2", "__argument", "__type"]);
     }
 }

@@ -59,7 +59,6 @@ pub(crate) fn assertions(
     quote! {
         #(#cfgs)*
         const _: () = {
-            #[allow(unused_imports)]
             use ::qwerq::__private::probe::Fallback as _;
             #checks
         };

@@ -24,7 +24,7 @@ pub(super) struct Codec<'a> {
     is_wire: bool,
 }
 
-/// The code for one field. Each part expects the field in the variable `value`.
+/// The code for one field. Each part expects the field in the variable `__value`.
 struct FieldCode {
     encode: TokenStream,
     length: TokenStream,
@@ -100,12 +100,12 @@ impl<'a> Codec<'a> {
             let empty = self.through(slot, "adopt", &self.default(slot));
             let FieldCode { encode: write, length: size, merge: read } = self.field_code(slot);
 
-            encode.extend(quote!(#cfgs { let value = #shared; #write }));
-            length.extend(quote!(#cfgs { let value = #shared; length += #size; }));
+            encode.extend(quote!(#cfgs { let __value = #shared; #write }));
+            length.extend(quote!(#cfgs { let __value = #shared; __length += #size; }));
             merge.extend(quote! {
                 #cfgs #(#numbers)|* => {
-                    let value = #exclusive;
-                    #read.map_err(|mut error| { error.push(#name, #label); error })
+                    let __value = #exclusive;
+                    #read.map_err(|mut __error| { __error.push(#name, #label); __error })
                 }
             });
             clear.extend(quote!(#cfgs { self.#place = #empty; }));
@@ -120,23 +120,22 @@ impl<'a> Codec<'a> {
             #hidden
             #[automatically_derived]
             impl ::qwerq::prost::Message for #target #condition {
-                fn encode_raw(&self, buf: &mut impl ::qwerq::prost::bytes::BufMut) {
+                fn encode_raw(&self, __buf: &mut impl ::qwerq::prost::bytes::BufMut) {
                     #encode
                 }
 
                 fn merge_field(&mut self, #parameters) -> ::core::result::Result<(), ::qwerq::prost::DecodeError> {
-                    match tag {
+                    match __tag {
                         #merge
-                        _ => ::qwerq::prost::encoding::skip_field(wire_type, tag, buf, ctx),
+                        _ => ::qwerq::prost::encoding::skip_field(__wire_type, __tag, __buf, __ctx),
                     }
                 }
 
                 #[inline]
-                #[allow(unused_mut)]
                 fn encoded_len(&self) -> usize {
-                    let mut length = 0;
+                    let mut __length = 0;
                     #length
-                    length
+                    __length
                 }
 
                 fn clear(&mut self) {
@@ -163,24 +162,24 @@ impl<'a> Codec<'a> {
             let Member { cfgs, place, .. } = slot.member;
             let cfgs = quote!(#(#cfgs)*);
             let numbers = slot.numbers();
-            let shared = self.through(slot, "view", &quote!(value));
-            let exclusive = self.through(slot, "view_mut", &quote!(value));
+            let shared = self.through(slot, "view", &quote!(__value));
+            let exclusive = self.through(slot, "view_mut", &quote!(__value));
             let empty = self.through(slot, "adopt", &quote!(::core::default::Default::default()));
             let FieldCode { encode: write, length: size, merge: read } = self.field_code(slot);
 
-            encode.extend(quote!(#cfgs Self::#place(value) => { let value = #shared; #write }));
-            length.extend(quote!(#cfgs Self::#place(value) => { let value = #shared; #size }));
+            encode.extend(quote!(#cfgs Self::#place(__value) => { let __value = #shared; #write }));
+            length.extend(quote!(#cfgs Self::#place(__value) => { let __value = #shared; #size }));
             merge.extend(quote! {
                 #cfgs #(#numbers)|* => {
-                    if let ::core::option::Option::Some(Self::#place(value)) = field {
-                        let value = #exclusive;
+                    if let ::core::option::Option::Some(Self::#place(__value)) = __field {
+                        let __value = #exclusive;
                         return #read;
                     }
-                    let mut member = #empty;
-                    let value = &mut member;
-                    let value = #exclusive;
+                    let mut __member = #empty;
+                    let __value = &mut __member;
+                    let __value = #exclusive;
                     #read?;
-                    *field = ::core::option::Option::Some(Self::#place(member));
+                    *__field = ::core::option::Option::Some(Self::#place(__member));
                     ::core::result::Result::Ok(())
                 }
             });
@@ -190,18 +189,17 @@ impl<'a> Codec<'a> {
         let condition = self.condition();
         let parameters = merge_parameters();
         quote! {
-            #[allow(dead_code)]
             impl #target #condition {
                 #[doc(hidden)]
-                pub fn encode(&self, buf: &mut impl ::qwerq::prost::bytes::BufMut) {
+                pub fn encode(&self, __buf: &mut impl ::qwerq::prost::bytes::BufMut) {
                     match self { #encode }
                 }
 
                 #[doc(hidden)]
-                pub fn merge(field: &mut ::core::option::Option<Self>, #parameters) -> ::core::result::Result<(), ::qwerq::prost::DecodeError> {
-                    match tag {
+                pub fn merge(__field: &mut ::core::option::Option<Self>, #parameters) -> ::core::result::Result<(), ::qwerq::prost::DecodeError> {
+                    match __tag {
                         #merge
-                        _ => ::qwerq::prost::encoding::skip_field(wire_type, tag, buf, ctx),
+                        _ => ::qwerq::prost::encoding::skip_field(__wire_type, __tag, __buf, __ctx),
                     }
                 }
 
@@ -255,10 +253,11 @@ impl<'a> Codec<'a> {
 
         let module = module(&field.kind);
         let number = Literal::u32_unsuffixed(field.number);
-        let group = matches!(field.kind, FieldType::Group(_)).then(|| quote!(tag,));
-        let encode = quote!(#module::encode(#number, value, buf););
-        let length = quote!(#module::encoded_len(#number, value));
-        let merge = |value: TokenStream| quote!(#module::merge(#group wire_type, #value, buf, ctx));
+        let group = matches!(field.kind, FieldType::Group(_)).then(|| quote!(__tag,));
+        let encode = quote!(#module::encode(#number, __value, __buf););
+        let length = quote!(#module::encoded_len(#number, __value));
+        let merge =
+            |value: TokenStream| quote!(#module::merge(#group __wire_type, #value, __buf, __ctx));
 
         match self.wrapper(slot) {
             Wrapper::Vec => {
@@ -266,25 +265,25 @@ impl<'a> Codec<'a> {
                 let encode = format_ident!("encode_{form}");
                 let length = format_ident!("encoded_len_{form}");
                 FieldCode {
-                    encode: quote!(#module::#encode(#number, value, buf);),
-                    length: quote!(#module::#length(#number, value)),
-                    merge: quote!(#module::merge_repeated(#group wire_type, value, buf, ctx)),
+                    encode: quote!(#module::#encode(#number, __value, __buf);),
+                    length: quote!(#module::#length(#number, __value)),
+                    merge: quote!(#module::merge_repeated(#group __wire_type, __value, __buf, __ctx)),
                 }
             }
             Wrapper::Option => FieldCode {
-                encode: quote!(if let ::core::option::Option::Some(value) = value { #encode }),
-                length: quote!(value.as_ref().map_or(0, |value| #length)),
-                merge: merge(quote!(value.get_or_insert_with(::core::default::Default::default))),
+                encode: quote!(if let ::core::option::Option::Some(__value) = __value { #encode }),
+                length: quote!(__value.as_ref().map_or(0, |__value| #length)),
+                merge: merge(quote!(__value.get_or_insert_with(::core::default::Default::default))),
             },
             _ if field.cardinality == Cardinality::Implicit => {
                 let is_set = is_not_zero(&field.kind);
                 FieldCode {
                     encode: quote!(if #is_set { #encode }),
                     length: quote!(if #is_set { #length } else { 0 }),
-                    merge: merge(quote!(value)),
+                    merge: merge(quote!(__value)),
                 }
             }
-            _ => FieldCode { encode, length, merge: merge(quote!(value)) },
+            _ => FieldCode { encode, length, merge: merge(quote!(__value)) },
         }
     }
 
@@ -296,12 +295,12 @@ impl<'a> Codec<'a> {
         let number = Literal::u32_unsuffixed(field.number);
         FieldCode {
             encode: quote! {
-                #encoding::#map::encode(#key::encode, #key::encoded_len, #value::encode, #value::encoded_len, #number, value, buf);
+                #encoding::#map::encode(#key::encode, #key::encoded_len, #value::encode, #value::encoded_len, #number, __value, __buf);
             },
-            length: quote!(#encoding::#map::encoded_len(#key::encoded_len, #value::encoded_len, #number, value)),
+            length: quote!(#encoding::#map::encoded_len(#key::encoded_len, #value::encoded_len, #number, __value)),
             merge: quote! {
-                #encoding::check_wire_type(#encoding::WireType::LengthDelimited, wire_type)
-                    .and_then(|()| #encoding::#map::merge(#key::merge, #value::merge, value, buf, ctx))
+                #encoding::check_wire_type(#encoding::WireType::LengthDelimited, __wire_type)
+                    .and_then(|()| #encoding::#map::merge(#key::merge, #value::merge, __value, __buf, __ctx))
             },
         }
     }
@@ -318,9 +317,9 @@ impl<'a> Codec<'a> {
             quote!(#own)
         };
         FieldCode {
-            encode: quote!(if let ::core::option::Option::Some(value) = value { <#oneof>::encode(value, buf); }),
-            length: quote!(value.as_ref().map_or(0, <#oneof>::encoded_len)),
-            merge: quote!(<#oneof>::merge(value, tag, wire_type, buf, ctx)),
+            encode: quote!(if let ::core::option::Option::Some(__value) = __value { <#oneof>::encode(__value, __buf); }),
+            length: quote!(__value.as_ref().map_or(0, <#oneof>::encoded_len)),
+            merge: quote!(<#oneof>::merge(__value, __tag, __wire_type, __buf, __ctx)),
         }
     }
 }
@@ -344,18 +343,18 @@ fn module(kind: &FieldType) -> TokenStream {
 /// The condition under which a field without presence is encoded.
 fn is_not_zero(kind: &FieldType) -> TokenStream {
     match kind {
-        FieldType::Scalar(Scalar::String | Scalar::Bytes) => quote!(!value.is_empty()),
-        FieldType::Scalar(Scalar::Bool) => quote!(*value),
-        FieldType::Scalar(Scalar::Float | Scalar::Double) => quote!(*value != 0.0),
-        _ => quote!(*value != 0),
+        FieldType::Scalar(Scalar::String | Scalar::Bytes) => quote!(!__value.is_empty()),
+        FieldType::Scalar(Scalar::Bool) => quote!(*__value),
+        FieldType::Scalar(Scalar::Float | Scalar::Double) => quote!(*__value != 0.0),
+        _ => quote!(*__value != 0),
     }
 }
 
 fn merge_parameters() -> TokenStream {
     quote! {
-        tag: u32,
-        wire_type: ::qwerq::prost::encoding::WireType,
-        buf: &mut impl ::qwerq::prost::bytes::Buf,
-        ctx: ::qwerq::prost::encoding::DecodeContext,
+        __tag: u32,
+        __wire_type: ::qwerq::prost::encoding::WireType,
+        __buf: &mut impl ::qwerq::prost::bytes::Buf,
+        __ctx: ::qwerq::prost::encoding::DecodeContext,
     }
 }

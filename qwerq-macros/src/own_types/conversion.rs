@@ -10,6 +10,7 @@ use super::Item;
 use super::codec::Codec;
 use super::layout::{Layout, Part, hide_if};
 use super::value::{Value, Via};
+use crate::hygiene::unlinted;
 use crate::member::Member;
 use crate::rust_type::Wrapper;
 use crate::slot::{Content, Slot};
@@ -24,8 +25,9 @@ pub(super) fn of_struct(item: &Item<'_>, wire: &Codec<'_>) -> TokenStream {
         let Member { cfgs, place, .. } = slot.member;
         let ty = wire.wire_type(slot);
         let to_wire = field_to_wire(slot, wire.wrapper(slot), &quote!(self.#place));
-        let from_wire = field_from_wire(slot, wire.wrapper(slot), &quote!(wire.#place));
-        declarations.push(quote!(#(#cfgs)* #place: #ty));
+        let from_wire = field_from_wire(slot, wire.wrapper(slot), &quote!(__wire.#place));
+        let declared = unlinted(place);
+        declarations.push(quote!(#(#cfgs)* #declared: #ty));
         encoded.push(quote!(#(#cfgs)* #place: #to_wire));
         decoded.push(quote!(#(#cfgs)* #place: #from_wire));
     }
@@ -44,7 +46,6 @@ pub(super) fn of_struct(item: &Item<'_>, wire: &Codec<'_>) -> TokenStream {
         &quote!(::core::result::Result::Ok(Self { #(#decoded),* })),
     );
     quote! {
-        #[allow(non_snake_case)]
         struct __Wire { #(#declarations),* }
 
         #field_impl
@@ -60,12 +61,12 @@ pub(super) fn of_struct(item: &Item<'_>, wire: &Codec<'_>) -> TokenStream {
         #hidden
         #[automatically_derived]
         impl ::qwerq::payload::Payload for #ident where #condition {
-            fn decode_payload(payload: ::qwerq::Bytes) -> ::core::result::Result<Self, ::qwerq::prost::DecodeError> {
-                ::qwerq::__private::decode_via::<Self, __Wire>(payload)
+            fn decode_payload(__payload: ::qwerq::Bytes) -> ::core::result::Result<Self, ::qwerq::prost::DecodeError> {
+                ::qwerq::__private::decode_via::<Self, __Wire>(__payload)
             }
 
-            fn decode_nested(payload: ::qwerq::Bytes) -> ::core::result::Result<Self, ::qwerq::FieldError> {
-                ::qwerq::__private::decode_nested_via::<Self, __Wire>(payload)
+            fn decode_nested(__payload: ::qwerq::Bytes) -> ::core::result::Result<Self, ::qwerq::FieldError> {
+                ::qwerq::__private::decode_nested_via::<Self, __Wire>(__payload)
             }
         }
     }
@@ -79,27 +80,27 @@ pub(super) fn of_oneof(item: &Item<'_>, wire: &Codec<'_>) -> TokenStream {
     for slot in item.slots {
         let Member { cfgs, place, .. } = slot.member;
         let ty = wire.wire_type(slot);
-        let to_wire = field_to_wire(slot, Wrapper::Plain, &quote!((*value)));
-        let from_wire = field_from_wire(slot, Wrapper::Plain, &quote!(value));
-        declarations.push(quote!(#(#cfgs)* #place(#ty)));
-        encoded.push(quote!(#(#cfgs)* Self::#place(value) => __Wire::#place(#to_wire)));
-        decoded.push(quote!(#(#cfgs)* __Wire::#place(value) => Self::#place(#from_wire)));
+        let to_wire = field_to_wire(slot, Wrapper::Plain, &quote!((*__value)));
+        let from_wire = field_from_wire(slot, Wrapper::Plain, &quote!(__value));
+        let declared = unlinted(place);
+        declarations.push(quote!(#(#cfgs)* #declared(#ty)));
+        encoded.push(quote!(#(#cfgs)* Self::#place(__value) => __Wire::#place(#to_wire)));
+        decoded.push(quote!(#(#cfgs)* __Wire::#place(__value) => Self::#place(#from_wire)));
     }
 
     let field_impl = field_impl(
         item,
         &quote!(::qwerq::__private::Encoded),
         &quote! {
-            let wire = match self { #(#encoded),* };
-            ::core::result::Result::Ok(::qwerq::__private::Encoded::from_oneof(&wire, __Wire::encode))
+            let __wire = match self { #(#encoded),* };
+            ::core::result::Result::Ok(::qwerq::__private::Encoded::from_oneof(&__wire, __Wire::encode))
         },
         &quote! {
-            let wire = wire.to_oneof(|field, tag, wire_type, buf, ctx| __Wire::merge(field, tag, wire_type, buf, ctx))?;
-            ::core::result::Result::Ok(match wire { #(#decoded),* })
+            let __wire = __wire.to_oneof(|__field, __tag, __wire_type, __buf, __ctx| __Wire::merge(__field, __tag, __wire_type, __buf, __ctx))?;
+            ::core::result::Result::Ok(match __wire { #(#decoded),* })
         },
     );
     quote! {
-        #[allow(non_camel_case_types)]
         enum __Wire { #(#declarations),* }
 
         #field_impl
@@ -121,7 +122,7 @@ fn field_impl(
                 #to_wire
             }
 
-            fn from_wire(wire: #wire) -> ::core::result::Result<Self, ::qwerq::FieldError> {
+            fn from_wire(__wire: #wire) -> ::core::result::Result<Self, ::qwerq::FieldError> {
                 #from_wire
             }
         }
@@ -175,12 +176,12 @@ fn with_path(slot: &Slot<'_>, result: &TokenStream) -> TokenStream {
 /// Generates a closure that converts a reference to one value.
 fn value_to_wire(value: &Value<'_>) -> TokenStream {
     let converter = value.converter();
-    let reference = if value.is_boxed { quote!(&**value) } else { quote!(value) };
+    let reference = if value.is_boxed { quote!(&**__value) } else { quote!(__value) };
     match oneof_selection(value) {
         Some((converts, prost)) => quote! {
-            |value| #converts::oneof_to_wire(#reference, #converter::to_wire, |value, buf| <#prost>::encode(value, buf))
+            |__value| #converts::oneof_to_wire(#reference, #converter::to_wire, |__value, __buf| <#prost>::encode(__value, __buf))
         },
-        None => quote!(|value| #converter::to_wire(#reference)),
+        None => quote!(|__value| #converter::to_wire(#reference)),
     }
 }
 
@@ -190,11 +191,11 @@ fn value_from_wire(value: &Value<'_>) -> TokenStream {
     let boxed = value.is_boxed.then(|| quote!(.map(::std::boxed::Box::new)));
     match oneof_selection(value) {
         Some((converts, prost)) => quote! {
-            |value| #converts::oneof_from_wire(value, #converter::from_wire, |field, tag, wire_type, buf, ctx| {
-                <#prost>::merge(field, tag, wire_type, buf, ctx)
+            |__value| #converts::oneof_from_wire(__value, #converter::from_wire, |__field, __tag, __wire_type, __buf, __ctx| {
+                <#prost>::merge(__field, __tag, __wire_type, __buf, __ctx)
             }) #boxed
         },
-        None => quote!(|value| #converter::from_wire(value) #boxed),
+        None => quote!(|__value| #converter::from_wire(__value) #boxed),
     }
 }
 

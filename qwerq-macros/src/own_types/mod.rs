@@ -90,7 +90,6 @@ impl<'a> Item<'a> {
         quote! {
             #[allow(deprecated)]
             const _: () = {
-                #[allow(unused_imports)]
                 use ::qwerq::__private::probe::Fallback as _;
                 #selection
                 #impls

@@ -167,10 +167,10 @@ fn client(service: &ItemTrait, name: &str, rpcs: &[Rpc]) -> TokenStream {
             #[doc = #timed]
             #[doc = ""]
             #[doc = #errors]
-            pub async fn #name(&self, request: #request) -> ::core::result::Result<#reply, ::qwerq::Error> {
+            pub async fn #name(&self, __request: #request) -> ::core::result::Result<#reply, ::qwerq::Error> {
                 const CONTRACT: ::qwerq::ContractInfo = #info;
-                ::qwerq::__private::require_whole(<#request as ::qwerq::MessageType>::omitted_field(&request))?;
-                ::qwerq::Service::<#request, #reply>::of(&self.client, CONTRACT, #reply_type).call_within(self.timeout, &request).await
+                ::qwerq::__private::require_whole(<#request as ::qwerq::MessageType>::omitted_field(&__request))?;
+                ::qwerq::Service::<#request, #reply>::of(&self.client, CONTRACT, #reply_type).call_within(self.timeout, &__request).await
             }
         }
     });
@@ -190,14 +190,14 @@ fn client(service: &ItemTrait, name: &str, rpcs: &[Rpc]) -> TokenStream {
         impl #client {
             /// Creates a service client that uses `client`. Calls time out after 30 seconds.
             #[must_use]
-            pub fn new(client: &::qwerq::Client) -> Self {
-                Self { client: ::core::clone::Clone::clone(client), timeout: ::core::time::Duration::from_secs(30) }
+            pub fn new(__client: &::qwerq::Client) -> Self {
+                Self { client: ::core::clone::Clone::clone(__client), timeout: ::core::time::Duration::from_secs(30) }
             }
 
             /// Returns a copy of this client whose calls time out after `timeout`.
             #[must_use]
-            pub fn within(&self, timeout: ::core::time::Duration) -> Self {
-                Self { client: ::core::clone::Clone::clone(&self.client), timeout }
+            pub fn within(&self, __timeout: ::core::time::Duration) -> Self {
+                Self { client: ::core::clone::Clone::clone(&self.client), timeout: __timeout }
             }
 
             #(#methods)*
@@ -212,13 +212,13 @@ fn server(service: &ItemTrait, name: &str, rpcs: &[Rpc]) -> TokenStream {
     let server = format_ident!("{}Server", ident);
     let methods = rpcs.iter().map(|Rpc { method, info, .. }| {
         let Method { name: method_name, request: (_, request), info: wants_info, output, reply, .. } = method;
-        let info_argument = wants_info.iter().map(|_| quote!(info));
-        let call = quote_spanned!(output.span()=> #ident::#method_name(&*service, request, #(#info_argument)*).await);
+        let info_argument = wants_info.iter().map(|_| quote!(__info));
+        let call = quote_spanned!(output.span()=> #ident::#method_name(&*__service, __request, #(#info_argument)*).await);
         quote! {{
-            let service = ::std::sync::Arc::clone(&service);
-            ::qwerq::Method::new::<#request, #reply, _, _>(#name, #info, move |request: #request, info: ::qwerq::CallInfo| {
-                let _ = &info;
-                let service = ::std::sync::Arc::clone(&service);
+            let __service = ::std::sync::Arc::clone(&__service);
+            ::qwerq::Method::new::<#request, #reply, _, _>(#name, #info, move |__request: #request, __info: ::qwerq::CallInfo| {
+                let _ = &__info;
+                let __service = ::std::sync::Arc::clone(&__service);
                 async move { ::qwerq::__private::whole_reply(#call, <#reply as ::qwerq::MessageType>::omitted_field) }
             })
         }}
@@ -238,8 +238,8 @@ fn server(service: &ItemTrait, name: &str, rpcs: &[Rpc]) -> TokenStream {
         impl<S: #ident> #server<S> {
             /// Creates a server that handles calls with `service`.
             #[must_use]
-            pub fn new(service: S) -> Self {
-                Self { service }
+            pub fn new(__service: S) -> Self {
+                Self { service: __service }
             }
         }
 
@@ -247,8 +247,8 @@ fn server(service: &ItemTrait, name: &str, rpcs: &[Rpc]) -> TokenStream {
         #[automatically_derived]
         impl<S: #ident> ::qwerq::Serve for #server<S> {
             fn methods(self) -> ::std::vec::Vec<::qwerq::Method> {
-                let service = ::std::sync::Arc::new(self.service);
-                let _ = &service;
+                let __service = ::std::sync::Arc::new(self.service);
+                let _ = &__service;
                 ::std::vec![#(#methods),*]
             }
         }

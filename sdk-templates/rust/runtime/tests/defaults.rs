@@ -74,6 +74,7 @@ fn a_subset_enum_without_zero_changes_no_number() {
 }
 
 #[test]
+#[expect(deprecated, reason = "the macro warns about both defaults")]
 fn a_default_that_the_contract_lacks_changes_no_value() {
     #[qwerq::queue("orders.created", subset, schema = "tests/contracts")]
     struct Order {

@@ -17,6 +17,7 @@ mod filters;
 mod flow_control;
 mod handlers;
 mod hooks;
+mod hygiene;
 mod log;
 mod macros;
 #[cfg(feature = "otel")]
