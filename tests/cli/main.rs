@@ -29,6 +29,8 @@ mod json_objects;
 mod lanes;
 // The options of `publish` and `consume`.
 mod messages;
+// Dumps with JSON bodies, and loads into another contract.
+mod migrating;
 // Dumps and loads, and listing and cancelling delayed messages.
 mod moving;
 // Managing queues, groups and dead letters.

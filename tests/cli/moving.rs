@@ -10,16 +10,16 @@ use crate::support::broker::Broker;
 use crate::support::child::Finish;
 use crate::support::cli::{contains_all, fails, json_lines, run_ok, stderr, stdout, with_stdin};
 
-fn words(line: &str) -> Vec<&str> {
+pub(super) fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()
 }
 
-fn run(broker: &Broker, line: &str) -> String {
+pub(super) fn run(broker: &Broker, line: &str) -> String {
     run_ok(broker, &words(line))
 }
 
 /// Runs `queue load` with a file on its stdin.
-fn load(broker: &Broker, args: &str, bytes: impl AsRef<[u8]>) -> Output {
+pub(super) fn load(broker: &Broker, args: &str, bytes: impl AsRef<[u8]>) -> Output {
     let mut file = tempfile::tempfile().expect("a temporary file");
     file.write_all(bytes.as_ref()).and_then(|()| file.rewind()).expect("it is writable");
     let mut command = broker.command(&words(&format!("queue load {args}")));
@@ -27,14 +27,14 @@ fn load(broker: &Broker, args: &str, bytes: impl AsRef<[u8]>) -> Output {
     command.spawn().expect("the binary starts").finish()
 }
 
-fn expect_exit(output: &Output, exit: i32) -> String {
+pub(super) fn expect_exit(output: &Output, exit: i32) -> String {
     let said = stdout(output) + &stderr(output);
     assert_eq!(output.status.code(), Some(exit), "{said}");
     said
 }
 
 /// Returns the messages of a dump, without their publish times.
-fn messages(dump: &str) -> Vec<Value> {
+pub(super) fn messages(dump: &str) -> Vec<Value> {
     let lines = dump.lines().map(|line| serde_json::from_str::<Value>(line).expect("JSON"));
     lines
         .filter_map(|mut line| line.as_object_mut()?.remove("published_at").map(|_| line))

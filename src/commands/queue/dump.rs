@@ -9,6 +9,7 @@ use qwerq::{Client, ErrorCode, QueueInfo, StoredMessage, StoredPage};
 use serde::Serialize;
 
 use super::dump_file::{End, Entry, Head, put_line};
+use super::dump_payloads::Payloads;
 use super::messages;
 use crate::broker::{self, BrokerArgs};
 use crate::failure::Failure;
@@ -25,6 +26,7 @@ pub(super) const EXAMPLES: &str = "The dump contains the messages that are in th
 Examples:
   qwer-q queue dump orders > orders.jsonl
   qwer-q queue dump orders --group billing > billing.jsonl
+  qwer-q queue dump orders --bodies | jq -c -f to-v2.jq | qwer-q queue load orders.v2
   qwer-q queue dump orders -b old:9876 | qwer-q queue load orders -b new:9876";
 
 #[derive(Debug, Args)]
@@ -35,6 +37,9 @@ Examples:
 pub(super) struct DumpArgs {
     #[command(flatten)]
     target: QueueAndGroupArgs,
+    /// Write each payload as a JSON `body`, decoded with the contract version that accepted it
+    #[arg(long)]
+    bodies: bool,
     #[command(flatten)]
     broker: BrokerArgs,
 }
@@ -47,6 +52,7 @@ pub(super) async fn run(args: DumpArgs) -> Result<(), Failure> {
     let info = client.queue_info(queue).await.map_err(failure)?;
     let mut file = DumpFile {
         count: 0,
+        payloads: Payloads::new(&client, queue, args.bodies).await.map_err(failure)?,
         progress: progress::counter("{spinner} {human_pos} messages, {per_sec}", true),
     };
     let mut warnings = match client.dump(queue, group, None).await {
@@ -56,7 +62,8 @@ pub(super) async fn run(args: DumpArgs) -> Result<(), Failure> {
         }
         Err(error) => return Err(failure(error)),
     };
-    write_line(&End { end_of_dump: file.count }).await?;
+    write_line(&End { end_of_dump: file.count, contracts: file.payloads.contracts() }).await?;
+    warnings.extend(file.payloads.warnings());
     file.progress.finish_and_clear();
     let is_stream = info.options.as_ref().is_some_and(|options| options.mode() == "stream");
     let stored = info.depth - info.delayed;
@@ -80,6 +87,7 @@ pub(super) async fn run(args: DumpArgs) -> Result<(), Failure> {
 /// Writes a dump to stdout. The copy methods return warnings for the user.
 struct DumpFile {
     count: u64,
+    payloads: Payloads,
     progress: ProgressBar,
 }
 
@@ -98,7 +106,13 @@ impl DumpFile {
                 .in_order(client, queue, page.messages)
                 .await
                 .map_err(|error| cut(error, queue))?;
-            self.add(messages.into_iter().map(Entry::of_stored)).await?;
+            let mut entries = Vec::new();
+            for stored in messages {
+                let body =
+                    self.payloads.body(&stored.message).await.map_err(|error| cut(error, queue))?;
+                entries.push(Entry::of_stored(stored, body));
+            }
+            self.add(entries).await?;
             let Some(next) = page.next else { break };
             page =
                 client.dump(queue, group, Some(&next)).await.map_err(|error| cut(error, queue))?;
@@ -148,17 +162,17 @@ impl DumpFile {
             let page =
                 client.peek(queue, from_seq, PAGE).await.map_err(|error| cut(error, queue))?;
             from_seq = page.last().map_or(info.next_seq, |last| last.seq + 1);
-            self.add(
-                page.into_iter()
-                    .filter(|message| message.seq < info.next_seq)
-                    .map(|message| Entry::new(message, None, None)),
-            )
-            .await?;
+            let mut entries = Vec::new();
+            for message in page.into_iter().filter(|message| message.seq < info.next_seq) {
+                let body = self.payloads.body(&message).await.map_err(|error| cut(error, queue))?;
+                entries.push(Entry::new(message, body));
+            }
+            self.add(entries).await?;
         }
         Ok(warnings)
     }
 
-    async fn add(&mut self, entries: impl Iterator<Item = Entry>) -> Result<(), Failure> {
+    async fn add(&mut self, entries: Vec<Entry>) -> Result<(), Failure> {
         let mut text = String::new();
         for entry in entries {
             put_line(&mut text, &entry);

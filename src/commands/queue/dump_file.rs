@@ -9,12 +9,15 @@ use std::time::SystemTime;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use qwerq::{Message, Peeked, PublishOptions, StoredMessage};
+use qwerq::{Message, Peeked, PublishOptions, Schema, StoredMessage};
+use qwerq_contracts::{Answer, Contract};
 use qwerq_proto::{PRIORITY_DEFAULT, excerpt};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
+use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
 use super::dump_relations::{self, DumpedPart, DumpedParts};
+use crate::broker::contract::JsonContract;
 use crate::failure::Failure;
 use crate::input::time;
 
@@ -53,6 +56,45 @@ impl Head {
 pub(super) struct End {
     /// The number of messages.
     pub(super) end_of_dump: u64,
+    /// The contracts of the payloads that the dump has as bytes. They are listed here because older
+    /// versions would refuse a new key in a message's line.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) contracts: Vec<DumpedContract>,
+}
+
+/// A contract version in the end mark. The default value stands for an unknown contract.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct DumpedContract {
+    pub(super) message_type: String,
+    pub(super) version: u32,
+    /// In hexadecimal.
+    pub(super) fingerprint: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    descriptors_base64: Option<String>,
+}
+
+impl DumpedContract {
+    pub(super) fn new(schema: &Schema, with_descriptors: bool) -> DumpedContract {
+        DumpedContract {
+            message_type: schema.version.message_type.clone(),
+            version: schema.version.version,
+            fingerprint: hex::encode(&schema.version.fingerprint),
+            descriptors_base64: with_descriptors.then(|| BASE64.encode(&schema.descriptor_set)),
+        }
+    }
+
+    /// Returns the contract, or `None` if its descriptors are missing or damaged.
+    pub(super) fn restore(&self) -> Option<Contract> {
+        let descriptors = BASE64.decode(self.descriptors_base64.as_ref()?).ok()?;
+        Contract::restore(&descriptors, &self.message_type, Answer::None).ok()
+    }
+}
+
+/// A payload in JSON, and the contract version that decoded it.
+pub(super) struct Body {
+    pub(super) json: Box<RawValue>,
+    pub(super) schema_version: u32,
 }
 
 /// The line of a message.
@@ -84,7 +126,18 @@ pub(super) struct Entry {
     parts: Option<DumpedParts>,
     #[serde(skip_serializing_if = "Option::is_none")]
     part: Option<DumpedPart>,
-    payload_base64: String,
+    /// Informational only: it lets a script tell the shapes of bodies apart.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    schema_version: Option<u32>,
+    #[serde(default, deserialize_with = "keep_null", skip_serializing_if = "Option::is_none")]
+    body: Option<Box<RawValue>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    payload_base64: Option<String>,
+}
+
+/// Reads a body. `null` does not mean that it is absent, because it is a `google.protobuf.Value`.
+fn keep_null<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Box<RawValue>>, D::Error> {
+    Box::deserialize(from).map(Some)
 }
 
 /// A message read from a dump. Its options have no time to live yet, because that counts from the
@@ -98,11 +151,7 @@ pub(super) struct Dumped {
 }
 
 impl Entry {
-    pub(super) fn new(
-        message: Peeked,
-        due_at: Option<SystemTime>,
-        expires_at: Option<SystemTime>,
-    ) -> Entry {
+    pub(super) fn new(message: Peeked, body: Option<Body>) -> Entry {
         Entry {
             id: message.id.to_string(),
             published_at: time::format(message.published_at),
@@ -115,22 +164,25 @@ impl Entry {
             lane: message.lane,
             priority: Some(message.priority).filter(|priority| *priority != PRIORITY_DEFAULT),
             delay_key: message.delay_key,
-            due_at: due_at.map(time::format),
-            expires_at: expires_at.map(time::format),
+            due_at: None,
+            expires_at: None,
             latest_due_at: None,
             parts: None,
             part: None,
-            payload_base64: BASE64.encode(&message.payload),
+            payload_base64: body.is_none().then(|| BASE64.encode(&message.payload)),
+            schema_version: body.as_ref().map(|body| body.schema_version),
+            body: body.map(|body| body.json),
         }
     }
 
-    pub(super) fn of_stored(stored: StoredMessage) -> Entry {
+    pub(super) fn of_stored(stored: StoredMessage, body: Option<Body>) -> Entry {
         Entry {
+            due_at: stored.due_at.map(time::format),
+            expires_at: stored.expires_at.map(time::format),
             latest_due_at: stored.latest_due_at.map(time::format),
             parts: stored.parts.map(DumpedParts::new),
             part: stored.part.map(DumpedPart::new),
-            ..Entry::new(stored.message, stored.due_at, stored.expires_at)
-                .with_attachment(&stored.attachment)
+            ..Entry::new(stored.message, body).with_attachment(&stored.attachment)
         }
     }
 
@@ -143,7 +195,11 @@ impl Entry {
     }
 
     /// Converts the entry to a message. `keeps` selects the headers to keep, by name.
-    fn read(mut self, keeps: &mut dyn FnMut(&str) -> bool) -> Result<Dumped, String> {
+    fn read(
+        mut self,
+        payload: Vec<u8>,
+        keeps: &mut dyn FnMut(&str) -> bool,
+    ) -> Result<Dumped, String> {
         let attachment = self
             .headers
             .iter()
@@ -181,9 +237,6 @@ impl Entry {
             options = options.raw_part(part.read()?);
         }
 
-        let payload = BASE64
-            .decode(&self.payload_base64)
-            .map_err(|error| format!("payload_base64: {error}"))?;
         Ok(Dumped {
             message: Message::new(payload).with(options),
             expires_at: at(self.expires_at)?,
@@ -213,12 +266,17 @@ pub(super) fn put_line(out: &mut String, line: &impl Serialize) {
 pub(super) enum Read {
     Head(Head),
     Message(Box<Dumped>),
-    End,
+    /// The end mark, with the contracts of the payloads that were bytes.
+    End(Vec<DumpedContract>),
 }
 
 /// Parses a dump line by line, and checks that it is complete. Several dumps may be concatenated.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Reader {
+    /// The contract that encodes bodies, or the reason why there is none.
+    encoder: Result<JsonContract, String>,
+    /// Whether a message since the last header had bytes instead of a body.
+    has_bytes: bool,
     /// Number of messages since the last header, or `None` between dumps.
     open: Option<u64>,
     /// The number of the last line.
@@ -226,6 +284,10 @@ pub(super) struct Reader {
 }
 
 impl Reader {
+    pub(super) fn new(encoder: Result<JsonContract, String>) -> Reader {
+        Reader { encoder, has_bytes: false, open: None, line: 0 }
+    }
+
     /// Parses a non-blank line. `keeps` selects the headers to keep, by name.
     pub(super) fn read(
         &mut self,
@@ -248,19 +310,32 @@ impl Reader {
         let error = match serde_json::from_str::<Entry>(&text) {
             Ok(entry) => {
                 *count += 1;
+                self.has_bytes |= entry.body.is_none();
+                let payload = match (&entry.body, &entry.payload_base64) {
+                    (Some(body), None) => self.encode(body)?,
+                    (None, Some(text)) => BASE64
+                        .decode(text)
+                        .map_err(|error| wrong(&format!("payload_base64: {error}")))?,
+                    _ => return Err(wrong("a message needs either `body` or `payload_base64`")),
+                };
                 return entry
-                    .read(keeps)
+                    .read(payload, keeps)
                     .map(|dumped| Read::Message(Box::new(dumped)))
                     .map_err(|why| wrong(&why));
             }
             Err(error) => error,
         };
         match serde_json::from_str::<End>(&text) {
-            Ok(End { end_of_dump }) if end_of_dump == *count => {
+            Ok(End { end_of_dump, mut contracts }) if end_of_dump == *count => {
                 self.open = None;
-                Ok(Read::End)
+                if !std::mem::take(&mut self.has_bytes) {
+                    contracts.clear();
+                } else if contracts.is_empty() {
+                    contracts.push(DumpedContract::default());
+                }
+                Ok(Read::End(contracts))
             }
-            Ok(End { end_of_dump }) => Err(Failure::failed(format!(
+            Ok(End { end_of_dump, .. }) => Err(Failure::failed(format!(
                 "the end mark in line {number} counts {end_of_dump} \
                     messages, but the dump has {count}"
             ))
@@ -272,6 +347,18 @@ impl Reader {
             // The position is always in line 1 of this text.
             Err(_) => Err(wrong(&error.to_string().replace(" at line 1 column", " at column"))),
         }
+    }
+
+    fn encode(&self, body: &RawValue) -> Result<Vec<u8>, Failure> {
+        let (why, remedy) = match &self.encoder {
+            Ok(encoder) => match encoder.encode(body.get()) {
+                Ok(payload) => return Ok(payload),
+                Err(why) => (why, "convert the body to the queue's type, for example with jq"),
+            },
+            Err(why) => (why.clone(), "register the queue's contract, or dump without --bodies"),
+        };
+        let what = format!("the body in line {} of the dump cannot be encoded: {why}", self.line);
+        Err(Failure::failed(what).next_step(remedy))
     }
 
     fn begin(&mut self, text: &str) -> Result<Read, Failure> {

@@ -19,6 +19,7 @@ use qwerq_proto::queue_option::AUTO_COUNT;
 use serde::Serialize;
 
 use super::dump_file::{Dumped, Read, Reader};
+use super::load_target::Target;
 use super::messages;
 use crate::broker::{self, BrokerArgs, ReconnectArgs};
 use crate::failure::Failure;
@@ -79,8 +80,14 @@ pub(super) async fn run(args: LoadArgs) -> Result<(), Failure> {
         return Err(Failure::usage("the dump must be provided on stdin")
             .next_step(format!("qwer-q queue load {queue} < FILE")));
     }
-    check_file().map_err(|failure| failure.context("nothing was loaded"))?;
     let client = args.broker.builder().reconnect(args.reconnect.policy()).connect().await?;
+    let target = Target::fetch(&client, queue).await?;
+
+    // Another thread reads the file, so that the connection stays alive however large it is.
+    let checked = tokio::task::spawn_blocking(|| check_file(target)).await;
+    let target = checked
+        .expect("checking does not panic")
+        .map_err(|failure| failure.context("nothing was loaded"))?;
 
     // The queue may be new, and the token may only be allowed to publish.
     let info = client.queue_info(queue).await;
@@ -91,6 +98,7 @@ pub(super) async fn run(args: LoadArgs) -> Result<(), Failure> {
     let keys_max = info.ok().and_then(|info| info.options?.dedup_max_keys).unwrap_or(AUTO_COUNT);
     let mut load = Load {
         publisher: client.publisher(queue),
+        target,
         batch: Vec::new(),
         done: args.skip,
         // Leave half of the queue's idempotency keys for other publishers.
@@ -129,25 +137,28 @@ pub(super) async fn run(args: LoadArgs) -> Result<(), Failure> {
 }
 
 /// If stdin is a file, validates all of it and rewinds, so that a truncated or damaged file loads
-/// nothing.
-fn check_file() -> Result<(), Failure> {
+/// nothing, and warnings about its contracts come before the first publish.
+fn check_file(mut target: Target) -> Result<Target, Failure> {
     let unreadable = |error: io::Error| Failure::failed(format!("cannot read stdin: {error}"));
     let mut file = File::from(io::stdin().as_fd().try_clone_to_owned().map_err(unreadable)?);
     if !file.metadata().map_err(unreadable)?.is_file() {
-        return Ok(());
+        return Ok(target);
     }
 
     let start = file.stream_position().map_err(unreadable)?;
-    let mut reader = Reader::default();
+    let mut reader = Reader::new(target.encoder.clone());
     for (number, line) in
         (1..).zip(text::Lines::new(file.try_clone().map_err(unreadable)?, text::JSON_BYTES_MAX))
     {
-        if !line.as_ref().is_ok_and(|line| line.trim().is_empty()) {
-            reader.read(number, line, &mut |_| false)?;
+        if !line.as_ref().is_ok_and(|line| line.trim().is_empty())
+            && let Read::End(contracts) = reader.read(number, line, &mut |_| false)?
+        {
+            target.warn_if_incompatible(&contracts);
         }
     }
     reader.finish()?;
-    file.seek(SeekFrom::Start(start)).map(drop).map_err(unreadable)
+    file.seek(SeekFrom::Start(start)).map_err(unreadable)?;
+    Ok(target)
 }
 
 /// Message counts by outcome.
@@ -196,6 +207,7 @@ impl Counts {
 /// A load in progress. Messages are numbered from 1, in the order of the input.
 struct Load {
     publisher: Publisher,
+    target: Target,
     /// Messages that are read and not sent yet, with their numbers.
     batch: Vec<(u64, Message)>,
     /// All messages up to this one are stored or left out.
@@ -217,7 +229,7 @@ impl Load {
     async fn all(&mut self, skip: u64) -> Result<(), Failure> {
         let interruption = Interruption::catch();
         let mut lines = reading::lines(io::stdin(), text::JSON_BYTES_MAX);
-        let mut reader = Reader::default();
+        let mut reader = Reader::new(self.target.encoder.clone());
         let mut number = 0;
         let mut bytes = 0;
         let mut knows_ttl = true;
@@ -282,7 +294,10 @@ impl Load {
                         }
                     }
                 }
-                Read::End => self.send_batch().await?,
+                Read::End(contracts) => {
+                    self.target.warn_if_incompatible(&contracts);
+                    self.send_batch().await?;
+                }
             }
         }
 

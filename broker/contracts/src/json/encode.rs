@@ -14,7 +14,7 @@ use super::{field_mask, scalar};
 
 /// The maximum nesting depth of messages. It is twice a payload's limit, because an `Any` can hold
 /// another payload.
-const DEPTH_MAX: usize = 200;
+pub(super) const DEPTH_MAX: usize = 200;
 
 pub(super) fn payload(
     descriptor: &MessageDescriptor,

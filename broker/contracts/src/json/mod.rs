@@ -11,6 +11,7 @@ mod encode;
 mod error;
 mod field;
 mod field_mask;
+mod omitted;
 mod scalar;
 pub mod schema;
 pub(crate) mod time;
@@ -22,7 +23,7 @@ mod wire;
 use bytes::Bytes;
 use prost_reflect::MessageDescriptor;
 
-pub use self::{error::JsonError, transcode::Transcoder, tree::Json};
+pub use self::{error::JsonError, omitted::omitted, transcode::Transcoder, tree::Json};
 
 /// Converts JSON text to a payload.
 ///
