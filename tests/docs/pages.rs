@@ -299,6 +299,16 @@ fn bring_packages(folder: &Path, modules: &Path) {
 }
 
 #[test]
+fn a_backlog_is_migrated_as_the_guide_shows() {
+    if !tool::are_installed(&["jq"]) {
+        return;
+    }
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    let page = Page::read("docs/guides/changing-contracts.md");
+    assert_eq!(page.run(&Broker::start(&[]), folder.path(), |_| {}), 3);
+}
+
+#[test]
 fn a_contract_evolves_as_the_example_shows() {
     if !tool::are_installed(&["jq"]) {
         return;
