@@ -125,6 +125,8 @@ const (
 	opRecords               opcode = 0xd6
 	opRecordGet             opcode = 0xd7
 	opRecordsPurge          opcode = 0xd8
+	opSchemaCounts          opcode = 0xda
+	opSchemaCountsResponse  opcode = 0xdb
 	opMessagesPurge         opcode = 0xe8
 	opMessagesPurged        opcode = 0xe9
 )
@@ -250,6 +252,8 @@ var opcodeNames = map[opcode]string{
 	opRecords:               "RECORDS",
 	opRecordGet:             "RECORD_GET",
 	opRecordsPurge:          "RECORDS_PURGE",
+	opSchemaCounts:          "SCHEMA_COUNTS",
+	opSchemaCountsResponse:  "SCHEMA_COUNTS_RESPONSE",
 	opMessagesPurge:         "MESSAGES_PURGE",
 	opMessagesPurged:        "MESSAGES_PURGED",
 }

@@ -397,6 +397,18 @@ type wireSchemaListResponse struct {
 	Versions []*wireSchemaVersion `wire:"1,versions"`
 }
 
+type wireSchemaCounts struct {
+	Versions   []*wireSchemaCount `wire:"1,versions"`
+	Incomplete bool               `wire:"2,incomplete"`
+}
+
+type wireSchemaCount struct {
+	Version uint32 `wire:"1,version"`
+	Waiting uint64 `wire:"2,waiting"`
+	Delayed uint64 `wire:"3,delayed"`
+	Dead    uint64 `wire:"4,dead"`
+}
+
 type wireSchemaChanged struct {
 	Version *wireSchemaVersion `wire:"1,version"`
 }
@@ -659,11 +671,12 @@ type wireCommitOffset struct {
 }
 
 type wirePeek struct {
-	Queue   string       `wire:"1,queue"`
-	FromSeq uint64       `wire:"2,from_seq"`
-	Max     uint32       `wire:"3,max"`
-	StartAt *wireStartAt `wire:"4,start_at"`
-	Filter  string       `wire:"5,filter"`
+	Queue      string       `wire:"1,queue"`
+	FromSeq    uint64       `wire:"2,from_seq"`
+	Max        uint32       `wire:"3,max"`
+	StartAt    *wireStartAt `wire:"4,start_at"`
+	Filter     string       `wire:"5,filter"`
+	WithCopies bool         `wire:"6,with_copies"`
 }
 
 type wirePeekDelayed struct {
@@ -753,6 +766,7 @@ type wireRedriven struct {
 	NextSeq  *uint64       `wire:"4,next_seq"`
 	Searched *wireSearched `wire:"5,searched"`
 	EndSeq   *uint64       `wire:"6,end_seq"`
+	Warnings []string      `wire:"7,warnings"`
 }
 
 type wireScheduleSet struct {
@@ -1017,6 +1031,7 @@ type wireStatusResponse struct {
 	MemoryLimitBytes   uint64             `wire:"12,memory_limit_bytes"`
 	MemoryUsedBytes    uint64             `wire:"13,memory_used_bytes"`
 	MemoryQueues       []*wireQueueMemory `wire:"14,memory_queues"`
+	Notes              []*wireTrouble     `wire:"15,notes"`
 }
 
 type wireQueueMemory struct {

@@ -107,6 +107,8 @@ var messageOf = map[string]any{
 	"SCHEMA_CHANGED":          wireSchemaChanged{},
 	"SCHEMA_CLIENTS":          wireQueueName{},
 	"SCHEMA_CLIENTS_RESPONSE": wireSchemaClients{},
+	"SCHEMA_COUNTS":           wireQueueName{},
+	"SCHEMA_COUNTS_RESPONSE":  wireSchemaCounts{},
 	"SCHEMA_DELETE":           wireQueueName{},
 	"SCHEMA_GET":              wireSchemaGet{},
 	"SCHEMA_LIST":             wireSchemaList{},

@@ -448,6 +448,7 @@ class Peek:
     max: int = 0
     start_at: StartAt | None = None
     filter: str = ""
+    with_copies: bool = False
 
 
 @dataclass
@@ -493,6 +494,7 @@ class Redriven:
     next_seq: int | None = None
     searched: Searched | None = None
     end_seq: int | None = None
+    warnings: list[str] = field(default_factory=list[str])
 
 
 @dataclass
