@@ -39,6 +39,7 @@ type lease struct {
 	fetch        uint64 // which FETCH; 0: it came by subscription
 	detached     bool   // it outlives the connection
 	taken        bool   // the program has got the message
+	isRetry      bool   // a subscription has received it after a failed attempt
 	carried      bool   // it has outlived a connection
 	reportBegun  bool   // the broker wants to know at once when it is taken
 	awaited      *share // set while shutdown must wait for the settlement

@@ -337,6 +337,7 @@ func (s *session) onMessage(f frame, now time.Time) error {
 		if len(d.LeaseID) > 0 {
 			l = s.hold(d.LeaseID, deliver.Subscription, duration(d.LeaseMS), true, now)
 			l.reportBegun = deliver.ReportBegun
+			l.isRetry = d.Attempt > 1
 		}
 		if sub == nil || sub.over || sub.ending || sub.serve {
 			s.client.release(l) // it crossed an UNSUBSCRIBE

@@ -295,9 +295,11 @@ func (c *Client) cancelWaiting(waits ...opcode) {
 }
 
 // interrupted returns the settlement of a message that is in progress when its consumer ends. A
-// subscription's message skips the backoff, so that later ones do not overtake it.
+// subscription's message skips the backoff, so that later ones do not overtake it. In a loop only a
+// first attempt does, because a loop that keeps failing would otherwise use up all attempts at once.
 func (l *lease) interrupted() leaseAction {
-	return leaseAction{op: opNack, hasDelay: l.subscription != 0, reason: closedUnsettled}
+	skipsBackoff := l.subscription != 0 && (l.run.Load() != nil || !l.isRetry)
+	return leaseAction{op: opNack, hasDelay: skipsBackoff, reason: closedUnsettled}
 }
 
 // giveBack returns all leases except detached ones. If counts is true, messages in progress use up

@@ -98,7 +98,11 @@ UNSETTLED = LeaseAction(opcode.NACK, "the consumer ended before it had settled t
 """The settlement of messages still in progress when the client closes."""
 
 INTERRUPTED = UNSETTLED._replace(delay_ms=0)
-"""The same for a subscription. It skips the backoff, so that later messages do not overtake."""
+"""The same for a first attempt in a subscription.
+
+It skips the backoff, so that later messages do not overtake. Later attempts back off, because a
+loop that keeps raising would otherwise use them all up at once.
+"""
 
 HELD = 0
 LOST = 1
@@ -137,6 +141,8 @@ class Lease:
     state: int = HELD
     is_taken: bool = False
     """Whether the application has received the message."""
+    is_retry: bool = False
+    """Whether a subscription has received the message after a failed attempt."""
     is_awaited: bool = False
     """Whether `close` waits for this lease to be settled."""
     length: float | None = None
@@ -514,7 +520,7 @@ class Leases:
             has_failed = lease.is_taken and source not in fetches
             if not isinstance(source, int):
                 fetches.add(source)
-            nack = INTERRUPTED if isinstance(source, int) else UNSETTLED
+            nack = INTERRUPTED if isinstance(source, int) and not lease.is_retry else UNSETTLED
             self._give_back(lease, nack if has_failed else RELEASE)
 
     def release_unclaimable(self) -> None:

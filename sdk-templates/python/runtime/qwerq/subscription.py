@@ -594,6 +594,8 @@ class Subscription(Generic[T]):
                 )
                 for message, lease in zip(part, leases):
                     message._lease = lease
+                    if message.attempt > 1:
+                        lease.is_retry = True
             self._line_up(arrived)
         elif arrived:
             self._position = WireStartAt(offset=arrived[-1].seq + 1)

@@ -71,6 +71,8 @@ export interface Lease {
   readonly queue: string;
   readonly messageId: Uint8Array;
   readonly source: Source;
+  /** Whether an earlier attempt of the message has failed. */
+  readonly isRetry: boolean;
   readonly leases: Leases;
   readonly grantedAt: number;
   readonly grantedMs: number;
@@ -119,7 +121,10 @@ const NO_FIELDS = new Uint8Array(0);
 /** What is said about a message that the program had when it closed its client. */
 const UNSETTLED: Say = { opcode: Opcode.Nack, reason: CONSUMER_ENDED };
 
-/** The message of a subscription skips the backoff, so that later ones do not overtake it. */
+/**
+ * The message of a subscription skips the backoff, so that later ones do not overtake it. In a loop only a first attempt does, because a loop
+ * that keeps throwing would otherwise use up all attempts at once.
+ */
 const INTERRUPTED: Say = { ...UNSETTLED, delayMs: 0n };
 
 /** Stops the renewal of leases whose deliveries nobody can settle any more. */
@@ -154,13 +159,14 @@ export class Leases {
   }
 
   /** Takes down a lease that has just arrived. A detached one is not renewed. */
-  hold(queue: string, arrival: Pick<Arrival, "id" | "leaseId" | "leaseMs">, source: Source, detached: boolean, now: number): Lease {
+  hold(queue: string, arrival: Pick<Arrival, "id" | "leaseId" | "leaseMs"> & { attempt?: number }, source: Source, detached: boolean, now: number): Lease {
     const { leaseId: id, leaseMs: lengthMs } = arrival;
     const lease: Lease = {
       id,
       queue,
       messageId: arrival.id,
       source,
+      isRetry: (arrival.attempt ?? 1) > 1,
       leases: this,
       grantedAt: now,
       grantedMs: lengthMs,
@@ -467,7 +473,8 @@ export class Leases {
       const failed = typeof lease.source === "number" ? lease.holder !== "nobody" : !fetches.has(lease.source);
       fetches.add(lease.source);
       this.#remove(lease, "lost");
-      const nack = typeof lease.source === "number" ? INTERRUPTED : UNSETTLED;
+      const skipsBackoff = typeof lease.source === "number" && (lease.holder === "handler" || !lease.isRetry);
+      const nack = skipsBackoff ? INTERRUPTED : UNSETTLED;
       this.#write(failed ? nack : { opcode: Opcode.Release }, lease.id, undefined);
     }
   }

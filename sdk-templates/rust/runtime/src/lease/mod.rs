@@ -120,6 +120,8 @@ struct Held {
     keep: Keep,
     /// Whether sweeps renew this lease and detect its expiry.
     renew: bool,
+    /// Whether an earlier attempt of the message has failed.
+    is_retry: bool,
     stage: Stage,
 }
 
@@ -371,6 +373,7 @@ impl Leases {
                     length_ms,
                     keep,
                     renew,
+                    is_retry: arrival.attempt > 1,
                     stage,
                 };
                 Lease {
@@ -721,7 +724,8 @@ impl State {
             }
             counted.extend(held.together());
             // A subscription's message skips the backoff, so that later ones do not overtake it.
-            let delay = held.subscription.map(|_| Duration::ZERO);
+            // A retry backs off, or a loop that keeps failing would use up all attempts at once.
+            let delay = (held.subscription.is_some() && !held.is_retry).then_some(Duration::ZERO);
             Settlement::Nack { delay, reason: UNSETTLED.to_owned() }
         });
         self.counted = counted;
