@@ -23,6 +23,7 @@ use rustc_hash::FxHashMap;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use crate::dead_letter::is_redrive_mark;
 use crate::metrics::{CallOutcome, Metrics, Sender};
 use crate::policies::Policies;
 use crate::session::{Outbox, wire_number};
@@ -125,7 +126,15 @@ impl Calls {
     }
 
     /// Handles a CALL from a client. The reply or the error goes to its outbox.
-    pub fn call(&self, session: SessionId, request_id: u32, sender: Sender<'_>, call: wire::Call) {
+    pub fn call(
+        &self,
+        session: SessionId,
+        request_id: u32,
+        sender: Sender<'_>,
+        mut call: wire::Call,
+    ) {
+        // A handler that forwards all headers of its message must also work on a redriven copy.
+        call.headers.retain(|header| !is_redrive_mark(&header.name));
         let caller = Caller { session, request_id };
         let checked = self
             .check

@@ -68,6 +68,15 @@ async fn next_error(outbox: &Outbox, request_id: u32) -> wire::Error {
 }
 
 #[tokio::test(start_paused = true)]
+async fn forwarded_redrive_marks_are_dropped() {
+    let scene = scene();
+    let mut call = ask(1_500);
+    call.headers.push(wire::Header { name: "qwerq-redrive-group".into(), value: "mail".into() });
+    scene.calls.call(CALLER, 9, Sender::default(), call);
+    assert_eq!(next_call(&scene.responder).await.headers, ask(0).headers);
+}
+
+#[tokio::test(start_paused = true)]
 async fn request_and_reply_are_forwarded_unchanged() {
     let scene = scene();
     scene.calls.call(CALLER, 9, Sender::default(), ask(1_500));

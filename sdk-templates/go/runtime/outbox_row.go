@@ -7,6 +7,7 @@ import (
 	"cmp"
 	"encoding/base64"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 )
@@ -89,7 +90,13 @@ func (o *publishOptions) checkForOutbox(payloadBytes int) error {
 	)
 }
 
+func isRedriveMark(header Header) bool {
+	return header.Name == "qwerq-redrive-group" || header.Name == "qwerq-redrive-offset"
+}
+
 func outboxHeaders(headers Headers) (map[string]string, error) {
+	// A handler that forwards all headers of its message must also work on a redriven copy.
+	headers = slices.DeleteFunc(slices.Clone(headers), isRedriveMark)
 	if len(headers) > outboxHeadersMax {
 		return nil, Fail(ErrInvalidHeader, fmt.Sprintf("the message has %d headers; use at most %d", len(headers), outboxHeadersMax))
 	}

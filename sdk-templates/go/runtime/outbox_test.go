@@ -118,3 +118,11 @@ func TestRowCountsTellATestDoubleFromAFailedInsert(t *testing.T) {
 		})
 	}
 }
+
+func TestOutboxDropsForwardedRedriveMarks(t *testing.T) {
+	options := []PublishOption{AddHeader("a", "b"), AddHeader("qwerq-redrive-group", "mail"), AddHeader("qwerq-redrive-offset", "0")}
+	row, _, err := newOutboxRow(&Contract{Queue: "notes"}, nil, options)
+	if err != nil || len(row.Options.Headers) != 1 || row.Options.Headers["a"] != "b" {
+		t.Fatal(row, err)
+	}
+}

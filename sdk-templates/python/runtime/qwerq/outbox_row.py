@@ -20,6 +20,9 @@ _HEADERS_MAX = 64
 _HEADER_BYTES_MAX = 32 << 10
 _MESSAGE_BYTES_MAX = (16 << 20) - (64 << 10)
 
+# These mark a redriven copy. They are dropped, so that a handler can forward all headers.
+_REDRIVE_MARKS = ("qwerq-redrive-group", "qwerq-redrive-offset")
+
 
 def row_of(
     queue: str, fingerprint: bytes, id: MessageId, payload: bytes, options: PublishOptions
@@ -77,6 +80,7 @@ def _options(options: Mapping[str, Any]) -> dict[str, object]:
 
 
 def _headers(headers: Mapping[str, str]) -> dict[str, str]:
+    headers = {name: value for name, value in headers.items() if name not in _REDRIVE_MARKS}
     if len(headers) > _HEADERS_MAX:
         raise RefusedError(
             "invalid-header", f"the message has {len(headers)} headers; use at most {_HEADERS_MAX}"

@@ -155,3 +155,10 @@ def test_a_driver_that_inserts_nothing_or_autocommits_is_refused(
 ) -> None:
     with pytest.raises(qwerq.RefusedError, match=expected):
         qwerq.SyncQueueOutbox(NOTES).publish(transaction, StringValue())
+
+
+def test_forwarded_redrive_marks_are_dropped() -> None:
+    listener = Listener()
+    headers = {"a": "b", "qwerq-redrive-group": "mail", "qwerq-redrive-offset": "0"}
+    qwerq.SyncQueueOutbox(NOTES).publish(listener.execute, StringValue(), headers=headers)
+    assert listener.heard[0][0]["options"] == {"headers": {"a": "b"}}

@@ -58,3 +58,14 @@ fn a_row_that_the_broker_or_postgresql_would_refuse_fails_before_the_insert() {
         Some(ErrorCode::MessageTooLarge)
     );
 }
+
+#[test]
+fn forwarded_redrive_marks_are_dropped() {
+    let options = PublishOptions::new()
+        .header("a", "b")
+        .header("qwerq-redrive-group", "mail")
+        .header("qwerq-redrive-offset", "0");
+    let row = OUTBOX.row_with(&String::new(), options).expect("it is valid");
+    let rows: Value = serde_json::from_str(row.parameter()).expect("JSON");
+    assert_eq!(rows[0]["options"]["headers"], json!({ "a": "b" }));
+}

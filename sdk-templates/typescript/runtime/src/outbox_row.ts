@@ -12,6 +12,8 @@ export type OutboxOptions = Omit<PublishOptions, "signal" | "parts" | "part">;
 const KEY_BYTES_MAX = 1024;
 const HEADERS_MAX = 64;
 const HEADER_BYTES_MAX = 32 * 1024;
+/** These mark a redriven copy. They are dropped, so that a handler can forward all headers. */
+const REDRIVE_MARKS = ["qwerq-redrive-group", "qwerq-redrive-offset"];
 const MESSAGE_BYTES_MAX = 16 * 1024 * 1024 - 64 * 1024;
 
 /** So many arguments fit into one call. */
@@ -64,7 +66,7 @@ function optionsOf(given: OutboxOptions): object {
 }
 
 function headersOf(headers: OutboxOptions["headers"]): Record<string, string> | undefined {
-  const all = wireHeaders(headers);
+  const all = wireHeaders(headers).filter(({ name }) => !REDRIVE_MARKS.includes(name));
   const wrong = (text: string): RefusedError => new RefusedError("invalid-header", text, { number: 1011 });
   if (all.length > HEADERS_MAX) {
     throw wrong(`the message has ${all.length} headers; use at most ${HEADERS_MAX}`);

@@ -101,3 +101,9 @@ test("a_bundle_has_no_outbox_that_it_does_not_use", async () => {
   const { outputFiles } = await build({ stdin, plugins: [copy], bundle: true, minify: true, format: "esm", external: ["node:*"], write: false });
   assert.doesNotMatch(outputFiles.map(({ text }) => text).join(), /qwerq_outbox|PostgreSQL|Prisma|breaks its value rules/);
 });
+
+test("forwarded_redrive_marks_are_dropped", async () => {
+  const { heard, execute } = listener();
+  await outbox.publish(execute, {}, { headers: { a: "b", "qwerq-redrive-group": "mail", "qwerq-redrive-offset": "0" } });
+  assert.ok(JSON.stringify(heard).includes('"headers":{"a":"b"}'));
+});

@@ -17,6 +17,8 @@ use crate::publish::message::{Headers, Message, PublishOptions};
 
 const HEADERS_MAX: usize = 64;
 const HEADER_BYTES_MAX: usize = 32 << 10;
+/// These mark a redriven copy. They are dropped, so that a handler can forward all headers.
+const REDRIVE_MARKS: [&str; 2] = ["qwerq-redrive-group", "qwerq-redrive-offset"];
 const MESSAGE_BYTES_MAX: usize = (MAX_FRAME_BYTES - FRAME_OVERHEAD_BYTES) as usize;
 
 /// One element of the statement's parameter.
@@ -117,7 +119,8 @@ fn stored_options(options: &PublishOptions) -> Result<String, Error> {
     Ok(format!("{{{}}}", members.join(",")))
 }
 
-fn headers(headers: &Headers) -> Result<String, Error> {
+fn headers(given: &Headers) -> Result<String, Error> {
+    let headers: Headers = given.iter().filter(|(name, _)| !REDRIVE_MARKS.contains(name)).collect();
     let wrong = |why: String| Err(Error::local(ErrorCode::InvalidHeader, why));
     let bytes: usize = headers.iter().map(|(name, value)| name.len() + value.len()).sum();
     if headers.len() > HEADERS_MAX {
