@@ -293,3 +293,20 @@ fn a_redrive_warns_unless_the_types_are_known_to_be_compatible() {
         &["warning: the type of some messages"],
     );
 }
+
+#[test]
+fn a_filter_reads_a_message_with_its_own_version_after_a_break() {
+    let bank = Bank::new();
+    bank.register("pay", OLD);
+    bank.publish("");
+    bank.register("pay", &format!("{NEW} bool urgent = 3;"));
+    bank.publish("");
+
+    bank.run("queue purge pay --where cents<0 --yes");
+    bank.run("queue purge pay --where cents<0&&!urgent --yes");
+    assert_eq!(bank.run("peek pay -n 2 --where cents==991").matches("\"991\"").count(), 2);
+
+    bank.run("group create pay -g large --from beginning --where cents>100");
+    let delivered = bank.consumer(2, |consume| consume.group = "large".into()).take(2);
+    contains_all(&delivered[0].warning, &["`Payment.cents`"]);
+}

@@ -11,6 +11,7 @@ use qwerq_core::dispatch::Reason;
 use qwerq_core::stored::Fields;
 use qwerq_proto::{ErrorCode, Excerpt, excerpt, name, wire};
 
+use super::other_versions::OtherVersions;
 use crate::dead_letter::REASON;
 
 /// The queue whose contract a filter on `queue` uses. Dead letters have the contract of the queue
@@ -24,11 +25,12 @@ pub(crate) fn version_for(registry: &Registry, queue: &str) -> Option<Arc<Contra
     registry.get(contract_owner(queue))?.active().cloned()
 }
 
-/// Evaluates a filter on payloads, decoded with one contract version.
+/// Evaluates a filter on payloads, decoded with one contract version unless it misreads them.
 #[derive(Debug, Clone)]
 pub(in crate::shard) struct Matcher {
     version: Arc<ContractVersion>,
     filter: Filter,
+    others: OtherVersions,
 }
 
 impl Matcher {
@@ -39,12 +41,20 @@ impl Matcher {
         queue: &str,
         expression: &str,
     ) -> Result<Matcher, wire::Error> {
-        let version =
-            version_for(registry, queue).ok_or_else(|| no_contract(contract_owner(queue)))?;
+        let owner = contract_owner(queue);
+        let contract = registry.get(owner).unwrap_or_default();
+        let version = contract.active().cloned().ok_or_else(|| no_contract(owner))?;
         let filter = registry
             .filter(&version.contract, expression)
-            .map_err(|error| invalid(contract_owner(queue), expression, &error))?;
-        Ok(Matcher { version, filter })
+            .map_err(|error| invalid(owner, expression, &error))?;
+        Ok(Matcher { version, filter, others: OtherVersions::new(owner, contract, expression) })
+    }
+
+    /// Declares that the messages are dead letters in `holder`, which may number its own versions.
+    pub(in crate::shard) fn set_holder(&mut self, registry: &Registry, holder: &str) {
+        if let Some(contract) = registry.get(holder).filter(|it| it.active().is_some()) {
+            self.others.numbering = contract;
+        }
     }
 
     /// Whether a group's filter definitely does not match a payload that its version accepts.
@@ -95,9 +105,14 @@ impl Matcher {
         {
             return Err(format!("the payload breaks the contract: {}", violation.message).into());
         }
-        self.filter
-            .matches_counting(payload, now_ms, steps)
-            .map_err(|error| error.to_string().into())
+
+        let mut own = None;
+        if is_accepted {
+            let active = &self.version.contract;
+            own = self.others.filter_for(Fields::of(stored), active, &self.filter).transpose()?;
+        }
+        let filter = own.as_ref().unwrap_or(&self.filter);
+        filter.matches_counting(payload, now_ms, steps).map_err(|error| error.to_string().into())
     }
 }
 

@@ -24,7 +24,7 @@ const NO_PAYLOAD: &str = "the record has no payload, because that is larger than
 
 /// A search step in progress.
 pub(in crate::shard) struct Search {
-    matcher: Matcher,
+    pub(in crate::shard) matcher: Matcher,
     now_ms: u64,
     meter: Meter,
     searched: wire::Searched,

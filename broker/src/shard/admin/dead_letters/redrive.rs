@@ -424,6 +424,9 @@ impl Admin<'_> {
         let mut search = (!wanted.filter.is_empty())
             .then(|| self.reader.begin_search(source, &wanted.filter))
             .transpose()?;
+        if let (Some(search), Some(dlq)) = (&mut search, dlq) {
+            search.matcher.set_holder(&self.view.deps.registry, &dlq.name);
+        }
 
         // A scan that continues from the named queue into the `.dlq` gets a new end here.
         let end = dlq.map_or(0, Queue::next_seq).min(end.checked_sub(base).unwrap_or(Seq::MAX));

@@ -1,0 +1,86 @@
+//! Compiles a filter for the other versions of its contract, if it would misread their messages.
+//! A misread message would be skipped or purged before any consumer could notice.
+
+use std::sync::{Arc, Mutex, PoisonError};
+
+use qwerq_contracts::registry::{ContractVersion, QueueContract};
+use qwerq_contracts::{Contract, Filter, Fingerprint};
+use qwerq_core::stored::Fields;
+use qwerq_proto::Excerpt;
+use rustc_hash::FxHashMap;
+
+use crate::dead_letter::CONTRACT_QUEUE;
+
+/// The filter for the messages of one version, or the reason why they cannot be evaluated.
+type Compiled = Result<Filter, Excerpt>;
+
+/// The forms of one filter, each compiled on first use. Clones share them.
+#[derive(Debug, Clone)]
+pub(super) struct OtherVersions {
+    queue: Arc<str>,
+    contract: Arc<QueueContract>,
+    /// The contract of the queue that holds the messages, to which their version numbers refer.
+    pub(super) numbering: Arc<QueueContract>,
+    expression: Arc<str>,
+    compiled: Arc<Mutex<FxHashMap<Fingerprint, Compiled>>>,
+}
+
+impl OtherVersions {
+    pub(super) fn new(
+        queue: &str,
+        contract: Arc<QueueContract>,
+        expression: &str,
+    ) -> OtherVersions {
+        OtherVersions {
+            queue: queue.into(),
+            numbering: Arc::clone(&contract),
+            contract,
+            expression: expression.into(),
+            compiled: Arc::default(),
+        }
+    }
+
+    /// Returns the form of `filter`, which belongs to `active`, for an accepted message. Returns
+    /// `None` if the message has that version, or an unknown one.
+    pub(super) fn filter_for(
+        &self,
+        message: Fields<'_>,
+        active: &Contract,
+        filter: &Filter,
+    ) -> Option<Compiled> {
+        let contract = match message.header(CONTRACT_QUEUE) {
+            None => &self.numbering,
+            Some(queue) if queue == &*self.queue => &self.contract,
+            Some(_) => return None,
+        };
+        let written = contract.version(message.schema_version())?;
+        let fingerprint = written.contract.fingerprint();
+        if fingerprint == active.fingerprint() {
+            return None;
+        }
+
+        let mut compiled = self.compiled.lock().unwrap_or_else(PoisonError::into_inner);
+        let entry = compiled.entry(*fingerprint);
+        Some(entry.or_insert_with(|| self.compile(written, active, filter)).clone())
+    }
+
+    fn compile(&self, written: &ContractVersion, active: &Contract, filter: &Filter) -> Compiled {
+        // This cheap comparison spares compatible versions the compilations below.
+        if !active.reading(&written.contract, Some(filter.fields())).may_misread() {
+            return Ok(filter.clone());
+        }
+        let Some(conflict) = active.filter_error_after(Some(&written.contract), &self.expression)
+        else {
+            return Ok(filter.clone());
+        };
+
+        match written.contract.filter(&self.expression) {
+            Ok(own) => Ok(own),
+            Err(_) if conflict.can_be_forced => Ok(filter.clone()),
+            Err(error) => {
+                let version = written.version;
+                Err(format!("the message has contract version {version}: {}", error.message).into())
+            }
+        }
+    }
+}
