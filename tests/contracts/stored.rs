@@ -266,6 +266,11 @@ fn a_named_dead_letter_queue_does_not_relabel_a_version_that_it_lacks() {
     bank.run("consume pay -n 1 --reject no");
     bank.dead_letter();
     assert_eq!(bank.counts(), [json!([0, 0, 1]), json!([0, 0, 1])]);
+    assert_eq!(bank.run("dlq peek pay -n 2").matches("\"991\"").count(), 2);
+    for shown in [bank.run("peek failed -n 2"), bank.broker.get("/api/v1/queues/failed/messages").1]
+    {
+        assert!(shown.contains("payload_base64") && !shown.contains("\"-496\""), "{shown}");
+    }
 
     bank.run("dlq redrive pay");
     assert_eq!(bank.counts(), [json!([1, 0, 0]), json!([1, 0, 0])]);

@@ -94,6 +94,10 @@ impl PageContracts {
         visit: &mut Visit,
         message: wire::Delivered,
     ) -> MessageView {
+        if qwerq_json::local_version(&self.queue, &message) != message.schema_version {
+            let contract = format!("version {} of another queue", message.schema_version);
+            return MessageView { contract, ..view(message, None) };
+        }
         let loaded = self.version(visit, message.schema_version).await;
         view(message, loaded)
     }

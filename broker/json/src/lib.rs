@@ -38,7 +38,7 @@ pub use group::{Group, GroupEffect, Lane, Pause};
 pub use history::{History, HistoryMark, HistoryStep};
 pub use message::{
     CallAnswer, Cancelled, DelayedMessage, Message, Payload, Published, durability_word, headers,
-    id_text,
+    id_text, local_version,
 };
 pub use message_state::{FailedAttempt, MessageState};
 pub use parts::{Part, Parts, Released};

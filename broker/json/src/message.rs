@@ -12,7 +12,7 @@ use prost_reflect::MessageDescriptor;
 use qwerq_broker::timestamp::format_ms;
 use qwerq_contracts::json::{self, Json};
 use qwerq_core::MessageId;
-use qwerq_proto::wire;
+use qwerq_proto::{name, wire};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -340,4 +340,15 @@ pub fn headers(headers: &[wire::Header]) -> BTreeMap<String, String> {
 pub fn id_text(bytes: &[u8]) -> String {
     <[u8; 16]>::try_from(bytes)
         .map_or_else(|_| hex::encode(bytes), |bytes| MessageId(bytes).to_string())
+}
+
+/// Returns a message's version in the contract of `queue`. Returns 0 for a dead letter that has kept
+/// the version of another queue, because the same number in this contract would misread it.
+#[inline]
+#[must_use]
+pub fn local_version(queue: &str, message: &wire::Delivered) -> u32 {
+    let owner = queue.strip_suffix(name::DLQ_SUFFIX).unwrap_or(queue);
+    let is_foreign =
+        message.headers.iter().any(|it| it.name == "qwerq-contract-queue" && it.value != owner);
+    if is_foreign { 0 } else { message.schema_version }
 }

@@ -47,7 +47,7 @@ pub struct Received {
     pub deliveries: u32,
     /// The queue that a dead letter comes from.
     pub source_queue: Option<String>,
-    /// The queue whose contract `schema_version` refers to, if this queue has no contract.
+    /// The queue whose contract `schema_version` refers to, if the message names one.
     pub contract_queue: Option<String>,
 }
 
@@ -81,9 +81,7 @@ impl Received {
             first_delivered_at_ms: before.unwrap_or(first_delivered_at_ms),
             deliveries: message.attempt.saturating_add(earlier),
             source_queue: header(SOURCE_QUEUE).map(str::to_owned),
-            contract_queue: header(CONTRACT_QUEUE)
-                .or_else(|| header(SOURCE_QUEUE))
-                .map(str::to_owned),
+            contract_queue: header(CONTRACT_QUEUE).map(str::to_owned),
             message,
         })
     }

@@ -7,7 +7,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use qwerq_broker::front_end::LocalSession;
 use qwerq_core::MessageId;
-use qwerq_json::{Message, TrackedMessage};
+use qwerq_json::{Message, TrackedMessage, local_version};
 use qwerq_proto::{ErrorCode, wire};
 use qwerq_web::contracts::{TypeCache, Typed};
 use serde::Serialize;
@@ -27,7 +27,7 @@ pub(crate) async fn decode_all(
     let mut known: BTreeMap<u32, Option<Typed>> = BTreeMap::new();
     let mut messages = Vec::with_capacity(delivered.len());
     for delivered in delivered {
-        let version = delivered.schema_version;
+        let version = local_version(queue, delivered);
         if version != 0 && !known.contains_key(&version) {
             known.insert(version, contracts.version(session, queue, version).await);
         }
@@ -44,7 +44,7 @@ pub(crate) async fn decode_tracked(
     queue: &str,
     tracked: &wire::Tracked,
 ) -> TrackedMessage {
-    let version = tracked.message.as_ref().map_or(0, |message| message.schema_version);
+    let version = tracked.message.as_ref().map_or(0, |message| local_version(queue, message));
     let of_message = contracts.version(session, queue, version).await;
     let of_result = contracts.version(session, queue, tracked.result_version).await;
     let result_type = of_result.as_ref().and_then(|typed| typed.types.result.as_ref());

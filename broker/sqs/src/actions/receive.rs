@@ -232,7 +232,8 @@ async fn text_of_payload(call: &mut Call<'_>, queue: &str, received: &Received) 
         .contracts()
         .get(queue)
         .is_some_and(|contract| contract.active().is_some());
-    let owner = received.contract_queue.as_deref().filter(|_| !has_contract).unwrap_or(queue);
+    let source = received.source_queue.as_deref().filter(|_| !has_contract);
+    let owner = received.contract_queue.as_deref().or(source).unwrap_or(queue);
     let typed =
         call.endpoint.contracts.version(&mut call.session, owner, message.schema_version).await;
     let Some(json) =

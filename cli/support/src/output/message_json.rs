@@ -8,7 +8,7 @@ use std::collections::hash_map::Entry;
 use bytes::Bytes;
 use prost_reflect::MessageDescriptor;
 use qwerq::{Client, Delivery, Headers, Peeked, StoredMessage};
-use qwerq_json::{DelayedMessage, Message, TrackedMessage};
+use qwerq_json::{DelayedMessage, Message, TrackedMessage, local_version};
 use qwerq_proto::{PRIORITY_DEFAULT, wire};
 use serde::Serialize;
 
@@ -70,10 +70,11 @@ impl MessageLines {
         queue: &str,
         message: &Peeked,
     ) -> Result<String, Failure> {
+        let message = on_wire(message);
         Ok(line(&Message::new(
             queue,
-            &on_wire(message),
-            self.descriptor(client, queue, message.schema_version).await?,
+            &message,
+            self.descriptor(client, queue, local_version(queue, &message)).await?,
         )))
     }
 
@@ -95,7 +96,7 @@ impl MessageLines {
         queue: &str,
         tracked: &wire::Tracked,
     ) -> Result<TrackedMessage, Failure> {
-        let version = tracked.message.as_ref().map_or(0, |message| message.schema_version);
+        let version = tracked.message.as_ref().map_or(0, |message| local_version(queue, message));
         let result_version = tracked.result_version;
         let message_type = self.descriptor(client, queue, version).await?.cloned();
         let result = match self.results.entry(result_version) {
@@ -138,13 +139,14 @@ impl MessageLines {
         Ok(line(&Message::new(
             queue,
             &message,
-            self.descriptor(client, queue, message.schema_version).await?,
+            self.descriptor(client, queue, local_version(queue, &message)).await?,
         )))
     }
 
     async fn delivery(&mut self, client: &Client, delivery: &Delivery) -> Result<Message, Failure> {
-        let descriptor = self.descriptor(client, delivery.queue(), delivery.schema_version).await?;
         let delivered = wire::Delivered { skipped: delivery.skipped, ..delivered!(delivery) };
+        let version = local_version(delivery.queue(), &delivered);
+        let descriptor = self.descriptor(client, delivery.queue(), version).await?;
         let attempt = Some(delivery.attempt).filter(|attempt| *attempt > 0);
         Ok(Message { attempt, ..Message::new(delivery.queue(), &delivered, descriptor) })
     }

@@ -12,7 +12,7 @@ use rustc_hash::FxHashMap;
 
 use super::FOUND_BYTES_MAX;
 use super::scan::{Hit, Place, Source};
-use crate::dead_letter::{ATTEMPTS, ERROR, FAILED_AT, GROUP, REASON, SOURCE_SEQ};
+use crate::dead_letter::{ATTEMPTS, CONTRACT_QUEUE, ERROR, FAILED_AT, GROUP, REASON, SOURCE_SEQ};
 use crate::shard::Fault;
 use crate::shard::dead_letters::version_in;
 use crate::shard::inspect::messages::SETTLED;
@@ -173,7 +173,8 @@ fn of_dead_letter(source: &Queue, holder: &Queue, mut entry: wire::Tracked) -> w
     let seq = header(SOURCE_SEQ).parse().unwrap_or(0);
 
     // A dead letter queue with its own contract numbers the versions differently.
-    let schema_version = if holder.schemas().active().is_some() {
+    let is_renumbered = holder.schemas().active().is_some() && header(CONTRACT_QUEUE).is_empty();
+    let schema_version = if is_renumbered {
         version_in(source, holder, message.schema_version)
     } else {
         message.schema_version
