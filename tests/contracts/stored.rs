@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::support::broker::Broker;
-use crate::support::cli::{contains_all, json_lines, stderr, stdout, words};
+use crate::support::cli::{contains_all, json_lines, stderr, stdout, with_stdin, words};
 use crate::support::patience::until;
 use crate::support::raw::{Raw, header};
 
@@ -314,4 +314,18 @@ fn a_filter_reads_a_message_with_its_own_version_after_a_break() {
     bank.run("group create pay -g large --from beginning --where cents>100");
     let delivered = bank.consumer(2, |consume| consume.group = "large".into()).take(2);
     contains_all(&delivered[0].warning, &["`Payment.cents`"]);
+}
+
+#[test]
+fn migrated_enum_values_keep_their_names_when_zero_changes_its_meaning() {
+    let bank = Bank::new();
+    let fields = "Kind kind = 1; repeated Payment parts = 2; map<string, Payment> fees = 3;";
+    bank.register("pay", &format!("enum Kind {{ REFUND = 0; CHARGE = 1; }} {fields}"));
+    bank.register("new", &format!("enum Kind {{ CHARGE = 0; REFUND = 1; }} {fields}"));
+    bank.run(r#"publish pay {"kind":"REFUND","parts":[{}],"fees":{"card":{}}}"#);
+
+    let dumped = bank.run("queue dump pay --bodies");
+    let loaded = with_stdin(&bank.broker, &["queue", "load", "new"], &dumped);
+    assert!(loaded.status.success(), "{}", stderr(&loaded));
+    assert_eq!(bank.run("peek new").matches("REFUND").count(), 3);
 }

@@ -143,9 +143,10 @@ impl Payloads {
             return Err("no available contract has accepted the payload".to_owned());
         };
         let contract = contract.as_ref().map_err(String::clone)?;
-        let decoded = contract
+        let mut decoded = contract
             .decode(&message.payload)
             .map_err(|error| format!("{}: {}", excerpt(&error.path), excerpt(&error.message)))?;
+        json::name_zero_enums(contract.descriptor(), &mut decoded);
         let json = serde_json::value::to_raw_value(&decoded).map_err(|error| error.to_string())?;
 
         for omitted in json::omitted(contract.descriptor(), &message.payload) {

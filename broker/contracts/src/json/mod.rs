@@ -19,11 +19,15 @@ mod transcode;
 mod tree;
 mod well_known;
 mod wire;
+mod zero_enums;
 
 use bytes::Bytes;
 use prost_reflect::MessageDescriptor;
 
-pub use self::{error::JsonError, omitted::omitted, transcode::Transcoder, tree::Json};
+pub use self::{
+    error::JsonError, omitted::omitted, transcode::Transcoder, tree::Json,
+    zero_enums::name_zero_enums,
+};
 
 /// Converts JSON text to a payload.
 ///
