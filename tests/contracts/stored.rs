@@ -329,3 +329,15 @@ fn migrated_enum_values_keep_their_names_when_zero_changes_its_meaning() {
     assert!(loaded.status.success(), "{}", stderr(&loaded));
     assert_eq!(bank.run("peek new").matches("REFUND").count(), 3);
 }
+
+#[test]
+fn a_dump_does_not_decode_dead_letters_with_a_later_contract_of_their_holder() {
+    let bank = Bank::new();
+    bank.register("pay", OLD);
+    bank.run("queue create failed");
+    bank.run("queue update pay --dead-letter-queue failed");
+    bank.dead_letter();
+    bank.register("pay", NEW);
+    bank.register("failed", NEW);
+    contains_all(&bank.run("queue dump failed --bodies"), &["no available contract"]);
+}

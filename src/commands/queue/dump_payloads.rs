@@ -129,8 +129,8 @@ impl Payloads {
         let Some(version) = self.version(Some(&key)) else { return Ok(None) };
 
         // A dead letter can outlive its queue. A new queue of that name reuses the version numbers.
-        if queue != self.queue
-            && let Some(Ok(failed_at)) = headers.get("qwerq-failed-at").map(time::parse)
+        // So does a contract that the dead letter queue itself got later.
+        if let Some(Ok(failed_at)) = headers.get("qwerq-failed-at").map(time::parse)
             && time::to_ms(failed_at) < version.schema.version.registered_at_ms
         {
             return Ok(None);
