@@ -114,6 +114,7 @@ fn a_break_names_the_messages_publishers_and_schedules_of_the_old_version() {
             "warning: Payment.cents: this version misreads the messages of version 1: 2500 \
              waiting, 1 delayed and 1 dead messages; the connected publisher `",
             "the schedule `rent`",
+            "does not cover schedules",
         ],
     );
     bank.publish("");

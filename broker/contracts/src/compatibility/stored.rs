@@ -66,13 +66,20 @@ impl VersionUsers {
                  `on_incompatible = \"dlq\"`, no handler gets a message of the wrong version",
             ),
         };
+        let mut instead = instead.to_owned();
+        if harm.effect <= Effect::Narrowed && version == self.active && !self.schedules.is_empty() {
+            instead.push_str(
+                ". That option does not cover schedules: set the body of each one again, in \
+                 qwerq.toml or with `qwer-q schedule update`",
+            );
+        }
         Some(wire::SchemaFinding {
             rule: STORED_RULE.to_owned(),
             path: harm.path,
             before: harm.written,
             after: harm.read,
             what: format!("this version {verb} the messages of version {version}: {users}"),
-            instead: instead.to_owned(),
+            instead,
             version,
             ..wire::SchemaFinding::default()
         })
