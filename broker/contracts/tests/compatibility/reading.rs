@@ -215,6 +215,8 @@ fn scalar_text(value: &Value) -> String {
         Value::U64(number) => number.to_string(),
         Value::String(text) => format!("{:?}", text.as_bytes()),
         Value::Bytes(bytes) => format!("{:?}", &bytes[..]),
+        Value::List(values) => format!("a list of {}", values.len()),
+        Value::Message(_) => "a message".to_owned(),
         other => format!("{other:?}"),
     }
 }
