@@ -1,6 +1,6 @@
 //! The compiler's input: contracts from a broker or a folder, and a target language.
 //!
-//! Nothing is checked here; [`crate::ir`] resolves it. Bytes are raw descriptor sets, as SCHEMA_GET
+//! Nothing is checked here; the module `ir` resolves it. Bytes are raw descriptor sets, as SCHEMA_GET
 //! returns them.
 
 use std::collections::BTreeMap;

@@ -1,7 +1,7 @@
 //! Rates as users write them: `100/s`, `5/m`, `1000/h`, `3/10s`.
 //!
 //! This module parses rates and paces client-side work. The broker enforces delivery rate limits.
-//! Durations are in [`duration`](crate::duration).
+//! Durations are in [`duration`].
 
 use std::time::Duration;
 

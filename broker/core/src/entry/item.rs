@@ -249,7 +249,7 @@ impl ItemWriter {
         self.items.is_empty()
     }
 
-    /// Returns the items, as [`Entry::decode`] would decode them.
+    /// Returns the items, as `Entry::decode` would decode them.
     #[must_use]
     pub fn finish(self) -> Vec<Item> {
         self.items

@@ -1,6 +1,6 @@
 //! GitHub Actions workflow commands that annotate lines in a pull request.
 //!
-//! https://docs.github.com/actions/reference/workflow-commands-for-github-actions
+//! <https://docs.github.com/actions/reference/workflow-commands-for-github-actions>
 
 use std::path::{Path, PathBuf};
 

@@ -1,7 +1,7 @@
 //! Human-readable tables with aligned columns and, on a terminal, a bold header. Programs should
 //! use `--json`.
 //!
-//! On a narrow terminal, [`layout`] shrinks or hides columns in the order that the caller specifies.
+//! On a narrow terminal, `layout` shrinks or hides columns in the order that the caller specifies.
 //! Piped output is never truncated.
 
 mod layout;
