@@ -26,7 +26,7 @@ pub(super) const EXAMPLES: &str = "The dump contains the messages that are in th
 Examples:
   qwer-q queue dump orders > orders.jsonl
   qwer-q queue dump orders --group billing > billing.jsonl
-  qwer-q queue dump orders --bodies | jq -c -f to-v2.jq | qwer-q queue load orders.v2
+  qwer-q queue dump orders --bodies | jq -cf v2.jq | qwer-q queue load orders.v2
   qwer-q queue dump orders -b old:9876 | qwer-q queue load orders -b new:9876";
 
 #[derive(Debug, Args)]
