@@ -380,10 +380,10 @@ func TestAReaderWithoutLeasesGrantsWhatItHasTaken(t *testing.T) {
 		t.Errorf("%+v", credit)
 	}
 	take(t, s)
-	// It keeps its own position, also of what nobody has taken yet.
+	// A tail reconnects at the end, and keeps the messages that nobody has taken yet.
 	p.conn.Close()
 	p = b.accept()
-	if again := p.opens(""); *again.StartAt.Offset != 4 || again.Role != roleTail {
+	if again := p.opens(""); again.StartAt != nil || again.Role != roleTail {
 		t.Errorf("%+v", again)
 	}
 	if d := take(t, s); d.Seq != 3 {
