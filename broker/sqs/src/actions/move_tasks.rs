@@ -303,7 +303,7 @@ async fn run(
         // The SQS API has no place for a warning.
         for warning in step.warnings {
             if !warned.contains(&warning) {
-                tracing::warn!(queue = from, "a move task: {warning}");
+                tracing::warn!(target: "qwerq_broker::sqs", queue = from, "a move task: {warning}");
                 warned.push(warning);
             }
         }

@@ -6,6 +6,7 @@
 //! the requests whose client asks for each step.
 
 pub(super) mod budget;
+mod earlier_copies;
 pub(super) mod pages;
 pub(super) mod reads;
 #[cfg(test)]
