@@ -177,7 +177,11 @@ impl Report {
         }
 
         let mut printed = BTreeSet::new();
-        for (place, text) in plans.iter().flat_map(|plan| &plan.warnings) {
+        let mut warnings: Vec<_> = plans.iter().flat_map(|plan| &plan.warnings).collect();
+        if !self.is_json {
+            warnings.extend(plans.iter().flat_map(|plan| &plan.expiry_warning));
+        }
+        for (place, text) in warnings {
             if printed.insert(text) {
                 self.warning(place, "qwer-q apply", text)?;
             }

@@ -35,7 +35,7 @@ impl Planner<'_> {
             excerpt(&Vec::from_iter(groups).join(", ")),
             duration::format_ms(expiry_ms)
         );
-        self.warn(option.unwrap_or(&wanted.place), text);
+        self.plan.expiry_warning = Some((option.unwrap_or(&wanted.place).clone(), text));
     }
 
     /// Warns that a new filter on a stream does not apply to the events that the old one rejected.

@@ -8,7 +8,7 @@ use qwerq_broker::shard::preview::GROUP_FILTERS_BYTES_MAX;
 use qwerq_core::options::Mode;
 use qwerq_proto::controls::{NO_FILTER, named};
 use qwerq_proto::queue_option::ValueKind;
-use qwerq_proto::wire;
+use qwerq_proto::{duration, wire};
 
 use super::options::{overlay, part};
 use super::{Action, Change, Kind, Planner, differences};
@@ -101,6 +101,13 @@ impl Planner<'_> {
                 &before,
                 "give the group another `where`",
             ),
+        }
+
+        if found.is_none() && self.options.group_expiry_ms > 0 {
+            notes.push(format!(
+                "group_expiry deletes the group after {} without a consumer",
+                duration::format_ms(self.options.group_expiry_ms)
+            ));
         }
 
         let from = wanted.from.as_ref().filter(|_| found.is_none());

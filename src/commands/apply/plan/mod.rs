@@ -156,6 +156,9 @@ pub(super) struct Plan {
     pub(super) is_break_approved: bool,
     /// Warnings, which do not stop the run.
     pub(super) warnings: Vec<(Place, String)>,
+    /// The warning about `group_expiry`. `--json` omits it, because scripts expect an empty stderr
+    /// for such a file, and each new group has a note.
+    pub(super) expiry_warning: Option<(Place, String)>,
     /// The queue's final state, for validating dead letter queues.
     pub(super) link: Link,
     /// Total size of its schedules' messages after the run.
