@@ -3,6 +3,8 @@
 // Unlike tsc, it does not report errors in the files that they import, which may be exempt. It
 // also tolerates imports that exist only while a test runs, such as generated code.
 
+import { execFileSync } from "node:child_process";
+import { resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import ts from "typescript";
 
@@ -56,8 +58,24 @@ function errorsIn(program, path) {
   return errors;
 }
 
+/**
+ * Returns the files that Git does not ignore. Imports resolve only to these and to packages, so
+ * that code which an earlier test has generated cannot change the result.
+ *
+ * @returns {Set<string>}
+ */
+function repositoryFiles() {
+  const args = ["ls-files", "-z", "--cached", "--others", "--exclude-standard"];
+  const listed = execFileSync("git", args, { encoding: "utf8", maxBuffer: Infinity });
+  return new Set(listed.split("\0").map((path) => resolve(path)));
+}
+
 const paths = process.argv.slice(2);
 const host = ts.createCompilerHost(options);
+const visible = repositoryFiles();
+/** @param {string} path */
+host.fileExists = (path) =>
+  (path.includes("node_modules/") || visible.has(resolve(path))) && ts.sys.fileExists(path);
 const program = ts.createProgram(paths, options, host);
 const errors = [
   ...program.getOptionsDiagnostics(),
