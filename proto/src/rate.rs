@@ -9,7 +9,7 @@ use crate::duration;
 
 /// The longest allowed interval between deliveries. After a restart, deliveries pause for one
 /// interval.
-const INTERVAL_MS_MAX: u64 = 60_000;
+const INTERVAL_MS_MAX: u64 = 3_600_000;
 
 /// Parses a rate into a count and a period in milliseconds.
 ///
@@ -39,7 +39,7 @@ pub fn parse(text: &str) -> Result<(u32, u64), String> {
     }
 
     if span_ms > u64::from(count) * INTERVAL_MS_MAX {
-        return Err(format!("'{shown}' is less than one a minute; use 1/m or more"));
+        return Err(format!("'{shown}' is less than one an hour; use 1/h or more"));
     }
     Ok((count, span_ms))
 }
@@ -95,6 +95,8 @@ mod tests {
             ("100/s", (100, 1_000)),
             ("1/m", (1, 60_000)),
             ("60/h", (60, 3_600_000)),
+            ("1/10m", (1, 600_000)),
+            ("1/h", (1, 3_600_000)),
             ("3/10s", (3, 10_000)),
         ] {
             assert_eq!(parse(text), Ok(rate));
@@ -129,8 +131,8 @@ mod tests {
             "1.5/s",
             "1/0s",
             "1/0",
-            "59/h",
-            "1/61s",
+            "23/d",
+            "1/61m",
             "1/w",
             "4294967296/s",
         ] {

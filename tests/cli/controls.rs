@@ -99,7 +99,7 @@ fn a_wrong_value_changes_nothing_and_creates_no_group() {
     let broker = with_groups();
     run_ok(&broker, &words("queue create log --mode stream"));
     for (exit, line, says) in [
-        (2, "group update crm -q orders --max-in-flight 5 --rate 1/h", "less than one a minute"),
+        (2, "group update crm -q orders --max-in-flight 5 --rate 1/2h", "less than one an hour"),
         (2, "group update crm -q orders --max-deliveries none", "whole number"),
         (2, "group update crm -q orders", "nothing would change"),
         (2, "group pause crm -q orders --for 0", "longer than 0"),

@@ -107,6 +107,20 @@ fn the_rows_of_controls_are_pinned() {
 }
 
 #[test]
+fn only_a_rate_below_one_a_minute_needs_format_12() {
+    for (count, format) in [(60, Format::FLOW_CONTROL), (59, Format::V0_1_4)] {
+        let rate = Some(Some(Rate { count, span_ms: 3_600_000 }));
+        let limits = OwnLimits { max_in_flight: None, rate, burst: None };
+        let options = GroupOptions { limits, ..GroupOptions::default() };
+        let mut stored = Stored::with_group();
+        stored.control(1, Some(GROUP), Control::Options(options));
+        stored.restart();
+        assert_eq!(stored.controls(Some(GROUP)).options, options);
+        assert_eq!(stored.state.format(), format);
+    }
+}
+
+#[test]
 fn controls_outlive_a_restart_a_seek_and_a_purge() {
     let mut stored = controlled();
     stored.control(2, None, lane("", None, Pause::UNTIL_RESUMED));

@@ -131,7 +131,7 @@ fn the_lane_options_are_set_shown_and_removed() {
     );
     for wrong in [
         json!({"rate": "100"}),
-        json!({"lane_rate": "1/h"}),
+        json!({"lane_rate": "1/2h"}),
         json!({"rate": ""}),
         json!({"lane_by": "placedAt.seconds"}),
     ] {

@@ -24,7 +24,8 @@ const HAS_BURST: u8 = 2;
 
 impl OwnLimits {
     fn format(self) -> Format {
-        if self.burst.is_some() { Format::V0_1_1 } else { Format::FLOW_CONTROL }
+        let burst = if self.burst.is_some() { Format::V0_1_1 } else { Format::FLOW_CONTROL };
+        burst.max(Rate::format(self.rate.flatten()))
     }
 
     fn encode(self, out: &mut Vec<u8>) {

@@ -277,9 +277,11 @@ impl QueueOptions {
             self.max_unsettled,
         ];
         let counts = [self.lane_max_messages, self.max_in_flight, self.lane_max_in_flight];
-        let flow =
-            counts.into_iter().chain(Rate::numbers(self.rate)).chain(Rate::numbers(self.lane_rate));
         let of_flow = |value| Field::since(Format::FLOW_CONTROL, value);
+        let mut flow = counts.map(of_flow).to_vec();
+        for rate in [self.rate, self.lane_rate] {
+            flow.extend(Rate::numbers(rate).map(|number| Field::since(Rate::format(rate), number)));
+        }
         let rules = Field::since(
             Format::VALUES,
             if self.rules == Rules::Enforce { self.rules.number() } else { 0 },
@@ -313,7 +315,7 @@ impl QueueOptions {
         first
             .into_iter()
             .map(Field::first)
-            .chain(flow.map(of_flow))
+            .chain(flow)
             .chain(later)
             .chain([of_flow(self.lane_by.len() as u64)])
             .collect()
@@ -533,11 +535,13 @@ mod tests {
     }
 
     #[test]
-    fn redrive_scope_and_on_incompatible_need_format_12_and_round_trip() {
+    fn the_options_of_0_1_4_need_format_12_and_round_trip() {
         let plain = || QueueOptions { find_by: "id".to_owned(), ..QueueOptions::default() };
         for options in [
             QueueOptions { redrive_scope: RedriveScope::Group, ..plain() },
             QueueOptions { on_incompatible: OnIncompatible::Dlq, ..plain() },
+            QueueOptions { rate: Some(Rate { count: 1, span_ms: 60_001 }), ..plain() },
+            QueueOptions { lane_rate: Some(Rate { count: 59, span_ms: 3_600_000 }), ..plain() },
         ] {
             let mut bytes = Vec::new();
             options.encode(&mut bytes);

@@ -173,6 +173,14 @@ fn a_rate_waits_one_interval_after_a_start_and_goes_on_after_a_seek() {
 }
 
 #[test]
+fn a_rate_of_one_an_hour_holds_for_retries_and_across_a_restart() {
+    let hourly = || rate(1, 3_600_000);
+    check_with(hourly(), "publish a b; lease 30s; ack a; +3600s; mark; +1ms", "a; mark; b");
+    check_with(hourly(), "publish a; lease 30s; nack a 1s; +3600s; mark; +1ms", "a; mark; a #2");
+    check_with(hourly(), "publish a; crash; lease 30s; +3636s; mark; +1ms", "mark; a");
+}
+
+#[test]
 fn burst_credit_is_zero_after_a_restart() {
     let options = || QueueOptions { burst: 2, ..rate(1, 1_000) };
     check_with(options(), "publish a b c d; lease 30s; roomy 1; mark; +1001ms", "a; b; c; mark; d");
