@@ -425,7 +425,7 @@ impl Dispatch {
     ) -> Option<Delivery> {
         let live = self.groups.get_mut(&key)?;
         let subscription = self.subscriptions.get_mut(&to).expect("offered subscriptions are open");
-        if live.withdraw_if_window_full(context, to, subscription)
+        if live.withdraw_if_window_full(&self.leases.pools, context, to, subscription)
             || live.wait_for_slot(&mut self.leases.pools, context.now, to, subscription)
             || live.awaits_returns(subscription)
         {

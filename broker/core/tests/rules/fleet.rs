@@ -92,6 +92,10 @@ pub(crate) struct Fleet {
     pub(crate) started: Vec<Delivery>,
     /// The longest time that a worker could have started a job that waited.
     pub(crate) longest_idle_ms: Millis,
+    /// How long a settlement takes to become durable.
+    pub(crate) commit_ms: Millis,
+    /// The settlements that are being written, by the time at which they are applied.
+    committing: BTreeMap<Millis, Vec<Proposal>>,
     state: State,
     groups: Vec<GroupKey>,
     unique_keys: UniqueKeys,
@@ -106,10 +110,14 @@ pub(crate) struct Fleet {
 
 impl Fleet {
     pub(crate) fn new(queues: u32) -> Fleet {
+        Fleet::with_options(queues, &QueueOptions::default())
+    }
+
+    pub(crate) fn with_options(queues: u32, options: &QueueOptions) -> Fleet {
         let mut state = State::default();
         let mut groups = Vec::new();
         for queue in (0..queues).map(QueueId) {
-            let options = QueueOptions { max_deliveries: 1_000, ..QueueOptions::default() };
+            let options = QueueOptions { max_deliveries: 1_000, ..options.clone() };
             state.apply(Entry {
                 now: 1,
                 body: state.create_queue(&format!("q{}", queue.0), options),
@@ -125,6 +133,8 @@ impl Fleet {
             dispatch: Dispatch::new(&state, 1),
             started: Vec::new(),
             longest_idle_ms: 0,
+            commit_ms: 0,
+            committing: BTreeMap::new(),
             state,
             groups,
             unique_keys: UniqueKeys::default(),
@@ -227,6 +237,9 @@ impl Fleet {
             for (session, frame) in self.in_transit.remove(&self.now).unwrap_or_default() {
                 self.receive(session, &frame);
             }
+            for proposal in self.committing.remove(&self.now).unwrap_or_default() {
+                self.commit(proposal);
+            }
             self.deliver();
             self.work();
             if self.now.is_multiple_of(20) {
@@ -280,7 +293,12 @@ impl Fleet {
                 } else {
                     self.dispatch.ack(session, id)
                 };
-                outcome.into_iter().for_each(|proposal| self.commit(proposal));
+                let Ok(proposal) = outcome else { return };
+                if self.commit_ms == 0 {
+                    self.commit(proposal);
+                } else {
+                    self.committing.entry(self.now + self.commit_ms).or_default().push(proposal);
+                }
             }
         }
     }

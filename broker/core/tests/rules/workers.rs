@@ -1,6 +1,7 @@
 //! How jobs are spread over workers: retries, prefetch, recalls, unique keys and shared limits.
 
 use qwerq_core::dispatch::SymptomKind;
+use qwerq_core::{QueueOptions, Rate};
 
 use crate::fleet::{Fleet, HOUR_MS, Settings, WORKER};
 use crate::random::Random;
@@ -152,6 +153,52 @@ fn queues_share_a_limit_in_proportion_to_their_weights() {
         }
     }
     assert!(unfair.is_empty(), "{unfair:#?}");
+}
+
+#[test]
+fn weights_hold_beside_lanes_and_limits() {
+    let plain = QueueOptions::default;
+    let rate = Some(Rate { count: 10_000, span_ms: 1_000 });
+    let any_jobs = &[(1, 150), (1, 20), (4, 150), (4, 20)][..];
+    let cases = [
+        ("lanes", QueueOptions { lane_by: "tenant".to_owned(), ..plain() }, any_jobs),
+        ("a high limit", QueueOptions { max_in_flight: 100, ..plain() }, any_jobs),
+        ("a high rate", QueueOptions { rate, ..plain() }, any_jobs),
+        ("a limit of 1", QueueOptions { max_in_flight: 1, ..plain() }, &[(1, 150)][..]),
+        ("a lane limit of 1", QueueOptions { lane_max_in_flight: 1, ..plain() }, &[(1, 150)][..]),
+    ];
+
+    let mut unfair = Vec::new();
+    for (name, options, jobs) in cases {
+        for &(slots, job_ms) in jobs {
+            let mut fleet = Fleet::with_options(2, &options);
+            fleet.commit_ms = 3;
+            fleet.publish(0, &[job_ms; 150]);
+            fleet.publish(1, &[job_ms; 80]);
+            fleet.start(Settings { slots, concurrency: slots, first_weight: 10, ..WORKER });
+            while fleet.started.len() < 132 && fleet.now < 60_000 {
+                fleet.run(10);
+            }
+
+            let light = queues(&fleet)[22..132].iter().filter(|queue| **queue == 1).count();
+            if !(9..=12).contains(&light) {
+                unfair.push(format!("{name}, {slots} slots, {job_ms} ms: {light}"));
+            }
+        }
+    }
+    assert!(unfair.is_empty(), "{unfair:#?}");
+}
+
+#[test]
+fn a_weighted_queue_that_waits_for_its_rate_leaves_the_slot_to_others() {
+    let rate = Some(Rate { count: 1, span_ms: HOUR_MS });
+    let mut fleet = Fleet::with_options(2, &QueueOptions { rate, ..QueueOptions::default() });
+    fleet.commit_ms = 3;
+    fleet.publish(0, &[150; 2]);
+    fleet.publish(1, &[150]);
+    fleet.start(Settings { first_weight: 10, ..WORKER });
+    fleet.run(170);
+    assert_eq!(queues(&fleet), [0, 1]);
 }
 
 #[test]

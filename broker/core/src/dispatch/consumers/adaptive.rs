@@ -1,11 +1,13 @@
 //! Adaptive prefetch. Prefetched messages bypass priorities and fair scheduling. When those are in
 //! use, a consumer holds only as many messages as it handles concurrently, or as it settled in the
-//! last 100 ms. `pools.rs` has the looser bound that applies to workers on every queue.
+//! last 100 ms. `pools.rs` has the looser bound that applies to workers on every queue. Only that
+//! bound applies to workers with weights.
 //!
 //! A window only shrinks as time passes. So it opens when a lease ends, and it is narrowed when its
 //! consumer is about to get a message.
 
 use crate::controls::Limits;
+use crate::dispatch::consumers::pools::Pools;
 use crate::dispatch::consumers::subscription::Subscription;
 use crate::dispatch::context::Context;
 use crate::dispatch::group_dispatch::GroupDispatch;
@@ -25,6 +27,7 @@ impl GroupDispatch {
     #[inline]
     pub(crate) fn withdraw_if_window_full(
         &mut self,
+        pools: &Pools,
         context: Context<'_>,
         key: SubscriptionKey,
         subscription: &mut Subscription,
@@ -40,8 +43,10 @@ impl GroupDispatch {
             return false;
         };
 
-        window.is_full = subscription.in_flight
-            >= window.recent(context.now).max(subscription.concurrency).max(1);
+        // A window stays full until an ack is durable. By then the pool has passed the free slot to
+        // another queue, whatever their weights.
+        let size = window.recent(context.now).max(subscription.concurrency).max(1);
+        window.is_full = subscription.in_flight >= size && !pools.is_weighted(subscription.serial);
         let is_full = window.is_full;
         if is_full {
             self.withdraw(key, subscription);

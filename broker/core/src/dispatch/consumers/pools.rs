@@ -74,11 +74,29 @@ struct Pool {
     is_runnable: bool,
     /// Whether a member has had a weight above 1.
     is_weighted: bool,
+    /// While a turn is deferred, the free slots stay unused.
+    deferred: Option<DeferredTurn>,
+}
+
+/// The turn of a member whose next message is blocked until its own ack is durable.
+#[derive(Debug, Clone, Copy)]
+struct DeferredTurn {
+    serial: u64,
+    /// Whether the ack has become durable.
+    is_due: bool,
 }
 
 impl Pool {
-    /// Removes the member that is served next from the line, and returns its serial.
-    fn pop_next(&mut self, members: &mut FxHashMap<u64, Member>) -> Option<u64> {
+    /// Removes the member that is served next from the line, and returns its serial. Returns `None`
+    /// if the pool has no room.
+    fn pop_next(&mut self, members: &mut FxHashMap<u64, Member>, now: Millis) -> Option<u64> {
+        if let Some(DeferredTurn { serial, .. }) = self.deferred.take_if(|turn| turn.is_due) {
+            self.line.remove(&(members[&serial].turn, serial));
+            return Some(serial);
+        }
+        if !self.has_room(now) {
+            return None;
+        }
         if !self.is_weighted {
             return self.line.pop_first().map(|(_, serial)| serial);
         }
@@ -113,7 +131,8 @@ impl Pool {
 
     /// Whether the pool may receive another message, to run or to prefetch.
     fn has_room(&mut self, now: Millis) -> bool {
-        self.has_free_slot() || self.load.may_prefetch(now, self.span_ms())
+        self.deferred.is_none()
+            && (self.has_free_slot() || self.load.may_prefetch(now, self.span_ms()))
     }
 }
 
@@ -187,9 +206,44 @@ impl Pools {
         pool.is_weighted |= member.weight > 1;
     }
 
+    /// Whether a subscription's pool has weights.
+    pub(crate) fn is_weighted(&self, serial: u64) -> bool {
+        self.get(serial).is_some_and(|(_, pool)| pool.is_weighted)
+    }
+
+    /// Whether a member's turn is worth waiting for. A pool that is prefetching does not wait,
+    /// because its jobs may be shorter than a commit.
+    pub(crate) fn may_defer_turn(&self, serial: u64) -> bool {
+        self.get(serial).is_some_and(|(member, pool)| {
+            member.weight > 1 && pool.load.has_free_slot() && !pool.line.is_empty()
+        })
+    }
+
+    /// Keeps a free slot for a member until [`Pools::resume_turn`].
+    pub(crate) fn defer_turn(&mut self, serial: u64) {
+        if let Some((_, pool)) = self.get_mut(serial) {
+            pool.deferred = Some(DeferredTurn { serial, is_due: false });
+        }
+    }
+
+    /// Makes a member's deferred turn due, if it has one.
+    #[inline]
+    pub(crate) fn resume_turn(&mut self, serial: u64) {
+        if let Some((_, pool)) = self.get_mut(serial)
+            && let Some(turn) = &mut pool.deferred
+            && turn.serial == serial
+        {
+            turn.is_due = true;
+            self.line_up(serial);
+        }
+    }
+
     /// Closes a member, and removes it if it has no leases.
     pub(crate) fn leave(&mut self, serial: u64) {
+        // This schedules the pool, whose other members may have waited for that turn.
+        self.resume_turn(serial);
         let Some((member, pool)) = self.get_mut(serial) else { return };
+        pool.deferred.take_if(|turn| turn.serial == serial);
         pool.line.remove(&(member.turn, serial));
         member.key = None;
         member.is_waiting = false;
@@ -327,9 +381,7 @@ impl Pools {
 
         while let Some(id) = self.runnable.pop_front() {
             let Some(pool) = self.pools.get_mut(&id) else { continue };
-            if pool.has_room(now)
-                && let Some(serial) = pool.pop_next(&mut self.members)
-            {
+            if let Some(serial) = pool.pop_next(&mut self.members, now) {
                 self.runnable.push_back(id);
                 let member = self.members.get_mut(&serial).expect("members in line are open");
                 member.is_waiting = false;

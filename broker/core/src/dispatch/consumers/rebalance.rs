@@ -47,7 +47,7 @@ impl Dispatch {
             (peer.is_pooled || peer.has_free_handler())
                 && !peer.has_receipts()
                 && peer.has_room(picked.bytes)
-                && !live.withdraw_if_window_full(context, *key, peer)
+                && !live.withdraw_if_window_full(&self.leases.pools, context, *key, peer)
                 && !live.wait_for_slot(&mut self.leases.pools, context.now, *key, peer)
         });
 

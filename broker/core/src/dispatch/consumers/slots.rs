@@ -81,10 +81,35 @@ impl Dispatch {
                 self.make_runnable(group);
                 return Some(delivery);
             } else {
+                self.defer_turn_until_settled(state, key);
                 self.recall_for_idle(now, group);
             }
         }
         None
+    }
+
+    /// Defers a turn that found no message, if the subscription's own acks may unblock one.
+    ///
+    /// An ack frees its slot at once, but its ordering key and its place under `max_in_flight` only
+    /// when it is durable. Such a queue could otherwise never have two turns in a row.
+    fn defer_turn_until_settled(&mut self, state: &State, key: SubscriptionKey) {
+        let subscription = &self.subscriptions[&key];
+        let serial = subscription.serial;
+        if !self.leases.pools.may_defer_turn(serial) {
+            return;
+        }
+
+        let mut acked = Vec::new();
+        for counter in self.leases.of(subscription.leases) {
+            if let Some(lease) = self.leases.get(counter)
+                && lease.has_returned_credit
+            {
+                acked.push(lease.seq);
+            }
+        }
+        if !acked.is_empty() && self.waits_for_settlement(state, subscription.group, &acked) {
+            self.leases.pools.defer_turn(serial);
+        }
     }
 
     /// Withdraws the first offers of a group while their pools are full.

@@ -228,7 +228,9 @@ impl Leases {
         let index = self.slots.index(number);
         let slot = self.slots.0.get_mut(index)?.take_if(|slot| slot.number == number)?;
         self.count -= 1;
-        if !slot.lease.settling {
+        if slot.lease.settling {
+            self.pools.resume_turn(slot.lease.serial);
+        } else {
             self.pools.vacate(number, &slot.lease, false);
         }
         Some((slot.lease, slot.links[ListKind::Subscription as usize]))
