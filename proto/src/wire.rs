@@ -423,6 +423,10 @@ pub struct ConsumeAck {
     /// beyond it has seen messages that the stream no longer has, for example after a restore.
     #[prost(uint64, optional, tag = "8")]
     pub end_offset: ::core::option::Option<u64>,
+    /// A warning for the consumer's log, for example that expired messages bypass its dead letter
+    /// handler. Brokers before `0.1.4` never set it.
+    #[prost(string, tag = "9")]
+    pub warning: ::prost::alloc::string::String,
 }
 /// MESSAGE: deliveries to one subscription.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -201,6 +201,23 @@ fn the_ack_says_whether_failures_become_dead_letters() {
 }
 
 #[test]
+fn the_ack_warns_if_expired_messages_bypass_the_handler() {
+    let (broker, mut raw) = start(&[
+        "queue create plain",
+        "queue create kept --message-ttl 1h --on-expiry dlq",
+        "queue create dropped --message-ttl 1h",
+        "queue create own",
+    ]);
+    let items = vec![wire::PublishItem { ttl_ms: Some(3_600_000), ..wire::PublishItem::default() }];
+    raw.publish(&wire::Publish { queue: "own".to_owned(), items, ..wire::Publish::default() });
+
+    for (queue, warns) in [("plain", false), ("kept", false), ("dropped", true), ("own", true)] {
+        let ack = Raw::hello(broker.address).consume_as(&handler(queue, ""));
+        assert_eq!(ack.warning.contains("on_expiry"), warns, "{queue}");
+    }
+}
+
+#[test]
 fn a_group_token_handles_only_the_dead_letters_of_its_group() {
     let (broker, mut raw) = start(&[]);
     fail(&mut raw, "mails", "mailer", "bounced");

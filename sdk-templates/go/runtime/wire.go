@@ -144,6 +144,7 @@ type wireConsumeAck struct {
 	OnFailure           string  `wire:"6,on_failure"`
 	StartOffset         *uint64 `wire:"7,start_offset"`
 	EndOffset           *uint64 `wire:"8,end_offset"`
+	Warning             string  `wire:"9,warning"`
 }
 
 type wireDeliver struct {

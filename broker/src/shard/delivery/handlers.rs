@@ -2,7 +2,8 @@
 //! subscribes to its reports. `dead_letters/reports.rs` creates the reports.
 
 use qwerq_core::dispatch::GroupKey;
-use qwerq_core::{Format, QueueId, SubscriptionKey};
+use qwerq_core::options::OnExpiry;
+use qwerq_core::{Format, Queue, QueueId, SubscriptionKey};
 use qwerq_proto::{ErrorCode, wire};
 
 use crate::shard::context::RequestContext;
@@ -65,10 +66,20 @@ impl Shard {
 
         let ack = wire::ConsumeAck {
             on_failure: queue.on_failure().word().to_owned(),
+            warning: expiry_warning(queue).unwrap_or_default().to_owned(),
             ..super::consume::ack_for(context, queue, group, consume)
         };
         let reports = GroupKey { queue: reports.id, group: reports.group_of_reports().id };
         self.subscribe(key, reports, ack.visibility_timeout_ms, consume)?;
         Ok(ack)
     }
+}
+
+/// Returns a warning if the queue or its messages have a time to live, and expiry drops them.
+fn expiry_warning(queue: &Queue) -> Option<&'static str> {
+    let expires = queue.options.message_ttl_ms != 0 || queue.messages().next_expiry(0).is_some();
+    (expires && queue.options.on_expiry == OnExpiry::Drop).then_some(
+        "expired jobs do not reach the dead letter handler, because the queue's on_expiry is \
+         drop; set it to dlq",
+    )
 }

@@ -237,6 +237,7 @@ class ConsumeAck:
     on_failure: str = ""
     start_offset: int | None = None
     end_offset: int | None = None
+    warning: str = ""
 
 
 @dataclass

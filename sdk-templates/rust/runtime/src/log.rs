@@ -16,6 +16,7 @@ use crate::codec::delivery_decoder::Arrival;
 use crate::contract::ContractInfo;
 use crate::id::MessageId;
 use crate::sync::unpoisoned::Unpoisoned;
+use crate::worker::Worker;
 use crate::worker::ctx::Ctx;
 
 /// How long the repeats of a line are counted.
@@ -125,22 +126,37 @@ impl Log {
     }
 
     /// Logs a failed attempt. The same reason for another message counts as a repeat.
-    pub(crate) fn failed(&self, worker: &str, ctx: &Ctx, reason: &str) {
+    pub(crate) fn failed(&self, worker: &Worker, ctx: &Ctx, reason: &str) {
         self.warn_if_dropped(ctx);
-        let dropped = if ctx.group().is_empty() { ", and its message is dropped" } else { "" };
-        let text =
-            format_args!("handler {worker} of queue {} failed{dropped}: {reason}", ctx.queue());
+        let effect = if worker.handles_dead_letters {
+            ", and is retried until it returns `Ok`"
+        } else if ctx.group().is_empty() {
+            ", and its message is dropped"
+        } else {
+            ""
+        };
+        let handler = worker.label();
+        let text = format_args!("{handler} failed{effect}: {reason}");
         if let Some(line) = self.unless_repeated(text, FAILURES_MAX) {
             self.write(&line, Some(ctx));
         }
     }
 
     /// Logs that the broker or a shutdown cancelled a handler.
-    pub(crate) fn cancelled(&self, worker: &str, ctx: &Ctx, why: &str) {
-        self.write(
-            &one_line(&format!("handler {worker} of queue {} is cancelled: {why}", ctx.queue())),
-            Some(ctx),
+    pub(crate) fn cancelled(&self, worker: &Worker, ctx: &Ctx, why: &str) {
+        self.write(&one_line(&format!("{} is cancelled: {why}", worker.label())), Some(ctx));
+    }
+
+    /// Logs that a dead letter handler without a timeout has run for longer than its job may.
+    pub(crate) fn overdue(&self, worker: &Worker, ctx: &Ctx, job_timeout: Duration) {
+        let handler = worker.label();
+        let text = format_args!(
+            "{handler} is still running after the job's timeout of {job_timeout:?}, and delays \
+             other dead letters; give it its own `timeout`"
         );
+        if let Some(line) = self.unless_repeated(text, LINES_MAX) {
+            self.write(&line, Some(ctx));
+        }
     }
 
     /// Warns once that this broker counts snoozes as attempts.

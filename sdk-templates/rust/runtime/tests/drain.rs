@@ -27,6 +27,14 @@ async fn a_drain_runs_the_jobs_that_were_only_submitted() {
     assert_eq!(outbox.published().len(), 4);
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_stand_in_stays_connected_while_months_pass() {
+    let (client, outbox) = StandIn::new().connect().await;
+    tokio::time::sleep(Duration::from_secs(200 * 86_400)).await;
+    client.publish("notes", Message::new("")).await.unwrap();
+    assert_eq!(outbox.published().len(), 1);
+}
+
 /// Records each job as a message.
 struct Recording;
 

@@ -17,7 +17,7 @@ use qwerq::{
 };
 
 /// The lines of this test that have that text.
-fn lines(text: &str) -> Vec<String> {
+pub(crate) fn lines(text: &str) -> Vec<String> {
     let lines = LINES.lock().unwrap();
     lines
         .iter()
@@ -69,6 +69,33 @@ fn without_a_subscriber_the_lines_go_to_stderr() {
         ),
         "{stderr}"
     );
+}
+
+#[qwerq::consumer("orders", timeout = "1s")]
+async fn bill(_order: Raw) -> Result<(), std::io::Error> {
+    pending().await
+}
+
+#[qwerq::consumer("orders", dead_letters)]
+async fn mark_failed(_order: Raw) -> Result<(), std::io::Error> {
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_dead_letter_handler_that_exceeds_the_jobs_timeout_is_logged_and_finishes() {
+    let (dial, mut broker) = broker();
+    let hello = wire::HelloAck { features: vec![qwerq::proto::V0_1_3.to_owned()], ..hello_ack() };
+    let (client, mut peer) =
+        tokio::join!(Client::builder("test").dial(dial).connect(), broker.accept_with(hello));
+    tokio::spawn(App::new(client.unwrap()).worker(bill).worker(mark_failed).run_until(pending()));
+    peer.consume_ack().await;
+    let letters = peer.consume_ack().await.subscription;
+
+    peer.deliver(letters, [1]).await;
+    peer.expect::<wire::Settle>(Opcode::Ack).await;
+    let overdue = "mark_failed of queue orders is still running after the job's timeout of 1s";
+    assert_eq!(lines(overdue).len(), 1);
 }
 
 struct Hangs;

@@ -80,6 +80,19 @@ async fn a_job_overrides_the_routers_options_one_by_one() {
 }
 
 #[tokio::test]
+async fn a_capped_concurrency_is_logged_with_the_limit_to_raise() {
+    let jobs = || busy().job(PhotosRouter::RESIZE, JobOptions::new().concurrency(6));
+    subscriptions(|app| app.jobs(jobs())).await;
+    subscriptions(|app| app.jobs(jobs()).concurrency(2)).await;
+    subscriptions(|app| app.jobs(jobs().concurrency(6))).await;
+
+    let lines = crate::log::lines("queue photos.resize: concurrency 6 is capped");
+    assert_eq!(lines.len(), 2, "{lines:?}");
+    assert!(lines[0].contains("at 1 by a shared limit; raise the router's concurrency"));
+    assert!(lines[1].contains("at 2 by a shared limit; raise the app's concurrency"));
+}
+
+#[tokio::test]
 async fn a_job_tells_the_broker_its_weight() {
     let jobs = busy().job(PhotosRouter::RESIZE, JobOptions::new().weight(10));
     assert_eq!(subscriptions(|app| app.jobs(jobs)).await.map(|job| job.weight), [0, 10]);

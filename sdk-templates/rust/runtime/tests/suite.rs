@@ -508,6 +508,7 @@ impl Player {
             ("orders", Some(limit)) if what["weight"] == 10 => {
                 app.worker_limited_with(obey_urgently, limit, options)
             }
+            ("orders", None) if what["weight"] == 10 => app.worker_with(obey_urgently, options),
             ("orders", None) => app.worker_with(obey, options),
             ("orders", Some(limit)) => app.worker_limited_with(obey, limit, options),
             ("mails", None) => app.worker_with(obey_mails, options),

@@ -194,7 +194,7 @@ impl App {
     /// Panics if `handlers` is 0.
     #[track_caller]
     pub fn concurrency(mut self, handlers: u32) -> App {
-        self.limit = Some(SharedLimit::new(handlers));
+        self.limit = Some(SharedLimit::for_app(handlers));
         self
     }
 
@@ -358,6 +358,9 @@ impl App {
                 queue: handler.queue,
                 source,
             })?;
+            if handler.timeout.or(self.timeout).is_none() {
+                handler.note_job_timeout(&workers);
+            }
         }
 
         // The workers subscribe first, so that their `start_at` applies to a new group.

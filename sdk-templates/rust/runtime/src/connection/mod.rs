@@ -50,6 +50,10 @@ const READS_MAX: usize = 8;
 /// The heartbeat interval when the broker states none.
 const HEARTBEAT_DEFAULT: Duration = Duration::from_secs(10);
 
+/// The `heartbeat_ms` of an in-memory broker. Its connection cannot fail, and must not time out
+/// when a test advances the clock.
+pub(crate) const NO_HEARTBEAT: u32 = u32::MAX;
+
 /// How long the first connection waits for a cluster that has no leader.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -593,6 +597,7 @@ fn agree(ack: &wire::HelloAck, wanted_heartbeat: Option<Duration>) -> Agreed {
     };
     let heartbeat = match ack.heartbeat_ms {
         0 => HEARTBEAT_DEFAULT,
+        NO_HEARTBEAT => 30 * crate::codec::wire_time::YEAR,
         ms => Duration::from_millis(ms.into()),
     };
     Agreed {

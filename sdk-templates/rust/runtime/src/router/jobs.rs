@@ -72,7 +72,7 @@ impl<R> Jobs<R> {
     pub(crate) fn into_workers(self) -> impl Iterator<Item = Worker> {
         let Jobs { workers, shared, mut per_job, .. } = self;
         let shared = shared.with_shared_limit();
-        let fallback = SharedLimit::new(1);
+        let fallback = SharedLimit::for_router(1);
         workers.into_iter().map(move |mut worker| {
             worker.fallback_limit = Some(fallback.clone());
             let own = per_job.remove(worker.queue).unwrap_or_default();

@@ -102,7 +102,7 @@ impl JobOptions {
     /// Turns the concurrency into a shared limit, unless there already is one.
     pub(super) fn with_shared_limit(mut self) -> JobOptions {
         if self.limit.is_none() {
-            self.limit = self.concurrency.take().map(SharedLimit::new);
+            self.limit = self.concurrency.take().map(SharedLimit::for_router);
         }
         self
     }

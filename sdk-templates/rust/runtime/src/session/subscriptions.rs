@@ -62,6 +62,10 @@ impl Session {
         if ack.contract_unknown {
             self.shared.log.contract_unknown(opened.open.buffer.queue());
         }
+        if !ack.warning.is_empty() {
+            let queue = opened.open.buffer.queue();
+            self.shared.log.warn_once(format_args!("queue {queue}: {}", ack.warning));
+        }
         opened.open.note_position(&ack, &self.shared.log);
         if let Some(reply) = opened.reply.take() {
             if !matches!(ack.on_failure.as_str(), "" | "dlq") {

@@ -269,8 +269,7 @@ impl Connection {
                     protocol: PROTOCOL_VERSION,
                     features: vec![FLOW_CONTROL.to_owned(), V0_1_1.to_owned(), V0_1_2.to_owned()],
                     max_frame_bytes: MAX_FRAME_BYTES,
-                    // A test may pause the clock, and then hours pass in a moment.
-                    heartbeat_ms: u32::MAX / 4,
+                    heartbeat_ms: crate::connection::NO_HEARTBEAT,
                     ..wire::HelloAck::default()
                 };
                 say(out, Opcode::HelloAck, id, &ack);

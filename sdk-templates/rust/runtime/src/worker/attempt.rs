@@ -180,7 +180,7 @@ pub(crate) async fn settle(worker: Arc<Worker>, shared: Arc<Shared>, ctx: Ctx) {
             if ctx.settle(failure.clone().into_action(&worker)) {
                 match failure.snoozes() {
                     Some(_) => shared.log.warn_if_dropped(&ctx),
-                    None => shared.log.failed(worker.name, &ctx, failure.reason()),
+                    None => shared.log.failed(&worker, &ctx, failure.reason()),
                 }
             }
         }

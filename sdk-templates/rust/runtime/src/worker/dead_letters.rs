@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use qwerq_proto::ErrorCode;
 
+use crate::codec::wire_time::YEAR;
 use crate::connection::feature::{Feature, Needed};
 use crate::error::Error;
 use crate::queue::dead_letter::DeadLetterInfo;
@@ -36,6 +37,14 @@ impl Worker {
         }
         self.options.group = groups.pop_first().cloned().unwrap_or_default();
         Ok(())
+    }
+
+    /// Records the timeout of the worker whose failures this dead letter handler handles.
+    pub(crate) fn note_job_timeout(&mut self, workers: &[Worker]) {
+        let job = workers.iter().find(|worker| {
+            worker.queue_name() == self.queue_name() && worker.options.group == self.options.group
+        });
+        self.job_timeout = job.and_then(|job| job.timeout).map(|timeout| timeout.min(YEAR));
     }
 }
 

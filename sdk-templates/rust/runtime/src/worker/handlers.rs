@@ -59,6 +59,8 @@ pub(crate) struct Handlers {
 struct Handler {
     ctx: Ctx,
     task: AbortHandle,
+    /// When to log that a dead letter handler has exceeded its job's timeout.
+    overdue_at: Option<Instant>,
     /// The slot of a shared limit, held while the handler counts toward `concurrency`.
     _slot: Option<Slot>,
 }
@@ -130,13 +132,14 @@ impl Handlers {
 
     pub(crate) fn start(&mut self, ctx: Ctx, slot: Option<Slot>, waits: Arc<SlotWaits>) {
         let timeout = self.worker.timeout.map(|timeout| Instant::now() + timeout);
-        for limit in timeout.into_iter().chain(ctx.renewed_until()) {
+        let overdue_at = self.worker.job_timeout.map(|timeout| Instant::now() + timeout);
+        for limit in timeout.or(overdue_at).into_iter().chain(ctx.renewed_until()) {
             self.wake_by(limit);
         }
         let attempt =
             attempt::settle(Arc::clone(&self.worker), Arc::clone(&self.shared), ctx.clone());
         let task = self.tasks.spawn(waits.holding(attempt));
-        self.running.insert(task.id(), Handler { ctx, task, _slot: slot });
+        self.running.insert(task.id(), Handler { ctx, task, overdue_at, _slot: slot });
     }
 
     /// Waits until handlers have ended, the timer is due or the broker has taken a message back,
@@ -167,6 +170,7 @@ impl Handlers {
         let now = Instant::now();
         self.timer.as_mut().reset(now + YEAR);
         self.cancel_late(now);
+        self.report_overdue(now);
         self.report_stuck(now);
         self.give_up_on_orphans(now);
     }
@@ -178,7 +182,7 @@ impl Handlers {
             self.running.values().filter(|handler| handler.ctx.begun_at().is_some())
         {
             if ctx.cancel(&self.worker, attempt::interrupted()) {
-                self.shared.log.cancelled(self.worker.name, ctx, attempt::STOPPED);
+                self.shared.log.cancelled(&self.worker, ctx, attempt::STOPPED);
             }
         }
         self.tasks.abort_all();
@@ -207,7 +211,7 @@ impl Handlers {
             let is_spared = |why: &str| why == CLAIM_REFUSED && ctx.is_last_attempt();
             if let Some(why) = ctx.taken_back().filter(|why| !is_spared(why)) {
                 if ctx.cancel(worker, Failure::retry(&*why)) {
-                    self.shared.log.cancelled(worker.name, ctx, &why);
+                    self.shared.log.cancelled(worker, ctx, &why);
                 }
                 return true;
             }
@@ -227,7 +231,7 @@ impl Handlers {
                 }
             };
             if ctx.cancel(worker, Failure::retry(&*reason)) {
-                self.shared.log.failed(worker.name, ctx, &reason);
+                self.shared.log.failed(worker, ctx, &reason);
             }
             true
         });
@@ -252,16 +256,27 @@ impl Handlers {
         }
     }
 
+    fn report_overdue(&mut self, now: Instant) {
+        let Some(job_timeout) = self.worker.job_timeout else { return };
+        for handler in self.running.values_mut() {
+            if handler.overdue_at.take_if(|at| *at <= now).is_some() {
+                self.shared.log.overdue(&self.worker, &handler.ctx, job_timeout);
+            }
+        }
+        if let Some(next) = self.running.values().filter_map(|handler| handler.overdue_at).min() {
+            self.wake_by(next);
+        }
+    }
+
     fn report_stuck(&mut self, now: Instant) {
         for (_, (Handler { ctx, task, .. }, _)) in
             self.cancelled.extract_if(|_, (_, stuck_at)| *stuck_at <= now)
         {
-            let name = self.worker.name;
-            let queue = ctx.queue();
+            let handler = self.worker.label();
             let id = ctx.id();
             self.shared.log.warn(format_args!(
-                "handler {name} of queue {queue} is stuck with message {id}: it still runs \
-                 {STUCK_AFTER:?} after it was cancelled"
+                "{handler} is stuck with message {id}: it still runs {STUCK_AFTER:?} after it was \
+                 cancelled"
             ));
             // This ends a hook that hangs. Nothing ends a handler that blocks its thread.
             task.abort();

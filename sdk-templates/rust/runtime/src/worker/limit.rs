@@ -32,6 +32,8 @@ static NEXT_ID: AtomicU32 = AtomicU32::new(1);
 pub struct SharedLimit {
     pub(crate) id: u32,
     pub(crate) size: u32,
+    /// The setting that determines `size`, as warnings name it.
+    pub(crate) setting: &'static str,
     pub(crate) waits: Arc<SlotWaits>,
     slots: Arc<Unpoisoned<Slots>>,
 }
@@ -49,9 +51,21 @@ impl SharedLimit {
         SharedLimit {
             id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
             size,
+            setting: "the size of its SharedLimit",
             waits: Arc::new(SlotWaits::new(size)),
             slots: Arc::new(Unpoisoned::new(Slots { free: size, ..Slots::default() })),
         }
+    }
+
+    /// Creates the limit of a whole app.
+    #[track_caller]
+    pub(crate) fn for_app(size: u32) -> SharedLimit {
+        SharedLimit { setting: "the app's concurrency", ..SharedLimit::new(size) }
+    }
+
+    /// Creates the limit of a router's job types.
+    pub(crate) fn for_router(size: u32) -> SharedLimit {
+        SharedLimit { setting: "the router's concurrency", ..SharedLimit::new(size) }
     }
 
     /// Adds a worker that runs at most `concurrency` handlers.

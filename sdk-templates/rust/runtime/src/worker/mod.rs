@@ -13,6 +13,7 @@ use crate::codec::wire_time::YEAR;
 use crate::consume::subscription::{ConsumeOptions, PREFETCH_MAX, StartAt};
 use crate::contract::ContractInfo;
 use crate::contract::oneofs::Oneofs;
+use crate::log::Log;
 
 pub(crate) mod attempt;
 pub(crate) mod body;
@@ -60,6 +61,8 @@ pub struct Worker {
     pub(crate) options: ConsumeOptions,
     /// How long a handler may run: at least 1 ms, at most a year.
     pub(crate) timeout: Option<Duration>,
+    /// For a dead letter handler without a timeout, that of its job. A longer call is only logged.
+    pub(crate) job_timeout: Option<Duration>,
     pub(crate) limit: Option<SharedLimit>,
     /// A router's limit, used if neither the worker nor the app has one.
     pub(crate) fallback_limit: Option<SharedLimit>,
@@ -101,6 +104,7 @@ impl Worker {
             oneofs: &[],
             options,
             timeout: None,
+            job_timeout: None,
             limit: None,
             fallback_limit: None,
             weight: 0,
@@ -218,6 +222,30 @@ impl Worker {
     /// Returns the queue to subscribe to.
     pub(crate) fn queue_name(&self) -> &str {
         self.named.as_deref().unwrap_or(self.queue)
+    }
+
+    /// Names the handler and its queue for a log line.
+    pub(crate) fn label(&self) -> String {
+        let kind = if self.handles_dead_letters { "dead letter handler" } else { "handler" };
+        format!("{kind} {} of queue {}", self.name, self.queue_name())
+    }
+
+    /// Warns if a shared limit overrides the concurrency, or if a weight has no limit to share.
+    pub(crate) fn warn_about_ignored_options(&self, log: &Log) {
+        let queue = self.queue_name();
+        let concurrency = self.options.concurrency.min(PREFETCH_MAX);
+        match &self.limit {
+            Some(limit) if concurrency > limit.size => log.warn_once(format_args!(
+                "queue {queue}: concurrency {concurrency} is capped at {} by a shared limit; \
+                 raise {}",
+                limit.size, limit.setting
+            )),
+            None if self.weight > 1 => log.warn_once(format_args!(
+                "queue {queue}: a weight has no effect without a shared limit; set the app's \
+                 concurrency"
+            )),
+            _ => {}
+        }
     }
 
     /// Returns the effective concurrency.

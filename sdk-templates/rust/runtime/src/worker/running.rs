@@ -42,6 +42,7 @@ impl Running {
         worker: Worker,
         states: Arc<States>,
     ) -> Result<Running, Error> {
+        worker.warn_about_ignored_options(&client.shared().log);
         let reads = worker.contract.and_then(|contract| contract.reads);
         // A prefetch that the user has chosen stays as it is.
         let adaptive = worker.options.prefetch == 0;
