@@ -48,8 +48,12 @@ fn every_command_does_what_the_readme_shows() {
         until("`dev` has regenerated", || project.command(NOBODY, &["--check"]).status.success());
     });
     assert_eq!(
-        compared, 3,
-        "the README shows the worker's line, the compiler's error and the refusal"
+        compared, 4,
+        "the README shows the worker's line, the compiler's error, the registry and the refusal"
+    );
+    assert!(
+        project.read("tracking/queues/__init__.py").contains("shipments"),
+        "the other team's client has the queue that only the registry knows"
     );
 }
 
