@@ -1,16 +1,18 @@
-# docker compose -f compose.cluster.yaml up: three nodes on one machine, to try a cluster (docs/operations/clustering.md). For data that matters the
-# nodes belong on three machines.
+# A cluster of three nodes on one machine: docker compose -f compose.cluster.yaml up
+# In production, give each node its own machine (docs/operations/clustering.md).
 #
-# Clients on this machine reach the nodes at localhost:9876, :9886 and :9896, but are sent to the leader by the name that it advertises:
-# run them in this network, as the service `client` shows, or map the three names to 127.0.0.1 and give every node a port of its own, the same
-# inside and outside.
+# The host reaches the nodes at localhost:9876, :9886 and :9896, but a follower redirects clients to
+# the leader's advertised address, such as node2:9876. So run clients in this network, like the
+# `client` service. Alternatively, map the three names to 127.0.0.1, and give each node a different
+# port that is the same inside and outside its container.
 #
-# Other machines can reach the ports: set QWERQ_AUTH_TOKEN where you start this, or write 127.0.0.1:9876:9876 and so on to keep them out.
-# Without a token, anybody who reaches a port can read, publish and delete everything.
+# Other machines can reach these ports, and without a token they can read and delete everything. Set
+# QWERQ_AUTH_TOKEN in your shell, or publish the ports only on loopback, as in 127.0.0.1:9876:9876.
 x-token: &token
   QWERQ_AUTH_TOKEN: ${QWERQ_AUTH_TOKEN:-}
 x-node: &node
-  image: qwer-q
+  # Each service has its own image name, because Compose builds them in parallel and fails if two
+  # export the same tag. They share the build cache.
   build: .
   pull_policy: build
   restart: unless-stopped
@@ -19,6 +21,7 @@ x-node: &node
 services:
   node1:
     <<: *node
+    image: qwer-q
     environment:
       <<: *token
       QWERQ_CLUSTER_NODE_ID: "1"

@@ -119,6 +119,13 @@ fn the_nodes_of_the_cluster_find_each_other() {
     let nodes: Vec<_> = services.iter().filter(|(name, _)| name.starts_with("node")).collect();
     assert_eq!(nodes.len(), 3);
     let exposed = image("EXPOSE");
+    let mut tags = BTreeSet::new();
+    for (name, service) in services {
+        assert!(service["build"].is_object(), "{name} cannot start alone in a fresh clone");
+        let tag = service["image"].as_str().unwrap_or(name.as_str());
+        assert!(tags.insert(tag), "two services build {tag}, which fails in parallel");
+    }
+
     let mut published = BTreeSet::new();
     for (name, node) in &nodes {
         let environment = node["environment"].as_object().expect("it has variables");
