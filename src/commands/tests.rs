@@ -38,25 +38,58 @@ fn every_command_shows_examples() {
     check(&Arguments::command());
 }
 
+/// Returns a command's `--help` text without trailing whitespace.
+fn long_help(command: &mut clap::Command) -> String {
+    let help = command.render_long_help().to_string();
+    let lines: Vec<&str> = help.trim_end().lines().map(str::trim_end).collect();
+    lines.join("\n")
+}
+
+/// Returns the help of the flags that every command with a broker connection has.
+fn broker_flags(root: &mut clap::Command) -> String {
+    let help = long_help(root.find_subcommand_mut("audit").expect("the command exists"));
+    let (_, rest) = help.split_once("\nBroker:\n").expect("it connects to a broker");
+    let section: Vec<&str> =
+        rest.lines().take_while(|line| line.is_empty() || line.starts_with(' ')).collect();
+    section.join("\n").trim_end().to_owned()
+}
+
+/// Appends the help of a command and its subcommands, with a link in place of `broker_flags`.
+fn add_help(command: &mut clap::Command, broker_flags: &str, page: &mut String) {
+    let name = command.get_bin_name().unwrap_or("qwer-q").to_owned();
+    page.push_str(&format!("\n## {name}\n\n"));
+
+    let mut help = long_help(command);
+    if let Some((before, after)) = help.split_once(&format!("Broker:\n{broker_flags}\n\n")) {
+        page.push_str("Also takes the [broker flags](#broker-flags).\n\n");
+        // Some commands have further flags under this heading.
+        let heading = if after.starts_with(' ') { "Broker:\n" } else { "" };
+        help = format!("{before}{heading}{after}");
+    }
+    page.push_str(&format!("```text\n{help}\n```\n"));
+
+    for child in command.get_subcommands_mut() {
+        if child.get_name() != "help" && !child.is_hide_set() {
+            add_help(child, broker_flags, page);
+        }
+    }
+}
+
 /// The reference: the help of every command, as it is printed at a width that fits a page.
 fn reference() -> String {
-    fn add(command: &mut clap::Command, page: &mut String) {
-        let name = command.get_bin_name().unwrap_or("qwer-q").to_owned();
-        let help = command.render_long_help().to_string();
-        let help: Vec<&str> = help.lines().map(str::trim_end).collect();
-        page.push_str(&format!("\n## {name}\n\n```text\n{}\n```\n", help.join("\n").trim_end()));
-        command
-            .get_subcommands_mut()
-            .filter(|child| child.get_name() != "help" && !child.is_hide_set())
-            .for_each(|child| add(child, page));
-    }
     let mut root = command_line().term_width(110);
     root.build();
-    let mut page = "<!-- Made from the command line by `cargo xtask bless`; do not edit it. \
-        -->\n# Command reference\n\nThis page contains the `--help` text of every command. \
-        For common tasks, see [Command line](../clients/cli.md).\n"
-        .to_owned();
-    add(&mut root, &mut page);
+    let broker_flags = broker_flags(&mut root);
+    let mut page = format!(
+        "<!-- Made from the command line by `cargo xtask bless`; do not edit it. -->\n\
+         # Command reference\n\n\
+         This page contains the `--help` text of every command. \
+         For common tasks, see [Command line](../clients/cli.md).\n\n\
+         ## Broker flags\n\n\
+         The commands that connect to a broker share these flags:\n\n\
+         ```text\n{broker_flags}\n```\n"
+    );
+    add_help(&mut root, &broker_flags, &mut page);
     page
 }
 
