@@ -8,22 +8,23 @@ use crate::support::sqs::{Sqs, bodies, outcome, result, start, text};
 
 const MIB: usize = 1 << 20;
 
-const TRACE: &str = "Root=1-5759e988-bd862e3fe1be46a994272793;Parent=53995c3f42cd8ad8;Sampled=1";
+const TRACE: &str = "Root=1-6b36ec80-0123456789abcdef01234567;Parent=89abcdef01234567;Sampled=1";
 
-/// The expected MD5s are the ones that AWS returns for these values.
+/// The expected digests were computed with Python's `hashlib`, over the attributes sorted by name:
+/// name, data type, the byte 1 and value, each text prefixed with its 32-bit big-endian length.
 #[test]
 fn a_message_has_its_uuid_and_the_md5s_that_sdks_check() {
     let (_broker, sqs) = start(&[]);
     let queue = sqs.create("orders", json!({"VisibilityTimeout": "0"}));
-    let attributes = json!({"General": text("String", "Kenobi"), "Hello": text("String", "There"), "Help.Me": text("String", "Me")});
+    let attributes = json!({"currency": text("String", "EUR"), "shipper": text("String", "post"), "shipping.zone": text("String", "eu")});
     let mut sent = queue.send_with(
-        "message",
+        "order o-1",
         json!({"MessageAttributes": attributes, "MessageSystemAttributes": {"AWSTraceHeader": text("String", TRACE)}}),
     );
     let id = sent["MessageId"].take();
     let expected = json!({
-        "MessageId": null, "MD5OfMessageBody": "78e731027d8fd50ed642340b7c9a63b3",
-        "MD5OfMessageAttributes": "4c360f3fdafd970e05fae2f149d997f5", "MD5OfMessageSystemAttributes": "5ae4d5d7636402d80f4eb6d213245a88",
+        "MessageId": null, "MD5OfMessageBody": "6112357d3f72a0c848851e4df1d6aebe",
+        "MD5OfMessageAttributes": "41b42ec7f47d0f7c8338e207b4ec2040", "MD5OfMessageSystemAttributes": "682f936ad548cf7b322d7b9171222aa2",
     });
     assert_eq!(sent, expected);
     assert_eq!(
@@ -31,9 +32,9 @@ fn a_message_has_its_uuid_and_the_md5s_that_sdks_check() {
         [8, 4, 4, 4, 12]
     );
     for (names, md5) in [
-        (json!([".*"]), json!("4c360f3fdafd970e05fae2f149d997f5")),
-        (json!(["Hel.*"]), json!("83fee93c1bcd8b9a5a923ffacdc636c7")),
-        (json!(["Hello", "absent"]), json!("a311262e065454b75da111d535b8dacd")),
+        (json!([".*"]), json!("41b42ec7f47d0f7c8338e207b4ec2040")),
+        (json!(["ship.*"]), json!("71a275a5576391bb1e2d297c07b48830")),
+        (json!(["shipper", "absent"]), json!("ea9fbff79f37d304ab0d457dc2194a67")),
         (json!([]), Value::Null),
     ] {
         let got = queue
