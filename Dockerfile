@@ -1,11 +1,12 @@
 # The broker, its compiler and its tools in one image: docker build -t qwer-q .
 #
-# The binary is linked statically, LMDB and the C library included, so the image holds it and nothing else: no shell, no packages, nothing
-# to keep patched but the binary. It is glibc and not musl that is linked: its allocator is the one that all figures were measured with.
+# The binary is linked statically, so the image needs no shell or packages. It uses glibc instead of
+# musl, whose allocator is slow with threads (docs/adr/development/0017-container-image.md).
 FROM rust:1.95.0-slim-bookworm AS toolchain
 WORKDIR /src
 
-# The manifests and an empty file for every target that they name. What is copied from here changes when a dependency does, not when code does.
+# Collect the manifests, and a stub for each target. Source edits do not change this stage's output,
+# so the layer with the compiled dependencies stays cached.
 FROM toolchain AS manifests
 COPY . .
 RUN find . -name Cargo.toml -o -name Cargo.lock \
@@ -16,13 +17,13 @@ RUN find . -name Cargo.toml -o -name Cargo.lock \
         done
 
 FROM toolchain AS build
-# `release` is built faster; `dev` faster still, with debug assertions.
+# For a faster build, pass --build-arg PROFILE=release, or PROFILE=dev for debug assertions.
 ARG PROFILE=dist
-# The layer of the dependencies.
+# Compile the dependencies in a layer of their own.
 COPY --from=manifests /manifests .
 RUN cargo build --locked --profile "$PROFILE" --package qwer-q --bin qwer-q
 COPY . .
-# Cargo goes by times, and the files may be older than what was just built from empty ones.
+# Cargo compares modification times, and the real sources may be older than the compiled stubs.
 RUN find . -name '*.rs' -not -path './target/*' -exec touch {} + \
     && cargo rustc --locked --profile "$PROFILE" --package qwer-q --bin qwer-q -- -C target-feature=+crt-static -C strip=symbols \
     && mkdir -p /out/empty \
@@ -36,15 +37,16 @@ LABEL org.opencontainers.image.title="qwer-q" \
       org.opencontainers.image.documentation="https://github.com/jonas/qwer-q/blob/main/docs/operations/operating.md" \
       org.opencontainers.image.licenses="Apache-2.0"
 COPY --from=build /out/qwer-q /usr/local/bin/qwer-q
-# A new volume takes its owner from here. /tmp is where `qwer-q bench` puts the data directory of its broker.
+# A new volume inherits the owner of /data. `qwer-q bench` needs /tmp for its own broker.
 COPY --from=build --chown=10001:10001 /out/empty /data
 COPY --from=build --chown=10001:10001 /out/empty /tmp
-# Inside a container loopback is nobody's; who may reach the ports is decided by what `docker run` publishes.
+# Listen on all interfaces, because published ports cannot reach a container's loopback interface.
+# Restrict access with the address in `docker run -p`, or with QWERQ_AUTH_TOKEN.
 ENV PATH=/usr/local/bin QWERQ_DATA_DIR=/data QWERQ_BIND=0.0.0.0
-# By number, so that Kubernetes can see that it is not root.
+# Kubernetes can verify `runAsNonRoot` only for a numeric user.
 USER 10001:10001
 VOLUME /data
-# Broker, HTTP, Raft; and SQS, if QWERQ_SQS_PORT=9324 opens it.
+# Clients, HTTP, Raft, and SQS (off unless QWERQ_SQS_PORT=9324).
 EXPOSE 9876 9877 9878 9324
 HEALTHCHECK --interval=5s --timeout=3s --start-period=30s CMD ["qwer-q", "health"]
 ENTRYPOINT ["qwer-q"]

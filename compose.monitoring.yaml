@@ -1,5 +1,6 @@
-# docker compose -f compose.yaml -f compose.monitoring.yaml up: the broker of compose.yaml, watched.
-# Grafana is on http://localhost:3000 with the dashboard of docs/ and no login, Prometheus with the alerts of docs/ on http://localhost:9090.
+# Adds monitoring to compose.yaml: docker compose -f compose.yaml -f compose.monitoring.yaml up
+# Grafana is at http://localhost:3000, without a login. Prometheus is at http://localhost:9090, with
+# the alert rules from docs/alerts.yml.
 #
 # Prometheus scrapes with QWERQ_AUTH_TOKEN. To give it only read access, set PROMETHEUS_QWERQ_TOKEN to the secret that
 # `qwer-q token create prometheus --look '*'` prints.
@@ -30,7 +31,7 @@ services:
     ports:
       - "127.0.0.1:3000:3000"
     environment:
-      # It is published on loopback only. With a login, take these two away.
+      # Grafana is published only on loopback. To require a login, remove the next two variables.
       GF_AUTH_ANONYMOUS_ENABLED: "true"
       GF_AUTH_ANONYMOUS_ORG_ROLE: Viewer
       GF_DASHBOARDS_DEFAULT_HOME_DASHBOARD_PATH: /var/lib/grafana/dashboards/qwer-q.json

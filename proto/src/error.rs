@@ -112,8 +112,8 @@ codes! {
         dedup_max_keys allows.", clears: true;
     ReservedQueue = 1010, "reserved-queue", "Only the broker writes to a dead letter queue.";
     InvalidHeader = 1011, "invalid-header", "A header is reserved, repeated, or beyond the limits.";
-    StaleLease = 1012, "stale-lease", "The lease has expired, was settled, or is from before the \
-        broker's last start.";
+    StaleLease = 1012, "stale-lease", "The lease has expired, was settled, or was not claimed \
+        after a restart or failover.";
     UnknownSubscription = 1013, "unknown-subscription", "The connection has no subscription of that number.";
     SubscriptionExists = 1014, "subscription-exists", "The connection already has a subscription of that number.";
     Unsupported = 1015, "unsupported", "The broker does not know this opcode or feature.",

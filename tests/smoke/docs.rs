@@ -108,6 +108,25 @@ fn every_decision_record_is_in_the_index() {
 }
 
 #[test]
+fn source_paths_in_decision_records_exist() {
+    let mut checked = 0;
+    for page in pages(&root().join("docs/adr")) {
+        let text = fs::read_to_string(&page).expect("just listed");
+        for code in without_code_blocks(&text).split('`').skip(1).step_by(2) {
+            let is_source = code.ends_with(".rs") || code.ends_with('/');
+            if is_source && code.contains('/') {
+                // The records abbreviate paths inside the broker crate.
+                let exists =
+                    root().join(code).exists() || root().join("broker/src").join(code).exists();
+                assert!(exists, "{}: {code} does not exist", page.display());
+                checked += 1;
+            }
+        }
+    }
+    assert!(checked > 20, "only {checked} paths were found");
+}
+
+#[test]
 fn every_page_is_in_the_index() {
     let docs = root().join("docs");
     let index = fs::read_to_string(docs.join("README.md")).expect("the manual has an index");

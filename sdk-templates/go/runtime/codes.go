@@ -27,7 +27,7 @@ const (
 	ErrReservedQueue Code = 1010
 	// ErrInvalidHeader: A header is reserved, repeated, or beyond the limits.
 	ErrInvalidHeader Code = 1011
-	// ErrStaleLease: The lease has expired, was settled, or is from before the broker's last start.
+	// ErrStaleLease: The lease has expired, was settled, or was not claimed after a restart or failover.
 	ErrStaleLease Code = 1012
 	// ErrUnknownSubscription: The connection has no subscription of that number.
 	ErrUnknownSubscription Code = 1013
