@@ -9,6 +9,10 @@ use std::process::Command;
 
 use super::report::skipped;
 
+/// V8 options that save a fifth of tsc's CPU time. It exits before inlining has paid off.
+const SHORT_RUN: [&str; 3] =
+    ["--min-semi-space-size=64", "--max-semi-space-size=128", "--no-turbo-inlining"];
+
 /// Returns the runtime's `node_modules`. If tsc is not installed, reports the test as skipped and
 /// returns `None`.
 ///
@@ -50,6 +54,7 @@ pub fn try_compile(modules: &Path, folder: &Path) -> Result<(), String> {
     let types = format!("{:?}", modules.join("@types"));
     fs::write(folder.join("tsconfig.json"), config.replace("TYPES", &types)).expect("writable");
     let tsc = Command::new("node")
+        .args(SHORT_RUN)
         .arg(modules.join("typescript/bin/tsc"))
         .arg("--project")
         .arg(folder)
