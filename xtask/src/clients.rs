@@ -11,41 +11,71 @@ pub(crate) struct Client {
     /// Its folder, relative to the repository.
     pub(crate) folder: &'static str,
     need: Option<Need>,
-    /// Makes the command, given the names of the tests to leave out.
-    command: fn(&[&str]) -> Step,
+    /// The subfolder with its tests, if their runner can run single files.
+    pub(crate) test_folder: Option<&'static str>,
+    command: fn(&Selection) -> Step,
+}
+
+/// The tests of a client that are run. The default is all of them.
+#[derive(Default)]
+pub(crate) struct Selection<'a> {
+    /// The names of the tests to leave out.
+    pub(crate) excluded: Vec<&'a str>,
+    /// The files of [`Client::test_folder`] to run, or `None` for all.
+    pub(crate) files: Option<&'a [String]>,
 }
 
 /// The Rust client. Today's tests are part of the workspace's build, so this is only needed for
 /// those of the last release.
-pub(crate) const RUST: Client =
-    Client { folder: "sdk-templates/rust/runtime", need: None, command: cargo_test };
+pub(crate) const RUST: Client = Client {
+    folder: "sdk-templates/rust/runtime",
+    need: None,
+    test_folder: None,
+    command: cargo_test,
+};
 
 /// The clients that cargo does not test.
 pub(crate) const OTHER_LANGUAGES: [Client; 4] = [
-    Client { folder: typescript::RUNTIME, need: Some(TYPESCRIPT), command: node_test },
+    Client {
+        folder: typescript::RUNTIME,
+        need: Some(TYPESCRIPT),
+        test_folder: Some("test"),
+        command: node_test,
+    },
     Client {
         folder: go::RUNTIME,
         need: Some(GO),
-        command: |excluded| go_test("go client", excluded),
+        test_folder: None,
+        command: |selection| go_test("go client", &selection.excluded),
     },
-    Client { folder: go::OTEL, need: Some(GO), command: |excluded| go_test("go hooks", excluded) },
-    Client { folder: python::RUNTIME, need: Some(PYTHON), command: pytest },
+    Client {
+        folder: go::OTEL,
+        need: Some(GO),
+        test_folder: None,
+        command: |selection| go_test("go hooks", &selection.excluded),
+    },
+    Client {
+        folder: python::RUNTIME,
+        need: Some(PYTHON),
+        test_folder: Some("tests"),
+        command: pytest,
+    },
 ];
 
 impl Client {
-    /// The step that runs the client's tests in `repository`, except for those named in `excluded`.
+    /// The step that runs the selected tests of the client in `repository`.
     ///
     /// The step is skipped if the client's packages are among the `unavailable` needs.
     pub(crate) fn step(
         &self,
         repository: &Path,
-        excluded: &[&str],
+        selection: &Selection,
         unavailable: &[String],
     ) -> Step {
         let missing =
             self.need.as_ref().filter(|need| unavailable.iter().any(|name| name == need.name));
         let reason = missing.map(|need| format!("the {} could not be installed", need.name));
-        (self.command)(excluded)
+        (self.command)(selection)
             .env("QWERQ_BINARY", target_dir().join("debug/qwer-q"))
             .directory(&repository.join(self.folder))
             .blocked_by(reason)
@@ -56,25 +86,32 @@ impl Client {
 ///
 /// Cargo would confuse the copy's own crates with the originals. It stores them separately if they
 /// are compiled through a wrapper, and `env` is a wrapper that changes nothing.
-fn cargo_test(excluded: &[&str]) -> Step {
+fn cargo_test(selection: &Selection) -> Step {
     let step = Step::cargo("rust client", &["test", "--workspace", "--no-fail-fast"])
         .args(["--test", "client", "--test", "signals", "--test", "close_on_signals"])
         .env("CARGO_TARGET_DIR", target_dir())
         .env("RUSTC_WORKSPACE_WRAPPER", "env");
-    step.args(["--"]).args(excluded.iter().flat_map(|name| ["--skip", name]))
+    step.args(["--"]).args(selection.excluded.iter().flat_map(|name| ["--skip", name]))
 }
 
-fn node_test(excluded: &[&str]) -> Step {
-    if excluded.is_empty() {
+fn node_test(selection: &Selection) -> Step {
+    if selection.excluded.is_empty() && selection.files.is_none() {
         return Step::new("typescript client", "npm", &["test", "--silent"]);
     }
     // Node 20 has no flag to skip tests, and takes a name pattern only before the files, where
     // `npm test` cannot put it.
-    let names: Vec<String> =
-        excluded.iter().map(|name| name.replace(|c: char| c.is_ascii_punctuation(), ".")).collect();
-    let script = r#"tsc --project . && node --experimental-websocket --test --test-name-pattern "$PATTERN" build/test/*.test.js"#;
+    let mut skipped = vec!["<root>".to_owned()];
+    for name in &selection.excluded {
+        skipped.push(name.replace(|c: char| c.is_ascii_punctuation(), "."));
+    }
+    let mut compiled = Vec::new();
+    for file in selection.files.unwrap_or(&["*.test.ts".to_owned()]) {
+        compiled.push(format!("build/test/{}.js", file.trim_end_matches(".ts")));
+    }
+    let script = r#"tsc --project . && node --experimental-websocket --test --test-name-pattern "$PATTERN" $FILES"#;
     Step::new("typescript client", "npm", &["exec", "--call", script])
-        .env("PATTERN", format!("^(?!<root>|{})", names.join("|")))
+        .env("PATTERN", format!("^(?!{})", skipped.join("|")))
+        .env("FILES", compiled.join(" "))
 }
 
 /// `-race`, because most of these tests are about concurrency. `-v` prints the line for each test
@@ -87,11 +124,13 @@ fn go_test(name: &str, excluded: &[&str]) -> Step {
     )
 }
 
-fn pytest(excluded: &[&str]) -> Step {
-    let conditions: Vec<String> = excluded.iter().map(|name| format!("not {name}")).collect();
+fn pytest(selection: &Selection) -> Step {
+    let conditions: Vec<String> =
+        selection.excluded.iter().map(|name| format!("not {name}")).collect();
     Step::new(
         "python client",
         &python::tool("pytest").to_string_lossy(),
         &["--quiet", "-k", &conditions.join(" and ")],
     )
+    .args(selection.files.unwrap_or_default().iter().map(|file| format!("tests/{file}")))
 }

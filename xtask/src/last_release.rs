@@ -3,6 +3,7 @@
 //! A change that breaks users' programs usually adjusts the tests too, so today's tests cannot
 //! notice it. The release's own tests can.
 
+use std::collections::HashMap;
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
@@ -10,20 +11,23 @@ use std::process::Command;
 
 use anyhow::{Context, Result, bail, ensure};
 
-use crate::clients::{Client, OTHER_LANGUAGES, RUST};
+use crate::clients::{OTHER_LANGUAGES, RUST, Selection};
 use crate::source_copy::copy_sources;
 use crate::step::{Step, output_of, root, run_all, target_dir};
-use crate::typescript;
+use crate::{changed_tests, typescript};
 
 /// The commit of the last release, 0.1.3.
 const COMMIT: &str = "20054567";
+
+/// The cases that the tests of all clients read.
+const CASES: &str = "sdk-templates/suite/cases";
 
 /// Git pathspecs for the client tests and their data.
 const CLIENT_TESTS: [&str; 5] = [
     "sdk-templates/go/*_test.go",
     "sdk-templates/python/runtime/tests",
     "sdk-templates/rust/runtime/tests",
-    "sdk-templates/suite/cases",
+    CASES,
     "sdk-templates/typescript/runtime/test",
 ];
 
@@ -54,6 +58,8 @@ pub(crate) fn binary() -> Result<PathBuf> {
 pub(crate) struct ClientTests {
     tree: PathBuf,
     exclusions: Vec<Exclusion>,
+    /// The test files to run, by the client's folder. A client without an entry runs all.
+    files: HashMap<&'static str, Vec<String>>,
 }
 
 impl ClientTests {
@@ -90,7 +96,24 @@ impl ClientTests {
             exclusion.apply(&tree).with_context(|| format!("{EXCLUSIONS}: {line}"))?;
             exclusions.push(exclusion);
         }
-        Ok(ClientTests { tree, exclusions })
+        Ok(ClientTests { tree, exclusions, files: HashMap::new() })
+    }
+
+    /// Leaves out the test files that are still the same, for a run that includes today's tests.
+    ///
+    /// # Errors
+    /// When the copy cannot be read.
+    pub(crate) fn leave_out_unchanged(&mut self) -> Result<()> {
+        if !changed_tests::is_unchanged(&self.tree.join(CASES), &root().join(CASES))? {
+            return Ok(());
+        }
+        for client in &OTHER_LANGUAGES {
+            let Some(tests) = client.test_folder else { continue };
+            let folder = Path::new(client.folder).join(tests);
+            let changed = changed_tests::find(&self.tree.join(&folder), &root().join(&folder))?;
+            self.files.insert(client.folder, changed);
+        }
+        Ok(())
     }
 
     /// Describes each exclusion with its reason, for the report.
@@ -102,18 +125,22 @@ impl ClientTests {
 
     /// One step for each client. `unavailable` names the needs that could not be installed.
     pub(crate) fn steps(&self, unavailable: &[String]) -> Vec<Step> {
-        let step = |client: &Client| {
-            let exclusions = self
+        let mut steps = Vec::new();
+        for client in [RUST].iter().chain(&OTHER_LANGUAGES) {
+            let files = self.files.get(client.folder).map(Vec::as_slice);
+            if files.is_some_and(<[String]>::is_empty) {
+                continue;
+            }
+            let excluded = self
                 .exclusions
                 .iter()
-                .filter(|exclusion| exclusion.file.starts_with(client.folder));
-            let excluded: Vec<&str> =
-                exclusions.filter_map(|exclusion| exclusion.test.as_deref()).collect();
-            client
-                .step(&self.tree, &excluded, unavailable)
-                .variant(&format!(" (tests of {COMMIT})"))
-        };
-        [RUST].iter().chain(&OTHER_LANGUAGES).map(step).collect()
+                .filter(|exclusion| exclusion.file.starts_with(client.folder))
+                .filter_map(|exclusion| exclusion.test.as_deref())
+                .collect();
+            let step = client.step(&self.tree, &Selection { excluded, files }, unavailable);
+            steps.push(step.variant(&format!(" (tests of {COMMIT})")));
+        }
+        steps
     }
 }
 

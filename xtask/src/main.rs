@@ -12,6 +12,7 @@ mod browser;
 #[path = "../../tests/support/cargo.rs"]
 #[expect(unreachable_pub, reason = "the file is also a module of the test support crate")]
 mod cargo;
+mod changed_tests;
 mod check;
 mod clients;
 mod conformance;

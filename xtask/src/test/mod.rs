@@ -19,7 +19,7 @@ use anyhow::{Result, ensure};
 use clap::builder::PossibleValuesParser;
 
 use crate::areas::{AREAS, Area, Need};
-use crate::clients::OTHER_LANGUAGES;
+use crate::clients::{OTHER_LANGUAGES, Selection};
 use crate::step::{Outcome, Ran, Step, in_ci, root, target_dir};
 use crate::tally::Tally;
 use crate::{conformance, image, last_release, release, simulate};
@@ -204,11 +204,18 @@ fn in_suite<'a>(tests: &[&'a Test], suite: Suite) -> Vec<&'a Test> {
 fn client_steps(args: &Args, unavailable: &[String], report: &mut Report) -> Vec<Step> {
     let mut steps = Vec::new();
     if args.has_all_of("clients") && args.has(Suite::Standard) {
-        steps.extend(OTHER_LANGUAGES.iter().map(|client| client.step(root(), &[], unavailable)));
+        for client in &OTHER_LANGUAGES {
+            steps.push(client.step(root(), &Selection::default(), unavailable));
+        }
     }
     if args.has_all_of("clients") && args.has(Suite::Compat) {
-        let (mut ran, prepared) =
-            prepare("client tests of the last release", last_release::ClientTests::check_out);
+        let (mut ran, prepared) = prepare("client tests of the last release", || {
+            let mut released = last_release::ClientTests::check_out()?;
+            if args.has(Suite::Standard) {
+                released.leave_out_unchanged()?;
+            }
+            Ok(released)
+        });
         if let Some(released) = prepared {
             released.exclusions().for_each(|exclusion| ran.tally.skip(exclusion));
             steps.extend(released.steps(unavailable));
