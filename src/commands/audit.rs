@@ -59,7 +59,7 @@ async fn audit(args: AuditArgs) -> Result<(), Failure> {
         before: None,
     };
     let mut left = args.count.unwrap_or(usize::MAX);
-    let mut output = Output::stdout();
+    let mut output = Output::until_closed();
     let overflow = [
         ("CHANGE", Overflow::KeepStart(20)),
         ("FROM", Overflow::Hide),

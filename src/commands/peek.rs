@@ -69,7 +69,7 @@ pub(crate) fn run(args: PeekArgs) -> Result<(), Failure> {
 
 async fn search(args: PeekArgs, expression: String) -> Result<(), Failure> {
     let client = args.broker.connect().await?;
-    let mut output = Output::stdout();
+    let mut output = Output::until_closed();
     let mut contracts = MessageLines::default();
     let report = SearchReport::new();
     let mut next = Some(args.from_seq);
@@ -96,7 +96,7 @@ async fn search(args: PeekArgs, expression: String) -> Result<(), Failure> {
 
 async fn peek_finished(args: PeekArgs) -> Result<(), Failure> {
     let client = args.broker.connect().await?;
-    let mut output = Output::stdout();
+    let mut output = Output::until_closed();
     let mut contracts = MessageLines::default();
     let list = wire::RecordList {
         queue: args.queue.to_string(),
@@ -116,7 +116,7 @@ async fn peek_finished(args: PeekArgs) -> Result<(), Failure> {
 
 async fn peek_delayed(args: PeekArgs) -> Result<(), Failure> {
     let client = args.broker.connect().await?;
-    let mut output = Output::stdout();
+    let mut output = Output::until_closed();
     let mut contracts = MessageLines::default();
     let mut after = None::<String>;
     let mut left = args.count;
@@ -146,7 +146,7 @@ async fn peek_delayed(args: PeekArgs) -> Result<(), Failure> {
 
 async fn peek(args: PeekArgs) -> Result<(), Failure> {
     let client = args.broker.connect().await?;
-    let mut output = Output::stdout();
+    let mut output = Output::until_closed();
     let mut contracts = MessageLines::default();
     let mut from_seq = args.from_seq;
     let mut left = args.count;

@@ -7,6 +7,8 @@ mod audit;
 mod bench;
 // Escaping of names, reasons and errors from clients.
 mod client_text;
+// Commands whose stdout or stderr has no reader.
+mod closed_output;
 // Behaviour common to all commands, and `serve`.
 mod commands;
 // The variable with which tests force the broker's commit mode.

@@ -85,3 +85,9 @@ pub fn payload(message: &Value) -> Vec<u8> {
 pub fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()
 }
+
+/// Returns an output stream whose reader has already exited.
+pub fn closed_pipe() -> Stdio {
+    let (_reader, writer) = std::io::pipe().expect("a pipe can be created");
+    writer.into()
+}

@@ -157,7 +157,7 @@ fn http_address(addresses: &Addresses) -> SocketAddr {
 fn announce(addresses: &Addresses) -> Result<(), Failure> {
     let broker = addresses.broker;
     let http = http_address(addresses);
-    let mut output = Output::stdout();
+    let mut output = Output::until_closed();
     output.lines(&format!(
         "{}
 

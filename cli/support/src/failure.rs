@@ -17,7 +17,7 @@ const PAGES: &str = concat!(env!("CARGO_PKG_REPOSITORY"), "/blob/main/docs/error
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Exit {
     /// 0: the reader of our output has exited, which is not an error
-    /// (`qwer-q queue list | head -1`).
+    /// (`qwer-q peek orders | head -1`).
     ClosedPipe,
     /// 1: the operation failed or was refused.
     Failed,

@@ -31,7 +31,7 @@ pub(super) async fn run(mut args: ListArgs) -> Result<(), Failure> {
         return by_error::run(&client, &args.choice, &args.broker, args.json).await;
     }
 
-    let mut output = Output::stdout();
+    let mut output = Output::until_closed();
     let mut rows = Vec::new();
     let mut dead_letters = DeadLetters::new(&args.choice);
     while let Some(page) = dead_letters.next_page(&client).await? {

@@ -22,7 +22,7 @@ pub(super) struct PeekArgs {
 pub(super) async fn run(mut args: PeekArgs) -> Result<(), Failure> {
     let client = args.broker.connect().await?;
     args.choice.resolve(&client).await;
-    let mut output = Output::stdout();
+    let mut output = Output::until_closed();
     let mut contracts = MessageLines::default();
     let queue = args.choice.dead_letter_queue();
     let mut dead_letters = DeadLetters::new(&args.choice);

@@ -41,8 +41,8 @@ pub(super) fn run(args: &RunArgs) -> Result<(), Failure> {
         let inputs = runtime.block_on(poll(args, &mut files, &mut client));
         if last.as_ref() != Some(&inputs) {
             match generate(args) {
-                Err(failure) if failure.is_silent() => return Err(failure),
                 Err(failure) => output::note_lines(failure.report()),
+                Ok(()) if output::is_stdout_closed() => return Ok(()),
                 Ok(()) => {}
             }
             last = Some(inputs);

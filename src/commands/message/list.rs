@@ -75,7 +75,7 @@ struct Listing<Row> {
 impl<Row> Listing<Row> {
     fn new(args: &ListArgs) -> Listing<Row> {
         Listing {
-            output: Output::stdout(),
+            output: Output::until_closed(),
             rows: (!args.json).then(Vec::new),
             left: args.count.unwrap_or(u32::MAX),
         }
@@ -259,7 +259,7 @@ async fn finished(client: &Client, args: &ListArgs) -> Result<(), Failure> {
         ..wire::RecordList::default()
     };
     let mut pages = RecordPages::new(list, args.count.unwrap_or(FINISHED).into());
-    let mut output = Output::stdout();
+    let mut output = Output::until_closed();
     let mut contracts = MessageLines::default();
     let mut rows = Vec::new();
     while let Some(records) = pages.next_page(client).await? {

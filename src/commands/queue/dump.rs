@@ -248,7 +248,7 @@ async fn write_line(line: &impl Serialize) -> Result<(), Failure> {
 /// Writes on another thread, so that the connection stays alive however slow the reader is.
 async fn write(text: String) -> Result<(), Failure> {
     let write = move || {
-        let mut output = Output::stdout();
+        let mut output = Output::until_closed();
         output.bytes(text.as_bytes())?;
         output.flush()
     };

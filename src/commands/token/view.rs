@@ -59,6 +59,14 @@ fn expires(token: &Token) -> String {
 
 /// Prints a new secret, alone on stdout so that scripts can capture it.
 pub(super) fn say_secret(name: &str, secret: &Secret, as_json: bool) -> Result<(), Failure> {
+    if output::is_stdout_closed() {
+        output::note(format!(
+            "warning: stdout is closed, so the secret of the token {name} is lost; `qwer-q token \
+             rotate {name}` creates another"
+        ));
+        return Ok(());
+    }
+
     let mut output = Output::stdout();
     match as_json {
         true => output

@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::Fixture;
 use crate::support::child::Finish;
-use crate::support::cli::{contains_all, stderr, stdout};
+use crate::support::cli::{closed_pipe, contains_all, stderr, stdout};
 use crate::support::postgres::{PASSWORD, Postgres};
 use crate::support::relay::outbox_command;
 
@@ -32,6 +32,10 @@ fn status_shows_waiting_rows_and_retry_resends_refused_rows() {
         &fails(&url, 4, &["status", "--check"]),
         &["waiting: 4 rows", "No relay is active", "A row of a has waited for"],
     );
+    for (args, exit) in [(["status", "--check"], 4), (["retry", "--json"], 0)] {
+        let unread = outbox_command(&url, &args).stdout(closed_pipe()).spawn();
+        assert_eq!(unread.expect("the binary starts").finish().status.code(), Some(exit));
+    }
     assert!(!fails(&url, 0, &["status", "--max-age", "2h"]).contains("has waited"));
 
     let relay = fixture.relay();

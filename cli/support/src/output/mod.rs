@@ -1,7 +1,7 @@
 //! Writes JSON, text and tables to stdout, and detects terminal width and colour support.
 //!
-//! Everything else goes to stderr. A failed write becomes a [`Failure`], a closed pipe a silent
-//! one.
+//! Everything else goes to stderr. A failed write becomes a [`Failure`], but a closed pipe does not
+//! stop a command unless it opts in with [`Output::until_closed`].
 //!
 //! Output can contain names, reasons and errors supplied by clients, so all text output escapes
 //! control characters ([`printable`]). Only [`Output::json`] and the byte methods write their input
@@ -11,6 +11,7 @@ pub mod annotation;
 pub mod keys;
 pub mod log;
 pub mod message_json;
+mod pipe;
 pub mod progress;
 pub mod search;
 pub mod secrets;
@@ -19,13 +20,12 @@ pub mod table;
 use std::io::{self, IsTerminal, Write};
 
 use qwerq_proto::printable;
-use rustix::event::{PollFd, PollFlags, poll};
-use rustix::io::retry_on_intr;
 use rustix::termios::tcgetwinsize;
 use serde::Serialize;
-use tokio::sync::oneshot;
 
 use crate::failure::Failure;
+use pipe::DiscardIfClosed;
+pub use pipe::{is_stdout_closed, stdout_closed};
 
 /// Buffered stdout. Call [`Output::flush`] to make the output visible.
 pub struct Output {
@@ -33,13 +33,25 @@ pub struct Output {
 }
 
 impl Output {
+    /// Discards the output once its reader has exited, so that `qwer-q apply | head` finishes its
+    /// work and returns its real exit code.
     pub fn stdout() -> Output {
-        Output { out: io::BufWriter::with_capacity(64 * 1024, Box::new(io::stdout())) }
+        Output::new(DiscardIfClosed(io::stdout()))
+    }
+
+    /// Stops the command with exit code 0 once its reader has exited. Use it only for long output
+    /// of a command that neither changes nor checks anything, such as `peek`.
+    pub fn until_closed() -> Output {
+        Output::new(io::stdout())
     }
 
     /// Writes to stderr instead, for a command that shows another command's output as its log.
     pub fn stderr() -> Output {
-        Output { out: io::BufWriter::new(Box::new(io::stderr())) }
+        Output::new(DiscardIfClosed(io::stderr()))
+    }
+
+    fn new(stream: impl Write + Send + Sync + 'static) -> Output {
+        Output { out: io::BufWriter::with_capacity(64 * 1024, Box::new(stream)) }
     }
 
     /// Writes `object` as one line of JSON.
@@ -102,25 +114,6 @@ pub fn json_for_stdout(json: String) -> String {
         printable::line(&json).into_owned()
     } else {
         json
-    }
-}
-
-/// Completes when the reader closes stdout, and returns the corresponding failure. Without it a
-/// command that waits for messages would learn of that only when it writes the next one.
-pub async fn stdout_closed() -> Failure {
-    let (gone, closed) = oneshot::channel();
-    std::thread::spawn(move || {
-        let stdout = io::stdout();
-        // With no events requested, only an error or a hang-up ends the poll. A file or a terminal
-        // reports neither.
-        if retry_on_intr(|| poll(&mut [PollFd::new(&stdout, PollFlags::empty())], None)).is_ok() {
-            // The command may have finished already.
-            let _ = gone.send(());
-        }
-    });
-    match closed.await {
-        Ok(()) => Failure::stdout(&io::Error::from(io::ErrorKind::BrokenPipe)),
-        Err(_) => std::future::pending().await,
     }
 }
 
