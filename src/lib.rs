@@ -33,7 +33,8 @@ pub fn run() -> ExitCode {
     });
     let (arguments, matches) = match parsed {
         Ok(parsed) => parsed,
-        Err(error) => {
+        Err(mut error) => {
+            input::harmful_tips::remove(&mut error);
             let Some(text) = output::secrets::hidden_in_usage(&error) else { error.exit() };
             text.lines().for_each(output::note);
             return failure::Failure::usage(text).exit_code();

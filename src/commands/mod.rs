@@ -30,6 +30,7 @@ mod init;
 mod lane;
 mod man;
 mod message;
+mod new_queue;
 mod peek;
 mod preview;
 pub(crate) mod project_file;

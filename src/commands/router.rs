@@ -6,7 +6,6 @@ use qwerq_codegen::routers::Routers;
 use qwerq_proto::router;
 
 use super::r#gen::routers;
-use crate::broker::suggestion;
 use crate::failure::Failure;
 use crate::output;
 
@@ -46,36 +45,20 @@ pub(super) async fn instead_of_queue(
     if is_no_queue { jobs(client, name).await.ok() } else { None }
 }
 
-/// Fails if `name` is a router and not a queue, because publishing would create a queue that no
-/// worker reads. A failed lookup is not an error.
-pub(super) async fn check_publish(client: &Client, name: &str) -> Result<(), Failure> {
-    // Unlike `queue_info`, this request does not need the `look` permission.
-    let code = client.schema(name, None).await.err().and_then(|error| error.code());
-    if code != Some(ErrorCode::QueueNotFound) {
-        return Ok(());
-    }
-
-    let jobs = job_queues(client, name).await;
-    if jobs.is_empty() {
-        return Ok(());
-    }
-    let failure = Failure::failed(format!("queue-not-found: there is no queue `{name}`"));
-    Err(suggestion::of_router(failure, name, &jobs))
-}
-
 /// Warns if a router has the same name as the existing queue `name`.
 pub(super) async fn warn_if_hidden(client: &Client, name: &str) {
     if !job_queues(client, name).await.is_empty() {
         output::note(format!(
             "warning: `{name}` is both a queue and a job router, and this command covers only the \
-             queue; to select the router, use --router with `queue pause`, `resume` or `info`"
+             queue; to select the router, use --router with `queue pause`, `resume` or `info`, \
+             or with `dlq list`, `peek` or `redrive`"
         ));
     }
 }
 
 /// Returns the router's job queues, or none if the lookup fails. This is cheaper than [`jobs`], but
 /// finds nothing on a broker before 0.1.2.
-async fn job_queues(client: &Client, name: &str) -> Vec<String> {
+pub(super) async fn job_queues(client: &Client, name: &str) -> Vec<String> {
     let versions = client.list_schemas().await.unwrap_or_default();
     routers::of_broker(&versions, &[])
         .into_keys()

@@ -65,5 +65,7 @@ mod states;
 mod terminal;
 // Tokens and their permissions.
 mod tokens;
+// Mistyped flags, commands and names.
+mod typos;
 
 use qwerq_test_support as support;

@@ -109,7 +109,7 @@ async fn consume(args: ConsumeArgs) -> Result<(), Failure> {
         "interrupted; the messages that were printed last may be delivered again",
     );
     let settle = args.settle.settle();
-    let before = PriorState::query(&client, &args).await?;
+    let before = PriorState::query(&client, &args).await;
     let outcome = match &settle {
         Settle::Settled(_) => subscribe(&client, &args, &settle, &before, &interruption).await,
         Settle::Left => fetch_and_leave(&client, &args, &settle, &before, &interruption).await,
@@ -139,7 +139,7 @@ async fn subscribe(
     };
     let mut subscription =
         opened.map_err(|error| broker::failure(error, Some(&args.target.queue)))?;
-    before.print_notes(args, subscription.group(), subscription.group_existed());
+    before.print_notes(client, args, subscription.group(), subscription.group_existed()).await;
     let outcome =
         match subscription.group().is_empty() && *settle != Settle::Settled(Settlement::Ack) {
             true => Err(Failure::usage(format!(
@@ -305,7 +305,7 @@ async fn fetch(
             gone = &mut unread => return Err(gone),
         };
         if std::mem::take(&mut is_first) {
-            before.print_notes(args, group, before.has_group(group));
+            before.print_notes(client, args, group, before.has_group(group)).await;
         }
 
         if fetched.is_empty() && args.wait.is_some() {

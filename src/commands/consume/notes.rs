@@ -3,58 +3,43 @@
 
 use std::io::{self, IsTerminal};
 
-use qwerq::{Client, ErrorCode};
+use qwerq::{Client, QueueInfo};
 
 use super::ConsumeArgs;
-use crate::broker::suggestion;
-use crate::failure::Failure;
+use super::settle::Settle;
+use crate::commands::new_queue::NewQueue;
+use crate::input::typo::is_typo;
 use crate::output;
 
 /// The state of the queue before subscribing.
 pub(super) struct PriorState {
-    /// The existing consumer groups; `None` if the queue did not exist or was not queried.
-    groups: Option<Vec<String>>,
-    /// Whether the queue is a stream, whose retention does not depend on its groups.
-    is_stream: bool,
-    /// Whether to print notes about created queues and groups. They are not printed in scripts.
-    is_terminal: bool,
-    /// Similar queue names, if the queue did not exist.
-    similar: Option<String>,
+    new_queue: Option<NewQueue>,
+    /// Queried only for `--leave`, because a fetch does not report whether its group existed.
+    queue: Option<QueueInfo>,
 }
 
 impl PriorState {
-    /// Queries the broker, if a note may be needed.
-    pub(super) async fn query(client: &Client, args: &ConsumeArgs) -> Result<PriorState, Failure> {
-        let is_terminal = io::stderr().is_terminal();
-        let mut before = PriorState { groups: None, is_stream: false, is_terminal, similar: None };
-        if !is_terminal && args.from.is_none() {
-            return Ok(before);
-        }
-
-        match client.queue_info(&args.target.queue).await {
-            Ok(queue) => {
-                before.is_stream =
-                    queue.options.is_some_and(|options| options.mode.as_deref() == Some("stream"));
-                before.groups = Some(queue.groups.into_iter().map(|group| group.name).collect());
-            }
-            Err(error) if error.code() == Some(ErrorCode::QueueNotFound) => {
-                let names: Vec<String> =
-                    client.list_queues().await?.into_iter().map(|queue| queue.name).collect();
-                before.similar = suggestion::similar_names(&args.target.queue, &names);
-            }
-            // A token with `consume` may lack `look`, which leaves nothing to compare with.
-            Err(error) if error.code() == Some(ErrorCode::Forbidden) => before.is_terminal = false,
-            Err(error) => return Err(error.into()),
-        }
-        Ok(before)
+    pub(super) async fn query(client: &Client, args: &ConsumeArgs) -> PriorState {
+        let name = &args.target.queue;
+        let queue = match args.settle.settle() {
+            Settle::Left => visible_queue(client, name).await,
+            Settle::Settled(_) => None,
+        };
+        PriorState { new_queue: NewQueue::lookup(client, name).await, queue }
     }
 
     pub(super) fn has_group(&self, name: &str) -> bool {
-        self.groups.iter().flatten().any(|group| group == name)
+        self.queue.iter().flat_map(|queue| &queue.groups).any(|group| group.name == name)
     }
 
     /// Prints the notes after subscribing. `group` is empty for a reader without a group.
-    pub(super) fn print_notes(&self, args: &ConsumeArgs, group: &str, group_existed: bool) {
+    pub(super) async fn print_notes(
+        &self,
+        client: &Client,
+        args: &ConsumeArgs,
+        group: &str,
+        group_existed: bool,
+    ) {
         let queue = &args.target.queue;
         if args.from.is_some() && group_existed {
             output::note(format!(
@@ -63,28 +48,36 @@ impl PriorState {
             ));
         }
 
-        if !self.is_terminal {
-            return;
-        }
-        if self.groups.is_none() {
-            let similar = self
-                .similar
-                .as_ref()
-                .map(|similar| format!(" Did you mean {similar}?"))
-                .unwrap_or_default();
-            output::note(format!(
-                "note: there was no queue {queue}, so it was created.{similar} `qwer-q queue list` \
-                 shows the queues, `qwer-q queue delete {queue}` removes it"
-            ));
+        if let Some(new_queue) = &self.new_queue {
+            new_queue.report(client).await;
         } else if !group.is_empty() && !group_existed {
-            let kept = match self.is_stream {
-                true => String::new(),
-                false => format!(": {queue} now keeps every message until {group} has consumed it"),
-            };
-            output::note(format!(
-                "note: the consumer group {group} was created and will persist{kept}; `qwer-q \
-                 group delete {group} -q {queue}` removes the group"
-            ));
+            report_new_group(client, queue, group).await;
         }
     }
+}
+
+/// Reports a created group. A script gets a line only if the name looks misspelled.
+async fn report_new_group(client: &Client, queue: &str, group: &str) {
+    let Some(info) = visible_queue(client, queue).await else { return };
+    let (level, question) = match info.groups.iter().find(|other| is_typo(group, &other.name)) {
+        Some(meant) => ("warning", format!(". Did you mean {}?", meant.name)),
+        None if io::stderr().is_terminal() => ("note", ";".to_owned()),
+        None => return,
+    };
+
+    // A stream's retention does not depend on its groups.
+    let kept = match info.options.is_some_and(|options| options.mode() == "stream") {
+        true => String::new(),
+        false => format!(": {queue} now keeps every message until {group} has consumed it"),
+    };
+    output::note(format!(
+        "{level}: the consumer group {group} was created and will persist{kept}{question} `qwer-q \
+         group delete {group} -q {queue}` removes the group"
+    ));
+}
+
+/// Returns the queue if the token has the `look` permission. Without it, `queue_info` would add a
+/// denied request to the audit log.
+async fn visible_queue(client: &Client, name: &str) -> Option<QueueInfo> {
+    client.list_queues().await.ok()?.into_iter().find(|queue| queue.name == name)
 }

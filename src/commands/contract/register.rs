@@ -9,6 +9,7 @@ use super::protected::{self, ProtectedArgs};
 use super::source::FileArgs;
 use super::{finding, value_rules};
 use crate::broker::{self, BrokerArgs};
+use crate::commands::new_queue::NewQueue;
 use crate::failure::Failure;
 use crate::input::queue_arg::OptionalQueueArg;
 use crate::output::Output;
@@ -63,6 +64,7 @@ pub(super) async fn run(args: RegisterArgs) -> Result<(), Failure> {
     }
     for candidate in candidates {
         let candidate = SchemaRegister { force: args.force, ..candidate };
+        let new_queue = NewQueue::lookup(&client, &candidate.queue).await;
         let registered = match args.protected.register(&client, candidate.clone(), rules).await {
             Ok(registered) => registered,
             Err(error) => {
@@ -83,6 +85,9 @@ pub(super) async fn run(args: RegisterArgs) -> Result<(), Failure> {
                 return Err(failure);
             }
         };
+        if let Some(new_queue) = new_queue {
+            new_queue.warn_if_router();
+        }
         say(&registered, args.json, &mut output)?;
     }
     output.flush()

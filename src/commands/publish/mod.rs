@@ -23,7 +23,7 @@ use tokio::sync::mpsc;
 
 use crate::broker::contract::JsonContract;
 use crate::broker::{self, BrokerArgs, ReconnectArgs};
-use crate::commands::router;
+use crate::commands::new_queue::NewQueue;
 use crate::failure::Failure;
 use crate::input::json_texts::Form;
 use crate::input::message_option::{parse_delay_key, parse_lane, parse_priority};
@@ -163,11 +163,13 @@ async fn publish(args: PublishArgs) -> Result<(), Failure> {
         Reconnect::never()
     };
     let client = args.broker.builder().reconnect(reconnect).connect().await?;
+    let new_queue = NewQueue::lookup(&client, &args.target.queue).await;
+    if let Some(new_queue) = &new_queue {
+        new_queue.refuse_router()?;
+    }
+
     let outcome = match (one, body) {
-        (Some(payload), _) => {
-            router::check_publish(&client, &args.target.queue).await?;
-            publish_one(&client, &args, payload).await
-        }
+        (Some(payload), _) => publish_one(&client, &args, payload).await,
         (None, Some(text)) => {
             let encoder = Encoder::fetch(&client, &args.target.queue).await?;
             let payload = encoder.payload(text).map_err(Failure::failed)?;
@@ -176,6 +178,11 @@ async fn publish(args: PublishArgs) -> Result<(), Failure> {
         (None, None) if args.atomic => publish_all_or_none(&client, &args).await,
         (None, None) => publish_lines(&client, &args).await,
     };
+    if let Some(new_queue) = new_queue
+        && outcome.is_ok()
+    {
+        new_queue.warn_if_mistaken(&client).await;
+    }
 
     // Any unpublished messages have already been reported.
     let _ = client.close().await;
@@ -498,13 +505,9 @@ fn report_refusal(progress: &ProgressBar, refusals: &mut Refusals, line: u64, fa
 struct Encoder(Option<JsonContract>);
 
 impl Encoder {
-    /// Fetches the queue's contract. Fails if `queue` names only a router.
+    /// Fetches the queue's contract.
     async fn fetch(client: &Client, queue: &str) -> Result<Encoder, Failure> {
-        let contract = JsonContract::fetch(client, queue, None).await?;
-        if contract.is_none() {
-            router::check_publish(client, queue).await?;
-        }
-        Ok(Encoder(contract))
+        Ok(Encoder(JsonContract::fetch(client, queue, None).await?))
     }
 
     fn form(&self) -> Form {

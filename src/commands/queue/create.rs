@@ -3,6 +3,7 @@
 use clap::Args;
 
 use crate::broker::BrokerArgs;
+use crate::commands::new_queue::NewQueue;
 use crate::failure::Failure;
 use crate::input::queue_arg::QueueArg;
 use crate::input::queue_option::QueueOptionArgs;
@@ -21,7 +22,11 @@ pub(super) struct CreateArgs {
 pub(super) async fn run(args: CreateArgs) -> Result<(), Failure> {
     let client = args.broker.connect().await?;
     let is_aged = args.options.0.max_age_ms.is_some_and(|age| age > 0);
+    let new_queue = NewQueue::lookup(&client, &args.queue).await;
     let queue = client.create_queue(&args.queue, *args.options.0).await?;
+    if let Some(new_queue) = new_queue {
+        new_queue.warn_if_router();
+    }
     super::warn_of_age(&queue, is_aged);
     let name = &queue.name;
     say(format!("queue {name} is ready"))?;

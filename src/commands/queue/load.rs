@@ -22,6 +22,7 @@ use super::dump_file::{Dumped, Read, Reader};
 use super::load_target::Target;
 use super::messages;
 use crate::broker::{self, BrokerArgs, ReconnectArgs};
+use crate::commands::new_queue::NewQueue;
 use crate::failure::Failure;
 use crate::input::interruption::Interruption;
 use crate::input::queue_arg::QueueArg;
@@ -81,6 +82,7 @@ pub(super) async fn run(args: LoadArgs) -> Result<(), Failure> {
             .next_step(format!("qwer-q queue load {queue} < FILE")));
     }
     let client = args.broker.builder().reconnect(args.reconnect.policy()).connect().await?;
+    let new_queue = NewQueue::lookup(&client, queue).await;
     let target = Target::fetch(&client, queue).await?;
 
     // Another thread reads the file, so that the connection stays alive however large it is.
@@ -128,6 +130,12 @@ pub(super) async fn run(args: LoadArgs) -> Result<(), Failure> {
     }
 
     outcome?;
+    if let Some(new_queue) = new_queue
+        && load.counts.loaded > 0
+    {
+        new_queue.warn_if_mistaken(&client).await;
+    }
+
     let mut output = Output::stdout();
     match args.json {
         true => output.json(&load.counts)?,

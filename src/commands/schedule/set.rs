@@ -9,6 +9,7 @@ use qwerq_proto::{duration, wire};
 use super::{NameArgs, view};
 use crate::broker::contract::JsonContract;
 use crate::broker::{self, BrokerArgs, valid_name};
+use crate::commands::new_queue::NewQueue;
 use crate::failure::Failure;
 use crate::input::message_option::{parse_lane, parse_priority};
 use crate::input::payload::{Bytes, parse_header, parse_hex, read_raw};
@@ -96,10 +97,14 @@ struct Settings {
 
 pub(super) async fn create(CreateArgs { settings, schedule }: CreateArgs) -> Result<(), Failure> {
     let client = schedule.broker.connect().await?;
+    let new_queue = NewQueue::lookup(&client, &schedule.queue).await;
     let info = client
         .create_schedule(&request(&client, &settings, &schedule).await?)
         .await
         .map_err(|error| schedule.failure(error))?;
+    if let Some(new_queue) = new_queue {
+        new_queue.report(&client).await;
+    }
     warn(&info);
     view::report(schedule.json, &info, "is ready")
 }

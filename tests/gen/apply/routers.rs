@@ -240,7 +240,7 @@ fn commands_pause_resume_and_count_a_whole_router() {
     contains_all(&run_ok(&broker, &words("group pause photos -g workers")), &["3 job types"]);
     contains_all(&fails(&broker, 1, &words("group pause photos -g nobody")), &["photos.sweep"]);
 
-    run_ok(&broker, &words("queue create photos"));
+    assert!(broker.run(&words("queue create photos")).status.success());
     for command in ["pause", "info", "resume"] {
         let output = broker.run(&["queue", command, "photos"]);
         assert!(output.status.success(), "{output:?}");
@@ -258,15 +258,24 @@ fn a_router_in_place_of_a_queue_is_refused_with_its_job_queues() {
     apply(&broker, &photos(ROUTER), &[]);
     let token = run_ok(&broker, &words("token create web --publish *"));
     let as_publisher = format!("publish photos hello --auth-token {}", token.trim());
-    for command in [as_publisher.as_str(), "publish photos --hex 00", "dlq list photos"] {
+    for command in [as_publisher.as_str(), "publish photos --hex 00", "dlq purge photos -y"] {
         let error = fails(&broker, 1, &words(command));
         contains_all(&error, &["is a job router", "photos.erase, photos.resize, photos.sweep"]);
         assert!(!error.contains("queue create"), "{error}");
     }
 
-    run_ok(&broker, &words("publish photo hello"));
-    run_ok(&broker, &words("queue create photos"));
-    run_ok(&broker, &words(&as_publisher));
+    contains_all(&stderr(&broker.run(&words("publish photo hello"))), &["Did you mean photos?"]);
+    for command in [
+        "consume photos --wait 1ms",
+        "schedule create daily -q photos --every 1d --body x",
+        "queue create photos",
+    ] {
+        let output = broker.run(&words(command));
+        assert!(output.status.success(), "{output:?}");
+        contains_all(&stderr(&output), &["warning: `photos` is a job router", "photos.erase"]);
+        run_ok(&broker, &words(&as_publisher));
+        run_ok(&broker, &words("queue delete photos --yes"));
+    }
 }
 
 #[test]

@@ -4,6 +4,7 @@
 
 pub mod confirmation;
 pub mod filter;
+pub mod harmful_tips;
 pub mod interruption;
 pub mod json_texts;
 pub mod message_option;
@@ -16,3 +17,4 @@ pub mod setting;
 pub mod start_at;
 pub mod text;
 pub mod time;
+pub mod typo;

@@ -1,0 +1,41 @@
+//! Distinguishes a misspelled name from a deliberately similar one.
+
+/// Shorter words, such as `eu` and `us`, often differ in one letter on purpose.
+const LETTERS_MIN: usize = 4;
+
+/// Words of this length may contain two mistakes.
+const LONG_WORD_LETTERS: usize = 7;
+
+/// Returns whether `typed` is probably a misspelling of `name`. Names in a series, such as
+/// `shard-1` and `shard-2`, are not.
+pub fn is_typo(typed: &str, name: &str) -> bool {
+    let typed_words = words(typed);
+    let name_words = words(name);
+    if typed_words.concat() == name_words.concat() {
+        return typed != name;
+    }
+    if typed_words.len() != name_words.len() {
+        return false;
+    }
+
+    let mut differing = typed_words.iter().zip(&name_words).filter(|(typed, word)| typed != word);
+    match (differing.next(), differing.next()) {
+        (Some((typed, word)), None) => is_misspelled_word(typed, word),
+        _ => false,
+    }
+}
+
+fn words(name: &str) -> Vec<String> {
+    name.split(['.', '-', '_']).map(str::to_lowercase).collect()
+}
+
+fn is_misspelled_word(typed: &str, word: &str) -> bool {
+    let typed = typed.replace(char::is_numeric, "");
+    let word = word.replace(char::is_numeric, "");
+    match strsim::osa_distance(&typed, &word) {
+        1 => word.len() >= LETTERS_MIN,
+        // A prefix such as `un` makes another word.
+        2 => word.len() >= LONG_WORD_LETTERS && typed.chars().next() == word.chars().next(),
+        _ => false,
+    }
+}
