@@ -226,6 +226,11 @@ fn incompatible_messages_become_dead_letters_and_keep_their_version() {
     let mut handler = bank.consumer(2, |consume| consume.set_role(wire::Role::DeadLetters));
     contains_all(&handler.take_one().warning, &["consumer of `pay`", "`Payment.cents`"]);
 
+    let status = bank.run("status");
+    assert!(status.contains("Convert the") && !status.contains("dlq redrive"), "{status}");
+    bank.run("message reject pay --seq 1 --reason declined");
+    contains_all(&bank.run("status"), &["Convert the", "dlq redrive pay --reason rejected"]);
+
     let redriven = bank.run("dlq redrive pay --reason incompatible");
     contains_all(&redriven, &["warning: some messages keep contract version 1"]);
     assert_eq!(bank.consumer(1, |_| ()).take_one().schema_version, 1);

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::support::broker::Broker;
 use crate::support::browser;
 use crate::support::child::Finish;
-use crate::support::cli::{contains_all, json_lines, run_ok, stdout};
+use crate::support::cli::{contains_all, json_lines, run_ok, stderr, stdout, words};
 use crate::support::handlers::handler;
 use crate::support::http::ask;
 use crate::support::patience::until;
@@ -147,6 +147,58 @@ fn dead_and_finished_jobs_of_all_types_are_listed_once_across_pages() {
         assert!(times.len() == errors.len() && times.is_sorted(), "{state}: {times:?}");
     }
     assert!(broker.get("/jobs?router=videos").1.contains("There is no router with this name"));
+}
+
+/// Starts a broker whose three job types have two dead jobs each, all for different customers.
+fn after_outage() -> Broker {
+    let broker = with_router(3);
+    for customer in 0..6 {
+        let job = customer % 3;
+        let error = format!("no customer {customer}");
+        post(&broker, job, "messages", &json!({"body": {}}));
+        let lease = &post(&broker, job, "fetch", &json!({"max": 1}))["messages"][0]["lease_id"];
+        post(&broker, job, "reject", &json!({"lease_ids": [lease], "reason": error}));
+    }
+    broker
+}
+
+#[test]
+fn dlq_commands_cover_all_job_types_of_a_router() {
+    let broker = after_outage();
+    let run = |line| run_ok(&broker, &words(line));
+    contains_all(
+        &run("status"),
+        &["errors such as \"no customer ", "qwer-q dlq list photos --router --by-error"],
+    );
+    contains_all(&run("dlq list photos"), &["QUEUE", "photos.job0", "photos.job2"]);
+    contains_all(&run("dlq list photos --by-error"), &["6 x no customer <*>", "redrive photos "]);
+    assert_eq!(run("dlq peek photos -n 5").lines().count(), 5);
+
+    contains_all(&run("dlq redrive photos -n 3 --rate 100/s"), &["redrove 3 "]);
+    assert_eq!(run("dlq list photos --json").lines().count(), 3);
+
+    assert!(broker.run(&words("queue create photos")).status.success());
+    contains_all(&stderr(&broker.run(&words("dlq redrive photos"))), &["--router"]);
+    contains_all(&run("dlq redrive photos --router"), &["redrove 3 "]);
+}
+
+#[test]
+fn a_router_redrive_continues_after_a_forbidden_job_type_and_fails() {
+    let broker = after_outage();
+    let admin = run_ok(&broker, &words("token create root --admin --yes"));
+    let run = |line: &str, token: &str| {
+        broker.run(&words(&format!("{line} --auth-token {}", token.trim())))
+    };
+    let token = stdout(&run("token create ops --look photos.* --manage photos.job2", &admin));
+
+    let output = run("dlq redrive photos", &token);
+    assert_eq!(output.status.code(), Some(1));
+    contains_all(&stdout(&output), &["redrove 2 "]);
+    contains_all(&stderr(&output), &["photos.job0: forbidden", "photos.job1: forbidden"]);
+
+    let bearer = format!("Bearer {}", token.trim());
+    let page = ask(broker.http, "GET", "/jobs?router=photos", &[("authorization", &bearer)], b"");
+    assert!(page.text().contains("photos.job0") && !page.text().contains("Redrive all"));
 }
 
 #[test]

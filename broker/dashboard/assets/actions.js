@@ -86,7 +86,8 @@ async function act(form, submitter) {
       const rate = await agreedRate(data.question, data.yes, command);
       if (rate === null) return;
       buttons.forEach((button) => (button.disabled = true));
-      return await done(await redrive(data.path, [JSON.parse(data.body)], rate), withRate(command, rate));
+      const paths = data.queues ? data.queues.split(" ").map((queue) => filled(data.path, { queue })) : [data.path];
+      return await done(await redrive(paths, [JSON.parse(data.body)], rate), withRate(command, rate));
     }
     if (data.question && !(await agreed(data.question, data.yes, command, submitter?.classList.contains("danger")))) return;
     const counts = data.preview ? await send("GET", data.preview) : null;

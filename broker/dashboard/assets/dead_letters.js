@@ -70,7 +70,7 @@ async function clicked(event) {
   try {
     if (verb === "purge") return await done(await purge(path, choices), command);
     const requests = choices.map((choice) => ({ ...choice, ...target(), ...edited(scope, entry) }));
-    await done(await redrive(path, requests, rate), withRate(command, rate));
+    await done(await redrive([path], requests, rate), withRate(command, rate));
   } catch (problem) {
     const path = problem.body?.details?.path;
     const output = entry?.querySelector("output");

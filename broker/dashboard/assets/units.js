@@ -61,3 +61,12 @@ export function rate(text) {
   if (!/^\d+\/[\d.a-z\u00b5\u03bc]*[a-z]$/.test(text)) throw new Error(`${JSON.stringify(text)} is not a rate; write 10/s, 100/m or 500/h`);
   return text;
 }
+
+/**
+ * Returns the milliseconds between two messages at a valid rate.
+ * @param {string} text
+ */
+export function intervalMs(text) {
+  const [count, period] = text.split("/");
+  return duration(/^[\d.]/.test(period) ? period : `1${period}`) / Number(count);
+}

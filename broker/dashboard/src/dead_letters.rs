@@ -10,6 +10,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use qwerq_broker::front_end::QueueNames;
 use qwerq_broker::quantity::count;
+use qwerq_core::dispatch::Reason;
 use qwerq_proto::{OWN_DLQ_BASE, op, wire};
 
 use super::choice::{Choice, choices};
@@ -158,18 +159,8 @@ pub(super) async fn list(visit: &mut Visit, listing: &Listing<'_>) -> Result<Lis
         dead_letters.push(view(contracts.view(visit, dead_letter).await, &payload));
     }
 
-    let reasons = [
-        "",
-        "max-deliveries",
-        "rejected",
-        "invalid",
-        "expired",
-        "damaged",
-        "unmatched",
-        "parts-failed",
-        "incompatible",
-    ]
-    .map(|reason| (reason, if reason.is_empty() { "any" } else { reason }));
+    let mut reasons = vec![("", "any")];
+    reasons.extend(Reason::ALL.map(|reason| (reason.word(), reason.word())));
     let named = QueueNames {
         dead_letter_queue: Some(queue.name.clone()),
         limit: SOURCES_MAX,

@@ -8,18 +8,21 @@ use std::collections::BTreeMap;
 use askama::Template;
 use axum::response::Response;
 use qwerq_broker::metrics::{GroupsOf, QueueStats};
+use qwerq_broker::quantity::counted;
 use qwerq_broker::timestamp;
+use qwerq_broker::token::Right;
 use qwerq_proto::{ErrorCode, OWN_DLQ_BASE, op, wire};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
+use super::action::{Action, object};
 use super::extract::LenientQuery;
 use super::frame::{ErrorPage, Frame, Section, page};
 use super::link::encoded;
 use super::message::{PageContracts, glimpse};
 use super::pager::Pager;
 use super::state::State;
-use super::time::Time;
+use super::time::{Time, now_ms};
 use super::timeline;
 use super::visit::Visit;
 
@@ -71,6 +74,7 @@ struct JobsPage {
     /// The current tab in `router_tabs.html`.
     tab: &'static str,
     jobs: Vec<Job>,
+    redrive: Option<Action>,
     pager: Pager,
 }
 
@@ -100,6 +104,11 @@ pub(super) async fn jobs(
         let position = positions.get(job_name(&queue.name)).copied();
         heads.extend(read(&mut visit, state, &queue.name, position).await?);
     }
+
+    // On later pages, `heads` lacks the queues whose dead letters were all listed before.
+    let is_first_dead_page = state == State::Dead && after.is_empty();
+    let redrive =
+        if is_first_dead_page { redrive_all(&visit, &router, &queues, &heads) } else { None };
 
     let mut listed = Vec::new();
     while listed.len() < ROWS {
@@ -131,8 +140,41 @@ pub(super) async fn jobs(
         state,
         tab: state.words().name,
         jobs: listed,
+        redrive,
         pager,
     }))
+}
+
+/// Returns the button that redrives the queues of the jobs in `oldest`, if the visitor may manage
+/// them all. Like the command, it leaves out removed job types, which may have no worker.
+fn redrive_all(
+    visit: &Visit,
+    router: &str,
+    queues: &[QueueStats],
+    oldest: &[Job],
+) -> Option<Action> {
+    let current = queues.iter().filter(|queue| queue.router() == Some(router));
+    let mut names: Vec<&str> = current.map(|queue| &*queue.name).collect();
+    names.retain(|name| oldest.iter().any(|job| job.queue == *name));
+    let may_manage = names.iter().all(|name| visit.caller().principal.may(Right::Manage, name));
+    if names.is_empty() || !may_manage {
+        return None;
+    }
+
+    let until = timestamp::format_ms(now_ms() + 1);
+    let types = counted(names.len() as u64, "job type", "job types");
+    Some(Action {
+        label: "Redrive all".to_owned(),
+        subject: router.to_owned(),
+        command: format!("qwer-q dlq redrive {router} --router"),
+        path: "/api/v1/queues/{queue}/dlq/redrive".to_owned(),
+        queues: names.join(" "),
+        body: object([("until", Some(until.as_str()))]),
+        question: format!(
+            "This sends all dead jobs of {types} back to the groups in which they failed."
+        ),
+        ..Action::default()
+    })
 }
 
 fn job_name(queue: &str) -> &str {

@@ -199,7 +199,10 @@ fn action(
         ("message", "show") => page(&format!("/message?seq={}", seq?)),
         ("message", "list") => page(&format!("?state={}", given("state").unwrap_or_default())),
         ("queue", "refusals") => page("#refusals"),
-        ("dlq", "list") => page("?state=dead"),
+        ("dlq", "list") => match given("router") {
+            Some(router) => link(format!("/jobs?router={router}&state=dead")),
+            None => page("?state=dead"),
+        },
         ("peek", _) => page("?state=waiting"),
         ("schema", _) => page("/contract"),
         ("schedule", _) => page("/schedules"),

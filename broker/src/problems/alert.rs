@@ -102,6 +102,10 @@ impl<'a> Alert<'a> {
                 report.text(format!("{waiting}.")).remedy(remedy::resume_router(router));
                 return;
             }
+            (Problem::DeadLetters { .. }, Some(router)) => {
+                report.text("for example, ").cite(worst).remedy(remedy::dead_jobs_by_error(router));
+                return;
+            }
             (
                 Problem::NeverConsumed(_)
                 | Problem::Group(_, Symptom { kind: SymptomKind::NoConsumer { .. }, .. }),

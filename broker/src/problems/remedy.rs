@@ -100,6 +100,11 @@ pub(crate) fn dead_letters_by_error(queue: &str) -> wire::Remedy {
     Line::of_queue("dlq-list", "Show dead letters", queue).flag("--by-error").0
 }
 
+pub(crate) fn dead_jobs_by_error(router: &str) -> wire::Remedy {
+    let line = Line::new("dlq-list", "Show dead jobs").with("", "router", router);
+    line.flag("--router").flag("--by-error").0
+}
+
 /// Ends the wait of a set. If its delay key cannot be typed, the command lists the delayed messages
 /// instead.
 pub(crate) fn release(queue: &str, delay_key: &str) -> wire::Remedy {
@@ -122,6 +127,11 @@ fn can_be_typed(word: &str) -> bool {
 
 pub(crate) fn redrive(queue: &str) -> wire::Remedy {
     of_queue("dlq-redrive", "Redrive", queue)
+}
+
+pub(crate) fn redrive_reason(queue: &str, reason: &str) -> wire::Remedy {
+    let label = format!("Redrive {reason}");
+    Line::of_queue("dlq-redrive", &label, queue).with("--reason", "reason", reason).0
 }
 
 /// Shows what the deletion of a group would remove.

@@ -4,6 +4,7 @@ use std::time::SystemTime;
 
 use clap::Args;
 use qwerq::{Client, DeadLetterFilter, DeadLetterKind, DeadLetterSelection, MessageId, Peeked};
+use qwerq_core::dispatch::Reason;
 use qwerq_json::Searched;
 use qwerq_proto::name::DLQ_SUFFIX;
 use qwerq_proto::{OWN_DLQ_BASE, queue_option};
@@ -22,19 +23,7 @@ use crate::output::{self, Output};
 /// Dead letters per request.
 const PAGE: u64 = 256;
 
-/// Why a message becomes a dead letter.
-const REASONS: &[&str] = &[
-    "max-deliveries",
-    "rejected",
-    "invalid",
-    "expired",
-    "damaged",
-    "unmatched",
-    "parts-failed",
-    "incompatible",
-];
-
-#[derive(Debug, Args)]
+#[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "Dead letter selection")]
 #[command(mut_arg("group", group_help("Only dead letters of this consumer group")))]
 pub(crate) struct ChoiceArgs {
@@ -43,8 +32,7 @@ pub(crate) struct ChoiceArgs {
     /// Only the message with this id
     #[arg(long, value_name = "ID")]
     id: Option<MessageId>,
-    /// Only dead letters with this reason
-    #[arg(long, value_name = "max-deliveries|rejected|invalid|expired|damaged|unmatched|parts-failed|incompatible", value_parser = |text: &str| setting::one_of(text, REASONS))]
+    #[arg(long, value_name = "REASON", help = reason_help(), value_parser = parse_reason)]
     reason: Option<String>,
     /// Only dead letters with this kind of error, as `dlq list --by-error` prints it; <*> stands
     /// for any number or id
@@ -66,6 +54,14 @@ pub(crate) struct ChoiceArgs {
     /// Selects `QUEUE.dlq` even though the queue is configured with another dead letter queue.
     #[arg(skip)]
     means_own: bool,
+}
+
+fn reason_help() -> String {
+    format!("Only dead letters with this reason: {}", Reason::ALL.map(Reason::word).join(", "))
+}
+
+fn parse_reason(text: &str) -> Result<String, String> {
+    setting::one_of(text, &Reason::ALL.map(Reason::word))
 }
 
 impl ChoiceArgs {
@@ -90,6 +86,12 @@ impl ChoiceArgs {
         }
     }
 
+    /// Returns the same selection in another queue, with another limit.
+    pub(super) fn in_queue(&self, queue: String, count: Option<u64>) -> ChoiceArgs {
+        let target = QueueAndGroupArgs { queue, group: self.target.group.clone() };
+        ChoiceArgs { target, count, ..self.clone() }
+    }
+
     /// Returns the source queue. Naming `QUEUE.dlq` is the same as naming `QUEUE`.
     pub(super) fn queue(&self) -> &str {
         self.target.queue.strip_suffix(DLQ_SUFFIX).unwrap_or(&self.target.queue)
@@ -105,7 +107,7 @@ impl ChoiceArgs {
     }
 
     /// Returns the queue name to send to the broker.
-    fn selected_queue(&self) -> &str {
+    pub(super) fn selected_queue(&self) -> &str {
         if self.means_own { &self.target.queue } else { self.queue() }
     }
 

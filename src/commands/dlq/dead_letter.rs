@@ -24,10 +24,11 @@ impl DeadLetter {
     }
 }
 
-/// Builds a table of these rows. It has LANE and PRIORITY columns only if some row has a
+/// Builds a table of these rows. It has QUEUE, LANE and PRIORITY columns only if some row has a
 /// non-default value.
 pub(crate) fn table(rows: Vec<Vec<String>>) -> Table {
     let columns = [
+        "QUEUE",
         ">POSITION",
         "ID",
         "REASON",
@@ -38,7 +39,11 @@ pub(crate) fn table(rows: Vec<Vec<String>>) -> Table {
         "FAILED AT",
         "ERROR",
     ];
-    let defaults = [("LANE", "-".to_owned()), (">PRIORITY", PRIORITY_DEFAULT.to_string())];
+    let defaults = [
+        ("QUEUE", "-".to_owned()),
+        ("LANE", "-".to_owned()),
+        (">PRIORITY", PRIORITY_DEFAULT.to_string()),
+    ];
     let is_unused = |at: usize| {
         defaults.iter().any(|(name, default)| {
             *name == columns[at] && rows.iter().all(|row| row[at] == *default)
@@ -66,10 +71,12 @@ pub(crate) fn table(rows: Vec<Vec<String>>) -> Table {
     table
 }
 
-/// Formats a dead letter as a table row. A missing value is a dash.
-pub(crate) fn row(letter: Letter) -> Vec<String> {
+/// Formats a dead letter as a table row. A missing value is a dash. `queue` is set in a table
+/// that covers several queues.
+pub(crate) fn row(letter: Letter, queue: Option<&str>) -> Vec<String> {
     let cell = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
     vec![
+        cell(queue.map(str::to_owned)),
         letter.message.seq.to_string(),
         letter.message.id,
         cell(letter.reason),

@@ -5,7 +5,9 @@ use clap::Args;
 use super::by_error;
 use super::choice::{ChoiceArgs, DeadLetters};
 use super::dead_letter::{self, DeadLetter};
+use super::sources::Sources;
 use crate::broker::BrokerArgs;
+use crate::commands::router::RouterArgs;
 use crate::failure::Failure;
 use crate::output::Output;
 
@@ -19,6 +21,8 @@ pub(super) struct ListArgs {
     #[arg(long)]
     json: bool,
     #[command(flatten)]
+    router: RouterArgs,
+    #[command(flatten)]
     choice: ChoiceArgs,
     #[command(flatten)]
     broker: BrokerArgs,
@@ -26,28 +30,31 @@ pub(super) struct ListArgs {
 
 pub(super) async fn run(mut args: ListArgs) -> Result<(), Failure> {
     let client = args.broker.connect().await?;
-    args.choice.resolve(&client).await;
+    let mut sources = Sources::resolve(&client, &mut args.choice, &args.router).await?;
     if args.by_error {
-        return by_error::run(&client, &args.choice, &args.broker, args.json).await;
+        return by_error::run(&client, &args.choice, sources, &args.broker, args.json).await;
     }
 
     let mut output = Output::until_closed();
     let mut rows = Vec::new();
-    let mut dead_letters = DeadLetters::new(&args.choice);
-    while let Some(page) = dead_letters.next_page(&client).await? {
-        let letters = page.iter().map(DeadLetter::letter);
-        if args.json {
-            let lines: Vec<_> =
-                letters.map(|letter| dead_letter::json(&letter).to_string()).collect();
-            dead_letters.print(&mut output, &lines)?;
-        } else {
-            rows.extend(letters.map(dead_letter::row));
+    while let Some(choice) = sources.next_choice() {
+        let mut dead_letters = DeadLetters::new(&choice);
+        while let Some(page) = dead_letters.next_page(&client).await? {
+            sources.count(page.len() as u64);
+            let letters = page.iter().map(DeadLetter::letter);
+            if args.json {
+                let lines: Vec<_> =
+                    letters.map(|letter| dead_letter::json(&letter).to_string()).collect();
+                dead_letters.print(&mut output, &lines)?;
+            } else {
+                let queue = sources.is_router.then(|| choice.queue());
+                rows.extend(letters.map(|letter| dead_letter::row(letter, queue)));
+            }
         }
     }
 
-    drop(dead_letters);
     if !args.json {
-        if rows.is_empty() {
+        if rows.is_empty() && !sources.is_router {
             args.choice.note_source(&client, "list").await;
         }
         dead_letter::table(rows).print(&mut output)?;

@@ -1,4 +1,4 @@
-//! `qwer-q dlq`: the dead letters of a queue.
+//! `qwer-q dlq`: the dead letters of a queue or a job router.
 //!
 //! Each subcommand has its own file. `choice.rs` selects dead letters, and `dead_letter.rs` formats
 //! them.
@@ -10,6 +10,7 @@ mod list;
 mod peek;
 mod purge;
 mod redrive;
+mod sources;
 
 use clap::{Args, Subcommand};
 
@@ -21,7 +22,8 @@ pub(super) const EXAMPLES: &str = "\
 Examples:
   qwer-q dlq list orders --by-error
   qwer-q dlq peek orders -n 1 | jq .body
-  qwer-q dlq redrive orders -g billing";
+  qwer-q dlq redrive orders -g billing
+  qwer-q dlq redrive photos --since 1h    # all job types of a router";
 
 #[derive(Debug, Args)]
 pub(crate) struct DlqArgs {
@@ -31,7 +33,7 @@ pub(crate) struct DlqArgs {
 
 #[derive(Debug, Subcommand)]
 enum DlqCommand {
-    /// List dead letters, with reason, time and group
+    /// List the dead letters of a queue or job router, with reason, time and group
     #[command(
         after_help = "Examples:\n  qwer-q dlq list orders\n  qwer-q dlq list orders -g billing \
             --reason rejected --since 10m\n  qwer-q dlq list orders --where 'customer.country == \

@@ -1,12 +1,15 @@
 //! `qwer-q dlq redrive`.
 
 use clap::Args;
-use qwerq::{RedriveTo, Redriven};
+use qwerq::{Client, DeadLetterFilter, RedriveTo, Redriven};
 use qwerq_json::{self as json, NestedError};
-use qwerq_proto::rate;
+use qwerq_proto::rate::{self, Pace};
+use tokio::time::{Instant, sleep_until};
 
 use super::choice::ChoiceArgs;
+use super::sources::Sources;
 use crate::broker::{self, BrokerArgs, valid_name};
+use crate::commands::router::RouterArgs;
 use crate::failure::Failure;
 use crate::output::search::SearchReport;
 use crate::output::{Output, note, progress};
@@ -26,6 +29,8 @@ pub(super) struct RedriveArgs {
     #[arg(long)]
     json: bool,
     #[command(flatten)]
+    router: RouterArgs,
+    #[command(flatten)]
     choice: ChoiceArgs,
     #[command(flatten)]
     broker: BrokerArgs,
@@ -38,18 +43,21 @@ pub(super) async fn run(mut args: RedriveArgs) -> Result<(), Failure> {
         (None, false) => RedriveTo::Group,
     };
     let client = args.broker.connect().await?;
-    args.choice.resolve(&client).await;
+    let mut sources = Sources::resolve(&client, &mut args.choice, &args.router).await?;
     let queue = args.choice.queue();
     let report = SearchReport::on(progress::spinner("{spinner} redriving ({elapsed}){msg}"));
-    let watcher = |step: &_| report.step(step);
-    let selection = args.choice.select(&client, args.choice.filter()).watch(&watcher);
-    let done = match &args.rate {
-        Some(rate) => selection.redrive_at(&to, rate).await,
-        None => selection.redrive(&to).await,
+    let mut redrive = Redrive {
+        client: &client,
+        to: &to,
+        rate: args.rate.as_deref(),
+        report: &report,
+        resumes_at: Instant::now(),
+        total: Redriven::default(),
     };
-    let done = done.map_err(|error| broker::failure(error, Some(queue)))?;
+    let failed_queues = redrive.all(&mut sources).await?;
+    let done = redrive.total;
     let searched = report.end();
-    if done.redriven + done.refused == 0 && !args.json {
+    if done.redriven + done.refused == 0 && !args.json && !sources.is_router {
         args.choice.note_source(&client, "redrive").await;
     }
 
@@ -77,7 +85,73 @@ pub(super) async fn run(mut args: RedriveArgs) -> Result<(), Failure> {
     for warning in &done.warnings {
         note(format!("warning: {warning}"));
     }
+    if !failed_queues.is_empty() {
+        let failure = Failure::failed(format!("some job types of {queue} were not redriven"));
+        return Err(failed_queues.into_iter().fold(failure, Failure::context));
+    }
     refused(&done, queue)
+}
+
+/// A redrive of one or more queues, which share the rate limit.
+struct Redrive<'a> {
+    client: &'a Client,
+    to: &'a RedriveTo,
+    rate: Option<&'a str>,
+    report: &'a SearchReport,
+    /// When the rate limit allows the next queue to start.
+    resumes_at: Instant,
+    total: Redriven,
+}
+
+impl Redrive<'_> {
+    /// Redrives every source. A job type whose request is refused does not stop the others; the
+    /// result has a line for each.
+    async fn all(&mut self, sources: &mut Sources) -> Result<Vec<String>, Failure> {
+        let mut failed_queues = Vec::new();
+        while let Some(choice) = sources.next_choice() {
+            match self.queue(&choice).await {
+                Ok(done) => {
+                    sources.count(done.redriven + done.refused);
+                    self.add(done);
+                }
+                Err(qwerq::Error::Refused(refusal)) if sources.is_router => {
+                    failed_queues.push(format!("{}: {refusal}", choice.queue()));
+                }
+                Err(error) => return Err(broker::failure(error, Some(choice.queue()))),
+            }
+        }
+        Ok(failed_queues)
+    }
+
+    async fn queue(&mut self, choice: &ChoiceArgs) -> Result<Redriven, qwerq::Error> {
+        let report = self.report;
+        let watcher = |step: &_| report.step(step);
+        let selection = choice.select(self.client, choice.filter()).watch(&watcher);
+        let Some(rate) = self.rate else { return selection.redrive(self.to).await };
+
+        if self.resumes_at > Instant::now() {
+            // A queue without dead letters is not worth the wait.
+            let first = DeadLetterFilter { max: Some(1), ..choice.filter() };
+            let page = choice.select(self.client, first).page(0).await;
+            if page.is_ok_and(|page| page.letters.is_empty() && page.next_seq.is_none()) {
+                return Ok(Redriven::default());
+            }
+            sleep_until(self.resumes_at).await;
+        }
+
+        let began = Instant::now();
+        let done = selection.redrive_at(self.to, rate).await?;
+        let pace = Pace::parse(rate).expect("the flag was validated");
+        self.resumes_at = began + pace.time_for(done.redriven);
+        Ok(done)
+    }
+
+    fn add(&mut self, done: Redriven) {
+        self.total.redriven += done.redriven;
+        self.total.refused += done.refused;
+        self.total.refusal = self.total.refusal.take().or(done.refusal);
+        self.total.warnings.extend(done.warnings);
+    }
 }
 
 fn redriven_words(done: &Redriven, queue: &str, to: &RedriveTo) -> String {

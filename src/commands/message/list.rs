@@ -244,7 +244,11 @@ async fn dead(client: &Client, args: &ListArgs) -> Result<(), Failure> {
             })?;
         }
     }
-    listing.end(|letters| dead_letter::table(letters.into_iter().map(dead_letter::row).collect()))
+    listing.end(|letters| {
+        dead_letter::table(
+            letters.into_iter().map(|letter| dead_letter::row(letter, None)).collect(),
+        )
+    })
 }
 
 async fn finished(client: &Client, args: &ListArgs) -> Result<(), Failure> {

@@ -71,3 +71,28 @@ test("a job shows its progress while it runs, and its duration afterwards", asyn
   await page.goto("/queues/photos.job7?state=finished");
   assert.match(await page.locator(".entry summary").innerText(), /took [\d.]+ (s|min)/);
 });
+
+test("the dead jobs of all job types are redriven with one button", async (t) => {
+  for (const queue of ["photos.job1", "photos.job2", "photos.job3"]) {
+    const [{ lease_id }] = (await post(`${queue}/fetch`, {})).messages;
+    await post(`${queue}/reject`, { lease_ids: [lease_id], reason: "storage is down" });
+  }
+  const { page } = await newPage(t);
+  await page.goto("/");
+  await leads(page, () => page.getByRole("link", { name: "Show dead jobs" }).click());
+  await screenshot(page, "router-dead-jobs");
+
+  const redriveAt = async (rate) => {
+    await page.getByRole("button", { name: "Redrive all" }).click();
+    await page.getByRole("dialog").getByRole("textbox").fill(rate);
+    await Promise.all([page.waitForResponse(/redrive$/), page.keyboard.press("Enter")]);
+  };
+  // The job types share the rate, so only the first job is sent.
+  await redriveAt("1/m");
+  await page.getByRole("button", { name: "Stop" }).click();
+  await page.locator("#notices").getByText("The redrive is stopped.").waitFor();
+
+  await redriveAt("");
+  await page.locator("#notices").getByText("Redriven: 2.").waitFor();
+  await page.getByText("No dead letters.").waitFor();
+});

@@ -30,6 +30,18 @@ pub enum Reason {
 }
 
 impl Reason {
+    /// All reasons, in the order in which users see them.
+    pub const ALL: [Reason; 8] = [
+        Reason::MaxDeliveries,
+        Reason::Rejected,
+        Reason::Invalid,
+        Reason::Expired,
+        Reason::Damaged,
+        Reason::Unmatched,
+        Reason::PartsFailed,
+        Reason::Incompatible,
+    ];
+
     /// Returns the value of the `qwerq-reason` header.
     #[must_use]
     pub fn word(self) -> &'static str {

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use qwerq_core::controls::Pause;
+use qwerq_core::dispatch::Reason;
 use qwerq_core::stored::Fields;
 use qwerq_core::{Queue, QueueId, Space};
 use qwerq_proto::error_kind::Tally;
@@ -251,6 +252,7 @@ impl Reader<'_> {
             .queue_named(&queue.dlq_name())
             .filter(|own| own.stored_messages() > 0)
             .or(Some(queue));
+        let mut errors = Vec::new();
         if let Some((dlq, oldest)) = dlq.and_then(|dlq| Some((dlq.id, arrival(dlq, 0)?))) {
             report.text(format!(
                 "{} {} old",
@@ -258,34 +260,12 @@ impl Reader<'_> {
                 age(self.view.ago_ms(oldest))
             ));
             report.since(self.view.clock.wall_at(oldest));
-            let errors = self.newest_errors(dlq)?;
-            let read: u64 = errors.iter().map(|kind| kind.count).sum();
-            if let Some(wire::DeadLetterKind { count: times, example, reason, .. }) =
-                errors.into_iter().next()
-            {
-                match (read == stored, times == read) {
-                    (true, true) => report.end_title(": "),
-                    (true, false) => {
-                        report.end_title(". ").text(format!("{} failed with ", count(times)))
-                    }
-                    (false, _) => report.end_title(". ").text(format!(
-                        "{} of the last {} failed with ",
-                        count(times),
-                        count(read)
-                    )),
-                };
-                match reason.as_str() {
-                    _ if example.is_empty() => report.quote(&reason),
-                    "rejected" | "max-deliveries" => report.quote(&example),
-                    _ => report.text("\"").error(&example).text("\""),
-                };
-            }
+            errors = self.newest_errors(dlq)?;
         }
 
-        report
-            .text(".")
-            .remedy(remedy::dead_letters_by_error(&name))
-            .remedy(remedy::redrive(&name));
+        most_frequent_error(report, &errors, stored);
+        report.text(".").remedy(remedy::dead_letters_by_error(&name));
+        suggest_redrive(report, &name, &errors);
         Ok(())
     }
 
@@ -340,6 +320,47 @@ impl Reader<'_> {
             }
         }
         Ok(errors.finish().0)
+    }
+}
+
+/// Describes the first of `errors`, which are a sample of the `stored` dead letters.
+fn most_frequent_error(report: &mut Report, errors: &[wire::DeadLetterKind], stored: u64) {
+    let Some(kind) = errors.first() else { return };
+    let read: u64 = errors.iter().map(|kind| kind.count).sum();
+    let times = count(kind.count);
+    match (read == stored, kind.count == read) {
+        (true, true) => report.end_title(": "),
+        (true, false) => report.end_title(". ").text(format!("{times} failed with ")),
+        (false, _) => {
+            report.end_title(". ").text(format!("{times} of the last {} failed with ", count(read)))
+        }
+    };
+
+    // Errors of one kind may differ in their values, such as the customer, and in later lines.
+    if kind.count > 1 && kind.error != kind.example {
+        report.text("errors such as ");
+    }
+    match kind.reason.as_str() {
+        _ if kind.example.is_empty() => report.quote(&kind.reason),
+        "rejected" | "max-deliveries" => report.quote(&kind.example),
+        _ => report.text("\"").error(&kind.example).text("\""),
+    };
+}
+
+/// Suggests a redrive that leaves out incompatible dead letters, which would only come back.
+fn suggest_redrive(report: &mut Report, queue: &str, errors: &[wire::DeadLetterKind]) {
+    let incompatible = Reason::Incompatible.word();
+    if errors.iter().all(|kind| kind.reason != incompatible) {
+        report.remedy(remedy::redrive(queue));
+        return;
+    }
+
+    report.text(
+        " Convert the incompatible ones to the consumer's contract version, because a redrive \
+         would dead-letter them again; see docs/guides/changing-contracts.md.",
+    );
+    if let Some(other) = errors.iter().find(|kind| kind.reason != incompatible) {
+        report.remedy(remedy::redrive_reason(queue, &other.reason));
     }
 }
 
