@@ -1,5 +1,6 @@
 //! Reads a project's tsconfig.json, together with the files that it extends.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use serde_json::{Map, Value};
@@ -23,8 +24,8 @@ pub(crate) struct Tsconfig {
     pub(crate) root_dir: Option<PathBuf>,
     /// The patterns of `include`, as absolute paths.
     pub(crate) include: Vec<PathBuf>,
-    /// Whether a file could not be read, such as a package that is not installed yet.
-    pub(crate) is_partial: bool,
+    /// The files that could not be read or located, such as a package that is not installed yet.
+    pub(crate) unread: BTreeSet<String>,
     options: Map<String, Value>,
     has_modern_defaults: bool,
     files_read: usize,
@@ -42,9 +43,9 @@ impl Tsconfig {
         let path = delegate(&path, folder).unwrap_or(path);
 
         let has_modern_defaults = compiler_major(folder).is_some_and(|it| it >= MODERN_DEFAULTS);
-        let mut config = Tsconfig { has_modern_defaults, ..Tsconfig::default() };
+        let mut config =
+            Tsconfig { path: path.clone(), has_modern_defaults, ..Tsconfig::default() };
         config.merge(&path);
-        config.path = path;
         Some(config)
     }
 
@@ -53,18 +54,25 @@ impl Tsconfig {
         self.files_read += 1;
         let file = read_json(path).filter(|_| self.files_read <= FILES_MAX);
         let (Some(file), Some(folder)) = (file, path.parent()) else {
-            self.is_partial = true;
+            self.unread.insert(paths::shown(path));
             return;
         };
 
         for base in strings(&file["extends"]) {
             match resolve(folder, base) {
                 Some(base) => self.merge(&base),
-                None => self.is_partial = true,
+                None => {
+                    self.unread.insert(base.to_owned());
+                }
             }
         }
 
-        let absolute = |path: &str| paths::absolute(&folder.join(path));
+        // `${configDir}` is the project's folder, also in a file that the project extends.
+        let project = self.path.with_file_name("");
+        let absolute = |path: &str| match path.strip_prefix("${configDir}") {
+            Some(rest) => paths::absolute(&project.join(rest.trim_start_matches('/'))),
+            None => paths::absolute(&folder.join(path)),
+        };
         if let Some(root_dir) = file["compilerOptions"]["rootDir"].as_str() {
             self.root_dir = Some(absolute(root_dir));
         }
@@ -72,6 +80,11 @@ impl Tsconfig {
             self.include = strings(&file["include"]).into_iter().map(absolute).collect();
         }
         self.options.extend(file["compilerOptions"].as_object().cloned().unwrap_or_default());
+    }
+
+    /// Returns whether some settings are unknown.
+    pub(crate) fn is_partial(&self) -> bool {
+        !self.unread.is_empty()
     }
 
     fn flag(&self, option: &str) -> Option<bool> {
@@ -93,7 +106,7 @@ impl Tsconfig {
     pub(super) fn lacks_null_checks(&self) -> bool {
         match self.flag("strictNullChecks") {
             Some(is_on) => !is_on,
-            None => !self.is_partial && !self.flag("strict").unwrap_or(self.has_modern_defaults),
+            None => !self.is_partial() && !self.flag("strict").unwrap_or(self.has_modern_defaults),
         }
     }
 
@@ -123,7 +136,7 @@ impl Tsconfig {
     pub(crate) fn includes_types(&self, name: &str) -> bool {
         match self.values("types") {
             Some(types) => types.iter().any(|listed| listed == name || listed == "*"),
-            None => !self.has_modern_defaults && !self.is_partial,
+            None => !self.has_modern_defaults && !self.is_partial(),
         }
     }
 }
@@ -177,9 +190,30 @@ fn resolve(folder: &Path, name: &str) -> Option<PathBuf> {
     let names = [name.to_owned(), format!("{name}.json"), format!("{name}/tsconfig.json")];
     let mut candidates = roots.iter().flat_map(|root| names.iter().map(|name| root.join(name)));
     let found = candidates.find(|path| path.is_file())?;
+    if !name.starts_with(['.', '/']) && is_redirected(name, &found) {
+        return None;
+    }
 
     // pnpm and workspaces link packages, whose own `extends` start from their real location.
     if name.starts_with('.') { Some(found) } else { found.canonicalize().ok() }
+}
+
+/// Returns whether package.json maps `name` to another file than `found`, with `exports` or
+/// `tsconfig`. Such mappings are not followed.
+fn is_redirected(name: &str, found: &Path) -> bool {
+    let parts: Vec<&str> = name.split('/').collect();
+    let package_parts = if name.starts_with('@') { 2 } else { 1 };
+    let Some((package, subpath)) = parts.split_at_checked(package_parts) else { return false };
+    let package = format!("node_modules/{}", package.join("/"));
+    let Some(root) = found.ancestors().find(|root| root.ends_with(&package)) else { return false };
+
+    let manifest = read_json(&root.join("package.json")).unwrap_or_default();
+    let exports = &manifest["exports"];
+    let target = match subpath {
+        [] => exports.as_str().or(exports["."].as_str()).or(manifest["tsconfig"].as_str()),
+        _ => exports[format!("./{}", subpath.join("/"))].as_str(),
+    };
+    target.is_some_and(|target| target.ends_with(".json") && root.join(target) != found)
 }
 
 /// Returns the major version of the installed compiler, or else of the declared one.

@@ -109,6 +109,16 @@ fn install(
     };
     let words: Vec<String> = requirements.iter().map(|it| shell_word(it)).collect();
     template.install = vec![format!("{add} {}", words.join(" "))];
+    // pip-tools generates requirements.txt from requirements.in.
+    let lists = ["requirements.in", "requirements.txt", "requirements/base.txt"];
+    if manager.is_none()
+        && let Some(file) = lists.iter().find(|file| dir.join(file).is_file())
+    {
+        template.edits.push(Edit {
+            instruction: format!("pip does not record what it installs. Add this to {file}:"),
+            lines: requirements.to_vec(),
+        });
+    }
 
     let oldest = pyproject["project"]["requires-python"].as_str().unwrap_or_default();
     let oldest = oldest.replace(' ', "");

@@ -17,6 +17,8 @@ use crate::input::text;
 pub(super) struct Scaffold {
     /// Relative paths and contents. qwerq.toml is last, because it marks the project as complete.
     pub(super) files: Vec<(String, String)>,
+    /// The `owner` in qwerq.toml.
+    pub(super) owner: String,
     /// The changes that the user has to make in existing files.
     pub(super) edits: Vec<Edit>,
     /// The commands that install the dependencies.
@@ -36,6 +38,11 @@ pub(super) struct Edit {
 impl Edit {
     pub(super) fn new(instruction: impl Into<String>, lines: &[&str]) -> Edit {
         Edit { instruction: instruction.into(), lines: owned(lines) }
+    }
+
+    /// Creates an instruction without lines to add.
+    pub(super) fn note(instruction: impl Into<String>) -> Edit {
+        Edit::new(instruction, &[])
     }
 }
 
@@ -76,16 +83,27 @@ impl Scaffold {
     pub(super) fn new(lang: Lang, dir: &Path, package: Option<&Source>) -> Scaffold {
         let dir = &dir.canonicalize().unwrap_or_else(|_| paths::absolute(dir));
         let is_new = !is_project(lang, dir);
+        let source = package.cloned().unwrap_or_else(Source::of_this_build);
         let mut template = match lang {
             Lang::TypeScript => typescript::template(dir, is_new, package),
             Lang::Python => python::template(dir, is_new, package),
             Lang::Go => go::template(dir, package),
-            Lang::Rust => rust::template(dir, is_new, package.unwrap_or(&Source::of_this_build())),
+            Lang::Rust => rust::template(dir, is_new, &source),
         };
         if package.is_some() && lang != Lang::Rust {
             template.output_keys.push(r#"runtime = "package""#);
         }
-        template.values.push(("owner", project_name(dir)));
+        // TypeScript depends on an archive inside the project instead.
+        let links_source = lang == Lang::Rust || (package.is_some() && lang != Lang::TypeScript);
+        if links_source && let Some(path) = source.local_path() {
+            template.edits.push(Edit::note(format!(
+                "The client library comes from {path} on this computer. Colleagues and CI need a \
+                 clone of QWER-Q at the same path, unless you replace the dependency with a Git \
+                 URL, as `--runtime-source URL#TAG` does."
+            )));
+        }
+        let owner = project_name(dir);
+        template.values.push(("owner", owner.clone()));
 
         let schema = config::json_schema();
         let mut files = [template.manifests.as_slice(), &template.programs].concat();
@@ -107,6 +125,7 @@ impl Scaffold {
         };
         Scaffold {
             files: files.iter().map(|(path, text)| (fill(path), fill(text))).collect(),
+            owner,
             edits: template.edits.iter().map(fill_edit).collect(),
             install: fill_all(&template.install),
             run: template.run.map(fill),

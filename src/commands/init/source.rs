@@ -45,6 +45,14 @@ impl Source {
         Ok(Source::Git { url, revision: revision.map(str::to_owned) })
     }
 
+    /// Returns the path of a source that other computers cannot reach.
+    pub(super) fn local_path(&self) -> Option<&str> {
+        match self {
+            Source::Folder(clone) => Some(clone),
+            Source::Git { url, .. } => url.strip_prefix("file://"),
+        }
+    }
+
     fn folder(path: &str) -> Result<Source, String> {
         match Path::new(path).canonicalize() {
             Ok(clone) if clone.join("sdk-templates").is_dir() => {

@@ -4,8 +4,9 @@ use std::path::Path;
 
 use qwerq_text::shell_word;
 
+use super::node_manager::NodeManager;
 use super::package_json::{PackageJson, Runner};
-use super::scaffold::{Edit, Template, entries, owned, package_manager};
+use super::scaffold::{Edit, Template, entries, owned};
 use super::source::Source;
 use crate::commands::r#gen::paths;
 use crate::commands::r#gen::tsconfig::{Tsconfig, major};
@@ -18,13 +19,6 @@ const CLIENT_YEAR: u32 = 2022;
 
 /// The first edition with iterators. The compiler cannot translate the client to an older one.
 const ITERATORS_YEAR: u32 = 2015;
-
-const MANAGERS: &[(&str, &str)] = &[
-    ("package-lock.json", "npm"),
-    ("pnpm-lock.yaml", "pnpm"),
-    ("yarn.lock", "yarn"),
-    ("bun.lock", "bun"),
-];
 
 pub(super) fn template(dir: &Path, is_new: bool, package: Option<&Source>) -> Template {
     let [worker, testing] = ["worker", "testing"].map(|module| match package {
@@ -46,22 +40,26 @@ pub(super) fn template(dir: &Path, is_new: bool, package: Option<&Source>) -> Te
 
     let manager = if is_new {
         start_project(&mut template);
-        "npm"
+        NodeManager::npm(dir)
     } else {
-        let manager = package_manager(dir, MANAGERS).unwrap_or("npm");
-        join_project(&mut template, dir);
+        let manager = NodeManager::detect(dir);
+        join_project(&mut template, dir, &manager);
         manager
     };
     if let Some(source) = package {
         template.install.extend(pack(source));
         template.install.push("{{add}} ./qwerq-*.tgz".to_owned());
+        template.edits.push(Edit::note(
+            "Other clones need the client's archive, which the commands below create. Commit it \
+             with `git add -f qwerq-*.tgz`, because .gitignore often excludes archives.",
+        ));
     }
 
-    let is_pnpm_root = manager == "pnpm" && dir.join("pnpm-workspace.yaml").is_file();
-    let add = if is_pnpm_root { "pnpm add -w".to_owned() } else { format!("{manager} add") };
+    let add = manager.add(dir);
     // An existing project has set its own values, which come first.
     let defaults = [
         ("add", add.as_str()),
+        ("exec", manager.exec()),
         ("src", "src"),
         ("suffix", ".js"),
         ("cents", "990n"),
@@ -85,17 +83,19 @@ fn start_project(template: &mut Template) {
     template.run = ["npm test", "npm run publisher", "npm run worker"];
 }
 
-fn join_project(template: &mut Template, dir: &Path) {
+fn join_project(template: &mut Template, dir: &Path, manager: &NodeManager) {
     let package = PackageJson::read(dir);
     let config = Tsconfig::nearest(dir);
     let src = source_folder(dir, config.as_ref());
 
     if let Some(config) = &config {
+        template.edits.extend(unknown_settings(config, &dir.join(&src)));
         fit_compiler(template, config, &package);
     }
     fit_imports(template, config.as_ref(), &package);
     fit_test(template, config.as_ref(), &package, &src);
     template.values.push(("src", src));
+    template.edits.extend(prettier_ignore(dir, &package));
 
     if package.version("@bufbuild/protobuf").and_then(major) == Some(1) {
         template.edits.push(Edit::new(
@@ -107,13 +107,21 @@ fn join_project(template: &mut Template, dir: &Path) {
     template.install.push("{{add}} @bufbuild/protobuf@2".to_owned());
     let mut tools = vec!["tsx", "@types/node"];
     tools.retain(|tool| !package.has(tool));
+    if !package.has("tsx") && manager.must_approve_esbuild() {
+        tools.push("--allow-build=esbuild");
+        if manager.major.is_none() {
+            template
+                .edits
+                .push(Edit::note("With pnpm 10 or older, leave out `--allow-build` below."));
+        }
+    }
     if !tools.is_empty() {
         template.install.push(["{{add}} -D", &tools.join(" ")].join(" "));
     }
 
     // tsx runs the programs whatever the project's module settings are.
-    template.run[1] = "npx tsx {{src}}/{{prefix}}publisher.ts";
-    template.run[2] = "npx tsx {{src}}/{{prefix}}worker.ts";
+    template.run[1] = "{{exec}} tsx {{src}}/{{prefix}}publisher.ts";
+    template.run[2] = "{{exec}} tsx {{src}}/{{prefix}}worker.ts";
 }
 
 /// Returns the folder of the project's sources. A file outside it would break `rootDir`, or move
@@ -147,10 +155,45 @@ fn source_folder(dir: &Path, config: Option<&Tsconfig>) -> String {
     names.find(is_for_programs).unwrap_or_else(|| "src".to_owned())
 }
 
+/// Returns a note if the new files in `src` may not fit the compiler's settings.
+fn unknown_settings(config: &Tsconfig, src: &Path) -> Option<Edit> {
+    let file = paths::shown(&config.path);
+    let problem = if let Some(unread) = config.unread.first() {
+        format!(
+            "Cannot read `{unread}`: it is invalid, not installed, or behind a package's \
+             `exports`. Some settings of {file} are therefore unknown."
+        )
+    } else if config.root_dir.as_ref().is_some_and(|root| !src.starts_with(root)) {
+        format!("Cannot use the `rootDir` of {file}.")
+    } else {
+        return None;
+    };
+    let advice = "Compare `{{exec}} tsc --showConfig` with the folder of the new files, {{src}}/, \
+        and with the [[output]] in qwerq.toml.";
+    Some(Edit::note(format!("{problem} {advice}")))
+}
+
+/// Returns the lines that exclude the generated files, if the project uses Prettier.
+fn prettier_ignore(dir: &Path, package: &PackageJson) -> Option<Edit> {
+    const FILE: &str = ".prettierignore";
+    let root = match dir.ancestors().find(|folder| folder.join(FILE).is_file()) {
+        Some(root) => root,
+        None if package.has("prettier") || dir.join(".prettierrc").is_file() => dir,
+        None => return None,
+    };
+
+    let file = paths::shown(&root.join(FILE));
+    let output = dir.strip_prefix(root).ok()?.join("{{out}}/");
+    Some(Edit::new(
+        format!("Prettier must not reformat the generated files. Add this to {file}:"),
+        &[&output.to_string_lossy(), "qwerq.schema.json"],
+    ))
+}
+
 fn fit_compiler(template: &mut Template, config: &Tsconfig, package: &PackageJson) {
     let file = paths::shown(&config.path);
     let has_old_library = config.library_year() < CLIENT_YEAR;
-    let is_old = config.is_partial || has_old_library || config.target_year() < CLIENT_YEAR;
+    let is_old = config.is_partial() || has_old_library || config.target_year() < CLIENT_YEAR;
     // `tsc --init` beside `npm init` gives this combination, in which no file may use `import`.
     let forbids_imports =
         config.enables("verbatimModuleSyntax") && config.resolves_as_node() && !package.is_module();
@@ -182,7 +225,7 @@ fn fit_compiler(template: &mut Template, config: &Tsconfig, package: &PackageJso
             &[r#""type": "module""#],
         ));
     }
-    if config.is_partial {
+    if config.is_partial() {
         return;
     }
     if config.target_year() < ITERATORS_YEAR && !config.enables("noEmit") {
@@ -223,15 +266,15 @@ fn fit_test(template: &mut Template, config: Option<&Tsconfig>, package: &Packag
 
     let (environment, import) = match runner {
         Runner::Node => {
-            template.run[0] = "npx tsx --test {{src}}/{{prefix}}billing.{{test}}.ts";
+            template.run[0] = "{{exec}} tsx --test {{src}}/{{prefix}}billing.{{test}}.ts";
             return;
         }
         Runner::Vitest => {
-            template.run[0] = "npx vitest run {{src}}/{{prefix}}billing.{{test}}.ts";
+            template.run[0] = "{{exec}} vitest run {{src}}/{{prefix}}billing.{{test}}.ts";
             ("// @vitest-environment node\n", "import { test } from \"vitest\";\n")
         }
         Runner::Jest => {
-            template.run[0] = "npx jest {{src}}/{{prefix}}billing.{{test}}.ts";
+            template.run[0] = "{{exec}} jest {{src}}/{{prefix}}billing.{{test}}.ts";
             let has_globals = package.has("@types/jest")
                 && config.is_none_or(|config| config.includes_types("jest"));
             if !has_globals && !package.has("@jest/globals") {
@@ -251,8 +294,12 @@ fn fit_test(template: &mut Template, config: Option<&Tsconfig>, package: &Packag
 /// Returns the commands that write the package's archive into the project. npm cannot install a
 /// subfolder of a repository, and a committed archive also works on other machines.
 fn pack(source: &Source) -> Vec<String> {
+    // With `--prefix`, npm ignores the `devEngines` of the project, which may name pnpm.
     let build = |folder: &str| {
-        [format!("npm ci --include=dev --prefix {folder}"), format!("npm pack --silent {folder}")]
+        [
+            format!("npm ci --include=dev --prefix {folder}"),
+            format!("npm pack --silent --prefix {folder} {folder}"),
+        ]
     };
     match source {
         Source::Folder(clone) => build(&shell_word(&format!("{clone}/{RUNTIME}"))).into(),

@@ -71,6 +71,7 @@ fn typescript_files_go_beside_the_sources() {
         (r#"{ "compilerOptions": { "rootDir": "./server" } }"#, "server/main.ts", "server"),
         (r#"{ "include": ["app/**/*.ts"] }"#, "app/http/main.ts", "app"),
         (r#"{ "compilerOptions": { "outDir": "dist" } }"#, "lib/main.ts", "lib"),
+        (r#"{ "include": ["${configDir}/app"] }"#, "app/http/main.ts", "app"),
         ("{}", "main.ts", "src"),
     ] {
         let (project, _) = init(&[("tsconfig.json", tsconfig), (source, "")], &[]);
@@ -99,6 +100,8 @@ fn a_setting_that_init_cannot_choose_is_printed() {
         ("tsconfig.json", r#"{ "compilerOptions": { "target": "ES2020" } }"#, "skipLibCheck"),
         ("package.json", r#"{ "dependencies": { "@bufbuild/protobuf": "^1.10" } }"#, "^2.13"),
         ("pyproject.toml", "[project]\nrequires-python = \">= 3.9\"\n", ">=3.10"),
+        ("requirements.txt", "django\r\n", "protobuf>="),
+        ("package.json", r#"{ "devDependencies": { "prettier": "3" } }"#, "src/queues/\n"),
     ] {
         let (project, printed) = init(&[(name, text)], &[]);
         contains_all(&lines_to_add(&printed), &[line]);
@@ -144,6 +147,7 @@ fn a_second_project_is_told_to_rename_the_sample_queue() {
     let (project, _) = init(&[], &["first", "--lang", "python"]);
     let printed = project.run_in(".", 0, &["init", "second", "--lang", "python"]);
     contains_all(&printed, &["`orders`", "shared broker, rename it in qwerq.toml"]);
+    contains_all(&printed, &["The owner is `second`", "Set `owner` in qwerq.toml"]);
 
     let address = broker.broker();
     let apply = |folder, exit| project.run_in(folder, exit, &["apply", "--broker", &address]);
@@ -152,4 +156,54 @@ fn a_second_project_is_told_to_rename_the_sample_queue() {
 
     project.edit("second/qwerq.toml", "name = \"orders\"", "name = \"invoices\"");
     apply("second", 0);
+}
+
+#[test]
+fn a_shared_base_is_applied_to_the_project_or_reported_as_unread() {
+    let base = r#"{ "compilerOptions": { "rootDir": "${configDir}/server" } }"#;
+    for (name, exports, is_read) in [
+        ("@acme/ts", r#"{ ".": "./tsconfig.json" }"#, true),
+        ("@acme/ts", r#"{ ".": "./configs/node.json" }"#, false),
+        ("@acme/ts/node", r#"{ "./node": "./configs/node.json" }"#, false),
+    ] {
+        let tsconfig = format!(r#"{{ "extends": "{name}" }}"#);
+        let package = format!(r#"{{ "exports": {exports} }}"#);
+        let files = [
+            ("tsconfig.json", tsconfig.as_str()),
+            ("server/http/main.ts", ""),
+            ("node_modules/@acme/ts/package.json", package.as_str()),
+            ("node_modules/@acme/ts/tsconfig.json", base),
+        ];
+        let (project, printed) = init(&files, &[]);
+        assert_eq!(project.path("server/worker.ts").is_file(), is_read, "{exports}");
+        assert_eq!(printed.contains(&format!("Cannot read `{name}`")), !is_read, "{printed}");
+    }
+}
+
+#[test]
+fn pnpm_approves_esbuild_only_if_it_needs_a_decision() {
+    let current =
+        r#"{ "devEngines": { "packageManager": { "name": "pnpm", "version": "12.1" } } }"#;
+    for (package, file, approves) in [
+        (current, ("README.md", ""), true),
+        (current, ("pnpm-workspace.yaml", "allowBuilds:\r\n  esbuild: false\r\n"), false),
+        (r#"{ "packageManager": "pnpm@9.15.0" }"#, ("pnpm-lock.yaml", ""), false),
+    ] {
+        let (_project, printed) = init(&[("package.json", package), file], &[]);
+        assert_eq!(printed.contains("--allow-build=esbuild"), approves, "{printed}");
+        assert!(printed.contains("pnpm exec tsx") && !printed.contains("npx"), "{printed}");
+    }
+}
+
+#[test]
+fn a_package_that_another_clone_would_lack_is_pointed_out() {
+    for (lang, advice) in [
+        ("typescript", "git add -f qwerq-*.tgz"),
+        ("python", "/src/q on this computer"),
+        ("go", "/src/q on this computer"),
+        ("rust", "/src/q on this computer"),
+    ] {
+        let (_project, printed) = init(&[], &["--lang", lang, "--runtime-source=file:///src/q"]);
+        contains_all(&printed, &[advice]);
+    }
 }
