@@ -18,6 +18,8 @@ pub struct ManagedGo {
     rules: Vec<Rule>,
     /// The files and folders that managed mode leaves alone. An empty path covers all.
     disabled: Vec<String>,
+    /// The modules that have rules of their own, which [`ManagedGo::mapping`] does not apply.
+    modules: Vec<String>,
     /// The entries of `inputs`. Empty if buf may generate any file.
     inputs: Vec<Yaml>,
 }
@@ -60,7 +62,24 @@ impl ManagedGo {
         rules.extend(items(&managed["override"]).filter_map(v2_rule));
         let disabled = items(&managed["disable"]).filter_map(disabled_path).collect();
         let inputs = limiting_inputs(&path, document);
-        (!rules.is_empty()).then_some(ManagedGo { path, rules, disabled, inputs })
+        let mut modules = overridden_modules(managed);
+        if rules.is_empty() && modules.is_empty() {
+            return None;
+        }
+        modules.extend(disabled_modules(managed));
+        Some(ManagedGo { path, rules, disabled, modules, inputs })
+    }
+
+    /// Returns a module that the `buf.yaml` in `folder` defines, and that has rules of its own.
+    /// [`ManagedGo::mapping`] may then be wrong. Rules for dependencies do not matter.
+    #[must_use]
+    pub fn module_with_rules(&self, folder: &Path) -> Option<&str> {
+        let text = saved_text::plain(&fs::read(folder.join("buf.yaml")).ok()?);
+        let documents = YamlLoader::load_from_str(&text).ok()?;
+        let document = documents.first()?;
+        let defined = items(&document["modules"]).chain([document]);
+        let names: Vec<&str> = defined.filter_map(|module| module["name"].as_str()).collect();
+        self.modules.iter().map(String::as_str).find(|module| names.contains(module))
     }
 
     /// Returns whether `source` is an existing file that the template's `inputs` select.
@@ -141,9 +160,29 @@ fn v2_rule(entry: &Yaml) -> Option<Rule> {
 
 /// Returns the path for which an entry of `disable` turns off the Go options.
 fn disabled_path(entry: &Yaml) -> Option<String> {
-    let is_go = entry["file_option"].as_str().is_none_or(|name| name.starts_with("go_package"));
-    let applies = is_go && entry["module"].is_badvalue() && entry["field_option"].is_badvalue();
+    let applies = affects_go(entry) && entry["module"].is_badvalue();
     applies.then(|| entry["path"].as_str().unwrap_or_default().to_owned())
+}
+
+fn overridden_modules(managed: &Yaml) -> Vec<String> {
+    let v1 = managed["go_package_prefix"]["override"].as_hash().into_iter().flatten();
+    let names = v1.map(|(name, _)| name).chain(selected_modules(&managed["override"]));
+    names.filter_map(Yaml::as_str).map(str::to_owned).collect()
+}
+
+fn disabled_modules(managed: &Yaml) -> Vec<String> {
+    let v1 = items(&managed["go_package_prefix"]["except"]);
+    let names = v1.chain(selected_modules(&managed["disable"]));
+    names.filter_map(Yaml::as_str).map(str::to_owned).collect()
+}
+
+fn selected_modules(rules: &Yaml) -> impl Iterator<Item = &Yaml> {
+    items(rules).filter(|entry| affects_go(entry)).map(|entry| &entry["module"])
+}
+
+fn affects_go(entry: &Yaml) -> bool {
+    entry["file_option"].as_str().is_none_or(|name| name.starts_with("go_package"))
+        && entry["field_option"].is_badvalue()
 }
 
 fn items(list: &Yaml) -> impl Iterator<Item = &Yaml> {

@@ -274,6 +274,28 @@ fn a_copy_of_what_managed_mode_generates_gets_a_warning_with_the_fix() {
 }
 
 #[test]
+fn a_managed_rule_for_an_own_module_is_reported_instead_of_guessed() {
+    let project = plain_go_project("queues");
+    project.write("buf.yaml", "version: v2\nmodules: [{ path: proto, name: buf.build/a/shop }]");
+    let all = "override: [{ file_option: go_package_prefix, value: a.com/gen }]";
+    for (rules, is_evaluated) in [
+        (format!("{all}, disable: [{{ module: buf.build/googleapis/googleapis }}]"), true),
+        (format!("{all}, disable: [{{ module: buf.build/a/shop }}]"), false),
+        (all.replace("value", "module: buf.build/a/shop, value"), false),
+        ("go_package_prefix: { override: { buf.build/a/shop: a.com/gen } }".to_owned(), false),
+    ] {
+        project.write("buf.gen.yaml", &format!("managed: {{ enabled: true, {rules} }}"));
+        let warning = project.exits_with(0, NOBODY, &[]);
+        assert_eq!(warning.contains("a.com/gen"), is_evaluated, "{warning}");
+        assert_eq!(warning.contains("module buf.build/a/shop"), !is_evaluated, "{warning}");
+    }
+
+    let fix = r#"files = { "shop/" = "example.com/shop/gen" }"#;
+    project.write("qwerq.toml", &(project.read("qwerq.toml") + fix));
+    project.ok(NOBODY, &[]);
+}
+
+#[test]
 fn go_builds_the_client_whatever_its_folder_is_called() {
     for (out, files) in [
         ("gen/go", ["x_go.go", "x_go_strict.go"]),

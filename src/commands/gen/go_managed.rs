@@ -30,14 +30,23 @@ pub(super) fn warnings(plan: &Plan, target: &Target, generated: &Output) -> Diag
     };
 
     // buf generates only the project's own files, not downloaded or bundled ones.
+    let is_input = |file: &str| import_dirs.iter().any(|dir| managed.generates(&dir.join(file)));
+    let files = generated.registered.files.keys();
+    let mut copied = files.filter(|file| file_map::lookup(&options.files, file).is_none());
+    let template = paths::relative(&plan.folder, &managed.path);
+    if let Some(module) = folders.iter().find_map(|folder| managed.module_with_rules(folder)) {
+        return match copied.find(|file| is_input(file)) {
+            Some(file) => unknown_package(target, file, &template, module).into(),
+            None => Diagnostics::default(),
+        };
+    }
+
     let module = GoModule::containing(&target.out);
     let mut copies = BTreeSet::new();
     let mut mappings = BTreeMap::new();
-    for file in generated.registered.files.keys() {
+    for file in copied {
         let Some((key, package)) = managed.mapping(file) else { continue };
-        let is_generated = import_dirs.iter().any(|dir| managed.generates(&dir.join(file)))
-            || module.as_ref().is_some_and(|module| module.has_file(&package, file));
-        if is_generated && file_map::lookup(&options.files, file).is_none() {
+        if is_input(file) || module.as_ref().is_some_and(|module| module.has_file(&package, file)) {
             copies.insert(file.as_str());
             mappings.insert(key, package);
         }
@@ -45,7 +54,6 @@ pub(super) fn warnings(plan: &Plan, target: &Target, generated: &Output) -> Diag
     let Some(first) = copies.first() else { return Diagnostics::default() };
 
     let more = if copies.len() > 1 { " and other files" } else { "" };
-    let template = paths::relative(&plan.folder, &managed.path);
     let warning = Diagnostic::warning(format!(
         "{} has its own copy of {first}{more}, which buf also generates because of {template}; a \
          program that links both panics at startup",
@@ -59,6 +67,20 @@ pub(super) fn warnings(plan: &Plan, target: &Target, generated: &Output) -> Diag
         entries.join(", ")
     );
     warning.help(help).into()
+}
+
+/// Returns the warning for a copied file whose package may depend on the rules for `module`.
+fn unknown_package(target: &Target, file: &str, template: &str, module: &str) -> Diagnostic {
+    let warning = Diagnostic::warning(format!(
+        "{} has its own copy of {file}, which buf may also generate; a program that links both \
+         panics at startup",
+        target.out.display(),
+    ));
+    warning.help(format!(
+        "`gen` does not evaluate the rules for the module {module} in {template}, so name buf's \
+         packages with `files` in its [[output]]; `go_packages = \"copy\"` keeps the copy without \
+         this warning"
+    ))
 }
 
 /// Returns the folders that may have buf's template: those above the output, qwerq.toml and the
