@@ -13,6 +13,14 @@ impl Dedup {
         !self.dirty.is_empty()
     }
 
+    /// Returns the memory that the store needs to replace the single rows in one transaction.
+    pub(crate) fn packing_bytes(&self) -> u64 {
+        if !self.has_single_rows {
+            return 0;
+        }
+        self.blocks.iter().map(|block| block.unsaved.segment().len() as u64).sum()
+    }
+
     /// Appends the changes since the last checkpoint as packed rows, which replace any single rows.
     pub(crate) fn take_packed_rows(&mut self, queue: QueueId, rows: &mut Vec<RowChange>) {
         if std::mem::take(&mut self.has_single_rows) {

@@ -122,6 +122,8 @@ pub struct Delayed {
     arrivals: Arrivals,
     /// `None` unless the store has packed rows.
     unsaved: Option<Unsaved>,
+    /// Whether packed rows were ever discarded, so that the store may have outdated ones.
+    has_discarded_rows: bool,
     /// The newest message published with each delay key. It holds the key only until it is due.
     delay_keys: BTreeMap<Box<str>, DelayedKey>,
     /// The memory of `delay_keys`.

@@ -15,6 +15,9 @@ use crate::messages::{CHUNK, split};
 /// One checkpoint rewrites sparse blocks of a queue until it has copied this many messages.
 const REWRITTEN_MAX: usize = 16_384;
 
+/// How much longer a message is in a packed row than in memory.
+const ROW_OVERHEAD_BYTES: u64 = 20;
+
 /// The changes to a queue's packed rows since the last checkpoint.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Unsaved {
@@ -88,7 +91,19 @@ impl Delayed {
 
     /// Makes the next call of [`Delayed::take_packed_rows`] replace all rows.
     pub(crate) fn discard_packed_rows(&mut self) {
-        self.unsaved = None;
+        self.has_discarded_rows |= self.unsaved.take().is_some();
+    }
+
+    /// Whether the store has no packed rows, so that a checkpoint may write either layout.
+    pub(crate) fn has_only_single_rows(&self) -> bool {
+        self.unsaved.is_none() && !self.has_discarded_rows
+    }
+
+    /// Estimates the memory that a checkpoint needs to pack all rows: for the rows, and for the
+    /// store's copy of them.
+    #[must_use]
+    pub fn packing_bytes(&self) -> u64 {
+        2 * (self.messages.memory_bytes() + self.count * ROW_OVERHEAD_BYTES)
     }
 
     /// Appends the changes since the last checkpoint as packed rows, which replace any single rows.

@@ -221,6 +221,7 @@ impl Dispatch {
         self.sweeps.gone(queue, seqs);
         for key in self.keys_of(queue) {
             self.settled(state, key, seqs.iter().copied());
+            self.free_index_if_drained(state, key);
         }
         if let Some(queue) = state.queue(queue) {
             self.retention.queue_changed(queue);
@@ -307,6 +308,7 @@ impl Dispatch {
         }
         self.steps.watch_stale_keys(key, live);
         self.make_runnable(key);
+        self.free_index_if_drained(state, key);
     }
 
     /// Drops a group's leases, retries and key locks after a seek. Its consumers stay subscribed.

@@ -68,13 +68,14 @@ pub(crate) struct GroupDispatch {
     pub(crate) isolation: Option<Isolation>,
     /// Leased messages and their lease's counter.
     pub(crate) leased: SeqMap<u64>,
-    /// Messages whose claimable leases were restored. The cursor skips them even after a release.
+    /// Messages whose claimable leases were restored, or that were delivered before a
+    /// [rewind](GroupDispatch::rewind). The cursor skips them even after a release.
     pub(crate) restored: BTreeSet<Seq>,
     /// Messages that wait for their retry, and until when. There may be millions, and a hash table
     /// that doubles would need more memory at once than the limit leaves.
     pub(crate) backing_off: BTreeMap<Seq, Millis>,
     /// The named lanes of messages whose delivery has ended. Pinning a lane preserves its turn.
-    tried: BTreeMap<Seq, Slot>,
+    pub(crate) tried: BTreeMap<Seq, Slot>,
     /// The connection that last failed or snoozed each message, or kept it waiting.
     pub(crate) avoided: BTreeMap<Seq, SessionId>,
     /// How often each message was recalled in its current attempt from a slot that looked free.

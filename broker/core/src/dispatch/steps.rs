@@ -19,7 +19,7 @@ use crate::state::State;
 
 /// The number of messages and lanes that all groups may examine in one step without delivering
 /// them. That takes a few milliseconds.
-const WORK_PER_STEP: u64 = 16_384;
+pub(super) const WORK_PER_STEP: u64 = 16_384;
 
 /// The number of retired lanes that one step frees.
 const LANES_FREED_PER_STEP: usize = 16_384;
@@ -125,9 +125,14 @@ impl StepScheduler {
     /// Removes the keys and lanes of a group that restarts or is deleted. If there are many, the
     /// next ticks free them.
     pub(crate) fn retire(&mut self, live: &mut GroupDispatch) {
-        self.retired_lanes
-            .extend(Some(live.lanes.restart()).filter(|lanes| lanes.len() > LANES_FREED_PER_STEP));
-        let mut keys = std::mem::take(&mut live.keys);
+        self.free_in_steps(live.lanes.restart(), std::mem::take(&mut live.keys));
+    }
+
+    /// Frees small tables at once, and large ones in the next ticks.
+    pub(crate) fn free_in_steps(&mut self, lanes: PagedVec<Lane>, mut keys: Keys) {
+        if lanes.len() > LANES_FREED_PER_STEP {
+            self.retired_lanes.push(lanes);
+        }
         if keys.free(WORK_PER_STEP) {
             self.retired.push(keys);
         }
@@ -168,8 +173,7 @@ impl StepScheduler {
 }
 
 impl Dispatch {
-    /// Sets how many messages a step may examine without delivering them, at least 1. Tests use it
-    /// to shorten steps.
+    /// Sets how many messages a step may examine without delivering them, at least 1.
     pub fn set_step(&mut self, work: u64) {
         self.steps.work = work.max(1);
     }

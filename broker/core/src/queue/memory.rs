@@ -12,12 +12,13 @@ const CACHED_ID_BYTES: u64 = 3;
 /// The memory of a failed message's retry state.
 const ATTEMPT_BYTES: u64 = 64;
 
+/// The memory of that state in its group's row, and in the store's copy of the row.
+const ENCODED_ATTEMPT_BYTES: u64 = 48;
+
 impl Queue {
     /// Returns the estimated memory of the queue's durable state, in bytes. Payloads are on disk.
     #[must_use]
     pub fn memory_bytes(&self) -> u64 {
-        let attempts: usize = self.groups.values().map(|group| group.attempts.len()).sum();
-
         self.messages.memory_bytes()
             + self.delayed.memory_bytes()
             + self.stored_messages() * CACHED_ID_BYTES
@@ -26,13 +27,25 @@ impl Queue {
             + self.rosters.memory_bytes()
             + self.dedup.usage().bytes
             + self.retries.memory_bytes()
-            + attempts as u64 * ATTEMPT_BYTES
+            + self.attempt_count() * ATTEMPT_BYTES
     }
 
-    /// Returns the additional memory that the delayed messages need while they fall due, in bytes.
+    /// Returns the memory that a checkpoint needs for the groups' retry state, which it writes
+    /// whole.
     #[must_use]
-    pub fn due_memory_bytes(&self) -> u64 {
-        self.dedup.due_bytes()
+    pub fn retry_row_bytes(&self) -> u64 {
+        self.attempt_count() * ENCODED_ATTEMPT_BYTES
+    }
+
+    fn attempt_count(&self) -> u64 {
+        self.groups.values().map(|group| group.attempts.len() as u64).sum()
+    }
+
+    /// Returns the additional memory that idempotency keys need later, in bytes: when their delayed
+    /// messages fall due, and when their rows are packed.
+    #[must_use]
+    pub fn later_memory_bytes(&self) -> u64 {
+        self.dedup.due_bytes() + self.dedup.packing_bytes()
     }
 
     /// Returns an upper bound for the size of the queue's largest message, in bytes.

@@ -82,6 +82,8 @@ pub struct State {
     /// See [`State::with_secret`].
     secret: [u8; 16],
     key_totals: keys::KeyTotals,
+    /// See [`State::limit_packing`].
+    packing_bytes_max: Option<u64>,
     /// Used only while loading.
     pub(crate) packed_reader: PackedReader,
     dirty: Dirty,

@@ -384,8 +384,22 @@ fn a_group_at_its_lookahead_continues_when_memory_is_free_again() {
 fn a_message_keeps_its_lane_when_expired_ones_make_room_in_the_lookahead() {
     // The lookahead ends after one lane with two messages.
     check(
-        "lookahead 324; stop A; stop B; publish a:A~5s b:A~5s c:B d:C; lease 30s; +5s; mark; \
+        "lookahead 348; stop A; stop B; publish a:A~5s b:A~5s c:B d:C; lease 30s; +5s; mark; \
          resume A; +1s",
         "mark; d",
     );
+}
+
+#[test]
+fn a_freed_index_is_rebuilt_without_repeating_or_reordering_deliveries() {
+    check("publish a:A b:B c:C; lease 30s x1; unindex; ack a; unindex; ack b", "a; b; c");
+    check("publish a/k b/k c/k d; lease 30s; unindex; mark; ack a; ack b", "a; d; mark; b; c");
+    check("publish a/k b/k; lease 30s; nack a 5s; unindex; mark; +5s; ack a", "a; mark; a #2; b");
+}
+
+#[test]
+fn a_freed_index_is_rebuilt_only_as_far_as_the_lookahead() {
+    let start = "publish a b c^8 d^9; lease 30s x1";
+    check(&format!("{start}; unindex; ack d"), "d; c");
+    check(&format!("{start}; lookahead 1; unindex; ack d"), "d; a");
 }

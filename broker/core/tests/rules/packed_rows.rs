@@ -191,7 +191,10 @@ fn keys_and_delays_survive_restarts_and_migrations_in_both_directions() {
                     let options = QueueOptions { dedup_window_ms, ..QueueOptions::default() };
                     world.apply(Body::QueueUpdated { queue: QUEUE, options });
                 }
-                10..14 => drop(world.checkpoint()),
+                10..14 => {
+                    world.state.limit_packing(if step % 3 == 0 { u64::MAX } else { 0 });
+                    world.checkpoint();
+                }
                 14..17 => world.apply(Body::RowsPacked),
                 17 => world.unpack(),
                 _ => {
@@ -233,6 +236,28 @@ fn a_checkpoint_appends_a_few_rows_and_expiry_deletes_all_of_them() {
     while world.state.evict_keys(world.now) {}
     world.checkpoint();
     assert_eq!((world.stored_bytes(&[14, 15]), world.state.key_bytes()), (0, 0));
+}
+
+#[test]
+fn delayed_messages_keep_single_rows_until_there_is_memory_to_pack_them() {
+    let mut world = World::new();
+    for key in 0..100 {
+        world.publish(key, Some(1_000 + key));
+    }
+    world.checkpoint();
+    world.apply(Body::RowsPacked);
+
+    for (key, bytes, is_packed) in [(100, 1_000, false), (101, 100_000, true), (102, 0, true)] {
+        world.state.limit_packing(bytes);
+        world.publish(key, Some(5_000));
+        world.cancel(|at| at.number == key - 50);
+        world.checkpoint();
+        assert_eq!(world.stored_bytes(&[15]) > 0, is_packed);
+        assert_eq!(world.stored_bytes(&[4, 5]) == 0, is_packed);
+
+        world.restart();
+        world.check(&format!("with {bytes} bytes"));
+    }
 }
 
 #[test]

@@ -38,6 +38,11 @@ impl Copies {
         self.sets[self.keys.get(&seq)?].leased
     }
 
+    /// Returns all parked messages.
+    pub(crate) fn parked(&self) -> impl Iterator<Item = &Seq> {
+        self.sets.values().flat_map(|set| &set.parked)
+    }
+
     /// Parks a blocked message that was taken out of its lane.
     pub(crate) fn park(&mut self, seq: Seq) {
         self.set_of(seq).expect("a blocked message is a copy").parked.insert(seq);

@@ -1,8 +1,9 @@
 //! Finds the deliverable messages of a group, and sorts them into their lanes.
 //!
-//! The cursor passes each message once. It runs to the last message with a lane or a priority, and
-//! beyond it only as far as the next delivery needs. So a plain queue sorts nothing. `choice.rs`
-//! chooses among what is found here, and `steps.rs` bounds the work.
+//! The cursor passes each message once, unless `rewind.rs` sets it back. It runs to the last
+//! message with a lane or a priority, and beyond it only as far as the next delivery needs. So a
+//! plain queue sorts nothing. `choice.rs` chooses among what is found here, and `steps.rs` bounds
+//! the work.
 
 use crate::dispatch::context::Context;
 use crate::dispatch::group_dispatch::GroupDispatch;

@@ -187,6 +187,11 @@ impl KeyBatches {
         !self.members.is_empty() && self.members.contains_key(&seq)
     }
 
+    /// Returns the messages of all batches, in arbitrary order.
+    pub(crate) fn members(&self) -> impl Iterator<Item = &Seq> {
+        self.members.keys()
+    }
+
     /// Adds a message to the batch of its key.
     pub(crate) fn join(&mut self, key: u64, seq: Seq) {
         self.members.insert(seq, key);

@@ -199,6 +199,11 @@ impl Lanes {
         self.slots.len()
     }
 
+    /// Returns the number of slots that [`Lanes::restart`] would drop, including the free ones.
+    pub(crate) fn droppable(&self) -> usize {
+        (self.slots.len() + self.free.len()).saturating_sub(self.timers.len())
+    }
+
     /// Returns the number of messages in the lines of all lanes. Some may be settled.
     pub(crate) fn waiting(&self) -> usize {
         self.waiting

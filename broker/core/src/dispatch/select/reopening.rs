@@ -19,15 +19,29 @@ impl Dispatch {
         else {
             return;
         };
-        let behind = &seqs[..seqs.partition_point(|seq| *seq < live.cursor)];
-        live.returned.retain(|seq| behind.binary_search(seq).is_err());
+        let (behind, ahead) = seqs.split_at(seqs.partition_point(|seq| *seq < live.cursor));
+        live.returned.retain(|seq| seqs.binary_search(seq).is_err());
         live.reopened.extend(behind);
+        for seq in ahead {
+            live.drop_stale_redelivery(context, *seq);
+        }
         live.delivered_below.set(live.delivered_below.get().min(first));
         self.rewind_filter(context, first);
     }
 }
 
 impl GroupDispatch {
+    /// Removes a message that the cursor has yet to reach from its lane. After a restart or a
+    /// rewind, it may still be there from before it was settled.
+    fn drop_stale_redelivery(&mut self, context: Context<'_>, seq: Seq) {
+        if let Some(meta) = context.queue.messages().get(seq)
+            && let Some(slot) = self.lanes.find(meta.properties.lane)
+        {
+            self.lanes.take(slot, PlaceInLine::new(meta.properties.priority, seq), true);
+            self.lanes.arrange(slot);
+        }
+    }
+
     /// Puts a reopened message into its lane, or behind its ordering key. Either may still contain
     /// it from before it was settled.
     pub(crate) fn sort_reopened(&mut self, context: Context<'_>, seq: Seq) {

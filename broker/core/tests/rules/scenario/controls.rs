@@ -64,6 +64,10 @@ impl Scenario {
                 self.dispatch.set_lookahead(bytes.parse().ok());
                 self.dispatch.next_step();
             }
+            ["unindex"] => {
+                self.dispatch.free_index(&self.state, self.now, self.group(QUEUE, "g"));
+                self.dispatch.next_step();
+            }
             ["steps", looks] => self.dispatch.set_step(looks.parse().expect("a number")),
             ["blocked"] => self.seen.push(format!(
                 "{} blocked",

@@ -139,6 +139,12 @@ impl World {
 
     /// Runs the timers, and fills the worker's prefetch.
     fn deliver(&mut self) {
+        // A shortage of memory may cost a group its index at any time.
+        if self.now.is_multiple_of(7)
+            && let Some((_, group)) = self.dispatch.indexes().largest
+        {
+            self.dispatch.free_index(&self.state, self.now, group);
+        }
         let proposals = self.dispatch.tick(&self.state, self.now);
         self.propose(proposals);
         for entry in self.dispatch.take_claimable(self.now, true) {

@@ -321,6 +321,12 @@ impl World {
     }
 
     fn tick(&mut self) {
+        // A shortage of memory may cost a group its index at any time.
+        if self.now.is_multiple_of(7)
+            && let Some((_, group)) = self.dispatch.indexes().largest
+        {
+            self.dispatch.free_index(&self.state, self.now, group);
+        }
         for proposal in self.dispatch.tick(&self.state, self.now) {
             if let Proposal::AttemptEnded { ended, .. } = &proposal {
                 let lease = self.model.messages[&ended.seq].lease.expect("only a lease ends");

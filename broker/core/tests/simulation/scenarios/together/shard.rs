@@ -191,6 +191,12 @@ impl World {
     /// Lets the filters evaluate up to `verdicts` messages, and runs only the due timers, so that a
     /// missing timer is detected.
     pub(super) fn run_timers(&mut self, verdicts: u64) {
+        // A shortage of memory may cost a group its index at any time.
+        if self.now.is_multiple_of(7)
+            && let Some((_, group)) = self.dispatch.indexes().largest
+        {
+            self.dispatch.free_index(&self.state, self.now, group);
+        }
         self.judge(verdicts);
         if self.dispatch.next_deadline().is_some_and(|at| at <= self.now) {
             self.dispatch
