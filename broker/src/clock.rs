@@ -20,6 +20,10 @@ pub(crate) const STEP_MS: u64 = 100;
 /// leader lease stays below it.
 pub(crate) const SKEW_MS: u64 = 2_000;
 
+/// The smallest step that `status` reports, and how long it does.
+const LARGE_STEP_MS: u64 = 10_000;
+const STEP_REPORTED_FOR_MS: u64 = 24 * 60 * 60 * 1_000;
+
 /// A wait does not count the time that the machine sleeps, so the shard reads the logical clock at
 /// least this often.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -45,6 +49,11 @@ pub(crate) struct Clock {
     /// How far the wall clocks of a cluster's majority are ahead of logical time, if they
     /// contradict this node's.
     majority_ahead: Option<i64>,
+    /// The last offset that this run has observed. The first one may differ from the stored offset
+    /// although nobody has set the clock.
+    observed_ahead: i64,
+    /// The logical time and the size of this run's last large step.
+    large_step: Option<(Millis, i64)>,
 }
 
 impl Clock {
@@ -78,7 +87,14 @@ impl Clock {
         // must not jump by that difference. Every time of this run is later than all times of
         // earlier runs, because message ids depend on that.
         let base = wall.saturating_add_signed(-last.max(0)).max(recorded + 1);
-        Clock { started: runtime::steady(), base, ahead, majority_ahead: None }
+        Clock {
+            started: runtime::steady(),
+            base,
+            ahead,
+            majority_ahead: None,
+            observed_ahead: difference(wall, base),
+            large_step: None,
+        }
     }
 
     pub(crate) fn now(&self) -> Millis {
@@ -157,11 +173,21 @@ impl Clock {
     /// Compares the wall clock with the last offset. Returns the new offset if the clock was set.
     pub(crate) fn follow(&mut self, now: Millis, wall: Millis) -> Option<i64> {
         let ahead = difference(wall, now);
-        let is_set = ahead.abs_diff(self.is_ahead()) >= STEP_MS;
-        is_set.then(|| {
-            self.ahead.push((now, ahead));
-            ahead
-        })
+        if ahead.abs_diff(self.is_ahead()) < STEP_MS {
+            return None;
+        }
+        let step = ahead.saturating_sub(self.observed_ahead);
+        if step.unsigned_abs() >= LARGE_STEP_MS {
+            self.large_step = Some((now, step));
+        }
+        self.observed_ahead = ahead;
+        self.ahead.push((now, ahead));
+        Some(ahead)
+    }
+
+    /// Returns the logical time and the size of the last large step, if it is recent.
+    pub(crate) fn recent_step(&self) -> Option<(Millis, i64)> {
+        self.large_step.filter(|(at, _)| self.now().saturating_sub(*at) < STEP_REPORTED_FOR_MS)
     }
 }
 
@@ -221,6 +247,20 @@ mod tests {
                 (first, later, later)
             );
         }
+    }
+
+    #[test]
+    fn only_a_large_step_during_this_run_is_reported_and_only_for_a_day() {
+        let now = 10 * HOUR;
+        let mut clock = Clock::starting(0, &[(0, -HOUR.cast_signed())], now);
+        assert_eq!(clock.follow(now, now), Some(0));
+        assert_eq!(clock.follow(now, now + 900), Some(900));
+        assert_eq!(clock.recent_step(), None);
+
+        clock.follow(now, now + 900 - HOUR);
+        assert_eq!(clock.recent_step(), Some((now, -HOUR.cast_signed())));
+        clock.skip(24 * HOUR);
+        assert_eq!(clock.recent_step(), None);
     }
 
     #[test]

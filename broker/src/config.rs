@@ -4,7 +4,7 @@
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use qwerq_core::QueueOptions;
@@ -37,6 +37,24 @@ pub enum Commits {
     Inline,
     /// The next turn begins while the batch is still being synced or replicated.
     Overlapped,
+}
+
+/// A memory limit that may change while the broker runs. Clones share their value. The default is
+/// no limit.
+#[derive(Debug, Clone, Default)]
+pub struct MemoryLimit(Arc<AtomicU64>);
+
+impl MemoryLimit {
+    /// Returns the limit in bytes, if there is one.
+    #[must_use]
+    pub fn get(&self) -> Option<u64> {
+        Some(self.0.load(Ordering::Relaxed)).filter(|bytes| *bytes > 0)
+    }
+
+    /// Sets or removes the limit.
+    pub fn set(&self, bytes: Option<u64>) {
+        self.0.store(bytes.unwrap_or(0), Ordering::Relaxed);
+    }
 }
 
 /// The configuration of one broker.
@@ -84,8 +102,8 @@ pub struct Config {
     pub http_connections: usize,
     /// The memory budget for requests and replies in progress, in bytes.
     pub memory_budget: u64,
-    /// The limit for the anonymous memory of the whole process, in bytes.
-    pub memory_limit: Option<u64>,
+    /// The limit for the anonymous memory of the whole process.
+    pub memory_limit: MemoryLimit,
     /// The memory budget for all idempotency keys, in bytes. Once it is used up, queues with
     /// `dedup_max_keys = "auto"` keep at most a million keys.
     pub key_memory: u64,
@@ -124,7 +142,7 @@ impl Config {
             metrics_per_queue: None,
             http_connections: 4_096,
             memory_budget: 256 << 20,
-            memory_limit: None,
+            memory_limit: MemoryLimit::default(),
             key_memory: 1 << 30,
             log_lines_dropped: Arc::default(),
             otlp_endpoint: None,

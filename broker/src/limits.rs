@@ -324,7 +324,7 @@ pub(crate) const MEMORY_LOW_PERCENT: u64 = 85;
 /// From this percentage on, only small queues grow.
 pub(crate) const MEMORY_SHORT_PERCENT: u64 = 88;
 
-/// From this percentage on, no queue grows.
+/// From this percentage on, only small queues that are being consumed grow.
 pub(crate) const MEMORY_FULL_PERCENT: u64 = 92;
 
 /// No publish may take the broker above this percentage. The rest is left for deliveries.

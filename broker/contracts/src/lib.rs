@@ -57,7 +57,7 @@ pub use self::{
         edition_files::EditionFiles,
         error::SchemaError,
         imports::{for_each_candidate, needed_imports},
-        limits::{FILES_MAX, check_size},
+        limits::{FILES_MAX, check_size, compile_memory},
         lowered::lowered,
         name_conflicts::{with_distinct_names, with_names_of},
         option_order::with_sorted_options,

@@ -3,6 +3,7 @@
 
 use askama::Template;
 use axum::response::Response;
+use qwerq_contracts::compile_memory;
 use qwerq_proto::{ErrorCode, op, wire};
 use serde::Deserialize;
 use similar::{ChangeTag, TextDiff};
@@ -79,6 +80,9 @@ pub(super) async fn diff(
     let from = version(&mut visit, &name, &params.from).await?;
     let to = version(&mut visit, &name, &params.to).await?;
     let numbers = (number(&from), number(&to));
+    let memory = compile_memory(&from.descriptor_set).max(compile_memory(&to.descriptor_set));
+    let permit = visit.broker().budget().try_take_for_contract(memory).await;
+    let _permit = permit.map_err(|error| visit.refused(error))?;
     let files = files(&from.sources, &to.sources);
 
     // Linking two large descriptor sets is slow, and must not block other requests.

@@ -417,6 +417,7 @@ async fn browsed(
         if state == State::Stored { format!("from={}", page_before(next)) } else { String::new() };
     let mut step =
         Step { previous: (next > queue.first_seq).then_some(previous), ..Step::default() };
+    let bytes_max = visit.broker().budget().page_bytes();
     loop {
         let messages =
             search::peek(visit, &queue.name, next, if step.is_full() { 1 } else { ROWS + 1 })
@@ -426,7 +427,7 @@ async fn browsed(
         }
         for message in messages {
             step.is_cut_short = step.searched.read >= ASKED_SINGLY_MAX && !step.is_full();
-            if step.is_full() || step.is_cut_short {
+            if step.is_full() || step.is_cut_short || step.bytes >= bytes_max {
                 return Ok(Step { next: Some(format!("from={}", message.seq)), ..step });
             }
             next = message.seq + 1;

@@ -107,7 +107,7 @@ fn limits(config: &Config) -> GroupView {
         fact("largest frame", bytes(u64::from(qwerq_proto::MAX_FRAME_BYTES))),
         fact("heartbeat", duration::format(HEARTBEAT)),
         fact("http-connections", count(config.http_connections as u64)),
-        fact("memory-limit", config.memory_limit.map_or_else(|| "none".to_owned(), bytes)),
+        fact("memory-limit", config.memory_limit.get().map_or_else(|| "none".to_owned(), bytes)),
         fact("memory-budget", bytes(config.memory_budget)),
     ];
     GroupView { title: "Limits", text: String::new(), facts }

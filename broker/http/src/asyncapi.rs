@@ -2,23 +2,49 @@
 //! generated from the current state.
 //!
 //! Payloads are described by JSON Schemas of their protobuf JSON, which every tool can read;
-//! `x-protobuf` names the type itself.
+//! `x-protobuf` names the type itself. With many contracts the document is large, so it is written
+//! one queue at a time, and sent in pieces if memory is short.
 
-use axum::Json;
+use std::io;
+
+use axum::body::Body;
 use axum::extract::State;
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, Uri, header};
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
 use qwerq_broker::front_end::LocalSession;
 use qwerq_proto::{name, op, wire};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
+use tokio::sync::mpsc;
 use utoipa::IntoParams;
 
 use qwerq_contracts::json::schema::schemas;
 
 use super::HttpState;
 use super::extract::{Query, Session};
+use super::parts::Parts;
 use super::problem::Problem;
+
+/// The size of the later pieces of a document that is not sent whole.
+const PIECE_BYTES: usize = 64 << 10;
+
+/// The objects that have entries for each queue, each with the text that follows it.
+const SECTIONS: [(Section, &str); 4] = [
+    (Section::Channels, r#"},"operations":{"#),
+    (Section::Operations, r#"},"components":{"messages":{"#),
+    (Section::Messages, r#"},"schemas":{"#),
+    (Section::Schemas, "}}}"),
+];
+
+#[derive(Debug, Clone, Copy)]
+enum Section {
+    Channels,
+    Operations,
+    Messages,
+    Schemas,
+}
 
 /// Filters for the queues in the document.
 #[derive(Debug, Default, Deserialize, IntoParams)]
@@ -40,27 +66,118 @@ pub(crate) async fn asyncapi_json(
     Query(query): Query<AsyncApiQuery>,
     target: Uri,
     headers: HeaderMap,
-) -> Result<Json<Value>, Problem> {
-    let queues = listed(&mut session, query.search.unwrap_or_default()).await?;
-    let mut document = Document::default();
-    for queue in queues.iter().filter(|queue| !name::is_dlq(&queue.name)) {
-        document.channel(queue);
-        let Some(contract) = &queue.contract else { continue };
-        let Some(typed) =
-            state.contracts.version(&mut session, &queue.name, contract.version).await
-        else {
-            continue;
-        };
-        document.schemas(&queue.name, &typed.types.message);
-        if let Some(reply) = &typed.types.reply {
-            document.schemas(&queue.name, reply);
-        }
-    }
+) -> Result<Response, Problem> {
+    let mut queues = listed(&mut session, query.search.unwrap_or_default()).await?;
+    queues.retain(|queue| !name::is_dlq(&queue.name));
 
     let asked = authority(&target, &headers);
     let host =
         asked.as_ref().map(Authority::host).filter(|host| !host.is_empty()).unwrap_or("localhost");
-    Ok(Json(document.finish(&format!("{host}:{}", state.broker.config().port))))
+    let text = opening(&format!("{host}:{}", state.broker.config().port));
+    let whole_bytes_max = state.broker.budget().page_bytes();
+
+    let mut writer = Writer { state, session, queues, text, section: 0, next: 0, is_first: true };
+    let first = writer.next_piece(whole_bytes_max).await;
+    let body = if writer.is_done() {
+        Body::from(first)
+    } else {
+        let (sender, receiver) = mpsc::channel(1);
+        tokio::spawn(writer.send_all(first, sender));
+        Body::new(Parts(receiver))
+    };
+    Ok(([(header::CONTENT_TYPE, "application/json")], body).into_response())
+}
+
+/// Returns the text up to the first entry of the first section.
+fn opening(host: &str) -> String {
+    let head = json!({
+        "asyncapi": "3.0.0",
+        "info": {
+            "title": "QWER-Q",
+            "version": env!("CARGO_PKG_VERSION"),
+            "description": "The queues and streams of a broker, and the contracts of their \
+                messages.",
+            "license": { "name": env!("CARGO_PKG_LICENSE") },
+        },
+        "servers": {
+            "broker": { "host": host, "protocol": "qwerq", "description": "The binary protocol, docs/reference/protocol.md" },
+        },
+        "defaultContentType": "application/x-protobuf",
+    });
+    let head = head.to_string();
+    format!(r#"{},"channels":{{"#, head.strip_suffix('}').expect("it is an object"))
+}
+
+/// Writes the [`SECTIONS`], with one pass over the queues for each.
+struct Writer {
+    state: HttpState,
+    session: LocalSession,
+    queues: Vec<wire::QueueInfo>,
+    /// The text that has not been sent yet.
+    text: String,
+    section: usize,
+    /// The index of the next queue.
+    next: usize,
+    /// Whether the section has no entry yet.
+    is_first: bool,
+}
+
+impl Writer {
+    fn is_done(&self) -> bool {
+        self.section == SECTIONS.len()
+    }
+
+    /// Sends `piece` and the rest of the document, as fast as the client reads it.
+    async fn send_all(mut self, mut piece: Bytes, body: mpsc::Sender<io::Result<Bytes>>) {
+        while body.send(Ok(piece)).await.is_ok() && !self.is_done() {
+            piece = self.next_piece(PIECE_BYTES).await;
+        }
+    }
+
+    /// Returns at least `bytes` of further text, or all that is left.
+    async fn next_piece(&mut self, bytes: usize) -> Bytes {
+        while !self.is_done() && self.text.len() < bytes {
+            let (section, ending) = SECTIONS[self.section];
+            if self.next == self.queues.len() {
+                self.text.push_str(ending);
+                self.section += 1;
+                self.next = 0;
+                self.is_first = true;
+                continue;
+            }
+
+            for (key, value) in self.next_entries(section).await {
+                let comma = if std::mem::take(&mut self.is_first) { "" } else { "," };
+                self.text.push_str(&format!("{comma}{}:{value}", Value::String(key)));
+            }
+            self.next += 1;
+        }
+        std::mem::take(&mut self.text).into()
+    }
+
+    /// Returns the entries of the next queue in a section.
+    async fn next_entries(&mut self, section: Section) -> Map<String, Value> {
+        let queue = &self.queues[self.next];
+        let mut entries = Entries::default();
+        entries.channel(queue);
+        match section {
+            Section::Channels => return entries.channels,
+            Section::Operations => return entries.operations,
+            Section::Messages => return entries.messages,
+            Section::Schemas => {}
+        }
+
+        if let Some(contract) = &queue.contract
+            && let Some(typed) =
+                self.state.contracts.version(&mut self.session, &queue.name, contract.version).await
+        {
+            entries.schemas(&queue.name, &typed.types.message);
+            if let Some(reply) = &typed.types.reply {
+                entries.schemas(&queue.name, reply);
+            }
+        }
+        entries.schemas
+    }
 }
 
 /// Returns the host that the client used to reach this port. A host in the request target takes
@@ -88,15 +205,16 @@ async fn listed(
     }
 }
 
+/// The entries of one queue in each section.
 #[derive(Debug, Default)]
-struct Document {
+struct Entries {
     channels: Map<String, Value>,
     operations: Map<String, Value>,
     messages: Map<String, Value>,
     schemas: Map<String, Value>,
 }
 
-impl Document {
+impl Entries {
     fn channel(&mut self, queue: &wire::QueueInfo) {
         let name = &queue.name;
         let mode =
@@ -167,26 +285,6 @@ impl Document {
         for (name, schema) in schemas(root, &|name| schema_ref(queue, name)) {
             self.schemas.insert(schema_name(queue, &name), schema);
         }
-    }
-
-    fn finish(self, host: &str) -> Value {
-        json!({
-            "asyncapi": "3.0.0",
-            "info": {
-                "title": "QWER-Q",
-                "version": env!("CARGO_PKG_VERSION"),
-                "description": "The queues and streams of a broker, and the contracts of their \
-                    messages.",
-                "license": { "name": env!("CARGO_PKG_LICENSE") },
-            },
-            "servers": {
-                "broker": { "host": host, "protocol": "qwerq", "description": "The binary protocol, docs/reference/protocol.md" },
-            },
-            "defaultContentType": "application/x-protobuf",
-            "channels": self.channels,
-            "operations": self.operations,
-            "components": { "messages": self.messages, "schemas": self.schemas },
-        })
     }
 }
 

@@ -24,6 +24,7 @@ mod login;
 mod metrics;
 mod middleware;
 mod openapi;
+mod parts;
 mod problem;
 mod problem_view;
 pub mod proto_text;
@@ -93,9 +94,9 @@ impl HttpState {
         HttpState {
             leader_changes: Arc::default(),
             access,
+            contracts: TypeCache::new(&broker),
             broker,
             feed: events::Feed::default(),
-            contracts: Arc::default(),
             proto_text,
             dashboard,
         }

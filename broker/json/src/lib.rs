@@ -6,6 +6,7 @@
 //! empty is an `Option` here, but not nullable in the schema. This crate sends no requests.
 
 mod audit;
+mod body;
 mod cluster;
 mod compatibility;
 mod contract;
@@ -27,6 +28,7 @@ mod token;
 mod tracked;
 
 pub use audit::{AuditChange, AuditRecord};
+pub use body::Body;
 pub use cluster::{Cluster, ClusterMember, role_of};
 pub use compatibility::{Finding, FindingClient, SchemaChange, Verdict, level};
 pub use contract::{

@@ -10,14 +10,14 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use prost_reflect::MessageDescriptor;
 use qwerq_broker::timestamp::format_ms;
-use qwerq_contracts::json::{self, Json};
+use qwerq_contracts::json;
 use qwerq_core::MessageId;
 use qwerq_proto::{name, wire};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::non_empty;
-use crate::{NestedError, Part, Parts, ProblemBody};
+use crate::{Body, NestedError, Part, Parts, ProblemBody};
 
 /// A stored message, or a delivery of one.
 #[derive(Debug, Serialize, ToSchema)]
@@ -66,7 +66,7 @@ pub struct Message {
     /// The payload as protobuf JSON, if the contract can decode it.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Value>)]
-    pub body: Option<Json>,
+    pub body: Option<Body>,
     /// Why the contract could not decode the payload.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub body_error: Option<String>,
@@ -226,7 +226,7 @@ pub struct Payload {
     /// The payload as protobuf JSON, if the contract can decode it.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Value>)]
-    pub body: Option<Json>,
+    pub body: Option<Body>,
     /// Why the contract could not decode the payload.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub body_error: Option<String>,
@@ -250,7 +250,7 @@ impl Payload {
             payload_base64: Some(BASE64.encode(payload)),
         };
         match descriptor.map(|descriptor| json::encode(descriptor, payload)) {
-            Some(Ok(body)) => Payload { body: Some(body), ..Payload::default() },
+            Some(Ok(body)) => Payload { body: Some(Body::Tree(body)), ..Payload::default() },
             Some(Err(error)) => raw(Some(error.to_string())),
             None => raw(None),
         }
@@ -342,8 +342,8 @@ pub fn id_text(bytes: &[u8]) -> String {
         .map_or_else(|_| hex::encode(bytes), |bytes| MessageId(bytes).to_string())
 }
 
-/// Returns a message's version in the contract of `queue`. Returns 0 for a dead letter that has kept
-/// the version of another queue, because the same number in this contract would misread it.
+/// Returns a message's version in the contract of `queue`. Returns 0 for a dead letter that has
+/// kept the version of another queue, because the same number in this contract would misread it.
 #[inline]
 #[must_use]
 pub fn local_version(queue: &str, message: &wire::Delivered) -> u32 {

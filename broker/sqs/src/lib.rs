@@ -42,7 +42,7 @@ pub fn front_end(port: u16) -> FrontEnd {
 /// State shared by all requests.
 struct Endpoint {
     broker: Broker,
-    contracts: TypeCache,
+    contracts: Arc<TypeCache>,
     attempts: Attempts,
     move_tasks: MoveTasks,
     forwarder: Forwarder,
@@ -51,8 +51,8 @@ struct Endpoint {
 fn serve(port: Port, broker: Broker) -> Task {
     let connections_max = broker.config().http_connections;
     let endpoint = Endpoint {
+        contracts: TypeCache::new(&broker),
         broker,
-        contracts: TypeCache::default(),
         attempts: Attempts::default(),
         move_tasks: MoveTasks::default(),
         forwarder: Forwarder::default(),

@@ -24,7 +24,7 @@ use crate::config::Config;
 use crate::metrics::{Baseline, GroupsOf, Metrics, QueueStats, Stats};
 use crate::net::{ConnectionInfo, Phase, Shared, cluster, connection, stopped};
 use crate::problems::{Checked, Skipped};
-use crate::session::{Caller, Interface, action_of_change};
+use crate::session::{Budget, Caller, Interface, action_of_change};
 use crate::shard::ConsumerInfo;
 use crate::token::{Right, Tokens};
 
@@ -142,6 +142,12 @@ impl Broker {
     #[must_use]
     pub fn config(&self) -> &Config {
         &self.shared.config
+    }
+
+    /// The memory budget for requests, replies and caches.
+    #[must_use]
+    pub fn budget(&self) -> &Budget {
+        &self.shared.budget
     }
 
     /// Whether the broker takes requests.

@@ -20,6 +20,7 @@ use tokio::net::TcpListener;
 
 pub use crate::accept::{Accepted, Acceptor, Descriptors};
 pub use crate::cluster::{ClusterStatus, Member, Role, State as NodeState, runs_alone};
+pub use crate::headroom::Cache;
 pub use crate::limits::{
     ALLOWANCE_BYTES, ATTACHMENT_BYTES_MAX, ENTRY_MEMORY_BYTES, HEADER_BYTES_MAX, HEARTBEAT,
     PROGRESS_BYTES, PUBLISH_HEADERS_MAX, PUBLISH_WINDOW_BYTES, PUBLISH_WINDOW_REQUESTS,

@@ -32,8 +32,8 @@ pub use instrument::{Counter, Gauge, Histogram, Tally};
 use refusals::Refusals;
 pub use refusals::{Outcome, Refusal, Sender, Sent, readable_payload, text_of_payload};
 pub use stats::{
-    Activity, Baseline, GroupGap, GroupStats, GroupsOf, HandlerBacklog, MemoryStats, MisreadStats,
-    Occurrences, QueueStats, Stats,
+    Activity, Baseline, ClockStep, GroupGap, GroupStats, GroupsOf, HandlerBacklog, MemoryStats,
+    MisreadStats, Occurrences, QueueStats, Stats,
 };
 pub use warnings::Warnings;
 

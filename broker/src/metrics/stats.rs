@@ -42,6 +42,17 @@ pub struct MemoryStats {
     pub limit_bytes: Option<u64>,
     /// Whether a publish was recently refused for lack of memory, and memory is still short.
     pub is_refusing: bool,
+    /// Whether groups have stopped indexing their backlogs.
+    pub stops_indexes: bool,
+}
+
+/// A large step of the wall clock.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ClockStep {
+    /// The wall-clock time right after the step.
+    pub at_ms: u64,
+    /// How far the clock has jumped. It is negative if the clock was set back.
+    pub forward_ms: i64,
 }
 
 /// The statistics of a shard.
@@ -85,6 +96,8 @@ pub struct Stats {
     pub storage_nearly_full: bool,
     /// The memory of the process.
     pub memory: MemoryStats,
+    /// The last large step of a single broker's clock, if it is recent.
+    pub clock_step: Option<ClockStep>,
     /// The shard's wall clock, in milliseconds since 1970.
     pub at_ms: u64,
     /// The total number of queues, including those that are not on this page.

@@ -113,8 +113,7 @@ impl Shared {
         cluster: Option<Cluster>,
         shard: Sender<Command>,
     ) -> Shared {
-        let budget =
-            Arc::new(Budget::new(config.memory_budget).within(Arc::clone(&metrics.headroom)));
+        let budget = Arc::new(Budget::new(config.memory_budget).within(&metrics.headroom));
         let to_shard = shard.clone();
         metrics
             .denials

@@ -452,7 +452,7 @@ async fn publish(
     // encoded size.
     let memory = bytes + items as u64 * ITEM_MEMORY_BYTES + headers as u64 * ENTRY_MEMORY_BYTES;
     // The results and the reply take about as much again as the decoded items.
-    shared.budget.check_headroom(2 * (memory - bytes)).map_err(Refused::Request)?;
+    shared.budget.check_headroom(2 * (memory - bytes)).await.map_err(Refused::Request)?;
     match reserved {
         Some(reserved) => place.keep(reserved, memory),
         None => place.reserve_memory(&shared.budget.requests, memory).await,
@@ -628,6 +628,12 @@ async fn register_schema(
         return Err(Refused::Request(ErrorCode::InvalidArgument.with(text)));
     }
 
+    let memory = qwerq_contracts::compile_memory(&descriptor_set);
+    let _permit = match shared.lifecycle.phase() {
+        // A refusal would make `serve --apply` fail, and a full broker could then never restart.
+        super::Phase::Starting => shared.budget.take_for_contract(memory).await,
+        _ => shared.budget.try_take_for_contract(memory).await.map_err(Refused::Request)?,
+    };
     let compile = move || {
         Contract::compile(&descriptor_set, &message_type, Answer::of(&reply_type, &result_type))
     };

@@ -251,7 +251,7 @@ impl Shared {
             self.metrics.tls_valid_until.iter().map(|until| until.get().saturating_mul(1_000));
         Ok(wire::StatusResponse {
             troubles: described,
-            notes: problems::notes(&stats.queues, limit),
+            notes: problems::notes(stats, limit),
             total: total as u64,
             queues: checked.iter().filter(|checked| !checked.is_part).count() as u64,
             troubled_queues: checked.iter().filter(|checked| !checked.problems.is_empty()).count()

@@ -3,7 +3,7 @@
 use qwerq_proto::wire;
 
 use super::{Report, remedy};
-use crate::limits::{MEMORY_SHORT_PERCENT, MEMORY_WARNING_PERCENT};
+use crate::limits::MEMORY_WARNING_PERCENT;
 use crate::metrics::Stats;
 use crate::quantity::bytes;
 
@@ -38,7 +38,7 @@ pub(super) fn of_memory(stats: &Stats) -> Option<wire::Trouble> {
         report.remedy(remedy::of_queue("queue-info", "Show the largest queue", &queue.name));
     }
 
-    if percent >= MEMORY_SHORT_PERCENT {
+    if stats.memory.stops_indexes {
         report.text("Groups with a large backlog consider only its oldest messages. ");
     }
     report.text("Consume or purge messages, shorten dedup_window, or raise the limit.");

@@ -6,14 +6,15 @@ use std::cmp::Reverse;
 use qwerq_proto::{name, wire};
 
 use super::{Report, remedy};
-use crate::metrics::{GroupGap, MisreadStats, QueueStats};
-use crate::quantity::counted;
+use crate::metrics::{ClockStep, GroupGap, MisreadStats, Stats};
+use crate::quantity::{age, counted};
 
 /// The severity of every note.
 const NOTE: &str = "note";
 
-/// Returns up to `limit` notes about these queues: misread messages, and then the largest gaps.
-pub(crate) fn notes(queues: &[QueueStats], limit: usize) -> Vec<wire::Trouble> {
+/// Returns up to `limit` notes: a step of the clock, misread messages, and then the largest gaps.
+pub(crate) fn notes(stats: &Stats, limit: usize) -> Vec<wire::Trouble> {
+    let queues = &stats.queues;
     let mut gaps = Vec::new();
     for queue in queues {
         gaps.extend(queue.gaps.iter().map(|gap| (&queue.name, gap)));
@@ -24,7 +25,24 @@ pub(crate) fn notes(queues: &[QueueStats], limit: usize) -> Vec<wire::Trouble> {
         .iter()
         .flat_map(|queue| queue.misreads.iter().map(|it| describe_misread(&queue.name, it)));
     let gaps = gaps.into_iter().map(|(queue, gap)| describe_gap(queue, gap));
-    misreads.chain(gaps).take(limit).collect()
+    let clock_step = stats.clock_step.map(describe_clock_step);
+    clock_step.into_iter().chain(misreads).chain(gaps).take(limit).collect()
+}
+
+fn describe_clock_step(ClockStep { at_ms, forward_ms }: ClockStep) -> wire::Trouble {
+    let (direction, effect) = if forward_ms > 0 { ("forward", "late") } else { ("back", "early") };
+    Report::new("clock-step", NOTE)
+        .since(at_ms)
+        .text(format!("The broker's clock was set {direction} by "))
+        .highlight(age(forward_ms.unsigned_abs()))
+        .end_title(": ")
+        .text(format!(
+            "messages that were published earlier with an absolute delivery time are due that much \
+             too {effect} by the new time. If the old time was wrong, reschedule them, and start the \
+             broker after time synchronisation."
+        ))
+        .detail("step_ms", forward_ms)
+        .finish()
 }
 
 fn describe_misread(queue: &str, misread: &MisreadStats) -> wire::Trouble {

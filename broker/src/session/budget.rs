@@ -13,8 +13,9 @@ use qwerq_proto::wire;
 use tokio::sync::{Mutex, Notify};
 use tokio::time::sleep;
 
-use crate::headroom::Headroom;
-use crate::limits::AT_SHARD_BYTES;
+use crate::headroom::{Cache, Headroom, memory_refusal};
+use crate::limits::{ALLOWANCE_BYTES, AT_SHARD_BYTES};
+use crate::quantity;
 
 /// How often `until_not_full` polls.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -29,6 +30,8 @@ pub struct Budget {
     pub(crate) at_shard: Arc<Pool>,
     /// Replies and deliveries that clients have not read yet.
     pub(crate) answers: Arc<Pool>,
+    /// Contracts that are being compiled, compared or loaded. Only the memory limit bounds it.
+    contracts: Arc<Pool>,
 }
 
 impl Budget {
@@ -41,14 +44,19 @@ impl Budget {
             requests: pool(bytes / 2),
             at_shard: pool(AT_SHARD_BYTES),
             answers: pool(bytes / 4),
+            contracts: pool(u64::MAX),
         }
     }
 
-    /// Makes the budget for requests shrink as the process nears its memory limit. Otherwise a
+    /// Makes the budget shrink as the process nears its memory limit. Otherwise a
     /// publisher that keeps retrying would take the memory that other queues still may use.
-    pub(crate) fn within(self, headroom: Arc<Headroom>) -> Budget {
-        let requests = Pool { limit: self.requests.limit, headroom, ..Pool::new(0) };
-        Budget { requests: Arc::new(requests), ..self }
+    pub(crate) fn within(self, headroom: &Arc<Headroom>) -> Budget {
+        Budget {
+            requests: self.requests.within(headroom),
+            answers: self.answers.within(headroom),
+            contracts: self.contracts.within(headroom),
+            ..self
+        }
     }
 
     /// Checks that the memory limit leaves `bytes` for one request. The pools cannot ensure that,
@@ -56,8 +64,51 @@ impl Budget {
     ///
     /// # Errors
     /// `storage-full`, if the broker is too close to its limit.
-    pub fn check_headroom(&self, bytes: u64) -> Result<(), wire::Error> {
-        self.requests.headroom.check(bytes)
+    #[inline]
+    pub async fn check_headroom(&self, bytes: u64) -> Result<(), wire::Error> {
+        self.requests.headroom.check(bytes).await
+    }
+
+    /// Reserves memory for work on a contract. Near the limit, such work runs one at a time, and
+    /// caches and indexes make room for it. The caller must not hold another such permit.
+    ///
+    /// # Errors
+    /// `storage-full`, if the work would still take the broker above its limit.
+    pub async fn try_take_for_contract(&self, bytes: u64) -> Result<MemoryPermit, wire::Error> {
+        let permit = self.take_for_contract(bytes).await;
+        if self.contracts.headroom.fits(bytes) {
+            return Ok(permit);
+        }
+        Err(memory_refusal(format!(
+            "the broker is too close to its memory limit to process this contract, which takes \
+             about {}; consume or purge messages, or raise the limit",
+            quantity::bytes(bytes)
+        )))
+    }
+
+    /// Like [`Budget::try_take_for_contract`], for work that must not be refused.
+    pub async fn take_for_contract(&self, bytes: u64) -> MemoryPermit {
+        let permit = self.contracts.take(bytes).await;
+        self.contracts.headroom.make_room(bytes).await;
+        permit
+    }
+
+    /// Returns the bytes of payloads that a front end may convert for its next response. There is
+    /// no practical bound while memory is ample.
+    #[must_use]
+    pub fn page_bytes(&self) -> usize {
+        usize::try_from(self.answers.page_bytes(1)).unwrap_or(usize::MAX)
+    }
+
+    /// Evicts as many entries from the caches as a new one of this size requires.
+    pub fn shrink_caches_for(&self, bytes: u64) {
+        let headroom = &self.requests.headroom;
+        headroom.shrink_caches(headroom.for_caches().saturating_sub(bytes));
+    }
+
+    /// Makes a cache shrink as the broker nears its memory limit.
+    pub fn add_cache(&self, cache: Arc<dyn Cache>) {
+        self.requests.headroom.add_cache(cache);
     }
 
     /// Reserves memory for a request, waiting in FIFO order until there is enough.
@@ -110,6 +161,18 @@ impl Pool {
             wanted: AtomicBool::new(false),
             room: Notify::new(),
         }
+    }
+
+    /// Returns an empty pool with the same limit that also follows `headroom`.
+    fn within(&self, headroom: &Arc<Headroom>) -> Arc<Pool> {
+        Arc::new(Pool { limit: self.limit, headroom: Arc::clone(headroom), ..Pool::new(0) })
+    }
+
+    /// Returns the bytes of payloads that one more reply may have, if all replies together may have
+    /// `factor` times [`Headroom::for_payloads`].
+    pub(crate) fn page_bytes(&self, factor: u64) -> u64 {
+        let all = self.headroom.for_payloads().saturating_mul(factor);
+        all.saturating_sub_signed(self.used.load(Ordering::Relaxed)).max(ALLOWANCE_BYTES)
     }
 
     /// Reserves memory, and waits in FIFO order until there is enough. A request that is larger
@@ -272,7 +335,7 @@ mod tests {
     #[test]
     fn requests_wait_earlier_near_the_memory_limit() {
         let headroom = Arc::new(Headroom::default());
-        let budget = Budget::new(32 << 20).within(Arc::clone(&headroom));
+        let budget = Budget::new(32 << 20).within(&headroom);
         let first = now(pin!(budget.take_for_request(4 << 20))).expect("there is room");
         assert!(now(pin!(budget.take_for_request(4 << 20))).is_some());
 

@@ -31,6 +31,13 @@ pub enum Interface {
     Setup,
 }
 
+impl Interface {
+    /// Whether a front end converts the replies to another format.
+    pub(crate) fn converts_replies(self) -> bool {
+        matches!(self, Interface::Http | Interface::Sqs)
+    }
+}
+
 impl fmt::Display for Interface {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {

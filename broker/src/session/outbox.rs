@@ -302,6 +302,12 @@ impl Outbox {
         goes_on || unread + bytes <= ALLOWANCE_BYTES || (has_read && !self.pool.is_full())
     }
 
+    /// Returns the bytes of payloads that the memory limit allows in the next reply. A reply that
+    /// is sent as it is takes a quarter of the memory of one that a front end converts.
+    pub(crate) fn page_bytes(&self, is_converted: bool) -> u64 {
+        self.pool.page_bytes(if is_converted { 1 } else { 4 })
+    }
+
     /// Returns whether all clients together have left so much unread that replies should be small.
     pub(crate) fn is_memory_short(&self) -> bool {
         self.pool.is_full()

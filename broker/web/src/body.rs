@@ -35,7 +35,7 @@ pub async fn read(
         let length = length_of(request.headers());
         // A chunked body may be tiny, so it is checked only after it has arrived.
         if !request.headers().contains_key(header::TRANSFER_ENCODING) {
-            peer.check_headroom(length)?;
+            peer.check_headroom(length).await?;
         }
         peer.reserve(length).await;
     }

@@ -109,8 +109,8 @@ impl Connection {
     }
 
     /// Checks that the memory limit leaves enough to read a body of this length.
-    pub(crate) fn check_headroom(&self, body_bytes: u64) -> Result<(), wire::Error> {
-        self.budget.check_headroom(body_bytes)
+    pub(crate) async fn check_headroom(&self, body_bytes: u64) -> Result<(), wire::Error> {
+        self.budget.check_headroom(body_bytes).await
     }
 
     /// Reserves memory for a body of this length, waiting if necessary. A small body needs no
@@ -132,7 +132,7 @@ impl Connection {
     ) -> Result<(), wire::Error> {
         self.shrink_to(body_bytes.saturating_mul(MEMORY_PER_BYTE));
         // Parsing or storing the body copies it.
-        self.budget.check_headroom(body_bytes + entries_memory)?;
+        self.budget.check_headroom(body_bytes + entries_memory).await?;
 
         let permit = self.lock().request.take_if(|_| entries_memory > ALLOWANCE_BYTES);
         if let Some(mut permit) = permit {

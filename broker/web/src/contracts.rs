@@ -9,15 +9,18 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use prost_reflect::MessageDescriptor;
-use qwerq_broker::front_end::LocalSession;
+use qwerq_broker::front_end::{Broker, Cache, LocalSession};
 use qwerq_proto::{ErrorCode, Opcode, name, op, wire};
 
 use qwerq_contracts::json::{JsonError, Transcoder};
 use qwerq_contracts::registry::ContractVersion;
-use qwerq_contracts::{Fingerprint, message_descriptor};
+use qwerq_contracts::{Fingerprint, compile_memory, message_descriptor};
 
 /// Maximum number of cached contracts. The oldest one is evicted first.
 const KEPT_MAX: usize = 256;
+
+/// Loaded types take up to this many times the memory that compiling them does.
+const MEMORY_FACTOR: u64 = 2;
 
 /// The types of one version of a contract.
 #[derive(Debug)]
@@ -30,6 +33,7 @@ pub struct Types {
     pub result: Option<MessageDescriptor>,
     message_transcoder: Transcoder,
     result_transcoder: Option<Transcoder>,
+    memory_bytes: u64,
 }
 
 /// A contract version with its loaded types.
@@ -42,12 +46,32 @@ pub struct Typed {
 }
 
 /// Recently loaded types, by contract fingerprint.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct TypeCache {
     kept: Mutex<VecDeque<(Fingerprint, Arc<Types>)>>,
 }
 
+impl Cache for TypeCache {
+    /// The newest entry stays unless `bytes` is 0, or every request for it would load it again.
+    fn shrink_to(&self, bytes: u64) -> u64 {
+        let mut kept = self.lock();
+        let mut size: u64 = kept.iter().map(|(_, types)| types.memory_bytes).sum();
+        while size > bytes && (kept.len() > 1 || bytes == 0) {
+            size -= kept.pop_front().map_or(0, |(_, types)| types.memory_bytes);
+        }
+        size
+    }
+}
+
 impl TypeCache {
+    /// Creates a cache that follows the broker's memory limit.
+    #[must_use]
+    pub fn new(broker: &Broker) -> Arc<TypeCache> {
+        let cache = Arc::new(TypeCache { kept: Mutex::default() });
+        broker.budget().add_cache(Arc::<TypeCache>::clone(&cache));
+        cache
+    }
+
     /// Returns the contract version that validates a queue's new messages, or `None` if the queue
     /// has no contract. The audit trail records `needed_for` as the request if the caller has no
     /// permission on the queue.
@@ -95,30 +119,48 @@ impl TypeCache {
         queue: &str,
         version: &Arc<ContractVersion>,
     ) -> Result<Typed, wire::Error> {
-        let fingerprint = version.contract.fingerprint();
-        let types = match self.kept(fingerprint) {
+        let types = match self.kept(version.contract.fingerprint()) {
             Some(types) => types,
-            None => {
-                let get = wire::SchemaGet {
-                    queue: queue.to_owned(),
-                    version: version.version,
-                    fingerprint: Bytes::new(),
-                };
-                let schema = session.ask(op::SchemaGet, &get).await?;
-                let made = tokio::task::spawn_blocking(move || types(&schema)).await;
-                let types = made
-                    .unwrap_or_else(|_| Err("the descriptor library failed to load it".to_owned()))
-                    .map_err(|why| {
-                        let text = format!(
-                            "the contract of `{queue}` cannot be read for JSON: {why}; publish \
-                             raw bytes instead"
-                        );
-                        ErrorCode::SchemaInvalid.with(text)
-                    })?;
-                self.keep(*fingerprint, Arc::new(types))
-            }
+            // The box keeps the future of every JSON request small.
+            None => Box::pin(self.load(session, queue, version)).await?,
         };
         Ok(Typed { version: Arc::clone(version), types })
+    }
+
+    /// Builds and caches the types of a version. It may wait for memory, but is never refused for
+    /// lack of it, because consumers need the types to drain the queue.
+    async fn load(
+        &self,
+        session: &mut LocalSession,
+        queue: &str,
+        version: &ContractVersion,
+    ) -> Result<Arc<Types>, wire::Error> {
+        let fingerprint = version.contract.fingerprint();
+        let get = wire::SchemaGet {
+            queue: queue.to_owned(),
+            version: version.version,
+            fingerprint: Bytes::new(),
+        };
+        let schema = session.ask(op::SchemaGet, &get).await?;
+        let memory_bytes = MEMORY_FACTOR * compile_memory(&schema.descriptor_set);
+        let _permit = session.broker().budget().take_for_contract(memory_bytes).await;
+        // Another request may have loaded the types meanwhile.
+        if let Some(types) = self.kept(fingerprint) {
+            return Ok(types);
+        }
+        session.broker().budget().shrink_caches_for(memory_bytes);
+
+        let made = tokio::task::spawn_blocking(move || types(&schema, memory_bytes)).await;
+        let types = made
+            .unwrap_or_else(|_| Err("the descriptor library failed to load it".to_owned()))
+            .map_err(|why| {
+                let text = format!(
+                    "the contract of `{queue}` cannot be read for JSON: {why}; publish raw bytes \
+                     instead"
+                );
+                ErrorCode::SchemaInvalid.with(text)
+            })?;
+        Ok(self.keep(*fingerprint, Arc::new(types)))
     }
 
     fn kept(&self, fingerprint: &Fingerprint) -> Option<Arc<Types>> {
@@ -182,7 +224,7 @@ fn violation(error: &JsonError) -> wire::Error {
     if error.path.is_empty() { violation } else { violation.detail("path", &error.path) }
 }
 
-fn types(schema: &wire::SchemaResponse) -> Result<Types, String> {
+fn types(schema: &wire::SchemaResponse, memory_bytes: u64) -> Result<Types, String> {
     let version = schema.version.as_ref().ok_or("it has no version")?;
     let message = message_descriptor(&schema.descriptor_set, &version.message_type)
         .map_err(|error| error.to_string())?;
@@ -194,5 +236,6 @@ fn types(schema: &wire::SchemaResponse) -> Result<Types, String> {
         message,
         reply,
         result,
+        memory_bytes,
     })
 }

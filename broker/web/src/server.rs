@@ -88,8 +88,8 @@ impl Peer {
     }
 
     /// Checks that the memory limit leaves enough to read a body of this length.
-    pub(crate) fn check_headroom(&self, body_bytes: u64) -> Result<(), wire::Error> {
-        self.state.check_headroom(body_bytes)
+    pub(crate) async fn check_headroom(&self, body_bytes: u64) -> Result<(), wire::Error> {
+        self.state.check_headroom(body_bytes).await
     }
 
     /// Reserves memory for a body of this length, waiting if necessary.

@@ -1,10 +1,13 @@
 //! Determines the memory that this process may use, from `--memory-limit`, its control groups
-//! (v1 or v2) and the physical memory, and derives the defaults that depend on it.
+//! (v1 or v2) and the physical memory, and derives the defaults that depend on it. It also follows
+//! a container's limit while the broker runs.
 
-use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
+use std::{fs, io, thread};
 
 use qwerq_broker::BUDGET_BYTES;
+use qwerq_broker::config::MemoryLimit;
 
 use super::memory_setting::LimitSetting;
 
@@ -14,19 +17,35 @@ const GROUPS: &str = "/sys/fs/cgroup";
 /// The kernel rounds a control group's limit down to whole pages, which are at most this large.
 const PAGE_BYTES_MAX: u64 = 64 << 10;
 
+/// How often the container's limits are read. The kernel does not announce a change.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
 /// The memory that the broker may use.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Memory {
     /// The limit that the broker enforces.
-    pub(super) limit: Option<u64>,
+    limit: Option<u64>,
     /// The lowest of that limit, the container's limit and the physical memory.
     available: Option<u64>,
 }
 
 impl Memory {
     pub(super) fn of_process(setting: LimitSetting) -> Memory {
-        let membership = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-        Memory::new(setting, limit_of_groups(&membership, Path::new(GROUPS)), memory_of_machine())
+        Memory::new(setting, Container::read().unwrap_or_default().max, memory_of_machine())
+    }
+
+    /// Returns the limit, and starts a thread that keeps it up to date.
+    pub(super) fn follow(self, setting: LimitSetting) -> MemoryLimit {
+        let limit = MemoryLimit::default();
+        limit.set(self.limit);
+        if cfg!(target_os = "linux") && !matches!(setting, LimitSetting::None) {
+            let limit = limit.clone();
+            let thread = thread::Builder::new().name("memory limit".to_owned());
+            if let Err(error) = thread.spawn(move || follow_container(setting, &limit)) {
+                tracing::warn!(%error, "a new memory limit of the container will need a restart");
+            }
+        }
+        limit
     }
 
     fn new(setting: LimitSetting, container: Option<u64>, machine: Option<u64>) -> Memory {
@@ -41,12 +60,6 @@ impl Memory {
                 Some(container.filter(|limit| readings.contains(limit)).unwrap_or(binary))
             }
         };
-        if limit.zip(container).is_some_and(|(limit, container)| limit > container) {
-            tracing::warn!(
-                container_bytes = container,
-                "--memory-limit is above the container's limit, so the broker may be killed"
-            );
-        }
         Memory { limit, available: [limit, container, machine].into_iter().flatten().min() }
     }
 
@@ -66,31 +79,91 @@ impl Memory {
     }
 }
 
-/// Returns the lowest memory limit of a process's control groups. `membership` is the content of
-/// its `/proc/PID/cgroup`.
-fn limit_of_groups(membership: &str, mounted: &Path) -> Option<u64> {
-    let limits = membership.lines().filter_map(|line| {
-        let mut parts = line.splitn(3, ':').skip(1);
-        let controllers = parts.next()?;
-        let group = parts.next()?;
-        if controllers.is_empty() {
-            return lowest(mounted, group, "memory.max")
-                .or_else(|| lowest(&mounted.join("unified"), group, "memory.max"));
+/// Applies each change of the container's limits, and warns about those that the broker cannot
+/// keep.
+fn follow_container(setting: LimitSetting, limit: &MemoryLimit) {
+    let mut known = None;
+    loop {
+        // A failed read, as when file descriptors are short, must not remove the limit.
+        if let Ok(container) = Container::read()
+            && known.replace(container) != Some(container)
+        {
+            let bytes = Memory::new(setting, container.max, memory_of_machine()).limit;
+            if matches!(setting, LimitSetting::Auto) && bytes != limit.get() {
+                tracing::info!(bytes, "the container's memory limit has changed");
+                limit.set(bytes);
+            }
+            if let Some(warning) = container.warning(limit.get()) {
+                let Container { max, high } = container;
+                tracing::warn!(container_bytes = max, high_bytes = high, "{warning}");
+            }
         }
-        let has_memory = controllers.split(',').any(|controller| controller == "memory");
-        has_memory.then(|| lowest(&mounted.join("memory"), group, "memory.limit_in_bytes"))?
-    });
-    limits.min()
+        thread::sleep(POLL_INTERVAL);
+    }
 }
 
-/// Returns the lowest limit of a group and its ancestors. In a container the path may be the
-/// host's, in which case only the root group exists.
-fn lowest(mounted: &Path, group: &str, file: &str) -> Option<u64> {
-    let group = PathBuf::from(group.trim_start_matches('/'));
-    // "max" means no limit, and does not parse as a number.
-    let limit =
-        |group: &Path| fs::read_to_string(mounted.join(group).join(file)).ok()?.trim().parse().ok();
-    group.ancestors().filter_map(limit).min()
+/// The lowest limits of a process's control groups, in bytes.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+struct Container {
+    /// Above this limit, the kernel kills the process.
+    max: Option<u64>,
+    /// Above this limit, the kernel throttles the process.
+    high: Option<u64>,
+}
+
+impl Container {
+    fn read() -> io::Result<Container> {
+        Container::read_groups(&fs::read_to_string("/proc/self/cgroup")?, Path::new(GROUPS))
+    }
+
+    /// Reads the limits of the groups in `membership`, the content of `/proc/PID/cgroup`.
+    fn read_groups(membership: &str, mounted: &Path) -> io::Result<Container> {
+        let mut max = Vec::new();
+        let mut high = Vec::new();
+        for line in membership.lines() {
+            let mut parts = line.splitn(3, ':').skip(1);
+            let (Some(controllers), Some(group)) = (parts.next(), parts.next()) else { continue };
+            if controllers.is_empty() {
+                for root in [mounted, &mounted.join("unified")] {
+                    max.extend(limits(root, group, "memory.max")?);
+                    high.extend(limits(root, group, "memory.high")?);
+                }
+            } else if controllers.split(',').any(|controller| controller == "memory") {
+                max.extend(limits(&mounted.join("memory"), group, "memory.limit_in_bytes")?);
+            }
+        }
+        Ok(Container { max: max.into_iter().min(), high: high.into_iter().min() })
+    }
+
+    /// Returns a warning if the kernel intervenes before the broker reaches `limit`.
+    fn warning(self, limit: Option<u64>) -> Option<&'static str> {
+        if limit.zip(self.max).is_some_and(|(limit, max)| limit > max) {
+            return Some(
+                "--memory-limit is above the container's limit, so the broker may be killed",
+            );
+        }
+        (self.high?.saturating_add(PAGE_BYTES_MAX) < limit.unwrap_or(u64::MAX)).then_some(
+            "the broker will stall at memory.high (systemd's MemoryHigh) before it refuses \
+             publishes; remove that setting, or set --memory-limit to the same size",
+        )
+    }
+}
+
+/// Returns the limits of a group and its ancestors. In a container the path may be the host's, in
+/// which case only the root group exists.
+fn limits(mounted: &Path, group: &str, file: &str) -> io::Result<Vec<u64>> {
+    use io::ErrorKind::{NotADirectory, NotFound, PermissionDenied};
+
+    let mut limits = Vec::new();
+    for group in PathBuf::from(group.trim_start_matches('/')).ancestors() {
+        match fs::read_to_string(mounted.join(group).join(file)) {
+            // "max" means no limit, and does not parse as a number.
+            Ok(text) => limits.extend(text.trim().parse::<u64>().ok()),
+            Err(error) if matches!(error.kind(), NotFound | NotADirectory | PermissionDenied) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(limits)
 }
 
 #[cfg(target_os = "linux")]
@@ -145,7 +218,20 @@ mod tests {
             ("0::/elsewhere\n", None),
             ("", None),
         ] {
-            assert_eq!(limit_of_groups(membership, mounted.path()), limit, "{membership}");
+            let container = Container::read_groups(membership, mounted.path()).expect("readable");
+            assert_eq!(container, Container { max: limit, high: None }, "{membership}");
+        }
+    }
+
+    #[test]
+    fn memory_high_causes_a_warning_only_below_the_limit() {
+        let mounted = tempfile::tempdir().expect("a folder");
+        fs::write(mounted.path().join("memory.high"), "268435456\n").expect("a file");
+        let container = Container::read_groups("0::/\n", mounted.path()).expect("readable");
+
+        for (limit, warns) in [(None, true), (Some(512 << 20), true), (Some(256 << 20), false)] {
+            assert_eq!(container.warning(limit).is_some(), warns, "{limit:?}");
+            assert_eq!(Container::default().warning(limit), None);
         }
     }
 }

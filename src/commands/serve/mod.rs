@@ -255,7 +255,7 @@ fn config(settings: Settings, log_lines_dropped: Arc<AtomicU64>) -> Result<Confi
         metrics_per_queue: settings.metrics_per_queue,
         http_connections: settings.http_connections,
         memory_budget: settings.memory_budget.unwrap_or_else(|| memory.budget()),
-        memory_limit: memory.limit,
+        memory_limit: memory.follow(settings.memory_limit),
         key_memory: memory.for_keys(),
         log_lines_dropped,
         otlp_endpoint: settings.otlp_endpoint,

@@ -93,6 +93,26 @@ pub fn check_size(raw_files: &[Bytes]) -> Result<(), SchemaError> {
     Ok(())
 }
 
+/// Estimates the peak memory for compiling a descriptor set, in bytes, without decoding it. Both
+/// factors are measured.
+#[must_use]
+pub fn compile_memory(descriptor_set: &[u8]) -> u64 {
+    const PER_DEFINITION: u64 = 1_600;
+    const PER_BYTE: u64 = 8;
+
+    let mut count = 0;
+    for file in RawFields::new(descriptor_set) {
+        if let RawValue::Bytes(raw) = file.value {
+            count += definitions(raw, Part::File, NESTING_MAX);
+        }
+    }
+    // A set with too many definitions is refused before it is decoded.
+    if count > DEFINITIONS_MAX {
+        return descriptor_set.len() as u64;
+    }
+    count * PER_DEFINITION + descriptor_set.len() as u64 * PER_BYTE
+}
+
 /// Reads the name of an undecoded file, for an error.
 fn name_of(raw: &[u8]) -> String {
     match RawFields::new(raw).filter(|field| field.number == 1).last().map(|field| field.value) {

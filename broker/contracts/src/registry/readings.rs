@@ -7,14 +7,23 @@ use super::Registry;
 use crate::compatibility::Reading;
 use crate::{Contract, Fingerprint};
 
-/// The capacity of the cache. It is emptied when it is full.
-const KEPT_MAX: usize = 512;
+/// The capacity of the cache, in bytes. It is emptied when it is full.
+const BYTES_MAX: usize = 4 << 20;
+
+/// The memory of an entry without differences and fields.
+const ENTRY_BYTES: usize = 512;
 
 /// The reader, the writer, and the fields that are read.
 type Key = (Fingerprint, Fingerprint, Option<Arc<[String]>>);
 
 #[derive(Debug, Default)]
-pub(super) struct Readings(Mutex<HashMap<Key, Arc<Reading>>>);
+pub(super) struct Readings(Mutex<Cache>);
+
+#[derive(Debug, Default)]
+struct Cache {
+    entries: HashMap<Key, Arc<Reading>>,
+    bytes: usize,
+}
 
 impl Registry {
     /// A cached version of [`Contract::reading`].
@@ -27,15 +36,18 @@ impl Registry {
     ) -> Arc<Reading> {
         let mut cache = self.readings.0.lock().unwrap_or_else(PoisonError::into_inner);
         let key = (*reader.fingerprint(), *writer.fingerprint(), fields.cloned());
-        if let Some(known) = cache.get(&key) {
+        if let Some(known) = cache.entries.get(&key) {
             return Arc::clone(known);
         }
 
         let reading = Arc::new(reader.reading(writer, key.2.as_deref()));
-        if cache.len() == KEPT_MAX {
-            cache.clear();
+        let paths = key.2.as_deref().unwrap_or_default();
+        let path_bytes: usize = paths.iter().map(|path| size_of::<String>() + path.len()).sum();
+        if cache.bytes >= BYTES_MAX {
+            *cache = Cache::default();
         }
-        cache.insert(key, Arc::clone(&reading));
+        cache.bytes += ENTRY_BYTES + path_bytes + reading.memory_bytes();
+        cache.entries.insert(key, Arc::clone(&reading));
         reading
     }
 }

@@ -4,14 +4,11 @@
 //! client sees a truncated response.
 
 use std::io;
-use std::pin::Pin;
-use std::task::{Context, Poll};
 
 use axum::body::Body;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use hyper::body::Frame;
 use qwerq_broker::front_end::LocalSession;
 use qwerq_proto::{op, wire};
 use tokio::sync::mpsc;
@@ -20,6 +17,7 @@ use utoipa_axum::routes;
 
 use crate::HttpState;
 use crate::extract::Session;
+use crate::parts::Parts;
 use crate::problem::Problem;
 
 /// The backup route, which waits for a checkpoint.
@@ -67,19 +65,5 @@ async fn send(
             return Ok(());
         }
         part = next?;
-    }
-}
-
-struct Parts(mpsc::Receiver<io::Result<Bytes>>);
-
-impl hyper::body::Body for Parts {
-    type Data = Bytes;
-    type Error = io::Error;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-    ) -> Poll<Option<io::Result<Frame<Bytes>>>> {
-        self.0.poll_recv(context).map(|part| part.map(|part| part.map(Frame::data)))
     }
 }

@@ -8,6 +8,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
 use qwerq_broker::token::Right;
+use qwerq_contracts::compile_memory;
 use qwerq_proto::{ErrorCode, wire};
 use serde::Deserialize;
 use utoipa::{IntoParams, ToSchema};
@@ -118,14 +119,14 @@ impl FromRequest<HttpState> for ProposedContract {
             Right::Contract,
             &queue,
         )?;
-        let register = read(&state.proto_text, queue, query.clone(), kind, body).await?;
+        let register = read(state, queue, query.clone(), kind, body).await?;
         query.check_applied(&register)?;
         Ok(ProposedContract(register))
     }
 }
 
 async fn read(
-    proto_text: &Arc<dyn ProtoText>,
+    state: &HttpState,
     queue: String,
     query: CandidateQuery,
     kind: Option<BodyKind>,
@@ -162,8 +163,10 @@ async fn read(
             Ok(wire::SchemaRegister { descriptor_set: set.into(), ..register })
         }
         Definition::Text { root, files } => {
-            let compiled =
-                compiling(proto_text, move |proto_text| proto_text.compile(&root, &files)).await?;
+            let compiled = compiling(state, text_memory(&files), move |proto_text| {
+                proto_text.compile(&root, &files)
+            })
+            .await?;
             let message_type = if register.message_type.is_empty() {
                 only_message(&compiled)?
             } else {
@@ -214,14 +217,18 @@ impl ServiceCandidate {
     /// they are built lazily.
     pub(crate) async fn registrations(
         self,
-        proto_text: &Arc<dyn ProtoText>,
+        state: &HttpState,
     ) -> Result<(impl Iterator<Item = wire::SchemaRegister> + Clone + use<>, Vec<String>), Problem>
     {
         let ServiceCandidate { service, files, root, descriptor_set_base64, queue, force, rules } =
             self;
         let definition = definition(files, root, descriptor_set_base64)?;
+        let memory = match &definition {
+            Definition::Text { files, .. } => text_memory(files),
+            Definition::Descriptors(set) => compile_memory(set),
+        };
         let CompiledService { text, contracts, warnings } =
-            compiling(proto_text, move |proto_text| {
+            compiling(state, memory, move |proto_text| {
                 proto_text.service(&definition, &service, queue.as_deref())
             })
             .await?;
@@ -273,18 +280,33 @@ fn definition(
     Ok(Definition::Text { root, files })
 }
 
+/// Estimates the peak memory for compiling .proto text, in bytes. Both factors are measured.
+fn text_memory(files: &BTreeMap<String, String>) -> u64 {
+    const PER_DEFINITION: u64 = 2_700;
+    const PER_BYTE: u64 = 20;
+
+    let mut bytes = 0;
+    for text in files.values() {
+        let definitions = text.matches([';', '{']).count();
+        bytes += definitions as u64 * PER_DEFINITION + text.len() as u64 * PER_BYTE;
+    }
+    bytes
+}
+
 /// Runs the compiler on another thread, so that it does not block other requests. It compiles one
 /// contract at a time, because a large one takes a hundred times the memory of its text.
 async fn compiling<T: Send + 'static>(
-    proto_text: &Arc<dyn ProtoText>,
+    state: &HttpState,
+    memory_bytes: u64,
     work: impl FnOnce(&dyn ProtoText) -> Result<T, String> + Send + 'static,
 ) -> Result<T, Problem> {
     static COMPILER: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
-    let proto_text = Arc::clone(proto_text);
+    let proto_text = Arc::clone(&state.proto_text);
     let lock = COMPILER.lock().await;
+    let permit = state.broker.budget().try_take_for_contract(memory_bytes).await?;
     let compile = move || {
-        // Hold the lock until the compiler finishes, even if the client disconnects.
-        let _lock = lock;
+        // Hold both until the compiler finishes, even if the client disconnects.
+        let _held = (lock, permit);
         work(&*proto_text)
     };
     match tokio::task::spawn_blocking(compile).await {

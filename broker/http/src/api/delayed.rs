@@ -78,7 +78,9 @@ pub(crate) async fn list_delayed(
             );
         }
         let descriptor = known.1.as_ref().map(|typed| &typed.types.message);
-        messages.push(DelayedMessage::new(&queue, stored, descriptor));
+        let mut message = DelayedMessage::new(&queue, stored, descriptor);
+        super::message::compact(&mut message.payload.body);
+        messages.push(message);
     }
     Ok(Json(DelayedPage { messages, next: non_empty(page.next) }))
 }

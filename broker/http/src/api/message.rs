@@ -7,7 +7,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use qwerq_broker::front_end::LocalSession;
 use qwerq_core::MessageId;
-use qwerq_json::{Message, TrackedMessage, local_version};
+use qwerq_json::{Body, Message, TrackedMessage, local_version};
 use qwerq_proto::{ErrorCode, wire};
 use qwerq_web::contracts::{TypeCache, Typed};
 use serde::Serialize;
@@ -16,6 +16,9 @@ use crate::problem::Problem;
 
 /// The header that carries the other fields of a message when the body is its raw payload.
 pub(crate) const MESSAGE_HEADER: &str = "qwerq-message";
+
+/// A page with more payload bytes than this keeps its bodies as text instead of trees.
+const TREE_BYTES_MAX: usize = 64 << 10;
 
 /// Converts messages, decoding each with the contract version that accepted it.
 pub(crate) async fn decode_all(
@@ -26,15 +29,28 @@ pub(crate) async fn decode_all(
 ) -> Vec<Message> {
     let mut known: BTreeMap<u32, Option<Typed>> = BTreeMap::new();
     let mut messages = Vec::with_capacity(delivered.len());
+    let mut bytes = 0;
     for delivered in delivered {
         let version = local_version(queue, delivered);
         if version != 0 && !known.contains_key(&version) {
             known.insert(version, contracts.version(session, queue, version).await);
         }
         let typed = known.get(&version).and_then(Option::as_ref);
-        messages.push(Message::new(queue, delivered, typed.map(|typed| &typed.types.message)));
+        let mut message = Message::new(queue, delivered, typed.map(|typed| &typed.types.message));
+        bytes += delivered.payload.len();
+        if bytes > TREE_BYTES_MAX {
+            compact(&mut message.body);
+        }
+        messages.push(message);
     }
     messages
+}
+
+/// Reduces the memory of a body that waits for the rest of its page.
+pub(crate) fn compact(body: &mut Option<Body>) {
+    if let Some(body) = body {
+        body.compact();
+    }
 }
 
 /// Converts a message in one group, with its result.
@@ -48,12 +64,17 @@ pub(crate) async fn decode_tracked(
     let of_message = contracts.version(session, queue, version).await;
     let of_result = contracts.version(session, queue, tracked.result_version).await;
     let result_type = of_result.as_ref().and_then(|typed| typed.types.result.as_ref());
-    TrackedMessage::new(
+    let mut converted = TrackedMessage::new(
         queue,
         tracked,
         of_message.as_ref().map(|typed| &typed.types.message),
         result_type,
-    )
+    );
+    compact(&mut converted.payload.body);
+    if let Some(result) = &mut converted.result {
+        compact(&mut result.body);
+    }
+    converted
 }
 
 /// The form of the response that a client asks for.

@@ -26,7 +26,7 @@ const SCANNED_MAX: usize = 20_000;
 /// shard.
 pub(super) const STEPS_MAX: usize = 100;
 
-/// A response ends after this many payload bytes.
+/// A response ends after this many payload bytes, or earlier near the memory limit.
 const PAGE_BYTES: usize = 8 << 20;
 
 /// Messages that one PEEK asks for when there is a filter.
@@ -118,6 +118,7 @@ pub(crate) async fn peek(
     loop {
         let missing = u32::try_from(limit - messages.len()).expect("1,000 at most");
         from.max = if filter.is_empty() { missing } else { SEARCH_PAGE };
+        let bytes_max = session.broker().budget().page_bytes().min(PAGE_BYTES);
         let page = session.ask(op::Peek, &from).await?;
         let next = if page.searched.is_some() {
             page.next_seq
@@ -131,9 +132,9 @@ pub(crate) async fn peek(
             let seq = message.seq;
             if filter.matches(&message) {
                 bytes += message.payload.len();
-                messages.push(message);
+                messages.push(if filter.is_empty() { message } else { detached(message) });
             }
-            if messages.len() == limit || bytes >= PAGE_BYTES {
+            if messages.len() == limit || bytes >= bytes_max {
                 return Ok(PeekResult { messages, next: Some(seq + 1), searched });
             }
         }
@@ -145,5 +146,14 @@ pub(crate) async fn peek(
             }
             next => return Ok(PeekResult { messages, next, searched }),
         }
+    }
+}
+
+/// Copies a message out of its page, so that a rare match does not keep the whole page in memory.
+fn detached(message: wire::Delivered) -> wire::Delivered {
+    wire::Delivered {
+        id: Bytes::copy_from_slice(&message.id),
+        payload: Bytes::copy_from_slice(&message.payload),
+        ..message
     }
 }

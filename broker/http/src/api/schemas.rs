@@ -7,6 +7,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use qwerq_broker::front_end::LocalSession;
 use qwerq_broker::token::Right;
+use qwerq_contracts::compile_memory;
 use qwerq_json::{
     Schema, SchemaChange, SchemaClient, SchemaDiff, SchemaVersion, TextChange, Verdict,
 };
@@ -158,7 +159,7 @@ pub(crate) async fn register_service(
         session.demand(Opcode::SchemaRegister, Right::Contract, "")?;
     }
 
-    let (registrations, warnings) = candidate.registrations(&state.proto_text).await?;
+    let (registrations, warnings) = candidate.registrations(&state).await?;
     for register in registrations.clone() {
         session.demand(Opcode::SchemaRegister, Right::Contract, &register.queue)?;
         let dry_run = wire::SchemaRegister { dry_run: true, ..register.clone() };
@@ -410,6 +411,8 @@ pub(crate) async fn diff(
         query.to.map(at_least_one).transpose()?.unwrap_or_default(),
     )
     .await?;
+    let memory = compile_memory(&from.descriptor_set).max(compile_memory(&to.descriptor_set));
+    let _permit = session.broker().budget().try_take_for_contract(memory).await?;
     let compared = tokio::task::spawn_blocking(move || {
         let old = linked(&from)?;
         let new = linked(&to)?;

@@ -5,6 +5,7 @@
 
 use std::time::{Duration, Instant};
 
+use qwerq_core::SessionId;
 use qwerq_proto::wire;
 use tokio::sync::oneshot;
 
@@ -155,6 +156,17 @@ impl Shard {
             self.leader.large_replies.blocked.push(request);
         }
         Ok(())
+    }
+
+    /// Returns the size at which the memory limit ends a reply to PEEK. It applies only to front
+    /// ends, which continue after a short page. Another client might take it for the last one.
+    pub(in crate::shard) fn peek_bytes_max(&self, session: SessionId) -> usize {
+        match self.sessions.get(session) {
+            Some(session) if session.caller.interface.converts_replies() => {
+                usize::try_from(session.outbox.page_bytes(true)).unwrap_or(usize::MAX)
+            }
+            _ => usize::MAX,
+        }
     }
 
     /// Returns the total size of the messages that a PEEK would return, without reading them.

@@ -304,10 +304,14 @@ impl Shard {
             return Ok(());
         }
 
-        let outbox = self.sessions.get(requester.session).map(|session| &session.outbox);
-        let is_behind = outbox.is_some_and(|outbox| outbox.falls_behind());
-        if outbox.is_some_and(|outbox| outbox.is_memory_short()) {
-            fetch.subscribe.bounds.bytes = fetch.subscribe.bounds.bytes.min(ALLOWANCE_BYTES);
+        let session = self.sessions.get(requester.session);
+        let is_behind = session.is_some_and(|session| session.outbox.falls_behind());
+        if let Some(session) = session {
+            let bytes_max = match session.outbox.is_memory_short() {
+                true => ALLOWANCE_BYTES,
+                false => session.outbox.page_bytes(session.caller.interface.converts_replies()),
+            };
+            fetch.subscribe.bounds.bytes = fetch.subscribe.bounds.bytes.min(bytes_max);
         }
         if is_behind && !fetch.can_wait() {
             let error = ErrorCode::Overloaded

@@ -362,7 +362,11 @@ impl Shard {
         };
         let mut fetched = Vec::new();
         let mut gap = gap_before(queue, peek);
-        for (seq, _) in peeked(queue, &self.clock, peek) {
+        let bytes_max = self.peek_bytes_max(requester.session);
+        for (seq, size) in peeked(queue, &self.clock, peek) {
+            if !fetched.is_empty() && fetched.len() + size > bytes_max {
+                break;
+            }
             let put =
                 |stored: &[u8]| put_peeked(&mut fetched, seq, std::mem::take(&mut gap), stored);
             self.payloads.with(queue.id, seq, put)?;

@@ -101,13 +101,14 @@ impl Shard {
         let mut seqs = stored_from(queue, from, peek.with_copies);
         let mut next = seqs.next();
         let mut gap = gap_before(queue, peek);
+        let bytes_max = self.peek_bytes_max(requester.session).min(LISTED_BYTES_MAX);
         let mut found = 0;
         let mut fetched = Vec::new();
         let size = |seq: Seq| messages.get(seq).map_or(0, |facts| facts.size as usize);
         while let Some(seq) = next
             && found < max
             && !search.must_end()
-            && (found == 0 || fetched.len() + size(seq) <= LISTED_BYTES_MAX)
+            && (found == 0 || fetched.len() + size(seq) <= bytes_max)
         {
             let read = self.payloads.with(id, seq, |stored| {
                 if search.takes(stored, true) {

@@ -17,7 +17,7 @@ use crate::shard::lookup::queue_of;
 const LISTED_DEFAULT: usize = 100;
 
 /// The total size of records at which a page ends.
-const PAGE_BYTES: usize = 2 << 20;
+const PAGE_BYTES: u64 = 2 << 20;
 
 fn word(ended: Outcome) -> &'static str {
     match ended {
@@ -143,6 +143,7 @@ impl Reader<'_> {
             list.until_ms.map_or(stream.next_seq(), since).min(list.before.unwrap_or(Seq::MAX));
         let max = if list.max == 0 { LISTED_DEFAULT } else { (list.max as usize).min(LISTED_MAX) };
         let mut meter = self.budget.meter();
+        let bytes_max = self.view.deps.metrics.headroom.for_payloads().min(PAGE_BYTES);
         let mut bytes = 0;
         while end > first {
             end -= 1;
@@ -161,11 +162,11 @@ impl Reader<'_> {
                 && let Some(record) = self.payloads.with(stream.id, end, read)?.flatten()
             {
                 page.records.push(record);
-                bytes += size;
+                bytes += size as u64;
             }
 
             meter.count(size.unwrap_or(0));
-            if page.records.len() == max || bytes >= PAGE_BYTES || meter.is_spent() {
+            if page.records.len() == max || bytes >= bytes_max || meter.is_spent() {
                 break;
             }
         }

@@ -8,7 +8,7 @@ use rustc_hash::FxHashMap;
 
 use crate::limits::{
     MEMORY_CEILING_PERCENT, MEMORY_FULL_PERCENT, MEMORY_LOW_PERCENT, MEMORY_SHORT_PERCENT,
-    MEMORY_TIGHT_PERCENT,
+    MEMORY_TIGHT_PERCENT, MEMORY_WARNING_PERCENT,
 };
 
 /// A queue is small while it holds at most this fraction of the limit.
@@ -30,15 +30,6 @@ const DELIVERY_COPIES: u64 = 3;
 /// The levels leave about this fraction of the limit free for deliveries.
 const DELIVERY_DIVISOR: u64 = 10;
 
-/// At [`Level::Short`], each group may use this fraction of the limit to track messages.
-const SHORT_LOOKAHEAD_DIVISOR: u64 = 16;
-
-/// The fraction at [`Level::Full`]. It is enough for a small queue to be served as usual.
-const FULL_LOOKAHEAD_DIVISOR: u64 = 256;
-
-/// The fraction above the ceiling, which many groups can reach together.
-const LAST_LOOKAHEAD_DIVISOR: u64 = 4_096;
-
 /// How close the broker is to its memory limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Level {
@@ -50,7 +41,7 @@ pub(super) enum Level {
     Low,
     /// Only small queues may grow.
     Short,
-    /// No queue may grow.
+    /// Only small queues that are being consumed may grow.
     Full,
 }
 
@@ -64,6 +55,8 @@ pub(super) struct Demand {
     pub(super) largest_bytes: u64,
     /// Whether its messages take only a few bytes each once they are stored.
     pub(super) is_plain: bool,
+    /// Whether its queue is being consumed, as the next stage of a pipeline is.
+    pub(super) is_consumed: bool,
 }
 
 /// The memory of the process against its limit.
@@ -128,14 +121,14 @@ impl Account {
 
     /// Whether the queue of a publish may take more messages.
     pub(super) fn admits(&mut self, demand: Demand) -> bool {
-        let Demand { queue, queue_bytes, largest_bytes, is_plain } = demand;
+        let Demand { queue, queue_bytes, largest_bytes, is_plain, is_consumed } = demand;
         let level = self.level();
         let is_small = queue_bytes <= self.limit / SMALL_QUEUE_DIVISOR;
         let may_grow = match level {
             Level::Ample | Level::Tight => return true,
             Level::Low => is_small || queue_bytes <= largest_bytes / 2,
             Level::Short => is_small,
-            Level::Full => false,
+            Level::Full => is_small && is_consumed,
         };
 
         let with_slack = queue_bytes + queue_bytes / SLACK_DIVISOR;
@@ -152,15 +145,11 @@ impl Account {
         queue_bytes <= *quota + slack
     }
 
-    /// Returns the bytes that each group may use to track messages for delivery, or `None` if there
-    /// is no limit.
-    pub(super) fn lookahead(&self) -> Option<u64> {
-        match self.level() {
-            Level::Ample | Level::Tight | Level::Low => None,
-            Level::Short => Some(self.limit / SHORT_LOOKAHEAD_DIVISOR),
-            Level::Full if self.can_afford(0) => Some(self.limit / FULL_LOOKAHEAD_DIVISOR),
-            Level::Full => Some(self.limit / LAST_LOOKAHEAD_DIVISOR),
-        }
+    /// Whether the groups' indexes must stop growing. If they were recently freed, they stop before
+    /// any publish is refused, so that they are not freed and rebuilt over and over.
+    pub(super) fn stops_indexes(&self, were_freed: bool) -> bool {
+        let percent = if were_freed { MEMORY_WARNING_PERCENT } else { MEMORY_SHORT_PERCENT };
+        self.used >= self.limit / 100 * percent
     }
 }
 
@@ -178,7 +167,13 @@ mod tests {
     }
 
     fn demand(queue_bytes: u64) -> Demand {
-        Demand { queue: QueueId(1), queue_bytes, largest_bytes: 600 * MIB, is_plain: false }
+        Demand {
+            queue: QueueId(1),
+            queue_bytes,
+            largest_bytes: 600 * MIB,
+            is_plain: false,
+            is_consumed: false,
+        }
     }
 
     /// Whether a queue of this size may grow by a tenth.
@@ -208,6 +203,16 @@ mod tests {
             assert!(account.admits(demand(600 * MIB)));
             assert!(account.admits(demand(300 * MIB)));
             assert_eq!(account.admits(demand(600 * MIB)), may_refill, "at {percent}%");
+        }
+    }
+
+    #[test]
+    fn only_a_small_queue_that_is_consumed_grows_on_a_full_broker() {
+        for (queue_bytes, may_grow) in [(MIB, true), (100 * MIB, false)] {
+            let mut account = account(93);
+            assert!(account.admits(demand(queue_bytes)));
+            let doubled = Demand { is_consumed: true, ..demand(2 * queue_bytes) };
+            assert_eq!(account.admits(doubled), may_grow);
         }
     }
 

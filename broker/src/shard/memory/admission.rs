@@ -95,7 +95,8 @@ impl Shard {
 
         // Replacements are written even if the publish is refused.
         self.memory.uncommitted += batch_bytes;
-        if self.has_memory_for(queue, &command.publish.items, batch_bytes) {
+        let items = &command.publish.items;
+        if self.free_memory_until(|shard| shard.has_memory_for(queue, items, batch_bytes)) {
             self.memory.credit = self.memory.credit.saturating_sub(batch_bytes);
         } else {
             let error = self.explain_refusal(command);
@@ -119,6 +120,7 @@ impl Shard {
             queue_bytes: self.memory_with_dead_letters(target),
             largest_bytes: self.memory.survey.largest_queue.map_or(0, |(_, bytes)| bytes),
             is_plain: items.iter().all(is_plain),
+            is_consumed: self.leader.dispatch.is_consumed(target, self.clock.now()),
         };
         can_afford && self.memory.account.as_mut().is_some_and(|account| account.admits(demand))
     }

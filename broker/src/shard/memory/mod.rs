@@ -2,14 +2,16 @@
 //!
 //! The shard measures the anonymous memory of the whole process, and everything else follows from
 //! that one number: which publishes are refused (`admission.rs`), how early a checkpoint begins,
-//! and how far groups look ahead. `account.rs` has the rules, and
+//! and how far groups look ahead (`reclaim.rs`). `account.rs` has the rules, and
 //! docs/adr/broker/0087-memory-limit.md the reasons.
 
 mod account;
 mod admission;
+mod reclaim;
 
 use std::time::{Duration, Instant};
 
+use qwerq_core::dispatch::Indexes;
 use qwerq_core::{Queue, QueueId};
 
 use super::Shard;
@@ -31,12 +33,21 @@ const IDLE_INTERVAL: Duration = Duration::from_millis(250);
 /// How long after a refusal `status` still reports it.
 const REFUSING_FOR: Duration = Duration::from_secs(60);
 
+/// Free memory is returned to the system for this long after memory was tight, because a purge
+/// frees it in steps.
+const RELEASING_FOR: Duration = Duration::from_secs(2);
+
+/// A checkpoint may use this many shares of the headroom to pack rows.
+pub(super) const PACKING_SHARES: u64 = 4;
+
 /// Between two measurements, publishes may write this fraction of the ample memory to the journal.
 const CREDIT_DIVISOR: u64 = 8;
 
 /// The state of the memory limit.
 pub(super) struct Memory {
-    /// `None` if there is no limit.
+    /// The configured limit, as last seen.
+    limit: Option<u64>,
+    /// `None` if there is no limit, or memory cannot be measured.
     account: Option<Account>,
     /// The journal bytes that publishes may still write without a closer check.
     credit: u64,
@@ -46,6 +57,12 @@ pub(super) struct Memory {
     refusal: Option<Refusal>,
     refused_at: Option<Instant>,
     measured_at: Instant,
+    /// When memory was last tight.
+    tight_at: Option<Instant>,
+    index_freed_at: Option<Instant>,
+    stops_indexes: bool,
+    /// The memory of the process when the running checkpoint began.
+    before_checkpoint: Option<u64>,
     retention: Option<Retention>,
     releases: Throttle,
     survey: Survey,
@@ -60,15 +77,11 @@ struct Survey {
     /// The queue that holds the most memory, and how much.
     largest_queue: Option<(QueueId, u64)>,
     largest_message_bytes: u64,
-    /// The memory that delayed messages need when they fall due.
-    due_bytes: u64,
-}
-
-impl Survey {
-    /// Returns the memory that stored messages will need later, which counts as used already.
-    fn reserve(&self, account: &Account) -> u64 {
-        account.reserve_for(self.largest_message_bytes) + self.due_bytes
-    }
+    /// The sum of [`Queue::later_memory_bytes`].
+    later_bytes: u64,
+    /// The sum of [`Queue::retry_row_bytes`].
+    retry_row_bytes: u64,
+    indexes: Indexes,
 }
 
 impl Memory {
@@ -84,17 +97,41 @@ impl Memory {
 
         Memory {
             credit: if account.is_some() { 0 } else { u64::MAX },
+            limit,
             account,
             uncommitted: 0,
             refusal: None,
             refused_at: None,
             measured_at: runtime::now(),
+            tight_at: None,
+            index_freed_at: None,
+            stops_indexes: false,
+            before_checkpoint: None,
             retention: None,
             releases: Throttle::default(),
             survey: Survey::default(),
             holds_deliveries: false,
             surveys: Throttle::default(),
         }
+    }
+
+    /// Returns the memory that stored messages will need later, which counts in addition to `used`.
+    fn reserve(&self, used: u64) -> u64 {
+        let Some(account) = &self.account else { return 0 };
+        // A running checkpoint may have allocated its part of the reserve.
+        let allocated = self.before_checkpoint.map_or(0, |before| used.saturating_sub(before));
+
+        account.reserve_for(self.survey.largest_message_bytes)
+            + self.survey.later_bytes
+            + self.survey.retry_row_bytes.saturating_sub(allocated)
+    }
+
+    pub(super) fn checkpoint_ended(&mut self) {
+        self.before_checkpoint = None;
+    }
+
+    fn level(&self) -> Level {
+        self.account.as_ref().map_or(Level::Ample, Account::level)
     }
 
     /// Returns the time until an idle shard must measure again.
@@ -111,22 +148,50 @@ impl Memory {
 
     pub(super) fn stats(&self) -> MemoryStats {
         let is_recent = |at| runtime::since(at) < REFUSING_FOR;
-        let is_short = self.account.as_ref().is_some_and(|it| it.level() > Level::Ample);
-        let reserve = self.account.as_ref().map_or(0, |account| self.survey.reserve(account));
+        let is_short = self.level() > Level::Ample;
+        let used = memory::anonymous_bytes().unwrap_or(0);
 
         MemoryStats {
-            used_bytes: memory::anonymous_bytes().unwrap_or(0) + reserve,
+            used_bytes: used + self.reserve(used),
             limit_bytes: self.account.as_ref().map(Account::limit),
             is_refusing: is_short && self.refused_at.is_some_and(is_recent),
+            stops_indexes: self.stops_indexes,
         }
     }
 }
 
 impl Shard {
     pub(super) fn measure_memory_if_due(&mut self) {
+        let limit = self.deps.config.memory_limit.get();
+        if limit != self.memory.limit {
+            self.change_memory_limit(limit);
+        }
         if self.memory.account.is_some() && runtime::since(self.memory.measured_at) >= BUSY_INTERVAL
         {
             self.measure_memory();
+            self.free_wanted_memory();
+        }
+    }
+
+    /// Measures the memory that decides which rows a checkpoint packs. Right after startup, there
+    /// may be no measurement yet.
+    pub(super) fn measure_before_checkpoint(&mut self) {
+        if self.memory.account.is_some() {
+            self.measure_memory();
+            self.memory.before_checkpoint = memory::anonymous_bytes();
+        }
+    }
+
+    /// Lifts all restrictions of the former limit, and applies those of the new one.
+    #[cold]
+    fn change_memory_limit(&mut self, limit: Option<u64>) {
+        self.leader.frames.has_more |= self.memory.holds_deliveries;
+        self.memory = Memory::new(limit);
+        if self.memory.account.is_some() {
+            self.measure_memory();
+        } else {
+            self.share_headroom(0, u64::MAX);
+            memory::set_retention(Retention::Batches);
         }
     }
 
@@ -139,22 +204,27 @@ impl Shard {
         let mut used = memory::anonymous_bytes().unwrap_or(account.used());
         // Below half of the limit, only a very large message can need a reserve that matters.
         let may_matter = used >= account.limit() / 2 || used + reserve_max >= tight_bytes;
-        if may_matter || self.memory.survey.reserve(account) > 0 {
+        if may_matter || used + self.memory.reserve(used) >= tight_bytes {
             self.survey_queues();
+        } else {
+            self.memory.survey = Survey::default();
         }
 
-        if used >= tight_bytes && self.release_memory() {
+        if used + self.memory.reserve(used) >= tight_bytes {
+            self.memory.tight_at = Some(runtime::now());
+        }
+        self.memory.tight_at.take_if(|at| runtime::since(*at) >= RELEASING_FOR);
+        if self.memory.tight_at.is_some() && self.release_memory() {
             used = memory::anonymous_bytes().unwrap_or(used);
         }
 
+        let reserve = self.memory.reserve(used);
         let Some(account) = &mut self.memory.account else { return };
-        let reserve = self.memory.survey.reserve(account);
         account.set_used(used + reserve);
         let level = account.level();
         let used = account.used();
         let limit = account.limit();
 
-        self.leader.dispatch.set_lookahead(account.lookahead());
         self.memory.credit = tight_bytes.saturating_sub(used) / CREDIT_DIVISOR;
         self.memory.measured_at = runtime::now();
         self.share_headroom(used, limit);
@@ -178,6 +248,8 @@ impl Shard {
         let share = self.deps.metrics.headroom.share();
         let cache_bytes = usize::try_from(share).unwrap_or(usize::MAX);
 
+        self.limit_caches_and_indexes();
+        self.state.limit_packing(PACKING_SHARES * share);
         self.checkpoints.limit_memory(share);
         self.payloads.limit_tail(cache_bytes);
         if let Some(in_cluster) = &self.in_cluster {
@@ -212,7 +284,9 @@ impl Shard {
         self.memory.survey = Survey {
             largest_queue: sizes.max_by_key(|(_, bytes)| *bytes),
             largest_message_bytes: messages.max().unwrap_or(0),
-            due_bytes: self.state.queues().map(Queue::due_memory_bytes).sum(),
+            later_bytes: self.state.queues().map(Queue::later_memory_bytes).sum(),
+            retry_row_bytes: self.state.queues().map(Queue::retry_row_bytes).sum(),
+            indexes: self.leader.dispatch.indexes(),
         };
         self.memory.surveys.end(began);
     }

@@ -1,6 +1,6 @@
 //! Collects the shard-wide gauges. `inspect/stats.rs` adds the statistics of each queue.
 
-use crate::metrics::{GroupsOf, Stats};
+use crate::metrics::{ClockStep, GroupsOf, Stats};
 use crate::shard::Shard;
 
 impl Shard {
@@ -26,6 +26,7 @@ impl Shard {
             has_delayed_without_room: self.has_delayed_without_room(),
             storage_nearly_full: self.space.room.is_nearly_low(),
             memory: self.memory.stats(),
+            clock_step: self.clock_step(),
             data_format: self.data_format().0,
             at_ms: self.clock.wall(),
             all_queues: count,
@@ -33,6 +34,12 @@ impl Shard {
         };
         self.view().add_queue_stats(&mut stats, groups_of, after);
         stats
+    }
+
+    /// Returns the recent step of the clock. A cluster reports the skew between its nodes instead.
+    fn clock_step(&self) -> Option<ClockStep> {
+        let (at, forward_ms) = self.clock.recent_step().filter(|_| self.in_cluster.is_none())?;
+        Some(ClockStep { at_ms: self.clock.wall_at(at), forward_ms })
     }
 
     /// The format that a version must read to open the data directory as it is now.

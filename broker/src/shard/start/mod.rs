@@ -291,7 +291,7 @@ impl Shard {
             history: Recorder::default(),
             traces: Traces::new(deps.tracer.clone()),
             space: FreeSpace::new(room, unstored_bytes),
-            memory: Memory::new(deps.config.memory_limit),
+            memory: Memory::new(deps.config.memory_limit.get()),
             syncs: Syncs::new(),
             stopping: false,
             in_cluster: in_cluster.map(Box::new),

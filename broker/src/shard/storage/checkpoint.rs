@@ -336,6 +336,7 @@ impl Shard {
             Some(in_cluster) => self.payloads.applied(in_cluster.link.applied())?,
             None => self.log.journal().expect("a single broker has its journal").last(),
         };
+        self.measure_before_checkpoint();
         let mut checkpoint = checkpoint_of(&mut self.state, &mut self.payloads.locations, applied);
         checkpoint.rows.extend(self.in_cluster.as_ref().map(|in_cluster| in_cluster.link.row()));
         let in_cluster = self.in_cluster.as_ref().map(|in_cluster| in_cluster.link.open_segment());
@@ -400,6 +401,7 @@ impl Shard {
         tracing::debug!(messages = done.messages, bytes = done.bytes, commits = done.commits, ?done.duration, "checkpoint");
         self.checkpoints.running = false;
         self.checkpoints.writing = 0;
+        self.memory.checkpoint_ended();
         self.payloads.locations.thaw();
         self.leader.id_cache.prune(&self.state);
         self.backup_checkpoint_ended(&done.kept);

@@ -63,6 +63,15 @@ impl Contract {
 }
 
 impl Reading {
+    /// Estimates the memory that it has allocated, in bytes.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        let mut bytes = self.checks.0.capacity() * size_of::<((usize, u32), narrowing::Check)>();
+        for Difference { path, written, read, .. } in &self.differences {
+            bytes += size_of::<Difference>() + path.len() + written.len() + read.len();
+        }
+        bytes
+    }
+
     /// Whether every value is known to arrive unchanged, and under its own name.
     #[must_use]
     pub fn is_exact(&self) -> bool {

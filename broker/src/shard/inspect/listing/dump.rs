@@ -145,7 +145,7 @@ impl Dump {
             - self.fell_due;
         let places =
             live.chain(delayed.into_iter().map(|(key, listed)| (Cursor::Delayed(key), listed)));
-        Page { later, ..Page::of(queue.id, places, LISTED_MAX) }
+        Page { later, ..Page::of(queue.id, places, LISTED_MAX, super::PAGE_BYTES) }
     }
 }
 

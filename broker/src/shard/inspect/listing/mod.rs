@@ -96,13 +96,14 @@ impl Page {
         queue: QueueId,
         places: impl Iterator<Item = (Cursor, Option<Listed>)>,
         max: usize,
+        bytes_max: u64,
     ) -> Page {
         let mut messages = Vec::new();
         let mut bytes = 0;
         let mut last = None;
         for (count, (cursor, listed)) in places.enumerate() {
             bytes += listed.as_ref().map_or(0, |listed| u64::from(listed.size));
-            if count == max || (bytes > PAGE_BYTES && !messages.is_empty()) {
+            if count == max || (bytes > bytes_max && !messages.is_empty()) {
                 return Page { queue, messages, next: last, later: 0 };
             }
             messages.extend(listed.map(|listed| (cursor, listed)));
@@ -173,15 +174,16 @@ impl View<'_> {
         };
         let delayed = queue.delayed();
         let max = (peek.max as usize).clamp(1, LISTED_MAX);
+        let bytes_max = self.deps.metrics.headroom.for_payloads().min(PAGE_BYTES);
         let place = |(key, message)| (Cursor::Delayed(key), Some(Listed::delayed(key, message)));
         if peek.delay_key.is_empty() {
-            return Ok(Page::of(queue.id, delayed.behind(after).map(place), max));
+            return Ok(Page::of(queue.id, delayed.behind(after).map(place), max, bytes_max));
         }
 
         let holder = delayed
             .holder(&peek.delay_key, self.clock.now())
             .and_then(|key| Some((key, delayed.get(key)?)));
-        Ok(Page::of(queue.id, holder.into_iter().map(place), max))
+        Ok(Page::of(queue.id, holder.into_iter().map(place), max, bytes_max))
     }
 
     /// The fields of a listed message that say what it is related to.

@@ -1,0 +1,110 @@
+//! Bounds the memory that can be rebuilt, caches and the groups' indexes, and frees it on demand.
+//!
+//! Lanes and priorities depend on the indexes. So an index is freed only when a request would be
+//! refused otherwise, or when memory is full.
+
+use std::time::Duration;
+
+use super::account::Level;
+use crate::runtime;
+use crate::shard::Shard;
+use crate::system::memory;
+
+/// After an index was freed, all indexes stop growing earlier for this long.
+const FREED_FOR: Duration = Duration::from_secs(600);
+
+/// The indexes that one request may free, which bounds the time that the shard spends on it.
+const FREED_AT_ONCE: usize = 16;
+
+/// The smallest lookahead, which allows about 40 leases.
+const LOOKAHEAD_BYTES_MIN: u64 = 8 << 10;
+
+impl Shard {
+    /// Frees memory if it is full, or if another task waits for some.
+    pub(super) fn free_wanted_memory(&mut self) {
+        if let Some(bytes) = self.deps.metrics.headroom.take_wanted() {
+            self.measure_after_freeing();
+            self.free_memory_until(|shard| shard.deps.metrics.headroom.fits(bytes));
+            self.deps.metrics.headroom.wake_waiters();
+        }
+        self.free_memory_until(|shard| shard.memory.level() < Level::Full);
+    }
+
+    /// Shrinks the caches and then frees the largest indexes, until `is_enough` holds. Returns
+    /// whether it does.
+    pub(super) fn free_memory_until(&mut self, is_enough: impl Fn(&mut Shard) -> bool) -> bool {
+        for _ in 0..FREED_AT_ONCE {
+            if is_enough(self) {
+                return true;
+            }
+            if !self.free_caches() && !self.free_largest_index() {
+                return false;
+            }
+            self.measure_after_freeing();
+        }
+        is_enough(self)
+    }
+
+    /// Shrinks the caches to one share, so that a publisher that keeps being refused does not empty
+    /// them for all other queues. Returns whether that has freed anything.
+    fn free_caches(&self) -> bool {
+        let headroom = &self.deps.metrics.headroom;
+        let before = headroom.shrink_caches(u64::MAX);
+        headroom.shrink_caches(headroom.share()) < before
+    }
+
+    /// Frees the largest index, unless its group would rebuild most of it. Returns whether it did.
+    fn free_largest_index(&mut self) -> bool {
+        let Some((bytes, group)) = self.memory.survey.indexes.largest else { return false };
+        if bytes <= 2 * self.scarce_lookahead() {
+            return false;
+        }
+        self.leader.dispatch.free_index(&self.state, self.clock.now(), group);
+        self.memory.survey.indexes = self.leader.dispatch.indexes();
+
+        if !self.has_freed_index_recently() {
+            tracing::warn!(
+                queue = self.state.queue(group.queue).map(|queue| &*queue.name),
+                "memory is short, so lanes and priorities apply only among the oldest messages of \
+                 large backlogs; raise the memory limit"
+            );
+        }
+        self.memory.index_freed_at = Some(runtime::now());
+        true
+    }
+
+    fn has_freed_index_recently(&self) -> bool {
+        self.memory.index_freed_at.is_some_and(|at| runtime::since(at) < FREED_FOR)
+    }
+
+    fn measure_after_freeing(&mut self) {
+        memory::trim();
+        self.measure_memory();
+    }
+
+    /// Bounds the caches and the indexes by the last measurement.
+    pub(super) fn limit_caches_and_indexes(&mut self) {
+        let were_freed = self.has_freed_index_recently();
+        let stops = self.memory.account.as_ref().is_some_and(|it| it.stops_indexes(were_freed));
+        let lookahead = stops.then(|| self.scarce_lookahead());
+        self.memory.stops_indexes = stops;
+
+        let headroom = &self.deps.metrics.headroom;
+        let share = headroom.share();
+        self.leader.dispatch.set_lookahead(lookahead);
+        self.leader.dispatch.limit_growth_per_step(share);
+
+        let caches = headroom.shrink_caches(headroom.for_caches());
+        let indexes = self.memory.survey.indexes.bytes;
+        headroom.set_freeable(caches.saturating_sub(share) + indexes.saturating_sub(2 * share));
+    }
+
+    /// Returns the bytes that each group may still track once the indexes have stopped growing. The
+    /// busy groups divide one share of the headroom, and leave a part for a group that joins them.
+    fn scarce_lookahead(&self) -> u64 {
+        let groups = self.memory.survey.indexes.busy_groups.max(1) + 1;
+        let bytes = self.deps.metrics.headroom.share() / groups;
+        // Each increase wakes all groups, so the result must not follow every measurement.
+        1 << bytes.max(LOOKAHEAD_BYTES_MIN).ilog2()
+    }
+}
