@@ -45,7 +45,7 @@ pub mod token;
 mod token_mark;
 pub mod traces;
 
-pub use cluster::{ClusterConfig, NodeName, Recovery, RecoveryError, Survivor};
+pub use cluster::{ClusterConfig, ElectionTimeout, NodeName, Recovery, RecoveryError, Survivor};
 pub use config::{Config, Durability};
 pub use limits::{BUDGET_BYTES, MEMORY_LIMIT_MIN};
 pub use qwerq_text::{quantity, timestamp};

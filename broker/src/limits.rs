@@ -357,7 +357,8 @@ pub(crate) const SNAPSHOT_CHUNK_BYTES: usize = 1 << 20;
 /// How long the sending or the receiving node may take for one snapshot chunk.
 pub(crate) const SNAPSHOT_CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The interval of a leader's heartbeats, and the timeout of a request to another node.
+/// The interval of a leader's heartbeats at the longest election timeout. It is also the timeout of
+/// a request to another node, whatever the election timeout is.
 pub(crate) const LEADER_HEARTBEAT: Duration = Duration::from_millis(150);
 
 /// How long a follower waits to learn that it has all committed entries, before it sends a client
@@ -370,11 +371,14 @@ pub(crate) const VOTE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time that a node leaves to another candidate before it campaigns itself.
 pub(crate) const ELECTION_MIN: Duration = Duration::from_millis(500);
 
-/// The election timeout. A follower also refuses to vote for this long after each request from its
-/// leader.
+/// The shortest election timeout that can be set.
+pub(crate) const ELECTION_TIMEOUT_MIN: Duration = Duration::from_millis(200);
+
+/// The default and longest election timeout. It must not change: restarted nodes and nodes before
+/// 0.1.4 refuse to vote for this long, and leaders of all versions rely on that.
 pub(crate) const ELECTION_MAX: Duration = Duration::from_millis(1_000);
 
-/// The leader lease. It is shorter than [`ELECTION_MAX`] by a margin for clock drift.
+/// The longest leader lease. It is shorter than [`ELECTION_MAX`] by a margin for clock drift.
 pub(crate) const LEADER_LEASE: Duration = Duration::from_millis(800);
 
 /// How long a leader waits for a quorum before it stops serving.
@@ -393,6 +397,8 @@ const _: () = assert!(SNAPSHOT_CHUNK_BYTES + FRAME_BYTES_MAX <= NODE_FRAME_BYTES
 const _: () = assert!(
     SEGMENT_BYTES as usize <= LOG_CACHE_BYTES_MAX && LOG_CACHE_BYTES_MAX <= COMMITTED_BYTES_MAX
 );
+// A follower checks its promise at this interval, and must not sleep through the shortest one.
+const _: () = assert!(LEADER_HEARTBEAT.as_millis() < ELECTION_TIMEOUT_MIN.as_millis());
 const _: () = assert!(3 * LEADER_HEARTBEAT.as_millis() < ELECTION_MIN.as_millis());
 const _: () = assert!(3 * LEADER_HEARTBEAT.as_millis() < NODE_ALIVE.as_millis());
 const _: () = assert!(

@@ -49,6 +49,26 @@ fn acknowledged_messages_survive_a_killed_leader() {
 }
 
 #[test]
+fn nodes_with_different_election_timeouts_fail_over_without_loss() {
+    let mut nodes = Nodes::formed(3);
+    let short = nodes.followers(nodes.leader())[0];
+    nodes.kill(short);
+    nodes.start_with(short, &["--cluster-election-timeout", "200ms"]);
+    let load = Load::begin(nodes.clients());
+    nodes.until("the node with the short timeout leads", |nodes| {
+        // The leader refuses while that node lags.
+        nodes.run_anywhere(&["cluster", "transfer", &short.to_string()]);
+        nodes.leader() == short
+    });
+    load.wait_for_acks(100);
+
+    nodes.kill(short);
+    load.nodes(nodes.clients());
+    load.wait_for_acks(100);
+    load.check();
+}
+
+#[test]
 fn killing_all_nodes_at_once_loses_nothing() {
     let mut nodes = Nodes::formed(3);
     let load = Load::begin(nodes.clients());

@@ -101,7 +101,7 @@ fn access(config: &Config, is_open: bool) -> GroupView {
 }
 
 fn limits(config: &Config) -> GroupView {
-    let facts = vec![
+    let mut facts = vec![
         fact("unanswered publishes of a connection", count(u64::from(PUBLISH_WINDOW_REQUESTS))),
         fact("size of unanswered publishes", bytes(u64::from(PUBLISH_WINDOW_BYTES))),
         fact("largest frame", bytes(u64::from(qwerq_proto::MAX_FRAME_BYTES))),
@@ -110,6 +110,10 @@ fn limits(config: &Config) -> GroupView {
         fact("memory-limit", config.memory_limit.get().map_or_else(|| "none".to_owned(), bytes)),
         fact("memory-budget", bytes(config.memory_budget)),
     ];
+    if let Some(cluster) = &config.cluster {
+        let timeout = duration::format(cluster.election_timeout.duration());
+        facts.push(fact("cluster-election-timeout", timeout));
+    }
     GroupView { title: "Limits", text: String::new(), facts }
 }
 

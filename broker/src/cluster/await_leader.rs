@@ -7,22 +7,23 @@ use tokio::time::{sleep, timeout};
 use super::raft::promise::Promise;
 use super::state::State;
 use super::status::Cluster;
-use crate::limits::{ELECTION_MAX, LEADER_HEARTBEAT};
+use crate::limits::ELECTION_MAX;
 
 /// The longest wait. It is below the handshake timeout of every released client.
 const HOLD_MAX: Duration = Duration::from_millis(750);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-/// A leader that has been silent for this long has probably failed.
-const SUSPECTED_AFTER: Duration = LEADER_HEARTBEAT.saturating_mul(3);
+/// A leader that has missed this many heartbeats has probably failed.
+const SUSPECTED_AFTER_HEARTBEATS: u32 = 3;
 
 /// A node that has had no leader for this long is probably cut off from the majority.
 const CUT_OFF_AFTER: Duration = ELECTION_MAX.saturating_mul(2);
 
 /// Returns whether a node that does not serve is likely to know a new leader within a moment.
 pub(super) fn expects_leader(state: State, leader: Option<u64>, promise: &Promise) -> bool {
-    let from = if leader.is_some() { SUSPECTED_AFTER } else { Duration::ZERO };
+    let suspected_after = promise.leader_timeout().heartbeat() * SUSPECTED_AFTER_HEARTBEATS;
+    let from = if leader.is_some() { suspected_after } else { Duration::ZERO };
     state == State::Leading
         || promise.silence().is_some_and(|silence| (from..CUT_OFF_AFTER).contains(&silence))
 }

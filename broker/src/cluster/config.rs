@@ -3,6 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
+use super::raft::election_timeout::ElectionTimeout;
 use super::raft::types::Address;
 use crate::tls::TlsConfig;
 
@@ -23,6 +24,8 @@ pub struct ClusterConfig {
     pub tls: Option<TlsConfig>,
     /// Whether it bootstraps a cluster, if it is in none.
     pub bootstrap: bool,
+    /// The cluster's election timeout while this node leads.
+    pub election_timeout: ElectionTimeout,
 }
 
 impl ClusterConfig {

@@ -41,6 +41,7 @@ pub use node_name::NodeName;
 pub(crate) use protocol::change;
 pub use protocol::runs_alone;
 pub(crate) use raft::applied_state::{AppliedState, is_cluster_row};
+pub use raft::election_timeout::ElectionTimeout;
 pub(crate) use raft::hard_state::HardState;
 pub(crate) use raft::record::id_of;
 pub use state::State;

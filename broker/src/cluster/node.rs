@@ -461,7 +461,7 @@ impl Node {
         let log = Log::start(journal, self.files.clone(), hard_state, last, applied).map_err(io)?;
         let flags = Arc::new(NodeFlags::new(&log.hard_state()));
         flags.applied.store(applied, Ordering::Release);
-        let lease = Arc::new(Lease::new(self.config.node_id));
+        let lease = Arc::new(Lease::new(self.config.node_id, self.config.election_timeout));
         let queue = ApplyQueue::new(wake);
         let task = Task {
             name,

@@ -325,6 +325,10 @@ fn cluster(settings: &Settings) -> Result<Option<ClusterConfig>, Failure> {
             ("--cluster-peers", !settings.cluster_peers.is_empty()),
             ("--cluster-data-dir", settings.cluster_data_dir.is_some()),
             ("--cluster-bootstrap", settings.cluster_bootstrap),
+            (
+                "--cluster-election-timeout",
+                settings.cluster_election_timeout != Settings::default().cluster_election_timeout,
+            ),
             ("--tls-cluster-ca", settings.tls_cluster_ca.is_some()),
             ("--tls-cluster-cert", settings.tls_cluster_cert.is_some()),
             ("--tls-cluster-key", settings.tls_cluster_key.is_some()),
@@ -361,6 +365,7 @@ fn cluster(settings: &Settings) -> Result<Option<ClusterConfig>, Failure> {
         tls: tls_of_nodes(settings)?,
         dir: settings.cluster_data_dir.clone().unwrap_or_else(|| settings.data_dir.clone()),
         bootstrap: settings.cluster_bootstrap,
+        election_timeout: settings.cluster_election_timeout,
     }))
 }
 
@@ -428,6 +433,13 @@ mod tests {
                 Settings { cluster_data_dir: Some("votes".into()), ..Settings::default() },
             ),
             ("--cluster-bootstrap", Settings { cluster_bootstrap: true, ..Settings::default() }),
+            (
+                "--cluster-election-timeout",
+                Settings {
+                    cluster_election_timeout: "200ms".parse().unwrap(),
+                    ..Settings::default()
+                },
+            ),
         ];
         for (flag, settings) in given {
             let Err(failure) = cluster(&settings) else { panic!("{flag} is taken") };

@@ -7,9 +7,9 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use qwerq_broker::NodeName;
 use qwerq_broker::token::Declared;
 use qwerq_broker::traces::Endpoint;
+use qwerq_broker::{ElectionTimeout, NodeName};
 use qwerq_proto::queue_option::QueueOption;
 use qwerq_proto::secret::Secret;
 use qwerq_proto::wire::QueueOptions;
@@ -109,6 +109,7 @@ pub(crate) struct Settings {
     pub(crate) cluster_data_dir: Option<PathBuf>,
     /// Whether this node bootstraps a cluster.
     pub(crate) cluster_bootstrap: bool,
+    pub(crate) cluster_election_timeout: ElectionTimeout,
     /// Defaults for new queues. Unset options have the broker's built-in default.
     pub(crate) queue_defaults: QueueOptions,
 }
@@ -153,6 +154,7 @@ impl Default for Settings {
             cluster_peers: Vec::new(),
             cluster_data_dir: None,
             cluster_bootstrap: false,
+            cluster_election_timeout: ElectionTimeout::default(),
             queue_defaults: QueueOptions::default(),
         }
     }
@@ -479,6 +481,15 @@ pub(crate) const BROKER_SETTINGS: &[BrokerSetting] = &[
         },
     },
     BrokerSetting {
+        flag: "cluster-election-timeout",
+        short: None,
+        placeholder: "DURATION",
+        default: "1s",
+        doc: "How long this node may be silent as the leader before the others replace it, from \
+            200ms to 1s. A lower value speeds up failover, but brief stalls then cause elections.",
+        set: |s, text| store(&mut s.cluster_election_timeout, text.parse()),
+    },
+    BrokerSetting {
         flag: "tls-cluster-ca",
         short: None,
         placeholder: "FILE",
@@ -719,6 +730,8 @@ mod tests {
             ("cluster-advertise", "http://broker-1:9878"),
             ("cluster-peers", "broker-2:9878"),
             ("cluster-peers", "2=broker-2"),
+            ("cluster-election-timeout", "200"),
+            ("cluster-election-timeout", "2s"),
         ] {
             let setting = BROKER_SETTINGS.iter().find(|s| s.flag == flag).expect("a known flag");
             assert!((setting.set)(&mut Settings::default(), text).is_err(), "{flag} {text}");

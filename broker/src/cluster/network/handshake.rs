@@ -205,6 +205,7 @@ mod tests {
             has_majority: true,
             for_ms: 7,
             formats: BTreeMap::from([(3, 9)]),
+            election_timeout_ms: Some(200),
         };
         assert_eq!(json::<LeaderInfo>(&serde_json::to_vec(&led).unwrap()).unwrap(), led);
     }

@@ -23,7 +23,6 @@ use crate::cluster::raft::moment::Moment;
 use crate::cluster::raft::rpc;
 use crate::cluster::raft::types::Vote;
 use crate::files::Files;
-use crate::limits::LEADER_HEARTBEAT;
 
 /// How long a node may leave heartbeats unanswered before the connection counts as lost.
 const HEARTBEAT_ANSWER_TIMEOUT: Duration = Duration::from_secs(4);
@@ -61,7 +60,7 @@ impl<F: Files> Heartbeats<F> {
                     HeartbeatTask { address, task }
                 });
             }
-            sleep(LEADER_HEARTBEAT).await;
+            sleep(self.lease.heartbeat_interval()).await;
         }
     }
 
@@ -74,7 +73,7 @@ impl<F: Files> Heartbeats<F> {
             if let Err(error) = self.converse(node, &address).await {
                 tracing::debug!(node, %error, "a node does not answer heartbeats");
             }
-            sleep(LEADER_HEARTBEAT).await;
+            sleep(self.lease.heartbeat_interval()).await;
         }
     }
 
@@ -89,7 +88,7 @@ impl<F: Files> Heartbeats<F> {
         formats.extend(self.identity.formats.of(node).map(|format| (node, format)));
         let wants_time = self.identity.time.is_kept_by(node);
         let mut unanswered: VecDeque<(Vote, Moment)> = VecDeque::new();
-        let mut due = interval(LEADER_HEARTBEAT);
+        let mut due = interval(self.lease.heartbeat_interval());
         due.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {

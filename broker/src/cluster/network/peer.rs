@@ -565,6 +565,7 @@ mod tests {
     use super::*;
     use crate::cluster::network::transport::Stream;
     use crate::cluster::network::{FrontEnds, NodeAddresses};
+    use crate::cluster::raft::election_timeout::ElectionTimeout;
     use crate::cluster::raft::record::log_id;
     use crate::cluster::raft::types::Entry;
     use crate::cluster::tests::{home, open_log};
@@ -585,7 +586,8 @@ mod tests {
             recovered_as: Default::default(),
             metrics: Arc::new(Metrics::new()),
         });
-        let mut dialler = Dialler { identity, log: log.clone(), lease: Arc::new(Lease::new(1)) };
+        let lease = Arc::new(Lease::new(1, ElectionTimeout::MAX));
+        let mut dialler = Dialler { identity, log: log.clone(), lease };
         let mut peer = dialler.new_client(2, &Address::default()).await;
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let socket = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();

@@ -27,7 +27,7 @@ use crate::cluster::membership::rejoin;
 use crate::cluster::membership::superseded;
 use crate::cluster::raft::apply_queue::ApplyQueue;
 use crate::cluster::raft::hard_state::Successor;
-use crate::cluster::raft::lease::Lease;
+use crate::cluster::raft::lease::{LeaderInfo, Lease};
 use crate::cluster::raft::log::Log;
 use crate::cluster::raft::record;
 use crate::cluster::raft::rpc;
@@ -228,7 +228,9 @@ impl<F: Files> Server<F> {
                 let disk = is_heartbeat.then(|| self.identity.metrics.disk.report());
                 let is_older = hello.format < Format::V0_1_2.0;
                 self.flags.rivals.has_older_leader.store(is_older, Ordering::Release);
-                let response = rpc::append(&self.raft, &self.log, &self.flags, request)
+                let timeout =
+                    hello.leads.as_ref().map(LeaderInfo::election_timeout).unwrap_or_default();
+                let response = rpc::append(&self.raft, &self.log, &self.flags, request, timeout)
                     .await
                     .map_err(io::Error::other)?;
                 if has_entries && response == AppendEntriesResponse::Success {

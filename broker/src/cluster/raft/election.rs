@@ -122,8 +122,7 @@ pub(crate) async fn watch<F: Files, A>(
         }
 
         let Some(rank) = rank(raft).filter(|_| !hangs && state.capabilities().campaigns) else {
-            let until_expiry = flags.promise.silence().and_then(|it| ELECTION_MAX.checked_sub(it));
-            let pause = until_expiry.unwrap_or(LEADER_HEARTBEAT);
+            let pause = flags.promise.remaining().unwrap_or(LEADER_HEARTBEAT);
             Runtime::sleep(pause.clamp(Duration::from_millis(1), LEADER_HEARTBEAT)).await;
             continue;
         };

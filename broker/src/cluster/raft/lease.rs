@@ -1,7 +1,7 @@
 //! The leader lease: the time in which no other node can have been elected.
 //!
-//! A follower refuses its vote for [`ELECTION_MAX`](crate::limits::ELECTION_MAX) after each request
-//! of its leader, and after startup. So the lease runs from the moment at which the leader sent a
+//! A follower refuses its vote for at least the leader's [`ElectionTimeout`] after each of its
+//! requests, even across a restart. So the lease runs from the moment at which the leader sent a
 //! request that a quorum has answered. The leader always counts toward that quorum. Its clock
 //! includes the time in which its machine was suspended (`moment.rs`). `promise.rs` is the
 //! follower's side.
@@ -14,10 +14,11 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::election_timeout::ElectionTimeout;
 use super::moment::Moment;
 use super::types::Membership;
 use crate::disk_health::DiskReport;
-use crate::limits::{LEADER_LEASE, NODE_ALIVE};
+use crate::limits::NODE_ALIVE;
 use crate::store::{Shortage, Write};
 
 /// How long a disk must not have been low before its node may take over from a leader with a low
@@ -28,11 +29,14 @@ const AMPLE_SPACE_AFTER: Duration = Duration::from_secs(30);
 #[derive(Debug)]
 pub(crate) struct Lease {
     node_id: u64,
+    election_timeout: ElectionTimeout,
     inner: Mutex<Inner>,
 }
 
 #[derive(Debug, Default)]
 struct Inner {
+    /// How long an answer counts, from the send time of its request.
+    duration: Duration,
     /// The term of the answers.
     term: u64,
     /// This node never serves again in this or an earlier term.
@@ -81,11 +85,27 @@ pub(crate) struct LeaderInfo {
     /// The newest data format that each member reads. Older versions do not send it.
     #[serde(default)]
     pub(crate) formats: BTreeMap<u64, u8>,
+    /// Its election timeout. Versions before 0.1.4 neither send nor read it.
+    #[serde(default)]
+    pub(crate) election_timeout_ms: Option<u64>,
+}
+
+impl LeaderInfo {
+    /// Returns the timeout to promise this leader: the longest, unless it announces a valid one.
+    pub(crate) fn election_timeout(&self) -> ElectionTimeout {
+        self.election_timeout_ms.and_then(ElectionTimeout::from_millis).unwrap_or_default()
+    }
 }
 
 impl Lease {
-    pub(crate) fn new(node_id: u64) -> Lease {
-        Lease { node_id, inner: Mutex::default() }
+    pub(crate) fn new(node_id: u64, election_timeout: ElectionTimeout) -> Lease {
+        let inner = Inner { duration: election_timeout.lease(), ..Inner::default() };
+        Lease { node_id, election_timeout, inner: Mutex::new(inner) }
+    }
+
+    /// Returns the interval of the heartbeats that renew the lease.
+    pub(crate) fn heartbeat_interval(&self) -> Duration {
+        self.election_timeout.heartbeat()
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
@@ -125,6 +145,7 @@ impl Lease {
             has_majority,
             for_ms,
             formats: BTreeMap::new(),
+            election_timeout_ms: Some(self.election_timeout.as_millis()),
         }
     }
 
@@ -265,7 +286,7 @@ impl Inner {
             let fresh = |node: &&u64| {
                 **node != own
                     && self.term == term
-                    && self.answered.get(node).is_some_and(|sent| now.since(*sent) < LEADER_LEASE)
+                    && self.answered.get(node).is_some_and(|sent| now.since(*sent) < self.duration)
             };
             voters.iter().filter(fresh).count() >= others_needed
         })
@@ -275,9 +296,10 @@ impl Inner {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::limits::LEADER_LEASE;
 
     fn lease(voters: &[&[u64]]) -> Lease {
-        let lease = Lease::new(1);
+        let lease = Lease::new(1, ElectionTimeout::MAX);
         let voters = voters.iter().map(|set| set.iter().copied().collect()).collect();
         lease.set_members(&Membership::new(voters, ()));
         lease
@@ -299,6 +321,19 @@ mod tests {
         lease.answered(7, 2, start);
         lease.answered(7, 4, start + LEADER_LEASE);
         assert!(lease.holds(7, start + LEADER_LEASE));
+    }
+
+    #[test]
+    fn missing_or_invalid_announcement_means_the_longest_timeout() {
+        for (field, expected) in [
+            ("", ElectionTimeout::MAX),
+            (r#","election_timeout_ms":0"#, ElectionTimeout::MAX),
+            (r#","election_timeout_ms":200"#, ElectionTimeout::MIN),
+        ] {
+            let json = format!(r#"{{"voters":[],"members":{{}},"has_majority":true{field}}}"#);
+            let leader: LeaderInfo = serde_json::from_str(&json).unwrap();
+            assert_eq!(leader.election_timeout(), expected, "{json}");
+        }
     }
 
     #[test]

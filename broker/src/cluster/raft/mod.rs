@@ -7,6 +7,7 @@
 pub(super) mod applied_state;
 pub(super) mod apply_queue;
 pub(super) mod election;
+pub(super) mod election_timeout;
 pub(super) mod fan_out;
 pub(super) mod hard_state;
 pub(super) mod lagging_nodes;

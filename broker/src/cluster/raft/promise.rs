@@ -1,7 +1,9 @@
 //! The follower's side of the leader lease (`lease.rs`).
 //!
-//! By answering a leader, a node promises not to vote or campaign for [`ELECTION_MAX`]. Only that
-//! leader can end the promise early, by resigning (`transfer.rs`).
+//! By answering a leader, a node promises not to vote or campaign for the [`ElectionTimeout`] that
+//! the leader has announced. The announcement is not stored, so a node that restarts assumes
+//! [`ELECTION_MAX`]. A later answer never shortens a promise. Only the leader can end it early, by
+//! resigning (`transfer.rs`).
 //!
 //! A request can wait inside openraft while the node decides to vote. Its answer would be a promise
 //! that is already broken, so [`Append::accept`] withholds it. This relies on openraft handling
@@ -11,6 +13,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use super::election_timeout::ElectionTimeout;
 use super::hard_state::HardState;
 use super::types::Vote;
 use crate::limits::{ELECTION_MAX, LEADER_HEARTBEAT};
@@ -28,10 +31,14 @@ pub(crate) struct Promise(Arc<Mutex<Inner>>);
 
 #[derive(Debug, Default)]
 struct Inner {
-    /// The highest term of a leader that this node has answered, and the time of the last answer.
-    heard: Option<(u64, Instant)>,
-    /// The node's term and the time at startup, if it may have followed a leader until then.
-    restarted: Option<(u64, Instant)>,
+    /// The promise that covers all answers since startup.
+    heard: Option<Promised>,
+    /// The promise that covers earlier answers, if the node may have followed a leader until then.
+    restarted: Option<Promised>,
+    /// When this node last answered a leader.
+    answered_at: Option<Instant>,
+    /// The timeout that this leader has announced.
+    leader_timeout: ElectionTimeout,
     /// The leader that openraft has accepted, unless a ballot has begun since.
     leader: Option<Vote>,
     /// No leader of this or an earlier term will serve again.
@@ -44,14 +51,31 @@ struct Inner {
     unfinished: usize,
 }
 
+/// The extent of a promise.
+#[derive(Debug, Clone, Copy)]
+struct Promised {
+    /// The highest term of a leader that may rely on it.
+    term: u64,
+    until: Instant,
+}
+
 impl Inner {
-    fn binds(&self, promised: Option<(u64, Instant)>) -> bool {
-        promised.is_some_and(|(term, at)| term > self.released_through && since(at) < ELECTION_MAX)
+    fn binds(&self, promised: Option<Promised>) -> bool {
+        promised.is_some_and(|it| it.term > self.released_through && now() < it.until)
     }
 
-    fn renew(&mut self, leader: Vote) {
-        let known = self.heard.map_or(0, |(term, _)| term);
-        self.heard = Some((leader.leader_id.term.max(known), now()));
+    fn renew(&mut self, leader: Vote, timeout: ElectionTimeout) {
+        let now = now();
+        let mut term = leader.leader_id.term;
+        let mut until = now + timeout.duration();
+        if let Some(earlier) = self.heard {
+            term = term.max(earlier.term);
+            until = until.max(earlier.until);
+        }
+
+        self.heard = Some(Promised { term, until });
+        self.answered_at = Some(now);
+        self.leader_timeout = timeout;
     }
 }
 
@@ -60,7 +84,8 @@ impl Promise {
     pub(crate) fn at_startup(hard_state: &HardState) -> Promise {
         let followed =
             hard_state.vote.filter(|vote| vote.leader_id.voted_for != Some(hard_state.node_id));
-        let restarted = followed.map(|vote| (vote.leader_id.term, now()));
+        let until = now() + ELECTION_MAX;
+        let restarted = followed.map(|vote| Promised { term: vote.leader_id.term, until });
         Promise(Arc::new(Mutex::new(Inner { restarted, ..Inner::default() })))
     }
 
@@ -82,12 +107,24 @@ impl Promise {
 
     /// Returns the time since this node last answered a leader.
     pub(crate) fn silence(&self) -> Option<Duration> {
-        self.lock().heard.map(|(_, at)| since(at))
+        self.lock().answered_at.map(since)
+    }
+
+    /// Returns the time until all promises have expired, or `None` if they already have.
+    pub(crate) fn remaining(&self) -> Option<Duration> {
+        let inner = self.lock();
+        let until = inner.heard.iter().chain(&inner.restarted).map(|it| it.until).max()?;
+        until.checked_duration_since(now())
+    }
+
+    /// Returns the election timeout of the last leader that this node has answered.
+    pub(crate) fn leader_timeout(&self) -> ElectionTimeout {
+        self.lock().leader_timeout
     }
 
     /// Returns whether this node has answered a leader of a term after `term`.
     pub(crate) fn has_followed_after(&self, term: u64) -> bool {
-        self.lock().heard.is_some_and(|(heard, _)| heard > term)
+        self.lock().heard.is_some_and(|heard| heard.term > term)
     }
 
     /// Returns whether the node is saving a vote or a leader's entries, or has just voted. Another
@@ -104,11 +141,11 @@ impl Promise {
     }
 
     /// Renews the promise if this node already follows `leader`, and returns whether it does.
-    pub(crate) fn renew(&self, leader: Vote) -> bool {
+    pub(crate) fn renew(&self, leader: Vote, timeout: ElectionTimeout) -> bool {
         let mut inner = self.lock();
         let follows = inner.leader == Some(leader);
         if follows {
-            inner.renew(leader);
+            inner.renew(leader, timeout);
         }
         follows
     }
@@ -140,12 +177,12 @@ impl Append<'_> {
     /// Makes the promise to a leader that openraft has accepted. Returns false if a ballot has
     /// begun meanwhile, in which case the leader must get no answer.
     #[must_use]
-    pub(crate) fn accept(self, leader: Vote) -> bool {
+    pub(crate) fn accept(self, leader: Vote, timeout: ElectionTimeout) -> bool {
         let mut inner = self.promise.lock();
         let is_valid = inner.ballots == self.ballots;
         if is_valid {
             inner.leader = Some(leader);
-            inner.renew(leader);
+            inner.renew(leader, timeout);
         }
         is_valid
     }
@@ -179,16 +216,27 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_leader_with_a_shorter_timeout_does_not_shorten_a_promise() {
+        let mut inner = Inner::default();
+        inner.renew(Vote::new_committed(3, 1), ElectionTimeout::MAX);
+        let first = inner.heard.unwrap();
+
+        inner.renew(Vote::new_committed(4, 2), ElectionTimeout::MIN);
+        assert!(inner.heard.unwrap().until >= first.until);
+    }
+
+    #[test]
     fn a_node_that_has_begun_to_vote_does_not_answer_its_old_leader() {
         let promise = Promise::default();
         let leader = Vote::new_committed(3, 1);
-        assert!(!promise.renew(leader), "openraft must accept a leader first");
-        assert!(promise.begin_append().accept(leader));
-        assert!(promise.renew(leader));
+        let timeout = ElectionTimeout::MAX;
+        assert!(!promise.renew(leader, timeout), "openraft must accept a leader first");
+        assert!(promise.begin_append().accept(leader, timeout));
+        assert!(promise.renew(leader, timeout));
 
         let waiting = promise.begin_append();
         drop(promise.begin_ballot());
-        assert!(!waiting.accept(leader));
-        assert!(!promise.renew(leader));
+        assert!(!waiting.accept(leader, timeout));
+        assert!(!promise.renew(leader, timeout));
     }
 }

@@ -7,6 +7,7 @@ use openraft::AsyncRuntime;
 use openraft::error::{Fatal, RaftError};
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
 
+use super::election_timeout::ElectionTimeout;
 use super::lease::Lease;
 use super::log::{Log, LogError, next};
 use super::moment::Moment;
@@ -89,12 +90,13 @@ pub(crate) fn is_heartbeat(request: &AppendEntriesRequest<Raft>) -> bool {
     request.entries.is_empty() && request.prev_log_id.is_none() && request.leader_commit.is_none()
 }
 
-/// Handles AppendEntries.
+/// Handles AppendEntries from a leader that has announced `timeout`.
 pub(crate) async fn append<F: Files>(
     raft: &openraft::Raft<Raft>,
     log: &Log<F>,
     flags: &NodeFlags,
     request: AppendEntriesRequest<Raft>,
+    timeout: ElectionTimeout,
 ) -> Result<AppendEntriesResponse<u64>, RpcError> {
     if !is_contiguous(&request) {
         return Err(RpcError::Gap);
@@ -103,14 +105,14 @@ pub(crate) async fn append<F: Files>(
     let commit = request.leader_commit;
 
     // openraft handles nothing during a sync, so a slow disk would let the lease expire.
-    if is_heartbeat(&request) && flags.promise.renew(vote) {
+    if is_heartbeat(&request) && flags.promise.renew(vote, timeout) {
         return Ok(AppendEntriesResponse::Success);
     }
 
     let append = flags.promise.begin_append();
     let response = raft.append_entries(request).await?;
     if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
-        if !append.accept(vote) {
+        if !append.accept(vote, timeout) {
             return Err(RpcError::Voted);
         }
         if let Some(commit) = commit {

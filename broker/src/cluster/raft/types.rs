@@ -42,6 +42,8 @@ pub(crate) fn config(cluster: &str) -> Config {
     let millis = |duration: Duration| u64::try_from(duration.as_millis()).expect("a few seconds");
     let config = Config {
         cluster_name: cluster.to_owned(),
+        // openraft also uses this as the deadline of AppendEntries, which includes a sync, so it
+        // does not shrink with the election timeout. `network/heartbeat.rs` renews the lease.
         heartbeat_interval: millis(LEADER_HEARTBEAT),
         // openraft uses this as the deadline of a vote. Its election timer is off, and
         // `promise.rs` takes the place of its leader lease.

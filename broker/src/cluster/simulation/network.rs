@@ -245,7 +245,7 @@ impl Net {
     /// Sends heartbeats whenever the node leads, like `network/heartbeat.rs`.
     pub(super) async fn send_heartbeats(self, node: u64, end: End) {
         loop {
-            sleep(LEADER_HEARTBEAT).await;
+            sleep(end.lease.heartbeat_interval()).await;
             let Some(vote) = rpc::heartbeat_vote(&end.log, &end.lease) else {
                 continue;
             };
@@ -375,11 +375,12 @@ fn answer_append(
     Box::pin(async move {
         request.let_learn(&end).await?;
         let leader_clock = request.clock;
+        let timeout = request.led.election_timeout();
         let request = append::decode(request.sent).expect("it comes as it was sent");
         if rpc::is_heartbeat(&request) {
             end.time.follow(leader_clock);
         }
-        let response = rpc::append(&end.raft, &end.log, &end.flags, request).await.ok()?;
+        let response = rpc::append(&end.raft, &end.log, &end.flags, request, timeout).await.ok()?;
         Some((response, end.flags.low.load(Ordering::Acquire), end.time.report()))
     })
 }

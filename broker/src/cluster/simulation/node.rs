@@ -17,6 +17,7 @@ use crate::cluster::link::{Link, NodeFlags};
 use crate::cluster::raft::applied_state::AppliedState;
 use crate::cluster::raft::apply_queue::ApplyQueue;
 use crate::cluster::raft::election;
+use crate::cluster::raft::election_timeout::ElectionTimeout;
 use crate::cluster::raft::hard_state::HardState;
 use crate::cluster::raft::lease::Lease;
 use crate::cluster::raft::log::{ManualWriter, Synced, next};
@@ -74,6 +75,8 @@ pub(super) struct Node {
     pub(super) hangs: bool,
     /// Its disk is full except for the reserve.
     is_low: bool,
+    /// Its setting at the next startup. `None` picks a random one at every startup.
+    pub(super) election_timeout: Option<ElectionTimeout>,
     pub(super) up: Option<Up>,
 }
 
@@ -96,6 +99,12 @@ fn files() -> SimFiles {
     SimFiles::new(dice(Rng::next))
 }
 
+/// Favours the two extremes, between which a lease and a promise differ the most.
+fn random_election_timeout() -> ElectionTimeout {
+    let ms = dice(|rng| rng.pick(&[200, 200, 350, 600, 1_000, 1_000]));
+    ElectionTimeout::from_millis(ms).expect("it is in range")
+}
+
 impl Node {
     /// A node with an empty disk.
     pub(super) fn new(id: u64, net: &Net, home: &std::path::Path) -> Node {
@@ -111,6 +120,7 @@ impl Node {
             latency: Duration::ZERO,
             hangs: false,
             is_low: false,
+            election_timeout: None,
             up: None,
         }
     }
@@ -227,7 +237,8 @@ impl Node {
         let (log, writer) =
             ManualWriter::open(journal, self.hard_state.clone().into(), hard_state, last, applied);
         let flags = Arc::new(on_node(self.id, || NodeFlags::new(&log.hard_state())));
-        let lease = Arc::new(Lease::new(self.id));
+        let timeout = self.election_timeout.unwrap_or_else(random_election_timeout);
+        let lease = Arc::new(Lease::new(self.id, timeout));
         let (to_shard, commands) = channel();
         let port = ClientPort::new(self.id, to_shard.clone());
         let queue = ApplyQueue::new({
@@ -249,7 +260,7 @@ impl Node {
         self.net.ledger.note(
             self.id,
             format!(
-                "starts with its log through {last:?}{}",
+                "starts with {timeout:?} and its log through {last:?}{}",
                 if healing { ", healing" } else { "" }
             ),
         );

@@ -83,7 +83,7 @@ impl World {
     }
 
     /// Waits until a node serves in a term after `term`, and returns that node and its term.
-    fn next_leader(&mut self, term: u64, time_limit: Duration) -> (u64, u64) {
+    pub(super) fn next_leader(&mut self, term: u64, time_limit: Duration) -> (u64, u64) {
         let until = runtime::now() + time_limit;
         loop {
             let mut serving = self.nodes.iter().filter_map(|it| Some((it.id, it.shown().serving?)));

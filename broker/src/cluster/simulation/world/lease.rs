@@ -17,7 +17,7 @@ const A_WHILE: Duration = Duration::from_secs(4);
 
 impl World {
     /// Cuts the link between two nodes.
-    fn part(&self, one: u64, other: u64) {
+    pub(super) fn part(&self, one: u64, other: u64) {
         let mut faults = self.net.faults();
         faults.cut.extend([(one, other), (other, one)]);
         self.net.set_faults(faults);

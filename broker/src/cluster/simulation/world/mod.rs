@@ -2,6 +2,7 @@
 
 mod claims;
 mod clocks;
+mod election_timeout;
 mod handover;
 mod lease;
 mod removal;
@@ -19,6 +20,7 @@ use super::network::{Net, NetworkFaults};
 use super::node::{Node, address};
 use super::runtime::{self, WORLD, dice, spawn_on, up_to};
 use crate::cluster::membership::voters;
+use crate::cluster::raft::election_timeout::ElectionTimeout;
 use crate::cluster::raft::rpc;
 use crate::files::sim::Failure;
 
@@ -163,7 +165,13 @@ impl World {
             i64::try_from(drift).expect("small") - i64::try_from(DRIFT).expect("small"),
         );
         runtime::step_wall_clock(id, clocks::random_offset_ms());
-        Node::new(id, &self.net, self.home.path())
+
+        let mut node = Node::new(id, &self.net, self.home.path());
+        if !self.fails {
+            // Scripted scenarios depend on the timing of elections.
+            node.election_timeout = Some(ElectionTimeout::default());
+        }
+        node
     }
 
     /// Runs the simulation for `duration`.
