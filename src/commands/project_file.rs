@@ -22,6 +22,11 @@ pub(crate) fn in_parent(mut matches: &ArgMatches) -> Option<PathBuf> {
     if !uses_default || ALTERNATIVES.into_iter().any(has) {
         return None;
     }
+    above()
+}
+
+/// Returns the qwerq.toml of a parent directory, unless the current directory is a project itself.
+pub(crate) fn above() -> Option<PathBuf> {
     if Path::new(CONFIG).exists() || Path::new(LOCK).exists() {
         return None;
     }

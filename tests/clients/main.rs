@@ -7,6 +7,8 @@ mod apps;
 mod conversation;
 // The failures that a worker in any language must survive.
 mod disturbances;
+// Contracts inferred from Rust, zod and pydantic types.
+mod existing_types;
 // Go: the generated client.
 mod go;
 // Go: the runtime as a module that programs depend on.

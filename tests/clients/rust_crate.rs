@@ -83,7 +83,7 @@ fn unpacked() -> PathBuf {
     Path::new(env!("CARGO_TARGET_TMPDIR")).join("packed-crates")
 }
 
-fn cargo(folder: &Path, arguments: &[&str]) {
+pub(crate) fn cargo(folder: &Path, arguments: &[&str]) {
     // Use this repository's target directory, so that shared dependencies are compiled once.
     let target = Path::new(env!("CARGO_TARGET_TMPDIR")).parent().expect("target/tmp is in target");
     let mut cargo = crate::support::cargo::command();

@@ -35,6 +35,8 @@ pub(crate) use descriptor_set::BUILT_IN;
 use include::{IncludeDirs, Sources, import_help};
 use link::Linked;
 use mistake::SourceError;
+pub(crate) use parse::tokens;
+pub(crate) use texts::check_syntax;
 pub use texts::compile_texts;
 
 /// The result of compiling a root file and its imports.
@@ -173,7 +175,8 @@ fn is_descriptor_set(file: &Path, bytes: &[u8]) -> bool {
     }
 }
 
-fn compile_text(
+/// Compiles `bytes` as the contents of `file`, which need not exist.
+pub(crate) fn compile_text(
     file: &Path,
     bytes: Vec<u8>,
     includes: &[PathBuf],

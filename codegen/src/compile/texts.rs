@@ -49,6 +49,15 @@ pub fn compile_texts(
     }
 }
 
+/// Parses `text` as the contents of `file`, without resolving its imports or names.
+pub(crate) fn check_syntax(file: &Path, text: &str) -> Result<(), CompileError> {
+    let mut sources = Sources::default();
+    match sources.file("checked.proto", file, text) {
+        Ok(_) => Ok(()),
+        Err(mistake) => Err(CompileError(sources.explain(mistake, file, str::to_owned))),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

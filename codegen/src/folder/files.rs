@@ -139,6 +139,23 @@ fn is_schema(path: &Path) -> bool {
         && path.file_name().is_some_and(|name| name != lock::DESCRIPTORS)
 }
 
+/// Returns the canonical form of a path that may not exist yet, so that two paths to one file or
+/// folder compare equal.
+#[must_use]
+pub fn real_path(path: &Path) -> PathBuf {
+    let absolute = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    let mut real = PathBuf::new();
+    for part in absolute.components() {
+        if part == std::path::Component::ParentDir {
+            real.pop();
+        } else {
+            real.push(part);
+        }
+        real = real.canonicalize().unwrap_or(real);
+    }
+    real
+}
+
 /// Returns whether an input is a descriptor set rather than .proto source.
 pub(super) fn is_set(path: &Path) -> bool {
     path.extension().is_none_or(|extension| extension != "proto")

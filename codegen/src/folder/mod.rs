@@ -32,7 +32,7 @@ use crate::{
     groups::Groups,
 };
 use compiled::Files;
-pub use files::is_left_out;
+pub use files::{is_left_out, real_path};
 use layout::Layout;
 pub use skipped::go_source;
 
@@ -131,6 +131,12 @@ pub fn read_queues(
 pub fn files(dir: &Path) -> Result<Vec<PathBuf>, Diagnostics> {
     let layout = Layout::of(dir, &[], &Config::default())?;
     Ok(layout.inputs.into_iter().map(|input| input.path).collect())
+}
+
+/// Returns the import path and location of each file that [`read_with`] would compile.
+pub(crate) fn inputs(dir: &Path, includes: &[PathBuf], config: &Config) -> Vec<(String, PathBuf)> {
+    let layout = Layout::of(dir, includes, config).unwrap_or_default();
+    layout.inputs.into_iter().map(|input| (input.name, input.path)).collect()
 }
 
 /// Returns the folders that [`read_with`] resolves import paths against, in order.

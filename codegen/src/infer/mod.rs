@@ -1,10 +1,11 @@
-//! Infers a .proto file from JSON samples.
+//! Infers a .proto file from JSON samples. [`models`] does so from Rust types or a JSON Schema.
 //!
 //! `shape` summarizes the values at each JSON path, `types` chooses messages and fields, and
 //! `names` names them. The result is compiled, and each sample is round-tripped through the real
 //! JSON mapping and validator. `differences` reports any changes.
 
 mod differences;
+pub mod models;
 mod names;
 mod shape;
 mod types;

@@ -10,9 +10,9 @@ use qwerq_proto::printable;
 use super::names::{self, Messages, is_identifier};
 use super::shape::{Numbers, Object, Record, Shape};
 
-const VALUE: &str = "google.protobuf.Value";
-const LIST: &str = "google.protobuf.ListValue";
-const STRUCT: &str = "google.protobuf.Struct";
+pub(super) const VALUE: &str = "google.protobuf.Value";
+pub(super) const LIST: &str = "google.protobuf.ListValue";
+pub(super) const STRUCT: &str = "google.protobuf.Struct";
 
 /// The maximum number of fields per file. Further objects become `Struct`s.
 const FIELDS_MAX: usize = 20_000;
@@ -178,7 +178,7 @@ fn scalar(shape: &Shape) -> &'static str {
 }
 
 /// Returns a string literal that keeps letters readable and escapes control characters.
-fn quoted(key: &str) -> String {
+pub(super) fn quoted(key: &str) -> String {
     let escaped = |c: char| match c {
         '"' | '\\' => format!("\\{c}"),
         c if printable::is_control(c) || c == '\u{feff}' => format!("\\U{:08x}", u32::from(c)),

@@ -61,11 +61,13 @@ enum ContractCommand {
             --reply shop.Quote\n  qwer-q contract register jobs -p shop.proto -m shop.Job \
             --result shop.Report\n  qwer-q contract register -p shop.proto --service shop.Pricing")]
     Register(register::RegisterArgs),
-    /// Infer a .proto file from JSON samples in a queue or file and print it, without registering
-    /// it
+    /// Infer a .proto file from Rust types, a JSON Schema, or JSON samples in a queue or file,
+    /// without registering it
     #[command(after_help = "Examples:\n  qwer-q contract infer -q orders -m shop.v1.Order > \
             order.proto\n  qwer-q contract infer orders.jsonl\n  jq -c .order events.jsonl | \
-            qwer-q contract infer -m Order")]
+            qwer-q contract infer -m Order\n  qwer-q contract infer --rust src --out \
+            proto/jobs.proto\n  qwer-q contract infer --json-schema job.json -q jobs --out \
+            proto/jobs.proto")]
     Infer(infer::InferArgs),
     /// List the contracts of all queues, or all versions of one contract
     #[command(after_help = "Examples:\n  qwer-q contract list\n  qwer-q contract list orders\n  \

@@ -9,7 +9,9 @@ use std::os::unix::process::parent_id;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use super::plan::{Plan, place};
+use qwerq_codegen::folder::real_path;
+
+use super::plan::Plan;
 use crate::output;
 
 /// The maximum wait for one folder. Whatever holds it for longer is not an ordinary run.
@@ -32,7 +34,7 @@ impl FolderLocks {
         let outputs = plan.targets.iter().map(|target| &target.out);
         let folders = outputs.chain(plan.keeps_lock.then_some(&plan.folder));
         // All runs lock in the same order, so that two cannot wait for each other.
-        let mut folders: Vec<PathBuf> = folders.map(|folder| place(folder)).collect();
+        let mut folders: Vec<PathBuf> = folders.map(|folder| real_path(folder)).collect();
         folders.sort();
 
         let mut locks = FolderLocks::default();
@@ -46,7 +48,7 @@ impl FolderLocks {
     pub(super) fn add_output(&mut self, out: &Path) {
         // Writing the output reports why its folder cannot be created.
         if fs::create_dir_all(out).is_ok() {
-            self.lock(place(out));
+            self.lock(real_path(out));
         }
     }
 

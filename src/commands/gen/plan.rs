@@ -1,10 +1,11 @@
 //! Determines the outputs, contract source and lock file of a run, from flags or qwerq.toml.
 
 use std::collections::BTreeSet;
-use std::path::{Component, Path, PathBuf};
+use std::path::{Path, PathBuf};
 
 use qwerq_codegen::config::{CONFIG, Config, matches};
 use qwerq_codegen::folder::Watched;
+use qwerq_codegen::folder::real_path;
 use qwerq_codegen::groups::Groups;
 use qwerq_codegen::lock::{LOCK, Lock, LockError};
 use qwerq_codegen::members::KnownMembers;
@@ -105,7 +106,7 @@ impl Plan {
             .map(|output| Target::of_config(config, output))
             .collect::<Result<Vec<_>, _>>()?;
         let mut folders = BTreeSet::new();
-        if let Some(twice) = targets.iter().find(|target| !folders.insert(place(&target.out))) {
+        if let Some(twice) = targets.iter().find(|target| !folders.insert(real_path(&target.out))) {
             let failure =
                 Failure::usage(format!("two [[output]] tables write to {}", twice.out.display()));
             return Err(failure.next_step("give each its own `out`"));
@@ -341,19 +342,6 @@ fn used_queues(config: &Config, targets: &[Target]) -> Vec<String> {
         .filter_map(|table| Some(table.name.as_ref()?.get_ref()))
         .filter(|queue| targets.is_empty() || targets.iter().any(|target| target.wants(queue)));
     targets.iter().flat_map(|target| &target.queues).chain(declared).cloned().collect()
-}
-
-/// Returns the canonical form of a path that may not exist yet. Two paths to one folder must
-/// compare equal, because each output removes generated files that are not its own.
-pub(super) fn place(path: &Path) -> PathBuf {
-    let absolute = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
-    absolute.components().fold(PathBuf::new(), |mut place, part| {
-        match part {
-            Component::ParentDir => drop(place.pop()),
-            part => place.push(part),
-        }
-        place.canonicalize().unwrap_or(place)
-    })
 }
 
 /// Reads qwerq.toml. Fails if it does not exist.

@@ -11,7 +11,7 @@ use qwerq_codegen::lock::Lock;
 use qwerq_contracts::{Answer, Fingerprint};
 use qwerq_proto::wire::SchemaRegister;
 
-use super::{contracts, plan};
+use super::contracts;
 use crate::broker::predefined::{Predefined, Rules};
 use crate::failure::Failure;
 use crate::input::text;
@@ -33,8 +33,9 @@ pub(crate) fn read(path: &Path) -> Result<Repository, Diagnostics> {
     let Some(config) = read(path)? else { return Ok(repository) };
     repository.folders = config.from().into_iter().chain(config.includes()).collect();
     let inner = config.from().map(|dir| dir.join(CONFIG));
-    let inner =
-        inner.filter(|inner| !config.names_queues() && plan::place(inner) != plan::place(path));
+    let inner = inner.filter(|inner| {
+        !config.names_queues() && folder::real_path(inner) != folder::real_path(path)
+    });
     let inner =
         inner.map(|inner| read(&inner)).transpose()?.flatten().map(|inner| inner.inside(&config));
     repository.files = std::iter::once(config).chain(inner).collect();

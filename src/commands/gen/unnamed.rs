@@ -9,16 +9,17 @@ use qwerq_codegen::config::CONFIG;
 use qwerq_codegen::folder;
 use qwerq_codegen::output::MANIFEST;
 
-use super::plan::{Plan, place};
+use super::plan::Plan;
 use crate::output;
 
 /// Warns about each folder of such code. Folders with their own qwerq.toml are skipped.
 pub(super) fn warn(plan: &Plan) {
-    let named: BTreeSet<PathBuf> = plan.targets.iter().map(|target| place(&target.out)).collect();
+    let named: BTreeSet<PathBuf> =
+        plan.targets.iter().map(|target| folder::real_path(&target.out)).collect();
     let mut found = Vec::new();
     find(&plan.folder, &mut found);
     found.sort();
-    for out in found.iter().filter(|out| !named.contains(&place(out))) {
+    for out in found.iter().filter(|out| !named.contains(&folder::real_path(out))) {
         output::note(format!(
             "warning: {} has generated code, and no [[output]] of {CONFIG} names it, so it was \
              not checked",

@@ -137,6 +137,7 @@ const SLOW: &[(Slow, &[&str])] = &[
     (
         Slow::Packages,
         &[
+            "clients::existing_types::new_crates_",
             "clients::go_module::",
             "clients::rust_crate::",
             "clients::typescript::the_packed_runtime_",

@@ -10,7 +10,7 @@ mod edits;
 mod oneofs;
 mod put_back;
 mod statements;
-mod tokens;
+pub(crate) mod tokens;
 
 use prost_types::FileDescriptorProto;
 use protox::file::File;

@@ -3,7 +3,7 @@
 
 /// The kind of a token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum TokenKind {
+pub(crate) enum TokenKind {
     Word,
     Number,
     Text,
@@ -12,15 +12,15 @@ pub(super) enum TokenKind {
 }
 
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Token {
-    pub(super) kind: TokenKind,
-    pub(super) start: usize,
-    pub(super) end: usize,
+pub(crate) struct Token {
+    pub(crate) kind: TokenKind,
+    pub(crate) start: usize,
+    pub(crate) end: usize,
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Tokens {
-    pub(super) tokens: Vec<Token>,
+pub(crate) struct Tokens {
+    pub(crate) tokens: Vec<Token>,
     /// Where the blank lines of block comments begin.
     pub(super) blank_lines: Vec<usize>,
     /// The offset of an unterminated block comment.
@@ -29,7 +29,7 @@ pub(super) struct Tokens {
     pub(super) control_character: Option<usize>,
 }
 
-pub(super) fn read(text: &str) -> Tokens {
+pub(crate) fn read(text: &str) -> Tokens {
     let bytes = text.as_bytes();
     let mut read = Tokens::default();
     let mut at = 0;

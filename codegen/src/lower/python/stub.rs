@@ -31,11 +31,12 @@ const ENUM_MEMBERS: [&str; 8] =
     ["DESCRIPTOR", "Name", "Value", "ValueType", "items", "keys", "mro", "values"];
 
 /// Import statements, each with the text whose presence in the stub requires it.
-const IMPORTS: [(&str, &str); 9] = [
+const IMPORTS: [(&str, &str); 10] = [
     ("_builtins.", "import builtins as _builtins"),
     ("_abc.", "import collections.abc as _abc"),
     ("_datetime.", "import datetime as _datetime"),
     ("_typing.", "import typing as _typing"),
+    ("_uuid.UUID", "import uuid as _uuid"),
     ("", "from google.protobuf import descriptor as _descriptor"),
     ("_message.", "from google.protobuf import message as _message"),
     ("_containers.", "from google.protobuf.internal import containers as _containers"),
@@ -421,6 +422,7 @@ impl<'a> Stub<'a> {
             ".google.protobuf.Struct" => Some(object),
             ".google.protobuf.ListValue" => Some(array),
             ".google.protobuf.Value" => Some(format!("{object} | {array} | {text} | {number}")),
+            _ if field.r#type() == Kind::String => Some("_uuid.UUID".to_owned()),
             _ => time_type(field).map(str::to_owned),
         };
         let element = self.element(field);

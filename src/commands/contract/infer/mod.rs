@@ -1,8 +1,10 @@
 //! `contract infer`: infers a .proto file from JSON samples. The file goes to stdout, and warnings
 //! go to stderr.
 //!
-//! `samples` reads the samples, and `qwerq_codegen::infer` builds and checks the contract.
+//! `samples` reads the samples, and `qwerq_codegen::infer` builds and checks the contract. `models`
+//! takes Rust types or a JSON Schema instead of samples.
 
+mod models;
 mod samples;
 
 use std::path::{Path, PathBuf};
@@ -29,7 +31,8 @@ pub(super) struct InferArgs {
     /// A file of JSON lines, or a queue if there is no such file [default: standard input]
     #[arg(value_name = "FILE|QUEUE", conflicts_with_all = ["queue", "file"])]
     source: Option<PathBuf>,
-    /// Sample the stored messages of this queue, without consuming them
+    /// Sample the stored messages of this queue, without consuming them. With --json-schema and
+    /// --out: the queue to declare
     #[arg(short, long, value_name = "QUEUE", value_parser = valid_name, conflicts_with = "file")]
     queue: Option<String>,
     /// Sample the JSON lines of this file; - is standard input
@@ -45,6 +48,8 @@ pub(super) struct InferArgs {
     /// Skip samples that are not JSON or that no contract could accept
     #[arg(long)]
     skip_invalid: bool,
+    #[command(flatten)]
+    model: models::ModelArgs,
     /// Print one JSON object
     #[arg(long)]
     json: bool,
@@ -72,6 +77,10 @@ impl InferArgs {
 }
 
 pub(super) async fn run(args: InferArgs) -> Result<(), Failure> {
+    if args.model.is_given() {
+        return models::run(&args);
+    }
+
     let queue = args.queue();
     let file =
         args.file.as_deref().or(args.source.as_deref()).filter(|file| *file != Path::new("-"));

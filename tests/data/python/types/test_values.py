@@ -5,6 +5,7 @@ import time
 from collections.abc import Mapping, Sequence
 from datetime import date, datetime, timedelta, timezone
 from typing import Any
+from uuid import UUID
 
 import pytest
 from google.protobuf import json_format
@@ -88,3 +89,11 @@ def test_a_naive_datetime_is_logged_once_outside_utc(
     for _ in range(2):
         assert Values(at=datetime(1970, 1, 2)).at.seconds == 86_400
     assert caplog.text.count("shop.Values.at: a datetime without a time zone") == 1
+
+
+def test_a_uuid_becomes_its_text_in_a_field_a_list_and_a_map_key() -> None:
+    uuid = UUID(int=42)
+    text = "00000000-0000-0000-0000-00000000002a"
+    deadlines: dict[Any, datetime] = {uuid: NOON}
+    given = Values(tags=iter(("a", uuid)), text=uuid, deadlines=deadlines)
+    assert given == Values(text=text, tags=["a", text], deadlines={text: NOON})

@@ -1,0 +1,220 @@
+//! Writes a contract from the types that a program already has: Rust items or a JSON Schema.
+//!
+//! `rust` and `json_schema` turn a model into a `draft`. `merge` applies the draft to the existing
+//! file, which `outline` reads and `editor` changes, and `numbers` numbers the new members.
+//! `project` declares the queues. The result is compiled, and the caller writes the files.
+
+mod draft;
+mod editor;
+mod json_schema;
+mod merge;
+mod numbers;
+mod outline;
+mod project;
+mod rust;
+mod text_file;
+
+use std::path::{Path, PathBuf};
+
+use heck::ToSnakeCase;
+
+use self::draft::{Draft, DraftQueue, Element, split_name};
+use self::outline::Outline;
+use self::project::Project;
+use self::text_file::TextFile;
+use super::message_name;
+use crate::compile::{check_syntax, compile_text};
+use crate::diagnostic::{Diagnostic, Diagnostics};
+use crate::ir::qualified;
+
+/// Where the contract belongs.
+#[derive(Debug, Clone, Copy)]
+pub struct Destination<'a> {
+    /// The .proto file to create or update. Without it, the project is ignored.
+    pub out: Option<&'a Path>,
+    /// The path of `qwerq.toml`, which need not exist.
+    pub config: &'a Path,
+    /// The protobuf package. Defaults to that of the file or of the message names, and otherwise to
+    /// the file's stem with `.v1`.
+    pub package: Option<&'a str>,
+}
+
+/// An inferred contract, and the changes that it needs. Nothing has been written yet.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Plan {
+    /// The source of the .proto file.
+    pub proto: String,
+    /// The files whose contents differ.
+    pub updates: Vec<FileUpdate>,
+    /// One line for each change, such as `+ Order.note = 4`.
+    pub changes: Vec<String>,
+    /// The name of each skipped queue, and the reason.
+    pub skipped: Vec<(String, &'static str)>,
+    /// Warnings about the ways in which the contract differs from the model.
+    pub findings: Diagnostics,
+}
+
+/// A file to create or replace.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct FileUpdate {
+    /// The file's path. Its folder may not exist yet.
+    pub path: PathBuf,
+    /// The file's new contents.
+    pub contents: String,
+}
+
+/// Infers the contracts of the `#[qwerq::queue]` items in these files and folders.
+///
+/// # Errors
+/// Fails if a field's type is unknown, a change may be a rename, or a file is invalid.
+pub fn from_rust(paths: &[PathBuf], destination: Destination<'_>) -> Result<Plan, Diagnostics> {
+    let sources = rust::Sources::read(paths)?;
+    let target = Target::read(destination)?;
+    let outline = target.outline(rust::named_message(&sources, &target.project).as_deref())?;
+    let draft = rust::draft(&sources, &outline, &target.project)?;
+    target.plan(draft, &outline)
+}
+
+/// Infers a message from a JSON Schema file, and declares it as the contract of `queue`, if given.
+///
+/// The name defaults to the queue's declared message, the schema's title, or the file's stem.
+///
+/// # Errors
+/// Fails if the schema is invalid or too large, has a reference to another document, or has a
+/// change that may be a rename.
+pub fn from_json_schema(
+    path: &Path,
+    message: Option<&str>,
+    queue: Option<&str>,
+    destination: Destination<'_>,
+) -> Result<Plan, Diagnostics> {
+    let located = |error: Diagnostic| error.at(path.display().to_string(), None);
+    let schema = json_schema::parse(&TextFile::read(path)?.text).map_err(located)?;
+    let target = Target::read(destination)?;
+    let project = &target.project;
+
+    let declared = queue.and_then(|queue| project.declared_type(queue, "message"));
+    let named = message.or(declared.filter(|name| !name.starts_with("google.protobuf.")));
+    let outline = target.outline(named)?;
+    let name = match named {
+        Some(name) => name.to_owned(),
+        None => message_name(json_schema::title(&schema).unwrap_or(&stem(path))),
+    };
+    let full_name = if name.contains('.') { name } else { qualified(&outline.package, &name) };
+    let root = outline.path_in_package(&full_name);
+    let Some(root) = root.filter(|_| project.import_for(&full_name).is_none()) else {
+        let error = Diagnostic::error(format!("`{full_name}` belongs to another .proto file"));
+        return Err(error.help("pass that file as --out, or name another message with -m").into());
+    };
+
+    let (mut draft, element) = json_schema::draft(&schema, root, &outline).map_err(located)?;
+    let message_type = match element {
+        Element::Local(path) => qualified(&outline.package, &path),
+        Element::Named(name) => name,
+    };
+    draft.imports.extend(project.import_for(&message_type));
+    if let Some(queue) = queue {
+        if project.is_foreign(queue) || declared.is_some_and(|name| name != message_type) {
+            let error = Diagnostic::error(format!("the queue `{queue}` has another contract"));
+            let help = format!("to replace it, set `message = \"{message_type}\"` in its table");
+            return Err(error.help(help).into());
+        }
+        let types = vec![("message", message_type)];
+        draft.queues.push(DraftQueue { name: queue.to_owned(), types });
+    }
+    target.plan(draft, &outline)
+}
+
+/// The current state of a [`Destination`].
+struct Target<'a> {
+    destination: Destination<'a>,
+    file: TextFile,
+    project: Project,
+}
+
+impl<'a> Target<'a> {
+    fn read(destination: Destination<'a>) -> Result<Target<'a>, Diagnostics> {
+        let Some(out) = destination.out else {
+            return Ok(Target {
+                destination,
+                file: TextFile::default(),
+                project: Project::default(),
+            });
+        };
+        let file = TextFile::read_or_empty(out)?;
+        Ok(Target { destination, file, project: Project::read(destination.config, out)? })
+    }
+
+    fn path(&self) -> &Path {
+        self.destination.out.unwrap_or(Path::new("jobs.proto"))
+    }
+
+    /// Reads the file, or starts a new one, by default in the package of `message`.
+    fn outline(&self, message: Option<&str>) -> Result<Outline, Diagnostic> {
+        let package = self.destination.package;
+        if self.file.text.trim().is_empty() {
+            let default = format!("{}.v1", message_name(&stem(self.path())).to_snake_case());
+            let implied = message.map(|name| split_name(name).0).filter(|name| !name.is_empty());
+            let package = package.or(implied).unwrap_or(&default);
+            return Ok(Outline::read(format!("syntax = \"proto3\";\n\npackage {package};\n")));
+        }
+
+        check_syntax(self.path(), &self.file.text).map_err(|error| error.0)?;
+        let outline = Outline::read(self.file.text.clone());
+        let error = if !outline.is_proto3 {
+            Diagnostic::error("only a proto3 file can be updated")
+                .help("start it with `syntax = \"proto3\";`, or pass another file as --out")
+        } else if package.is_some_and(|package| package != outline.package) {
+            Diagnostic::error(format!("the file's package is `{}`", outline.package))
+                .help("omit --package, or pass another file as --out")
+        } else {
+            return Ok(outline);
+        };
+        Err(error.at(self.path().display().to_string(), None))
+    }
+
+    fn plan(&self, draft: Draft, outline: &Outline) -> Result<Plan, Diagnostics> {
+        let mut changes = Vec::new();
+        let mut findings = Diagnostics(draft.findings.clone());
+        let proto = merge::merge(&draft, outline, &self.project, &mut changes, &mut findings);
+
+        let mut updates = Vec::new();
+        if self.destination.out.is_some() {
+            if proto != outline.text {
+                updates.extend(self.file.update(&proto));
+            }
+            updates.extend(self.project.declare(&draft.queues, &mut changes, &mut findings));
+        }
+        if findings.has_errors() {
+            return Err(findings);
+        }
+
+        self.compile(&proto)?;
+        Ok(Plan { proto, updates, changes, skipped: draft.skipped, findings })
+    }
+
+    fn compile(&self, proto: &str) -> Result<(), Diagnostic> {
+        let mut error = match compile_text(self.path(), proto.into(), &self.project.import_dirs) {
+            Ok(mut compiled) => match compiled.breaches.pop() {
+                Some(breach) => breach.diagnostic,
+                None => return Ok(()),
+            },
+            Err(error) => error.0,
+        };
+
+        // The position refers to text that is not written.
+        if let Some(place) = &mut error.place {
+            place.line_column = None;
+        }
+        error.message.insert_str(0, "the result would not compile: ");
+        Err(error)
+    }
+}
+
+/// Returns a file's name up to the first dot.
+fn stem(path: &Path) -> String {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    name.split('.').next().unwrap_or_default().to_owned()
+}

@@ -1,0 +1,247 @@
+//! The project around the inferred file: its `qwerq.toml`, its other .proto files and its lock.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use prost_reflect::DescriptorPool;
+use qwerq_contracts::message_descriptor;
+
+use super::FileUpdate;
+use super::draft::DraftQueue;
+use super::outline::Outline;
+use super::text_file::TextFile;
+use crate::config::{CONFIG, Carried, Config, QueueConfig};
+use crate::diagnostic::{Diagnostic, Diagnostics};
+use crate::folder::{self, real_path};
+use crate::infer::types::quoted;
+use crate::ir::qualified;
+use crate::lock::Lock;
+use crate::{saved_text, service};
+
+/// The default is an empty project, for a draft that is only printed.
+#[derive(Default)]
+pub(super) struct Project {
+    /// The folder of the lock.
+    pub(super) folder: PathBuf,
+    pub(super) import_dirs: Vec<PathBuf>,
+    /// The types of the project's own contracts, as of the last `gen`.
+    pub(super) locked: Vec<DescriptorPool>,
+    /// The configuration that declares the queues, and its file.
+    config: Config,
+    file: TextFile,
+    /// The `from` of a configuration that is yet to be created.
+    new_from: Option<PathBuf>,
+    /// Whether `gen` currently downloads all contracts, instead of compiling files.
+    downloads_all: bool,
+    /// The queues that have a contract from a broker and none in the project.
+    downloaded: BTreeSet<String>,
+    /// The import path for each type of the other .proto files, by full name.
+    other_types: BTreeMap<String, String>,
+}
+
+impl Project {
+    /// Reads the project whose configuration is at `path`. Neither it nor `out` has to exist.
+    pub(super) fn read(path: &Path, out: &Path) -> Result<Project, Diagnostics> {
+        let mut project = Project::default();
+        project.read_config(path)?;
+        project.folder = real_path(project.config.folder());
+        project.downloads_all = project.config.from().is_none();
+        let includes = project.config.includes();
+
+        let out = real_path(out);
+        let mut dir = project.config.from().map_or(project.folder.clone(), |dir| real_path(&dir));
+        if !path.exists() {
+            let from = default_from(&project.folder, &out);
+            dir = real_path(&project.folder.join(&from));
+            project.new_from = Some(from);
+        }
+        if !out.starts_with(&dir) && project.config.source_list().is_none() {
+            let error = Diagnostic::error(format!("`gen` would not read {}", out.display()));
+            let help = format!("choose a file in {}, or change `from` in {CONFIG}", dir.display());
+            return Err(error.help(help).into());
+        }
+
+        project.import_dirs = folder::import_dirs(&dir, &includes, &project.config);
+        for (import, file) in folder::inputs(&dir, &includes, &project.config) {
+            if real_path(&file) != out {
+                project.read_types(&import, &file);
+            }
+        }
+
+        // Like `gen`, take the queues from the .proto folder if the project declares none.
+        let inner = dir.join(CONFIG);
+        if !project.config.names_queues() && dir != project.folder && inner.is_file() {
+            project.read_config(&inner)?;
+            project.new_from = None;
+        }
+        project.read_lock();
+        Ok(project)
+    }
+
+    fn read_config(&mut self, path: &Path) -> Result<(), Diagnostics> {
+        self.file = TextFile::read_or_empty(path)?;
+        self.config = Config::of(path, Ok(self.file.text.clone()))?.unwrap_or_default();
+        Ok(())
+    }
+
+    fn read_types(&mut self, import: &str, path: &Path) {
+        if path.extension().is_none_or(|extension| extension != "proto") {
+            return;
+        }
+        // `gen` reports a file that is unreadable or invalid.
+        let outline = Outline::read(saved_text::plain(&fs::read(path).unwrap_or_default()));
+        for name in outline.types.keys() {
+            self.other_types.insert(qualified(&outline.package, name), import.to_owned());
+        }
+    }
+
+    fn read_lock(&mut self) {
+        for contract in Lock::of_earlier_run(&self.folder).contracts() {
+            if contract.version > 0 && self.declared_type(&contract.queue, "message").is_none() {
+                self.downloaded.insert(contract.queue.clone());
+            } else if let Ok(message) =
+                message_descriptor(&contract.descriptor_set, &contract.message_type)
+            {
+                self.locked.push(message.parent_pool().clone());
+            }
+        }
+    }
+
+    /// Returns the file that defines a well-known type, or a type of another file of the project.
+    pub(super) fn import_for(&self, full_name: &str) -> Option<String> {
+        let file = match full_name.strip_prefix("google.protobuf.") {
+            Some("Struct" | "Value" | "ListValue" | "NullValue") => "struct".to_owned(),
+            Some("FieldMask") => "field_mask".to_owned(),
+            Some(name @ ("Any" | "Duration" | "Empty" | "Timestamp")) => name.to_lowercase(),
+            Some(name) if name.ends_with("Value") => "wrappers".to_owned(),
+            _ => return self.other_types.get(full_name).cloned(),
+        };
+        Some(format!("google/protobuf/{file}.proto"))
+    }
+
+    /// Returns the value of `message`, `reply` or `result` in a queue's table.
+    pub(super) fn declared_type(&self, queue: &str, key: &str) -> Option<&str> {
+        let Carried::Message { message, reply, result } = self.table(queue)?.carried.as_ref()?
+        else {
+            return None;
+        };
+        let name = match key {
+            "reply" => reply.as_ref()?,
+            "result" => result.as_ref()?,
+            _ => message,
+        };
+        Some(name.get_ref())
+    }
+
+    /// Whether a queue's contract comes from a broker or from a service.
+    pub(super) fn is_foreign(&self, queue: &str) -> bool {
+        if self.declared_type(queue, "message").is_some() {
+            return false;
+        }
+        // A table without a contract or options refers to another project's queue.
+        let is_reference = self.table(queue).is_some_and(|table| table.options.is_empty());
+        let is_rpc = self.config.queues().iter().any(|table| is_rpc_queue(table, queue));
+        is_reference || is_rpc || self.downloaded.contains(queue)
+    }
+
+    fn table(&self, queue: &str) -> Option<&QueueConfig> {
+        self.config.queues().iter().find(|table| {
+            !matches!(table.carried, Some(Carried::Service(_)))
+                && table.name.as_ref().is_some_and(|name| name.get_ref() == queue)
+        })
+    }
+
+    /// Adds the tables and keys that `queues` lack. Returns `None` if nothing is missing.
+    pub(super) fn declare(
+        &self,
+        queues: &[DraftQueue],
+        changes: &mut Vec<String>,
+        found: &mut Diagnostics,
+    ) -> Option<FileUpdate> {
+        let mut text = match &self.new_from {
+            Some(from) => format!("from = {}\n", quoted(&from.to_string_lossy())),
+            None => self.file.text.clone(),
+        };
+        if !text.is_empty() && !text.ends_with('\n') {
+            text.push('\n');
+        }
+
+        let mut insertions: BTreeMap<usize, String> = BTreeMap::new();
+        let mut tables = String::new();
+        for queue in queues {
+            let keys = self.missing_keys(queue);
+            if keys.is_empty() {
+                continue;
+            }
+            changes.push(format!("+ queue {}", queue.name));
+            if let Some(name) = self.table(&queue.name).and_then(|table| table.name.as_ref()) {
+                let end = name.span().end;
+                insertions.insert(end + text[end..].find('\n').map_or(0, |at| at + 1), keys);
+            } else {
+                tables += &format!("\n[[queue]]\nname = {}\n{keys}", quoted(&queue.name));
+            }
+        }
+        if insertions.is_empty() && tables.is_empty() {
+            return None;
+        }
+
+        text += &tables;
+        while let Some((at, keys)) = insertions.pop_last() {
+            text.insert_str(at, &keys);
+        }
+        if let Err(errors) = Config::of(&self.file.path, Ok(text.clone())) {
+            let reason = errors.0.first().map_or("", |error| &error.message);
+            let error = Diagnostic::error(format!("cannot add the queues to {CONFIG}: {reason}"));
+            found.push(error.help("use valid queue names, and a [[queue]] table for each queue"));
+        }
+        self.warn_of_dropped_downloads(found);
+        self.file.update(&text)
+    }
+
+    fn missing_keys(&self, queue: &DraftQueue) -> String {
+        let mut keys = String::new();
+        for (key, name) in &queue.types {
+            if self.declared_type(&queue.name, key).is_none() {
+                keys += &format!("{key} = {}\n", quoted(name));
+            }
+        }
+        keys
+    }
+
+    /// Once a project has contracts of its own, `gen` downloads only the queues that it names.
+    fn warn_of_dropped_downloads(&self, found: &mut Diagnostics) {
+        for queue in &self.downloaded {
+            let mut patterns = self.config.outputs().iter().flat_map(|output| &output.queues);
+            let is_named = self.table(queue).is_some()
+                || patterns.any(|pattern| crate::config::matches(pattern, queue));
+            if self.downloads_all && !is_named {
+                let warning =
+                    Diagnostic::warning(format!("`gen` will no longer download `{queue}`"));
+                found.push(warning.help("if you use it, add a [[queue]] table with only its name"));
+            }
+        }
+    }
+}
+
+fn is_rpc_queue(table: &QueueConfig, queue: &str) -> bool {
+    let Some(Carried::Service(service)) = &table.carried else { return false };
+    let prefix = match &table.name {
+        Some(name) => name.get_ref().clone(),
+        None => service::default_prefix(service.get_ref()),
+    };
+    queue.rsplit_once('.').is_some_and(|(start, _)| start == prefix)
+}
+
+/// Returns the outermost folder on the way from `folder` to `out`, such as `proto` or `../proto`.
+fn default_from(folder: &Path, out: &Path) -> PathBuf {
+    let mut from = PathBuf::new();
+    for ancestor in folder.ancestors() {
+        if let Ok(below) = out.parent().unwrap_or(out).strip_prefix(ancestor) {
+            from.extend(below.components().next());
+            break;
+        }
+        from.push("..");
+    }
+    if from.as_os_str().is_empty() { PathBuf::from(".") } else { from }
+}
