@@ -5,6 +5,7 @@
 mod files;
 mod go;
 mod javascript;
+mod oldest;
 mod python;
 mod rust;
 mod scripts;
@@ -39,7 +40,8 @@ enum Check {
     Javascript,
     /// ShellCheck, and actionlint on GitHub workflows.
     Scripts,
-    /// `cargo doc`, and the Rust client without default features. They need further builds.
+    /// `cargo doc`, and the Rust client without default features and with its oldest dependencies.
+    /// They need further builds.
     Builds,
 }
 
@@ -52,7 +54,7 @@ impl Check {
             Check::Python => Ok(python::steps(&Files::list(root())?)),
             Check::Javascript => Ok(javascript::steps(&Files::list(root())?)),
             Check::Scripts => Ok(scripts::steps(&Files::list(root())?)),
-            Check::Builds => Ok(rust::builds()),
+            Check::Builds => rust::builds(),
         }
     }
 }

@@ -1,6 +1,8 @@
 //! The checks of the Rust workspace.
 
-use super::try_install;
+use anyhow::Result;
+
+use super::{oldest, try_install};
 use crate::python;
 use crate::step::Step;
 
@@ -15,12 +17,13 @@ pub(super) fn lints() -> Vec<Step> {
 }
 
 /// Returns the steps that build the workspace in ways that the tests do not.
-pub(super) fn builds() -> Vec<Step> {
+pub(super) fn builds() -> Result<Vec<Step>> {
     let doc = ["doc", "--workspace", "--lib", "--no-deps", "--keep-going"];
-    vec![
+    Ok(vec![
         Step::cargo("API documentation", &doc).env("RUSTDOCFLAGS", "-D warnings"),
         clippy("client without default features", &["--package", "qwerq", "--no-default-features"]),
-    ]
+        oldest::step()?,
+    ])
 }
 
 /// Installs cargo-deny, and returns its step. Advisories are left out: they need a database from
