@@ -20,14 +20,24 @@ pub(crate) fn is_message(
     matches(ty, &quote!(MessageType), name, &scope.expected(name), expectation)
 }
 
-/// Asserts that `ty` represents the enum `name`.
+/// Asserts that `ty` represents the enum `name`, and that `as i32` yields the contract's numbers.
 pub(crate) fn is_enum(
     ty: &impl ToTokens,
     scope: Scope<'_>,
     name: &str,
     expectation: &str,
 ) -> TokenStream {
-    matches(ty, &quote!(EnumType), name, &scope.expected(name), expectation)
+    let is_bound = matches(ty, &quote!(EnumType), name, &scope.expected(name), expectation);
+    let what = format!("`{}` has `own_numbers`: use it as the field's type, not `i32`", code(ty));
+    let check = fail_if(&quote!(::qwerq::__private::probe::Enum::<#ty>::HAS_OWN_NUMBERS), ty);
+    quote! {
+        #is_bound
+        const _: () = {
+            use ::qwerq::__private::probe::Fallback as _;
+            const TEXT: &[u8] = #what.as_bytes();
+            #check
+        };
+    }
 }
 
 /// Asserts that `ty` represents the oneof `name`.

@@ -1,11 +1,14 @@
 //! Looks up the protobuf type that an item is checked against, by queue or by type name.
 
-use syn::LitStr;
+use syn::ext::IdentExt;
+use syn::{Ident, LitStr};
 
+use crate::arguments::Arguments;
+use crate::casing;
 use crate::lock::schema::{Enum, Message};
 use crate::lock::{Lock, LockedContract};
 use crate::outline::Scope;
-use crate::suggestion;
+use crate::suggestion::{self, INFER};
 
 /// A message or an enum of a contract.
 #[derive(Debug)]
@@ -102,6 +105,35 @@ impl<'l, T: Named> Definition<'l, T> {
         Scope { lock: self.lock, contract: self.contract }
     }
 
+    /// Looks up the type that an attribute names, or else the one that is named like its item.
+    ///
+    /// # Errors
+    /// Fails like [`Self::named`], or if several types have the item's name.
+    pub(crate) fn for_item(
+        lock: &'l Lock,
+        ident: &Ident,
+        arguments: &Arguments,
+    ) -> syn::Result<Definition<'l, T>> {
+        let queue = arguments.text("queue");
+        if let Some(name) = &arguments.name {
+            return Definition::named(lock, name, queue);
+        }
+
+        let own = ident.unraw().to_string();
+        let name = match namesakes::<T>(lock, &searched(lock, queue)?, &own)[..] {
+            [] => &own,
+            [name] => name,
+            [one, other, ..] => {
+                let what = format!(
+                    "`{own}` could be {one} or {other}; add the full name to the attribute, as in \
+                     `(\"{one}\")`"
+                );
+                return Err(syn::Error::new(ident.span(), what));
+            }
+        };
+        Definition::named(lock, &LitStr::new(name, ident.span()), queue)
+    }
+
     /// Looks up a type by name in the contract of `queue`, or in all contracts if `queue` is
     /// `None`.
     ///
@@ -114,10 +146,7 @@ impl<'l, T: Named> Definition<'l, T> {
         queue: Option<&LitStr>,
     ) -> syn::Result<Definition<'l, T>> {
         let full = name.value();
-        let contracts: Vec<&LockedContract> = match queue {
-            Some(queue) => vec![lock.contract(queue)?],
-            None => lock.contracts().iter().collect(),
-        };
+        let contracts = searched(lock, queue)?;
         let all = contracts
             .iter()
             .flat_map(|contract| T::all(lock, contract).map(move |of| (*contract, of)));
@@ -138,7 +167,7 @@ impl<'l, T: Named> Definition<'l, T> {
                 let hint = suggestion::hint(&full, names.iter().copied());
                 Err(syn::Error::new(
                     name.span(),
-                    format!("no {} `{full}` in {}; {hint}", T::WHAT, lock.shown()),
+                    format!("no {} `{full}` in {}; {hint}\n{INFER}", T::WHAT, lock.shown()),
                 ))
             }
             [(one, _), (other, _), ..] => {
@@ -153,4 +182,43 @@ impl<'l, T: Named> Definition<'l, T> {
             }
         }
     }
+}
+
+/// Returns the contract of `queue`, or else all contracts.
+fn searched<'l>(lock: &'l Lock, queue: Option<&LitStr>) -> syn::Result<Vec<&'l LockedContract>> {
+    match queue {
+        Some(queue) => Ok(vec![lock.contract(queue)?]),
+        None => Ok(lock.contracts().iter().collect()),
+    }
+}
+
+/// Returns the full names of the types whose last name is `own`. Top-level types hide nested ones,
+/// because the message of a variant `Import::User` is often named like a struct `User`.
+fn namesakes<'l, T: Named>(
+    lock: &'l Lock,
+    contracts: &[&'l LockedContract],
+    own: &str,
+) -> Vec<&'l str> {
+    let own = casing::camel(own);
+    let mut top_level = Vec::new();
+    let mut nested = Vec::new();
+    for contract in contracts {
+        for name in T::all(lock, contract).map(T::name) {
+            let (parent, last) = name.rsplit_once('.').unwrap_or(("", name));
+            let is_imported =
+                name.starts_with("google.protobuf.") || name.starts_with("buf.validate.");
+            if is_imported || casing::camel(last) != own {
+                continue;
+            }
+            match lock.message(contract, parent) {
+                Some(_) => nested.push(name),
+                None => top_level.push(name),
+            }
+        }
+    }
+
+    let mut names = if top_level.is_empty() { nested } else { top_level };
+    names.sort_unstable();
+    names.dedup();
+    names
 }

@@ -64,6 +64,9 @@ impl Derive {
             Derive::Enumeration => enumeration(ident),
             Derive::Oneof => oneof(ident),
         };
+        if self != Derive::Oneof && !has_derive(attributes, "Default") {
+            placeholders.extend(default(ident));
+        }
         if implied.contains(&"Debug") {
             placeholders.extend(debug(ident));
         }
@@ -82,15 +85,18 @@ impl Derive {
 
     /// Whether the attributes already include this derive.
     pub(crate) fn is_among(self, attributes: &[Attribute]) -> bool {
-        attributes
-            .iter()
-            .any(|attribute| derived(attribute).iter().any(|path| is_named(path, &[self.name()])))
+        has_derive(attributes, self.name())
     }
+}
+
+/// Whether a `#[derive(..)]` list has a trait.
+pub(crate) fn has_derive(attributes: &[Attribute], name: &str) -> bool {
+    attributes.iter().flat_map(derived).any(|path| is_named(&path, &[name]))
 }
 
 /// Removes a trait from the `#[derive(..)]` lists, and returns whether it was there.
 pub(crate) fn take_derive(attributes: &mut [Attribute], name: &str) -> bool {
-    let is_derived = attributes.iter().flat_map(derived).any(|path| is_named(&path, &[name]));
+    let is_derived = has_derive(attributes, name);
     remove(attributes, &[name]);
     is_derived
 }
@@ -171,22 +177,12 @@ fn message(ident: &Ident) -> TokenStream {
                 #never
             }
         }
-        impl ::core::default::Default for #ident {
-            fn default() -> Self {
-                #never
-            }
-        }
     }
 }
 
 fn enumeration(ident: &Ident) -> TokenStream {
     let never = never();
     quote! {
-        impl ::core::default::Default for #ident {
-            fn default() -> Self {
-                #never
-            }
-        }
         impl ::core::convert::From<#ident> for i32 {
             fn from(_: #ident) -> i32 {
                 #never
@@ -227,6 +223,17 @@ fn oneof(ident: &Ident) -> TokenStream {
             }
             #[doc = "Returns the encoded length of the message without a length delimiter."]
             pub fn encoded_len(&self) -> usize {
+                #never
+            }
+        }
+    }
+}
+
+fn default(ident: &Ident) -> TokenStream {
+    let never = never();
+    quote! {
+        impl ::core::default::Default for #ident {
+            fn default() -> Self {
                 #never
             }
         }

@@ -10,21 +10,7 @@ use crate::member::cfgs;
 /// the remaining variants.
 pub(crate) fn open(item: &ItemEnum, other: &Ident) -> TokenStream {
     let ident = &item.ident;
-    let mut numbers = TokenStream::new();
-    let mut variants = TokenStream::new();
-    for variant in &item.variants {
-        let cfgs = cfgs(&variant.attrs);
-        let name = &variant.ident;
-        match number_of(variant) {
-            Some(number) => {
-                numbers.extend(quote!(#(#cfgs)* #ident::#name { .. } => #number,));
-                variants.extend(quote!(#(#cfgs)* #number => Self::#name,));
-            }
-            // The variant has been reported.
-            None => numbers.extend(quote!(#(#cfgs)* #ident::#name { .. } => 0,)),
-        }
-    }
-
+    let (numbers, variants) = match_arms(item);
     quote! {
         #[automatically_derived]
         #[allow(deprecated)]
@@ -56,8 +42,64 @@ pub(crate) fn open(item: &ItemEnum, other: &Ident) -> TokenStream {
     }
 }
 
-/// Generates what `prost::Enumeration` does, with `default` as the default.
-pub(crate) fn closed(item: &ItemEnum, default: &Ident) -> TokenStream {
+/// Generates the conversion that lets an enum without `other` be a field.
+pub(crate) fn plain(item: &ItemEnum) -> TokenStream {
+    let ident = &item.ident;
+    let (numbers, variants) = match_arms(item);
+    quote! {
+        #[doc(hidden)]
+        #[automatically_derived]
+        #[allow(deprecated)]
+        impl ::qwerq::__private::ImpliedField<i32> for #ident {
+            fn to_implied(&self) -> ::core::result::Result<i32, ::qwerq::FieldError> {
+                ::core::result::Result::Ok(match *self { #numbers })
+            }
+
+            fn from_implied(__wire: i32) -> ::core::result::Result<Self, ::qwerq::FieldError> {
+                ::core::result::Result::Ok(match __wire {
+                    #variants
+                    _ => ::core::result::Result::Err(::qwerq::__private::unknown_value::<Self>(__wire))?,
+                })
+            }
+        }
+    }
+}
+
+/// Generates the match arms from variants to numbers, and those from numbers to variants.
+fn match_arms(item: &ItemEnum) -> (TokenStream, TokenStream) {
+    let ident = &item.ident;
+    let mut numbers = TokenStream::new();
+    let mut variants = TokenStream::new();
+    for variant in &item.variants {
+        let cfgs = cfgs(&variant.attrs);
+        let name = &variant.ident;
+        match number_of(variant).filter(|_| variant.fields.is_empty()) {
+            Some(number) => {
+                numbers.extend(quote!(#(#cfgs)* #ident::#name { .. } => #number,));
+                variants.extend(quote!(#(#cfgs)* #number => Self::#name,));
+            }
+            // The variant has been reported.
+            None => numbers.extend(quote!(#(#cfgs)* #ident::#name { .. } => 0,)),
+        }
+    }
+    (numbers, variants)
+}
+
+/// Implements `Default` for the enum `ident`.
+pub(crate) fn default(ident: &Ident, variant: &Ident) -> TokenStream {
+    quote! {
+        #[automatically_derived]
+        #[allow(deprecated)]
+        impl ::core::default::Default for #ident {
+            fn default() -> Self {
+                Self::#variant
+            }
+        }
+    }
+}
+
+/// Generates what `prost::Enumeration` does, except for `Default`.
+pub(crate) fn closed(item: &ItemEnum) -> TokenStream {
     let ident = &item.ident;
     let mut validity = TokenStream::new();
     let mut variants = TokenStream::new();
@@ -80,14 +122,6 @@ pub(crate) fn closed(item: &ItemEnum, default: &Ident) -> TokenStream {
             #[deprecated = "Use the TryFrom<i32> implementation instead"]
             pub fn from_i32(__value: i32) -> ::core::option::Option<Self> {
                 <Self as ::core::convert::TryFrom<i32>>::try_from(__value).ok()
-            }
-        }
-
-        #[automatically_derived]
-        #[allow(deprecated)]
-        impl ::core::default::Default for #ident {
-            fn default() -> Self {
-                Self::#default
             }
         }
 

@@ -3,6 +3,8 @@
 //! Values are compared by number and name; variants without a number get it from the contract by
 //! their name.
 
+use std::collections::HashMap;
+
 use proc_macro2::{Literal, Span, TokenStream};
 use quote::{ToTokens, quote};
 use syn::ext::IdentExt;
@@ -11,62 +13,68 @@ use syn::{Expr, Fields, Ident, ItemEnum, LitStr, Variant};
 use crate::arguments::Arguments;
 use crate::casing;
 use crate::definition::Definition;
-use crate::derivation::Derive;
+use crate::derivation::{Derive, has_derive};
 use crate::diagnostics::{Diagnostics, code};
 use crate::enum_impls::{self, number_of};
 use crate::lock::Lock;
 use crate::lock::schema::Enum;
 use crate::member::{cfgs, is_qwerq, qwerq_arguments};
-use crate::suggestion;
+use crate::renumbering;
+use crate::suggestion::{self, INFER};
 
 /// `#[qwerq::enumeration("shop.v1.Status")]`
 pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
     let mut errors = Diagnostics::default();
-    let arguments =
-        Arguments::read(arguments, (&["queue", "schema"], &[], &["subset"]), &mut errors);
+    let arguments = Arguments::read(
+        arguments,
+        (&["queue", "schema"], &[], &["own_numbers", "subset"]),
+        &mut errors,
+    );
     let Some(mut item) =
         errors.item::<ItemEnum>(&item, "`#[qwerq::enumeration]` can only be applied to an enum")
     else {
         return quote!(#item #errors);
     };
 
-    let name = arguments.required_name(
-        "missing enum name, as in `#[qwerq::enumeration(\"package.Enum\")]`",
-        &mut errors,
-    );
     let lock = errors.keep(Lock::load(Span::call_site(), arguments.text("schema")));
-    let definition: Option<Definition<'_, Enum>> = match (&lock, name) {
-        (Some(lock), Some(name)) => {
-            errors.keep(Definition::named(lock, name, arguments.text("queue")))
-        }
-        _ => None,
-    };
+    let definition: Option<Definition<'_, Enum>> = lock
+        .as_ref()
+        .and_then(|lock| errors.keep(Definition::for_item(lock, &item.ident, &arguments)));
 
-    let other = take_other(&mut item, &mut errors);
+    let has_own_numbers = arguments.has("own_numbers");
+    let VariantOptions { other, names } = take_options(&mut item, &mut errors);
     let mut numbered = item.clone();
-    numbered.variants = item
-        .variants
-        .iter()
-        .filter(|variant| Some(&variant.ident) != other.as_ref())
-        .cloned()
-        .collect();
+    numbered.variants.clear();
+    for variant in item.variants.iter().filter(|variant| Some(&variant.ident) != other.as_ref()) {
+        let mut variant = variant.clone();
+        if has_own_numbers {
+            variant.discriminant = None;
+        }
+        numbered.variants.push(variant);
+    }
     if let Some(definition) = &definition {
-        check_variants(&mut numbered, definition, arguments.has("subset"), &mut errors);
+        check_variants(&mut numbered, &names, definition, arguments.has("subset"), &mut errors);
     }
 
-    let impls = if let Some(other) = other {
-        let mut impls = Derive::Enumeration.take_over(&mut item.attrs);
-        impls.extend(enum_impls::open(&numbered, &other));
-        impls
-    } else {
-        item = numbered;
-        match &definition {
-            Some(definition) if errors.is_empty() => derive(&mut item, definition.of),
-            _ => Derive::Enumeration.replace(&mut item.attrs, &item.ident),
-        }
+    let mut impls = match &other {
+        Some(other) => enum_impls::open(&numbered, other),
+        None => enum_impls::plain(&numbered),
     };
+    if other.is_some() || has_own_numbers {
+        impls.extend(Derive::Enumeration.take_over(&mut item.attrs));
+    } else if let Some(definition) = definition.as_ref().filter(|_| errors.is_empty()) {
+        impls.extend(renumbering::warning(&item, &numbered));
+        item = numbered;
+        impls.extend(derive(&mut item, definition.of));
+    } else {
+        impls.extend(Derive::Enumeration.replace(&mut item.attrs, &item.ident));
+    }
+
     let ident = &item.ident;
-    let full = name.map(LitStr::value).unwrap_or_default();
+    let full = match &definition {
+        Some(definition) => definition.of.name.clone(),
+        None => arguments.name.as_ref().map(LitStr::value).unwrap_or_default(),
+    };
     let outline = definition
         .as_ref()
         .map(|definition| definition.scope().declared(&definition.of.name, |_| true));
@@ -76,6 +84,7 @@ pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
         #[automatically_derived]
         impl ::qwerq::EnumType for #ident {
             const NAME: &'static str = #full;
+            const HAS_OWN_NUMBERS: bool = #has_own_numbers;
             #outline
         }
         #impls #tracked #errors
@@ -83,33 +92,47 @@ pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
 }
 
 /// Derives `prost::Enumeration`. prost takes the first variant as the default, so its impls are
-/// generated here if the contract's default is another variant.
+/// generated here if the contract's default is another variant, or the enum derives its own.
 fn derive(item: &mut ItemEnum, enumeration: &Enum) -> TokenStream {
     let default_number = enumeration.values.first().map(|(_, number)| *number);
     let is_default = |variant: &&Variant| {
         number_of(variant) == default_number && cfgs(&variant.attrs).is_empty()
     };
 
-    match item.variants.iter().skip(1).find(is_default) {
-        Some(default) => {
-            let mut impls = enum_impls::closed(item, &default.ident);
-            impls.extend(Derive::Enumeration.take_over(&mut item.attrs));
-            impls
-        }
-        None => {
-            Derive::Enumeration.add(&mut item.attrs);
-            TokenStream::new()
-        }
-    }
+    let mut impls = if has_derive(&item.attrs, "Default") {
+        TokenStream::new()
+    } else if let Some(default) = item.variants.iter().skip(1).find(is_default) {
+        enum_impls::default(&item.ident, &default.ident)
+    } else {
+        Derive::Enumeration.add(&mut item.attrs);
+        return TokenStream::new();
+    };
+    impls.extend(enum_impls::closed(item));
+    impls.extend(Derive::Enumeration.take_over(&mut item.attrs));
+    impls
 }
 
-/// Removes the variants' `#[qwerq(other)]`, and returns the name of the variant that had it.
-fn take_other(item: &mut ItemEnum, errors: &mut Diagnostics) -> Option<Ident> {
+/// The `#[qwerq(..)]` attributes of an enum's variants.
+struct VariantOptions {
+    /// The variant with `other`.
+    other: Option<Ident>,
+    /// The variants with `name`, and their names in the contract.
+    names: HashMap<Ident, String>,
+}
+
+/// Parses and removes the variants' `#[qwerq(..)]` attributes.
+fn take_options(item: &mut ItemEnum, errors: &mut Diagnostics) -> VariantOptions {
     let mut other = None;
+    let mut names = HashMap::new();
     for variant in &mut item.variants {
-        let is_other = qwerq_arguments(&variant.attrs, errors)
-            .into_iter()
-            .any(|own| Arguments::read(own, (&[], &[], &["other"]), errors).has("other"));
+        let mut is_other = false;
+        for tokens in qwerq_arguments(&variant.attrs, errors) {
+            let options = Arguments::read(tokens, (&["name"], &[], &["other"]), errors);
+            is_other |= options.has("other");
+            if let Some(name) = options.text("name") {
+                names.insert(variant.ident.clone(), name.value());
+            }
+        }
         variant.attrs.retain(|attribute| !is_qwerq(attribute));
         if !is_other {
             continue;
@@ -124,11 +147,32 @@ fn take_other(item: &mut ItemEnum, errors: &mut Diagnostics) -> Option<Ident> {
         }
         other.get_or_insert_with(|| variant.ident.clone());
     }
-    other
+    VariantOptions { other, names }
+}
+
+/// Finds the value for the variant `own`, in an enum whose last name is `last`. prost's spelling
+/// wins over others, such as `TV` for `KIND_TV`.
+fn find_value<'e>(enumeration: &'e Enum, last: &str, own: &str) -> Option<&'e (String, i32)> {
+    let values = &enumeration.values;
+    let as_in_prost = values
+        .iter()
+        .find(|(value, _)| own == casing::variant(last, value) || own == casing::camel(value));
+
+    let short = casing::snake(own);
+    let long = format!("{}_{short}", casing::snake(last));
+    as_in_prost.or_else(|| {
+        values.iter().find(|(value, _)| [&short, &long].contains(&&casing::snake(value)))
+    })
+}
+
+/// Whether a value only marks an unset field, and so needs no variant.
+fn is_placeholder(value: &str, number: i32) -> bool {
+    number == 0 && value.ends_with("UNSPECIFIED")
 }
 
 fn check_variants(
     item: &mut ItemEnum,
+    names: &HashMap<Ident, String>,
     definition: &Definition<'_, Enum>,
     subset: bool,
     errors: &mut Diagnostics,
@@ -140,21 +184,21 @@ fn check_variants(
         if !matches!(variant.fields, Fields::Unit) {
             errors.on(
                 &variant.fields,
-                "a variant cannot have fields, except for one `#[qwerq(other)] Other(i32)`",
+                "a variant cannot have fields, except for one `#[qwerq(other)] Other(i32)`\nfor an \
+                 enum with data, use `#[qwerq::message]`",
             );
             continue;
         }
 
-        let own = variant.ident.unraw().to_string();
-        let by_name = enumeration
-            .values
-            .iter()
-            .find(|(value, _)| own == casing::variant(&last, value) || own == casing::camel(value));
+        let own =
+            names.get(&variant.ident).cloned().unwrap_or_else(|| variant.ident.unraw().to_string());
+        let by_name = find_value(enumeration, &last, &own);
         let number = number_of(variant);
         match (number, by_name) {
             (Some(number), Some((value, expected))) if number != *expected => {
                 let what = format!(
-                    "`{value}` is {expected} in {}; the enum has {number}",
+                    "`{value}` is {expected} in {}; the enum has {number}\nto keep it, add the \
+                     option `own_numbers` to the attribute",
                     definition.shown
                 );
                 errors.on(&variant.discriminant.as_ref().map(|(_, number)| number), what);
@@ -195,7 +239,7 @@ fn check_variants(
     let lacks: Vec<String> = enumeration
         .values
         .iter()
-        .filter(|(_, number)| !checked.contains(number))
+        .filter(|(value, number)| !checked.contains(number) && !is_placeholder(value, *number))
         .map(|(value, number)| format!("{number} `{value}`"))
         .collect();
     if !subset && errors.is_empty() && !lacks.is_empty() {
@@ -203,8 +247,8 @@ fn check_variants(
         errors.on(
             &item.ident,
             format!(
-                "{what}\nadd the missing variants, or use `subset` to read other values as plain \
-                 numbers"
+                "{what}\nadd the missing variants, or use `subset` to treat their values as \
+                 unknown"
             ),
         );
     }
@@ -222,6 +266,6 @@ fn unknown(
     let hint = suggestion::hint(own, names.iter().map(String::as_str));
     errors.on(
         &variant.ident,
-        format!("there is no value for `{own}` in {}; {hint}", definition.shown),
+        format!("there is no value for `{own}` in {}; {hint}\n{INFER}", definition.shown),
     );
 }

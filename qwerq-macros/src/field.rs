@@ -17,8 +17,9 @@ pub(crate) fn expand(item: TokenStream) -> TokenStream {
     let implementation = if is_string(&item.attrs, &mut errors) {
         let span = item.ident.span();
         let to_wire = quote_spanned!(span=> ::qwerq::__private::to_text(self));
+        let verify = verify_type(&item, &quote!(Self));
         let from_wire = quote_spanned!(span=> ::qwerq::__private::from_text::<Self>(&__wire));
-        Some(implement(&item, None, &to_wire, &from_wire))
+        Some(implement(&item, None, &quote!(#to_wire #verify), &from_wire))
     } else {
         newtype(&item, &mut errors)
     };
@@ -47,6 +48,8 @@ fn newtype(item: &DeriveInput, errors: &mut Diagnostics) -> Option<TokenStream> 
     let ty = &field.ty;
     let (inner, to_wire, value) = if is_string(&field.attrs, errors) {
         let to_wire = quote_spanned!(ty.span()=> ::qwerq::__private::to_text::<#ty>(&self.#place));
+        let verify = verify_type(item, &quote!(#ty));
+        let to_wire = quote!(#to_wire #verify);
         (None, to_wire, quote_spanned!(ty.span()=> ::qwerq::__private::from_text::<#ty>(&__wire)))
     } else {
         let field = quote!(<#ty as ::qwerq::Field<__Wire>>);
@@ -88,6 +91,24 @@ fn implement(
             }
         }
     }
+}
+
+/// Generates a method call on the result of a conversion to text. In a debug build, it passes the
+/// text to `verify`, which warns about `subject` if the text does not parse.
+pub(crate) fn verify_text(verify: &TokenStream, subject: &str) -> TokenStream {
+    quote! {
+        .inspect(|__text: &::std::string::String| {
+            static __WARNING: ::std::sync::Once = ::std::sync::Once::new();
+            if ::core::cfg!(debug_assertions) {
+                #verify(__text, #subject, &__WARNING);
+            }
+        })
+    }
+}
+
+fn verify_type(item: &DeriveInput, parsed: &TokenStream) -> TokenStream {
+    let subject = format!("a field of type `{}`", item.ident);
+    verify_text(&quote!(::qwerq::__private::verify_text::<#parsed>), &subject)
 }
 
 fn is_string(attributes: &[Attribute], errors: &mut Diagnostics) -> bool {

@@ -33,7 +33,8 @@ fn allows_warnings(item: &TokenStream) -> bool {
     mentions(item.clone(), "allow") && mentions(item.clone(), "warnings")
 }
 
-fn mentions(tokens: TokenStream, word: &str) -> bool {
+/// Whether the identifier `word` occurs in the tokens, at any depth.
+pub(crate) fn mentions(tokens: TokenStream, word: &str) -> bool {
     tokens.into_iter().any(|token| match token {
         TokenTree::Ident(ident) => ident == word,
         TokenTree::Group(group) => mentions(group.stream(), word),

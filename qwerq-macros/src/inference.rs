@@ -78,7 +78,7 @@ pub(crate) fn infer(
         }
     }
 
-    if ty.boxed && !member.prost.boxed {
+    if ty.pointer.is_some() && !member.prost.boxed {
         parts.push(quote!(boxed));
     }
     if field.cardinality == Cardinality::Repeated && is_packable(&field.kind) && !field.packed {
@@ -217,7 +217,7 @@ fn expected(member: &Member<'_>, ty: &RustType<'_>, field: &Field) -> String {
         (FieldType::Map(key, kind), _) => {
             format!("HashMap<{}, {}>", scalar_name(*key), value(kind))
         }
-        (kind, Wrapper::Option) if ty.boxed => format!("Option<Box<{}>>", value(kind)),
+        (kind, Wrapper::Option) if ty.pointer.is_some() => format!("Option<Box<{}>>", value(kind)),
         (kind, Wrapper::Option) => format!("Option<{}>", value(kind)),
         (kind, Wrapper::Vec) => format!("Vec<{}>", value(kind)),
         (kind, Wrapper::Plain | Wrapper::Map) => value(kind),

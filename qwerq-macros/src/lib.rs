@@ -18,6 +18,7 @@ mod binding;
 mod casing;
 mod consumer;
 mod contracts;
+mod data_enum;
 mod debug;
 mod defaults;
 mod definition;
@@ -41,6 +42,7 @@ mod outline;
 mod own_types;
 mod prost_attribute;
 mod queue;
+mod renumbering;
 mod rust_type;
 mod service;
 mod slot;
@@ -74,6 +76,13 @@ use proc_macro::TokenStream;
 /// `qwerq::payload::Payload` and `qwerq::AnyContract` instead of `prost::Message` and
 /// `qwerq::Contract`. It has `Debug` and `Default` only if you derive or write them.
 ///
+/// # Enums with data
+///
+/// An enum stands for a message that has only a oneof, and converts like a struct with own types.
+/// Variants are matched with members by name. `File(Upload)` wraps the member's value. A unit,
+/// struct or longer tuple variant holds the fields of the member's message. An unknown member is
+/// undecodable, unless a unit variant has `#[qwerq(other)]`.
+///
 /// # Options
 ///
 /// - `message = ".."`: the expected message type. Defaults to the contract's.
@@ -93,19 +102,24 @@ use proc_macro::TokenStream;
 ///
 /// - `#[qwerq(name = "total")]`: the field's name in the contract.
 /// - `#[qwerq(string)]`: converts a `string` field with `Display` and `FromStr`.
+/// - `#[qwerq(with = module)]`: converts the whole field with the module's `to_wire` and
+///   `from_wire`, which have the signatures of `qwerq::Field`.
 /// - `#[qwerq(skip)]`: the field is not sent, and is `Default::default()` when received.
 /// - `#[qwerq(unchecked)]`: skips the check of its nested message, enum or oneof type.
 ///
 /// # Errors
 /// Compilation fails if the lock file is missing or damaged, the queue has no contract in it, or
 /// the struct does not match the contract. Run `qwer-q gen` to create or update the lock file.
+/// `qwer-q contract infer --rust` writes a contract from the struct.
 #[proc_macro_attribute]
 pub fn queue(arguments: TokenStream, item: TokenStream) -> TokenStream {
     hygiene::expand_type(queue::expand, arguments.into(), item.into()).into()
 }
 
-/// Checks a struct against a protobuf message in `qwerq.lock`. Use it for nested messages, replies
-/// and results. Fields work as in [`macro@queue`].
+/// Checks a struct or enum against a protobuf message in `qwerq.lock`. Use it for nested messages,
+/// replies and results. Fields and variants work as in [`macro@queue`].
+///
+/// The message's name is optional if exactly one message is named like the item.
 ///
 /// ```
 /// #[qwerq::message("shop.v1.Line")]
@@ -134,7 +148,8 @@ pub fn message(arguments: TokenStream, item: TokenStream) -> TokenStream {
 ///
 /// Variants are matched by name, so `STATUS_OPEN` is `Open` or `StatusOpen`. A variant without a
 /// discriminant takes its number from the contract. The variants may be in any order: `Default` is
-/// the contract's first value, unless the enum has an `other` variant and so provides its own.
+/// the contract's first value, unless the enum derives it or has an `other` variant. A zero value
+/// named `.._UNSPECIFIED` needs no variant. `#[qwerq(name = "..")]` sets a variant's value.
 ///
 /// ```
 /// #[qwerq::enumeration("shop.v1.Status")]
@@ -149,10 +164,12 @@ pub fn message(arguments: TokenStream, item: TokenStream) -> TokenStream {
 /// ```
 ///
 /// The `other` variant holds the values that the enum lacks, such as those of a newer contract.
-/// With it, the enum can be the type of a field, and converts to and from `i32` with `From`.
-/// Without it, the macro derives `prost::Enumeration`, and the field is an `i32`.
+/// With it, the enum converts to and from `i32` with `From`. Without it, the macro derives
+/// `prost::Enumeration`, and an unknown value in a field of this type is undecodable.
 ///
-/// Accepts the `queue`, `subset` and `schema` options of [`macro@message`].
+/// With the option `own_numbers`, the enum keeps its discriminants and gets no public impls. The
+/// contract's numbers are then used only on the wire. The name and the `queue`, `subset` and
+/// `schema` options work as in [`macro@message`].
 ///
 /// # Errors
 /// Compilation fails if the enum is not found, a variant's name or number does not match, or a
@@ -167,6 +184,8 @@ pub fn enumeration(arguments: TokenStream, item: TokenStream) -> TokenStream {
 /// Each variant wraps one field's value. Unless the variants have prost tags, the macro takes them
 /// from the contract and derives `prost::Oneof`. Variants may have their own types, like the
 /// fields of a [`macro@queue`] struct. In the message, the oneof is this enum or an `Option` of it.
+/// Without prost's attributes, it may also have the unit, struct and tuple variants of a
+/// [`macro@queue`] enum.
 ///
 /// ```
 /// #[qwerq::oneof("shop.v1.Order.delivery")]

@@ -5,14 +5,14 @@
 use proc_macro2::{Span, TokenStream};
 use syn::ext::IdentExt;
 use syn::spanned::Spanned;
-use syn::{Attribute, Ident, LitStr, Type};
+use syn::{Attribute, Ident, LitStr, Path, Type};
 
 use crate::arguments::Arguments;
 use crate::casing;
 use crate::diagnostics::{Diagnostics, code};
 use crate::lock::schema::{Field, Message};
 use crate::prost_attribute::ProstAttribute;
-use crate::suggestion;
+use crate::suggestion::{self, INFER};
 
 /// One field or variant.
 pub(crate) struct Member<'i> {
@@ -23,11 +23,13 @@ pub(crate) struct Member<'i> {
     pub(crate) ty: &'i Type,
     pub(crate) prost: ProstAttribute,
     /// `#[qwerq(name = "..")]`: the field's name in the contract.
-    renamed: Option<LitStr>,
+    pub(crate) renamed: Option<LitStr>,
     /// `#[qwerq(unchecked)]`: skip the check of the nested type.
     pub(crate) unchecked: bool,
     /// `#[qwerq(string)]`: convert with `Display` and `FromStr`.
     pub(crate) as_string: Option<Span>,
+    /// `#[qwerq(with = module)]`: convert the whole member with the module's functions.
+    pub(crate) with: Option<Path>,
     /// `#[qwerq(skip)]`: the member is not part of the message.
     pub(crate) skip: Option<Span>,
     /// Whether a `#[cfg_attr]` may add a prost attribute, which only prost's derive sees.
@@ -68,14 +70,21 @@ impl<'i> Member<'i> {
         let mut unchecked = false;
         let mut as_string = None;
         let mut skip = None;
+        let mut with = None;
         let flags: &[&str] =
             if is_variant { &["string", "unchecked"] } else { &["skip", "string", "unchecked"] };
         for tokens in qwerq_arguments(attributes, errors) {
-            let own = Arguments::read(tokens, (&["name"], &[], flags), errors);
+            let own = Arguments::read(tokens, (&["name", "with"], &["with"], flags), errors);
             renamed = own.text("name").cloned().or(renamed);
             unchecked |= own.has("unchecked");
             as_string = own.flag("string").or(as_string);
             skip = own.flag("skip").or(skip);
+
+            let quoted = own.text("with").and_then(|path| errors.keep(path.parse()));
+            with = own.path("with").cloned().or(quoted).or(with);
+        }
+        if with.is_some() && (unchecked || as_string.is_some()) {
+            errors.on(&with, "`with` cannot be combined with `string` or `unchecked`");
         }
 
         Member {
@@ -86,6 +95,7 @@ impl<'i> Member<'i> {
             renamed,
             unchecked,
             as_string,
+            with,
             skip,
             has_hidden_prost: attributes.iter().any(|own| {
                 own.path().is_ident("cfg_attr") && code(own).replace(' ', "").contains("prost(")
@@ -129,10 +139,16 @@ impl<'i> Member<'i> {
     }
 
     /// Finds a field by name. An exact match wins, because proto2 allows `user_id` next to
-    /// `userId`.
-    fn named<'m>(&self, fields: impl Iterator<Item = &'m Field>) -> Option<&'m Field> {
+    /// `userId`. As a last resort, a variant such as `SyncURL` matches its snake case.
+    fn named<'m>(&self, mut fields: impl Iterator<Item = &'m Field> + Clone) -> Option<&'m Field> {
         let own = self.name()?;
-        fields.filter(|field| self.is_named(&field.name)).min_by_key(|field| field.name != own)
+        let matching = fields.clone().filter(|field| self.is_named(&field.name));
+        match matching.min_by_key(|field| field.name != own) {
+            None if self.is_variant && self.prost.tags.is_none() => {
+                fields.find(|field| field.name == casing::snake(&own))
+            }
+            found => found,
+        }
     }
 
     /// Finds the matching field in `candidates`: by tag if the member has one, and otherwise by
@@ -204,7 +220,10 @@ impl<'i> Member<'i> {
             names.collect()
         };
         let hint = suggestion::hint(&own, names.iter().map(String::as_str));
-        self.on_name(errors, format!("there is no field {number}`{own}` in {shown}; {hint}"));
+        self.on_name(
+            errors,
+            format!("there is no field {number}`{own}` in {shown}; {hint}\n{INFER}"),
+        );
     }
 
     fn on_name(&self, errors: &mut Diagnostics, what: String) {

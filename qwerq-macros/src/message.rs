@@ -2,11 +2,12 @@
 //!
 //! Tagged fields are compared with the contract, and untagged fields are inferred from it. The
 //! struct and its impls are emitted even after an error, to prevent follow-up errors where it is
-//! used.
+//! used. An enum is passed on to `data_enum`.
 
 use proc_macro2::{Span, TokenStream};
-use quote::quote;
-use syn::{Fields, ItemStruct, LitStr};
+use quote::{ToTokens, quote};
+use syn::parse::{Parse, ParseStream};
+use syn::{Attribute, Fields, Ident, ItemEnum, ItemStruct, LitStr};
 
 use crate::arguments::Arguments;
 use crate::definition::Definition;
@@ -19,8 +20,9 @@ use crate::own_types::Layout;
 use crate::prost_attribute::ProstType;
 use crate::rust_type::name_self;
 use crate::slot::{Content, Slot};
+use crate::suggestion::INFER;
 use crate::untagged::{self, Untagged};
-use crate::{defaults, field_check, subset};
+use crate::{data_enum, defaults, field_check, subset};
 
 /// `#[qwerq::message("shop.v1.Line")]`
 pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
@@ -30,32 +32,83 @@ pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
         (&["queue", "schema"], &[], &["own_types", "subset"]),
         &mut errors,
     );
-    let Some(item) =
-        errors.item::<ItemStruct>(&item, "`#[qwerq::message]` can only be applied to a struct")
-    else {
+    let Some(item) = errors.item::<MessageItem>(
+        &item,
+        "`#[qwerq::message]` can only be applied to a struct or an enum",
+    ) else {
         return quote!(#item #errors);
     };
 
-    let name = arguments.required_name(
-        "missing message type, as in `#[qwerq::message(\"package.Message\")]`",
-        &mut errors,
-    );
     let lock = errors.keep(Lock::load(Span::call_site(), arguments.text("schema")));
-    let definition = match (&lock, name) {
-        (Some(lock), Some(name)) => {
-            errors.keep(Definition::named(lock, name, arguments.text("queue")))
-        }
-        _ => None,
-    };
-    let assumed = name.map(LitStr::value).unwrap_or_default();
-    let (bound, _) = bind(item, definition.as_ref(), &assumed, &arguments, &mut errors);
+    let definition = lock
+        .as_ref()
+        .and_then(|lock| errors.keep(Definition::for_item(lock, item.ident(), &arguments)));
+    let assumed = arguments.name.as_ref().map(LitStr::value).unwrap_or_default();
+    let (bound, _) = item.bind(definition.as_ref(), &assumed, &arguments, &mut errors);
     let tracked = lock.map(|lock| lock.tracked());
     quote!(#bound #tracked #errors)
 }
 
-/// Checks a struct and emits it with its `MessageType` impl and its encoding, whose layout is also
-/// returned. `assumed` is the type name to use if the definition could not be loaded.
-pub(crate) fn bind(
+/// An item that can stand for a message.
+pub(crate) enum MessageItem {
+    Struct(ItemStruct),
+    Enum(ItemEnum),
+}
+
+impl Parse for MessageItem {
+    fn parse(input: ParseStream<'_>) -> syn::Result<MessageItem> {
+        match input.parse()? {
+            syn::Item::Struct(item) => Ok(MessageItem::Struct(item)),
+            syn::Item::Enum(item) => Ok(MessageItem::Enum(item)),
+            _ => Err(input.error("expected a struct or an enum")),
+        }
+    }
+}
+
+impl ToTokens for MessageItem {
+    fn to_tokens(&self, tokens: &mut TokenStream) {
+        match self {
+            MessageItem::Struct(item) => item.to_tokens(tokens),
+            MessageItem::Enum(item) => item.to_tokens(tokens),
+        }
+    }
+}
+
+impl MessageItem {
+    pub(crate) fn ident(&self) -> &Ident {
+        match self {
+            MessageItem::Struct(item) => &item.ident,
+            MessageItem::Enum(item) => &item.ident,
+        }
+    }
+
+    pub(crate) fn attributes_mut(&mut self) -> &mut Vec<Attribute> {
+        match self {
+            MessageItem::Struct(item) => &mut item.attrs,
+            MessageItem::Enum(item) => &mut item.attrs,
+        }
+    }
+
+    /// Checks the item and emits it with its `MessageType` impl and its encoding, whose layout is
+    /// also returned. `assumed` is the type name to use if the definition could not be loaded.
+    pub(crate) fn bind(
+        self,
+        definition: Option<&Definition<'_, Message>>,
+        assumed: &str,
+        arguments: &Arguments,
+        errors: &mut Diagnostics,
+    ) -> (TokenStream, Layout) {
+        match self {
+            MessageItem::Struct(item) => bind_struct(item, definition, assumed, arguments, errors),
+            MessageItem::Enum(item) => {
+                let subset = arguments.has("subset");
+                (data_enum::bind_message(item, definition, assumed, subset, errors), Layout::Own)
+            }
+        }
+    }
+}
+
+fn bind_struct(
     mut item: ItemStruct,
     definition: Option<&Definition<'_, Message>>,
     assumed: &str,
@@ -91,7 +144,7 @@ pub(crate) fn bind(
             };
             untagged = Untagged::check(&item.ident, slots, layout, definition, errors);
         }
-        missing(&item, &checked, definition, subset, errors);
+        missing(&item.ident, "struct", &checked, definition, subset, errors);
     }
 
     let valid = definition.filter(|_| errors.is_empty());
@@ -180,10 +233,10 @@ fn describe_subset(
 
 /// The result of checking a struct's members.
 #[derive(Debug, Default)]
-struct Checked {
+pub(crate) struct Checked {
     assertions: TokenStream,
     /// The names of the contract's fields that the struct has, including those with errors.
-    reads: Vec<String>,
+    pub(crate) reads: Vec<String>,
 }
 
 impl Checked {
@@ -208,7 +261,7 @@ impl Checked {
 }
 
 /// Finds the field or oneof of each untagged member.
-fn match_by_name<'a>(
+pub(crate) fn match_by_name<'a>(
     members: &'a [Member<'a>],
     definition: &Definition<'a, Message>,
     subset: bool,
@@ -384,9 +437,10 @@ fn check_oneof(
     checked.assertions.extend(field_check::oneof_assertion(member, oneof, definition));
 }
 
-/// Reports all missing fields in one error at the struct's name.
-fn missing(
-    item: &ItemStruct,
+/// Reports all missing fields in one error at `ident`. `owner` is "struct" or "variant".
+pub(crate) fn missing(
+    ident: &Ident,
+    owner: &str,
     checked: &Checked,
     definition: &Definition<'_, Message>,
     subset: bool,
@@ -407,10 +461,10 @@ fn missing(
     let lacks: Vec<String> =
         fields.chain(oneofs.map(|oneof| format!("the oneof `{oneof}`"))).collect();
     if !lacks.is_empty() {
-        let what = format!("the struct lacks {} of {}", lacks.join(", "), definition.shown);
+        let what = format!("the {owner} lacks {} of {}", lacks.join(", "), definition.shown);
         errors.on(
-            &item.ident,
-            format!("{what}\nadd the missing fields, or use `subset` if the struct is only read"),
+            ident,
+            format!("{what}\nadd the missing fields, or use `subset` if the {owner} is only read\n{INFER}"),
         );
     }
 }

@@ -5,9 +5,10 @@
 
 use proc_macro2::{Span, TokenStream};
 use quote::quote;
-use syn::{Fields, ItemEnum, LitStr, Variant};
+use syn::{Fields, Ident, ItemEnum, LitStr, Variant};
 
 use crate::arguments::Arguments;
+use crate::data_enum;
 use crate::definition::Definition;
 use crate::derivation::Derive;
 use crate::diagnostics::Diagnostics;
@@ -42,6 +43,14 @@ pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
         _ => None,
     };
 
+    let full = name.map(LitStr::value).unwrap_or_default();
+    let tracked = lock.as_ref().map(|lock| lock.tracked());
+    if data_enum::has_inline_variants(&item) {
+        let oneof = definition.as_ref().map(|(definition, oneof)| (definition, *oneof));
+        let bound = data_enum::bind_oneof(item, oneof, &full, &mut errors);
+        return quote!(#bound #tracked #errors);
+    }
+
     let variants: Vec<Variant> = item.variants.iter().cloned().collect();
     let members = members(&variants, &mut errors);
     let is_tagged = members.iter().any(|member| member.prost.is_numbered());
@@ -52,7 +61,7 @@ pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
     let mut impls = TokenStream::new();
     let mut untagged = Untagged::unchecked(false);
     if let Some((definition, oneof)) = &definition {
-        let found = find_fields(&item, &members, definition, oneof, &mut errors);
+        let found = find_fields(&item.ident, &members, definition, oneof, false, &mut errors);
         if is_tagged {
             for (member, field) in found {
                 impls.extend(field_check::check(member, field, definition, &mut errors));
@@ -67,21 +76,22 @@ pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
 
     let valid = definition.as_ref().filter(|_| errors.is_empty());
     if !is_tagged {
-        impls = untagged.encode_oneof(&mut item, valid.map(|(definition, _)| definition));
+        impls = untagged.encode_oneof(&mut item, valid);
     }
     for variant in &mut item.variants {
         variant.attrs.retain(|attribute| !is_qwerq(attribute));
+        for field in &mut variant.fields {
+            field.attrs.retain(|attribute| !is_qwerq(attribute));
+        }
     }
 
     let description = valid.map(|(definition, oneof)| {
         let is_member = |field: &Field| field.oneof.as_deref() == Some(oneof);
         let outline = definition.scope().declared(&definition.of.name, is_member);
-        let omitted_field = subset::for_oneof(&members, definition.of);
+        let omitted_field = subset::for_oneof(&members, definition.of, &TokenStream::new());
         quote!(#outline #omitted_field)
     });
     let ident = &item.ident;
-    let full = name.map(LitStr::value).unwrap_or_default();
-    let tracked = lock.as_ref().map(|lock| lock.tracked());
     quote! {
         #item
         #[automatically_derived]
@@ -127,12 +137,13 @@ fn members<'i>(variants: &'i [Variant], errors: &mut Diagnostics) -> Vec<Member<
     for variant in variants {
         match &variant.fields {
             Fields::Unnamed(fields) if fields.unnamed.len() == 1 => {
-                let ty = &fields.unnamed[0].ty;
-                members.push(Member::variant(&variant.ident, ty, &variant.attrs, errors));
+                let field = &fields.unnamed[0];
+                let attributes = data_enum::wrapper_attributes(variant, field);
+                members.push(Member::variant(&variant.ident, &field.ty, &attributes, errors));
             }
             _ => errors.on(
                 variant,
-                "a oneof variant must have exactly one unnamed field: \
+                "with prost's attributes, a variant must have exactly one unnamed field: \
                 `Variant(Type)`",
             ),
         }
@@ -140,12 +151,14 @@ fn members<'i>(variants: &'i [Variant], errors: &mut Diagnostics) -> Vec<Member<
     members
 }
 
-/// Pairs each variant with its field, and reports the fields that have no variant.
-fn find_fields<'a>(
-    item: &ItemEnum,
+/// Pairs each variant with its field, and reports the fields that have no variant unless the enum
+/// is a `subset`.
+pub(crate) fn find_fields<'a>(
+    ident: &Ident,
     members: &'a [Member<'a>],
     definition: &Definition<'a, Message>,
     oneof: &'a str,
+    subset: bool,
     errors: &mut Diagnostics,
 ) -> Vec<(&'a Member<'a>, &'a Field)> {
     let fields: Vec<&Field> = definition.of.members(oneof).collect();
@@ -160,8 +173,8 @@ fn find_fields<'a>(
         .filter(|field| !found.iter().any(|(_, other)| other.number == field.number))
         .map(|field| format!("{} `{}` ({})", field.number, field.name, field.kind))
         .collect();
-    if !lacks.is_empty() {
-        errors.on(&item.ident, format!("the enum lacks {} of {shown}", lacks.join(", ")));
+    if !subset && !lacks.is_empty() {
+        errors.on(ident, format!("the enum lacks {} of {shown}", lacks.join(", ")));
     }
     found
 }

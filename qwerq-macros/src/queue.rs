@@ -1,9 +1,9 @@
-//! Expands `#[qwerq::queue]`: checks the struct with [`message`](mod@crate::message) and implements
+//! Expands `#[qwerq::queue]`: checks the item with [`message`](mod@crate::message) and implements
 //! `qwerq::Contract`.
 
 use proc_macro2::{Literal, Span, TokenStream};
 use quote::{ToTokens, format_ident, quote};
-use syn::{ItemStruct, LitStr};
+use syn::LitStr;
 
 use crate::arguments::Arguments;
 use crate::assertion;
@@ -11,7 +11,7 @@ use crate::binding;
 use crate::definition::Definition;
 use crate::diagnostics::Diagnostics;
 use crate::lock::Lock;
-use crate::message::bind;
+use crate::message::MessageItem;
 use crate::outline::Scope;
 use crate::own_types::{Layout, Part, hide_if};
 
@@ -23,8 +23,8 @@ pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
         (&["message", "schema"], &["body", "reply", "result"], &["own_types", "subset"]),
         &mut errors,
     );
-    let Some(mut item) =
-        errors.item::<ItemStruct>(&item, "`#[qwerq::queue]` can only be applied to a struct")
+    let Some(mut item) = errors
+        .item::<MessageItem>(&item, "`#[qwerq::queue]` can only be applied to a struct or an enum")
     else {
         return quote!(#item #errors);
     };
@@ -45,7 +45,7 @@ pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
         _ => None,
     };
     let assumed = message.map(LitStr::value).unwrap_or_default();
-    let ident = item.ident.clone();
+    let ident = item.ident().clone();
     let message_type =
         definition.as_ref().map_or(assumed.clone(), |definition| definition.of.name.clone());
     let scope = lock.as_deref().zip(contract).map(|(lock, contract)| Scope { lock, contract });
@@ -53,7 +53,8 @@ pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
 
     let (bound, body, layout, reads) = match arguments.path("body") {
         Some(body) => {
-            if !item.fields.is_empty() || is_subset {
+            let is_marker = matches!(&item, MessageItem::Struct(item) if item.fields.is_empty());
+            if !is_marker || is_subset {
                 errors.on(body, "`body` requires a struct without fields and without `subset`");
             }
             let assertion = scope.map(|scope| {
@@ -64,11 +65,8 @@ pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
             (quote!(#item #assertion #decision), quote!(#body), Layout::Either, reads)
         }
         None => {
-            // The struct has a `READS` constant only if its definition was found.
-            let reads = (is_subset && definition.is_some())
-                .then(|| quote!(::core::option::Option::Some(#ident::READS)));
-            let (bound, layout) =
-                bind(item, definition.as_ref(), &assumed, &arguments, &mut errors);
+            let reads = is_subset.then(|| quote!(<#ident as ::qwerq::MessageType>::SUBSET));
+            let (bound, layout) = item.bind(definition.as_ref(), &assumed, &arguments, &mut errors);
             (bound, quote!(#ident), layout, reads)
         }
     };
@@ -84,17 +82,17 @@ pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
 }
 
 /// Reports and removes further `#[qwerq::queue]` attributes, whose impls would conflict.
-fn reject_second_queue(item: &mut ItemStruct, errors: &mut Diagnostics) {
+fn reject_second_queue(item: &mut MessageItem, errors: &mut Diagnostics) {
     let is_queue = |attribute: &mut syn::Attribute| {
         attribute.path().segments.iter().map(|part| part.ident.to_string()).eq(["qwerq", "queue"])
     };
-    for attribute in item.attrs.extract_if(.., is_queue) {
+    let ident = item.ident().clone();
+    for attribute in item.attributes_mut().extract_if(.., is_queue) {
         errors.on(
             &attribute,
             format!(
-                "consumers of other queues can take `{0}` without a second attribute\nto publish \
-                 it there, add `#[qwerq::queue(\"..\", body = {0})] struct OtherQueue;`",
-                item.ident
+                "consumers of other queues can take `{ident}` without a second attribute\nto publish \
+                 it there, add `#[qwerq::queue(\"..\", body = {ident})] struct OtherQueue;`"
             ),
         );
     }

@@ -13,42 +13,103 @@ use crate::lock::schema::Scalar;
 pub(crate) enum Wrapper {
     Plain,
     Option,
+    /// A list or set.
     Vec,
-    /// `HashMap`.
     Map,
+}
+
+/// A smart pointer, which has no effect on the encoding.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Pointer {
+    Box,
+    Arc,
+}
+
+impl ToTokens for Pointer {
+    fn to_tokens(&self, tokens: &mut TokenStream) {
+        tokens.extend(match self {
+            Pointer::Box => quote!(::std::boxed::Box),
+            Pointer::Arc => quote!(::std::sync::Arc),
+        });
+    }
 }
 
 /// The components of a field's type.
 pub(crate) struct RustType<'t> {
+    /// The pointer around a list or map.
+    pub(crate) outer_pointer: Option<Pointer>,
+    /// The type without `outer_pointer`.
+    container: &'t Type,
     pub(crate) wrapper: Wrapper,
     /// The keys of a map.
     pub(crate) key: Option<&'t Type>,
-    /// The type of the value, without `Box`.
+    /// The pointer around each value.
+    pub(crate) pointer: Option<Pointer>,
+    /// The type of the value, without `pointer`.
     pub(crate) inner: &'t Type,
-    pub(crate) boxed: bool,
 }
 
 impl<'t> RustType<'t> {
     /// Splits a type. `Vec<u8>` counts as bytes, not as a repeated field.
     pub(crate) fn of(ty: &'t Type) -> RustType<'t> {
-        let (wrapper, key, inner) = match generic(ty) {
-            Some((name, arguments)) => match (&*name, &*arguments) {
-                ("Option", [inner]) => (Wrapper::Option, None, *inner),
-                ("Vec", [inner]) if name_of(inner).as_deref() != Some("u8") => {
-                    (Wrapper::Vec, None, *inner)
-                }
-                ("HashMap" | "BTreeMap", [key, value]) => (Wrapper::Map, Some(*key), *value),
-                _ => (Wrapper::Plain, None, ty),
-            },
-            None => (Wrapper::Plain, None, ty),
-        };
-        match generic(inner) {
-            Some((name, arguments)) if name == "Box" && arguments.len() == 1 => {
-                RustType { wrapper, key, inner: arguments[0], boxed: true }
+        let (outer_pointer, container) = match split_pointer(ty) {
+            (pointer, target)
+                if matches!(split_container(target).0, Wrapper::Vec | Wrapper::Map) =>
+            {
+                (pointer, target)
             }
-            _ => RustType { wrapper, key, inner, boxed: false },
+            _ => (None, ty),
+        };
+        let (wrapper, key, value) = split_container(container);
+        let (pointer, inner) = split_pointer(value);
+        RustType { outer_pointer, container, wrapper, key, pointer, inner }
+    }
+
+    /// Whether prost can encode the container, if there is one.
+    pub(crate) fn has_prost_container(&self) -> bool {
+        let (name, arguments) = generic(self.container).unwrap_or_default();
+        match self.wrapper {
+            _ if self.outer_pointer.is_some() => false,
+            Wrapper::Plain | Wrapper::Option => true,
+            Wrapper::Vec => name == "Vec",
+            Wrapper::Map => name == "HashMap" && arguments.len() == 2,
         }
     }
+
+    pub(crate) fn is_hash_set(&self) -> bool {
+        last_name(self.container).as_deref() == Some("HashSet")
+    }
+}
+
+/// Returns a type's container, key type and value type.
+fn split_container(ty: &Type) -> (Wrapper, Option<&Type>, &Type) {
+    let (name, arguments) = generic(ty).unwrap_or_default();
+    match (&*name, &*arguments) {
+        ("Option", [value]) => (Wrapper::Option, None, value),
+        ("Vec", [value]) if !is_byte(value) => (Wrapper::Vec, None, value),
+        ("Arc" | "Box", [Type::Slice(slice)]) if !is_byte(&slice.elem) => {
+            (Wrapper::Vec, None, &slice.elem)
+        }
+        ("BTreeSet" | "HashSet" | "VecDeque", [value, ..]) => (Wrapper::Vec, None, value),
+        ("BTreeMap" | "HashMap", [key, value, ..]) => (Wrapper::Map, Some(key), value),
+        _ => (Wrapper::Plain, None, ty),
+    }
+}
+
+/// Removes a pointer from a type, unless its target is unsized.
+fn split_pointer(ty: &Type) -> (Option<Pointer>, &Type) {
+    let (name, arguments) = generic(ty).unwrap_or_default();
+    match (&*name, &*arguments) {
+        (_, [Type::Slice(_)]) => (None, ty),
+        (_, [target]) if name_of(target).as_deref() == Some("str") => (None, ty),
+        ("Box", [target]) => (Some(Pointer::Box), target),
+        ("Arc", [target]) => (Some(Pointer::Arc), target),
+        _ => (None, ty),
+    }
+}
+
+fn is_byte(ty: &Type) -> bool {
+    name_of(ty).as_deref() == Some("u8")
 }
 
 /// Returns the name of prost's Rust type for a scalar.
@@ -103,7 +164,7 @@ pub(crate) fn name_of(ty: &Type) -> Option<String> {
 /// Whether it is `Vec<u8>`.
 fn is_byte_vec(ty: &Type) -> bool {
     generic(ty).is_some_and(|(name, arguments)| {
-        name == "Vec" && arguments.len() == 1 && name_of(arguments[0]).as_deref() == Some("u8")
+        name == "Vec" && arguments.len() == 1 && is_byte(arguments[0])
     })
 }
 
@@ -117,9 +178,9 @@ pub(crate) fn is_bytes(ty: &Type) -> bool {
     is_byte_vec(ty) || name_of(ty).as_deref() == Some("Bytes")
 }
 
-/// Whether it is a `BTreeMap`.
-pub(crate) fn is_btree(ty: &Type) -> bool {
-    last_name(ty).as_deref() == Some("BTreeMap")
+/// Whether it is an integer type that protobuf lacks, and that converts with a range check.
+pub(crate) fn is_range_checked(ty: &Type) -> bool {
+    matches!(name_of(ty).as_deref(), Some("i8" | "i16" | "isize" | "u8" | "u16" | "usize"))
 }
 
 /// Whether the type is a primitive, standard or generic type, and so is assumed not to be an alias.

@@ -9,8 +9,8 @@ use crate::inference;
 use crate::lock::schema::{Cardinality, Field, FieldType, Scalar};
 use crate::member::Member;
 use crate::rust_type::{
-    RustType, Wrapper, is_btree, is_builtin, is_bytes, is_primitive, name_of, scalar_name,
-    scalar_type,
+    Pointer, RustType, Wrapper, is_builtin, is_bytes, is_primitive, is_range_checked, name_of,
+    scalar_name, scalar_type,
 };
 
 /// A member and what it holds.
@@ -46,6 +46,7 @@ impl<'a> Slot<'a> {
     pub(crate) fn new(member: &'a Member<'a>, content: Content<'a>) -> Slot<'a> {
         let ty = RustType::of(member.ty);
         let fit = match &content {
+            _ if member.with.is_some() => Fit::Own,
             Content::Field(field) => field_fit(member, &ty, field),
             Content::Oneof(..) => oneof_fit(member, &ty),
         };
@@ -89,7 +90,7 @@ fn oneof_fit(member: &Member<'_>, ty: &RustType<'_>) -> Fit {
     match ty.wrapper {
         Wrapper::Vec | Wrapper::Map => Fit::Mismatch,
         Wrapper::Plain => Fit::Own,
-        Wrapper::Option if ty.boxed => Fit::Own,
+        Wrapper::Option if ty.pointer.is_some() => Fit::Own,
         Wrapper::Option if member.unchecked => Fit::Prost,
         Wrapper::Option => Fit::Unknown,
     }
@@ -104,7 +105,7 @@ fn field_fit(member: &Member<'_>, ty: &RustType<'_>, field: &Field) -> Fit {
         && field.cardinality == Cardinality::Optional
         && field.kind.holds_messages();
     let container = if ty.wrapper == inference::wrapper(member, field) {
-        if is_btree(member.ty) { Fit::Own } else { Fit::Prost }
+        if ty.has_prost_container() { Fit::Prost } else { Fit::Own }
     } else if is_mandatory {
         Fit::Own
     } else {
@@ -112,7 +113,11 @@ fn field_fit(member: &Member<'_>, ty: &RustType<'_>, field: &Field) -> Fit {
     };
 
     let prost_allows_box = matches!(field.kind, FieldType::Message(_) | FieldType::Group(_));
-    let boxed = if ty.boxed && !prost_allows_box { Fit::Own } else { Fit::Prost };
+    let pointer = match ty.pointer {
+        None => Fit::Prost,
+        Some(Pointer::Box) if prost_allows_box => Fit::Prost,
+        Some(_) => Fit::Own,
+    };
 
     let contents = match (&field.kind, ty.key) {
         (FieldType::Map(key, value), Some(key_type)) => {
@@ -121,7 +126,7 @@ fn field_fit(member: &Member<'_>, ty: &RustType<'_>, field: &Field) -> Fit {
         }
         (kind, _) => value_fit(member, ty.inner, kind),
     };
-    container.max(boxed).max(contents)
+    container.max(pointer).max(contents)
 }
 
 fn value_fit(member: &Member<'_>, ty: &Type, kind: &FieldType) -> Fit {
@@ -130,6 +135,7 @@ fn value_fit(member: &Member<'_>, ty: &Type, kind: &FieldType) -> Fit {
         _ if member.as_string.is_some() && is_string(kind) => Fit::Own,
         FieldType::Scalar(Scalar::Bytes) if is_bytes(ty) => Fit::Prost,
         FieldType::Scalar(scalar) if name.as_deref() == Some(scalar_name(*scalar)) => Fit::Prost,
+        FieldType::Scalar(scalar) if scalar.is_integer() && is_range_checked(ty) => Fit::Own,
         FieldType::Enum(_) if name.as_deref() == Some("i32") => Fit::Prost,
         FieldType::Scalar(_) | FieldType::Enum(_) if is_primitive(ty) || is_bytes(ty) => {
             Fit::Mismatch
@@ -158,6 +164,7 @@ fn well_known_fit(member: &Member<'_>, ty: &Type) -> Fit {
         Some("SystemTime") => Fit::Own,
         // The standard library and prost both have a `Duration`.
         Some("Duration") => Fit::Unknown,
+        _ if is_range_checked(ty) => Fit::Own,
         _ if is_primitive(ty) => Fit::Prost,
         Some(_) => Fit::Unknown,
         None => Fit::Own,

@@ -22,10 +22,21 @@ pub(crate) fn for_struct(
     message: &Message,
     reads: &[String],
 ) -> TokenStream {
+    method(&search_fields(members, message, reads, &quote!(self.)))
+}
+
+/// Generates the expression that searches a struct or variant. Each member is at its place, after
+/// `prefix`.
+pub(crate) fn search_fields(
+    members: &[Member<'_>],
+    message: &Message,
+    reads: &[String],
+    prefix: &TokenStream,
+) -> TokenStream {
     if let Some(Field { name, .. }) =
         message.fields.iter().find(|field| !reads.contains(&field.name))
     {
-        return method(&quote!(::core::option::Option::Some(::std::string::String::from(#name))));
+        return quote!(::core::option::Option::Some(::std::string::String::from(#name)));
     }
 
     let searches = members.iter().filter(|member| is_searchable(member)).filter_map(|member| {
@@ -33,10 +44,10 @@ pub(crate) fn for_struct(
         let values = match RustType::of(member.ty).wrapper {
             // A tagged oneof is always an `Option`, even behind an alias.
             Wrapper::Plain if oneof_path(member).is_none() || !member.prost.is_numbered() => {
-                quote!(::core::iter::once(&self.#place))
+                quote!(::core::iter::once(&#prefix #place))
             }
-            Wrapper::Plain | Wrapper::Option | Wrapper::Vec => quote!(self.#place.iter()),
-            Wrapper::Map => quote!(self.#place.values()),
+            Wrapper::Plain | Wrapper::Option | Wrapper::Vec => quote!(#prefix #place.iter()),
+            Wrapper::Map => quote!(#prefix #place.values()),
         };
         let search = match (oneof_path(member), member.field_in(message)) {
             (Some(path), _) => search_oneof(path),
@@ -45,21 +56,26 @@ pub(crate) fn for_struct(
         };
         Some(quote!(.or_else(|| #values.find_map(|__value| #search))))
     });
-    method(&quote!(::core::option::Option::None #(#searches)*))
+    quote!(::core::option::Option::None #(#searches)*)
 }
 
-/// Generates the method for the enum of a oneof in `message`.
-pub(crate) fn for_oneof(members: &[Member<'_>], message: &Message) -> TokenStream {
+/// Generates the method for the enum of a oneof in `message`. `inline_arms` search the variants
+/// that hold the fields of a message.
+pub(crate) fn for_oneof(
+    members: &[Member<'_>],
+    message: &Message,
+    inline_arms: &TokenStream,
+) -> TokenStream {
     let arms = members.iter().filter(|member| is_searchable(member)).filter_map(|member| {
         let variant = member.ident?;
         let search = search(member, member.field_in(message)?)?;
         Some(quote!(Self::#variant(__value) => #search,))
     });
-    method(&quote!(match self { #(#arms)* _ => ::core::option::Option::None }))
+    method(&quote!(match self { #(#arms)* #inline_arms _ => ::core::option::Option::None }))
 }
 
 fn is_searchable(member: &Member<'_>) -> bool {
-    !member.unchecked && member.cfgs.is_empty()
+    !member.unchecked && member.with.is_none() && member.cfgs.is_empty()
 }
 
 fn oneof_path<'m>(member: &'m Member<'_>) -> Option<&'m syn::Path> {

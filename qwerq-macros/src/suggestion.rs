@@ -1,4 +1,8 @@
-//! "Did you mean" suggestions for misspelled names.
+//! Suggestions for names that the lock file lacks.
+
+/// The remedy for a queue, type or field that exists only in Rust.
+pub(crate) const INFER: &str = "to write the contract from your Rust types, run `qwer-q contract \
+    infer --rust src --out proto/jobs.proto`, then `qwer-q gen`";
 
 /// Returns the closest candidate, if at most a third of its characters differ.
 pub(crate) fn nearest<'c>(

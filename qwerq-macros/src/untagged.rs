@@ -3,6 +3,7 @@
 
 use proc_macro2::TokenStream;
 use quote::quote;
+use syn::spanned::Spanned;
 use syn::{Attribute, Ident, ItemEnum, ItemStruct};
 
 use crate::arguments::Arguments;
@@ -23,7 +24,7 @@ pub(crate) struct Untagged<'a> {
     slots: Vec<Slot<'a>>,
     /// For prost's derive, the inferred attribute of each member, in order.
     attributes: Vec<TokenStream>,
-    assertions: TokenStream,
+    pub(crate) assertions: TokenStream,
 }
 
 impl<'a> Untagged<'a> {
@@ -47,6 +48,11 @@ impl<'a> Untagged<'a> {
             {
                 errors
                     .at(span, "`string` applies only to a field that is a string in the contract");
+            } else if slot.member.with.is_some() && slot.field().is_none() {
+                errors.on(
+                    &slot.member.with,
+                    "`with` applies to the variants of a oneof, not to the oneof itself",
+                );
             } else if layout != Layout::Prost && slot.fit != Fit::Mismatch {
                 checked.assertions.extend(own_types::assertions(ident, slot, definition));
             } else if let Some(inferred) = infer(slot, definition, errors) {
@@ -94,7 +100,7 @@ impl<'a> Untagged<'a> {
     pub(crate) fn encode_oneof(
         &self,
         item: &mut ItemEnum,
-        valid: Option<&Definition<'_, Message>>,
+        valid: Option<&(Definition<'_, Message>, &str)>,
     ) -> TokenStream {
         let ident = &item.ident;
         self.prepare(item.variants.iter_mut().map(|variant| &mut variant.attrs), valid.is_some());
@@ -104,7 +110,9 @@ impl<'a> Untagged<'a> {
                 Derive::Oneof.add(&mut item.attrs);
                 TokenStream::new()
             }
-            (Some(definition), _) => self.own(ident, &[], definition).of_oneof(&mut item.attrs),
+            (Some((definition, oneof)), _) => {
+                self.own(ident, &[], definition).of_oneof(oneof, &mut item.attrs)
+            }
             (None, _) => Derive::Oneof.replace(&mut item.attrs, ident),
         };
         let assertions = &self.assertions;
@@ -121,7 +129,8 @@ impl<'a> Untagged<'a> {
         }
     }
 
-    fn own<'i>(
+    /// Describes the checked item for `own_types`.
+    pub(crate) fn own<'i>(
         &'i self,
         ident: &'i Ident,
         skipped: &'i [Member<'i>],
@@ -137,7 +146,9 @@ pub(crate) fn refuse_conversions(
     arguments: &Arguments,
     errors: &mut Diagnostics,
 ) {
-    let on_members = members.iter().flat_map(|member| [member.skip, member.as_string]);
+    let on_members = members.iter().flat_map(|member| {
+        [member.skip, member.as_string, member.with.as_ref().map(Spanned::span)]
+    });
     for span in on_members.chain([arguments.flag("own_types")]).flatten() {
         errors.at(
             span,

@@ -202,6 +202,8 @@ fn the_code_of_the_rust_page_is_compiled_and_tested() {
     let compiled = compiled.replace(", schema = \"tests/photos\"", "");
     let compiled = compiled.replace(", schema = \"tests/payments\"", "");
     let compiled = compiled.replace(", schema = \"tests/ledger\"", "");
+    let compiled = compiled.replace(", schema = \"tests/imports\"", "");
+    let compiled = compiled.replace("(schema = \"tests/imports\")", "");
     let recipe = fs::read_to_string(root().join("tests/clients/real_broker.rs"));
     let compiled = compiled + &recipe.expect("the recipe is there");
     let lines: Vec<String> =

@@ -23,7 +23,7 @@ use sha2::{Digest, Sha256};
 use syn::LitStr;
 
 use self::schema::{Enum, File, Message};
-use crate::suggestion;
+use crate::suggestion::{self, INFER};
 
 /// The name of the lock file.
 const LOCK: &str = "qwerq.lock";
@@ -107,7 +107,7 @@ impl Lock {
                 queue.span(),
                 format!(
                     "{what}\nif the queue is new, run `qwer-q gen` to add its contract to the \
-                     lock file"
+                     lock file\n{INFER}"
                 ),
             )
         })
@@ -280,7 +280,7 @@ impl Location {
             let nowhere =
                 format!("there is no {LOCK} in {} or a folder above it", folder.display());
             format!(
-                "{nowhere}\n{CREATE_HINT}\nif it is elsewhere, set `schema = \
+                "{nowhere}\n{CREATE_HINT}\n{INFER}\nif it is elsewhere, set `schema = \
                 \"path/to/{LOCK}\"`"
             )
         })
@@ -295,7 +295,7 @@ impl Location {
         }
         Err(format!(
             "there is no lock at {shown}; the path is relative to the folder of \
-             Cargo.toml\n{CREATE_HINT}"
+             Cargo.toml\n{CREATE_HINT}\n{INFER}"
         ))
     }
 

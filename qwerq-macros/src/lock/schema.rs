@@ -159,6 +159,10 @@ impl Scalar {
         Scalar::ALL.into_iter().find(|scalar| scalar.name() == name)
     }
 
+    pub(crate) fn is_integer(self) -> bool {
+        self.is_numeric() && !matches!(self, Scalar::Double | Scalar::Float | Scalar::Bool)
+    }
+
     /// Whether it can be packed.
     pub(crate) fn is_numeric(self) -> bool {
         !matches!(self, Scalar::String | Scalar::Bytes)

@@ -17,14 +17,20 @@ use crate::lock::schema::{FieldType, Message};
 use crate::rust_type::last_name;
 use crate::slot::{Content, Slot};
 
-/// The Cargo feature of `qwerq` that converts a Rust type, by the names of the Rust type and of the
-/// protobuf type.
-const FEATURES: [(&str, &[&str], &[&str]); 5] = [
-    ("uuid", &["Uuid"], &["string", "bytes", "StringValue", "BytesValue"]),
-    ("chrono", &["DateTime", "TimeDelta"], &["Timestamp", "Duration"]),
-    ("time", &["OffsetDateTime", "UtcDateTime"], &["Timestamp"]),
-    ("jiff", &["Timestamp", "SignedDuration"], &["Timestamp", "Duration"]),
-    ("serde_json", &["Value", "Map"], &["Struct", "Value", "ListValue"]),
+/// The conversions behind Cargo features of `qwerq`: the feature and crate, the crate's major
+/// version, the names of the Rust types, and the names of the protobuf types.
+const FEATURES: [(&str, &str, &[&str], &[&str]); 6] = [
+    ("uuid", "1", &["Uuid"], &["string", "bytes", "StringValue", "BytesValue"]),
+    ("chrono", "0.4", &["DateTime", "TimeDelta"], &["Timestamp", "Duration"]),
+    (
+        "chrono",
+        "0.4",
+        &["DateTime", "NaiveDate", "NaiveDateTime", "NaiveTime"],
+        &["string", "StringValue"],
+    ),
+    ("time", "0.3", &["OffsetDateTime", "UtcDateTime"], &["Timestamp"]),
+    ("jiff", "1", &["Timestamp", "SignedDuration"], &["Timestamp", "Duration"]),
+    ("serde_json", "1", &["Value", "Map"], &["Struct", "Value", "ListValue"]),
 ];
 
 /// A constant condition, and the parts of the error message if it holds.
@@ -36,16 +42,12 @@ pub(crate) fn assertions(
     slot: &Slot<'_>,
     definition: &Definition<'_, Message>,
 ) -> TokenStream {
-    let shown = &definition.shown;
-    let expectation = match &slot.content {
-        Content::Field(field) => {
-            format!("field {} `{}` is {field} in {shown}", field.number, field.name)
-        }
-        Content::Oneof(oneof, _) => {
-            format!("`{oneof}` is the oneof {}.{oneof} in {shown}", definition.of.name)
-        }
-    };
+    if slot.member.with.is_some() {
+        // `adapter` checks the module's type instead of the member's.
+        return TokenStream::new();
+    }
 
+    let expectation = expectation(slot, definition);
     let mut checks: TokenStream =
         Value::all(slot).map(|value| of_value(owner, &value, definition, &expectation)).collect();
     if let Some(path) = slot.member.prost.enumeration()
@@ -62,6 +64,19 @@ pub(crate) fn assertions(
             use ::qwerq::__private::probe::Fallback as _;
             #checks
         };
+    }
+}
+
+/// Describes a member's part of the contract, to start an error message.
+pub(super) fn expectation(slot: &Slot<'_>, definition: &Definition<'_, Message>) -> String {
+    let shown = &definition.shown;
+    match &slot.content {
+        Content::Field(field) => {
+            format!("field {} `{}` is {field} in {shown}", field.number, field.name)
+        }
+        Content::Oneof(oneof, _) => {
+            format!("`{oneof}` is the oneof {}.{oneof} in {shown}", definition.of.name)
+        }
     }
 }
 
@@ -104,7 +119,7 @@ fn of_value(
         _ => value.binding(definition),
     };
     let Some((probe, name)) = binding else {
-        return report_first(ty, &[(unsupported, text(&remedy(value)))]);
+        return report_first(ty, &[(unsupported, remedy(&subject, value))]);
     };
 
     let is_bound = quote!(!#probe::NAME.is_empty());
@@ -130,13 +145,8 @@ fn of_value(
             vec![other_type, (quote!(!#is_expected || #unsupported), unbound("message", what))]
         }
         (_, Some(FieldType::Enum(_))) => {
-            let closed = text(
-                "cannot hold values that are added later: give it the variant \
-                 `#[qwerq(other)] Other(i32)`, or write `i32`",
-            );
             let mut faults = vec![
                 other_type,
-                (quote!(#is_bound && #unsupported), closed),
                 (unsupported, unbound("enumeration", " to its enum, or write `i32`")),
             ];
             faults.drain(..usize::from(value.is_unchecked));
@@ -144,7 +154,7 @@ fn of_value(
         }
         // A well-known type. A struct that does not convert may also hold a message bound to it.
         _ => {
-            let what = text(&remedy(value));
+            let what = remedy(&subject, value);
             let converts = quote!(::qwerq::__private::probe::Within::<#owner, #HOPS_MAX>::CONVERTS);
             vec![(quote!(#unsupported && (#converts || !#is_expected)), what)]
         }
@@ -159,32 +169,44 @@ fn of_value(
     checks
 }
 
-/// Explains how to make a type convert with `qwerq::Field`.
-fn remedy(value: &Value<'_>) -> String {
+/// Generates the message that explains how to make a type convert.
+fn remedy(subject: &str, value: &Value<'_>) -> TokenStream {
     let wire = code(&value.wire_type());
     let wire = wire.trim_start_matches("::").replace("std::string::", "").replace("std::vec::", "");
     let kind = value.kind.as_ref().map(ToString::to_string).unwrap_or_default();
     let kind = kind.trim_start_matches("google.protobuf.");
     let rust = last_name(value.ty).unwrap_or_default();
 
+    let message = |advice: &str| {
+        format!(
+            "{subject} does not convert to it: {advice}, add `#[qwerq(with = module)]`, or write \
+             `{wire}`"
+        )
+    };
+
     let feature = FEATURES
         .iter()
-        .find(|(_, types, kinds)| types.contains(&rust.as_str()) && kinds.contains(&kind));
-    let advice = match feature {
-        Some(("chrono", ..)) if rust == "DateTime" => {
-            "use `DateTime<Utc>` with the `chrono` feature of `qwerq`".to_owned()
+        .find(|(.., types, kinds)| types.contains(&rust.as_str()) && kinds.contains(&kind));
+    let Some((feature, version, ..)) = feature else {
+        let mut advice = format!("derive or implement `qwerq::Field<{wire}>`");
+        if wire == "String" {
+            advice += ", add `#[qwerq(string)]` to use its `Display` and `FromStr`";
         }
-        Some((feature, ..)) => format!("enable the `{feature}` feature of `qwerq`"),
-        None if wire == "String" => "derive or implement `qwerq::Field<String>`, add \
-            `#[qwerq(string)]` to use its `Display` and `FromStr`"
-            .to_owned(),
-        None => format!("derive or implement `qwerq::Field<{wire}>`"),
+        let message = message(&advice);
+        return quote!(#message);
     };
-    format!("does not convert to it: {advice}, or write `{wire}`")
+
+    let supported = if rust == "DateTime" { "DateTime<Utc>" } else { &rust };
+    let is_enabled = format_ident!("{}", feature.to_uppercase());
+    let enabled = message(&format!(
+        "use `{supported}` of {feature} {version} (`cargo tree -i {feature}` shows your version)"
+    ));
+    let disabled = message(&format!("enable the `{feature}` feature of `qwerq` for `{supported}`"));
+    quote!(if ::qwerq::__private::features::#is_enabled { #enabled } else { #disabled })
 }
 
 /// Fails the compilation at `place` with the message of the first fault that applies.
-fn report_first(place: &impl Spanned, faults: &[Fault]) -> TokenStream {
+pub(super) fn report_first(place: &impl Spanned, faults: &[Fault]) -> TokenStream {
     let branches = faults.iter().map(|(holds, parts)| quote!(if #holds { &[#parts] } else));
     let parts = quote!(#(#branches)* { &[] });
     let failure =

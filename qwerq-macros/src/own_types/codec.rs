@@ -7,6 +7,7 @@
 
 use proc_macro2::{Literal, TokenStream};
 use quote::{format_ident, quote};
+use syn::Ident;
 
 use super::Item;
 use super::layout::{Part, hide_if};
@@ -15,12 +16,14 @@ use crate::accessors;
 use crate::inference;
 use crate::lock::schema::{Cardinality, Field, FieldType, Scalar};
 use crate::member::Member;
-use crate::rust_type::Wrapper;
+use crate::rust_type::{Wrapper, scalar_type};
 use crate::slot::{Fit, Slot};
 
 /// The encoder of a user's item, or of its wire type.
 pub(super) struct Codec<'a> {
-    item: &'a Item<'a>,
+    pub(super) item: &'a Item<'a>,
+    /// The type that gets the impls.
+    pub(super) target: Ident,
     is_wire: bool,
 }
 
@@ -34,12 +37,17 @@ struct FieldCode {
 impl<'a> Codec<'a> {
     /// The codec of `__Wire`.
     pub(super) fn wire(item: &'a Item<'a>) -> Codec<'a> {
-        Codec { item, is_wire: true }
+        Codec::named_wire(item, format_ident!("__Wire"))
+    }
+
+    /// Like [`Self::wire`], for one of several wire types in a scope.
+    pub(super) fn named_wire(item: &'a Item<'a>, target: Ident) -> Codec<'a> {
+        Codec { item, target, is_wire: true }
     }
 
     /// The codec of the item itself, which applies if its types are prost's.
     pub(super) fn in_place(item: &'a Item<'a>) -> Codec<'a> {
-        Codec { item, is_wire: false }
+        Codec { item, target: item.ident.clone(), is_wire: false }
     }
 
     /// The `where` clause of this codec's impls.
@@ -69,7 +77,10 @@ impl<'a> Codec<'a> {
     /// A member's type in `__Wire`.
     pub(super) fn wire_type(&self, slot: &Slot<'_>) -> TokenStream {
         let value = Value::of(slot).wire_type();
-        let key = Value::key(slot).map(|key| key.wire_type());
+        let key = match slot.field() {
+            Some(Field { kind: FieldType::Map(key, _), .. }) => Some(scalar_type(*key)),
+            _ => None,
+        };
         match self.wrapper(slot) {
             Wrapper::Plain => value,
             Wrapper::Option => quote!(::core::option::Option<#value>),
@@ -93,7 +104,8 @@ impl<'a> Codec<'a> {
         for slot in slots {
             let Member { cfgs, place, .. } = slot.member;
             let cfgs = quote!(#(#cfgs)*);
-            let label = quote!(#place).to_string();
+            let label =
+                slot.member.ident.map_or_else(|| quote!(#place).to_string(), Ident::to_string);
             let numbers = slot.numbers();
             let shared = self.through(slot, "view", &quote!(&self.#place));
             let exclusive = self.through(slot, "view_mut", &quote!(&mut self.#place));
@@ -112,7 +124,7 @@ impl<'a> Codec<'a> {
             default.extend(quote!(#cfgs #place: #empty,));
         }
 
-        let target = self.target();
+        let target = &self.target;
         let condition = self.condition();
         let hidden = hide_if(&condition);
         let parameters = merge_parameters();
@@ -185,7 +197,7 @@ impl<'a> Codec<'a> {
             });
         }
 
-        let target = self.target();
+        let target = &self.target;
         let condition = self.condition();
         let parameters = merge_parameters();
         quote! {
@@ -210,11 +222,6 @@ impl<'a> Codec<'a> {
                 }
             }
         }
-    }
-
-    fn target(&self) -> TokenStream {
-        let ident = self.item.ident;
-        if self.is_wire { quote!(__Wire) } else { quote!(#ident) }
     }
 
     fn select(&self, slot: &Slot<'_>) -> Option<TokenStream> {

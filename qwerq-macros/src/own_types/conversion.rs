@@ -1,4 +1,4 @@
-//! Generates the hidden wire type `__Wire`, and the conversions between it and the user's item.
+//! Generates the hidden wire type `__Wire`, and the conversions of the user's fields to and from it.
 //!
 //! A conversion fails with the path of the offending field. It never substitutes a default.
 
@@ -6,10 +6,11 @@ use proc_macro2::TokenStream;
 use quote::{quote, quote_spanned};
 use syn::spanned::Spanned;
 
-use super::Item;
 use super::codec::Codec;
 use super::layout::{Layout, Part, hide_if};
 use super::value::{Value, Via};
+use super::{Item, adapter};
+use crate::field::verify_text;
 use crate::hygiene::unlinted;
 use crate::member::Member;
 use crate::rust_type::Wrapper;
@@ -17,44 +18,70 @@ use crate::slot::{Content, Slot};
 
 /// Generates a struct's wire type, and implements `Payload` through it.
 pub(super) fn of_struct(item: &Item<'_>, wire: &Codec<'_>) -> TokenStream {
-    let ident = item.ident;
-    let mut declarations = Vec::new();
     let mut encoded = Vec::new();
     let mut decoded = Vec::new();
     for slot in item.slots {
         let Member { cfgs, place, .. } = slot.member;
-        let ty = wire.wire_type(slot);
-        let to_wire = field_to_wire(slot, wire.wrapper(slot), &quote!(self.#place));
-        let from_wire = field_from_wire(slot, wire.wrapper(slot), &quote!(__wire.#place));
-        let declared = unlinted(place);
-        declarations.push(quote!(#(#cfgs)* #declared: #ty));
+        let to_wire = field_to_wire(slot, wire, &quote!(self.#place));
+        let from_wire = field_from_wire(slot, wire, &quote!(__wire.#place));
         encoded.push(quote!(#(#cfgs)* #place: #to_wire));
         decoded.push(quote!(#(#cfgs)* #place: #from_wire));
     }
+    decoded.extend(item.skipped.iter().map(skipped_field));
 
-    for Member { cfgs, place, ty, .. } in item.skipped {
-        let default = quote_spanned!(ty.span()=> ::qwerq::__private::skipped::<#ty>());
-        decoded.push(quote!(#(#cfgs)* #place: #default));
-    }
-
-    let condition = (item.layout == Layout::Either).then(|| Part::Message.converts(ident));
-    let hidden = hide_if(&condition);
-    let field_impl = field_impl(
+    let mut tokens = wire_struct(wire);
+    tokens.extend(field_impl(
         item,
         &quote!(__Wire),
         &quote!(::core::result::Result::Ok(__Wire { #(#encoded),* })),
         &quote!(::core::result::Result::Ok(Self { #(#decoded),* })),
-    );
+    ));
+    tokens.extend(payload_impls(item, &quote!(__Wire)));
+    tokens
+}
+
+/// Declares the wire type of a struct or variant. Its fields have the places of the members.
+pub(super) fn wire_struct(wire: &Codec<'_>) -> TokenStream {
+    let name = &wire.target;
+    let mut fields = Vec::new();
+    for slot in wire.item.slots {
+        let cfgs = &slot.member.cfgs;
+        let place = unlinted(&slot.member.place);
+        let ty = wire.wire_type(slot);
+        fields.push(quote!(#(#cfgs)* #place: #ty));
+    }
+    quote!(struct #name { #(#fields),* })
+}
+
+/// Declares the wire type of a oneof.
+pub(super) fn wire_enum(wire: &Codec<'_>) -> TokenStream {
+    let mut variants = Vec::new();
+    for slot in wire.item.slots {
+        let cfgs = &slot.member.cfgs;
+        let place = unlinted(&slot.member.place);
+        let ty = wire.wire_type(slot);
+        variants.push(quote!(#(#cfgs)* #place(#ty)));
+    }
+    quote!(enum __Wire { #(#variants),* })
+}
+
+/// Initialises a member that has `#[qwerq(skip)]`.
+pub(super) fn skipped_field(Member { cfgs, place, ty, .. }: &Member<'_>) -> TokenStream {
+    let default = quote_spanned!(ty.span()=> ::qwerq::__private::skipped::<#ty>());
+    quote!(#(#cfgs)* #place: #default)
+}
+
+/// Implements `Payload` through the item's conversion to the prost message `wire`.
+pub(super) fn payload_impls(item: &Item<'_>, wire: &TokenStream) -> TokenStream {
+    let ident = item.ident;
+    let condition = (item.layout == Layout::Either).then(|| Part::Message.converts(ident));
+    let hidden = hide_if(&condition);
     quote! {
-        struct __Wire { #(#declarations),* }
-
-        #field_impl
-
         #hidden
         #[automatically_derived]
         impl ::qwerq::payload::Encode for #ident where #condition {
             fn encode_payload(&self) -> ::core::result::Result<::std::vec::Vec<u8>, ::qwerq::FieldError> {
-                ::qwerq::__private::encode_via::<Self, __Wire>(self)
+                ::qwerq::__private::encode_via::<Self, #wire>(self)
             }
         }
 
@@ -62,52 +89,17 @@ pub(super) fn of_struct(item: &Item<'_>, wire: &Codec<'_>) -> TokenStream {
         #[automatically_derived]
         impl ::qwerq::payload::Payload for #ident where #condition {
             fn decode_payload(__payload: ::qwerq::Bytes) -> ::core::result::Result<Self, ::qwerq::prost::DecodeError> {
-                ::qwerq::__private::decode_via::<Self, __Wire>(__payload)
+                ::qwerq::__private::decode_via::<Self, #wire>(__payload)
             }
 
             fn decode_nested(__payload: ::qwerq::Bytes) -> ::core::result::Result<Self, ::qwerq::FieldError> {
-                ::qwerq::__private::decode_nested_via::<Self, __Wire>(__payload)
+                ::qwerq::__private::decode_nested_via::<Self, #wire>(__payload)
             }
         }
     }
 }
 
-/// Generates a oneof's wire type, and converts the oneof to and from its encoding.
-pub(super) fn of_oneof(item: &Item<'_>, wire: &Codec<'_>) -> TokenStream {
-    let mut declarations = Vec::new();
-    let mut encoded = Vec::new();
-    let mut decoded = Vec::new();
-    for slot in item.slots {
-        let Member { cfgs, place, .. } = slot.member;
-        let ty = wire.wire_type(slot);
-        let to_wire = field_to_wire(slot, Wrapper::Plain, &quote!((*__value)));
-        let from_wire = field_from_wire(slot, Wrapper::Plain, &quote!(__value));
-        let declared = unlinted(place);
-        declarations.push(quote!(#(#cfgs)* #declared(#ty)));
-        encoded.push(quote!(#(#cfgs)* Self::#place(__value) => __Wire::#place(#to_wire)));
-        decoded.push(quote!(#(#cfgs)* __Wire::#place(__value) => Self::#place(#from_wire)));
-    }
-
-    let field_impl = field_impl(
-        item,
-        &quote!(::qwerq::__private::Encoded),
-        &quote! {
-            let __wire = match self { #(#encoded),* };
-            ::core::result::Result::Ok(::qwerq::__private::Encoded::from_oneof(&__wire, __Wire::encode))
-        },
-        &quote! {
-            let __wire = __wire.to_oneof(|__field, __tag, __wire_type, __buf, __ctx| __Wire::merge(__field, __tag, __wire_type, __buf, __ctx))?;
-            ::core::result::Result::Ok(match __wire { #(#decoded),* })
-        },
-    );
-    quote! {
-        enum __Wire { #(#declarations),* }
-
-        #field_impl
-    }
-}
-
-fn field_impl(
+pub(super) fn field_impl(
     item: &Item<'_>,
     wire: &TokenStream,
     to_wire: &TokenStream,
@@ -129,14 +121,23 @@ fn field_impl(
     }
 }
 
-/// Converts the member at `place` to its wire type, whose container is `wrapper`.
-fn field_to_wire(slot: &Slot<'_>, wrapper: Wrapper, place: &TokenStream) -> TokenStream {
-    let value = value_to_wire(&Value::of(slot));
-    let key = Value::key(slot).map(|key| value_to_wire(&key));
+/// Converts the member at `place` to its wire type.
+pub(super) fn field_to_wire(slot: &Slot<'_>, wire: &Codec<'_>, place: &TokenStream) -> TokenStream {
+    if let Some(module) = &slot.member.with {
+        return with_path(slot, &adapter::to_wire(module, slot, wire, place));
+    }
+
+    let name = slot.field().map_or("", |field| &field.name);
+    let subject = format!("field `{name}` of {}", wire.item.definition.of.name);
+    let value = value_to_wire(&Value::of(slot), &subject);
+    let key = Value::key(slot).map(|key| value_to_wire(&key, &subject));
     let containers = quote!(::qwerq::__private::containers);
-    let result = match (slot.ty.wrapper, wrapper) {
-        (Wrapper::Map, _) => quote!(#containers::map_to_wire(&#place, #key, #value)),
-        (Wrapper::Vec, _) => quote!(#containers::list(&#place, #value)),
+    let result = match (slot.ty.wrapper, wire.wrapper(slot)) {
+        (Wrapper::Map, _) => quote!(#containers::map_to_wire(#place.iter(), #key, #value)),
+        (Wrapper::Vec, _) if slot.ty.is_hash_set() => {
+            quote!(#containers::list(#place.iter(), #value).map(#containers::sorted))
+        }
+        (Wrapper::Vec, _) => quote!(#containers::list(#place.iter(), #value)),
         (Wrapper::Option, _) => quote!(#containers::optional(#place.as_ref(), #value)),
         (Wrapper::Plain, Wrapper::Option) => {
             quote!(#containers::optional(::core::option::Option::Some(&#place), #value))
@@ -146,13 +147,24 @@ fn field_to_wire(slot: &Slot<'_>, wrapper: Wrapper, place: &TokenStream) -> Toke
     with_path(slot, &result)
 }
 
-/// Converts the wire field at `place`, whose container is `wrapper`, to the member's type.
-fn field_from_wire(slot: &Slot<'_>, wrapper: Wrapper, place: &TokenStream) -> TokenStream {
+/// Converts the wire field at `place` to the member's type.
+pub(super) fn field_from_wire(
+    slot: &Slot<'_>,
+    wire: &Codec<'_>,
+    place: &TokenStream,
+) -> TokenStream {
+    if let Some(module) = &slot.member.with {
+        return with_path(slot, &adapter::from_wire(module, slot, wire, place));
+    }
+
     let value = value_from_wire(&Value::of(slot));
     let key = Value::key(slot).map(|key| value_from_wire(&key));
     let containers = quote!(::qwerq::__private::containers);
-    let result = match (slot.ty.wrapper, wrapper, &slot.content) {
+    let result = match (slot.ty.wrapper, wire.wrapper(slot), &slot.content) {
         (Wrapper::Map, ..) => quote!(#containers::map_from_wire(#place, #key, #value)),
+        (Wrapper::Vec, ..) if !slot.ty.has_prost_container() => {
+            quote!(#containers::list(#place, #value).map(::core::iter::FromIterator::from_iter))
+        }
         (Wrapper::Vec, ..) => quote!(#containers::list(#place, #value)),
         (Wrapper::Option, ..) => quote!(#containers::optional(#place, #value)),
         (Wrapper::Plain, _, Content::Oneof(name, _)) => {
@@ -161,26 +173,31 @@ fn field_from_wire(slot: &Slot<'_>, wrapper: Wrapper, place: &TokenStream) -> To
         (Wrapper::Plain, Wrapper::Option, _) => quote!(#containers::required(#place, #value)),
         (Wrapper::Plain, ..) => quote!(#containers::single(#place, #value)),
     };
-    with_path(slot, &result)
+    let allocate = slot.ty.outer_pointer.map(|pointer| quote!(.map(#pointer::new)));
+    with_path(slot, &quote!(#result #allocate))
 }
 
 /// Unwraps a conversion's result. A oneof is not part of a path, because its fields belong to the
 /// message.
-fn with_path(slot: &Slot<'_>, result: &TokenStream) -> TokenStream {
+pub(super) fn with_path(slot: &Slot<'_>, result: &TokenStream) -> TokenStream {
     match slot.field().map(|field| &field.name) {
         Some(name) => quote!(::qwerq::__private::in_field(#name, #result)?),
         None => quote!(#result?),
     }
 }
 
-/// Generates a closure that converts a reference to one value.
-fn value_to_wire(value: &Value<'_>) -> TokenStream {
+/// Generates a closure that converts a reference to one value. `subject` names it in a warning.
+fn value_to_wire(value: &Value<'_>, subject: &str) -> TokenStream {
     let converter = value.converter();
-    let reference = if value.is_boxed { quote!(&**__value) } else { quote!(__value) };
+    let reference = if value.pointer.is_some() { quote!(&**__value) } else { quote!(__value) };
     match oneof_selection(value) {
         Some((converts, prost)) => quote! {
             |__value| #converts::oneof_to_wire(#reference, #converter::to_wire, |__value, __buf| <#prost>::encode(__value, __buf))
         },
+        None if matches!(value.via, Via::String) => {
+            let verify = verify_text(&quote!(#converter::verify), subject);
+            quote!(|__value| #converter::to_wire(#reference) #verify)
+        }
         None => quote!(|__value| #converter::to_wire(#reference)),
     }
 }
@@ -188,7 +205,7 @@ fn value_to_wire(value: &Value<'_>) -> TokenStream {
 /// Generates a closure that converts one value from its wire type.
 fn value_from_wire(value: &Value<'_>) -> TokenStream {
     let converter = value.converter();
-    let boxed = value.is_boxed.then(|| quote!(.map(::std::boxed::Box::new)));
+    let boxed = value.pointer.map(|pointer| quote!(.map(#pointer::new)));
     match oneof_selection(value) {
         Some((converts, prost)) => quote! {
             |__value| #converts::oneof_from_wire(__value, #converter::from_wire, |__field, __tag, __wire_type, __buf, __ctx| {

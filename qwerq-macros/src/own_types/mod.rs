@@ -1,4 +1,4 @@
-//! Generates the encoding of a struct or oneof that may have the application's own field types.
+//! Generates the encoding of a struct or enum that may have the application's own field types.
 //!
 //! Such an item is converted (`conversion`) to and from a hidden wire type, which has prost's field
 //! types and is encoded by `codec`. The compiler verifies each field's type (`check`).
@@ -7,11 +7,13 @@
 //! converts. For an item with such names, both sets of impls are generated, and a constant enables
 //! one of them (`layout`). docs/adr/clients/0081-own-field-types.md gives the reasons.
 
+mod adapter;
 mod check;
 mod codec;
 mod conversion;
 mod layout;
 mod value;
+mod variants;
 
 use proc_macro2::TokenStream;
 use quote::quote;
@@ -19,6 +21,7 @@ use syn::{Attribute, Ident};
 
 pub(crate) use check::assertions;
 pub(crate) use layout::{Layout, Part, hide_if};
+pub(crate) use variants::{InlineVariant, Variants};
 
 use self::codec::Codec;
 use crate::definition::Definition;
@@ -69,10 +72,9 @@ impl<'a> Item<'a> {
     }
 
     /// Like [`Self::of_struct`], for the enum of a oneof.
-    pub(crate) fn of_oneof(&self, attributes: &mut Vec<Attribute>) -> TokenStream {
-        let wire = Codec::wire(self);
-        let mut impls = conversion::of_oneof(self, &wire);
-        impls.extend(wire.oneof());
+    pub(crate) fn of_oneof(&self, oneof: &str, attributes: &mut Vec<Attribute>) -> TokenStream {
+        let variants = Variants { oneof, inline: &[], other: None };
+        let mut impls = variants::conversions(&Codec::wire(self), &variants);
 
         if self.layout == Layout::Either {
             let own = Codec::in_place(self);
@@ -81,6 +83,15 @@ impl<'a> Item<'a> {
         }
 
         impls.extend(Derive::Oneof.take_over(attributes));
+        self.block(&impls)
+    }
+
+    /// Generates the impls of an enum with data, which stands for a whole message if `is_message`.
+    pub(crate) fn data_enum_impls(&self, variants: &Variants<'_>, is_message: bool) -> TokenStream {
+        let mut impls = variants::conversions(&Codec::wire(self), variants);
+        if is_message {
+            impls.extend(conversion::payload_impls(self, &quote!(::qwerq::__private::Encoded)));
+        }
         self.block(&impls)
     }
 

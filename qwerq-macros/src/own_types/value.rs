@@ -7,16 +7,17 @@ use syn::Type;
 
 use crate::definition::Definition;
 use crate::lock::schema::{Field, FieldType, Message};
+use crate::rust_type::{Pointer, is_primitive};
 use crate::slot::{Content, Slot, field_wire_type, is_string};
 
 /// A Rust type and the protobuf type that it must represent.
 pub(super) struct Value<'a> {
-    /// The type without `Box`.
+    /// The type without `pointer`.
     pub(super) ty: &'a Type,
     /// The protobuf type. `None` for a oneof.
     pub(super) kind: Option<FieldType>,
     pub(super) via: Via<'a>,
-    pub(super) is_boxed: bool,
+    pub(super) pointer: Option<Pointer>,
     pub(super) is_unchecked: bool,
 }
 
@@ -41,7 +42,7 @@ impl<'a> Value<'a> {
     pub(super) fn key(slot: &'a Slot<'a>) -> Option<Value<'a>> {
         let FieldType::Map(key, _) = slot.field()?.kind else { return None };
         let key = Value::of_kind(slot, slot.ty.key?, FieldType::Scalar(key));
-        Some(Value { is_boxed: false, ..key })
+        Some(Value { pointer: None, ..key })
     }
 
     pub(super) fn of(slot: &'a Slot<'a>) -> Value<'a> {
@@ -54,7 +55,7 @@ impl<'a> Value<'a> {
                 ty: slot.ty.inner,
                 kind: None,
                 via: Via::Oneof(name, fields),
-                is_boxed: slot.ty.boxed,
+                pointer: slot.ty.pointer,
                 is_unchecked: slot.member.unchecked,
             },
         }
@@ -69,7 +70,7 @@ impl<'a> Value<'a> {
         } else {
             field_wire_type(&kind).map_or(Via::Payload, Via::Field)
         };
-        Value { ty, kind: Some(kind), via, is_boxed: slot.ty.boxed, is_unchecked }
+        Value { ty, kind: Some(kind), via, pointer: slot.ty.pointer, is_unchecked }
     }
 
     /// The value's type in the hidden wire type. Nested messages and oneofs stay encoded there, so
@@ -87,12 +88,24 @@ impl<'a> Value<'a> {
         let ty = self.ty;
         let wire = self.wire_type();
         match self.via {
+            Via::Field(_) if self.may_be_implied() => {
+                let probe = quote!(::qwerq::__private::probe);
+                quote! {
+                    #probe::First::<#ty, #wire, { #probe::Field::<#ty, #wire>::SUPPORTED }, { #probe::Implied::<#ty, #wire>::SUPPORTED }>
+                }
+            }
             Via::Field(_) | Via::Oneof(..) => {
                 quote!(::qwerq::__private::probe::Field::<#ty, #wire>)
             }
             Via::String => quote!(::qwerq::__private::probe::Text::<#ty>),
             Via::Payload => quote!(::qwerq::__private::probe::Message::<#ty>),
         }
+    }
+
+    /// Whether the type may convert without `qwerq::Field`, as a plain enum does.
+    fn may_be_implied(&self) -> bool {
+        let Some(kind) = &self.kind else { return false };
+        !is_primitive(self.ty) && (matches!(kind, FieldType::Enum(_)) || is_string(kind))
     }
 
     /// For a message or oneof, returns the probe with its `NAME`, and the name in the contract.

@@ -165,6 +165,7 @@ pub mod __private {
     pub use crate::contract::oneofs::Oneofs;
     pub use crate::contract::schema_type::is_same;
     pub use crate::contract::subset::{OmittedField, omitted_below, require_whole, whole_reply};
+    pub use crate::field::{ImpliedField, features};
     pub use crate::macro_support::enum_numbers::{debug_variants, variant_or_default};
     pub use crate::macro_support::outline::{Comparison, Outline, UnknownFields, compare};
     pub use crate::macro_support::{
@@ -173,9 +174,10 @@ pub mod __private {
     };
     pub use crate::own_types::encoded::Encoded;
     pub use crate::own_types::selection::{Converts, ConvertsWithin, FieldTypes, Select, any};
+    pub use crate::own_types::text::{from_text, to_text, verify_text};
+    pub use crate::own_types::unknown::unknown_value;
     pub use crate::own_types::{
-        containers, decode_nested_via, decode_via, encode_via, from_text, in_field, probe, skipped,
-        to_text,
+        adapted, containers, decode_nested_via, decode_via, encode_via, in_field, probe, skipped,
     };
     pub use crate::router::builder::JobsBuilder;
     pub use crate::worker::attempt::{Attempting, Outcome};

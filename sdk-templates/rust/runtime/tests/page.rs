@@ -610,6 +610,8 @@ mod field_types {
 mod own_types {
     use std::collections::BTreeMap;
     use std::net::IpAddr;
+    use std::path::PathBuf;
+    use std::time::{Duration, SystemTime};
 
     use qwerq::{Field, FieldError};
     use uuid::Uuid;
@@ -646,6 +648,46 @@ mod own_types {
     struct Account {
         id: Uuid,
         name: Option<String>,
+    }
+
+    #[qwerq::queue("imports", schema = "tests/imports")]
+    #[derive(Clone, Debug)]
+    enum Import {
+        Everything,
+        User { id: Uuid, since: Option<SystemTime> },
+        File(Upload),
+    }
+
+    #[qwerq::message(schema = "tests/imports")]
+    #[derive(Clone, Debug)]
+    struct Upload {
+        path: PathBuf,
+        format: Format,
+    }
+
+    #[qwerq::enumeration(schema = "tests/imports")]
+    #[derive(Clone, Copy, Debug)]
+    enum Format {
+        Csv,
+        Json,
+    }
+
+    #[qwerq::queue("exports", subset, schema = "tests/imports")]
+    struct Export {
+        #[qwerq(with = millis)]
+        timeout: Duration,
+    }
+
+    mod millis {
+        use super::{Duration, FieldError};
+
+        pub(crate) fn to_wire(value: &Duration) -> Result<u64, FieldError> {
+            value.as_millis().try_into().map_err(FieldError::new)
+        }
+
+        pub(crate) fn from_wire(wire: u64) -> Result<Duration, FieldError> {
+            Ok(Duration::from_millis(wire))
+        }
     }
 
     struct Percent(u8);

@@ -48,6 +48,10 @@ pub trait EnumType {
     /// The members that the type was built with.
     #[doc(hidden)]
     const OUTLINE: Outline = &[];
+
+    /// Whether the discriminants may differ from the contract's numbers.
+    #[doc(hidden)]
+    const HAS_OWN_NUMBERS: bool = false;
 }
 
 /// A Rust enum that holds a oneof of a message.

@@ -6,6 +6,7 @@
 #[cfg(feature = "chrono")]
 mod chrono;
 mod error;
+mod integers;
 #[cfg(feature = "jiff")]
 mod jiff;
 #[cfg(feature = "serde_json")]
@@ -51,9 +52,13 @@ pub use error::FieldError;
 /// | Cargo feature | Rust type | contract |
 /// |---|---|---|
 /// | | `SystemTime`, `Duration` | `Timestamp`, `Duration` |
-/// | | `[u8; N]`, `Bytes` | `bytes` |
+/// | | `i8`, `i16`, `isize`, `u8`, `u16`, `usize` | any integer, with a range check |
+/// | | `NonZero<T>`, `Arc<T>` | as `T` |
+/// | | `Box<str>`, `Arc<str>`, `Cow<str>`, `PathBuf` | `string` |
+/// | | `[u8; N]`, `Bytes`, `Box<[u8]>`, `Arc<[u8]>` | `bytes` |
 /// | `uuid` | `Uuid` | `string`, `bytes` |
 /// | `chrono` | `DateTime<Utc>`, `TimeDelta` | `Timestamp`, `Duration` |
+/// | `chrono` | `NaiveDate`, `NaiveTime`, `NaiveDateTime`, `DateTime<FixedOffset>` | `string` |
 /// | `time` | `OffsetDateTime`, `UtcDateTime`, `Duration` | `Timestamp`, `Duration` |
 /// | `jiff` | `Timestamp`, `SignedDuration` | `Timestamp`, `Duration` |
 /// | `serde_json` | `Value`, `Map<String, Value>` | `Struct`, `Value`, `ListValue` |
@@ -69,4 +74,26 @@ pub trait Field<W>: Sized {
     /// # Errors
     /// Fails if the value is not valid for this type. The message is then undecodable.
     fn from_wire(wire: W) -> Result<Self, FieldError>;
+}
+
+/// A conversion that the macros use if a type does not implement [`Field<W>`].
+///
+/// It exists where an impl of `Field` would break applications: they may have their own for a plain
+/// enum, and may rely on `W` being inferred for `DateTime<Utc>`.
+pub trait ImpliedField<W>: Sized {
+    /// Like [`Field::to_wire`].
+    fn to_implied(&self) -> Result<W, FieldError>;
+
+    /// Like [`Field::from_wire`].
+    fn from_implied(wire: W) -> Result<Self, FieldError>;
+}
+
+/// Which Cargo features are enabled, for the macros' error messages.
+#[expect(missing_docs, reason = "each constant is named after its feature")]
+pub mod features {
+    pub const CHRONO: bool = cfg!(feature = "chrono");
+    pub const JIFF: bool = cfg!(feature = "jiff");
+    pub const SERDE_JSON: bool = cfg!(feature = "serde_json");
+    pub const TIME: bool = cfg!(feature = "time");
+    pub const UUID: bool = cfg!(feature = "uuid");
 }

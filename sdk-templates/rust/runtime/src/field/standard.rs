@@ -1,5 +1,8 @@
 //! [`Field`] for the wire types themselves, and for the standard library.
 
+use std::borrow::Cow;
+use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
@@ -27,12 +30,41 @@ identity!((), bool, f32, f64, i32, i64, u32, u64, String, Vec<u8>);
 identity!(prost_types::Any, prost_types::Duration, prost_types::FieldMask, Timestamp);
 identity!(prost_types::ListValue, prost_types::Struct, prost_types::Value);
 
-impl Field<Vec<u8>> for Bytes {
-    fn to_wire(&self) -> Result<Vec<u8>, FieldError> {
-        Ok(self.to_vec())
+macro_rules! owned_slices {
+    ($wire:ty: $($own:ty),*) => {
+        $(impl Field<$wire> for $own {
+            fn to_wire(&self) -> Result<$wire, FieldError> {
+                Ok(self[..].into())
+            }
+
+            fn from_wire(wire: $wire) -> Result<Self, FieldError> {
+                Ok(wire.into())
+            }
+        })*
+    };
+}
+
+owned_slices!(String: Arc<str>, Box<str>, Cow<'_, str>);
+owned_slices!(Vec<u8>: Arc<[u8]>, Box<[u8]>, Bytes);
+
+impl<T: Field<W>, W> Field<W> for Arc<T> {
+    fn to_wire(&self) -> Result<W, FieldError> {
+        T::to_wire(self)
     }
 
-    fn from_wire(wire: Vec<u8>) -> Result<Bytes, FieldError> {
+    fn from_wire(wire: W) -> Result<Arc<T>, FieldError> {
+        T::from_wire(wire).map(Arc::new)
+    }
+}
+
+/// Only a path that is valid UTF-8 can be sent.
+impl Field<String> for PathBuf {
+    fn to_wire(&self) -> Result<String, FieldError> {
+        let text = self.to_str().ok_or_else(|| FieldError::new("the path is not valid UTF-8"))?;
+        Ok(text.to_owned())
+    }
+
+    fn from_wire(wire: String) -> Result<PathBuf, FieldError> {
         Ok(wire.into())
     }
 }

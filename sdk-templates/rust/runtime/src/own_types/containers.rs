@@ -5,8 +5,9 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt::Debug;
-use std::hash::Hash;
+use std::hash::{BuildHasher, Hash};
 
+use super::unknown::unknown_member;
 use crate::field::FieldError;
 
 /// The most bytes of a map key that an error quotes.
@@ -38,7 +39,7 @@ pub fn required_oneof<A, B>(
     name: &str,
     convert: impl FnOnce(A) -> Converted<B>,
 ) -> Converted<B> {
-    convert(value.ok_or_else(|| FieldError::new("no known member is set").within(name))?)
+    convert(value.ok_or_else(|| unknown_member().within(name))?)
 }
 
 /// Converts a repeated field.
@@ -49,6 +50,13 @@ pub fn list<I: IntoIterator, B>(
     let element =
         |(index, value)| convert(value).map_err(|error| error.within(format_args!("[{index}]")));
     values.into_iter().enumerate().map(element).collect()
+}
+
+/// Sorts the converted elements of a `HashSet`, so that equal sets have equal encodings.
+#[must_use]
+pub fn sorted<W: prost::Message>(mut elements: Vec<W>) -> Vec<W> {
+    elements.sort_by_cached_key(W::encode_to_vec);
+    elements
 }
 
 /// Converts a map for sending. The result is sorted, so equal maps have equal encodings.
@@ -103,7 +111,7 @@ impl<K: Ord, V> Map<K, V> for BTreeMap<K, V> {
     }
 }
 
-impl<K: Eq + Hash, V> Map<K, V> for HashMap<K, V> {
+impl<K: Eq + Hash, V, S: BuildHasher + Default> Map<K, V> for HashMap<K, V, S> {
     fn insert_new(&mut self, key: K, value: V) -> Converted<()> {
         self.insert(key, value).map_or(Ok(()), |_| Err(duplicate_key()))
     }

@@ -10,6 +10,7 @@ use bytes::{Buf, BufMut};
 use prost::DecodeError;
 use prost::encoding::{self, DecodeContext, WireType};
 
+use super::unknown::unknown_member;
 use crate::field::FieldError;
 use crate::payload::Payload;
 
@@ -50,6 +51,32 @@ impl Encoded {
         &self,
         merge: impl Fn(&mut Option<T>, u32, WireType, &mut &[u8], DecodeContext) -> Merged,
     ) -> Result<T, FieldError> {
+        self.known_member(merge)?.ok_or_else(unknown_member)
+    }
+
+    /// Decodes a message that has only the oneof `name`, and converts its member. Returns `other`
+    /// if the member is unknown.
+    ///
+    /// # Errors
+    /// Fails if the message is malformed or empty, or its member is unknown and there is no `other`.
+    pub fn to_variant<W, T>(
+        &self,
+        name: &str,
+        other: Option<T>,
+        merge: impl Fn(&mut Option<W>, u32, WireType, &mut &[u8], DecodeContext) -> Merged,
+        convert: impl FnOnce(W) -> Result<T, FieldError>,
+    ) -> Result<T, FieldError> {
+        match self.known_member(merge)? {
+            Some(member) => convert(member),
+            None if self.0.is_empty() => Err(FieldError::new("no member is set").within(name)),
+            None => other.ok_or_else(|| unknown_member().within(name)),
+        }
+    }
+
+    fn known_member<T>(
+        &self,
+        merge: impl Fn(&mut Option<T>, u32, WireType, &mut &[u8], DecodeContext) -> Merged,
+    ) -> Result<Option<T>, FieldError> {
         let mut oneof = None;
         let mut rest = self.0.as_slice();
         while !rest.is_empty() {
@@ -57,7 +84,7 @@ impl Encoded {
             merge(&mut oneof, tag, wire_type, &mut rest, DecodeContext::default())
                 .map_err(FieldError::new)?;
         }
-        oneof.ok_or_else(|| FieldError::new("no known member is set"))
+        Ok(oneof)
     }
 
     /// Writes the fields, like the method of a prost oneof.

@@ -3,13 +3,13 @@
 //! The macros convert such a struct to a hidden prost message, using `containers` and `encoded`.
 //! They learn about field types from `probe`, and enable impls with `selection`.
 
+pub mod adapted;
 pub mod containers;
 pub(crate) mod encoded;
 pub mod probe;
 pub(crate) mod selection;
-
-use std::fmt::Display;
-use std::str::FromStr;
+pub(crate) mod text;
+pub(crate) mod unknown;
 
 use bytes::Bytes;
 use prost::{DecodeError, Message};
@@ -59,22 +59,4 @@ pub fn in_field<T>(name: &str, result: Result<T, FieldError>) -> Result<T, Field
 #[must_use]
 pub fn skipped<T: Default>() -> T {
     T::default()
-}
-
-/// Converts a value with `#[qwerq(string)]` for sending.
-///
-/// # Errors
-/// Fails if its `Display` does.
-pub fn to_text<T: Display>(value: &T) -> Result<String, FieldError> {
-    let mut text = String::new();
-    std::fmt::write(&mut text, format_args!("{value}")).map_err(FieldError::new)?;
-    Ok(text)
-}
-
-/// Parses a value with `#[qwerq(string)]`.
-///
-/// # Errors
-/// Fails if its `FromStr` does.
-pub fn from_text<T: FromStr<Err: Display>>(text: &str) -> Result<T, FieldError> {
-    text.parse().map_err(FieldError::new)
 }

@@ -9,11 +9,14 @@
 use std::fmt::{Debug, Display};
 use std::marker::PhantomData;
 use std::str::FromStr;
+use std::sync::Once;
 
 use super::encoded::Encoded;
 use super::selection::ConvertsWithin;
+use super::text;
+use super::unknown::unknown_value;
 use crate::contract::schema_type::{EnumType, MessageType, OneofType};
-use crate::field::{self, FieldError};
+use crate::field::{self, FieldError, ImpliedField};
 use crate::macro_support::outline::Outline;
 use crate::payload::Payload;
 
@@ -25,6 +28,8 @@ pub trait Fallback {
     const DIFFERS: bool = true;
     /// Whether the type has its own field types.
     const CONVERTS: bool = false;
+    /// Whether the enum's discriminants may differ from the contract's numbers.
+    const HAS_OWN_NUMBERS: bool = false;
     /// The protobuf name that the type is bound to.
     const NAME: &'static str = "";
     /// The members that the type was built with.
@@ -39,6 +44,9 @@ pub trait Fallback {
     fn from_wire<T, W>(_: W) -> Result<T, FieldError> {
         Err(FieldError::new("the field's type is not supported"))
     }
+
+    /// Stands in for the check of a text, next to a compile error.
+    fn verify(_: &str, _: &str, _: &Once) {}
 
     /// Finds no `subset`, because the type is no message of a contract.
     fn omitted_field<T>(_: &T) -> Option<String> {
@@ -61,6 +69,8 @@ probes! {
     Same<T, W>;
     /// Whether `T` converts to `W`.
     Field<T, W>;
+    /// Whether `T` has an implied conversion to `W`.
+    Implied<T, W>;
     /// Whether `T` converts to and from text.
     Text<T>;
     /// Whether `T` is a message.
@@ -103,15 +113,66 @@ impl<T: field::Field<W>, W> Field<T, W> {
     }
 }
 
+impl<T: ImpliedField<W>, W> Implied<T, W> {
+    pub const SUPPORTED: bool = true;
+}
+
+/// The first conversion that `T` has, given the answers of [`Field`] and [`Implied`].
+#[derive(Debug)]
+pub struct First<T, W, const FIELD: bool, const IMPLIED: bool>(PhantomData<(T, W)>);
+
+impl<T, W, const FIELD: bool, const IMPLIED: bool> Fallback for First<T, W, FIELD, IMPLIED> {}
+
+impl<T: field::Field<W>, W, const IMPLIED: bool> First<T, W, true, IMPLIED> {
+    pub const SUPPORTED: bool = true;
+
+    pub fn to_wire(value: &T) -> Result<W, FieldError> {
+        value.to_wire()
+    }
+
+    pub fn from_wire(wire: W) -> Result<T, FieldError> {
+        T::from_wire(wire)
+    }
+}
+
+impl<T: ImpliedField<W>, W> First<T, W, false, true> {
+    pub const SUPPORTED: bool = true;
+
+    pub fn to_wire(value: &T) -> Result<W, FieldError> {
+        value.to_implied()
+    }
+
+    pub fn from_wire(wire: W) -> Result<T, FieldError> {
+        T::from_implied(wire)
+    }
+}
+
+/// An enum that `qwer-q gen` generated.
+impl<T: EnumType + Copy + Into<i32> + TryFrom<i32>> First<T, i32, false, false> {
+    pub const SUPPORTED: bool = true;
+
+    pub fn to_wire(value: &T) -> Result<i32, FieldError> {
+        Ok((*value).into())
+    }
+
+    pub fn from_wire(wire: i32) -> Result<T, FieldError> {
+        T::try_from(wire).map_err(|_| unknown_value::<T>(wire))
+    }
+}
+
 impl<T: Display + FromStr<Err: Display>> Text<T> {
     pub const SUPPORTED: bool = true;
 
     pub fn to_wire(value: &T) -> Result<String, FieldError> {
-        crate::own_types::to_text(value)
+        text::to_text(value)
     }
 
     pub fn from_wire(wire: String) -> Result<T, FieldError> {
-        crate::own_types::from_text(&wire)
+        text::from_text(&wire)
+    }
+
+    pub fn verify(wire: &str, subject: &str, warning: &Once) {
+        text::verify_text::<T>(wire, subject, warning);
     }
 }
 
@@ -137,6 +198,7 @@ impl<T: MessageType> Message<T> {
 }
 
 impl<T: EnumType> Enum<T> {
+    pub const HAS_OWN_NUMBERS: bool = T::HAS_OWN_NUMBERS;
     pub const NAME: &'static str = T::NAME;
     pub const OUTLINE: Outline = T::OUTLINE;
 }

@@ -17,6 +17,7 @@ use crate::consume::settlement::{LeaseAction, Settlement};
 use crate::consume::yielding;
 use crate::contract::oneofs;
 use crate::hooks::{HandlerFuture, HookList, Next};
+use crate::own_types::unknown::may_be_newer;
 use crate::queue::result::AckResult;
 use crate::worker::ctx::Ctx;
 use crate::worker::failure::Failure;
@@ -126,6 +127,12 @@ fn not_decoded(worker: &Worker, error: &prost::DecodeError) -> Failure {
         None => format!("the payload does not decode: {error}"),
     };
     match worker.on_undecodable {
+        OnUndecodable::Reject if may_be_newer(error) && !worker.handles_dead_letters => {
+            Failure::reject(format!(
+                "{reason}; to retry such messages until an updated worker takes them, set \
+                 `undecodable = \"nack\"` on the consumer, or `on_undecodable` in `JobOptions`"
+            ))
+        }
         OnUndecodable::Reject => Failure::reject(reason),
         OnUndecodable::Nack => Failure::retry(reason),
     }

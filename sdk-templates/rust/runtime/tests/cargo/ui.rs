@@ -32,6 +32,7 @@ fn copy_locks() {
         let target =
             Path::new(env!("CARGO_TARGET_TMPDIR")).parent().expect("it lies in the target folder");
         copy_lock("contracts", &target.join("tests"));
+        copy_lock("imports", &target.join("tests/imports"));
         copy_lock("other-team", &target.join("tests/other-team"));
         copy_lock("photos", &target.join("tests/photos"));
     });

@@ -24,7 +24,7 @@ impl std::io::Write for Lines {
 
 /// Sets the subscriber before a client exists. It is global: `tracing` caches whether anybody
 /// listens, for all threads.
-pub(super) fn listen() {
+pub(crate) fn listen() {
     static ONCE: Once = Once::new();
     if std::env::var_os(NO_SUBSCRIBER).is_none() {
         let subscriber = tracing_subscriber::fmt().with_env_filter("info,qwerq::delivery=debug");

@@ -16,20 +16,11 @@ struct Order {
     customer_id: Uuid,
     total: Uuid,
     lines: Vec<Line>,
-    status: Closed,
     #[qwerq(string)]
     note: Option<OrderId>,
     discounts: HashMap<OrderId, i32>,
     placed_at: DateTime<()>,
     delivery: Option<Delivery>,
-}
-
-#[qwerq::enumeration("shop.v1.Status")]
-#[derive(Clone, Copy, Debug)]
-enum Closed {
-    Unspecified,
-    Open,
-    Paid,
 }
 
 #[qwerq::queue("samples", subset)]
