@@ -345,6 +345,7 @@ const RUNTIME: &[(&str, &str)] = &[
     ("queue_outbox.ts", include_str!("../typescript/runtime/src/queue_outbox.ts")),
     ("reader.ts", include_str!("../typescript/runtime/src/reader.ts")),
     ("reads.ts", include_str!("../typescript/runtime/src/reads.ts")),
+    ("real_timers.ts", include_str!("../typescript/runtime/src/real_timers.ts")),
     ("recent_settlements.ts", include_str!("../typescript/runtime/src/recent_settlements.ts")),
     ("request.ts", include_str!("../typescript/runtime/src/request.ts")),
     ("responder.ts", include_str!("../typescript/runtime/src/responder.ts")),

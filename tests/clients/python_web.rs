@@ -103,6 +103,12 @@ fn django_handlers_see_the_rows_of_a_test_case() {
 }
 
 #[test]
+fn django_handlers_with_a_pool_use_the_test_database() {
+    let Some(ended) = run_with_django("django_pool.py") else { return };
+    assert!(ended.status.success(), "{ended:?}");
+}
+
+#[test]
 fn django_handlers_share_a_test_case_on_postgres() {
     let Some(python) = installed(in_target("python-drivers/bin/python")) else { return };
     let Some(postgres) = Postgres::empty() else { return };

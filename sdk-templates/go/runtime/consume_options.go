@@ -38,6 +38,11 @@ type consumeOptions struct {
 	handlerPlace   string
 	returnsResults bool
 	deadLetters    bool
+	// The concurrency before a shared limit capped it.
+	requestedConcurrency uint32
+	// Dead letter handlers only: the function's name, and the timeout of the job's handler.
+	handlerName string
+	jobTimeout  time.Duration
 	// Batch handlers only.
 	inBatches bool
 	batchSize int

@@ -3,17 +3,23 @@
 package qwerq
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"reflect"
+	"runtime"
 	"slices"
+	"time"
 )
 
 // An older broker would deliver live messages to a dead letter handler.
 var needDeadLetterHandlers = &need{featureV013, "a dead letter handler"}
 
 // DeadLetterHandler returns a handler for a [Worker] that is called at least once for each dead
-// letter of the queue and group, whatever the cause. The dead letter stays in place. If the function
-// returns an error, it is retried with backoff.
+// letter of the queue and group, which stays in place. An expired message becomes a dead letter only
+// if the queue's on_expiry is "dlq". After any error, even from [Reject], the function is retried
+// with backoff until it returns nil. Without a [Timeout], a call that exceeds the timeout of the
+// queue's handler is logged, but not cancelled.
 //
 // [Group] defaults to the group in which the worker handles the queue. Calls do not count toward
 // [Worker.Concurrency], and hooks do not wrap them. With a broker older than 0.1.3, [Worker.Run]
@@ -39,7 +45,10 @@ func (q *Queue[M]) DeadLetterHandler(handler func(context.Context, *TypedDeadLet
 }
 
 func (c *Client) deadLetterHandler(queue string, handler func(context.Context, *DeadLetter) error, function any, options []ConsumeOption) Handler {
-	options = append(slices.Clip(options), func(o *consumeOptions) { o.deadLetters = true })
+	options = append(slices.Clip(options), func(o *consumeOptions) {
+		o.deadLetters = true
+		o.handlerName = runtime.FuncForPC(reflect.ValueOf(function).Pointer()).Name()
+	})
 	report := func(ctx context.Context, d *Delivery) error {
 		letter := &DeadLetter{
 			ID: d.ID, Position: d.Seq, Headers: d.Headers, Payload: d.Payload, SchemaVersion: d.SchemaVersion,
@@ -67,14 +76,17 @@ func (w *Worker) openingOrder() []int {
 	return append(first, last...)
 }
 
-// groupOf returns the default group of a dead letter handler: the one in which the worker handles
-// its queue. Otherwise it would create the group "default", whose backlog nobody consumes.
-func (w *Worker) groupOf(handler Handler) ConsumeOption {
+// deadLetterDefaults gives a dead letter handler the group in which the worker handles its queue.
+// Otherwise it would create the group "default", whose backlog nobody consumes. It also records the
+// timeout of that group's handler.
+func (w *Worker) deadLetterDefaults(handler Handler) ConsumeOption {
 	var groups []string
+	timeouts := map[string]time.Duration{}
 	for _, other := range w.Handlers {
 		isSibling := other.queue == handler.queue && other.options != nil && !other.options.deadLetters
 		if isSibling && !slices.Contains(groups, other.options.group) {
 			groups = append(groups, other.options.group)
+			timeouts[other.options.group] = other.options.timeout
 		}
 	}
 
@@ -84,5 +96,13 @@ func (w *Worker) groupOf(handler Handler) ConsumeOption {
 		} else if len(groups) > 1 && handler.options.group == "" {
 			o.invalid = Fail(ErrInvalidArgument, "the worker handles this queue in several groups; give the dead letter handler a Group")
 		}
+		o.jobTimeout = timeouts[cmp.Or(handler.options.group, o.group)]
 	}
+}
+
+// warnOverdue logs that a dead letter handler without a timeout has run for longer than its job may.
+func (r *run) warnOverdue() {
+	s := r.subscription
+	why := fmt.Sprintf("it has run for %v, and delays other dead letters; give it its own Timeout", s.options.jobTimeout)
+	s.client.log.report(r.line("a dead letter handler is still running after the job's timeout", why))
 }

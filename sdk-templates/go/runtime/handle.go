@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"runtime/debug"
 	"slices"
+	"time"
 )
 
 // Handle calls handler for each message in a queue, running up to [Concurrency] calls at once (1 by
@@ -84,6 +85,7 @@ func (h *handling) settle(ctx, graceful context.Context, r *run) (counts bool) {
 		if what.op == opAck || what.op == opRelease || what.snooze {
 			r.settle(what)
 		} else {
+			r.notifyObserver(ctx, what.reason, err)
 			r.fail(what, err)
 		}
 		s.share.release()
@@ -97,6 +99,9 @@ func (h *handling) settle(ctx, graceful context.Context, r *run) (counts bool) {
 	} else {
 		unlimited := &handlerContext{all: graceful, run: r}
 		own, r.stop = unlimited, unlimited.cancel
+		if s.options.jobTimeout > 0 {
+			defer time.AfterFunc(s.options.jobTimeout, r.warnOverdue).Stop()
+		}
 	}
 	for _, d := range r.deliveries {
 		if d.lease != nil {

@@ -24,6 +24,7 @@ const (
 type line struct {
 	event   string // a constant
 	queue   string
+	handler string // the name of a dead letter handler
 	id      MessageID
 	attempt uint32
 	why     string
@@ -40,7 +41,7 @@ func brokerWarning(queue, text string) line {
 
 // key is the same for lines that differ only in their messages and numbers.
 func (l line) key() line {
-	key := line{event: l.event, queue: l.queue}
+	key := line{event: l.event, queue: l.queue, handler: l.handler}
 	key.why = strings.Map(func(r rune) rune {
 		if unicode.IsDigit(r) {
 			return -1
@@ -149,6 +150,7 @@ func (g *logger) write(l line, repeats int) {
 		}
 	}
 	add(l.queue != "", slog.String("queue", l.queue))
+	add(l.handler != "", slog.String("handler", l.handler))
 	add(l.id != MessageID{}, slog.String("id", l.id.String()))
 	add(l.attempt != 0, slog.Uint64("attempt", uint64(l.attempt)))
 	add(l.why != "", slog.String("error", l.why))

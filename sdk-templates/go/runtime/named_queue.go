@@ -60,7 +60,13 @@ func (q *Queue[M]) CreateNamed(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	return c.copyContract(ctx, q.Name(), name)
+
+	err = c.copyContract(ctx, q.Name(), name)
+	if errors.Is(err, ErrSchemaNotFound) {
+		// The copy of a queue without a contract has none either.
+		return nil
+	}
+	return err
 }
 
 // copyContract registers the active version of declared for the queue called name. A queue without

@@ -195,6 +195,9 @@ func (s *session) onConsumeAck(sub *Subscription, f frame) error {
 		s.logUnknownContract(sub.queue)
 	}
 	sub.notePosition(&ack)
+	if ack.Warning != "" {
+		go s.client.log.report(brokerWarning(sub.queue, ack.Warning))
+	}
 	if sub.agreed {
 		return nil
 	}

@@ -63,7 +63,7 @@ func (r *Router) Options(options []ConsumeOption) func(Job) []ConsumeOption {
 		}
 	}
 
-	limit := NewSharedLimit(int(max(all.concurrency, 1)))
+	limit := newSharedLimit(int(max(all.concurrency, 1)), "the router's Concurrency")
 	shared := append(slices.Clone(options), func(o *consumeOptions) {
 		o.invalid, o.fallbackLimit = invalid, limit
 		if all.concurrency != 0 && all.requestedLimit == nil {

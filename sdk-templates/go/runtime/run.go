@@ -86,7 +86,11 @@ func (r *run) cancel(reason error) {
 	r.settle(leaseAction{op: opNack, reason: reason.Error(), stack: r.whereItHangs()})
 	r.stop(reason)
 	r.limitOrphanWait()
-	s.client.log.report(r.line("a handler is cancelled", reason.Error()))
+	event := "a handler is cancelled"
+	if s.options.deadLetters {
+		event = "a dead letter handler is cancelled, and is retried until it returns nil"
+	}
+	s.client.log.report(r.line(event, reason.Error()))
 	r.unlessReturned(returnTimeout, func() {
 		stuck := r.line("a handler is stuck", "still running 5 s after its context was cancelled")
 		stuck.unique, stuck.isError = true, true
@@ -123,10 +127,25 @@ func (r *run) fail(action leaseAction, err error) {
 	failed := failure(r.line("", action.reason), err)
 	if r.deliveries[0].lease == nil {
 		failed.event = "a handler failed, and its message is dropped"
+	} else if s.options.deadLetters {
+		failed.event = "a dead letter handler failed, and is retried until it returns nil"
 	}
 	s.client.log.report(failed)
 	if later := new(delayed); action.hasDelay && errors.As(err, &later) {
 		r.deliveries[0].warnIfNegative(later.delay)
+	}
+}
+
+// failureObserverKey is the context key under which qwerqtest's Drain collects the errors of
+// handlers. The type is unnamed, so that both packages can declare it without exporting it.
+type failureObserverKey = struct{ QwerqFailureObserver bool }
+
+// notifyObserver passes a handler's error to the drain that runs its worker, if there is one.
+func (r *run) notifyObserver(ctx context.Context, reason string, err error) {
+	if observe, ok := ctx.Value(failureObserverKey{}).(func(MessageID, string, error)); ok {
+		for _, d := range r.deliveries {
+			observe(d.ID, reasonOf(reason), err)
+		}
 	}
 }
 
@@ -168,7 +187,7 @@ func (r *run) settle(action leaseAction) {
 
 func (r *run) line(event, why string) line {
 	first := r.deliveries[0]
-	return line{event: event, queue: first.Queue, id: first.ID, attempt: first.Attempt, why: why}
+	return line{event: event, queue: first.Queue, handler: r.subscription.options.handlerName, id: first.ID, attempt: first.Attempt, why: why}
 }
 
 func (s *Subscription) isPaused() bool {

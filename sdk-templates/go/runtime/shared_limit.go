@@ -29,6 +29,8 @@ var lastSharedLimit atomic.Uint32
 type SharedLimit struct {
 	id   uint32
 	size int
+	// The setting that determines size, as warnings name it.
+	setting string
 
 	waits *slotWaits
 
@@ -58,8 +60,12 @@ type limitShare struct {
 // NewSharedLimit returns a limit with the given number of slots, up to 65,536. If slots is not
 // positive, handlers that use the limit fail to start with [ErrInvalidArgument].
 func NewSharedLimit(slots int) *SharedLimit {
+	return newSharedLimit(slots, "the size of its SharedLimit")
+}
+
+func newSharedLimit(slots int, setting string) *SharedLimit {
 	size := min(slots, prefetchMax)
-	return &SharedLimit{id: lastSharedLimit.Add(1), size: size, waits: &slotWaits{size: int32(size)}}
+	return &SharedLimit{id: lastSharedLimit.Add(1), size: size, setting: setting, waits: &slotWaits{size: int32(size)}}
 }
 
 // Limit makes each call of a message or batch handler take one slot of limit, in place of a slot of
@@ -92,6 +98,7 @@ func applyLimit(o *consumeOptions) {
 	if o.limit = cmp.Or(o.requestedLimit, o.fallbackLimit); o.limit == nil {
 		return
 	}
+	o.requestedConcurrency = min(o.concurrency, prefetchMax)
 	slots := uint32(max(o.limit.size, 0))
 	if o.concurrency > slots || o.concurrency == 0 && !o.inBatches {
 		o.concurrency = slots
@@ -117,6 +124,21 @@ func (s *Subscription) joinLimit() {
 	if !o.deadLetters {
 		s.slots.queues.Store(s.queue, true)
 	}
+}
+
+// warnAboutIgnoredOptions logs a concurrency that a shared limit overrides, and a weight that has no
+// limit to share.
+func (s *Subscription) warnAboutIgnoredOptions() {
+	var why string
+	switch o := s.options; {
+	case o.limit != nil && int(o.requestedConcurrency) > o.limit.size:
+		why = fmt.Sprintf("concurrency %d is capped at %d by a shared limit; raise %s", o.requestedConcurrency, o.limit.size, o.limit.setting)
+	case o.limit == nil && o.weight > 1 && !o.deadLetters:
+		why = "a weight has no effect without a shared limit; set Worker.Concurrency"
+	default:
+		return
+	}
+	s.client.log.report(line{event: "a handler's option is ignored", queue: s.queue, why: why, once: true})
 }
 
 // join adds a handler that runs up to concurrency calls at once.

@@ -75,6 +75,7 @@ func (c *Client) subscribe(ctx context.Context, queue string, options *consumeOp
 	}
 	if options.isHandler {
 		s.joinLimit()
+		s.warnAboutIgnoredOptions()
 	}
 	c.mu.Lock()
 	if c.work.stopping.Load() {

@@ -59,7 +59,7 @@ func (w *Worker) Run(ctx context.Context) error {
 	}
 	var limit *SharedLimit
 	if w.Concurrency != 0 {
-		limit = NewSharedLimit(w.Concurrency)
+		limit = newSharedLimit(w.Concurrency, "Worker.Concurrency")
 	}
 	running, stop := context.WithCancel(ctx)
 	defer stop()
@@ -68,7 +68,7 @@ func (w *Worker) Run(ctx context.Context) error {
 	for _, i := range w.openingOrder() {
 		handler, defaults := w.Handlers[i], Limit(limit)
 		if handler.handlesDeadLetters() {
-			defaults = w.groupOf(handler)
+			defaults = w.deadLetterDefaults(handler)
 		}
 		subscription, run, err := handler.open(running, defaults)
 		if err != nil {

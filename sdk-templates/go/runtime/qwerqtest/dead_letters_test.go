@@ -4,8 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
+	"strings"
 	"testing"
+	"time"
 
 	qwerq "github.com/jonas/qwer-q/sdk-templates/go/runtime"
 	"github.com/jonas/qwer-q/sdk-templates/go/runtime/qwerqtest"
@@ -47,5 +50,44 @@ func TestAHandlerGetsOldAndNewDeadLettersOnceAndSkipsUndecodableOnes(t *testing.
 	worker.Handlers = append(worker.Handlers, client.Handler("exports", fail, qwerq.Group("mail")))
 	if err := worker.Run(ctx); !errors.Is(err, qwerq.ErrInvalidArgument) {
 		t.Error("the group is ambiguous:", err)
+	}
+}
+
+// logLines receives the lines that a client logs.
+type logLines chan string
+
+func (l logLines) Write(text []byte) (int, error) {
+	l <- string(text)
+	return len(text), nil
+}
+
+func TestADeadLetterHandlerThatExceedsTheJobsTimeoutIsLoggedAndNotCancelled(t *testing.T) {
+	ctx, broker, lines := t.Context(), qwerqtest.NewBroker(t), make(logLines, 100)
+	client, err := qwerq.Dial(ctx, broker.Address(), qwerq.WithLogger(slog.New(slog.NewTextHandler(lines, nil))))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close(ctx)
+	if _, err := client.Publish(ctx, "exports", nil); err != nil {
+		t.Fatal(err)
+	}
+
+	var line string
+	fail := func(context.Context, *qwerq.Delivery) error { return errors.New("boom") }
+	giveUp := func(ctx context.Context, _ *qwerq.DeadLetter) error {
+		for !strings.Contains(line, "still running after the job's timeout") {
+			line = <-lines
+		}
+		if ctx.Err() != nil {
+			t.Error("the call was cancelled")
+		}
+		return nil
+	}
+	err = broker.Drain(ctx, &qwerq.Worker{Handlers: []qwerq.Handler{
+		client.Handler("exports", fail, qwerq.Timeout(20*time.Millisecond)),
+		client.DeadLetterHandler("exports", giveUp),
+	}})
+	if !strings.Contains(line, t.Name()) {
+		t.Errorf("the line %q does not name the handler; the drain returned %v", line, err)
 	}
 }

@@ -38,7 +38,12 @@ type DrainError struct {
 
 	// endless describes the message that would have exceeded the limit, if any.
 	endless string
+	causes  []error
 }
+
+// Unwrap returns the errors that the handlers of the failed jobs returned, for [errors.Is] and
+// [errors.As]. It knows only those of the workers that were passed to [Broker.Drain].
+func (e *DrainError) Unwrap() []error { return e.causes }
 
 // Error describes the endless work, or else lists the failed jobs.
 func (e *DrainError) Error() string {
@@ -54,10 +59,22 @@ func (e *DrainError) Error() string {
 	return text.String()
 }
 
+// failureObserverKey is the context key under which a worker looks for a function to pass the errors
+// of its handlers to. Package qwerq declares the same unnamed type.
+type failureObserverKey = struct{ QwerqFailureObserver bool }
+
+// attemptKey identifies a failed attempt by its message and the reason that the broker received.
+type attemptKey struct {
+	id     qwerq.MessageID
+	reason string
+}
+
 // drain is a drain in progress. Guarded by the broker's lock.
 type drain struct {
 	deliveriesLeft int
 	endless        string
+	// The last attempt of the message that would have exceeded the limit.
+	refused attemptKey
 	// Closed when no message is in flight and none can be delivered.
 	idle   chan struct{}
 	isIdle bool
@@ -72,6 +89,7 @@ func (d *drain) admits(s *stored) bool {
 		d.deliveriesLeft--
 		return true
 	}
+	d.refused = attemptKey{qwerq.MessageID(s.id), s.last.Reason}
 	d.endless = "the work in queue " + s.Queue + " does not end"
 	if s.last.Reason != "" {
 		d.endless += " (last error: " + s.last.Reason + ")"
@@ -96,7 +114,13 @@ func (b *Broker) DrainLimit(deliveries int) *Broker {
 // a consumer. The error is a [*DrainError] if a job has failed permanently, or if the work exceeds
 // the [Broker.DrainLimit].
 func (b *Broker) Drain(ctx context.Context, workers ...*qwerq.Worker) error {
-	running, stop := context.WithCancelCause(ctx)
+	errs := map[attemptKey]error{}
+	observe := func(id qwerq.MessageID, reason string, err error) {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		errs[attemptKey{id, reason}] = err
+	}
+	running, stop := context.WithCancelCause(context.WithValue(ctx, failureObserverKey{}, observe))
 	var stopped sync.WaitGroup
 	defer stopped.Wait()
 	defer stop(nil)
@@ -123,10 +147,17 @@ func (b *Broker) Drain(ctx context.Context, workers ...*qwerq.Worker) error {
 	if err := context.Cause(running); err != nil {
 		return err
 	}
-	if failures := b.newFailures(); len(failures) > 0 || d.endless != "" {
-		return &DrainError{Failures: failures, endless: d.endless}
+	failures := b.newFailures()
+	if len(failures) == 0 && d.endless == "" {
+		return nil
 	}
-	return nil
+
+	causes := []error{errs[d.refused]}
+	for _, job := range failures {
+		causes = append(causes, errs[attemptKey{job.ID, job.Error}])
+	}
+	causes = slices.DeleteFunc(causes, func(err error) bool { return err == nil })
+	return &DrainError{Failures: failures, endless: d.endless, causes: causes}
 }
 
 // start runs a worker until ctx is done, and returns a channel that is closed when it is ready.

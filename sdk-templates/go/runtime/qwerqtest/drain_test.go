@@ -2,7 +2,11 @@ package qwerqtest_test
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"io"
 	"reflect"
+	"strings"
 	"testing"
 	"time"
 
@@ -40,6 +44,25 @@ func TestADrainRunsTheJobsThatWereOnlySubmitted(t *testing.T) {
 		if err := broker.Drain(t.Context(), worker); err != nil || calls != 50 {
 			t.Fatalf("%d of 50 jobs have run: %v", calls, err)
 		}
+	}
+}
+
+func TestADrainErrorWrapsTheErrorOfTheLastAttempt(t *testing.T) {
+	broker := qwerqtest.NewBroker(t)
+	client := clientOf(t, broker)
+	fail := func(_ context.Context, d *qwerq.Delivery) error {
+		if d.Attempt == 1 {
+			return io.ErrClosedPipe
+		}
+		return fmt.Errorf("%s: %w", strings.Repeat("long", 5000), io.EOF)
+	}
+	if _, err := client.Publish(t.Context(), "notes", nil); err != nil {
+		t.Fatal(err)
+	}
+
+	err := broker.Drain(t.Context(), &qwerq.Worker{Handlers: []qwerq.Handler{client.Handler("notes", fail)}})
+	if !errors.Is(err, io.EOF) || errors.Is(err, io.ErrClosedPipe) {
+		t.Error("wrong causes:", err)
 	}
 }
 

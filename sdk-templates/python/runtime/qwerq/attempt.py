@@ -137,6 +137,8 @@ async def attempt(
                 None if isinstance(error, DecodeError) or verdict_of(error) is error else error,
             )
         for message in messages:
+            if message._source.errors is not None:
+                message._source.errors[message._id, action.reason] = error
             message._settle(action)
         raise_if_fatal(error)
     else:
@@ -222,9 +224,13 @@ def log_failure(
     group: str, messages: Sequence[Message[Any]], reason: str, error: BaseException | None
 ) -> None:
     """Logs a failed attempt, with the stack of the error."""
-    dropped = ", and is dropped" if messages[0]._source.is_leaseless else ""
+    source = messages[0]._source
+    if name := source.dead_letter_handler:
+        outcome = f"dead letter handler {name} failed, and is retried until it returns"
+    else:
+        outcome = "not handled, and is dropped" if source.is_leaseless else "not handled"
     warn(
-        f"{describe(messages)}: not handled{dropped}: {reason}",
+        f"{describe(messages)}: {outcome}: {reason}",
         queue=messages[0].queue,
         error=error,
         extra=fields(group, messages, error=reason),

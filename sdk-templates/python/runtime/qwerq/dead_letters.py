@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import dataclass
 from datetime import datetime
@@ -21,7 +22,15 @@ from .wire import DeadLetters as WireDeadLetters
 from .wire import Redrive
 from .wire import Redriven as WireRedriven
 
-__all__ = ["DeadLetter", "DeadLetterFilter", "Redriven", "dead_letters", "redrive", "reporting"]
+__all__ = [
+    "DeadLetter",
+    "DeadLetterFilter",
+    "Redriven",
+    "dead_letters",
+    "redrive",
+    "reporting",
+    "warning_if_overdue",
+]
 
 T = TypeVar("T")
 
@@ -170,3 +179,26 @@ def reporting(
         await call(letter)
 
     return report
+
+
+def warning_if_overdue(
+    call: Callable[[Message[Any]], Awaitable[Any]], job_timeout: float
+) -> Callable[[Message[Any]], Awaitable[None]]:
+    """Wraps a dead letter handler, so that a call is logged if it exceeds the job's timeout."""
+
+    def log(message: Message[Any]) -> None:
+        warn(
+            f"message {message.id}: dead letter handler {message._source.dead_letter_handler} is "
+            f"still running after the job's timeout of {job_timeout:g} s, and delays other dead "
+            "letters; give it its own `timeout`",
+            queue=message.queue,
+        )
+
+    async def watch(message: Message[Any]) -> None:
+        timer = asyncio.get_running_loop().call_later(job_timeout, log, message)
+        try:
+            await call(message)
+        finally:
+            timer.cancel()
+
+    return watch

@@ -21,6 +21,7 @@ from .parts import PartCounts
 from .progress import progress_of
 from .report import warn, warn_once
 from .unawaited import check_calls
+from .under_test import Errors
 
 __all__ = ["Decode", "Message", "Source", "StoredMessage", "raw"]
 
@@ -38,7 +39,15 @@ def raw(payload: bytes) -> bytes:
 class Source:
     """The queue name and decoder shared by the messages of a subscription or request."""
 
-    __slots__ = ("check", "decode", "is_leaseless", "message_type", "queue")
+    __slots__ = (
+        "check",
+        "dead_letter_handler",
+        "decode",
+        "errors",
+        "is_leaseless",
+        "message_type",
+        "queue",
+    )
 
     def __init__(self, queue: str, decode: Decode = raw, message_type: str = "message") -> None:
         self.queue = queue
@@ -46,6 +55,10 @@ class Source:
         self.message_type = message_type
         # Whether the subscription has no group, so that nothing is retried.
         self.is_leaseless = False
+        # The name of the function that handles these messages, if they are dead letters.
+        self.dead_letter_handler = ""
+        # Where a test broker collects the exceptions of handlers.
+        self.errors: Errors | None = None
         # Called for each decoded message; see `unknown_members`.
         self.check: Callable[[StoredMessage[Any]], None] | None = None
 

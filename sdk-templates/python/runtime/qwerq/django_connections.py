@@ -13,6 +13,7 @@ from collections.abc import Callable, Generator, Iterable
 from contextlib import ExitStack, closing, contextmanager
 from contextvars import ContextVar
 from functools import cache, partial
+from importlib import import_module
 from typing import Any
 
 from .django_savepoints import nested_connection
@@ -23,7 +24,10 @@ __all__ = [
     "ORM",
     "AsyncConnections",
     "SharedConnections",
+    "databases_under_test",
+    "is_django_test",
     "shared_connections",
+    "use_databases",
     "with_fresh_connections",
 ]
 
@@ -42,6 +46,33 @@ def with_fresh_connections(function: Callable[[Any], Any], argument: Any) -> Any
         return function(argument) if shared is None else shared.call(function, argument)
     finally:
         _close_stale(_connections(initialized_only=True))
+
+
+def is_django_test() -> bool:
+    """Whether this process may be running Django tests, with any test runner."""
+    return "django.test" in sys.modules and _is_configured()
+
+
+def databases_under_test() -> dict[str, dict[str, Any]]:
+    """Returns the settings that locate each database of a Django test, or nothing outside tests."""
+    if not is_django_test():
+        return {}
+    # The test runner changes these settings in memory, so a child would load the real ones.
+    keys = "NAME", "HOST", "PORT", "USER", "PASSWORD"
+    databases = sys.modules[ORM].connections.databases
+    return {
+        alias: {key: settings[key] for key in keys if key in settings}
+        for alias, settings in databases.items()
+    }
+
+
+def use_databases(databases: dict[str, dict[str, Any]]) -> None:
+    """Points a pool's child at the databases that `databases_under_test` has returned."""
+    connections = import_module(ORM).connections
+    # Importing the main module may have opened a connection.
+    connections.close_all()
+    for alias, settings in connections.databases.items():
+        settings.update(databases.get(alias, {}))
 
 
 class SharedConnections:

@@ -38,6 +38,7 @@ from .unawaited import watched
 
 if TYPE_CHECKING:
     from .connection import Connection
+    from .process_inline import InlineInitializer
     from .process_pool import PooledHandler, ProcessPool
 
 __all__ = ["Batching", "HandlerOptions", "Handling"]
@@ -105,6 +106,7 @@ class Handling:
         limit: SharedLimit | None = None,
         pooled: PooledHandler | None = None,
         weight: int = 1,
+        initializer: InlineInitializer | None = None,
     ) -> None:
         """Internal; use `Queue.handle`. `around` wraps the handler to process its return value."""
         self._connection = connection
@@ -125,6 +127,8 @@ class Handling:
             max_lease = connection.work.leases.max_lease
             self._starter = Starter(pooled, subscription, concurrency, max_lease)
             call = partial(self._call_in_child, self._starter)
+        elif initializer is not None:
+            call = partial(self._call_inline, initializer, call)
         self._call: Callable[[Any], Awaitable[Any]] = call if around is None else around(call)
         self._hooks = [hook for hook in hooks if type(hook).handle is not Hooks.handle]
         self._batching = batching
@@ -431,6 +435,13 @@ class Handling:
         is_batch = self._batching is not None
         messages = argument if is_batch else [argument]
         return await starter.call(messages, is_batch, self._untimed(messages[0]))
+
+    async def _call_inline(
+        self, initializer: InlineInitializer, call: Callable[[Any], Awaitable[Any]], argument: Any
+    ) -> Any:
+        with self._untimed(argument if self._batching is None else argument[0]):
+            await initializer.run_once()
+        return await call(argument)
 
     @contextmanager
     def _untimed(self, message: Message[Any]) -> Generator[None]:

@@ -27,7 +27,13 @@ async def create_named(admin: Admin, declared: str, name: str) -> None:
             raise
         # An existing queue keeps its options, but this fails if it has the wrong mode.
         await _create(admin, name, wire.QueueOptions(mode=options.mode))
-    await _copy_contract(admin, declared, name)
+
+    try:
+        await _copy_contract(admin, declared, name)
+    except RefusedError as error:
+        # The copy of a queue without a contract has none either.
+        if error.code != "schema-not-found":
+            raise
 
 
 async def _create(admin: Admin, name: str, options: wire.QueueOptions) -> None:

@@ -17,7 +17,7 @@ from functools import cache
 from typing import TYPE_CHECKING, Any
 
 from .attempt import awaited, is_async, unwrapped
-from .django_connections import with_fresh_connections
+from .django_connections import use_databases, with_fresh_connections
 from .failure import Verdict, verdict_of
 from .process_pickle import Code, dumps, load_code
 from .process_protocol import Failure, Job, Load, Outcome, Setup
@@ -94,6 +94,8 @@ def _prepare(request: Setup | Load) -> Outcome:
 def _set_up(setup: Setup) -> None:
     if setup.main is not None:
         _import_main(setup.main)
+    if setup.uses_django and setup.databases:
+        use_databases(setup.databases)
     if setup.uses_django and not importlib.import_module("django.apps").apps.ready:
         importlib.import_module("django").setup()
     if (initialize := load_code(setup.initializer)) is not None:

@@ -15,9 +15,11 @@ from typing import Any
 
 from .client import Client
 from .delivery import Message
+from .django_connections import databases_under_test
 from .errors import checked_count
 from .process_child import PROCESS_NAME, Child
 from .process_host import Host
+from .process_inline import InlineInitializer
 from .process_pickle import CannotStartError, Code, code_of
 from .process_protocol import UNGUARDED, UNGUARDED_STATUS, Job, Load, Setup
 from .process_proxies import Parent
@@ -37,6 +39,8 @@ class ProcessPool:
 
     A child imports the program's main module. The handler must therefore be defined at module
     level, and `worker.run()` must be guarded by `if __name__ == "__main__":`.
+
+    A test's mocks do not apply in a child; see the `inline_pools` option of `testing.StandIn`.
 
     Example::
 
@@ -62,6 +66,7 @@ class ProcessPool:
             checked_count(max_jobs_per_child, "max_jobs_per_child")
         self._max_jobs = max_jobs_per_child
         self._initializer = initializer
+        self._inline_initializer = None if initializer is None else InlineInitializer(initializer)
         self._by_loop: dict[asyncio.AbstractEventLoop, _Children] = {}
 
     def _bind(
@@ -133,7 +138,7 @@ class PooledHandler:
             main = self._initializer.main or self._handler.main
             uses_django = "django.apps" in sys.modules and sys.modules["django.apps"].apps.ready
             child = self._children.start()
-            await child.prepare(Setup(main, uses_django, self._initializer))
+            await child.prepare(Setup(main, uses_django, self._initializer, databases_under_test()))
         if self._handler not in child.handlers:
             await child.prepare(Load(self._handler))
             child.handlers.add(self._handler)

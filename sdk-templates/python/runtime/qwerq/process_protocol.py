@@ -91,6 +91,8 @@ class Setup(NamedTuple):
     """The `__main__.py` module to import first, because it may configure Django."""
     uses_django: bool
     initializer: Code
+    databases: dict[str, dict[str, Any]]
+    """In a Django test, the settings of its databases."""
 
 
 class Load(NamedTuple):

@@ -30,13 +30,14 @@ from .message_id import MessageId
 from .named_queue import create_named
 from .option_features import FLOW_CONTROL, V0_1_1
 from .parts import Part, Parts
+from .process_inline import runs_inline
 from .publish import NO_OPTIONS, Published, PublishedParts, PublishOptions
 from .publish_batch import Receipt
 from .publisher import Outgoing, all_of, with_places
 from .request import Request
 from .results import Around, ResultWriter, ignoring, returning
 from .schedules import Schedule, ScheduleOptions, delete_schedule, list_schedules, upsert_schedule
-from .shared_limit import SharedLimit, checked_weight
+from .shared_limit import SharedLimit, checked_weight, warn_if_ignored
 from .status import Status, finished, status_of
 from .stream_position import log_deliveries
 from .subscription import (
@@ -488,10 +489,12 @@ class BaseQueue(Generic[T, Group, Body, Records]):
         """
         checked_handler(handler)
         time_limit = _time_limit(timeout)
+        source = Source(self.name)
+        source.dead_letter_handler = getattr(handler, "__qualname__", type(handler).__name__)
         subscription: Subscription[bytes] = Subscription(
             self._client._connection,
             self._client._next_number(),
-            Source(self.name),
+            source,
             self._fingerprint,
             {"group": group, "concurrency": concurrency, "start_at": start_at},
             adaptive=True,
@@ -522,7 +525,11 @@ class BaseQueue(Generic[T, Group, Body, Records]):
 
         limit, pool = options.pop("limit", None), options.pop("pool", None)
         message_type = None if self.contract is None else self.contract.message
-        pooled = None if pool is None else pool._bind(self._client, handler, message_type)
+        pooled = initializer = None
+        if pool is not None and runs_inline(self._client._connection.work.under_test, self.name):
+            initializer = pool._inline_initializer
+        elif pool is not None:
+            pooled = pool._bind(self._client, handler, message_type)
         consuming = checked(cast(ConsumeOptions, {**options, "group": group}))
         shared_limit = 0, 0, 0
         if limit is not None:
@@ -532,6 +539,7 @@ class BaseQueue(Generic[T, Group, Body, Records]):
             slots = limit.size if batching is None else 0
             shared_limit = limit._id, slots, weight
             consuming["concurrency"] = min(options.get("concurrency") or slots or 1, limit.size)
+        warn_if_ignored(self.name, limit, options.get("concurrency") or 0, weight)
 
         around: Around | None = None
         if results is not None:
@@ -556,6 +564,7 @@ class BaseQueue(Generic[T, Group, Body, Records]):
             limit,
             pooled,
             weight or 1,
+            initializer,
         )
 
     @watched

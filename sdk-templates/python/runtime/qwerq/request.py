@@ -18,6 +18,7 @@ from .publish_window import Window
 from .recent_settlements import RecentSettlements
 from .retry_key import RetryKeys
 from .shutdown import Running
+from .under_test import UnderTest
 from .wire import Call, Consume, ConsumeAck
 
 if TYPE_CHECKING:
@@ -109,6 +110,7 @@ class Work:
         # The number of calls that are being answered.
         self.calls = 0
         self.leases = Leases(self.running, max_lease)
+        self.under_test: UnderTest | None = None
         self.settlements = RecentSettlements()
         self.orphans = Orphans()
         # Called just before a connection ends, while its leases are still held.

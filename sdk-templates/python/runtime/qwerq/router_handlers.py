@@ -11,7 +11,7 @@ from .durations import Duration
 from .errors import invalid
 from .handling import HandlerOptions
 from .router import RouterContract
-from .shared_limit import SharedLimit
+from .shared_limit import SharedLimit, limit_for
 
 __all__ = ["JobOptions", "JobResult", "Route", "routes"]
 
@@ -60,7 +60,10 @@ def routes(
     limit = common.get("limit")
     if limit is None:
         size = common.pop("concurrency", None)
-        limit = (worker_limit or SharedLimit(1)) if size is None else SharedLimit(size)
+        if size is None:
+            limit = worker_limit or limit_for("router", 1)
+        else:
+            limit = limit_for("router", size)
 
     found: list[Route] = []
     for name, contract in jobs.items():

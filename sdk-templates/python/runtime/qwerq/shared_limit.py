@@ -15,8 +15,9 @@ from asyncio import Future
 from .deadlock import SlotWaits
 from .errors import invalid
 from .event_loop import call_soon, running_loop
+from .report import warn_once
 
-__all__ = ["Share", "SharedLimit", "checked_weight"]
+__all__ = ["Share", "SharedLimit", "checked_weight", "limit_for", "warn_if_ignored"]
 
 WEIGHT_MAX = 1000
 
@@ -41,6 +42,8 @@ class SharedLimit:
         if not isinstance(size, int) or size < 1:
             raise invalid(f"a concurrency limit cannot be {size!r}; use 1 or more")
         self._size = size
+        # The setting that determines the size, as warnings name it.
+        self._setting = "the size of its SharedLimit"
         self._id = next(_ids)
         self._free = size
         # The number of calls so far; see `subscription.CAREFUL_COUNT`.
@@ -157,6 +160,23 @@ class Share:
             self._has_request = True
             self.limit._line.append(self)
             self.limit._grant()
+
+
+def limit_for(owner: str, size: int) -> SharedLimit:
+    """Creates the limit for the `concurrency` of `owner`, which is "worker" or "router"."""
+    limit = SharedLimit(size)
+    limit._setting = f"the {owner}'s concurrency"
+    return limit
+
+
+def warn_if_ignored(queue: str, limit: SharedLimit | None, concurrency: int, weight: int) -> None:
+    """Warns if a limit overrides a handler's concurrency, or if its weight has no limit."""
+    if limit is not None and concurrency > limit.size:
+        capped = f"concurrency {concurrency} is capped at {limit.size} by a shared limit"
+        warn_once(f"{capped}; raise {limit._setting}", queue=queue)
+    if limit is None and weight > 1:
+        text = "a weight has no effect without a shared limit; set the worker's concurrency"
+        warn_once(text, queue=queue)
 
 
 def checked_weight(weight: object) -> int:

@@ -37,6 +37,7 @@ from .stand_in_management import Management
 from .stand_in_messages import Kept, Messages, Sent
 from .stand_in_options import DeclaredOptions
 from .stand_in_outbox import OutboxRows
+from .under_test import UnderTest
 from .value_rules import check_message, check_payload
 from .varint import write
 from .worker import Worker, client_in_test
@@ -47,6 +48,9 @@ current_stand_in: ContextVar[StandIn | None] = ContextVar("qwerq stand-in", defa
 """The fake broker of the enclosing `async with` block."""
 
 _PREFETCH_DEFAULT = 32
+
+_LEASE_MS = 2**48
+"""Thousands of years, so that no lease expires when a test moves the clock."""
 
 
 @dataclass(eq=False)
@@ -116,6 +120,7 @@ class StandIn:
         hooks: Sequence[Hooks] = (),
         realistic: bool = False,
         config: str | os.PathLike[str] | None = None,
+        inline_pools: bool | None = None,
     ) -> None:
         """Creates the fake broker.
 
@@ -126,7 +131,12 @@ class StandIn:
         `config` is the path of a qwerq.toml whose `max_deliveries`, `on_failure` and `delay` apply,
         and implies `realistic`. To read it, this runs `qwer-q` from the PATH, or the program in
         `QWERQ_BINARY`, and raises `RuntimeError` if that fails.
+
+        `inline_pools=True` runs handlers that have a `ProcessPool` in the test's process, where
+        its mocks apply. `False` runs them in child processes. The default is `True` in a Django
+        test, and otherwise `False` with a warning.
         """
+        self._under_test = UnderTest(inline_pools)
         self._hooks = hooks
         self.published: list[Sent] = []
         """The published messages, in order, including those that repeat an idempotency key."""
@@ -153,6 +163,7 @@ class StandIn:
 
     def _connect(self, hooks: Sequence[Hooks], transport: _Transport | None = None) -> Client:
         client = Client("stand-in", {"reconnect": Reconnect(attempts=0), "hooks": hooks})
+        client._connection.work.under_test = self._under_test
         link = Link()
         link.transport = transport or _Transport(self._hear, self._disconnected)
         link.address = "stand-in"
@@ -160,8 +171,9 @@ class StandIn:
             FRAME_BYTES_DEFAULT,
             float("inf"),
             float("inf"),
-            3600.0,
-            7200.0,
+            # Without heartbeats, a test can move the clock freely.
+            float("inf"),
+            float("inf"),
             "stand-in",
             "",
             False,
@@ -222,7 +234,7 @@ class StandIn:
 
         if has_stopped:
             raise RuntimeError("a worker has stopped during the drain")
-        drain.check(self._messages.new_failures())
+        drain.check(self._messages.new_failures(), self._under_test.errors)
 
     def make_due(self, queue: str) -> int:
         """Makes the queue's delayed and snoozed messages due, and returns their number."""
@@ -309,7 +321,7 @@ class StandIn:
                 + b"\x18"
                 + write(attempt)
                 + b"\x28"
-                + write(3_600_000),
+                + write(_LEASE_MS),
                 _field(6, sent.id) + b"\x38" + write(int(time() * 1000)),
                 *(_field(9, encode(wire.Header(name, value))) for name, value in headers.items()),
                 _field(10, b"" if lent.consumer is None else sent.ordering_key.encode()),

@@ -11,6 +11,7 @@ from .client import Client
 from .hooks import Hooks
 from .message_id import MessageId
 from .stand_in_messages import Kept
+from .under_test import Errors
 from .worker import Worker
 
 __all__ = ["DRAIN_LIMIT", "Drain", "DrainError", "FailedJob", "running"]
@@ -29,7 +30,10 @@ class FailedJob(NamedTuple):
 
 
 class DrainError(AssertionError):
-    """Raised by `drain` if jobs have failed permanently, or if the work does not end."""
+    """Raised by `drain` if jobs have failed permanently, or if the work does not end.
+
+    Its `__cause__` is the exception of the first failed job whose handler raised one.
+    """
 
     def __init__(self, message: str, failures: Sequence[FailedJob] = ()) -> None:
         super().__init__(message)
@@ -54,7 +58,7 @@ class Drain:
         self._deliveries_left -= 1
         return True
 
-    def check(self, failed: Sequence[Kept]) -> None:
+    def check(self, failed: Sequence[Kept], errors: Errors) -> None:
         """Raises `DrainError` if the limit was reached or jobs have failed."""
         failures = [FailedJob(kept.sent.queue, kept.sent.id, kept.error) for kept in failed]
         if (kept := self._refused) is not None:
@@ -63,10 +67,19 @@ class Drain:
                 f"the work in queue {kept.sent.queue} does not end{last_error}; a job publishes "
                 "itself or is retried forever, or the test needs a higher `limit`",
                 failures,
-            )
+            ) from _first_exception([kept, *failed], errors)
         if failures:
             lines = "".join(f"\n  {job.queue} {job.id}: {job.error}" for job in failures)
-            raise DrainError(f"jobs have failed:{lines}", failures)
+            raise DrainError(f"jobs have failed:{lines}", failures) from _first_exception(
+                failed, errors
+            )
+
+
+def _first_exception(jobs: Sequence[Kept], errors: Errors) -> BaseException | None:
+    for job in jobs:
+        if (error := errors.get((bytes(job.sent.id), job.error))) is not None:
+            return error
+    return None
 
 
 @asynccontextmanager

@@ -19,6 +19,7 @@ from .stand_in_drain import DRAIN_LIMIT
 from .stand_in_messages import Sent
 from .stand_in_outbox import OutboxRows
 from .sync import SyncClient
+from .under_test import real_monotonic
 from .worker import Worker
 
 __all__ = ["SyncStandIn"]
@@ -46,9 +47,12 @@ class SyncStandIn:
         hooks: Sequence[Hooks] = (),
         realistic: bool = False,
         config: str | os.PathLike[str] | None = None,
+        inline_pools: bool | None = None,
     ) -> None:
         """Creates the fake broker; see `StandIn`."""
-        self._broker = StandIn(services, hooks=hooks, realistic=realistic, config=config)
+        self._broker = StandIn(
+            services, hooks=hooks, realistic=realistic, config=config, inline_pools=inline_pools
+        )
         self.published = self._broker.published
         """The published messages, in order."""
 
@@ -138,6 +142,8 @@ class SyncStandIn:
 def _background_loop() -> Generator[asyncio.AbstractEventLoop]:
     """Runs an event loop in another thread."""
     loop = asyncio.new_event_loop()
+    # Its timers must keep running while the test has frozen the clock.
+    vars(loop)["time"] = real_monotonic
     thread = threading.Thread(target=loop.run_forever, name="qwerq stand-in", daemon=True)
     thread.start()
     try:

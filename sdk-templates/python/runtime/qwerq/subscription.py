@@ -23,10 +23,11 @@ from .flow_control import PRIORITY_MAX
 from .lease import HELD, Lease
 from .option_features import V0_1_1, V0_1_3, Need
 from .orphans import Orphans
-from .report import warn
+from .report import warn, warn_once
 from .shared_limit import Share
 from .stream_position import log_deliveries, resume_position
 from .unawaited import watched
+from .under_test import wait_in_real_time
 from .wire import ROLE_CONSUME, ROLE_DEAD_LETTERS, ROLE_TAIL, Call, Consume, ConsumeAck, Reads
 from .wire import StartAt as WireStartAt
 
@@ -205,6 +206,8 @@ class Subscription(Generic[T]):
         """The subscription's consumer group, or empty for a groupless reader."""
         self._connection = connection
         self._source = source
+        if connection.work.under_test is not None:
+            source.errors = connection.work.under_test.errors
         self._contract = contract
         self._is_adaptive = adaptive
         self._shared_limit = shared_limit
@@ -358,7 +361,8 @@ class Subscription(Generic[T]):
         until = monotonic() + wait
         while len(self._items) < count and not self._is_over and monotonic() < until:
             share.cancel()
-            await self._arrival(until - monotonic())
+            if not await self._arrival(until - monotonic()):
+                break
         return not self._is_over
 
     def _begin_turn(self) -> None:
@@ -420,16 +424,22 @@ class Subscription(Generic[T]):
             session.catch_up()
 
     async def more(self, limit: float) -> bool:
-        """Waits up to `limit` seconds for messages. Returns False if the subscription ended."""
-        if not self._can_take() and not self._is_over:
-            await self._arrival(limit)
+        """Waits up to `limit` seconds for messages. Returns False at that time or at the end."""
+        if not self._can_take() and not self._is_over and not await self._arrival(limit):
+            return False
         return not self._is_over
 
-    async def _arrival(self, limit: float | None) -> None:
-        """Waits up to `limit` seconds for a delivery or the end of the subscription."""
+    async def _arrival(self, limit: float | None) -> bool:
+        """Waits for a delivery or the subscription's end. Returns False after `limit` seconds."""
         taker = self._new_taker()
         try:
-            await (taker if limit is None else asyncio.wait([taker], timeout=limit))
+            if limit is None:
+                await taker
+            elif self._connection.work.under_test is not None:
+                await wait_in_real_time(taker, limit)
+            else:
+                await asyncio.wait([taker], timeout=limit)
+            return taker.done()
         finally:
             self._takers.pop(taker, None)
 
@@ -563,6 +573,8 @@ class Subscription(Generic[T]):
         self._taken = self._taken_bytes = 0
         if self._prefetch == 0 and self._connection.session is not None:
             self._connection.session.credit(self.number, 0, self._prefetch_bytes)
+        if ack.warning:
+            warn_once(ack.warning, queue=self.queue)
         if not self._ready.done():
             if ack.on_failure not in ("", "dlq"):
                 warn(

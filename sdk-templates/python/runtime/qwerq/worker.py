@@ -17,6 +17,7 @@ from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontext
 from contextvars import ContextVar
 from functools import partial
 from inspect import isawaitable
+from math import inf
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, TypeVar, overload
 
 from .attempt import checked_handler
@@ -28,7 +29,7 @@ from .contract import (
     CallContract,
     MessageType,
 )
-from .dead_letters import DeadLetter
+from .dead_letters import DeadLetter, warning_if_overdue
 from .delivery import Message
 from .durations import Duration
 from .errors import invalid
@@ -41,7 +42,7 @@ from .report import warn
 from .responder import Request, Responder
 from .router import RouterContract
 from .router_handlers import JobOptions, routes
-from .shared_limit import SharedLimit
+from .shared_limit import limit_for
 from .signals import stop_on_signals
 from .subscription import ConsumeOptions
 from .type_parameters import Body, Group
@@ -158,7 +159,7 @@ class Worker:
         """
         self._address = address
         self._options: ConnectOptions = {"wait": WAIT, **options}
-        self._limit = None if concurrency is None else SharedLimit(concurrency)
+        self._limit = None if concurrency is None else limit_for("worker", concurrency)
         self._lifespan = lifespan
         self._on_ready = on_ready
         self._begins: list[Callable[[Client], Handling | Responder]] = []
@@ -384,9 +385,12 @@ class Worker:
     ) -> Callable[[Any], Any]:
         """Returns a decorator that registers a function to handle a queue's final failures.
 
-        It is called at least once for each dead letter of the queue and group, whatever the cause,
-        and the dead letter stays in place. If it raises, it is retried with backoff. A dead letter
+        It is called at least once for each dead letter of the queue and group, which stays in
+        place. An expired job becomes a dead letter only with `on_expiry = "dlq"`. If the function
+        raises anything, even `Reject`, it is retried with backoff until it returns. A dead letter
         that cannot be decoded is logged and skipped.
+
+        Without `timeout`, a call that exceeds the job's timeout is logged, but not cancelled.
 
         `group` defaults to the group in which this worker handles the queue. Hooks do not wrap the
         calls. With a broker older than 0.1.3, the worker raises `RefusedError` (`unsupported`).
@@ -395,14 +399,18 @@ class Worker:
         def register(function: Callable[[Any], Any]) -> Callable[[Any], Any]:
             def begin(client: Client, others: list[Handling]) -> Handling:
                 source = client.queue(queue)
-                job = _job_options(source.name, group, others)
-                return source.handle_dead_letters(
+                job = _job_handling(source.name, group, others)
+                options: ConsumeOptions = {} if job is None else job._subscription._options
+                handling = source.handle_dead_letters(
                     function,
                     timeout=timeout,
-                    group=job.get("group"),
+                    group=options.get("group", group),
                     concurrency=concurrency,
-                    start_at=job.get("start_at"),
+                    start_at=options.get("start_at"),
                 )
+                if timeout is None and job is not None and job._timeout < inf:
+                    handling._call = warning_if_overdue(handling._call, job._timeout)
+                return handling
 
             checked_handler(function)
             self._dead_letter_begins.append(begin)
@@ -598,18 +606,18 @@ class _Run:
                 raise
 
 
-def _job_options(queue: str, group: str | None, handlings: list[Handling]) -> ConsumeOptions:
-    """Returns the options of the handler whose failures a dead letter handler handles.
+def _job_handling(queue: str, group: str | None, handlings: list[Handling]) -> Handling | None:
+    """Returns the handler whose failures a dead letter handler handles, if the worker has it.
 
-    Without them it would create the group `default`, whose backlog nobody consumes.
+    Without its group, the subscription would create `default`, whose backlog nobody consumes.
     """
     by_group = {
-        subscription._options.get("group"): subscription._options
-        for subscription in (handling._subscription for handling in handlings)
-        if subscription.queue == queue and not subscription._is_for_dead_letters
+        one._subscription._options.get("group"): one
+        for one in handlings
+        if one._subscription.queue == queue and not one._subscription._is_for_dead_letters
     }
     if group or not by_group:
-        return by_group.get(group, {"group": group})
+        return by_group.get(group)
     if len(by_group) > 1:
         raise invalid(
             f"the worker handles queue {queue} in several groups; give the dead letter handler a "

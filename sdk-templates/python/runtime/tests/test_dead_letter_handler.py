@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 from google.protobuf.wrappers_pb2 import StringValue
+from support import until
 
 import qwerq
 from qwerq import testing
@@ -61,3 +62,23 @@ def test_a_handler_needs_a_group_if_the_worker_has_several(run: Run) -> None:
                 await broker.drain(worker)
 
     run(main())
+
+
+def test_a_call_that_exceeds_the_jobs_timeout_is_logged_and_not_cancelled(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    worker = qwerq.Worker()
+    worker.handler("exports", timeout=0.02)(fail)
+    finished: list[int] = []
+
+    @worker.dead_letter_handler("exports")
+    async def give_up(letter: qwerq.DeadLetter[bytes]) -> None:
+        overdue = "give_up is still running after the job's timeout of 0.02 s"
+        await until("the call is logged", lambda: overdue in caplog.text)
+        finished.append(letter.attempt)
+
+    with testing.SyncStandIn() as broker:
+        broker.client.queue("exports").publish(b"")
+        with pytest.raises(testing.DrainError):
+            broker.drain(worker)
+    assert finished == [1]

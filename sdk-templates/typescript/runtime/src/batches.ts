@@ -1,5 +1,6 @@
 // Messages that are handled together: so many, or as many as have come when the first one has waited long enough. Knows no handler and no broker.
 
+import { backupTimer } from "./real_timers.js";
 import type { Gate } from "./shared_limit.js";
 import { TIMER_MS_MAX } from "./shutdown.js";
 
@@ -18,18 +19,21 @@ interface Releasable {
 
 interface Waiting<M> {
   readonly message: M;
-  readonly until: number;
+  until: number;
   done(): void;
 }
 
 /** The batches of one queue. */
 export class Batches<M extends Releasable> {
+  /** Whether a test broker is draining. A batch then waits in real time, because the test cannot advance its fake timers. */
+  isDraining: () => boolean = () => false;
   readonly #limits: Required<BatchLimits> & { readonly concurrency: number };
   readonly #work: (messages: readonly M[]) => Promise<void>;
   readonly #gate: Gate | undefined;
   #waiting: Waiting<M>[] = [];
   #running = 0;
   #timer: ReturnType<typeof setTimeout> | undefined;
+  #cancelBackup: (() => void) | undefined;
   #over = false;
 
   /** `work` never rejects; `concurrency` batches are worked on at once, each with a slot of `gate` if there is one. */
@@ -56,6 +60,7 @@ export class Batches<M extends Releasable> {
   #releaseAll(): void {
     this.#gate?.cancel();
     clearTimeout(this.#timer);
+    this.#cancelBackup?.();
     for (const { message, done } of this.#waiting.splice(0)) {
       message.release();
       done();
@@ -68,11 +73,13 @@ export class Batches<M extends Releasable> {
       return;
     }
     clearTimeout(this.#timer);
+    this.#cancelBackup?.();
     const { messages, concurrency } = this.#limits;
     for (let [first] = this.#waiting; first !== undefined && this.#running < concurrency; [first] = this.#waiting) {
       const leftMs = first.until - performance.now();
       if (this.#waiting.length < messages && leftMs > 0) {
         this.#timer = setTimeout(() => this.#begin(), Math.min(leftMs, TIMER_MS_MAX));
+        this.#backUpTimer(Math.min(leftMs, TIMER_MS_MAX));
         this.#gate?.cancel();
         return;
       }
@@ -84,6 +91,17 @@ export class Batches<M extends Releasable> {
     if (this.#waiting.length === 0) {
       this.#gate?.cancel();
     }
+  }
+
+  #backUpTimer(ms: number): void {
+    this.#cancelBackup = backupTimer(() => {
+      if (this.isDraining()) {
+        this.#waiting.forEach((waiting) => (waiting.until = -Infinity));
+        this.#begin();
+      } else {
+        this.#backUpTimer(ms);
+      }
+    }, ms);
   }
 
   async #run(batch: readonly Waiting<M>[]): Promise<void> {

@@ -16,6 +16,9 @@ import { ErrorSchema, HelloAckSchema, HelloSchema } from "./wire_pb.js";
 /** The only version that this client speaks. */
 const PROTOCOL_VERSION = 1;
 
+/** The heartbeat of an in-memory broker. Its connection cannot fail, and must not time out when a test moves the clock. */
+export const NO_HEARTBEAT = 0xffff_ffff;
+
 /** What a broker means that does not say its heartbeat. */
 const HEARTBEAT_DEFAULT_MS = 10_000;
 
@@ -206,12 +209,12 @@ function agree(frame: Frame, wantedHeartbeatMs: number | undefined): Agreed {
   if (ack.protocol !== PROTOCOL_VERSION) {
     throw new ProtocolError("version-unsupported", `the broker chose protocol ${ack.protocol}, this client speaks ${PROTOCOL_VERSION}`);
   }
-  const heartbeatMs = ack.heartbeatMs === 0 ? HEARTBEAT_DEFAULT_MS : ack.heartbeatMs;
+  const heartbeatMs = ack.heartbeatMs === NO_HEARTBEAT ? Infinity : ack.heartbeatMs || HEARTBEAT_DEFAULT_MS;
   return {
     maxFrameBytes: ack.maxFrameBytes === 0 ? FRAME_BYTES_DEFAULT : ack.maxFrameBytes,
     windowRequests: ack.publishWindowRequests === 0 ? Infinity : ack.publishWindowRequests,
     windowBytes: ack.publishWindowBytes === 0 ? Infinity : ack.publishWindowBytes,
-    heartbeatMs: Math.min(wantedHeartbeatMs ?? heartbeatMs, heartbeatMs),
+    heartbeatMs: heartbeatMs === Infinity ? Infinity : Math.min(wantedHeartbeatMs ?? heartbeatMs, heartbeatMs),
     silenceMs: heartbeatMs * 2,
     session: ack.session,
     brokerVersion: ack.brokerVersion,

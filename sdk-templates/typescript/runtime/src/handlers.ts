@@ -14,6 +14,7 @@ import { Outbox } from "./outbox.js";
 import { type Scope, scopes } from "./scope.js";
 import type { Gate } from "./shared_limit.js";
 import { background } from "./shutdown.js";
+import type { TestLink } from "./transport.js";
 import { RetryError, SnoozeError, checkReturned, is, verdictOf } from "./verdicts.js";
 
 /** A handler that still runs so long after its cancellation is stuck. */
@@ -50,6 +51,8 @@ export class Handlers {
   gate: Gate | undefined;
   /** Counts the calls that wait for a job which needs their slot. */
   slots: SlotWaits;
+  /** For a dead letter handler, the event that is logged when a call fails. */
+  failureEvent: string | undefined;
   readonly queue: string;
   readonly #queueAndGroup: string;
   readonly #connection: Connection;
@@ -69,6 +72,11 @@ export class Handlers {
     this.#timeoutMs = timeoutMs ?? Infinity;
     this.slots = new SlotWaits(concurrency);
     this.slots.queues.add(queue);
+  }
+
+  /** The link to the test broker, if the client uses one. */
+  get testLink(): TestLink | undefined {
+    return this.#connection.session?.testLink;
   }
 
   /** A call runs that is not cancelled. */
@@ -159,18 +167,20 @@ export class Handlers {
       return;
     }
     const [why, stack] = [reasonOf(thrown), stackOf(thrown)];
-    const dropped = messages[0]?.leaseId === undefined ? "a handler failed, and its message is dropped" : undefined;
+    const event = messages[0]?.leaseId === undefined ? "a handler failed, and its message is dropped" : this.failureEvent;
+    let reason = why;
     if (verdict instanceof RetryError) {
       messages.forEach((message) => message.failed({ reason: why, delayMs: verdict.delayMs }, stack));
-      log.warn(dropped ?? "a handler asks for a retry", { ...about, why });
+      log.warn(event ?? "a handler asks for a retry", { ...about, why });
     } else if (verdict !== undefined || is(thrown, DecodeError)) {
       messages.forEach((message) => message.failed({ reject: why }, stack));
-      log.warn(dropped ?? "a message is rejected", { ...about, why });
+      log.warn(event ?? "a message is rejected", { ...about, why });
     } else {
-      const reason = typedReasonOf(thrown);
+      reason = typedReasonOf(thrown);
       messages.forEach((message) => message.failed({ reason }, stack));
-      log.warn(dropped ?? "a handler failed", { ...about, thrown });
+      log.warn(event ?? "a handler failed", { ...about, thrown });
     }
+    messages.forEach((message) => this.testLink?.failed(message.id, reason, thrown));
   }
 
   #abandon(messages: Messages<unknown>, run: Run, reason: string): void {
@@ -180,7 +190,7 @@ export class Handlers {
     messages.forEach((message) => message.nack(reason === CONSUMER_ENDED ? { reason, delayMs: 0 } : { reason }));
     // The handler may never return.
     run.unlessEnded(this.#timeoutMs === Infinity ? leases.maxLeaseMs : Math.max(this.#timeoutMs, OVERLAP_WAIT_MS_MIN), () => survivors.remove(run));
-    log.warn("a handler is cancelled", { ...about, why: reason });
+    log.warn(this.failureEvent ?? "a handler is cancelled", { ...about, why: reason });
     run.unlessEnded(STUCK_MS, () => log.warn("a handler is stuck", { ...about, unique: true, why: "it still runs 5 s after its signal was aborted" }));
     this.#running -= 1;
     this.#abandoned += 1;

@@ -1,6 +1,7 @@
 // Decides whether a client keeps its process alive. It does so until it is closed. After one of its workers has stopped, it does so only while
 // it has work: a worker does not close its client, and a program that only runs a worker must end.
 
+import { realTimer } from "./real_timers.js";
 import { TIMER_MS_MAX } from "./shutdown.js";
 
 /** How often a client that may let the process end looks for work. */
@@ -10,7 +11,7 @@ const LOOK_MS = 50;
 export class KeepAlive {
   readonly #isBusy: () => boolean;
   #state: "always" | "while-busy" | "over" = "always";
-  #timer: ReturnType<typeof setTimeout> | undefined;
+  #cancelTimer: (() => void) | undefined;
 
   constructor(isBusy: () => boolean) {
     this.#isBusy = isBusy;
@@ -23,8 +24,8 @@ export class KeepAlive {
 
   /** There is work. */
   hold(): void {
-    if (this.#timer === undefined && this.#state !== "over") {
-      this.#timer = setTimeout(() => this.#look(), this.isLoose ? LOOK_MS : TIMER_MS_MAX);
+    if (this.#cancelTimer === undefined && this.#state !== "over") {
+      this.#cancelTimer = realTimer(() => this.#look(), this.isLoose ? LOOK_MS : TIMER_MS_MAX);
     }
   }
 
@@ -42,8 +43,8 @@ export class KeepAlive {
   }
 
   #look(): void {
-    clearTimeout(this.#timer);
-    this.#timer = undefined;
+    this.#cancelTimer?.();
+    this.#cancelTimer = undefined;
     if (!this.isLoose || this.#isBusy()) {
       this.hold();
     }

@@ -1,6 +1,7 @@
 // The state and the error of the test broker's `drain`.
 
 import type { Job } from "./memory_queue.js";
+import { formatId } from "./message_id.js";
 
 /** A message that was rejected or ran out of attempts. */
 export interface FailedJob {
@@ -10,15 +11,35 @@ export interface FailedJob {
   readonly error: string;
 }
 
-/** The error of a drain in which jobs failed permanently, or whose work did not end. */
+/**
+ * The error of a drain in which jobs failed permanently, or whose work did not end. Its `cause` is
+ * the exception of the first failed job whose handler threw one.
+ */
 export class DrainError extends Error {
   override readonly name = "DrainError";
   /** The jobs that have failed since the previous drain. */
   readonly failures: readonly FailedJob[];
 
-  constructor(message: string, failures: readonly FailedJob[]) {
-    super(message);
+  constructor(message: string, failures: readonly FailedJob[], options?: { cause?: unknown }) {
+    super(message, options);
     this.failures = failures;
+  }
+}
+
+/** The exceptions of handlers, by message and by the reason that the broker received. */
+export class HandlerErrors {
+  readonly #thrown = new Map<string, unknown>();
+
+  /** Records what a handler threw. */
+  add(id: string, reason: string, thrown: unknown): void {
+    this.#thrown.set(`${id} ${reason}`, thrown);
+  }
+
+  /** Returns error options with the first exception that has ended one of the jobs, if any. */
+  firstCause(jobs: readonly FailedJob[]): { cause?: unknown } {
+    const keys = jobs.map(({ id, error }) => `${id} ${error}`);
+    const key = keys.find((key) => this.#thrown.has(key));
+    return key === undefined ? {} : { cause: this.#thrown.get(key) };
   }
 }
 
@@ -28,7 +49,8 @@ export class Drain {
   readonly idle: Promise<void>;
   #resolve: (() => void) | undefined;
   #deliveriesLeft: number;
-  #endless: string | undefined;
+  /** The job that would have exceeded the limit. */
+  #endless: FailedJob | undefined;
 
   constructor(deliveries: number) {
     this.#deliveriesLeft = deliveries;
@@ -46,9 +68,8 @@ export class Drain {
       this.#deliveriesLeft -= 1;
       return true;
     }
-    const error = job.failures.at(-1)?.reason;
-    const lastError = error === undefined ? "" : ` (last error: ${error})`;
-    this.#endless = `the work in queue ${queue} does not end${lastError}`;
+    const error = job.failures.at(-1)?.reason ?? "";
+    this.#endless = { queue, id: formatId(job.message.id), error };
     return false;
   }
 
@@ -58,15 +79,17 @@ export class Drain {
   }
 
   /** Throws a `DrainError` if the limit was reached or jobs have failed. */
-  check(failures: readonly FailedJob[]): void {
+  check(failures: readonly FailedJob[], errors: HandlerErrors): void {
     if (this.#endless !== undefined) {
-      const cause =
+      const { queue, error } = this.#endless;
+      const lastError = error === "" ? "" : ` (last error: ${error})`;
+      const advice =
         "a job publishes itself or is retried forever, or the test needs a higher `drainLimit`";
-      throw new DrainError(`${this.#endless}; ${cause}`, failures);
+      throw new DrainError(`the work in queue ${queue} does not end${lastError}; ${advice}`, failures, errors.firstCause([this.#endless, ...failures]));
     }
     if (failures.length > 0) {
       const lines = failures.map(({ queue, id, error }) => `\n  ${queue} ${id}: ${error}`);
-      throw new DrainError(`jobs have failed:${lines.join("")}`, failures);
+      throw new DrainError(`jobs have failed:${lines.join("")}`, failures, errors.firstCause(failures));
     }
   }
 }

@@ -30,7 +30,8 @@ export async function createNamed(client: Client, declared: string, name: string
     // An existing queue keeps its options, but this fails if it has the wrong mode.
     await create(client, { name, options: { mode: options?.mode } });
   }
-  await copyContract(client.admin, declared, name);
+  // The copy of a queue without a contract has none either.
+  await copyContract(client.admin, declared, name).catch(ignoreCode("schema-not-found"));
 }
 
 function create(client: Client, request: Fields<typeof QueueCreateSchema>): Promise<QueueInfo> {

@@ -10,7 +10,7 @@ import type { Returned } from "./handlers.js";
 import type { MessageInput } from "./message_input.js";
 import type { Queue, ResultQueue } from "./queue.js";
 import type { Processed } from "./results.js";
-import { SharedLimit } from "./shared_limit.js";
+import { type SharedLimit, limitFor } from "./shared_limit.js";
 import type { CheckResult, InGroup, StrictTypes, Typed } from "./strict.js";
 import type { Complete } from "./strict_fields.js";
 import type { HandleOptions, HandlerContext } from "./worker.js";
@@ -96,10 +96,10 @@ export function routes(
   }
 
   if (common.limit === undefined && common.concurrency !== undefined) {
-    common.limit = new SharedLimit(common.concurrency);
+    common.limit = limitFor("router", common.concurrency);
     delete common.concurrency;
   }
-  common.limit ??= workerLimit ?? new SharedLimit(1);
+  common.limit ??= workerLimit ?? limitFor("router", 1);
 
   return Object.entries(jobs).map(([name, queue]) => {
     const own = Object.entries(overrides[name] ?? {}).filter(([, value]) => value !== undefined);

@@ -19,7 +19,7 @@ import { Publishes } from "./session_publishes.js";
 import { Receivers } from "./session_receivers.js";
 import { background } from "./shutdown.js";
 import { type Successor, decodeSuccessors } from "./successors.js";
-import type { Transport } from "./transport.js";
+import type { TestLink, Transport } from "./transport.js";
 import { defer } from "./turns.js";
 import { CancelSchema, ErrorSchema, GoAwaySchema, RecallSchema, SettledSchema, SubscriptionEndedSchema, type Error as WireError } from "./wire_pb.js";
 
@@ -68,6 +68,11 @@ export class Session {
     this.receivers = new Receivers(work, this.#exchange, this.leases);
     this.#heartbeat = new Heartbeat(agreed, work.log);
     this.#answeredAt = this.#heartbeat.heardAt;
+  }
+
+  /** The link to the test broker, if this connection leads to one. */
+  get testLink(): TestLink | undefined {
+    return this.#transport.testLink;
   }
 
   /** When the broker last answered something. */
@@ -486,7 +491,9 @@ export class Session {
     if (this.#exchange.isOver) {
       return;
     }
-    const due = Math.min(this.#heartbeat.dueAt, this.#exchange.dueAt, this.leases.sweepDue ?? Infinity, this.#draining?.until ?? Infinity);
+    // A test broker's leases need no renewal, and a pending timer would disturb a test that runs all timers.
+    const sweepDue = this.testLink === undefined ? this.leases.sweepDue : undefined;
+    const due = Math.min(this.#heartbeat.dueAt, this.#exchange.dueAt, sweepDue ?? Infinity, this.#draining?.until ?? Infinity);
     if (due < this.#timerAt) {
       clearTimeout(this.#timer);
       this.#timerAt = due;

@@ -9,6 +9,7 @@ import { SlotWaits } from "./deadlock.js";
 import { atOnce } from "./encode.js";
 import { invalid } from "./errors.js";
 import { type Warner, warnNow } from "./log.js";
+import { microtask } from "./real_timers.js";
 
 /** Several copies of the runtime can share a connection, so the id counter is global. */
 const LAST_ID = Symbol.for("qwerq.lastSharedLimitId");
@@ -35,6 +36,8 @@ export class SharedLimit {
   readonly waits: SlotWaits;
   /** @internal Whether a handler has a weight above 1. */
   isWeighted = false;
+  /** @internal The option that has created the limit, as warnings name it. */
+  setting?: string;
   readonly #line = new Map<() => void, Share>();
   #free: number;
   /** The number of slots that were granted, and neither used nor released yet. */
@@ -132,6 +135,28 @@ export function validWeight(weight: number | undefined, logger: Warner): number 
   return undefined;
 }
 
+/** Creates the limit for the `concurrency` option of a worker or a router. */
+export function limitFor(owner: "worker" | "router", size: number): SharedLimit {
+  return Object.assign(new SharedLimit(size), { setting: `the ${owner}'s concurrency` });
+}
+
+/** Returns a warning if a limit overrides a handler's concurrency, or if its weight has no limit. */
+export function ignoredOption(
+  limit: SharedLimit | undefined,
+  concurrency: number,
+  weight: number,
+): string | undefined {
+  if (limit === undefined && weight > 1) {
+    return "a weight has no effect without a shared limit; set the worker's concurrency";
+  }
+  // Infinity asks for as many as the limit allows.
+  if (limit !== undefined && concurrency > limit.size && concurrency !== Infinity) {
+    const setting = limit.setting ?? "the size of its SharedLimit";
+    return `concurrency ${concurrency} is capped at ${limit.size} by a shared limit; raise ${setting}`;
+  }
+  return undefined;
+}
+
 /** One handler's access to a shared limit. It reserves a slot for the handler's next call. */
 export class Gate {
   readonly #limit: SharedLimit;
@@ -213,6 +238,6 @@ export class Gate {
   readonly #granted = (): void => {
     this.#markReserved();
     // A stopping worker frees slots while it drains its subscriptions. No job may start in between.
-    queueMicrotask(this.#retry);
+    microtask(this.#retry);
   };
 }

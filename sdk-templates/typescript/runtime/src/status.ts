@@ -5,6 +5,7 @@ import type { Decode } from "./delivery.js";
 import { checkMillis } from "./encode.js";
 import { QwerqError, UnavailableError } from "./errors.js";
 import type { Progress } from "./progress.js";
+import { backupTimer } from "./real_timers.js";
 import { TIMER_MS_MAX } from "./shutdown.js";
 import type { MessageStatusResponse } from "./wire_pb.js";
 
@@ -82,10 +83,12 @@ export async function finished<R>(
     new Promise((resolve) => {
       const over = (): void => {
         clearTimeout(timer);
+        cancelBackup?.();
         forgets.forEach((forget) => forget());
         resolve();
       };
       const timer = setTimeout(over, isAborted() ? 0 : Math.max(Math.min(ms, leftMs()), 0));
+      const cancelBackup = backupTimer(over, ms);
       const forgets = wakers.map((waker) => onAbort(waker, over));
       void until?.then(over);
     });

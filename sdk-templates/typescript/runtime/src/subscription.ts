@@ -8,6 +8,7 @@ import { ClosedError, type QwerqError } from "./errors.js";
 import type { Need } from "./features.js";
 import { type Cancellation, type HandlerLimit, Handlers, type Returned, checkLimit } from "./handlers.js";
 import { type Leases, type Lease, leaveLoop } from "./lease.js";
+import { microtask } from "./real_timers.js";
 import type { Receiver } from "./request.js";
 import type { Gate } from "./shared_limit.js";
 import { Loop } from "./shutdown.js";
@@ -457,6 +458,9 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
     if (this.#prefetch === 0) {
       this.#connection.session?.receivers.credit(this.#number, 0, this.#prefetchBytes);
     }
+    if (ack.warning) {
+      this.#connection.work.log.warnFromBroker(this.queue, ack.warning);
+    }
     if (ack.onFailure !== "" && ack.onFailure !== "dlq") {
       this.#connection.work.log.warn("failed jobs do not reach the dead letter handler", { queue: this.queue, why: `the queue's on_failure is ${ack.onFailure}` });
     }
@@ -478,7 +482,7 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
       }
     }
     // The frames that were read together with this one may recall a message, or bring a more urgent one.
-    queueMicrotask(() => this.#serve(false));
+    microtask(() => this.#serve(false));
   }
 
   /** A message passes those of a lower priority, but none with its ordering key. */
@@ -499,7 +503,7 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
   #prune(): void {
     this.#items = this.#items.filter((item) => item?.stale === false);
     this.#next = 0;
-    queueMicrotask(() => this.#serve(false));
+    microtask(() => this.#serve(false));
   }
 
   /** Waiting messages go back; what a reader without leases has is still its own. */

@@ -10,11 +10,12 @@
 import type { DescMessage, MessageShape } from "@bufbuild/protobuf";
 import { fromBinary } from "@bufbuild/protobuf";
 
+import { NO_HEARTBEAT } from "./connect.js";
 import { type Fields, encode } from "./encode.js";
 import type { RefusedError } from "./errors.js";
 import { FLOW_CONTROL } from "./flow_control.js";
 import { type Frame, FrameDecoder, encodeFrame } from "./frame.js";
-import { Drain } from "./memory_drain.js";
+import { Drain, HandlerErrors } from "./memory_drain.js";
 import { Management } from "./memory_management.js";
 import { DeclaredOptions } from "./memory_options.js";
 import { type Relayed, relayed } from "./memory_outbox.js";
@@ -23,10 +24,11 @@ import { publishItem, statusAnswer } from "./memory_requests.js";
 import { parseId } from "./message_id.js";
 import * as Opcode from "./opcode.js";
 import { V0_1_1, V0_1_2, V0_1_3 } from "./option_features.js";
+import { microtask, realTimer } from "./real_timers.js";
 import { SERVE } from "./responder.js";
 import { DEAD_LETTERS } from "./subscription.js";
 import type { Execute } from "./transaction.js";
-import type { Dial, Transport, TransportEvents } from "./transport.js";
+import type { Dial, TestLink, Transport, TransportEvents } from "./transport.js";
 import { DeliverSchema, ProgressSchema, PublishAckSchema } from "./wire_broker_pb.js";
 import {
   type Call,
@@ -58,8 +60,11 @@ import type { Worker } from "./worker.js";
 export { DrainError, type FailedJob } from "./memory_drain.js";
 export type { FailedAttempt, Handled } from "./memory_queue.js";
 
-/** No lease ends, and nobody is missed. */
+/** The visibility timeout that subscriptions report. */
 const FOREVER_MS = 12 * 60 * 60 * 1000;
+
+/** Thousands of years, so that no lease expires when a test moves the clock. */
+const LEASE_MS = 2 ** 48;
 
 const FRAME_BYTES_MAX = 64 * 1024 * 1024;
 
@@ -96,6 +101,9 @@ export class TestBroker {
   readonly rules: Rules;
   /** @internal Whether `drain` is starting workers, which then get messages only during drains. */
   isStartingWorkers = false;
+  /** @internal */
+  readonly link: TestLink = { isDraining: () => this.#drain !== undefined, failed: (id, reason, thrown) => this.#errors.add(id, reason, thrown) };
+  readonly #errors = new HandlerErrors();
   readonly #configured: Promise<void> | undefined;
   readonly #drainLimit: number;
   #drain: Drain | undefined;
@@ -160,7 +168,7 @@ export class TestBroker {
     this.#drain = drain;
     this.deliver();
     await drain.idle;
-    drain.check([...this.#queues.values()].flatMap((queue) => queue.newFailures()));
+    drain.check([...this.#queues.values()].flatMap((queue) => queue.newFailures()), this.#errors);
   }
 
   /**
@@ -264,6 +272,7 @@ interface Held {
 
 /** One client's connection. */
 class Line implements Transport {
+  readonly testLink: TestLink;
   readonly #broker: TestBroker;
   readonly #events: TransportEvents;
   readonly #decoder = new FrameDecoder(FRAME_BYTES_MAX);
@@ -273,6 +282,7 @@ class Line implements Transport {
   #isOpen = true;
 
   constructor(broker: TestBroker, events: TransportEvents) {
+    this.testLink = broker.link;
     this.#broker = broker;
     this.#events = events;
   }
@@ -280,7 +290,7 @@ class Line implements Transport {
   write(frames: Uint8Array): boolean {
     this.#decoder.push(frames);
     // The client is in the middle of something.
-    queueMicrotask(() => {
+    microtask(() => {
       for (let frame = this.#decoder.next(); frame !== undefined; frame = this.#decoder.next()) {
         this.#receive(frame);
       }
@@ -290,7 +300,7 @@ class Line implements Transport {
   }
 
   close(): void {
-    queueMicrotask(() => this.destroy());
+    microtask(() => this.destroy());
   }
 
   destroy(): void {
@@ -311,7 +321,7 @@ class Line implements Transport {
   }
 
   #sendFrame(frame: Uint8Array): void {
-    queueMicrotask(() => this.#isOpen && this.#events.received(frame));
+    microtask(() => this.#isOpen && this.#events.received(frame));
   }
 
   refuse(requestId: number, code: number, name: string, message: string): void {
@@ -362,7 +372,7 @@ class Line implements Transport {
     const leaseId = this.#broker.newId(24);
     this.#leases.set(leaseId.join(), held);
     const { message, failures } = Object.assign(held.job, { isBegun: true, held: {} });
-    const delivery = { leaseId, attempt: failures.length + 1, skipped: 0n, leaseMs: BigInt(FOREVER_MS), schemaVersion: 0 };
+    const delivery = { leaseId, attempt: failures.length + 1, skipped: 0n, leaseMs: BigInt(LEASE_MS), schemaVersion: 0 };
     return { $typeName: "qwerq.v1.Delivered", ...message, ...delivery, warning: "", lastAttempt: held.queue.isLastAttempt(held.job) };
   }
 
@@ -384,7 +394,7 @@ class Line implements Transport {
   #receive({ opcode, requestId = 0, payload }: Frame): void {
     switch (opcode) {
       case Opcode.Hello: {
-        const ack = { protocol: 1, features: [FLOW_CONTROL, V0_1_1, V0_1_2, V0_1_3], session: "test", brokerVersion: "test", heartbeatMs: FOREVER_MS };
+        const ack = { protocol: 1, features: [FLOW_CONTROL, V0_1_1, V0_1_2, V0_1_3], session: "test", brokerVersion: "test", heartbeatMs: NO_HEARTBEAT };
         return this.send(Opcode.HelloAck, HelloAckSchema, ack);
       }
       case Opcode.Heartbeat:
@@ -424,7 +434,9 @@ class Line implements Transport {
       case Opcode.Fetch: {
         const fetch = fromBinary(FetchSchema, payload);
         this.#fetches.set(requestId, fetch);
-        setTimeout(() => this.#fetches.has(requestId) && this.#fetch(requestId, fetch, true), Number(fetch.waitMs));
+        // A fetch that does not wait must not depend on fake timers.
+        const schedule = fetch.waitMs > 0 ? setTimeout : realTimer;
+        schedule(() => this.#fetches.has(requestId) && this.#fetch(requestId, fetch, true), Number(fetch.waitMs));
         return;
       }
       case Opcode.Cancel:

@@ -13,6 +13,16 @@ export interface Transport {
   destroy(): void;
   /** From now on it does not keep the process alive. */
   unref?(): void;
+  /** @internal Set only by a test broker. */
+  readonly testLink?: TestLink;
+}
+
+/** What a client and a test broker tell each other, beyond the protocol. */
+export interface TestLink {
+  /** Whether a drain is in progress. */
+  isDraining(): boolean;
+  /** Reports what a handler threw for a message, and the reason that the broker will receive. */
+  failed(id: string, reason: string, thrown: unknown): void;
 }
 
 /** What a transport tells its user. Nothing comes after `ended`. */

@@ -1,6 +1,8 @@
 // The client's turn between two handlers. Handlers that never wait would keep the event loop from timers, sockets and signals, and with it the
 // client from acknowledgements, renewals and heartbeats.
 
+import { microtask } from "./real_timers.js";
+
 /** Handlers may follow each other for so long without a turn. */
 const TURN_EVERY_MS = 1;
 
@@ -9,7 +11,10 @@ interface Tasks {
   MessageChannel?: new () => { port1: { onmessage: unknown; close(): void }; port2: { postMessage(message: number): void } };
 }
 
-const { setImmediate: immediate, MessageChannel: Channel } = globalThis as unknown as Tasks;
+const { setImmediate: installed, MessageChannel: Channel } = globalThis as unknown as Tasks;
+
+// Fake timers that were installed before this import would never fire. Their functions have a `clock`.
+const immediate = installed !== undefined && "clock" in installed ? undefined : installed;
 
 /** The turns of one client. */
 export class Turns {
@@ -44,7 +49,7 @@ export class Turns {
 /** Runs something when what is ready has run. */
 export function defer(act: () => void): void {
   if (immediate === undefined) {
-    queueMicrotask(act);
+    microtask(act);
   } else {
     immediate(act);
   }

@@ -13,6 +13,7 @@ import { ClosedError, UnavailableError, invalid } from "./errors.js";
 import { type Cancellation, type Handlers, type Returned, type Run, checkLimit } from "./handlers.js";
 import { handleWith } from "./hooks.js";
 import { CONSUMER_ENDED } from "./lease.js";
+import { warnNow } from "./log.js";
 import type { MessageInput } from "./message_input.js";
 import type { Queue, ResultQueue } from "./queue.js";
 import type { CallContext, ServeOptions } from "./responder.js";
@@ -20,7 +21,7 @@ import { type Processed, RAW_RESULTS, RESULTS, type ResultWriter, returning } fr
 import type { RouterControls } from "./router.js";
 import { type AnyJobs, type CheckHandlers, type HandlersOf, type ImplementOptions, routes } from "./router_handlers.js";
 import type { Service } from "./service.js";
-import { Gate, SharedLimit, validWeight } from "./shared_limit.js";
+import { Gate, type SharedLimit, ignoredOption, limitFor, validWeight } from "./shared_limit.js";
 import { TIMER_MS_MAX } from "./shutdown.js";
 import { closeOnSignals } from "./signals.js";
 import type { CheckResult, InGroup, Reply, StrictQueue, StrictResultQueue, StrictService, StrictTypes, Typed } from "./strict.js";
@@ -116,7 +117,7 @@ export class Worker {
   /** For the queues of a generated client, or of an untyped one: `{ client }`. */
   constructor(queues: { readonly client: Client }, { concurrency }: WorkerOptions = {}) {
     this.#client = queues.client;
-    this.#limit = concurrency === undefined ? undefined : new SharedLimit(concurrency);
+    this.#limit = concurrency === undefined ? undefined : limitFor("worker", concurrency);
     this.ready = new Promise((resolve, reject) => {
       this.#readyDone = { resolve, reject };
     });
@@ -214,6 +215,7 @@ export class Worker {
     const all: Handling = (batch, context) => handler(batch as Delivery<never>[], context);
     return this.#consume(queue, consume, limits.concurrency, (attempt, gate) => {
       const batches = new Batches<Delivery<unknown>>(limits, (batch) => new Promise((done) => attempt(batch, all, gate?.enter(done) ?? done)), gate);
+      batches.isDraining = (): boolean => this.#handlers[0]?.testLink?.isDraining() === true;
       this.#stop.signal.addEventListener("abort", () => batches.giveBack());
       return (message, done) => {
         if (decodes(message)) {
@@ -372,6 +374,7 @@ export class Worker {
   ): this {
     checkLimit(given);
     weight = validWeight(weight, this.#client.logger ?? console);
+    const ignored = ignoredOption(limit, batches ?? given.concurrency ?? 0, weight ?? 0);
     const options: ConsumeOptions = given;
     let gate: Gate | undefined;
     if (limit !== undefined) {
@@ -391,6 +394,9 @@ export class Worker {
       const subscription: Subscription<unknown> = typeof queue === "string" ? this.#client.consume(queue, options) : queue.consume(options);
       if (typeof subscription.handlers !== "function") {
         throw new TypeError(OLDER_OUTPUT);
+      }
+      if (ignored !== undefined) {
+        warnNow(this.#client.logger ?? console, "a handler's option is ignored", { queue: subscription.queue, why: ignored });
       }
       const handlers = subscription.handlers(batches);
       handlers.gate = gate;
@@ -430,6 +436,7 @@ export class Worker {
       const subscription: Subscription<unknown> = typeof queue === "string" ? this.#client.consume(queue, options) : queue.consumeDeadLetters(options);
       const handlers = subscription.handlers();
       handlers.slots.queues.clear();
+      handlers.failureEvent = `dead letter handler ${handler.name || "onDeadLetter"} failed, and is retried until it returns`;
       this.#handlers.push(handlers);
       return {
         ready: subscription.ready,

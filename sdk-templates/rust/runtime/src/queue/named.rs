@@ -45,7 +45,12 @@ impl<M> Queue<M> {
             // An existing queue keeps its options, but this fails if it has the wrong mode.
             client.create_queue(name, wire::QueueOptions { mode, ..Default::default() }).await?;
         }
-        copy_contract(client, self.queue_name(), name).await
+
+        match copy_contract(client, self.queue_name(), name).await {
+            // The copy of a queue without a contract has none either.
+            Err(error) if error.code() == Some(ErrorCode::SchemaNotFound) => Ok(()),
+            copied => copied,
+        }
     }
 
     /// Returns the queue that this handle uses, which may not be the one in its contract.
