@@ -142,9 +142,7 @@ class SyncStandIn:
 def _background_loop() -> Generator[asyncio.AbstractEventLoop]:
     """Runs an event loop in another thread."""
     loop = asyncio.new_event_loop()
-    # Its timers must keep running while the test has frozen the clock.
-    vars(loop)["time"] = real_monotonic
-    thread = threading.Thread(target=loop.run_forever, name="qwerq stand-in", daemon=True)
+    thread = threading.Thread(target=_run_loop, args=[loop], name="qwerq stand-in", daemon=True)
     thread.start()
     try:
         yield loop
@@ -152,3 +150,13 @@ def _background_loop() -> Generator[asyncio.AbstractEventLoop]:
         loop.call_soon_threadsafe(loop.stop)
         thread.join()
         loop.close()
+
+
+def _run_loop(loop: asyncio.AbstractEventLoop) -> None:
+    """Runs the loop with timers that keep working while the test has frozen the clock.
+
+    This frame matters too. freezegun returns the real time to callers within five frames of the
+    `threading` module, so without it the client would see two clocks, and time out at once.
+    """
+    vars(loop)["time"] = real_monotonic
+    loop.run_forever()

@@ -85,11 +85,19 @@ export class Drain {
       const lastError = error === "" ? "" : ` (last error: ${error})`;
       const advice =
         "a job publishes itself or is retried forever, or the test needs a higher `drainLimit`";
-      throw new DrainError(`the work in queue ${queue} does not end${lastError}; ${advice}`, failures, errors.firstCause([this.#endless, ...failures]));
+      throw new DrainError(
+        `the work in queue ${queue} does not end${lastError}; ${advice}`,
+        failures,
+        errors.firstCause([this.#endless, ...failures]),
+      );
     }
     if (failures.length > 0) {
       const lines = failures.map(({ queue, id, error }) => `\n  ${queue} ${id}: ${error}`);
-      throw new DrainError(`jobs have failed:${lines.join("")}`, failures, errors.firstCause(failures));
+      throw new DrainError(
+        `jobs have failed:${lines.join("")}`,
+        failures,
+        errors.firstCause(failures),
+      );
     }
   }
 }
