@@ -148,6 +148,11 @@ impl Nodes {
             .map_or_else(|| self.directory.path().join(format!("node-{id}")), SmallDisk::data)
     }
 
+    /// Returns the file that has a node's process id as soon as it is spawned.
+    pub fn pid_file(&self, id: u64) -> PathBuf {
+        self.directory.path().join(format!("node-{id}.pid"))
+    }
+
     /// Puts a node's data on a small disk. Call this before the node starts.
     pub fn place(&mut self, id: u64, disk: SmallDisk) {
         self.disks.insert(id, disk);
@@ -258,6 +263,7 @@ impl Nodes {
 
     fn wait_for(&mut self, id: u64, mut command: Command) {
         let mut child = command.spawn().expect("the binary starts");
+        std::fs::write(self.pid_file(id), child.id().to_string()).expect("a file");
         let mut line = String::new();
         let stdout =
             TimeoutReader::new("the node is ready", child.stdout.take().expect("stdout is piped"));

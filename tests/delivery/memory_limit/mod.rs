@@ -2,6 +2,8 @@
 #![cfg(target_os = "linux")]
 
 mod load;
+mod pipeline;
+mod rest;
 
 use qwerq_proto::{Opcode, wire};
 

@@ -1,19 +1,18 @@
 //! A seeded mix of the loads that take the most memory, through restarts and a full drain.
+//! While the broker is full, it also serves every HTTP route and a pipeline.
 
-use std::fs;
+mod deployment;
+mod routes;
+
 use std::net::SocketAddr;
-use std::path::Path;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use prost::Message as _;
 use qwerq_proto::{Opcode, wire};
 
-use super::refusal;
-use crate::support::broker::Broker;
-use crate::support::memory::anonymous_bytes;
+use self::deployment::Deployment;
+use super::{pipeline, refusal};
 use crate::support::patience::until;
 use crate::support::raw::Raw;
 use crate::support::report::print_uncaptured;
@@ -24,6 +23,9 @@ const SMALL_CLIENTS: usize = 300;
 
 /// The shortest delay. Most delayed messages are still waiting at the restarts.
 const DELAY_MS: u64 = 30_000;
+
+/// The backlog of the pipeline.
+const EVENTS: u32 = 50_000;
 
 /// A publisher stops after this many refusals.
 const REFUSALS_MAX: usize = 20;
@@ -137,8 +139,7 @@ impl Load {
 }
 
 /// Runs `work` for all loads at once, while many small clients publish too.
-fn run_all(broker: &Broker, loads: &mut [Load], work: fn(&mut Load, SocketAddr)) {
-    let address = broker.address;
+fn run_all(address: SocketAddr, loads: &mut [Load], work: fn(&mut Load, SocketAddr)) {
     let mut clients: Vec<_> = (0..SMALL_CLIENTS).map(|_| Raw::hello(address)).collect();
     thread::scope(|scope| {
         let threads: Vec<_> =
@@ -161,41 +162,19 @@ fn run_all(broker: &Broker, loads: &mut [Load], work: fn(&mut Load, SocketAddr))
     });
 }
 
-/// Samples the memory of the process that `pid_file` names, also while it starts, for as long as
-/// the returned peak is kept.
-fn watch(pid_file: &Path) -> Arc<AtomicU64> {
-    let peak = Arc::new(AtomicU64::new(0));
-    let watched = Arc::downgrade(&peak);
-    let pid_file = pid_file.to_owned();
-    thread::spawn(move || {
-        while let Some(peak) = watched.upgrade() {
-            let pid = fs::read_to_string(&pid_file).ok().and_then(|pid| pid.trim().parse().ok());
-            peak.fetch_max(pid.and_then(anonymous_bytes).unwrap_or(0), Ordering::Relaxed);
-            thread::sleep(Duration::from_millis(2));
-        }
-    });
+/// Checks, prints and returns the peak memory of a phase.
+fn end_phase(brokers: &Deployment, phase: &str) -> u64 {
+    brokers.assert_within_limit(phase);
+    let peak = brokers.take_peak();
+    print_uncaptured(&format!("{phase}: {} of {} MiB at most", peak >> 20, brokers.limit >> 20));
     peak
 }
 
-fn stays_within(limit: u64, seed: u64) {
+fn stays_within_limit(mut brokers: Deployment, seed: u64) {
     use Kind::{DelayKeys, Delays, IdempotencyKeys, Lanes, Large, OrderingKeys, UniqueKeys};
 
-    let directory = tempfile::tempdir().expect("a temporary directory");
-    let pid_file = directory.path().join("pid");
-    let peak = watch(&pid_file);
-    let check_peak = |phase: &str| {
-        let peak = peak.swap(0, Ordering::Relaxed);
-        print_uncaptured(&format!("{phase}: {} of {} MiB at most", peak >> 20, limit >> 20));
-        assert!(peak < limit, "seed {seed}: {peak} bytes {phase}");
-        peak
-    };
-    let script = format!(
-        "echo $$ > {} && exec \"$@\" --memory-limit {limit} --durability none --max-messages none \
-         --dedup-window 1h --visibility-timeout 10m",
-        pid_file.display()
-    );
-    let runner = ["sh", "-c", &script, "sh"].map(str::to_owned).to_vec();
-    let mut broker = Broker::start_via(runner, directory.path().join("data"));
+    routes::prepare(brokers.http());
+    pipeline::publish_events(brokers.address(), EVENTS);
 
     let mut rng = Rng::new(seed);
     let mut kinds = vec![DelayKeys, Delays, Lanes, OrderingKeys, IdempotencyKeys, UniqueKeys];
@@ -203,18 +182,27 @@ fn stays_within(limit: u64, seed: u64) {
     let numbered = kinds.into_iter().enumerate();
     let mut loads: Vec<_> = numbered.map(|(at, kind)| Load::new(kind, at, rng.next())).collect();
 
-    for _ in 0..2 {
-        run_all(&broker, &mut loads, Load::fill);
-        assert!(check_peak("while it fills") >= limit / 100 * 85, "it has refused too early");
-        broker.kill();
-        broker.restart();
-        check_peak("during a restart");
+    for round in 0..2 {
+        run_all(brokers.address(), &mut loads, Load::fill);
+        let peak = end_phase(&brokers, "while it fills");
+        assert!(peak >= brokers.limit / 100 * 85, "it has refused too early");
+
+        if round == 0 {
+            routes::call_all(brokers.http(), |route| brokers.assert_within_limit(route));
+            end_phase(&brokers, "while it serves HTTP");
+        } else {
+            pipeline::index_events(brokers.address());
+            pipeline::send_mails(brokers.address(), EVENTS);
+            end_phase(&brokers, "while the pipeline runs");
+        }
+        brokers.restart();
+        end_phase(&brokers, "during a restart");
     }
 
-    run_all(&broker, &mut loads, Load::drain);
-    check_peak("while it drains");
+    run_all(brokers.address(), &mut loads, Load::drain);
+    end_phase(&brokers, "while it drains");
 
-    let mut client = Raw::hello(broker.address);
+    let mut client = Raw::hello(brokers.address());
     until("the broker accepts publishes again", || {
         loads.iter_mut().all(|load| {
             let item = load.item(load.stored);
@@ -225,10 +213,15 @@ fn stays_within(limit: u64, seed: u64) {
 
 #[test]
 fn a_mix_of_loads_stays_within_256_mib() {
-    stays_within(256 << 20, 1);
+    stays_within_limit(Deployment::single(256 << 20), 1);
 }
 
 #[test]
 fn a_mix_of_loads_stays_within_512_mib() {
-    stays_within(512 << 20, 2);
+    stays_within_limit(Deployment::single(512 << 20), 2);
+}
+
+#[test]
+fn a_mix_of_loads_stays_within_256_mib_on_three_nodes() {
+    stays_within_limit(Deployment::cluster(256 << 20), 3);
 }
