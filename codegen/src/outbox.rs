@@ -1,6 +1,6 @@
 //! Selects the queues that get an outbox or value rule checks in generated code.
 
-use qwerq_contracts::{Contract, bundled};
+use qwerq_contracts::{StoredFiles, bundled};
 use qwerq_sdk_templates::outbox::{OutboxQueue, OutboxView};
 
 use crate::{
@@ -12,11 +12,19 @@ impl ContractSource {
     /// Whether its message type, or a type in it, has a value rule that a broker evaluates.
     #[must_use]
     pub fn has_value_rules(&self) -> bool {
-        // Most schemas do not import the rules, and need not be linked to see that.
-        let import = bundled::VALIDATE.as_bytes();
-        self.descriptor_set.windows(import.len()).any(|bytes| bytes == import)
-            && Contract::restore(&self.descriptor_set, &self.message_type, None)
-                .is_ok_and(|contract| contract.value_rules().count() > 0)
+        if !self.may_have_value_rules() {
+            return false;
+        }
+        let Ok(files) = StoredFiles::of_set(self.descriptor_set.clone()) else { return false };
+        let contract = files.contract(&self.message_type, None, self.fingerprint);
+        contract.is_ok_and(|contract| contract.value_rules().count() > 0)
+    }
+
+    /// Whether its files mention `validate.proto`. Most schemas do not, and this check is much
+    /// faster than linking them.
+    #[must_use]
+    pub fn may_have_value_rules(&self) -> bool {
+        memchr::memmem::find(&self.descriptor_set, bundled::VALIDATE.as_bytes()).is_some()
     }
 }
 

@@ -2,7 +2,7 @@
 //! folder.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeSet, HashMap},
     fs, io,
     path::{Component, Path, PathBuf},
 };
@@ -10,8 +10,8 @@ use std::{
 use super::load::Files;
 use super::mistake::SourceError;
 use super::parse::{ParsedFile, parse};
-use super::{Breach, CompileError};
-use crate::diagnostic::Diagnostic;
+use super::{Breach, CompileError, is_built_in};
+use crate::{diagnostic::Diagnostic, parallel};
 
 /// The file name assigned to source read from a pipe.
 const PIPE: &str = "contract.proto";
@@ -28,6 +28,8 @@ pub(super) struct IncludeDirs {
     root: Option<(PathBuf, Vec<u8>)>,
     /// The files of a folder that are compiled together; empty for one root file.
     together: Vec<String>,
+    /// Those of `together` that have been parsed in parallel, and not yet opened.
+    parsed: HashMap<String, (ParsedFile, Sources)>,
     pub(super) sources: Sources,
 }
 
@@ -68,6 +70,7 @@ impl IncludeDirs {
             root_name,
             root: Some((file.to_owned(), bytes)),
             together: Vec::new(),
+            parsed: HashMap::new(),
             sources: Sources::default(),
         }
     }
@@ -80,6 +83,7 @@ impl IncludeDirs {
         let together = names.iter().map(|name| (*name).to_owned()).collect();
         IncludeDirs {
             together,
+            parsed: parse_all(names, includes),
             ..IncludeDirs::of_root(
                 includes.to_vec(),
                 ALL.to_owned(),
@@ -101,17 +105,12 @@ impl Files for IncludeDirs {
         {
             return self.sources.bytes(name, &path, bytes).map(Some);
         }
-        for dir in &self.dirs {
-            let path = dir.join(name);
-            return match fs::read(&path) {
-                Ok(bytes) => self.sources.bytes(name, &path, bytes).map(Some),
-                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-                Err(error) => Err(SourceError::Diagnostic(
-                    Diagnostic::error(format!("cannot read it: {error}")).at(shown(&path), None),
-                )),
-            };
+        if let Some((file, sources)) = self.parsed.remove(name) {
+            self.sources.files.extend(sources.files);
+            self.sources.breaches.extend(sources.breaches);
+            return Ok(Some(file));
         }
-        Ok(None)
+        self.sources.search(name, &self.dirs)
     }
 
     fn sources(&mut self) -> &mut Sources {
@@ -132,6 +131,20 @@ impl Files for IncludeDirs {
     }
 }
 
+/// Parses the files in parallel. It omits those with errors, which `open` then reports in import
+/// order.
+fn parse_all(names: &[&str], dirs: &[PathBuf]) -> HashMap<String, (ParsedFile, Sources)> {
+    let parsed = parallel::map(names, |&name| {
+        if is_built_in(name) {
+            return None;
+        }
+        let mut sources = Sources::default();
+        let file = sources.search(name, dirs).ok()??;
+        Some((name.to_owned(), (file, sources)))
+    });
+    parsed.into_iter().flatten().collect()
+}
+
 /// The files that were read.
 #[derive(Debug, Default)]
 pub(super) struct Sources {
@@ -148,6 +161,21 @@ struct SourceText {
 }
 
 impl Sources {
+    /// Parses the file `name` from the first of `dirs` that has it.
+    fn search(&mut self, name: &str, dirs: &[PathBuf]) -> Result<Option<ParsedFile>, SourceError> {
+        for dir in dirs {
+            let path = dir.join(name);
+            return match fs::read(&path) {
+                Ok(bytes) => self.bytes(name, &path, bytes).map(Some),
+                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+                Err(error) => Err(SourceError::Diagnostic(
+                    Diagnostic::error(format!("cannot read it: {error}")).at(shown(&path), None),
+                )),
+            };
+        }
+        Ok(None)
+    }
+
     /// Checks the encoding of a file's contents and parses them.
     fn bytes(
         &mut self,

@@ -12,7 +12,7 @@ use prost_reflect::{DescriptorError, DescriptorPool};
 use prost_types::{DescriptorProto, FileDescriptorProto, SourceCodeInfo};
 use qwerq_contracts::bundled::{DESCRIPTOR, needs_newer_descriptor, newer_descriptor};
 use qwerq_contracts::{
-    Breach, EditionFiles, SchemaError, breaches, check_size, descriptor_set, needed_imports, place,
+    Breach, EditionFiles, SchemaError, breaches, check_size, needed_imports, place,
     with_distinct_names, with_names_of, with_sorted_options,
 };
 
@@ -57,8 +57,8 @@ struct RawFile {
 
 /// The result of linking.
 pub(super) struct Linked {
-    /// A FileDescriptorSet, imports first.
-    pub(super) descriptor_set: Vec<u8>,
+    /// The encoded FileDescriptorProtos, imports first.
+    pub(super) files: Vec<Bytes>,
     /// Protobuf rule violations that are errors only for new contracts.
     pub(super) breaches: Vec<Breach>,
 }
@@ -129,7 +129,7 @@ pub(super) fn link(parsed: Vec<ParsedFile>) -> Result<Linked, SourceError> {
     if pool.get_file_by_name(DESCRIPTOR).is_some() {
         linked = with_sorted_options(linked);
     }
-    Ok(Linked { descriptor_set: descriptor_set(&linked), breaches })
+    Ok(Linked { files: linked, breaches })
 }
 
 /// A pool that knows all features. Without a `descriptor.proto` the library would read options by

@@ -27,10 +27,10 @@ use std::{
 };
 
 use heck::ToSnakeCase;
-use prost::Message;
-use prost_types::{DescriptorProto, FileDescriptorProto, FileDescriptorSet, MethodDescriptorProto};
+use prost::bytes::Bytes;
+use prost_types::{DescriptorProto, FileDescriptorProto, MethodDescriptorProto};
 
-use crate::{diagnostic::Diagnostic, ir::qualified};
+use crate::{decode, diagnostic::Diagnostic, ir::qualified};
 pub(crate) use descriptor_set::BUILT_IN;
 use include::{IncludeDirs, Sources, import_help};
 use link::Linked;
@@ -191,6 +191,14 @@ pub(crate) fn compile_text(
     }
 }
 
+/// The result of [`compile_together`].
+pub(crate) struct Batch {
+    /// The encoded FileDescriptorProtos, imports first.
+    pub(crate) files: Vec<Bytes>,
+    /// As [`Compiled::sources`].
+    pub(crate) sources: Vec<(String, String)>,
+}
+
 /// Compiles the files with these import names in one pass, searching only `includes`.
 ///
 /// # Errors
@@ -199,7 +207,7 @@ pub(crate) fn compile_text(
 pub(crate) fn compile_together(
     names: &[&str],
     includes: &[PathBuf],
-) -> Result<Compiled, Option<String>> {
+) -> Result<Batch, Option<String>> {
     let file_of = |mistake| match mistake {
         SourceError::In { file, .. } => file,
         SourceError::Diagnostic(_) => None,
@@ -209,20 +217,22 @@ pub(crate) fn compile_together(
     let mut files = load::load(&root, &mut dirs).map_err(file_of)?;
     // Drop the synthetic root.
     files.pop();
-    let compiled = output(link::link(files).map_err(file_of)?, dirs.sources, root);
+    let Linked { files, breaches } = link::link(files).map_err(file_of)?;
     // Two files may each be right, and break a rule only together.
-    match compiled.breaches.first() {
-        None => Ok(compiled),
+    match dirs.sources.breaches(breaches).first() {
+        None => Ok(Batch { files, sources: dirs.sources.into_texts() }),
         Some(breach) => Err(Some(breach.file.clone())),
     }
 }
 
 /// Builds the compilation result from the linked files.
 fn output(linked: Linked, sources: Sources, root: String) -> Compiled {
-    let Linked { descriptor_set, breaches } = linked;
-    let files = FileDescriptorSet::decode(descriptor_set.as_slice())
-        .expect("the compiler's own output decodes")
-        .file;
+    let Linked { files, breaches } = linked;
+    let descriptor_set = qwerq_contracts::descriptor_set(&files);
+    let files: Vec<_> = files
+        .iter()
+        .map(|raw| decode::definitions(raw).expect("the compiler's own output decodes"))
+        .collect();
     let breaches = sources.breaches(breaches);
     Compiled { breaches, ..compiled(descriptor_set, sources.into_texts(), &files, vec![root]) }
 }

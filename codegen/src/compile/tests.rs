@@ -1,6 +1,7 @@
 use std::fs;
 
 use prost::Message;
+use prost_types::FileDescriptorSet;
 use tempfile::TempDir;
 
 use super::*;

@@ -15,10 +15,12 @@ use prost_reflect::{DescriptorPool, FileDescriptor};
 use prost_types::{DescriptorProto, FileDescriptorProto};
 use qwerq_contracts::bundled::{DESCRIPTOR, needs_newer_descriptor, newer_descriptor};
 
+use super::Texts;
 use super::files::is_set;
 use super::layout::Layout;
 use crate::{
-    compile::{self, Breach, Compiled, Service, compile, compile_together},
+    compile::{self, Batch, Breach, Service, compile, compile_together},
+    decode,
     diagnostic::Diagnostic,
     raw_files::{FileName, OptionImports, RawFiles},
     wire_fields,
@@ -27,6 +29,7 @@ use crate::{
 /// A compiled file.
 #[derive(Debug, Clone)]
 pub(super) struct Descriptor {
+    /// The definitions, without source locations.
     pub(super) proto: Rc<FileDescriptorProto>,
     /// The encoded descriptor, which preserves custom options.
     pub(super) raw: Bytes,
@@ -36,9 +39,7 @@ pub(super) struct Descriptor {
 
 impl Descriptor {
     fn new(raw: Bytes) -> Descriptor {
-        let proto = Rc::new(
-            FileDescriptorProto::decode(raw.clone()).expect("the compiler's own output decodes"),
-        );
+        let proto = Rc::new(decode::definitions(&raw).expect("the compiler's own output decodes"));
         let option_imports = OptionImports::decode(raw.clone()).unwrap_or_default().names.into();
         Descriptor { proto, raw, option_imports }
     }
@@ -68,7 +69,7 @@ struct Run {
     /// Imports before the files that import them.
     files: Vec<Descriptor>,
     by_name: HashMap<String, usize>,
-    texts: BTreeMap<String, String>,
+    texts: Texts,
 }
 
 /// All files of a folder that compile.
@@ -88,7 +89,7 @@ pub(super) struct Files {
 pub(super) struct Closure {
     pub(super) files: Vec<Descriptor>,
     /// Names and texts, sorted.
-    pub(super) texts: BTreeMap<String, String>,
+    pub(super) texts: Texts,
     descriptor_set: OnceCell<Bytes>,
 }
 
@@ -111,7 +112,7 @@ impl Files {
         let compiled = compile(path, &[]).map_err(|error| error.0)?;
         let marked = files_of(&compiled.descriptor_set);
         let run =
-            Run::new(marked.iter().map(without_buf_extension).collect(), BTreeMap::new(), |_| None);
+            Run::new(marked.iter().map(without_buf_extension).collect(), Vec::new(), |_| None);
         let own_file = |name: String| {
             let at = *run.by_name.get(&name)?;
             let marks = ImageFile::decode(marked[at].clone()).unwrap_or_default();
@@ -151,12 +152,8 @@ impl Files {
 
         // Compile as many files as possible together, to share imports. The rest are compiled
         // individually below.
-        if let Some(compiled) = compile_batch(texts, includes) {
-            let run = Run::new(
-                files_of(&compiled.descriptor_set),
-                compiled.sources.into_iter().collect(),
-                |_| None,
-            );
+        if let Some(batch) = compile_batch(texts, includes) {
+            let run = Run::new(batch.files, batch.sources, |_| None);
             known.extend(run.by_name.iter().map(|(name, place)| (name.clone(), (0, *place))));
             files.runs.push(run);
         }
@@ -191,11 +188,9 @@ impl Files {
                 }
             }
 
-            let run = Run::new(
-                files_of(&compiled.descriptor_set),
-                compiled.sources.into_iter().collect(),
-                |name| known.get(name).map(|(run, place)| files.runs[*run].files[*place].clone()),
-            );
+            let run = Run::new(files_of(&compiled.descriptor_set), compiled.sources, |name| {
+                known.get(name).map(|(run, place)| files.runs[*run].files[*place].clone())
+            });
             let roots =
                 compiled.roots.iter().filter_map(|root| run.by_name.get(root).copied()).collect();
 
@@ -316,7 +311,7 @@ impl Run {
     /// `known` looks up a file from an earlier run, so that shared imports are decoded only once.
     fn new(
         raw: Vec<Bytes>,
-        texts: BTreeMap<String, String>,
+        sources: Vec<(String, String)>,
         known: impl Fn(&str) -> Option<Descriptor>,
     ) -> Run {
         let descriptor = |raw: Bytes| {
@@ -327,6 +322,11 @@ impl Run {
         let files: Vec<Descriptor> = raw.into_iter().map(descriptor).collect();
         let by_name =
             files.iter().enumerate().map(|(at, file)| (file.proto.name().to_owned(), at)).collect();
+
+        let mut texts = Texts::new();
+        for (name, text) in sources {
+            texts.insert(name, text.into());
+        }
         Run { files, by_name, texts }
     }
 }
@@ -390,7 +390,7 @@ pub(super) fn descriptor_set(files: impl Iterator<Item = Bytes>) -> Bytes {
 }
 
 /// Compiles the files together, skipping a few that fail. Returns `None` if too many fail.
-fn compile_batch(mut texts: Vec<&str>, includes: &[PathBuf]) -> Option<Compiled> {
+fn compile_batch(mut texts: Vec<&str>, includes: &[PathBuf]) -> Option<Batch> {
     /// How many files may be left out, such as a draft or a copy.
     const SKIPPED_MAX: usize = 4;
     for _ in 0..=SKIPPED_MAX {

@@ -22,6 +22,7 @@ mod types;
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 use crate::{
@@ -58,6 +59,62 @@ pub struct Folder {
     pub breaches: Vec<Breach>,
 }
 
+/// The source text of a contract's .proto files, by import path.
+pub type Texts = BTreeMap<String, Arc<str>>;
+
+/// A [`Folder`] whose contracts share their source texts. [`Folder::sources`] has a copy for each
+/// queue, which for large services takes more memory than everything else.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct SharedFolder {
+    /// The folder, with empty [`Folder::sources`].
+    pub folder: Folder,
+    /// The source texts, by queue.
+    pub sources: BTreeMap<String, Texts>,
+}
+
+impl SharedFolder {
+    /// Like [`read_with`].
+    ///
+    /// # Errors
+    /// As [`read`].
+    pub fn read_with(
+        dir: &Path,
+        includes: &[PathBuf],
+        config: &Config,
+    ) -> Result<SharedFolder, Diagnostics> {
+        let (files, warnings) = compile(dir, includes, config, true)?;
+        with_types(&files, dir, config, warnings)
+    }
+
+    /// Like [`read_queues`].
+    ///
+    /// # Errors
+    /// As [`read_queues`].
+    pub fn read_queues(
+        dir: &Path,
+        includes: &[PathBuf],
+        config: &Config,
+    ) -> Result<SharedFolder, Diagnostics> {
+        let (files, warnings) = compile(dir, includes, config, false)?;
+        let mut shared = contracts(&files, dir, config, warnings)?;
+        for error in files.broken {
+            let warning = Diagnostic { severity: Severity::Warning, ..with_exclude(error) };
+            shared.folder.warnings.0.push(warning);
+        }
+        Ok(shared)
+    }
+
+    fn into_folder(self) -> Folder {
+        let mut folder = self.folder;
+        for (queue, texts) in self.sources {
+            let copies = texts.into_iter().map(|(path, text)| (path, text.to_string()));
+            folder.sources.insert(queue, copies.collect());
+        }
+        folder
+    }
+}
+
 /// Compiles every .proto file below `dir`, and reads every descriptor set (`.binpb`). Imports are
 /// relative to `dir` or its buf modules, then to `includes`. `dir` may also be an image file.
 ///
@@ -78,8 +135,7 @@ pub fn read(dir: &Path, includes: &[PathBuf]) -> Result<Folder, Diagnostics> {
 /// # Errors
 /// As [`read`].
 pub fn read_with(dir: &Path, includes: &[PathBuf], config: &Config) -> Result<Folder, Diagnostics> {
-    let (files, warnings) = compile(dir, includes, config, true)?;
-    with_types(&files, dir, config, warnings)
+    SharedFolder::read_with(dir, includes, config).map(SharedFolder::into_folder)
 }
 
 /// Returns the contracts of the queues, and every type of `files`.
@@ -88,8 +144,8 @@ fn with_types(
     dir: &Path,
     config: &Config,
     warnings: Vec<Diagnostic>,
-) -> Result<Folder, Diagnostics> {
-    let mut folder = contracts(files, dir, config, warnings)?;
+) -> Result<SharedFolder, Diagnostics> {
+    let SharedFolder { mut folder, sources } = contracts(files, dir, config, warnings)?;
     let mut found = Diagnostics(files.broken.iter().cloned().map(with_exclude).collect());
     let chosen: BTreeSet<&str> = config
         .queues()
@@ -102,7 +158,7 @@ fn with_types(
         return Err(found);
     }
     found.0.extend(folder.warnings.0);
-    Ok(Folder { warnings: found, ..folder })
+    Ok(SharedFolder { folder: Folder { warnings: found, ..folder }, sources })
 }
 
 /// Reads only the queue contracts. Errors in files that no queue needs become warnings.
@@ -114,14 +170,7 @@ pub fn read_queues(
     includes: &[PathBuf],
     config: &Config,
 ) -> Result<Folder, Diagnostics> {
-    let (files, warnings) = compile(dir, includes, config, false)?;
-    let mut folder = contracts(&files, dir, config, warnings)?;
-    let broken = files.broken.iter().cloned().map(with_exclude);
-    folder
-        .warnings
-        .0
-        .extend(broken.map(|diagnostic| Diagnostic { severity: Severity::Warning, ..diagnostic }));
-    Ok(folder)
+    SharedFolder::read_queues(dir, includes, config).map(SharedFolder::into_folder)
 }
 
 /// Returns the sorted paths that [`read`] would compile, for example to watch them for changes.
@@ -272,7 +321,7 @@ fn contracts(
     dir: &Path,
     config: &Config,
     mut warnings: Vec<Diagnostic>,
-) -> Result<Folder, Diagnostics> {
+) -> Result<SharedFolder, Diagnostics> {
     let mut errors = Diagnostics::default();
     let mut contracts = Vec::new();
     let mut tables = Vec::new();
@@ -314,7 +363,7 @@ fn contracts(
         contracts,
         tables,
         types: TypeSource::default(),
-        sources,
+        sources: BTreeMap::new(),
         groups,
         warnings: Diagnostics(warnings),
         breaches: files.breaches.clone(),
@@ -322,7 +371,7 @@ fn contracts(
     routers::add_groups(&mut folder, config);
     let jobs = config.routers(&folder);
     folder.warnings.0.extend(routers::stray_overrides(&jobs, config));
-    Ok(folder)
+    Ok(SharedFolder { folder, sources })
 }
 
 /// Appends the hint about `exclude` to the diagnostic's help.

@@ -9,6 +9,7 @@ use std::{collections::BTreeMap, rc::Rc};
 use qwerq_contracts::Contract;
 use toml::Spanned;
 
+use super::Texts;
 use super::compiled::{Closure, Files, FolderFile, defines, services};
 use super::routers::{self, NO_RESULT};
 use crate::{
@@ -19,7 +20,7 @@ use crate::{
 };
 
 /// A queue's contract and the texts that it was made from.
-pub(super) type Found = (ContractSource, Vec<(String, String)>);
+pub(super) type Found = (ContractSource, Texts);
 
 /// A candidate for a `[[queue]]`: its contracts and the file that defines them.
 struct Definition {
@@ -105,7 +106,6 @@ pub(super) fn contracts(
     }
 
     let descriptor_set = first.closure.descriptor_set();
-    let texts: Vec<(String, String)> = first.closure.texts.clone().into_iter().collect();
     let found = |(name, message_type, answer): Rpc| {
         let (reply_type, result_type) =
             if is_router || has_result(queue) { (None, answer) } else { (answer, None) };
@@ -118,7 +118,7 @@ pub(super) fn contracts(
             fingerprint: UNKNOWN_FINGERPRINT,
             descriptor_set: descriptor_set.clone(),
         };
-        (contract, texts.clone())
+        (contract, first.closure.texts.clone())
     };
     Ok(first.rpcs.into_iter().map(found).collect())
 }

@@ -20,7 +20,8 @@ use prost_types::{
 use super::{Locations, ModelFile, comments, editions, qualified};
 use crate::{
     compile::is_built_in,
-    contract::{ContractSource, Request},
+    contract::{ContractSource, Language, Request},
+    decode,
     diagnostic::{Diagnostic, Diagnostics},
     raw_files::{RawFiles, is_same},
 };
@@ -28,8 +29,12 @@ use crate::{
 /// A cache of decoded files and sets, which contracts often share.
 #[derive(Default)]
 struct Decoded {
+    /// Whether to decode source locations too.
+    with_comments: bool,
     /// By length.
     files: HashMap<usize, Vec<(Rc<FileDescriptorProto>, Bytes)>>,
+    /// By the address and length of their bytes, which the rpcs of a service share.
+    by_address: HashMap<*const [u8], Rc<Set>>,
     /// By their files.
     sets: HashMap<Vec<*const FileDescriptorProto>, Rc<Set>>,
 }
@@ -41,6 +46,11 @@ impl Decoded {
         descriptor_set: &Bytes,
         definitions: &BTreeMap<String, String>,
     ) -> Result<Rc<Set>, String> {
+        let address = std::ptr::from_ref::<[u8]>(descriptor_set);
+        if let Some(set) = self.by_address.get(&address).filter(|_| definitions.is_empty()) {
+            return Ok(Rc::clone(set));
+        }
+
         let raws = RawFiles::decode(descriptor_set.clone())
             .map_err(|error| format!("the descriptor set does not decode: {error}"))?;
         let files =
@@ -49,7 +59,9 @@ impl Decoded {
             return Ok(Rc::new(Set::new(files, definitions)));
         }
         let key = files.iter().map(|(file, _)| Rc::as_ptr(file)).collect();
-        Ok(Rc::clone(self.sets.entry(key).or_insert_with(|| Rc::new(Set::new(files, definitions)))))
+        let set = self.sets.entry(key).or_insert_with(|| Rc::new(Set::new(files, definitions)));
+        self.by_address.insert(address, Rc::clone(set));
+        Ok(Rc::clone(set))
     }
 
     fn file(&mut self, raw: Bytes) -> Result<(Rc<FileDescriptorProto>, Bytes), String> {
@@ -57,8 +69,9 @@ impl Decoded {
         if let Some(file) = known.iter().find(|(_, other)| is_same(other, &raw)) {
             return Ok(file.clone());
         }
-        let mut file = FileDescriptorProto::decode(raw.clone())
-            .map_err(|error| format!("the descriptor set does not decode: {error}"))?;
+        let decode = if self.with_comments { decode::with_comments } else { decode::definitions };
+        let mut file =
+            decode(&raw).map_err(|error| format!("the descriptor set does not decode: {error}"))?;
         comments::clean(file.source_code_info.as_mut());
         if !is_built_in(file.name()) {
             editions::lower(&mut file, &raw).map_err(|what| format!("{}: {what}", file.name()))?;
@@ -141,7 +154,9 @@ pub(super) fn sources(
     contracts.sort_by(|a, b| a.queue.cmp(&b.queue));
     let mut sources = Vec::new();
     let mut wanted = Vec::new();
-    let mut decoded = Decoded::default();
+    // The other languages emit whole files, which they decode themselves.
+    let with_comments = request.language == Language::Rust;
+    let mut decoded = Decoded { with_comments, ..Decoded::default() };
     for contract in contracts {
         let label = match contract.version {
             0 => format!("queue {}", contract.queue),
@@ -533,23 +548,23 @@ fn shape<'a>(
 
 /// Cuts each source's files down to the chosen types.
 fn collect(sources: &[Source], chosen: &BTreeMap<String, usize>) -> Vec<ModelFile> {
+    // The chosen types, by source and file.
+    let mut by_file: BTreeMap<(usize, usize), HashSet<(bool, usize)>> = BTreeMap::new();
+    for (name, source) in chosen {
+        let at = sources[*source].types[name];
+        by_file.entry((*source, at.file)).or_default().insert((at.message, at.at));
+    }
+
     let mut files = Vec::new();
-    for (source_at, source) in sources.iter().enumerate() {
-        let mut by_file: BTreeMap<usize, BTreeSet<(bool, usize)>> = BTreeMap::new();
-        for (name, _) in chosen.iter().filter(|(_, from)| **from == source_at) {
-            let at = source.types[name];
-            by_file.entry(at.file).or_default().insert((at.message, at.at));
-        }
-        for (file_at, keep) in by_file {
-            let (proto, raw) = &source.files[file_at];
-            let mut proto = FileDescriptorProto::clone(proto);
-            Locations::retain(
-                &mut proto,
-                |at| keep.contains(&(true, at)),
-                |at| keep.contains(&(false, at)),
-            );
-            files.push(ModelFile { proto, raw: raw.clone() });
-        }
+    for ((source, file), keep) in by_file {
+        let (proto, raw) = &sources[source].files[file];
+        let mut proto = FileDescriptorProto::clone(proto);
+        Locations::retain(
+            &mut proto,
+            |at| keep.contains(&(true, at)),
+            |at| keep.contains(&(false, at)),
+        );
+        files.push(ModelFile { proto, raw: raw.clone() });
     }
 
     files.sort_by(|a, b| {

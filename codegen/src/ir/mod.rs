@@ -53,8 +53,8 @@ pub(crate) struct Model {
 /// One .proto file's part of the schema.
 #[derive(Debug, Clone)]
 pub(crate) struct ModelFile {
-    /// The types to emit, with source locations. Excludes unreachable types and those taken from
-    /// another file.
+    /// The types to emit, with source locations only for Rust. Excludes unreachable types and those
+    /// taken from another file.
     pub(crate) proto: FileDescriptorProto,
     /// The complete encoded FileDescriptorProto, including custom options, for languages that embed
     /// it.
@@ -104,6 +104,8 @@ impl Model {
         if diagnostics.has_errors() {
             return None;
         }
+
+        let mut methods = rpc::Methods::default();
         let contracts = contracts
             .into_iter()
             .map(|source| QueueContract {
@@ -115,7 +117,7 @@ impl Model {
                 result_type: source.result_type.clone(),
                 reads: None,
                 checks_rules: false,
-                rpc: Rpc::of(source),
+                rpc: methods.find(source),
             })
             .collect();
         let has_client = !request.contracts.is_empty() || request.types.is_none();

@@ -2,9 +2,11 @@
 //! since contracts do not record this. A false match is harmless: it only adds a shortcut to an
 //! existing member.
 
+use std::collections::HashMap;
+
 use heck::ToSnakeCase;
 use prost::Message;
-use prost_types::ServiceDescriptorProto;
+use prost_types::{MethodDescriptorProto, ServiceDescriptorProto};
 
 use crate::contract::ContractSource;
 
@@ -30,24 +32,38 @@ pub(crate) struct Rpc {
     pub(crate) method: String,
 }
 
-impl Rpc {
+/// The unary methods of each descriptor set, by the address of its bytes. The rpcs of a service share
+/// one set, which is decoded only once.
+#[derive(Default)]
+pub(super) struct Methods(HashMap<*const [u8], Vec<MethodDescriptorProto>>);
+
+impl Methods {
     /// Finds the RPC that matches the contract's request type, reply type and queue name suffix.
-    pub(crate) fn of(contract: &ContractSource) -> Option<Rpc> {
+    pub(super) fn find(&mut self, contract: &ContractSource) -> Option<Rpc> {
         let reply = contract.reply_type.as_ref()?;
         let (group, method) = contract.queue.rsplit_once('.')?;
-        let set = ServiceFiles::decode(contract.descriptor_set.clone()).ok()?;
+        let set: &[u8] = &contract.descriptor_set;
+        let methods = self.0.entry(std::ptr::from_ref(set)).or_insert_with(|| unary_methods(set));
+
         let same = |type_name: &str, full_name: &str| {
             type_name.trim_start_matches('.') == full_name.trim_start_matches('.')
         };
-        let mut methods =
-            set.file.iter().flat_map(|file| &file.service).flat_map(|service| &service.method);
-        let known = methods.any(|rpc| {
-            rpc.name().to_snake_case() == method
-                && same(rpc.input_type(), &contract.message_type)
+        let known = methods.iter().any(|rpc| {
+            same(rpc.input_type(), &contract.message_type)
                 && same(rpc.output_type(), reply)
-                && !rpc.client_streaming()
-                && !rpc.server_streaming()
+                && rpc.name().to_snake_case() == method
         });
         known.then(|| Rpc { group: group.to_owned(), method: method.to_owned() })
     }
+}
+
+fn unary_methods(descriptor_set: &[u8]) -> Vec<MethodDescriptorProto> {
+    let mut methods = Vec::new();
+    for file in ServiceFiles::decode(descriptor_set).unwrap_or_default().file {
+        for service in file.service {
+            methods.extend(service.method);
+        }
+    }
+    methods.retain(|rpc| !rpc.client_streaming() && !rpc.server_streaming());
+    methods
 }

@@ -9,7 +9,7 @@
 //! packages, and leaves descriptors unchanged. Here, file names are unique per program, editions
 //! are lowered, and source-retention options are stripped.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use prost::{Message, bytes::Bytes};
 use prost_types::{DescriptorProto, FieldDescriptorProto, FileDescriptorProto};
@@ -19,12 +19,11 @@ use super::{Model, comments, editions, linked, qualified, retention};
 use crate::{
     compile::is_built_in,
     contract::Request,
+    decode::{self, SOURCE_CODE_INFO},
     diagnostic::{Diagnostic, Diagnostics},
+    parallel,
     raw_files::{FileName, RawFiles},
 };
-
-/// FileDescriptorProto.source_code_info.
-const SOURCE_CODE_INFO: u32 = 9;
 
 /// A file with everything in it.
 #[derive(Debug, Clone)]
@@ -50,8 +49,14 @@ pub(crate) fn files(
 ) -> Vec<WholeFile> {
     let known = candidates(request);
     let mut files: BTreeMap<String, WholeFile> = BTreeMap::new();
-    for (name, raws) in chosen(schema, diagnostics) {
-        files.extend(raws.first().and_then(|raw| read(raw, diagnostics)).map(|file| (name, file)));
+    let chosen = Vec::from_iter(chosen(schema, diagnostics).into_values());
+    for file in parallel::map(&chosen, |raws| try_read(&raws[0])) {
+        match file {
+            Ok(file) => {
+                files.insert(file.proto.name().to_owned(), file);
+            }
+            Err(error) => diagnostics.push(error),
+        }
     }
 
     remove_copies(&mut files);
@@ -157,16 +162,18 @@ fn public_imports(file: &FileDescriptorProto) -> impl Iterator<Item = &String> {
 fn candidates(request: &Request) -> BTreeMap<String, (FileDescriptorProto, Bytes)> {
     let mut contracts: Vec<_> = request.contracts.iter().collect();
     contracts.sort_by(|a, b| a.queue.cmp(&b.queue));
+    let mut seen = HashSet::new();
     let sets = contracts
         .iter()
         .map(|contract| &contract.descriptor_set)
-        .chain(request.types.as_ref().map(|types| &types.descriptor_set));
+        .chain(request.types.as_ref().map(|types| &types.descriptor_set))
+        .filter(|set| seen.insert((set.as_ptr(), set.len())));
     let mut known = BTreeMap::new();
     for raw in sets.filter_map(|set| RawFiles::decode(set.clone()).ok()).flat_map(|set| set.file) {
         // Most contracts hold files that others have brought already.
         let is_known =
             FileName::decode(raw.clone()).is_ok_and(|file| known.contains_key(&file.name));
-        if !is_known && let Ok(file) = FileDescriptorProto::decode(raw.clone()) {
+        if !is_known && let Ok(file) = decode::definitions(&raw) {
             known.insert(file.name().to_owned(), (file, raw));
         }
     }
@@ -197,27 +204,28 @@ fn chosen(schema: &Model, diagnostics: &mut Diagnostics) -> BTreeMap<String, Vec
 
 /// Decodes a previously validated file, reporting problems to `diagnostics`.
 pub(crate) fn read(raw: &Bytes, diagnostics: &mut Diagnostics) -> Option<WholeFile> {
-    let mut proto =
-        FileDescriptorProto::decode(raw.clone()).expect("it decoded when the schema was resolved");
+    try_read(raw).map_err(|error| diagnostics.push(error)).ok()
+}
+
+fn try_read(raw: &Bytes) -> Result<WholeFile, Diagnostic> {
+    let mut proto = decode::with_comments(raw).map_err(|error| {
+        let name = FileName::decode(raw.clone()).unwrap_or_default().name;
+        Diagnostic::error(format!("the descriptor does not decode: {error}")).at(name, None)
+    })?;
     if proto.name().contains(printable::is_control) {
         let what = format!("{:?} cannot be a path in the output folder", proto.name());
-        diagnostics.push(
-            Diagnostic::error(what).help(
-                "register the contract again with file names that have no control characters",
-            ),
-        );
-        return None;
+        return Err(Diagnostic::error(what)
+            .help("register the contract again with file names that have no control characters"));
     }
 
     comments::clean(proto.source_code_info.as_mut());
     let built_in = is_built_in(proto.name());
     let edition = proto.syntax() == "editions";
     if !built_in && let Err(what) = editions::lower(&mut proto, raw) {
-        diagnostics.push(Diagnostic::error(what).at(proto.name(), None));
-        return None;
+        return Err(Diagnostic::error(what).at(proto.name(), None));
     }
 
-    Some(WholeFile {
+    Ok(WholeFile {
         descriptor: retention::strip(&without_locations(raw)),
         proto,
         edition,

@@ -12,7 +12,7 @@ use qwerq_codegen::compile::Breach;
 use qwerq_codegen::config::Config;
 use qwerq_codegen::contract::{ContractSource, TypeSource};
 use qwerq_codegen::diagnostic::{Diagnostic, Diagnostics, Severity};
-use qwerq_codegen::folder::{self, Folder};
+use qwerq_codegen::folder::{self, SharedFolder, Texts};
 use qwerq_codegen::groups::Groups;
 use qwerq_codegen::lock::{DeclaredGroups, Lock};
 use qwerq_codegen::routers::Routers;
@@ -33,7 +33,7 @@ pub(super) struct Input {
     pub(super) types: Option<TypeSource>,
     /// The .proto source files of each of the project's own queues. The list is empty for a
     /// contract from a descriptor set.
-    pub(super) sources: BTreeMap<String, Vec<(String, String)>>,
+    pub(super) sources: BTreeMap<String, Texts>,
     pub(super) groups: DeclaredGroups,
     pub(super) routers: Routers,
     /// The lock as it was before the run; empty where there is none.
@@ -84,7 +84,7 @@ impl Input {
             let sources = self.sources.get(&contract.queue).into_iter().flatten();
             SchemaRegister {
                 sources: sources
-                    .map(|(path, text)| SourceFile { path: path.clone(), text: text.clone() })
+                    .map(|(path, text)| SourceFile { path: path.clone(), text: text.to_string() })
                     .collect(),
                 ..registration(contract)
             }
@@ -168,17 +168,22 @@ pub(super) fn of_folder(
     known: &Lock,
     is_frozen: bool,
 ) -> Result<Input, Failure> {
-    let read = if all_types { folder::read_with } else { folder::read_queues };
-    let mut folder = read(dir, includes, queues).map_err(|found| failure(&found))?;
+    let read = if all_types { SharedFolder::read_with } else { SharedFolder::read_queues };
+    let mut shared = read(dir, includes, queues).map_err(|found| failure(&found))?;
     if is_frozen {
-        known.restore_option_order(&mut folder);
+        known.restore_option_order(&mut shared.folder);
     }
-    let routers = queues.routers(&folder);
-    Ok(Input { routers, ..of_compiled(folder, all_types, known)? })
+    let routers = queues.routers(&shared.folder);
+    Ok(Input { routers, ..of_compiled(shared, all_types, known)? })
 }
 
 /// Like `of_folder`, for a directory that is already compiled.
-pub(super) fn of_compiled(folder: Folder, all_types: bool, known: &Lock) -> Result<Input, Failure> {
+pub(super) fn of_compiled(
+    shared: SharedFolder,
+    all_types: bool,
+    known: &Lock,
+) -> Result<Input, Failure> {
+    let SharedFolder { folder, sources, .. } = shared;
     warn(&folder.warnings);
     let mut contracts = folder.contracts;
     let mut linked = Linked::default();
@@ -190,9 +195,11 @@ pub(super) fn of_compiled(folder: Folder, all_types: bool, known: &Lock) -> Resu
         let recorded = locked.filter(|old| old.fingerprint == contract.fingerprint);
         contract.version = recorded.map_or(0, |old| old.version);
 
-        let is_known = recorded.is_some()
-            || !folder.breaches.is_empty()
-                && locked.and_then(sorted_fingerprint) == Some(contract.fingerprint);
+        if folder.breaches.is_empty() {
+            continue;
+        }
+        let is_known =
+            recorded.is_some() || locked.and_then(sorted_fingerprint) == Some(contract.fingerprint);
         let files = if is_known { &mut known_files } else { &mut new_files };
         files.extend(linked.files(contract)?.names().map(str::to_owned));
     }
@@ -214,12 +221,7 @@ pub(super) fn of_compiled(folder: Folder, all_types: bool, known: &Lock) -> Resu
         return Err(failure(&Diagnostics(refused)));
     }
     let groups = DeclaredGroups { of_config: folder.groups, ..DeclaredGroups::default() };
-    Ok(Input {
-        types: all_types.then_some(folder.types),
-        sources: folder.sources,
-        groups,
-        ..Input::new(contracts)
-    })
+    Ok(Input { types: all_types.then_some(folder.types), sources, groups, ..Input::new(contracts) })
 }
 
 /// Loads the contracts from the lock, and verifies that it has not been edited.
@@ -266,7 +268,7 @@ impl Linked {
         computed == Ok(contract.fingerprint)
     }
 
-    fn files(&mut self, contract: &ContractSource) -> Result<&StoredFiles, Failure> {
+    pub(super) fn files(&mut self, contract: &ContractSource) -> Result<&StoredFiles, Failure> {
         let set = &contract.descriptor_set;
         let known = self.0.entry(set.len()).or_default();
         // Queues whose messages are in one file share the bytes.
@@ -292,7 +294,7 @@ fn fingerprint(files: &StoredFiles, contract: &ContractSource) -> Result<[u8; 32
     computed.map_err(|error| refused(contract, &error))
 }
 
-fn answer(contract: &ContractSource) -> Answer<'_> {
+pub(super) fn answer(contract: &ContractSource) -> Answer<'_> {
     Answer::either(contract.reply_type.as_deref(), contract.result_type.as_deref())
 }
 

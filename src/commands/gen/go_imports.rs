@@ -145,7 +145,10 @@ impl GoImports {
 
 /// Decodes the files of the sets. The compiler reports a set that is invalid.
 fn decode<'s>(sets: impl Iterator<Item = &'s Bytes>) -> Vec<File> {
-    let sets: BTreeSet<&[u8]> = sets.map(|set| &set[..]).collect();
+    // The rpcs of a service share their bytes, which need not be compared.
+    let mut sets: Vec<&[u8]> = sets.map(|set| &set[..]).collect();
+    sets.dedup_by(|a, b| std::ptr::eq(*a, *b));
+    let sets = BTreeSet::from_iter(sets);
     sets.into_iter().flat_map(|set| FileSet::decode(set).unwrap_or_default().files).collect()
 }
 

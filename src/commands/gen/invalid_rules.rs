@@ -2,19 +2,16 @@
 
 use qwerq_codegen::contract::ContractSource;
 use qwerq_codegen::diagnostic::{Diagnostic, Diagnostics};
-use qwerq_contracts::{Answer, Contract, bundled};
+
+use super::contracts::{Linked, answer};
 
 /// Returns one warning per invalid rule in the messages, replies and results of `contracts`.
 pub(super) fn warnings(contracts: &[ContractSource]) -> Diagnostics {
-    let import = bundled::VALIDATE.as_bytes();
+    let mut linked = Linked::default();
     let mut warnings = Vec::new();
-    for source in contracts {
-        // Most schemas do not import the rules, and need not be linked.
-        if !source.descriptor_set.windows(import.len()).any(|bytes| bytes == import) {
-            continue;
-        }
-        let answer = Answer::either(source.reply_type.as_deref(), source.result_type.as_deref());
-        let Ok(contract) = Contract::restore(&source.descriptor_set, &source.message_type, answer)
+    for source in contracts.iter().filter(|source| source.may_have_value_rules()) {
+        let Ok(files) = linked.files(source) else { continue };
+        let Ok(contract) = files.contract(&source.message_type, answer(source), source.fingerprint)
         else {
             continue;
         };

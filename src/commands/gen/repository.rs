@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use qwerq_codegen::config::{CONFIG, Config};
 use qwerq_codegen::contract::ContractSource;
 use qwerq_codegen::diagnostic::Diagnostics;
-use qwerq_codegen::folder;
+use qwerq_codegen::folder::{self, SharedFolder};
 use qwerq_codegen::lock::Lock;
 use qwerq_contracts::{Answer, Fingerprint};
 use qwerq_proto::wire::SchemaRegister;
@@ -83,8 +83,9 @@ impl Repository {
             return Ok(());
         };
 
-        let compiled = folder::read_queues(dir, includes, queues).map_err(|found| wrong(&found))?;
-        let tables = compiled.tables.clone();
+        let compiled =
+            SharedFolder::read_queues(dir, includes, queues).map_err(|found| wrong(&found))?;
+        let tables = compiled.folder.tables.clone();
         let input =
             contracts::of_compiled(compiled, false, &Lock::of_earlier_run(config.folder()))?;
         for ((candidate, contract), table) in

@@ -2,13 +2,15 @@
 //! on Linux.
 //!
 //! [`load`] measures and knows no broker. [`brokers`] says how each is installed, started and used.
-//! [`jobs`] compares libraries for jobs. [`report`] writes the figures down.
+//! [`jobs`] compares libraries for jobs, and [`compilers`] compares `gen` with buf. [`report`]
+//! writes the figures down.
 
 mod brokers;
 #[path = "../../../tests/support/cargo.rs"]
 #[expect(unreachable_pub, reason = "the file is also a module of the test support crate")]
 mod cargo;
 mod chart;
+mod compilers;
 mod jobs;
 mod load;
 mod machine;
@@ -27,8 +29,8 @@ use crate::brokers::{Peer, Setup};
 use crate::machine::Cores;
 use crate::report::Column;
 
-/// Measures QWER-Q beside other brokers, and renews the table in docs/operations/performance.md and
-/// its chart.
+/// Measures QWER-Q beside other brokers and buf, and renews the tables in
+/// docs/operations/performance.md and their chart.
 ///
 /// The first run installs the servers into target/peers. That needs micromamba, Go 1.26, npm and
 /// Python 3.
@@ -104,6 +106,11 @@ async fn compare(args: &Args) -> Result<()> {
         )),
         None => None,
     };
+    // The compilers use all cores, so they run before a load pins this thread to one.
+    let compilers = match program(Peer::QwerQ).filter(|_| args.only.is_empty()) {
+        Some(qwer_q) => Some(compilers::compare(&qwer_q, &setup.home, args.rounds.get()).await?),
+        None => None,
+    };
     let machine = machine::describe(&setup.home).await?;
     for round in 0..args.rounds.get() {
         // Each round begins with another broker, so none always follows the same one.
@@ -126,8 +133,11 @@ async fn compare(args: &Args) -> Result<()> {
     };
     let section = report::section(&columns, jobs.as_deref(), &machine, args.duration);
     println!("{section}");
-    if args.only.is_empty() {
-        report::renew(&root().join("docs/operations/performance.md"), &section)?;
+    if let Some(compilers) = compilers {
+        println!("{compilers}");
+        let page = root().join("docs/operations/performance.md");
+        report::renew(&page, report::BROKERS, &section)?;
+        report::renew(&page, report::COMPILERS, &compilers)?;
         std::fs::write(root().join("docs/images/peers.svg"), chart::draw(&columns))?;
         eprintln!("wrote docs/operations/performance.md and docs/images/peers.svg");
     }

@@ -9,7 +9,10 @@ use anyhow::{Context, Result};
 use crate::brokers::{Installed, Peer};
 use crate::load::{Figure, LATENCY_DURATION_MIN, LOADS};
 
-const BEGIN: &str = "<!-- written by cargo xtask peers -->\n";
+/// The line above the tables of the brokers.
+pub const BROKERS: &str = "<!-- written by cargo xtask peers -->\n";
+/// The line above the table of the compilers.
+pub const COMPILERS: &str = "<!-- compilers, written by cargo xtask peers -->\n";
 const END: &str = "<!-- end of what cargo xtask peers writes -->\n";
 
 /// What was measured of one broker.
@@ -108,12 +111,12 @@ fn library(name: &str) -> String {
     format!("{name} {}", rest.split('"').next().unwrap_or_default())
 }
 
-/// Puts `section` between the two marks in `page`.
-pub fn renew(page: &Path, section: &str) -> Result<()> {
+/// Puts `section` between the line `begin` and the next end mark in `page`.
+pub fn renew(page: &Path, begin: &str, section: &str) -> Result<()> {
     let text = std::fs::read_to_string(page)?;
     let parts =
-        text.split_once(BEGIN).and_then(|(before, rest)| Some((before, rest.split_once(END)?.1)));
+        text.split_once(begin).and_then(|(before, rest)| Some((before, rest.split_once(END)?.1)));
     let (before, after) = parts
-        .with_context(|| format!("{} needs these two lines:\n{BEGIN}{END}", page.display()))?;
-    Ok(std::fs::write(page, format!("{before}{BEGIN}\n{section}\n{END}{after}"))?)
+        .with_context(|| format!("{} needs these two lines:\n{begin}{END}", page.display()))?;
+    Ok(std::fs::write(page, format!("{before}{begin}\n{section}\n{END}{after}"))?)
 }

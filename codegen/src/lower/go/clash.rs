@@ -4,7 +4,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet, btree_map::Entry},
-    rc::Rc,
+    sync::Arc,
 };
 
 use super::{forward, index::Index, package::Package, source::Source};
@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// The names that each package declares, by import path.
-pub(super) type Declarations = BTreeMap<String, Rc<BTreeSet<String>>>;
+pub(super) type Declarations = BTreeMap<String, Arc<BTreeSet<String>>>;
 
 /// Reports name collisions and returns all declared names.
 pub(super) fn check(
@@ -48,7 +48,7 @@ pub(super) fn check(
     for (import_path, name) in declared.into_keys() {
         names.entry(import_path.to_owned()).or_default().insert(name);
     }
-    names.into_iter().map(|(import_path, names)| (import_path, Rc::new(names))).collect()
+    names.into_iter().map(|(import_path, names)| (import_path, Arc::new(names))).collect()
 }
 
 /// Returns the names that a file re-exports from other packages through public imports, with their

@@ -3,7 +3,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    rc::Rc,
+    sync::Arc,
 };
 
 use super::{index::Ident, names};
@@ -67,7 +67,7 @@ pub(super) struct Imports {
     names: BTreeMap<String, String>,
     blank: BTreeSet<String>,
     /// The names declared by this package.
-    declared: Rc<BTreeSet<String>>,
+    declared: Arc<BTreeSet<String>>,
 }
 
 /// Returns whether `name` can be used as an import alias.
@@ -81,13 +81,13 @@ impl Imports {
             own: own.to_owned(),
             names: BTreeMap::new(),
             blank: BTreeSet::new(),
-            declared: Rc::default(),
+            declared: Arc::default(),
         }
     }
 
     /// Reserves the names declared by this package.
-    pub(super) fn declare(&mut self, names: &Rc<BTreeSet<String>>) {
-        self.declared = Rc::clone(names);
+    pub(super) fn declare(&mut self, names: &Arc<BTreeSet<String>>) {
+        self.declared = Arc::clone(names);
     }
 
     /// Whether that is the file's own package.

@@ -40,6 +40,7 @@ use crate::{
         whole::{self, WholeFile},
     },
     output::{MARK, OutputFile, Registered},
+    parallel,
 };
 use index::Index;
 use package::Package;
@@ -100,13 +101,16 @@ pub(crate) fn lower(
 
     let mut taken = BTreeSet::new();
     let mut emitted = Vec::new();
-    for (at, file) in files.iter().enumerate().filter(|(at, _)| packages[*at].is_emitted()) {
+    let own: Vec<usize> = (0..files.len()).filter(|at| packages[*at].is_emitted()).collect();
+    let texts = parallel::map(&own, |at| messages(&files, &packages, &index, &declared, *at));
+    for (at, text) in own.into_iter().zip(texts) {
+        let file = &files[at];
         registered.files.insert(file.proto.name().to_owned(), packages[at].statement());
         whole::for_each_type(&file.proto, |name| {
             registered.types.insert(name);
         });
         let path = package::output_path(file.proto.name(), &packages[at], &mut taken);
-        emitted.push(OutputFile { path, text: messages(&files, &packages, &index, &declared, at) });
+        emitted.push(OutputFile { path, text });
     }
 
     if schema.settings.go_aliases {

@@ -22,7 +22,6 @@ use super::{
 };
 use crate::{
     contract::TypeScriptOptions,
-    diagnostic::{Diagnostic, Diagnostics},
     ir::{
         locations::{
             self, ENUM_VALUE, FILE_ENUM, FILE_MESSAGE, MESSAGE_ENUM, MESSAGE_FIELD, MESSAGE_NESTED,
@@ -55,20 +54,15 @@ const WRAPPERS: [(&str, i32); 9] = [
     ("google.protobuf.UInt32Value", 13),
 ];
 
-/// The file's view. `None` when an error went to `diagnostics`.
+/// Returns the file's view, or `None` if `raw` is malformed.
 pub(super) fn view(
     model: &Model,
     at: usize,
     options: &TypeScriptOptions,
-    diagnostics: &mut Diagnostics,
     raw: &[u8],
 ) -> Option<MessagesFile> {
     let file = &model.files[at];
-    let Some(embedded) = embed::embed(raw, &file.renames) else {
-        diagnostics
-            .push(Diagnostic::error("the descriptor is malformed").at(&file.descriptor.name, None));
-        return None;
-    };
+    let embedded = embed::embed(raw, &file.renames)?;
 
     let comments = Comments::of(&file.descriptor);
     let mut imports = Imports::new(&file.module, options.import_suffix);

@@ -25,9 +25,10 @@ use qwerq_sdk_templates::typescript;
 
 use crate::{
     contract::{ImportSuffix, Request, Runtime, TypeScriptOptions},
-    diagnostic::Diagnostics,
+    diagnostic::{Diagnostic, Diagnostics},
     ir::{ClientModel, Model, Reserved, linked::Linked},
     output::OutputFile,
+    parallel,
     settings::Settings,
 };
 
@@ -78,16 +79,19 @@ pub(crate) fn lower(
         return Vec::new();
     };
     let suffix = options.import_suffix;
+    let own: Vec<usize> = (0..model.files.len()).filter(|at| model.files[*at].is_emitted).collect();
+    let texts = parallel::map(&own, |&at| {
+        messages::view(&model, at, options, &linked.files[at].raw).map(|view| view.text())
+    });
+
     let mut files = Vec::new();
-    for (at, file) in linked.files.iter().enumerate().filter(|(at, _)| model.files[*at].is_emitted)
-    {
-        let Some(view) = messages::view(&model, at, options, diagnostics, &file.raw) else {
+    for (at, text) in own.into_iter().zip(texts) {
+        let file = &linked.files[at];
+        let Some(text) = text else {
+            diagnostics.push(Diagnostic::error("the descriptor is malformed").at(&file.name, None));
             continue;
         };
-        files.push(OutputFile {
-            path: PathBuf::from(format!("{}_pb.ts", file.path)),
-            text: view.text(),
-        });
+        files.push(OutputFile { path: PathBuf::from(format!("{}_pb.ts", file.path)), text });
     }
 
     if schema.has_client {

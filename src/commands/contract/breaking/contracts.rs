@@ -9,7 +9,7 @@ use prost::bytes::Bytes;
 use qwerq_codegen::config::{CONFIG, Config};
 use qwerq_codegen::contract::{ContractSource, TypeSource, UNKNOWN_FINGERPRINT};
 use qwerq_codegen::diagnostic::{Diagnostic, Diagnostics};
-use qwerq_codegen::folder;
+use qwerq_codegen::folder::{self, SharedFolder};
 use qwerq_codegen::lock::{LOCK, Lock};
 use qwerq_contracts::compatibility::Candidate;
 use qwerq_contracts::{Contract, Fingerprint, SchemaError};
@@ -98,9 +98,12 @@ impl Source {
             }
             Source::Files { folder, dir, includes, queues } => {
                 // As in `gen`, ignore errors in files that no queue needs.
-                let read =
-                    if queues.names_queues() { folder::read_queues } else { folder::read_with };
-                let read = read(dir, includes, queues).map_err(|found| wrong(dir, &found))?;
+                let read = if queues.names_queues() {
+                    SharedFolder::read_queues
+                } else {
+                    SharedFolder::read_with
+                };
+                let read = read(dir, includes, queues).map_err(|found| wrong(dir, &found))?.folder;
                 let mut rules = BTreeMap::new();
                 for (contract, table) in read.contracts.iter().zip(&read.tables) {
                     rules.extend(
