@@ -163,7 +163,11 @@ pub(super) fn page(template: &impl Template) -> Response {
 
 /// Like [`page`], with a custom status.
 pub(super) fn page_with(status: StatusCode, template: &impl Template) -> Response {
-    match template.render() {
+    respond(status, template.render())
+}
+
+fn respond(status: StatusCode, rendered: askama::Result<String>) -> Response {
+    match rendered {
         Ok(text) => {
             let headers = [(header::CONTENT_SECURITY_POLICY, HeaderValue::from_static(POLICY))];
             (status, headers, Html(text)).into_response()

@@ -57,8 +57,8 @@ mod workers;
 
 use qwerq_http::HttpState;
 use qwerq_http::dashboard::Dashboard;
+use qwerq_http::routes;
 use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
 /// The dashboard, for [`qwerq_http::front_end`].
 #[must_use]

@@ -4,6 +4,7 @@
 //! them checks the Content-Type. A form on another site can send a body without a preflight, but
 //! only as form data or text.
 
+use std::pin::Pin;
 use std::sync::Arc;
 
 use axum::extract::{FromRequest, FromRequestParts, Request};
@@ -95,13 +96,21 @@ pub(crate) struct JsonBody<T>(pub(crate) T);
 impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for JsonBody<T> {
     type Rejection = Problem;
 
-    async fn from_request(request: Request, state: &S) -> Result<JsonBody<T>, Problem> {
+    async fn from_request(request: Request, _: &S) -> Result<JsonBody<T>, Problem> {
+        parse(&read_json(request).await?).map(JsonBody)
+    }
+}
+
+/// Reads the body of [`JsonBody`]. The future is boxed, so that it is compiled once and not for
+/// each route.
+fn read_json(request: Request) -> Pin<Box<dyn Future<Output = Result<Bytes, Problem>> + Send>> {
+    Box::pin(async move {
         if BodyKind::of(request.headers()) != Some(BodyKind::Json) {
             return Err(content_type("this route takes application/json"));
         }
-        let RawBody(bytes) = RawBody::from_request(request, state).await?;
-        parse(&bytes).map(JsonBody)
-    }
+        let RawBody(bytes) = RawBody::from_request(request, &()).await?;
+        Ok(bytes)
+    })
 }
 
 /// An empty object.
@@ -170,7 +179,15 @@ pub(crate) fn parse_element<T: DeserializeOwned>(element: &RawValue) -> Result<T
 }
 
 fn parse_text<T: DeserializeOwned>(text: &str) -> Result<T, Problem> {
-    let refused = |why: String| Problem::new(ErrorCode::InvalidArgument, why);
+    check_object(text)?;
+    serde_json::from_str(text).map_err(invalid_body)
+}
+
+fn invalid_body(error: serde_json::Error) -> Problem {
+    Problem::new(ErrorCode::InvalidArgument, format!("invalid request body: {error}"))
+}
+
+fn check_object(text: &str) -> Result<(), Problem> {
     // serde would also accept an array of the field values.
     let given = match text.as_bytes().first() {
         None => Some("is empty"),
@@ -181,9 +198,10 @@ fn parse_text<T: DeserializeOwned>(text: &str) -> Result<T, Problem> {
         Some(_) => None,
     };
     if let Some(given) = given {
-        return Err(refused(format!("the body {given}, and this route takes an object")));
+        let why = format!("the body {given}, and this route takes an object");
+        return Err(Problem::new(ErrorCode::InvalidArgument, why));
     }
-    serde_json::from_str(text).map_err(|error| refused(format!("invalid request body: {error}")))
+    Ok(())
 }
 
 /// Parses a single JSON object, or splits an array into its unparsed elements.

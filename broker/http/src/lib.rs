@@ -9,6 +9,10 @@
 //! Each log line names its target, `qwerq_broker::http::MODULE`, because operators filter the
 //! broker's log by `RUST_LOG=qwerq_broker`.
 
+// It comes first, so that its macro is in scope in the other modules.
+#[macro_use]
+pub mod route;
+
 mod access;
 mod api;
 mod asyncapi;
@@ -51,7 +55,6 @@ use serde::Deserialize;
 use utoipa::IntoParams;
 use utoipa::openapi::OpenApi;
 use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
 use access::Access;
 use dashboard::Dashboard;

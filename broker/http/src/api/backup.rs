@@ -13,7 +13,6 @@ use qwerq_broker::front_end::LocalSession;
 use qwerq_proto::{op, wire};
 use tokio::sync::mpsc;
 use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
 use crate::HttpState;
 use crate::extract::Session;

@@ -12,7 +12,6 @@ use qwerq_proto::{ErrorCode, wire};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
 use crate::HttpState;
 use crate::extract::Query;

@@ -14,7 +14,6 @@ use qwerq_proto::wire::cluster_change::Change;
 use serde::Deserialize;
 use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
 use crate::HttpState;
 use crate::extract::{JsonBody, Path};

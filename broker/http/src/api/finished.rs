@@ -7,7 +7,6 @@ use qwerq_proto::{op, wire};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
 use crate::HttpState;
 use crate::extract::{NoBody, Nothing, Path, Query, Session, limit};

@@ -7,7 +7,6 @@ use qwerq_proto::{ErrorCode, op, wire};
 use serde::Deserialize;
 use utoipa::IntoParams;
 use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
 use crate::HttpState;
 use crate::extract::{Path, Query, Session};

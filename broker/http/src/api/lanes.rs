@@ -9,7 +9,6 @@ use qwerq_proto::{op, wire};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
 use crate::HttpState;
 use crate::extract::{JsonBody, Path, Query, Session, limit};

@@ -5,7 +5,6 @@ use qwerq_proto::{ErrorCode, Opcode, op, wire};
 use serde::Deserialize;
 use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
 use crate::HttpState;
 use crate::extract::{JsonBody, Path, Session};

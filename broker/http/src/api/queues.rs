@@ -11,7 +11,6 @@ use qwerq_proto::{ErrorCode, change_effect, op, queue_update, wire};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
 use crate::HttpState;
 use crate::extract::{JsonBody, NoBody, Nothing, Path, Query, Session, limit};

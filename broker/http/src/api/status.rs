@@ -10,7 +10,6 @@ use qwerq_proto::wire;
 use serde::Deserialize;
 use utoipa::IntoParams;
 use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
 use crate::HttpState;
 use crate::extract::Query;

@@ -159,15 +159,30 @@ impl Payloads {
         number: u64,
         each: impl FnOnce(&[u8]) -> T,
     ) -> Result<Option<T>, Fault> {
+        let mut each = Some(each);
+        let mut result = None;
+        self.visit(at, number, &mut |stored| result = each.take().map(|each| each(stored)))?;
+        Ok(result)
+    }
+
+    /// Calls `each` once, unless the message is damaged. It is not generic, so that it is compiled
+    /// once and not for each of its many callers.
+    fn visit(
+        &mut self,
+        at: (QueueId, Space),
+        number: u64,
+        each: &mut dyn FnMut(&[u8]),
+    ) -> Result<(), Fault> {
         let Some(location) = self.locations.get(at, number) else {
-            let read = self.with_stored(at, number, each);
+            let read = self.visit_stored(at, number, each);
             self.are_scattered = !self.store.is_in_order();
             return read;
         };
 
         self.are_scattered = false;
         if let Some(bytes) = self.tail.get(location) {
-            return Ok(Some(each(bytes)));
+            each(bytes);
+            return Ok(());
         }
         let position = Position { segment: location.segment, offset: location.offset };
         let read = || self.journal.read(position, location.len as usize);
@@ -177,7 +192,10 @@ impl Payloads {
             .and_then(|bytes| if location.is_of(&bytes) { Ok(bytes) } else { read() })
         {
             Ok(bytes) => match location.verified(&bytes) {
-                Some(stored) => return Ok(Some(each(&stored))),
+                Some(stored) => {
+                    each(&stored);
+                    return Ok(());
+                }
                 None => {
                     Damage { what: "it fails its checksum in the journal".to_owned(), rest: bytes }
                 }
@@ -189,23 +207,23 @@ impl Payloads {
             Err(error) => return Err(error.into()),
         };
         self.damages.note(at, number, damage);
-        Ok(None)
+        Ok(())
     }
 
-    fn with_stored<T>(
+    fn visit_stored(
         &mut self,
         at: (QueueId, Space),
         seq: u64,
-        each: impl FnOnce(&[u8]) -> T,
-    ) -> Result<Option<T>, Fault> {
+        each: &mut dyn FnMut(&[u8]),
+    ) -> Result<(), Fault> {
         let (queue, space) = at;
         let key = MessageKey { queue: queue.0, space: store_space(space), number: seq };
         let damage = match self.store.with(key, each) {
-            Ok(Some(read)) => {
+            Ok(Some(())) => {
                 if let (Space::Live, Some(prefetch)) = (space, &mut self.prefetch) {
                     prefetch.stay_ahead(queue, seq, self.store.is_in_order());
                 }
-                return Ok(Some(read));
+                return Ok(());
             }
             Ok(None) => Damage {
                 what: "it is neither in the journal nor in the store".to_owned(),
@@ -217,6 +235,6 @@ impl Payloads {
             Err(error) => return Err(error.into()),
         };
         self.damages.note(at, seq, damage);
-        Ok(None)
+        Ok(())
     }
 }

@@ -14,6 +14,7 @@ use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::task::{Context, Poll, ready};
 
 use clap::Args;
 use qwerq::{Client, ClientBuilder, Reconnect};
@@ -158,13 +159,24 @@ impl ReconnectArgs {
 
 /// Runs a client command's future on this thread.
 pub fn block_on<T>(command: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+    let mut command = Box::pin(command);
+    let mut outcome = None;
+    poll_until_ready(&mut |context| {
+        outcome = Some(ready!(command.as_mut().poll(context)));
+        Poll::Ready(())
+    })?;
+    outcome.expect("the command has finished")
+}
+
+/// It is not generic, so that tokio's scheduler is compiled once and not for each command.
+fn poll_until_ready(poll: &mut dyn FnMut(&mut Context<'_>) -> Poll<()>) -> Result<(), Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime =
         runtime.map_err(|error| Failure::failed(format!("cannot start the runtime: {error}")))?;
-    let outcome = runtime.block_on(command);
+    runtime.block_on(std::future::poll_fn(poll));
     // Do not wait for pending DNS lookups.
     runtime.shutdown_background();
-    outcome
+    Ok(())
 }
 
 /// A value parser for queue and group names.
