@@ -191,14 +191,34 @@ fn weights_hold_beside_lanes_and_limits() {
 
 #[test]
 fn a_weighted_queue_that_waits_for_its_rate_leaves_the_slot_to_others() {
-    let rate = Some(Rate { count: 1, span_ms: HOUR_MS });
+    let rate = Some(Rate { count: 1, span_ms: 1_000 });
     let mut fleet = Fleet::with_options(2, &QueueOptions { rate, ..QueueOptions::default() });
     fleet.commit_ms = 3;
+    // The rate waits one interval after startup.
+    fleet.run(1_100);
     fleet.publish(0, &[150; 2]);
     fleet.publish(1, &[150]);
     fleet.start(Settings { first_weight: 10, ..WORKER });
     fleet.run(170);
     assert_eq!(queues(&fleet), [0, 1]);
+}
+
+#[test]
+fn a_worker_can_crash_while_its_turn_waits_for_an_ack() {
+    let weighted = Settings { first_weight: 10, ..WORKER };
+    let options = QueueOptions { max_in_flight: 1, ..QueueOptions::default() };
+    let mut fleet = Fleet::with_options(2, &options);
+    fleet.commit_ms = 50;
+    fleet.publish(0, &[150; 2]);
+    fleet.publish(1, &[150]);
+    let worker = fleet.start(weighted);
+    fleet.run(170);
+    assert_eq!(queues(&fleet), [0]);
+
+    fleet.crash(worker);
+    fleet.start(weighted);
+    fleet.finish();
+    assert_eq!(fleet.started.len(), 3);
 }
 
 #[test]
