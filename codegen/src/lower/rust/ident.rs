@@ -31,7 +31,11 @@ pub(crate) fn sanitize(name: &str) -> String {
 
 /// The identifier of a field, a module or a function.
 pub(crate) fn snake(name: &str) -> String {
-    sanitize(&name.to_snake_case())
+    // Most field names are in snake case already, and checking is faster than converting.
+    let is_word = |word: &str| {
+        !word.is_empty() && word.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9'))
+    };
+    if name.split('_').all(is_word) { sanitize(name) } else { sanitize(&name.to_snake_case()) }
 }
 
 /// The identifier of a type or a variant.

@@ -5,6 +5,8 @@
 //! short enough rustfmt leaves an item as it is, whatever that is. Anything unforeseen is left to
 //! prettyplease.
 
+use std::{collections::HashMap, fmt::Write, rc::Rc};
+
 use quote::ToTokens;
 use syn::{
     Arm, Attribute, Expr, Fields, GenericArgument, ImplItem, Item, ItemEnum, ItemImpl, ItemMod,
@@ -19,14 +21,18 @@ const ATTRIBUTE_WIDTH: usize = 70;
 
 /// The items, a blank line between them, ending in a line end.
 pub(super) fn print(items: &[Item]) -> String {
-    let mut printer = Printer { text: String::new(), depth: 0 };
+    let mut printer = Printer::default();
     printer.items(items);
     printer.text
 }
 
+#[derive(Default)]
 struct Printer {
     text: String,
     depth: usize,
+    /// The printed arguments of attributes, by their tokens. Parsing them is slow, and many fields
+    /// have the same ones.
+    arguments: HashMap<String, Rc<[String]>>,
 }
 
 impl Printer {
@@ -422,16 +428,26 @@ impl Printer {
                 Meta::Path(path) => self.line(&format!("#[{}]", flat_path(path, true)?)),
                 Meta::List(list) => {
                     let name = flat_path(&list.path, true)?;
-                    let arguments = list
-                        .parse_args_with(Punctuated::<Meta, syn::Token![,]>::parse_terminated)
-                        .ok()?;
-                    let arguments: Option<Vec<String>> = arguments.iter().map(flat_meta).collect();
-                    self.attribute(&name, &arguments?);
+                    let arguments = self.arguments(list)?;
+                    self.attribute(&name, &arguments);
                 }
                 Meta::NameValue(_) => return None,
             }
         }
         Some(())
+    }
+
+    fn arguments(&mut self, list: &syn::MetaList) -> Option<Rc<[String]>> {
+        let tokens = list.tokens.to_string();
+        if let Some(known) = self.arguments.get(&tokens) {
+            return Some(Rc::clone(known));
+        }
+
+        let parsed =
+            list.parse_args_with(Punctuated::<Meta, syn::Token![,]>::parse_terminated).ok()?;
+        let printed: Rc<[String]> = parsed.iter().map(flat_meta).collect::<Option<_>>()?;
+        self.arguments.insert(tokens, Rc::clone(&printed));
+        Some(printed)
     }
 
     fn attribute(&mut self, name: &str, arguments: &[String]) {
@@ -486,7 +502,7 @@ fn flat_path(path: &syn::Path, with_arguments: bool) -> Option<String> {
         if at > 0 || path.leading_colon.is_some() {
             text.push_str("::");
         }
-        text.push_str(&segment.ident.to_string());
+        write!(text, "{}", segment.ident).ok()?;
         match &segment.arguments {
             PathArguments::AngleBracketed(arguments) if with_arguments => {
                 let types = arguments.args.iter().map(|argument| match argument {

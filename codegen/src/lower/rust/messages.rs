@@ -13,6 +13,7 @@ use prost_types::FileDescriptorProto;
 use syn::{Item, visit_mut::VisitMut};
 
 use super::{
+    chunks::{self, Chunk},
     external::{self, ExternalTypes},
     ident, layout,
     rename::{Names, RenamedValue},
@@ -20,10 +21,14 @@ use super::{
 use crate::{
     compile::BUILT_IN,
     diagnostic::{Diagnostic, Diagnostics},
+    parallel,
 };
 
 /// Items by module path.
 type Modules = BTreeMap<Vec<String>, Vec<Item>>;
+
+/// Formatted source by module path.
+type Texts = BTreeMap<Vec<String>, String>;
 
 /// The text of every module that has types. `None` when an error went to `diagnostics`.
 pub(super) fn emit(
@@ -31,7 +36,7 @@ pub(super) fn emit(
     files: Vec<FileDescriptorProto>,
     names: &Names,
     diagnostics: &mut Diagnostics,
-) -> Option<BTreeMap<Vec<String>, String>> {
+) -> Option<Texts> {
     let mut requests = Vec::new();
     let mut paths: HashMap<prost_build::Module, Vec<String>> = HashMap::new();
     // prost asks about the fields of well-known types too, though it emits none of them.
@@ -71,34 +76,65 @@ pub(super) fn emit(
             return None;
         }
     };
-    let mut modules = Modules::new();
-    for (module, text) in generated {
-        let path = paths.remove(&module).expect("prost-build returns the modules it was given");
-        match syn::parse_file(&text) {
-            Ok(file) => {
-                modules.insert(path, file.items);
+
+    let packages: Vec<Chunk<'_>> =
+        generated.iter().map(|(module, text)| (paths[module].as_slice(), text.as_str())).collect();
+    let full_names = names.full_names();
+    if let Some(texts) = format_in_chunks(&packages, names, &full_names) {
+        return Some(texts);
+    }
+    format_together(&packages, names, &full_names).map_err(|error| diagnostics.push(error)).ok()
+}
+
+/// Like [`format_together`], but on all cores. Returns `None` if the packages cannot be split.
+fn format_in_chunks(
+    packages: &[Chunk<'_>],
+    names: &Names,
+    full_names: &HashMap<&str, &str>,
+) -> Option<Texts> {
+    let chunks = chunks::split(packages)?;
+    let mut texts = Texts::new();
+    for formatted in parallel::map(&chunks, |chunk| format_together(&[*chunk], names, full_names)) {
+        // A user's attribute can have a line that looks like the end of an item.
+        for (path, items) in formatted.ok()? {
+            let text = texts.entry(path).or_default();
+            if !text.is_empty() {
+                text.push('\n');
             }
-            Err(error) => diagnostics.push(
-                Diagnostic::error(format!(
-                    "the Rust code generated for module {} does not parse: {error}",
-                    path.join("::")
-                ))
-                .help("this is a bug in qwer-q: please report it with the .proto files"),
-            ),
+            text.push_str(&items);
         }
+    }
+    Some(texts)
+}
+
+/// Parses prost-build's source, adapts it to our module tree, and prints it as rustfmt would.
+fn format_together(
+    packages: &[Chunk<'_>],
+    names: &Names,
+    full_names: &HashMap<&str, &str>,
+) -> Result<Texts, Diagnostic> {
+    let mut modules = Modules::new();
+    for &(path, text) in packages {
+        let file = syn::parse_file(text).map_err(|error| {
+            Diagnostic::error(format!(
+                "the Rust code generated for module {} does not parse: {error}",
+                path.join("::")
+            ))
+            .help("this is a bug in qwer-q: please report it with the .proto files")
+        })?;
+        modules.insert(path.to_vec(), file.items);
     }
 
     merge_modules(&mut modules);
-    let mut texts = BTreeMap::new();
-    let full_names = names.full_names();
+    let mut texts = Texts::new();
     for (path, items) in modules {
-        let items = with_full_names(items, &path, &full_names);
+        let items = with_full_names(items, &path, full_names);
         let mut file = syn::File { shebang: None, frontmatter: None, attrs: Vec::new(), items };
         TextNames { path: path.clone(), values: &names.values, current: None }
             .visit_file_mut(&mut file);
         texts.insert(path, layout::print(&file.items));
     }
-    (!diagnostics.has_errors()).then_some(texts)
+    Ok(texts)
 }
 
 /// Configures prost-build to refer to the `external` types instead of generating them.

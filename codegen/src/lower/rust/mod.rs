@@ -6,6 +6,7 @@
 //! ([`messages`]) and the clients are laid out ([`clients`]).
 
 mod attributes;
+mod chunks;
 mod clients;
 mod declared;
 mod docs;
