@@ -155,6 +155,14 @@ fn a_type_that_cannot_be_seen_is_an_error_with_a_remedy() {
 }
 
 #[test]
+fn invalid_queue_and_field_names_are_refused() {
+    let project = Project::empty();
+    contains_all(&infer_rust(&project, 1, &job("größe: u8")), &["`Job.größe`", "qwerq(name"]);
+    let source = job("").replace("jobs", "my jobs");
+    contains_all(&infer_rust(&project, 1, &source), &["`my jobs` is not a valid queue name"]);
+}
+
+#[test]
 fn subsets_and_other_contracts_are_skipped_and_their_types_imported() {
     let project = Project::new(
         "from = \"proto\"\n[[queue]]\nname = \"prices\"\nmessage = \"shop.Money\"\n\

@@ -193,7 +193,7 @@ impl Project {
         if let Err(errors) = Config::of(&self.file.path, Ok(text.clone())) {
             let reason = errors.0.first().map_or("", |error| &error.message);
             let error = Diagnostic::error(format!("cannot add the queues to {CONFIG}: {reason}"));
-            found.push(error.help("use valid queue names, and a [[queue]] table for each queue"));
+            found.push(error.help("write each queue as a [[queue]] table, not inline"));
         }
         self.warn_of_dropped_downloads(found);
         self.file.update(&text)

@@ -22,6 +22,7 @@ use super::outline::Outline;
 use super::project::Project;
 use crate::diagnostic::{Diagnostic, Diagnostics};
 use crate::folder::real_path;
+use crate::infer::names::is_identifier;
 use crate::ir::qualified;
 use crate::lock::LOCK;
 
@@ -101,6 +102,11 @@ impl<'a> Drafter<'a> {
         if let Some(reason) = reason.or(is_elsewhere.then_some(ELSEWHERE)) {
             self.draft.skipped.push((queue.to_owned(), reason));
             return;
+        }
+
+        if !qwerq_proto::name::is_valid(queue) {
+            let help = "use letters, digits, `.`, `_` and `-`, as in `orders.created`".to_owned();
+            return self.report(item, format!("`{queue}` is not a valid queue name"), help);
         }
 
         let mut types = Vec::new();
@@ -256,6 +262,15 @@ impl<'a> Drafter<'a> {
 
     /// Adds a type to the draft. Several items may describe it, provided that they agree.
     fn add_type(&mut self, item: &Item, new: DraftType) {
+        for member in &new.members {
+            if !is_identifier(&member.name) {
+                let message =
+                    format!("`{}.{}` is not a valid protobuf name", new.path, member.name);
+                let help = "give it an ASCII identifier with `#[qwerq(name = \"..\")]`".to_owned();
+                self.report(item, message, help);
+            }
+        }
+
         let Some(old) = self.draft.types.iter().find(|old| old.path == new.path) else {
             return self.draft.types.push(new);
         };
