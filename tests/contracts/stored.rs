@@ -226,14 +226,27 @@ fn incompatible_messages_become_dead_letters_and_keep_their_version() {
     let mut handler = bank.consumer(2, |consume| consume.set_role(wire::Role::DeadLetters));
     contains_all(&handler.take_one().warning, &["consumer of `pay`", "`Payment.cents`"]);
 
-    let status = bank.run("status");
-    assert!(status.contains("Convert the") && !status.contains("dlq redrive"), "{status}");
-    bank.run("message reject pay --seq 1 --reason declined");
-    contains_all(&bank.run("status"), &["Convert the", "dlq redrive pay --reason rejected"]);
-
     let redriven = bank.run("dlq redrive pay --reason incompatible");
     contains_all(&redriven, &["warning: some messages keep contract version 1"]);
     assert_eq!(bank.consumer(1, |_| ()).take_one().schema_version, 1);
+}
+
+#[test]
+fn status_suggests_no_redrive_for_incompatible_dead_letters() {
+    let bank = Bank::new();
+    bank.run("queue create pay --on-incompatible dlq");
+    for fields in [OLD, NEW] {
+        bank.register("pay", fields);
+        bank.publish("");
+    }
+    let mut consumer = bank.consumer(2, |consume| consume.prefetch = 1);
+    consumer.take_one();
+
+    until("status shows the dead letter", || bank.run("status").contains("Convert the"));
+    assert!(!bank.run("status").contains("dlq redrive"));
+
+    bank.run("message reject pay --seq 1 --reason declined");
+    contains_all(&bank.run("status"), &["Convert the", "dlq redrive pay --reason rejected"]);
 }
 
 #[test]
