@@ -16,6 +16,7 @@ use prost_types::{
     DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto,
     field_descriptor_proto::Type,
 };
+use qwerq_contracts::bundled;
 
 use super::{Locations, ModelFile, comments, editions, qualified};
 use crate::{
@@ -23,7 +24,7 @@ use crate::{
     contract::{ContractSource, Language, Request},
     decode,
     diagnostic::{Diagnostic, Diagnostics},
-    raw_files::{RawFiles, is_same},
+    raw_files::{FileName, RawFiles, is_same},
 };
 
 /// A cache of decoded files and sets, which contracts often share.
@@ -69,7 +70,10 @@ impl Decoded {
         if let Some(file) = known.iter().find(|(_, other)| is_same(other, &raw)) {
             return Ok(file.clone());
         }
-        let decode = if self.with_comments { decode::with_comments } else { decode::definitions };
+        // Only its source locations tell a bundled file from a user's copy.
+        let needs_locations = self.with_comments
+            || FileName::decode(raw.clone()).is_ok_and(|file| bundled::text(&file.name).is_some());
+        let decode = if needs_locations { decode::with_comments } else { decode::definitions };
         let mut file =
             decode(&raw).map_err(|error| format!("the descriptor set does not decode: {error}"))?;
         comments::clean(file.source_code_info.as_mut());
