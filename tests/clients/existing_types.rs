@@ -97,10 +97,17 @@ fn zod_models_publish_and_parse_again() {
     let fixture = Fixture::new("zod", Project { folder: node::project(&modules) });
     fixture.adopt(&fixture.run_typescript("src/export.ts"));
 
-    node::compile(&modules, fixture.project.folder.path());
     fixture.run_typescript("src/round_trip.ts");
     let printed = fixture.run_typescript("src/recipe.ts");
     assert_eq!(printed, "{ email: 'ada@example.com', seats: 3, tags: [] }\n");
+}
+
+#[test]
+fn the_zod_recipe_type_checks() {
+    let Some(modules) = node::node_modules() else { return };
+    let fixture = Fixture::new("zod", Project { folder: node::project(&modules) });
+    fixture.adopt(&fixture.run_typescript("src/export.ts"));
+    node::compile(&modules, fixture.project.folder.path());
 }
 
 #[test]

@@ -163,6 +163,36 @@ fn invalid_queue_and_field_names_are_refused() {
 }
 
 #[test]
+fn changes_that_could_misread_or_leak_data_are_reported() {
+    for (before, after, exit, expected) in [
+        ("T(u8, u8, u8)", "T(u8, u8)", 1, "another length"),
+        ("A { x: u8 }", "B { x: u8, y: u8 }", 1, "may be a rename"),
+        ("A { x: u8 }", "A(String)", 0, "warning: `Job.a` stays"),
+        ("A(i64)", "A(f64)", 0, "= `Job.a` stays `int64`"),
+        ("A { x: Option<u8> }", "A { x: u8 }", 0, "= `Job.A.x` stays `optional uint32`"),
+        ("A", "A { #[serde(skip)] password: String }", 0, "#[qwerq(skip)]"),
+    ] {
+        let project = Project::empty();
+        let source = |variant: &str| format!("#[qwerq::queue(\"jobs\")] enum Job {{ {variant} }}");
+        infer_rust(&project, 0, &source(before));
+        contains_all(&infer_rust(&project, exit, &source(after)), &[expected]);
+    }
+}
+
+#[test]
+fn an_enum_keeps_its_zero_and_the_numbers_in_the_lock() {
+    let project = Project::empty();
+    let source =
+        |values: &str| format!("{} #[qwerq::enumeration] enum K {{ {values} }}", job("k: K"));
+    infer_rust(&project, 0, &source("Low = 0, High = 2"));
+    project.exits_with(0, NOBODY, &[]);
+    contains_all(&infer_rust(&project, 1, &source("High = 2")), &["needs a value 0"]);
+
+    project.edit(PROTO, "K_HIGH = 2;", "");
+    contains_all(&infer_rust(&project, 1, &source("Low = 0, Urgent = 2")), &["which is taken"]);
+}
+
+#[test]
 fn subsets_and_other_contracts_are_skipped_and_their_types_imported() {
     let project = Project::new(
         "from = \"proto\"\n[[queue]]\nname = \"prices\"\nmessage = \"shop.Money\"\n\

@@ -129,6 +129,7 @@ const SLOW: &[(Slow, &[&str])] = &[
     (
         Slow::Walkthrough,
         &[
+            "clients::existing_types::the_zod_recipe_",
             "clients::go::the_commands_of_the_page",
             "clients::typescript::the_commands_of_the_page",
             "http::dashboard::the_problems_of_the_demo",

@@ -141,12 +141,17 @@ impl<'a> Merge<'a> {
         // Spare the user the import for a type that they wrote.
         self.import(&written);
         let Some(inferred) = &member.ty else { return };
-        if conflicts(&written, inferred) {
-            let warning = Diagnostic::warning(format!(
-                "`{place}` stays `{}`, although the model now has `{}`",
-                written.source(written.element.name()),
-                inferred.source(inferred.element.name()),
-            ));
+        let was_message =
+            matches!(&written.element, Element::Local(path) if !self.outline.types[path].is_enum);
+        let is_no_message = matches!(inferred.element, Element::Named(_));
+        let difference = format!(
+            "`{place}` stays `{}`, although the model has `{}`",
+            written.source(written.element.name()),
+            inferred.source(inferred.element.name()),
+        );
+
+        if conflicts(&written, inferred) || (was_message && is_no_message) {
+            let warning = Diagnostic::warning(difference);
             self.found.push(warning.help(
                 "another type would misread stored messages, so give the field a new name; if \
                  there are none, change its type in the .proto file",
@@ -157,6 +162,11 @@ impl<'a> Merge<'a> {
         {
             self.editor.insert(old.span.start, "optional ");
             self.changes.push(format!("~ {place} is optional"));
+        } else if !is_equivalent(&written.element, &inferred.element)
+            || (written.label != inferred.label && self.lacks_presence(&written.element))
+        {
+            // The user may have chosen this type, so it is listed without a warning.
+            self.changes.push(format!("= {difference}"));
         }
     }
 
@@ -253,6 +263,11 @@ impl<'a> Merge<'a> {
                  it with `reserved {number}; reserved \"{name}\";`{outside}",
                 new.name
             )));
+        } else if *number == 0 {
+            let error = Diagnostic::error(format!("`{path}` lost `{name}`, but needs a value 0"));
+            let help =
+                "keep the variant, or rename the value to end in `_UNSPECIFIED` in the .proto file";
+            self.found.push(error.help(help));
         }
 
         self.changes.push(format!("- {path}.{name} = {number} is reserved"));
@@ -272,21 +287,16 @@ impl<'a> Merge<'a> {
         }
 
         match (&written.element, &inferred.element) {
-            (old, new) if old == new => true,
             // A variant's message is named after the variant, so it is renamed along with it.
             (Element::Local(old), Element::Local(new)) if !self.outline.types.contains_key(new) => {
                 let old = self.outline.members(old);
                 let new = self.drafts.get(new.as_str()).map_or(&[][..], |new| &new.members);
-                let is_shared = |old: &DeclaredMember| new.iter().any(|new| new.name == old.name);
-                old.len() == new.len() && old.iter().all(is_shared)
+                let is_shared = |old: &&DeclaredMember| new.iter().any(|new| new.name == old.name);
+                let shared = old.iter().filter(is_shared).count();
+                // One must contain the other, but an empty message resembles only an empty one.
+                shared == old.len().min(new.len()) && old.is_empty() == new.is_empty()
             }
-            // These are the types that users write in place of an inferred one.
-            (old, new) => {
-                matches!(
-                    (old.name(), new.name()),
-                    ("bytes", "string") | ("google.protobuf.Struct", "google.protobuf.Value")
-                ) || plain_scalar(old.name()) == Some(new.name())
-            }
+            (old, new) => is_equivalent(old, new),
         }
     }
 
@@ -339,6 +349,17 @@ impl<'a> Merge<'a> {
     }
 }
 
+/// Whether the written type is the inferred one, or another encoding of the same values.
+fn is_equivalent(written: &Element, inferred: &Element) -> bool {
+    let names = (written.name(), inferred.name());
+    written == inferred
+        || plain_scalar(written.name()) == Some(inferred.name())
+        || matches!(
+            names,
+            ("bytes", "string") | ("google.protobuf.Struct", "google.protobuf.Value")
+        )
+}
+
 /// Whether a model's values cannot fit the written type. A deliberate choice, such as `bytes` for
 /// a UUID or a `Timestamp` for a string, is no conflict.
 fn conflicts(written: &FieldType, inferred: &FieldType) -> bool {
@@ -359,7 +380,7 @@ fn conflicts(written: &FieldType, inferred: &FieldType) -> bool {
 
 fn number_taken(path: &str, member: &Member, number: i64) -> Diagnostic {
     Diagnostic::error(format!("`{path}.{}` has the number {number}, which is taken", member.name))
-        .help("give it a number that the .proto file neither uses nor reserves")
+        .help("give it a number that neither the .proto file nor qwerq.lock uses or reserves")
 }
 
 fn name_released(path: &str, name: &str) -> Diagnostic {

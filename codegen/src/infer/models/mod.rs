@@ -47,7 +47,8 @@ pub struct Plan {
     pub proto: String,
     /// The files whose contents differ.
     pub updates: Vec<FileUpdate>,
-    /// One line for each change, such as `+ Order.note = 4`.
+    /// One line for each change, such as `+ Order.note = 4`. A line that starts with `=` names a
+    /// field that keeps a type other than the inferred one.
     pub changes: Vec<String>,
     /// The name of each skipped queue, and the reason.
     pub skipped: Vec<(String, &'static str)>,

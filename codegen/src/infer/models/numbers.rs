@@ -56,7 +56,9 @@ impl Numbers {
             member.ty.as_ref().map_or(("", false), |ty| (ty.element.name(), ty.is_collection()));
         let locked = self.locked.get(&signature(&member.name, element, is_collection));
         if let Some(number) = member.number.or(locked.copied()) {
-            if !self.taken.iter().any(|range| range.contains(&number)) {
+            let had_other_meaning =
+                locked != Some(&number) && self.locked.values().any(|other| *other == number);
+            if !had_other_meaning && !self.taken.iter().any(|range| range.contains(&number)) {
                 self.taken.push(number..=number);
                 return Ok(number);
             }

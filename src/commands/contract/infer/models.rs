@@ -75,12 +75,15 @@ pub(super) fn run(args: &InferArgs) -> Result<(), Failure> {
 
     if args.model.out.is_none() {
         output.bytes(plan.proto.as_bytes())?;
-    } else if plan.updates.is_empty() {
+        return output.flush();
+    }
+
+    for change in &plan.changes {
+        output.line(change)?;
+    }
+    if plan.updates.is_empty() {
         output.line("nothing to change")?;
     } else {
-        for change in &plan.changes {
-            output.line(change)?;
-        }
         output.line(format!("wrote {}; next, run `qwer-q gen`", written(&plan).join(" and ")))?;
         if args.model.json_schema.is_some() && args.queue.is_none() {
             output.line("to declare a queue for the message, add -q QUEUE")?;

@@ -107,7 +107,8 @@ impl<'a> Drafter<'a> {
                 "`{}` cannot be inside another container, an alias or a newtype",
                 ty.path
             ),
-            remedy: "put it in a `#[qwerq::message]` struct, or add `#[qwerq(with = module)]`"
+            remedy: "write out the alias, drop an `Option` if empty means the same, put it in a \
+                     `#[qwerq::message]` struct, or add `#[qwerq(with = module)]`"
                 .to_owned(),
         })
     }

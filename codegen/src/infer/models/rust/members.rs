@@ -94,6 +94,18 @@ impl<'a> Drafter<'a> {
             None => self.unused_path(parent, &variant.name),
         };
         let members = self.fields(item, &path, &variant.fields, &variant.attributes);
+        let is_tuple = variant.fields.iter().any(|field| field.name.is_none());
+        let declared = self.outline.members(&path);
+        if is_tuple && !declared.is_empty() && declared.len() != members.len() {
+            self.report(
+                item,
+                format!("the tuple `{path}` has another length, so its fields may have moved"),
+                "make it a struct variant with the field names of the .proto file; or, to append \
+                 a field, write it into that file"
+                    .to_owned(),
+            );
+        }
+
         let ty = FieldType::local(&path);
         self.add_type(item, DraftType { path, members, ..DraftType::default() });
         Ok(ty)
@@ -157,7 +169,19 @@ impl<'a> Drafter<'a> {
 
         let number = attributes.get("prost", "tag").and_then(|tag| tag.parse::<u32>().ok());
         let doc = attributes.doc.clone();
-        Member { name, doc, ty: ty.ok(), number: number.map(i64::from), ..Member::default() }
+        let mut findings = Vec::new();
+        if attributes.has("serde", "skip") || attributes.has("serde", "skip_serializing") {
+            findings
+                .push("serde skips it, but it is sent; to leave a field out, add #[qwerq(skip)]");
+        }
+        Member {
+            name,
+            doc,
+            findings,
+            ty: ty.ok(),
+            number: number.map(i64::from),
+            ..Member::default()
+        }
     }
 }
 
