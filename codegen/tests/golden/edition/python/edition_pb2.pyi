@@ -6,6 +6,7 @@
 import collections.abc as _abc
 import datetime as _datetime
 import typing as _typing
+import uuid as _uuid
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
@@ -36,7 +37,7 @@ class Features(_message.Message):
         def __init__(
             self,
             *,
-            text: str | None = ...,
+            text: str | _uuid.UUID | None = ...,
         ) -> None: ...
         def ClearField(self, field_name: _typing.Literal["text"]) -> None: ...
 
@@ -82,16 +83,16 @@ class Features(_message.Message):
     def __init__(
         self,
         *,
-        explicit: str | None = ...,
-        implicit: str | None = ...,
-        required: str | None = ...,
+        explicit: str | _uuid.UUID | None = ...,
+        implicit: str | _uuid.UUID | None = ...,
+        required: str | _uuid.UUID | None = ...,
         packed: _abc.Iterable[int] | None = ...,
         expanded: _abc.Iterable[int] | None = ...,
         prefixed: Features.Inner | None = ...,
         delimited: Features.Inner | None = ...,
         delimited_list: _abc.Iterable[Features.Inner] | None = ...,
         by_name: _abc.Mapping[str, Features.Inner] | None = ...,
-        a: str | None = ...,
+        a: str | _uuid.UUID | None = ...,
         b: Features.Inner | None = ...,
         at: google_dot_protobuf_dot_timestamp__pb2.Timestamp | _datetime.datetime | None = ...,
         with_default: int | None = ...,

@@ -17,6 +17,7 @@ from collections.abc import Callable, Mapping
 from datetime import datetime, timedelta
 from functools import cache, partial, wraps
 from typing import Any
+from uuid import UUID
 
 from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.message import Message
@@ -69,15 +70,26 @@ def _wrap_constructor(kind: Any, descriptor: Any) -> None:
         try:
             construct(self, **values)
         except _REFUSALS:
-            # Find the field by trying each on its own.
+            # UUIDs are converted only after a refusal, so that strings need no check.
+            values = {name: _with_uuids_as_text(value) for name, value in values.items()}
+            # Find any other cause by trying each field on its own.
             for name, value in values.items():
                 try:
                     construct(kind(), **{name: value})
                 except _REFUSALS as error:
                     raise _located(f"{descriptor.name}.{name}", error) from None
-            raise
+            kind.Clear(self)
+            construct(self, **values)
 
     kind.__init__ = checked
+
+
+def _with_uuids_as_text(value: Any) -> Any:
+    if isinstance(value, list):
+        return [_with_uuids_as_text(item) for item in value]
+    if isinstance(value, Mapping) and not isinstance(value, Message):
+        return {_with_uuids_as_text(key): _with_uuids_as_text(value[key]) for key in value}
+    return str(value) if isinstance(value, UUID) else value
 
 
 def _located(step: str, error: Exception) -> Exception:
@@ -109,7 +121,8 @@ def _list(convert: _Convert | None, values: Any) -> Any:
     if isinstance(values, str) and len(values) > 1:
         raise TypeError("expected a list, not a str, which would be split into characters")
     if convert is None:
-        return values
+        # The constructor may need a second attempt, for which an iterator would be exhausted.
+        return values if isinstance(values, list) else list(values)
 
     converted: list[Any] = []
     for value in values:

@@ -7,6 +7,7 @@
 import builtins as _builtins
 import collections.abc as _abc
 import typing as _typing
+import uuid as _uuid
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
@@ -63,23 +64,23 @@ class Fields(_message.Message):
     def __init__(
         _self,
         *,
-        self: str | None = ...,
-        Self: str | None = ...,
-        _foo: str | None = ...,
-        foo: str | None = ...,
-        FOO: str | None = ...,
-        type: str | None = ...,
-        r: str | None = ...,
-        crate: str | None = ...,
-        super: str | None = ...,
-        extern: str | None = ...,
-        fooBar: str | None = ...,
-        foo_bar: str | None = ...,
-        gen: str | None = ...,
-        dyn: str | None = ...,
-        box: str | None = ...,
-        union: str | None = ...,
-        foo_2: str | None = ...,
+        self: str | _uuid.UUID | None = ...,
+        Self: str | _uuid.UUID | None = ...,
+        _foo: str | _uuid.UUID | None = ...,
+        foo: str | _uuid.UUID | None = ...,
+        FOO: str | _uuid.UUID | None = ...,
+        type: str | _uuid.UUID | None = ...,
+        r: str | _uuid.UUID | None = ...,
+        crate: str | _uuid.UUID | None = ...,
+        super: str | _uuid.UUID | None = ...,
+        extern: str | _uuid.UUID | None = ...,
+        fooBar: str | _uuid.UUID | None = ...,
+        foo_bar: str | _uuid.UUID | None = ...,
+        gen: str | _uuid.UUID | None = ...,
+        dyn: str | _uuid.UUID | None = ...,
+        box: str | _uuid.UUID | None = ...,
+        union: str | _uuid.UUID | None = ...,
+        foo_2: str | _uuid.UUID | None = ...,
     ) -> None: ...
     def HasField(self, field_name: _typing.Literal["self", "Self", "_foo", "foo", "FOO", "type", "r", "crate", "super", "extern", "fooBar", "foo_bar", "gen", "async", "dyn", "box", "union", "foo_2"]) -> bool: ...
     def ClearField(self, field_name: _typing.Literal["self", "Self", "_foo", "foo", "FOO", "type", "r", "crate", "super", "extern", "fooBar", "foo_bar", "gen", "async", "dyn", "box", "union", "foo_2"]) -> None: ...
@@ -132,19 +133,19 @@ class Accessors(_message.Message):
         foo: Color.ValueType | None = ...,
         set_foo: Color.ValueType | None = ...,
         bar: _abc.Iterable[Color.ValueType] | None = ...,
-        push_bar: str | None = ...,
+        push_bar: str | _uuid.UUID | None = ...,
         type: _abc.Mapping[str, Color.ValueType] | None = ...,
         match: _abc.Mapping[str, Color.ValueType] | None = ...,
-        get_baz: str | None = ...,
+        get_baz: str | _uuid.UUID | None = ...,
         baz: _abc.Mapping[str, Color.ValueType] | None = ...,
-        clear: str | None = ...,
-        encode: str | None = ...,
-        default: str | None = ...,
-        clone: str | None = ...,
-        encoded_len: str | None = ...,
-        merge: str | None = ...,
-        fmt: str | None = ...,
-        eq: str | None = ...,
+        clear: str | _uuid.UUID | None = ...,
+        encode: str | _uuid.UUID | None = ...,
+        default: str | _uuid.UUID | None = ...,
+        clone: str | _uuid.UUID | None = ...,
+        encoded_len: str | _uuid.UUID | None = ...,
+        merge: str | _uuid.UUID | None = ...,
+        fmt: str | _uuid.UUID | None = ...,
+        eq: str | _uuid.UUID | None = ...,
         encode_raw: Color.ValueType | None = ...,
         merge_field: Color.ValueType | None = ...,
     ) -> None: ...
@@ -186,17 +187,17 @@ class Oneofs(_message.Message):
     def __init__(
         _self,
         *,
-        choice: str | None = ...,
-        a: str | None = ...,
-        A: str | None = ...,
-        b_c: str | None = ...,
-        bC: str | None = ...,
-        self: str | None = ...,
-        Self: str | None = ...,
-        x: str | None = ...,
-        y: str | None = ...,
-        Some: str | None = ...,
-        Ok: str | None = ...,
+        choice: str | _uuid.UUID | None = ...,
+        a: str | _uuid.UUID | None = ...,
+        A: str | _uuid.UUID | None = ...,
+        b_c: str | _uuid.UUID | None = ...,
+        bC: str | _uuid.UUID | None = ...,
+        self: str | _uuid.UUID | None = ...,
+        Self: str | _uuid.UUID | None = ...,
+        x: str | _uuid.UUID | None = ...,
+        y: str | _uuid.UUID | None = ...,
+        Some: str | _uuid.UUID | None = ...,
+        Ok: str | _uuid.UUID | None = ...,
     ) -> None: ...
     def HasField(self, field_name: _typing.Literal["choice", "a", "A", "b_c", "bC", "self", "Self", "x", "y", "Some", "None", "Ok", "Choice", "CHOICE", "kind", "kind_one_of", "type"]) -> bool: ...
     def ClearField(self, field_name: _typing.Literal["choice", "a", "A", "b_c", "bC", "self", "Self", "x", "y", "Some", "None", "Ok", "Choice", "CHOICE", "kind", "kind_one_of", "type"]) -> None: ...
@@ -220,8 +221,8 @@ class Underscores(_message.Message):
     def __init__(
         self,
         *,
-        _: str | None = ...,
-        ____3: str | None = ...,
+        _: str | _uuid.UUID | None = ...,
+        ____3: str | _uuid.UUID | None = ...,
     ) -> None: ...
     def HasField(self, field_name: _typing.Literal["_", "____3", "___"]) -> bool: ...
     def ClearField(self, field_name: _typing.Literal["_", "____3", "___"]) -> None: ...

@@ -6,6 +6,7 @@
 
 import collections.abc as _abc
 import typing as _typing
+import uuid as _uuid
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
@@ -54,7 +55,7 @@ class Mod(_message.Message):
         def __init__(
             self,
             *,
-            a: str | None = ...,
+            a: str | _uuid.UUID | None = ...,
         ) -> None: ...
         def ClearField(self, field_name: _typing.Literal["a"]) -> None: ...
 

@@ -7,6 +7,7 @@
 import builtins as _builtins
 import collections.abc as _abc
 import typing as _typing
+import uuid as _uuid
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
@@ -207,7 +208,7 @@ class None_(_message.Message):
     def __init__(
         self,
         *,
-        none: str | None = ...,
+        none: str | _uuid.UUID | None = ...,
     ) -> None: ...
     def HasField(self, field_name: _typing.Literal["none"]) -> bool: ...
     def ClearField(self, field_name: _typing.Literal["none"]) -> None: ...
@@ -275,7 +276,7 @@ class Debug(_message.Message):
     def __init__(
         self,
         *,
-        debug: str | None = ...,
+        debug: str | _uuid.UUID | None = ...,
     ) -> None: ...
     def HasField(self, field_name: _typing.Literal["debug"]) -> bool: ...
     def ClearField(self, field_name: _typing.Literal["debug"]) -> None: ...
@@ -465,7 +466,7 @@ class Defaults(_message.Message):
         inf: float | None = ...,
         renamed: Enums.Values.ValueType | None = ...,
         alias: Enums.Values.ValueType | None = ...,
-        text: str | None = ...,
+        text: str | _uuid.UUID | None = ...,
         raw: bytes | None = ...,
         min: int | None = ...,
         max: int | None = ...,
@@ -516,7 +517,7 @@ class Cluster(_message.Message):
         *,
         config: Cluster.Config | None = ...,
         kind: Cluster.Kind.ValueType | None = ...,
-        a: str | None = ...,
+        a: str | _uuid.UUID | None = ...,
     ) -> None: ...
     def HasField(self, field_name: _typing.Literal["config", "kind", "a", "config_kind"]) -> bool: ...
     def ClearField(self, field_name: _typing.Literal["config", "kind", "a", "config_kind"]) -> None: ...

@@ -4,6 +4,7 @@
 # pyright: reportConstantRedefinition=false, reportPrivateUsage=false, reportUnusedImport=false
 
 import typing as _typing
+import uuid as _uuid
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 
@@ -16,7 +17,7 @@ class QuoteRequest(_message.Message):
     def __init__(
         self,
         *,
-        article: str | None = ...,
+        article: str | _uuid.UUID | None = ...,
     ) -> None: ...
     def ClearField(self, field_name: _typing.Literal["article"]) -> None: ...
 

@@ -5,6 +5,7 @@
 """The name of our module of clients."""
 
 import typing as _typing
+import uuid as _uuid
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 
@@ -17,6 +18,6 @@ class Queues(_message.Message):
     def __init__(
         self,
         *,
-        a: str | None = ...,
+        a: str | _uuid.UUID | None = ...,
     ) -> None: ...
     def ClearField(self, field_name: _typing.Literal["a"]) -> None: ...

@@ -4,6 +4,7 @@
 # pyright: reportConstantRedefinition=false, reportPrivateUsage=false, reportUnusedImport=false
 
 import typing as _typing
+import uuid as _uuid
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 
@@ -19,7 +20,7 @@ class Money(_message.Message):
     def __init__(
         self,
         *,
-        currency: str | None = ...,
+        currency: str | _uuid.UUID | None = ...,
         units: int | None = ...,
     ) -> None: ...
     def ClearField(self, field_name: _typing.Literal["currency", "units"]) -> None: ...

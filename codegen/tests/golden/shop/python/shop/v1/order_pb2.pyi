@@ -6,6 +6,7 @@
 import collections.abc as _abc
 import datetime as _datetime
 import typing as _typing
+import uuid as _uuid
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
@@ -55,7 +56,7 @@ class Order(_message.Message):
         def __init__(
             self,
             *,
-            sku: str | None = ...,
+            sku: str | _uuid.UUID | None = ...,
             count: int | None = ...,
             price: shop_dot_v1_dot_money__pb2.Money | None = ...,
         ) -> None: ...
@@ -91,15 +92,15 @@ class Order(_message.Message):
     def __init__(
         self,
         *,
-        customer_id: str | None = ...,
+        customer_id: str | _uuid.UUID | None = ...,
         lines: _abc.Iterable[Order.Line] | None = ...,
         placed_at: google_dot_protobuf_dot_timestamp__pb2.Timestamp | _datetime.datetime | None = ...,
         kind: Order.Kind.ValueType | None = ...,
-        card: str | None = ...,
+        card: str | _uuid.UUID | None = ...,
         cash: shop_dot_v1_dot_money__pb2.Money | None = ...,
         discounts: _abc.Mapping[str, shop_dot_v1_dot_money__pb2.Money] | None = ...,
         express: bool | None = ...,
-        old_note: str | None = ...,
+        old_note: str | _uuid.UUID | None = ...,
     ) -> None: ...
     def HasField(self, field_name: _typing.Literal["placed_at", "card", "cash", "express", "payment"]) -> bool: ...
     def ClearField(self, field_name: _typing.Literal["customer_id", "lines", "placed_at", "kind", "card", "cash", "discounts", "express", "old_note", "payment"]) -> None: ...
