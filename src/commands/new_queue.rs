@@ -67,7 +67,7 @@ impl NewQueue {
             Some(meant) if is_created => {
                 output::note(format!(
                     "warning: there was no queue {name}, so it was created. Did you mean {meant}? \
-                     `qwer-q queue delete {name}` removes the new queue"
+                     `qwer-q queue delete {name}` removes the new queue and its messages"
                 ));
                 true
             }
@@ -79,9 +79,15 @@ impl NewQueue {
     pub(super) async fn report(&self, client: &Client) {
         if !self.warn_if_mistaken(client).await && io::stderr().is_terminal() {
             let name = &self.name;
+            let queues = client.list_queues().await.unwrap_or_default();
+            let mut others: Vec<String> = queues.into_iter().map(|queue| queue.name).collect();
+            others.retain(|other| other != name);
+            let question = suggestion::similar_names(name, &others)
+                .map(|similar| format!(" Did you mean {similar}?"))
+                .unwrap_or_default();
             output::note(format!(
-                "note: there was no queue {name}, so it was created. `qwer-q queue list` shows \
-                 the queues, `qwer-q queue delete {name}` removes it"
+                "note: there was no queue {name}, so it was created.{question} `qwer-q queue \
+                 list` shows the queues, `qwer-q queue delete {name}` removes it"
             ));
         }
     }

@@ -136,6 +136,8 @@ fn messages(shell: &mut Shell) {
     shell.run(0, "publish jobs sum --delay 1h --delay-key may --parts 2");
     shell.run(0, "message release jobs --delay-key may");
     shell.run(1, "cancel jobs --delay-key june --json");
+    let warning = shell.run(0, "queue dump jobs");
+    assert!(shell.closes_stderr || warning.contains("the dump is incomplete"), "{warning}");
     shell.project.write("input", &run_ok(&shell.broker, &words("queue dump jobs")));
     shell.leaves_depth("queue load copy", "copy", 1);
 }

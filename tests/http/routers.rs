@@ -174,6 +174,7 @@ fn dlq_commands_cover_all_job_types_of_a_router() {
     contains_all(&run("dlq list photos --by-error"), &["6 x no customer <*>", "redrive photos "]);
     assert_eq!(run("dlq peek photos -n 5").lines().count(), 5);
 
+    contains_all(&stderr(&broker.run(&words("dlq redrive photos -g nope"))), &["group nope"]);
     contains_all(&run("dlq redrive photos -n 3 --rate 100/s"), &["redrove 3 "]);
     assert_eq!(run("dlq list photos --json").lines().count(), 3);
 

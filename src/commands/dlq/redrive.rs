@@ -60,6 +60,15 @@ pub(super) async fn run(mut args: RedriveArgs) -> Result<(), Failure> {
     if done.redriven + done.refused == 0 && !args.json && !sources.is_router {
         args.choice.note_source(&client, "redrive").await;
     }
+    if done.redriven + done.refused == 0
+        && sources.is_router
+        && let Some(group) = args.choice.filter().group
+    {
+        note(format!(
+            "note: no dead letter of the group {group} matches; `qwer-q dlq list {queue} \
+             --router` shows the group of each"
+        ));
+    }
 
     let mut output = Output::stdout();
     match args.json {

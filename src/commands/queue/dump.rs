@@ -252,7 +252,11 @@ async fn write(text: String) -> Result<(), Failure> {
         output.bytes(text.as_bytes())?;
         output.flush()
     };
-    tokio::task::spawn_blocking(write).await.expect("writing does not panic")
+    let written = tokio::task::spawn_blocking(write).await.expect("writing does not panic");
+    if written.as_ref().is_err_and(Failure::is_silent) {
+        output::note("warning: stdout was closed, so the dump is incomplete; create a new one");
+    }
+    written
 }
 
 fn cut(error: qwerq::Error, queue: &str) -> Failure {

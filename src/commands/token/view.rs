@@ -59,21 +59,20 @@ fn expires(token: &Token) -> String {
 
 /// Prints a new secret, alone on stdout so that scripts can capture it.
 pub(super) fn say_secret(name: &str, secret: &Secret, as_json: bool) -> Result<(), Failure> {
-    if output::is_stdout_closed() {
-        output::note(format!(
-            "warning: stdout is closed, so the secret of the token {name} is lost; `qwer-q token \
-             rotate {name}` creates another"
-        ));
-        return Ok(());
-    }
-
-    let mut output = Output::stdout();
+    let mut output = Output::until_closed();
     match as_json {
         true => output
             .json(&json::Secret { name: name.to_owned(), secret: secret.expose().to_owned() })?,
         false => output.line(secret.expose())?,
     }
-    output.flush()?;
+    if let Err(failure) = output.flush() {
+        output::note(format!(
+            "warning: the secret of the token {name} could not be written, and is lost; `qwer-q \
+             token rotate {name}` creates another"
+        ));
+        return Err(failure);
+    }
+
     if io::stderr().is_terminal() {
         output::note(format!(
             "note: this is the secret of the token {name}; it is not shown again"

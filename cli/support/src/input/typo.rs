@@ -3,9 +3,6 @@
 /// Shorter words, such as `eu` and `us`, often differ in one letter on purpose.
 const LETTERS_MIN: usize = 4;
 
-/// Words of this length may contain two mistakes.
-const LONG_WORD_LETTERS: usize = 7;
-
 /// Returns whether `typed` is probably a misspelling of `name`. Names in a series, such as
 /// `shard-1` and `shard-2`, are not.
 pub fn is_typo(typed: &str, name: &str) -> bool {
@@ -32,10 +29,6 @@ fn words(name: &str) -> Vec<String> {
 fn is_misspelled_word(typed: &str, word: &str) -> bool {
     let typed = typed.replace(char::is_numeric, "");
     let word = word.replace(char::is_numeric, "");
-    match strsim::osa_distance(&typed, &word) {
-        1 => word.len() >= LETTERS_MIN,
-        // A prefix such as `un` makes another word.
-        2 => word.len() >= LONG_WORD_LETTERS && typed.chars().next() == word.chars().next(),
-        _ => false,
-    }
+    // Two edits often make another word, as with `started` and `stalled`.
+    word.len() >= LETTERS_MIN && strsim::osa_distance(&typed, &word) == 1
 }

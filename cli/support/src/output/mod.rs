@@ -39,8 +39,8 @@ impl Output {
         Output::new(DiscardIfClosed(io::stdout()))
     }
 
-    /// Stops the command with exit code 0 once its reader has exited. Use it only for long output
-    /// of a command that neither changes nor checks anything, such as `peek`.
+    /// Stops the command with exit code 0 once its reader has exited. Use it only where nothing
+    /// remains to be changed or checked, as in `peek`.
     pub fn until_closed() -> Output {
         Output::new(io::stdout())
     }
