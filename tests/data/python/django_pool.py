@@ -7,13 +7,19 @@ from pathlib import Path
 import django
 import qwerq
 from django.conf import settings
-from django.db import connection
-from django.test import TransactionTestCase
+from django.db import connection, connections
+from django.test import SimpleTestCase, TransactionTestCase
 from django.test.runner import DiscoverRunner
 from qwerq import testing
 
-database = {"ENGINE": "django.db.backends.sqlite3", "NAME": "shop.db", "TEST": {"NAME": "test.db"}}
-settings.configure(DATABASES={"default": database})
+SQLITE = "django.db.backends.sqlite3"
+settings.configure(
+    DATABASES={
+        "default": {"ENGINE": SQLITE, "NAME": "shop.db", "TEST": {"NAME": "test.db"}},
+        "memory": {"ENGINE": SQLITE, "NAME": "cache.db"},
+        "undeclared": {"ENGINE": SQLITE, "NAME": "reports.db"},
+    }
+)
 django.setup()
 
 worker = qwerq.Worker()
@@ -24,19 +30,49 @@ def record_process(_: qwerq.Message[bytes]) -> None:
     connection.cursor().execute("insert into runs values (%s)", [os.getpid()])
 
 
-class Pool(TransactionTestCase):
-    def test_handlers_use_the_test_database(self) -> None:
-        cursor = connection.cursor()
-        cursor.execute("create table runs (process integer)")
-        for inline_pools in (None, False):
-            with testing.SyncStandIn(inline_pools=inline_pools) as broker:
-                broker.client.queue("orders").publish(b"")
-                broker.drain(worker)
+def drain(queue: str, inline_pools: bool | None = None) -> None:
+    with testing.SyncStandIn(inline_pools=inline_pools) as broker:
+        broker.client.queue(queue).publish(b"")
+        broker.drain(worker)
 
-        rows = cursor.execute("select process from runs").fetchall()
-        assert [process == os.getpid() for (process,) in rows] == [True, False]
+
+@worker.handler("reports", pool=qwerq.ProcessPool())
+def query_undeclared_database(_: qwerq.Message[bytes]) -> None:
+    try:
+        connections["undeclared"].cursor()
+    except RuntimeError as error:
+        Path("refusal").write_text(str(error))
+
+
+def runs_inline(inline_pools: bool | None) -> bool:
+    cursor = connection.cursor()
+    cursor.execute("create table runs (process integer)")
+    drain("orders", inline_pools)
+    [(process,)] = cursor.execute("select process from runs").fetchall()
+    cursor.execute("drop table runs")
+    return bool(process == os.getpid())
+
+
+class OnDisk(TransactionTestCase):
+    def test_a_child_is_the_default_and_uses_the_test_database(self) -> None:
+        assert not runs_inline(None)
+        assert runs_inline(True)
         assert not Path("shop.db").exists()
 
 
+class InMemory(TransactionTestCase):
+    databases = frozenset({"default", "memory"})
+
+    def test_inline_is_the_default(self) -> None:
+        assert runs_inline(None)
+
+
+class WithoutDatabase(SimpleTestCase):
+    def test_a_child_cannot_reach_a_real_database(self) -> None:
+        drain("reports")
+        assert "not a test database" in Path("refusal").read_text()
+        assert not Path("reports.db").exists()
+
+
 if __name__ == "__main__":
-    sys.exit(DiscoverRunner().run_tests(["__main__.Pool"]))
+    sys.exit(DiscoverRunner().run_tests(["__main__"]))

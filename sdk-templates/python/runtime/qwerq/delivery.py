@@ -20,8 +20,8 @@ from .message_id import MessageId
 from .parts import PartCounts
 from .progress import progress_of
 from .report import warn, warn_once
+from .stand_in_state import Errors
 from .unawaited import check_calls
-from .under_test import Errors
 
 __all__ = ["Decode", "Message", "Source", "StoredMessage", "raw"]
 

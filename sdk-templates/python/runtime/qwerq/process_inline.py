@@ -6,9 +6,9 @@ import asyncio
 from collections.abc import Callable
 
 from .attempt import awaited
-from .django_connections import is_django_test
+from .django_connections import uses_memory_database
 from .report import warn_once
-from .under_test import UnderTest
+from .stand_in_state import UnderTest
 
 __all__ = ["InlineInitializer", "runs_inline"]
 
@@ -19,8 +19,8 @@ def runs_inline(test: UnderTest | None, queue: str) -> bool:
         return False
     if test.inline_pools is not None:
         return test.inline_pools
-    # A child would see neither the test's transaction nor an in-memory database.
-    if is_django_test():
+    # A child can connect to any other test database.
+    if uses_memory_database():
         return True
 
     warn_once(

@@ -95,7 +95,7 @@ def _set_up(setup: Setup) -> None:
     if setup.main is not None:
         _import_main(setup.main)
     if setup.uses_django and setup.databases:
-        use_databases(setup.databases)
+        use_databases(setup.databases, refuse_real=setup.is_django_test)
     if setup.uses_django and not importlib.import_module("django.apps").apps.ready:
         importlib.import_module("django").setup()
     if (initialize := load_code(setup.initializer)) is not None:

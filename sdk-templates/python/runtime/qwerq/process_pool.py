@@ -15,7 +15,7 @@ from typing import Any
 
 from .client import Client
 from .delivery import Message
-from .django_connections import databases_under_test
+from .django_connections import databases_under_test, has_test_environment
 from .errors import checked_count
 from .process_child import PROCESS_NAME, Child
 from .process_host import Host
@@ -138,7 +138,9 @@ class PooledHandler:
             main = self._initializer.main or self._handler.main
             uses_django = "django.apps" in sys.modules and sys.modules["django.apps"].apps.ready
             child = self._children.start()
-            await child.prepare(Setup(main, uses_django, self._initializer, databases_under_test()))
+            databases = databases_under_test()
+            setup = Setup(main, uses_django, self._initializer, databases, has_test_environment())
+            await child.prepare(setup)
         if self._handler not in child.handlers:
             await child.prepare(Load(self._handler))
             child.handlers.add(self._handler)

@@ -93,6 +93,8 @@ class Setup(NamedTuple):
     initializer: Code
     databases: dict[str, dict[str, Any]]
     """In a Django test, the settings of its databases."""
+    is_django_test: bool
+    """Whether a test runner is active. A production worker may also import `django.test`."""
 
 
 class Load(NamedTuple):

@@ -18,7 +18,7 @@ from .publish_window import Window
 from .recent_settlements import RecentSettlements
 from .retry_key import RetryKeys
 from .shutdown import Running
-from .under_test import UnderTest
+from .stand_in_state import UnderTest
 from .wire import Call, Consume, ConsumeAck
 
 if TYPE_CHECKING:

@@ -37,7 +37,7 @@ from .stand_in_management import Management
 from .stand_in_messages import Kept, Messages, Sent
 from .stand_in_options import DeclaredOptions
 from .stand_in_outbox import OutboxRows
-from .under_test import UnderTest
+from .stand_in_state import UnderTest
 from .value_rules import check_message, check_payload
 from .varint import write
 from .worker import Worker, client_in_test
@@ -134,7 +134,7 @@ class StandIn:
 
         `inline_pools=True` runs handlers that have a `ProcessPool` in the test's process, where
         its mocks apply. `False` runs them in child processes. The default is `True` in a Django
-        test, and otherwise `False` with a warning.
+        test that uses an in-memory SQLite database, and otherwise `False` with a warning.
         """
         self._under_test = UnderTest(inline_pools)
         self._hooks = hooks

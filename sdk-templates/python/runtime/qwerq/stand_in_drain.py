@@ -11,7 +11,7 @@ from .client import Client
 from .hooks import Hooks
 from .message_id import MessageId
 from .stand_in_messages import Kept
-from .under_test import Errors
+from .stand_in_state import Errors
 from .worker import Worker
 
 __all__ = ["DRAIN_LIMIT", "Drain", "DrainError", "FailedJob", "running"]

@@ -18,8 +18,8 @@ from .stand_in import StandIn, current_stand_in, make_current
 from .stand_in_drain import DRAIN_LIMIT
 from .stand_in_messages import Sent
 from .stand_in_outbox import OutboxRows
+from .stand_in_state import real_monotonic
 from .sync import SyncClient
-from .under_test import real_monotonic
 from .worker import Worker
 
 __all__ = ["SyncStandIn"]

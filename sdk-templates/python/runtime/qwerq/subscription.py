@@ -25,9 +25,9 @@ from .option_features import V0_1_1, V0_1_3, Need
 from .orphans import Orphans
 from .report import warn, warn_once
 from .shared_limit import Share
+from .stand_in_state import wait_in_real_time
 from .stream_position import log_deliveries, resume_position
 from .unawaited import watched
-from .under_test import wait_in_real_time
 from .wire import ROLE_CONSUME, ROLE_DEAD_LETTERS, ROLE_TAIL, Call, Consume, ConsumeAck, Reads
 from .wire import StartAt as WireStartAt
 
