@@ -114,9 +114,13 @@ impl Fleet {
     }
 
     pub(crate) fn with_options(queues: u32, options: &QueueOptions) -> Fleet {
+        Fleet::with_queues(&vec![options.clone(); queues as usize])
+    }
+
+    pub(crate) fn with_queues(queues: &[QueueOptions]) -> Fleet {
         let mut state = State::default();
         let mut groups = Vec::new();
-        for queue in (0..queues).map(QueueId) {
+        for (options, queue) in queues.iter().zip((0..).map(QueueId)) {
             let options = QueueOptions { max_deliveries: 1_000, ..options.clone() };
             state.apply(Entry {
                 now: 1,
@@ -148,6 +152,11 @@ impl Fleet {
 
     pub(crate) fn queue(&self, queue: u32) -> &Queue {
         self.state.queue(QueueId(queue)).expect("the fleet has this queue")
+    }
+
+    /// Returns the number of leases on a queue.
+    pub(crate) fn leased(&self, queue: usize) -> usize {
+        self.dispatch.holdings(self.groups[queue]).count()
     }
 
     pub(crate) fn start(&mut self, settings: Settings) -> SessionId {

@@ -190,6 +190,52 @@ fn weights_hold_beside_lanes_and_limits() {
 }
 
 #[test]
+fn a_slow_weighted_handler_beside_a_fast_one_prefetches_one_job_under_lanes_or_limits() {
+    let lanes = QueueOptions { lane_by: "tenant".to_owned(), ..QueueOptions::default() };
+    let limit = QueueOptions { max_in_flight: 10, ..QueueOptions::default() };
+    for options in [lanes, limit] {
+        let mut fleet = Fleet::with_queues(&[options, QueueOptions::default()]);
+        fleet.publish(0, &[300; 20]);
+        fleet.publish(1, &[2; 400]);
+        fleet.start(Settings { slots: 4, first_weight: 10, ..WORKER });
+        for _ in 0..70 {
+            fleet.run(10);
+            assert!(fleet.leased(0) <= 2, "{} leases at {} ms", fleet.leased(0), fleet.now);
+        }
+    }
+}
+
+#[test]
+fn weights_hold_between_a_limited_queue_and_a_plain_one_with_other_durations() {
+    for (slots, heavy_ms, light_ms) in [(4, 150, 2), (4, 2, 150), (4, 60, 60), (8, 90, 40)] {
+        let limited = QueueOptions { max_in_flight: 100, ..QueueOptions::default() };
+        let mut fleet = Fleet::with_queues(&[limited, QueueOptions::default()]);
+        fleet.commit_ms = 3;
+        fleet.publish(0, &[heavy_ms; 170]);
+        fleet.publish(1, &[light_ms; 80]);
+        fleet.start(Settings { slots, concurrency: slots, first_weight: 10, ..WORKER });
+        while fleet.started.len() < 132 && fleet.now < 60_000 {
+            fleet.run(10);
+        }
+
+        let light = queues(&fleet)[22..132].iter().filter(|queue| **queue == 1).count();
+        assert!((9..=12).contains(&light), "{slots} slots, {heavy_ms} and {light_ms} ms: {light}");
+    }
+}
+
+#[test]
+fn an_empty_weighted_queue_does_not_keep_the_slot_during_its_ack() {
+    let options = QueueOptions { lane_max_messages: 100, ..QueueOptions::default() };
+    let mut fleet = Fleet::with_options(2, &options);
+    fleet.commit_ms = 50;
+    fleet.publish(0, &[150]);
+    fleet.publish(1, &[150]);
+    fleet.start(Settings { first_weight: 10, ..WORKER });
+    fleet.run(170);
+    assert_eq!(queues(&fleet), [0, 1]);
+}
+
+#[test]
 fn a_weighted_queue_that_waits_for_its_rate_leaves_the_slot_to_others() {
     let rate = Some(Rate { count: 1, span_ms: 1_000 });
     let mut fleet = Fleet::with_options(2, &QueueOptions { rate, ..QueueOptions::default() });

@@ -1,7 +1,8 @@
 //! Adaptive prefetch. Prefetched messages bypass priorities and fair scheduling. When those are in
 //! use, a consumer holds only as many messages as it handles concurrently, or as it settled in the
-//! last 100 ms. `pools.rs` has the looser bound that applies to workers on every queue. Only that
-//! bound applies to workers with weights.
+//! last 100 ms. `pools.rs` has the looser bound that applies to workers on every queue. A worker with
+//! weights may hold the sum of both, and at least one spare message, so that its client has
+//! messages ready for the queue's next turns.
 //!
 //! A window only shrinks as time passes. So it opens when a lease ends, and it is narrowed when its
 //! consumer is about to get a message.
@@ -39,14 +40,21 @@ impl GroupDispatch {
         // One message with a lane or a priority is enough. The next one must not wait behind a full
         // prefetch.
         let takes_turns = self.is_controlled || context.queue.messages().plain_from() > 0;
+        subscription.held_max = u32::MAX;
         let Some(window) = subscription.window.as_mut().filter(|_| takes_turns) else {
             return false;
         };
 
-        // A window stays full until an ack is durable. By then the pool has passed the free slot to
-        // another queue, whatever their weights.
-        let size = window.recent(context.now).max(subscription.concurrency).max(1);
-        window.is_full = subscription.in_flight >= size && !pools.is_weighted(subscription.serial);
+        let recent = window.recent(context.now);
+        let concurrency = subscription.concurrency.max(1);
+        if pools.is_weighted(subscription.serial) {
+            // A window stays full until an ack is durable, and by then another queue has the free
+            // slot. The pool counts an ack at once, so it enforces the bound instead.
+            subscription.held_max = concurrency.saturating_add(recent.max(1));
+            return false;
+        }
+
+        window.is_full = subscription.in_flight >= recent.max(concurrency);
         let is_full = window.is_full;
         if is_full {
             self.withdraw(key, subscription);

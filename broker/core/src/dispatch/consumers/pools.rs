@@ -284,16 +284,17 @@ impl Pools {
     }
 
     /// Whether a subscription may get another message. If not, it waits until [`Pools::next_turn`]
-    /// returns it.
+    /// returns it. It prefetches only while it holds fewer than `held_max` messages.
     #[inline]
-    pub(crate) fn admit(&mut self, serial: u64, now: Millis) -> bool {
+    pub(crate) fn admit(&mut self, serial: u64, held_max: u32, now: Millis) -> bool {
         let Some((member, pool)) = self.get_mut(serial) else { return true };
         let span_ms = pool.span_ms();
         let is_admitted = if member.load.has_free_slot() {
             pool.has_room(now)
         } else {
             let needs_reserve = pool.is_weighted && member.needs_reserve();
-            (needs_reserve || member.load.may_prefetch(now, span_ms))
+            member.load.held < held_max
+                && (needs_reserve || member.load.may_prefetch(now, span_ms))
                 && pool.load.may_prefetch(now, span_ms)
         };
         member.is_waiting = !is_admitted;

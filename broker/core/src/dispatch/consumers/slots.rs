@@ -31,7 +31,7 @@ impl GroupDispatch {
         key: SubscriptionKey,
         subscription: &mut Subscription,
     ) -> bool {
-        if subscription.is_pooled && !pools.admit(subscription.serial, now) {
+        if subscription.is_pooled && !pools.admit(subscription.serial, subscription.held_max, now) {
             self.withdraw(key, subscription);
             subscription.awaits_slot = true;
         }
@@ -95,7 +95,9 @@ impl Dispatch {
     fn defer_turn_until_settled(&mut self, state: &State, key: SubscriptionKey) {
         let subscription = &self.subscriptions[&key];
         let serial = subscription.serial;
-        if !self.leases.pools.may_defer_turn(serial) {
+        if !self.leases.pools.may_defer_turn(serial)
+            || !self.has_unleased(state, subscription.group)
+        {
             return;
         }
 
@@ -110,6 +112,13 @@ impl Dispatch {
         if !acked.is_empty() && self.waits_for_settlement(state, subscription.group, &acked) {
             self.leases.pools.defer_turn(serial);
         }
+    }
+
+    /// Whether a group's backlog has a message that is not leased.
+    fn has_unleased(&self, state: &State, key: GroupKey) -> bool {
+        let Some(queue) = state.queue(key.queue) else { return false };
+        let Some(group) = queue.groups().get(&key.group) else { return false };
+        group.lag(queue.next_seq()) > self.groups[&key].leased.len() as u64
     }
 
     /// Withdraws the first offers of a group while their pools are full.

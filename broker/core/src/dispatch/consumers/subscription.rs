@@ -81,6 +81,8 @@ pub(crate) struct Subscription {
     pub(crate) skipped_until: Option<Millis>,
     /// `None` unless its prefetch is adaptive.
     pub(crate) window: Option<Window>,
+    /// The most unsettled messages that its pool lets it hold. With weights, it follows the window.
+    pub(crate) held_max: u32,
     pub(crate) throughput: Throughput,
     /// Whether it receives notices.
     pub(crate) follows_controls: bool,
@@ -119,6 +121,7 @@ impl Subscription {
             is_stalled: false,
             skipped_until: None,
             window: None,
+            held_max: u32::MAX,
             throughput: Throughput::default(),
             follows_controls: false,
             starts: Starts::default(),
