@@ -1,8 +1,8 @@
 //! Adaptive prefetch. Prefetched messages bypass priorities and fair scheduling. When those are in
 //! use, a consumer holds only as many messages as it handles concurrently, or as it settled in the
-//! last 100 ms. `pools.rs` has the looser bound that applies to workers on every queue. A worker with
-//! weights may hold the sum of both, and at least one spare message, so that its client has
-//! messages ready for the queue's next turns.
+//! last 100 ms. A worker with weights may hold the sum of both, and at least one spare message, so
+//! that its client has messages ready for the queue's next turns. `pools.rs` has the looser bound
+//! that applies to workers on every queue.
 //!
 //! A window only shrinks as time passes. So it opens when a lease ends, and it is narrowed when its
 //! consumer is about to get a message.
