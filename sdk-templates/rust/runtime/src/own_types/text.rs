@@ -29,8 +29,12 @@ pub fn from_text<T: FromStr<Err: Display>>(text: &str) -> Result<T, FieldError> 
 /// Warns once if the text of `subject` does not parse. It is still sent, because its consumers may
 /// be written in another language.
 pub fn verify_text<T: FromStr>(text: &str, subject: &str, warning: &Once) {
-    // A program that only publishes may have left `from_str` unimplemented.
-    if warning.is_completed() || catch_unwind(|| text.parse::<T>().is_ok()).unwrap_or(false) {
+    // A program that only publishes may have left `from_str` unimplemented, so it is called only
+    // where a panic can be caught.
+    if cfg!(panic = "abort") || warning.is_completed() {
+        return;
+    }
+    if catch_unwind(|| text.parse::<T>().is_ok()).unwrap_or(false) {
         return;
     }
 

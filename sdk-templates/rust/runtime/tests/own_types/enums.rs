@@ -246,3 +246,26 @@ fn a_generated_enum_can_be_a_field() {
     assert_encoding(Entry { status: Status::Paid }, &bytes(Status::Paid.into()));
     assert_undecodable::<Entry>(&bytes(9), "no variant for the value 9");
 }
+
+#[test]
+fn a_derived_default_is_not_the_default_of_a_number_on_the_wire() {
+    #[qwerq::message("imports.v1.Upload", subset, schema = "tests/imports")]
+    #[derive(PartialEq)]
+    struct Untagged {
+        #[prost(enumeration = "Format")]
+        format: i32,
+    }
+
+    #[qwerq::message("imports.v1.Export", subset, schema = "tests/imports")]
+    #[derive(PartialEq, qwerq::prost::Message)]
+    #[prost(prost_path = "::qwerq::prost")]
+    struct Tagged {
+        #[prost(map = "int32, enumeration(Format)", tag = "5")]
+        formats: std::collections::HashMap<i32, i32>,
+    }
+
+    let format = Format::default().into();
+    assert_encoding(Untagged { format }, b"\x10\x02");
+    assert_encoding(Untagged { format: 0 }, b"");
+    assert_encoding(Tagged { formats: [(3, format)].into() }, b"\x2a\x04\x08\x03\x10\x02");
+}
