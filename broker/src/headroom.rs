@@ -2,7 +2,7 @@
 //! that read requests, build replies and fill caches.
 
 use std::fmt::Debug;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -41,6 +41,7 @@ pub(crate) struct Headroom {
     below_ceiling: AtomicU64,
     /// The bytes below the level at which memory is tight.
     ample: AtomicU64,
+    is_half_free: AtomicBool,
     /// The bytes of caches and indexes that the shard can free on request.
     freeable: AtomicU64,
     /// The most bytes below the limit that a waiting task needs.
@@ -55,6 +56,7 @@ impl Default for Headroom {
             below_limit: AtomicU64::new(u64::MAX),
             below_ceiling: AtomicU64::new(u64::MAX),
             ample: AtomicU64::new(u64::MAX),
+            is_half_free: AtomicBool::new(true),
             freeable: AtomicU64::new(0),
             wanted: AtomicU64::new(0),
             freed: Notify::new(),
@@ -70,6 +72,7 @@ impl Headroom {
         let tight = limit / 100 * MEMORY_TIGHT_PERCENT;
         self.below_limit.store(limit.saturating_sub(used), Ordering::Relaxed);
         self.below_ceiling.store(ceiling.saturating_sub(used), Ordering::Relaxed);
+        self.is_half_free.store(used < limit / 2, Ordering::Relaxed);
         self.ample.store(tight.saturating_sub(used), Ordering::Relaxed);
     }
 
@@ -84,9 +87,10 @@ impl Headroom {
     }
 
     /// Returns the bytes that the front ends' caches may take together. Their entries are slow to
-    /// rebuild, so they may grow until they are as large as the ample memory that is left.
+    /// rebuild, so they may grow until they are as large as the ample memory that is left, or half
+    /// of the headroom.
     pub(crate) fn for_caches(&self) -> u64 {
-        self.ample.load(Ordering::Relaxed).max(self.share())
+        self.ample.load(Ordering::Relaxed).max(SHARE_DIVISOR / 2 * self.share())
     }
 
     /// Returns the bytes of payloads that the front ends may convert at a time. On its way to JSON
@@ -152,6 +156,16 @@ impl Headroom {
     /// Whether `bytes` fit below the limit.
     pub(crate) fn fits(&self, bytes: u64) -> bool {
         bytes <= UNCHECKED_BYTES || bytes <= self.below_limit.load(Ordering::Relaxed)
+    }
+
+    /// Whether `bytes` would fit if the shard freed all that it can.
+    pub(crate) fn could_fit(&self, bytes: u64) -> bool {
+        self.fits(bytes.saturating_sub(self.freeable.load(Ordering::Relaxed)))
+    }
+
+    /// Whether the broker uses less than half of its limit.
+    pub(crate) fn is_half_free(&self) -> bool {
+        self.is_half_free.load(Ordering::Relaxed)
     }
 
     /// Takes the largest request of [`Headroom::make_room`]. [`Headroom::wake_waiters`] must

@@ -244,7 +244,7 @@ async fn page(
 
         let Some(next) = step.next_seq else { return Ok(page) };
         wanted.from_seq = next;
-        if search::is_enough(page.read, bytes) {
+        if search::is_enough(visit, page.read, bytes) {
             break;
         }
     }

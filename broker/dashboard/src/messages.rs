@@ -70,8 +70,9 @@ pub(super) struct Step {
 }
 
 impl Step {
-    fn is_full(&self) -> bool {
-        self.found.len() >= ROWS as usize || search::is_enough(self.searched.read, self.bytes)
+    fn is_full(&self, visit: &Visit) -> bool {
+        self.found.len() >= ROWS as usize
+            || search::is_enough(visit, self.searched.read, self.bytes)
     }
 
     /// Adds the messages that match `search`.
@@ -253,7 +254,7 @@ pub(super) async fn delayed(visit: &mut Visit, listing: &Listing<'_>) -> Result<
         )
         .await;
         step.next = (!page.next.is_empty()).then(|| format!("after={}", encoded(&page.next)));
-        if step.next.is_none() || step.is_full() {
+        if step.next.is_none() || step.is_full(visit) {
             return Ok(step);
         }
         request.after = page.next;
@@ -308,8 +309,8 @@ pub(super) async fn begun(
             (true, "retrying") => AFTER_SNOOZED.to_owned(),
             (true, _) => return Ok(step),
         };
-        step.is_cut_short = listed >= ASKED_SINGLY_MAX && !step.is_full();
-        if step.is_full() || step.is_cut_short {
+        step.is_cut_short = listed >= ASKED_SINGLY_MAX && !step.is_full(visit);
+        if step.is_full(visit) || step.is_cut_short {
             return Ok(Step { next: Some(format!("after={}", encoded(&after))), ..step });
         }
     }
@@ -342,7 +343,7 @@ pub(super) async fn finished(visit: &mut Visit, listing: &Listing<'_>) -> Result
         }
 
         step.add(visit, &request.queue, search.as_ref(), read).await;
-        if step.next.is_none() || step.is_full() {
+        if step.next.is_none() || step.is_full(visit) {
             return Ok(step);
         }
         request.before = page.next;
@@ -417,17 +418,15 @@ async fn browsed(
         if state == State::Stored { format!("from={}", page_before(next)) } else { String::new() };
     let mut step =
         Step { previous: (next > queue.first_seq).then_some(previous), ..Step::default() };
-    let bytes_max = visit.broker().budget().page_bytes();
     loop {
-        let messages =
-            search::peek(visit, &queue.name, next, if step.is_full() { 1 } else { ROWS + 1 })
-                .await?;
+        let max = if step.is_full(visit) { 1 } else { ROWS + 1 };
+        let messages = search::peek(visit, &queue.name, next, max).await?;
         if messages.is_empty() {
             return Ok(step);
         }
         for message in messages {
-            step.is_cut_short = step.searched.read >= ASKED_SINGLY_MAX && !step.is_full();
-            if step.is_full() || step.is_cut_short || step.bytes >= bytes_max {
+            step.is_cut_short = step.searched.read >= ASKED_SINGLY_MAX && !step.is_full(visit);
+            if step.is_full(visit) || step.is_cut_short {
                 return Ok(Step { next: Some(format!("from={}", message.seq)), ..step });
             }
             next = message.seq + 1;

@@ -116,9 +116,9 @@ pub(super) fn add(all: &mut wire::Searched, step: Option<wire::Searched>) {
     all.unevaluated += step.unevaluated;
 }
 
-/// Returns whether a request has reached its scan limit.
-pub(super) fn is_enough(looked_at: u64, bytes: usize) -> bool {
-    looked_at >= LOOKED_AT_MAX || bytes >= BYTES_MAX
+/// Returns whether a request has reached its scan limit, which is lower near the memory limit.
+pub(super) fn is_enough(visit: &Visit, looked_at: u64, bytes: usize) -> bool {
+    looked_at >= LOOKED_AT_MAX || bytes >= visit.broker().budget().page_bytes().min(BYTES_MAX)
 }
 
 impl Search {
@@ -224,7 +224,7 @@ pub(super) async fn back(
     let mut width = WINDOW;
     let mut contracts = PageContracts::of(queue);
     while end > first {
-        if found.messages.len() >= rows || is_enough(found.looked_at, found.bytes) {
+        if found.messages.len() >= rows || is_enough(visit, found.looked_at, found.bytes) {
             found.before = Some(end);
             break;
         }

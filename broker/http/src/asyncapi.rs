@@ -77,7 +77,7 @@ pub(crate) async fn asyncapi_json(
     let whole_bytes_max = state.broker.budget().page_bytes();
 
     let mut writer = Writer { state, session, queues, text, section: 0, next: 0, is_first: true };
-    let first = writer.next_piece(whole_bytes_max).await;
+    let first = writer.next_piece(whole_bytes_max).await?;
     let body = if writer.is_done() {
         Body::from(first)
     } else {
@@ -130,12 +130,19 @@ impl Writer {
     /// Sends `piece` and the rest of the document, as fast as the client reads it.
     async fn send_all(mut self, mut piece: Bytes, body: mpsc::Sender<io::Result<Bytes>>) {
         while body.send(Ok(piece)).await.is_ok() && !self.is_done() {
-            piece = self.next_piece(PIECE_BYTES).await;
+            match self.next_piece(PIECE_BYTES).await {
+                Ok(next) => piece = next,
+                Err(error) => {
+                    // The client may have left meanwhile.
+                    let _ = body.send(Err(io::Error::other(error.message))).await;
+                    return;
+                }
+            }
         }
     }
 
     /// Returns at least `bytes` of further text, or all that is left.
-    async fn next_piece(&mut self, bytes: usize) -> Bytes {
+    async fn next_piece(&mut self, bytes: usize) -> Result<Bytes, wire::Error> {
         while !self.is_done() && self.text.len() < bytes {
             let (section, ending) = SECTIONS[self.section];
             if self.next == self.queues.len() {
@@ -146,24 +153,24 @@ impl Writer {
                 continue;
             }
 
-            for (key, value) in self.next_entries(section).await {
+            for (key, value) in self.next_entries(section).await? {
                 let comma = if std::mem::take(&mut self.is_first) { "" } else { "," };
                 self.text.push_str(&format!("{comma}{}:{value}", Value::String(key)));
             }
             self.next += 1;
         }
-        std::mem::take(&mut self.text).into()
+        Ok(std::mem::take(&mut self.text).into())
     }
 
     /// Returns the entries of the next queue in a section.
-    async fn next_entries(&mut self, section: Section) -> Map<String, Value> {
+    async fn next_entries(&mut self, section: Section) -> Result<Map<String, Value>, wire::Error> {
         let queue = &self.queues[self.next];
         let mut entries = Entries::default();
         entries.channel(queue);
         match section {
-            Section::Channels => return entries.channels,
-            Section::Operations => return entries.operations,
-            Section::Messages => return entries.messages,
+            Section::Channels => return Ok(entries.channels),
+            Section::Operations => return Ok(entries.operations),
+            Section::Messages => return Ok(entries.messages),
             Section::Schemas => {}
         }
 
@@ -175,8 +182,13 @@ impl Writer {
             if let Some(reply) = &typed.types.reply {
                 entries.schemas(&queue.name, reply);
             }
+        } else if queue.contract.is_some() {
+            // The contract may have no JSON form. But if the session has ended, as in a failover,
+            // the document must not look complete.
+            let probe = wire::QueueList { limit: 1, ..wire::QueueList::default() };
+            self.session.ask(op::QueueList, &probe).await?;
         }
-        entries.schemas
+        Ok(entries.schemas)
     }
 }
 

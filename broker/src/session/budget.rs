@@ -73,10 +73,11 @@ impl Budget {
     /// caches and indexes make room for it. The caller must not hold another such permit.
     ///
     /// # Errors
-    /// `storage-full`, if the work would still take the broker above its limit.
+    /// `storage-full`, if the work would still take a broker that is half full above its limit.
     pub async fn try_take_for_contract(&self, bytes: u64) -> Result<MemoryPermit, wire::Error> {
         let permit = self.take_for_contract(bytes).await;
-        if self.contracts.headroom.fits(bytes) {
+        // The estimate may be too high, and on an empty broker a refusal would be permanent.
+        if self.contracts.headroom.fits(bytes) || self.contracts.headroom.is_half_free() {
             return Ok(permit);
         }
         Err(memory_refusal(format!(

@@ -49,7 +49,7 @@ pub struct Indexes {
     pub busy_groups: u64,
     /// The estimated memory of all indexes, in bytes.
     pub bytes: u64,
-    /// The size of the largest index, and its group.
+    /// The size of the largest index that may be freed, and its group.
     pub largest: Option<(u64, GroupKey)>,
 }
 
@@ -57,7 +57,10 @@ impl GroupDispatch {
     /// Whether the cursor must stop because the tracked messages have reached their memory limit.
     #[inline]
     pub(crate) fn is_at_lookahead(&self) -> bool {
-        self.step.lookahead.is_some_and(|bytes| {
+        self.step.lookahead.is_some_and(|mut bytes| {
+            if self.lanes.are_idle() {
+                bytes = bytes.max(self.step.blocked_lookahead);
+            }
             // A group without messages may still have lanes, which remember their rates.
             let has_messages = self.waiting() > 0 || self.backing_off.len() + self.leased.len() > 0;
             has_messages && self.memory_bytes() + self.leased.len() as u64 * LEASE_BYTES >= bytes
@@ -100,21 +103,33 @@ impl Dispatch {
         }
     }
 
+    /// Lets a group pass the lookahead, up to `bytes`, while it has nothing to deliver. Otherwise a
+    /// blocked lane, a busy key or some retries would stop all messages behind them.
+    pub fn set_blocked_lookahead(&mut self, bytes: u64) {
+        let before = std::mem::replace(&mut self.steps.blocked_lookahead, bytes);
+        if bytes > before && self.steps.lookahead.is_some() {
+            self.steps.resume(self.listed.iter().copied());
+        }
+    }
+
     /// Shortens the steps, so that the indexes grow by at most about `bytes` in each.
     pub fn limit_growth_per_step(&mut self, bytes: u64) {
         self.set_step((bytes / LANE_BYTES).min(WORK_PER_STEP));
     }
 
-    /// Summarizes the indexes. It visits every group.
+    /// Summarizes the indexes. It visits every group. `may_free` receives a group and the size of
+    /// its index, and selects the candidates for [`Indexes::largest`].
     #[must_use]
-    pub fn indexes(&self) -> Indexes {
+    pub fn indexes(&self, may_free: impl Fn(GroupKey, u64) -> bool) -> Indexes {
         let mut indexes = Indexes::default();
         for key in &self.listed {
             let live = &self.groups[key];
             let bytes = live.index_bytes();
             indexes.busy_groups += u64::from(live.memory_bytes() >= BUSY_BYTES_MIN);
             indexes.bytes += bytes;
-            indexes.largest = indexes.largest.max(Some((bytes, *key)));
+            if may_free(*key, bytes) {
+                indexes.largest = indexes.largest.max(Some((bytes, *key)));
+            }
         }
         indexes
     }

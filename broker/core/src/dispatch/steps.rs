@@ -37,6 +37,8 @@ pub(crate) struct StepScheduler {
     work: u64,
     /// See [`Dispatch::set_lookahead`].
     pub(crate) lookahead: Option<u64>,
+    /// See [`Dispatch::set_blocked_lookahead`].
+    pub(crate) blocked_lookahead: u64,
     interrupted: BTreeSet<GroupKey>,
     /// Groups in which settled messages still hold keys. Each tick releases some, even if the group
     /// has no consumers.
@@ -57,6 +59,7 @@ impl Default for StepScheduler {
             number: 1,
             work: WORK_PER_STEP,
             lookahead: None,
+            blocked_lookahead: 0,
             interrupted: BTreeSet::new(),
             releasing: BTreeSet::new(),
             retired: Vec::new(),
@@ -107,6 +110,7 @@ impl StepScheduler {
                 number: self.number,
                 work,
                 lookahead: self.lookahead,
+                blocked_lookahead: self.blocked_lookahead,
                 interrupted_at: None,
             };
         }

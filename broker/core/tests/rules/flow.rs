@@ -403,3 +403,12 @@ fn a_freed_index_is_rebuilt_only_as_far_as_the_lookahead() {
     check(&format!("{start}; unindex; ack d"), "d; c");
     check(&format!("{start}; lookahead 1; unindex; ack d"), "d; a");
 }
+
+#[test]
+fn a_group_passes_its_lookahead_only_while_it_has_nothing_to_deliver() {
+    let start = "blocked_lookahead 9000; lookahead 1";
+    check(&format!("{start}; stop A; publish a:A b:A c:B; lease 30s"), "c");
+    check(&format!("{start}; publish a/k b/k c; lease 30s"), "a; c");
+    check(&format!("{start}; publish a b; lease 30s x1; nack a 5s"), "a; b");
+    check(&format!("{start}; publish a:A b:B c^9; lease 30s x1"), "a");
+}

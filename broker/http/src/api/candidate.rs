@@ -287,7 +287,8 @@ fn text_memory(files: &BTreeMap<String, String>) -> u64 {
 
     let mut bytes = 0;
     for text in files.values() {
-        let definitions = text.matches([';', '{']).count();
+        let code = text.lines().map(|line| line.split_once("//").map_or(line, |(code, _)| code));
+        let definitions: usize = code.map(|code| code.matches([';', '{']).count()).sum();
         bytes += definitions as u64 * PER_DEFINITION + text.len() as u64 * PER_BYTE;
     }
     bytes

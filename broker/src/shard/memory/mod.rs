@@ -11,7 +11,7 @@ mod reclaim;
 
 use std::time::{Duration, Instant};
 
-use qwerq_core::dispatch::Indexes;
+use qwerq_core::dispatch::{GroupKey, Indexes};
 use qwerq_core::{Queue, QueueId};
 
 use super::Shard;
@@ -59,7 +59,8 @@ pub(super) struct Memory {
     measured_at: Instant,
     /// When memory was last tight.
     tight_at: Option<Instant>,
-    index_freed_at: Option<Instant>,
+    /// The groups whose indexes were freed last, and when, oldest first.
+    freed_indexes: Vec<(GroupKey, Instant)>,
     stops_indexes: bool,
     /// The memory of the process when the running checkpoint began.
     before_checkpoint: Option<u64>,
@@ -104,7 +105,7 @@ impl Memory {
             refused_at: None,
             measured_at: runtime::now(),
             tight_at: None,
-            index_freed_at: None,
+            freed_indexes: Vec::new(),
             stops_indexes: false,
             before_checkpoint: None,
             retention: None,
@@ -286,7 +287,7 @@ impl Shard {
             largest_message_bytes: messages.max().unwrap_or(0),
             later_bytes: self.state.queues().map(Queue::later_memory_bytes).sum(),
             retry_row_bytes: self.state.queues().map(Queue::retry_row_bytes).sum(),
-            indexes: self.leader.dispatch.indexes(),
+            indexes: self.survey_indexes(),
         };
         self.memory.surveys.end(began);
     }

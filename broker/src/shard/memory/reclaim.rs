@@ -5,6 +5,8 @@
 
 use std::time::Duration;
 
+use qwerq_core::dispatch::Indexes;
+
 use super::account::Level;
 use crate::runtime;
 use crate::shard::Shard;
@@ -12,6 +14,13 @@ use crate::system::memory;
 
 /// After an index was freed, all indexes stop growing earlier for this long.
 const FREED_FOR: Duration = Duration::from_secs(600);
+
+/// Until memory is full, the indexes together may keep this fraction of the limit, and a blocked
+/// group may track as much. Freeing less would gain little, and could stop a healthy queue.
+const PROTECTED_DIVISOR: u64 = 16;
+
+/// A blocked group rebuilds its index at once, so such an index is not freed again for this long.
+const SPARED_FOR: Duration = Duration::from_secs(10);
 
 /// The indexes that one request may free, which bounds the time that the shard spends on it.
 const FREED_AT_ONCE: usize = 16;
@@ -23,8 +32,11 @@ impl Shard {
     /// Frees memory if it is full, or if another task waits for some.
     pub(super) fn free_wanted_memory(&mut self) {
         if let Some(bytes) = self.deps.metrics.headroom.take_wanted() {
+            self.free_caches();
             self.measure_after_freeing();
-            self.free_memory_until(|shard| shard.deps.metrics.headroom.fits(bytes));
+            if self.deps.metrics.headroom.could_fit(bytes) {
+                self.free_memory_until(|shard| shard.deps.metrics.headroom.fits(bytes));
+            }
             self.deps.metrics.headroom.wake_waiters();
         }
         self.free_memory_until(|shard| shard.memory.level() < Level::Full);
@@ -37,7 +49,10 @@ impl Shard {
             if is_enough(self) {
                 return true;
             }
-            if !self.free_caches() && !self.free_largest_index() {
+            // The caches have shrunk with the headroom. Below that size, consumers would load their
+            // types for every request.
+            let has_freed = self.memory.level() == Level::Full && self.free_caches();
+            if !has_freed && !self.free_largest_index() {
                 return false;
             }
             self.measure_after_freeing();
@@ -45,8 +60,7 @@ impl Shard {
         is_enough(self)
     }
 
-    /// Shrinks the caches to one share, so that a publisher that keeps being refused does not empty
-    /// them for all other queues. Returns whether that has freed anything.
+    /// Shrinks the caches to one share. Returns whether that has freed anything.
     fn free_caches(&self) -> bool {
         let headroom = &self.deps.metrics.headroom;
         let before = headroom.shrink_caches(u64::MAX);
@@ -56,11 +70,10 @@ impl Shard {
     /// Frees the largest index, unless its group would rebuild most of it. Returns whether it did.
     fn free_largest_index(&mut self) -> bool {
         let Some((bytes, group)) = self.memory.survey.indexes.largest else { return false };
-        if bytes <= 2 * self.scarce_lookahead() {
+        if self.freeable_index_bytes() == 0 || bytes <= 2 * self.scarce_lookahead() {
             return false;
         }
         self.leader.dispatch.free_index(&self.state, self.clock.now(), group);
-        self.memory.survey.indexes = self.leader.dispatch.indexes();
 
         if !self.has_freed_index_recently() {
             tracing::warn!(
@@ -69,12 +82,34 @@ impl Shard {
                  large backlogs; raise the memory limit"
             );
         }
-        self.memory.index_freed_at = Some(runtime::now());
+        self.memory.freed_indexes.retain(|(_, at)| runtime::since(*at) < SPARED_FOR);
+        self.memory.freed_indexes.push((group, runtime::now()));
+        self.memory.survey.indexes = self.survey_indexes();
         true
     }
 
+    pub(super) fn survey_indexes(&self) -> Indexes {
+        let spared_bytes_max = 2 * (self.memory.limit.unwrap_or(0) / PROTECTED_DIVISOR);
+        self.leader.dispatch.indexes(|group, bytes| {
+            let mut freed = self.memory.freed_indexes.iter();
+            bytes > spared_bytes_max
+                || !freed.any(|(key, at)| *key == group && runtime::since(*at) < SPARED_FOR)
+        })
+    }
+
     fn has_freed_index_recently(&self) -> bool {
-        self.memory.index_freed_at.is_some_and(|at| runtime::since(at) < FREED_FOR)
+        self.memory.freed_indexes.last().is_some_and(|(_, at)| runtime::since(*at) < FREED_FOR)
+    }
+
+    fn protected_bytes(&self) -> u64 {
+        match self.memory.limit {
+            Some(limit) if self.memory.level() < Level::Full => limit / PROTECTED_DIVISOR,
+            _ => 0,
+        }
+    }
+
+    fn freeable_index_bytes(&self) -> u64 {
+        self.memory.survey.indexes.bytes.saturating_sub(self.protected_bytes())
     }
 
     fn measure_after_freeing(&mut self) {
@@ -87,16 +122,17 @@ impl Shard {
         let were_freed = self.has_freed_index_recently();
         let stops = self.memory.account.as_ref().is_some_and(|it| it.stops_indexes(were_freed));
         let lookahead = stops.then(|| self.scarce_lookahead());
+        let protected = self.protected_bytes();
         self.memory.stops_indexes = stops;
 
         let headroom = &self.deps.metrics.headroom;
         let share = headroom.share();
         self.leader.dispatch.set_lookahead(lookahead);
+        self.leader.dispatch.set_blocked_lookahead(protected);
         self.leader.dispatch.limit_growth_per_step(share);
 
         let caches = headroom.shrink_caches(headroom.for_caches());
-        let indexes = self.memory.survey.indexes.bytes;
-        headroom.set_freeable(caches.saturating_sub(share) + indexes.saturating_sub(2 * share));
+        headroom.set_freeable(caches.saturating_sub(share) + self.freeable_index_bytes());
     }
 
     /// Returns the bytes that each group may still track once the indexes have stopped growing. The

@@ -14,6 +14,8 @@ pub(crate) struct StepBudget {
     pub(crate) work: u64,
     /// The bytes that the group's tracked messages may take; see `dispatch/memory.rs`.
     pub(crate) lookahead: Option<u64>,
+    /// The higher bound that applies while none of those messages can be delivered.
+    pub(crate) blocked_lookahead: u64,
     /// The end of the queue when the group was interrupted.
     pub(crate) interrupted_at: Option<Seq>,
 }

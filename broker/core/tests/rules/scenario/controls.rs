@@ -64,6 +64,9 @@ impl Scenario {
                 self.dispatch.set_lookahead(bytes.parse().ok());
                 self.dispatch.next_step();
             }
+            ["blocked_lookahead", bytes] => {
+                self.dispatch.set_blocked_lookahead(bytes.parse().expect("a number"))
+            }
             ["unindex"] => {
                 self.dispatch.free_index(&self.state, self.now, self.group(QUEUE, "g"));
                 self.dispatch.next_step();

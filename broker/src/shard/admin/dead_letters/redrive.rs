@@ -437,14 +437,16 @@ impl Admin<'_> {
         let max = if wanted.max == 0 { usize::MAX } else { wanted.max as usize };
         let kind = wanted.error.as_deref().map(ErrorKind::of);
         let mut dead_letters = Vec::<(_, _, wire::Delivered)>::new();
+        let affordable = self.view.deps.metrics.headroom.for_payloads();
+        let bytes_max = usize::try_from(affordable).unwrap_or(usize::MAX).min(LISTED_BYTES_MAX);
         let mut examined = 0;
         let mut bytes = 0;
-        while let Some(seq) = next.filter(|_| {
-            examined < LISTED_MAX && bytes < LISTED_BYTES_MAX && dead_letters.len() < max
-        }) {
+        while let Some(seq) =
+            next.filter(|_| examined < LISTED_MAX && bytes < bytes_max && dead_letters.len() < max)
+        {
             let messages = self.view.state.queue(id).expect("just found").messages();
             let facts = messages.get(seq).expect("a stored message has facts");
-            if !dead_letters.is_empty() && bytes + facts.size as usize > LISTED_BYTES_MAX
+            if !dead_letters.is_empty() && bytes + facts.size as usize > bytes_max
                 || search.as_ref().is_some_and(Search::must_end)
             {
                 break;

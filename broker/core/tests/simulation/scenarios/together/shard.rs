@@ -193,7 +193,7 @@ impl World {
     pub(super) fn run_timers(&mut self, verdicts: u64) {
         // A shortage of memory may cost a group its index at any time.
         if self.now.is_multiple_of(7)
-            && let Some((_, group)) = self.dispatch.indexes().largest
+            && let Some((_, group)) = self.dispatch.indexes(|_, _| true).largest
         {
             self.dispatch.free_index(&self.state, self.now, group);
         }
