@@ -189,6 +189,11 @@ impl<F: Files> Link<F> {
         *self.flags.closing.lock().unwrap_or_else(PoisonError::into_inner) = unsent.collect();
     }
 
+    /// Whether a quorum still follows the leader of `term`; see [`Lease::is_followed`].
+    pub(crate) fn is_followed(&self, term: u64) -> bool {
+        self.leads() == Some(term) && self.lease.is_followed(term, Moment::now())
+    }
+
     /// Whether the cluster has other voters.
     pub(crate) fn has_replicas(&self) -> bool {
         self.lease.has_others()

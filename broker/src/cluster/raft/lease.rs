@@ -18,7 +18,7 @@ use super::election_timeout::ElectionTimeout;
 use super::moment::Moment;
 use super::types::Membership;
 use crate::disk_health::DiskReport;
-use crate::limits::NODE_ALIVE;
+use crate::limits::{LEADER_LEASE, NODE_ALIVE};
 use crate::store::{Shortage, Write};
 
 /// How long a disk must not have been low before its node may take over from a leader with a low
@@ -269,6 +269,12 @@ impl Lease {
     pub(crate) fn holds(&self, term: u64, now: Moment) -> bool {
         self.lock().holds(self.node_id, term, now)
     }
+
+    /// Whether a quorum has answered within the longest lease. This is no permission to serve. It
+    /// keeps a brief lapse of a short lease from ending the wait for a slow commit.
+    pub(crate) fn is_followed(&self, term: u64, now: Moment) -> bool {
+        self.lock().has_quorum_within(LEADER_LEASE, self.node_id, term, now)
+    }
 }
 
 impl Inner {
@@ -277,6 +283,10 @@ impl Inner {
     }
 
     fn holds(&self, own: u64, term: u64, now: Moment) -> bool {
+        self.has_quorum_within(self.duration, own, term, now)
+    }
+
+    fn has_quorum_within(&self, window: Duration, own: u64, term: u64, now: Moment) -> bool {
         if self.voters.is_empty() || term <= self.ended_through {
             return false;
         }
@@ -286,7 +296,7 @@ impl Inner {
             let fresh = |node: &&u64| {
                 **node != own
                     && self.term == term
-                    && self.answered.get(node).is_some_and(|sent| now.since(*sent) < self.duration)
+                    && self.answered.get(node).is_some_and(|sent| now.since(*sent) < window)
             };
             voters.iter().filter(fresh).count() >= others_needed
         })
@@ -296,7 +306,6 @@ impl Inner {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::limits::LEADER_LEASE;
 
     fn lease(voters: &[&[u64]]) -> Lease {
         let lease = Lease::new(1, ElectionTimeout::MAX);
@@ -321,6 +330,19 @@ mod tests {
         lease.answered(7, 2, start);
         lease.answered(7, 4, start + LEADER_LEASE);
         assert!(lease.holds(7, start + LEADER_LEASE));
+    }
+
+    #[test]
+    fn leader_counts_as_followed_after_a_short_lease_has_lapsed() {
+        let lease = Lease::new(1, ElectionTimeout::MIN);
+        lease.set_members(&Membership::new(vec![BTreeSet::from([1, 2, 3])], ()));
+        let start = Moment::now();
+        lease.answered(7, 2, start);
+
+        let lapsed = start + ElectionTimeout::MIN.lease();
+        assert!(!lease.holds(7, lapsed));
+        assert!(lease.is_followed(7, lapsed));
+        assert!(!lease.is_followed(7, start + LEADER_LEASE));
     }
 
     #[test]

@@ -410,7 +410,7 @@ impl Shard {
     fn check_proposal_timeout(&self, since: Instant) -> Result<(), Fault> {
         let in_cluster = self.in_cluster.as_ref().expect("only a shard of a cluster comes here");
         let is_followed =
-            in_cluster.leadership.serving().is_some_and(|term| in_cluster.link.may_serve(term));
+            in_cluster.leadership.serving().is_some_and(|term| in_cluster.link.is_followed(term));
         match in_cluster.leadership.waits(
             since,
             runtime::now(),
