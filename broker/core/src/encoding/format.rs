@@ -16,7 +16,7 @@
 
 use std::ops::RangeInclusive;
 
-use crate::encoding::codec::{DecodeError, Decoder, put_varint};
+use crate::encoding::codec::{DecodeError, Decoder};
 
 /// The optional kinds of entries. Kinds from 64 on are the records of a cluster.
 pub(crate) const OPTIONAL_ENTRIES: RangeInclusive<u8> = 48..=63;
@@ -161,55 +161,7 @@ macro_rules! stored_kinds {
 }
 pub(crate) use stored_kinds;
 
-/// A numeric field of a stored value, and the format that introduced it.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Field {
-    value: u64,
-    /// The format that introduced it.
-    since: Format,
-    /// Its implied value in older formats.
-    unset: u64,
-}
-
-impl Field {
-    /// Creates a field that every format has.
-    pub(crate) fn first(value: u64) -> Field {
-        Field::since(Format::FIRST, value)
-    }
-
-    /// Creates a field that a later format introduced. In older formats it is implicitly 0.
-    pub(crate) fn since(since: Format, value: u64) -> Field {
-        Field { value, since, unset: 0 }
-    }
-
-    /// Changes the implied value in older formats.
-    pub(crate) fn unless(self, unset: u64) -> Field {
-        Field { unset, ..self }
-    }
-}
-
-/// Returns the oldest format that can store these fields.
-pub(crate) fn needed(fields: &[Field]) -> Format {
-    fields
-        .iter()
-        .filter(|field| field.value != field.unset)
-        .map(|field| field.since)
-        .max()
-        .unwrap_or(Format::FIRST)
-}
-
-/// Appends the oldest possible format, followed by the fields that it has.
-pub(crate) fn put_fields(out: &mut Vec<u8>, fields: &[Field]) {
-    let format = needed(fields);
-    out.push(format.0);
-    fields
-        .iter()
-        .filter(|field| field.since <= format)
-        .for_each(|field| put_varint(out, field.value));
-}
-
-/// Reads a format byte, as [`put_fields`] writes it. Fails if the format is newer than this
-/// version.
+/// Reads a format byte. Fails if the format is newer than this version.
 pub(crate) fn format(from: &mut Decoder<'_>, what: &'static str) -> Result<Format, DecodeError> {
     from.version(what, Format::NEWEST.0).map(Format)
 }
@@ -265,24 +217,6 @@ mod tests {
             assert_eq!(with_a_queue().load(&[kind], b""), Err(newer("row type", kind)));
         }
         assert_eq!(with_a_queue().load(b"Q\0\0\0\0\x7f", b""), Err(newer("queue row", 127)));
-    }
-
-    #[test]
-    fn a_value_is_written_in_the_oldest_format_that_holds_it() {
-        let fields = |newer, newest| {
-            [
-                Field::first(7),
-                Field { value: newer, since: Format(2), unset: 5 },
-                Field { value: newest, since: Format(3), unset: 0 },
-            ]
-        };
-        for (newer, newest, expected) in
-            [(5, 0, &[1, 7][..]), (0, 0, &[2, 7, 0]), (5, 9, &[3, 7, 5, 9])]
-        {
-            let mut out = Vec::new();
-            put_fields(&mut out, &fields(newer, newest));
-            assert_eq!(out, expected, "{newer} {newest}");
-        }
     }
 
     #[test]

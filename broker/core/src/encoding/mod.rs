@@ -4,6 +4,7 @@
 
 pub(crate) mod codec;
 pub(crate) mod extension;
+pub(crate) mod fields;
 pub(crate) mod format;
 pub(crate) mod packed_rows;
 pub(crate) mod row;

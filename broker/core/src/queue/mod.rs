@@ -10,6 +10,7 @@ pub mod options;
 pub(crate) mod rate;
 mod redrive_copies;
 pub(crate) mod schema;
+mod stored_options;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

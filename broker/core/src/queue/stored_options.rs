@@ -1,0 +1,395 @@
+//! The stored form of a queue's options: a format byte, and then the fields of [`layout`] that this
+//! format has.
+
+use std::mem;
+
+use super::options::{
+    Against, Direction, Groups, KEEP_FINISHED_BYTES, Level, Mode, OnExpiry, OnFailure, OnFull,
+    OnIncompatible, OnInvalid, OnUnmatched, QueueOptions, RedriveScope, Rules, SchemaMode,
+};
+use super::rate::Rate;
+use crate::encoding::codec::{DecodeError, Decoder, put_varint};
+use crate::encoding::fields::{Codec, Field};
+use crate::encoding::format::{self, Format};
+
+/// Passes each field to `codec`, in stored order and with the format that introduced it. Encoding,
+/// decoding and the choice of the format all follow from this list.
+///
+/// A new field needs a new format. Released lines must not move or change.
+fn layout(options: &mut QueueOptions, codec: &mut Codec<'_, '_>) -> Result<(), DecodeError> {
+    let mut mode = MarkedMode { mode: options.mode, warns: options.rules == Rules::Warn };
+    let mut rules = if mode.warns { Rules::Off } else { options.rules };
+    let mut record_bytes = RecordBytes(options.keep_finished_bytes);
+    let mut has_dead_letter_queue = !options.dead_letter_queue.is_empty();
+    let mut has_receipt_key = options.receipt_key.is_some();
+    let mut has_find_by = !options.find_by.is_empty();
+    let mut labels = Vec::from_iter(mem::take(&mut options.labels));
+    let mut label_count = labels.len();
+
+    codec.field(Format::FIRST, &mut mode)?;
+    codec.field(Format::FIRST, &mut options.visibility_timeout_ms)?;
+    codec.field(Format::FIRST, &mut options.max_deliveries)?;
+    codec.field(Format::FIRST, &mut options.on_failure)?;
+    codec.field(Format::FIRST, &mut options.retry_backoff_first_ms)?;
+    codec.field(Format::FIRST, &mut options.retry_backoff_max_ms)?;
+    codec.field(Format::FIRST, &mut options.schema_mode)?;
+    codec.field(Format::FIRST, &mut options.on_invalid)?;
+    codec.field(Format::FIRST, &mut options.compatibility.level)?;
+    codec.field(Format::FIRST, &mut options.compatibility.direction)?;
+    codec.field(Format::FIRST, &mut options.compatibility.against)?;
+    codec.field(Format::FIRST, &mut options.max_messages)?;
+    codec.field(Format::FIRST, &mut options.max_bytes)?;
+    codec.field(Format::FIRST, &mut options.max_age_ms)?;
+    codec.field(Format::FIRST, &mut options.on_full)?;
+    codec.field(Format::FIRST, &mut options.dedup_window_ms)?;
+    codec.field(Format::FIRST, &mut options.dedup_max_keys)?;
+    codec.field(Format::FIRST, &mut options.message_ttl_ms)?;
+    codec.field(Format::FIRST, &mut options.on_expiry)?;
+    codec.field(Format::FIRST, &mut options.delay_ms)?;
+    codec.field(Format::FIRST, &mut options.max_message_bytes)?;
+    codec.field(Format::FIRST, &mut options.group_expiry_ms)?;
+    codec.field(Format::FIRST, &mut options.max_unsettled)?;
+    codec.field(Format::FLOW_CONTROL, &mut options.lane_max_messages)?;
+    codec.field(Format::FLOW_CONTROL, &mut options.max_in_flight)?;
+    codec.field(Format::FLOW_CONTROL, &mut options.lane_max_in_flight)?;
+    codec.field(Format::FLOW_CONTROL, &mut options.rate)?;
+    codec.field(Format::FLOW_CONTROL, &mut options.lane_rate)?;
+    codec.field(Format::VALUES, &mut rules)?;
+    codec.field(Format::GROUPS, &mut options.groups)?;
+    codec.field(Format::RECEIPTS, &mut has_dead_letter_queue)?;
+    codec.field(Format::RECEIPTS, &mut has_receipt_key)?;
+    codec.field(Format::RECEIPTS, &mut label_count)?;
+    codec.field(Format::V0_1_1, &mut options.on_unmatched)?;
+    codec.field(Format::V0_1_1, &mut options.keep_finished_ms)?;
+    codec.field(Format::V0_1_1, &mut record_bytes)?;
+    codec.field(Format::V0_1_1, &mut options.burst)?;
+    codec.field(Format::V0_1_1, &mut options.lane_burst)?;
+    codec.field(Format::V0_1_1, &mut has_find_by)?;
+    codec.field(Format::V0_1_4, &mut options.redrive_scope)?;
+    codec.field(Format::V0_1_4, &mut options.on_incompatible)?;
+    codec.field(Format::FLOW_CONTROL, &mut options.lane_by)?;
+    codec.field(Format::RECEIPTS, &mut options.dead_letter_queue)?;
+    codec.optional(Format::RECEIPTS, &mut options.receipt_key, has_receipt_key)?;
+    codec.list(Format::RECEIPTS, &mut labels, label_count)?;
+    codec.field(Format::V0_1_1, &mut options.find_by)?;
+
+    options.mode = mode.mode;
+    options.rules = if rules == Rules::Off && mode.warns { Rules::Warn } else { rules };
+    options.keep_finished_bytes = record_bytes.0;
+    options.labels = labels.into_iter().collect();
+    Ok(())
+}
+
+impl QueueOptions {
+    /// Returns the oldest format that can store these options.
+    #[must_use]
+    pub fn format(&self) -> Format {
+        let mut needed = Format::FIRST;
+        layout(&mut self.clone(), &mut Codec::Measure(&mut needed)).expect("only reading fails");
+        needed
+    }
+
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
+        let format = self.format();
+        out.push(format.0);
+        layout(&mut self.clone(), &mut Codec::Write(format, out)).expect("only reading fails");
+    }
+
+    pub(crate) fn decode(from: &mut Decoder<'_>) -> Result<QueueOptions, DecodeError> {
+        let format = format::format(from, "queue options version")?;
+        let mut options = QueueOptions::default();
+        layout(&mut options, &mut Codec::Read(format, from))?;
+        Ok(options)
+    }
+}
+
+/// An option value that is stored as a number.
+trait Numbered: Sized {
+    fn number(self) -> u64;
+    fn from_number(value: u64) -> Result<Self, DecodeError>;
+}
+
+macro_rules! stored_values {
+    ($($name:ident, $option:literal { $($variant:ident = $number:literal),* })*) => {$(
+        impl Numbered for $name {
+            fn number(self) -> u64 {
+                match self { $($name::$variant => $number,)* }
+            }
+
+            fn from_number(value: u64) -> Result<$name, DecodeError> {
+                match value {
+                    $($number => Ok($name::$variant),)*
+                    _ => Err(DecodeError::Invalid { field: $option, value }),
+                }
+            }
+        }
+
+        impl Field for $name {
+            fn is_set(&self) -> bool {
+                self.number() != 0
+            }
+
+            fn write(&self, out: &mut Vec<u8>) {
+                put_varint(out, self.number());
+            }
+
+            fn read(from: &mut Decoder<'_>) -> Result<$name, DecodeError> {
+                $name::from_number(from.varint()?)
+            }
+        }
+    )*};
+}
+
+// These numbers are part of the data format, and must never change.
+stored_values! {
+    Mode, "mode" { Queue = 0, Stream = 1 }
+    OnFailure, "on_failure" { Dlq = 0, Drop = 1, RetryForever = 2 }
+    SchemaMode, "schema_mode" { Permissive = 0, Strict = 1 }
+    OnInvalid, "on_invalid" { Reject = 0, Dlq = 1 }
+    Rules, "mode of the value rules" { Off = 0, Warn = 1, Enforce = 2 }
+    Groups, "way to create groups" { Auto = 0, Declared = 1 }
+    OnFull, "on_full" { Reject = 0, DropOldest = 1 }
+    OnExpiry, "on_expiry" { Drop = 0, Dlq = 1 }
+    OnUnmatched, "on_unmatched" { Drop = 0, Dlq = 1 }
+    OnIncompatible, "on_incompatible" { Deliver = 0, Dlq = 1 }
+    RedriveScope, "redrive_scope" { Stream = 0, Group = 1 }
+    Level, "compatibility level" { None = 0, Wire = 1, WireJson = 2, Source = 3 }
+    Direction, "compatibility direction" { Backward = 0, Forward = 1, Full = 2 }
+    Against, "compatibility base" { Last = 0, All = 1 }
+}
+
+/// The queue's mode, and whether `rules` is `warn`. That value must not need a new format, so it is
+/// stored as a redundant second byte in the mode's varint. See docs/adr/contracts/0052.
+struct MarkedMode {
+    mode: Mode,
+    warns: bool,
+}
+
+impl Field for MarkedMode {
+    fn is_set(&self) -> bool {
+        self.mode.is_set()
+    }
+
+    fn write(&self, out: &mut Vec<u8>) {
+        let start = out.len();
+        self.mode.write(out);
+        if self.warns {
+            out[start] |= 0x80;
+            out.push(0);
+        }
+    }
+
+    fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
+        let start = from.at();
+        let mode = Mode::read(from)?;
+        Ok(MarkedMode { mode, warns: from.at() - start > 1 })
+    }
+}
+
+/// `keep_finished_bytes`, for which older formats imply the default instead of 0.
+struct RecordBytes(u64);
+
+impl Field for RecordBytes {
+    fn is_set(&self) -> bool {
+        self.0 != KEEP_FINISHED_BYTES
+    }
+
+    fn write(&self, out: &mut Vec<u8>) {
+        put_varint(out, self.0);
+    }
+
+    fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
+        from.varint().map(RecordBytes)
+    }
+}
+
+impl Field for Option<SchemaMode> {
+    fn is_set(&self) -> bool {
+        self.is_some()
+    }
+
+    fn write(&self, out: &mut Vec<u8>) {
+        match self {
+            None => put_varint(out, 0),
+            Some(mode) => put_varint(out, mode.number() + 1),
+        }
+    }
+
+    fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
+        match from.varint()? {
+            0 => Ok(None),
+            number => SchemaMode::from_number(number - 1).map(Some),
+        }
+    }
+}
+
+impl Field for Option<Rate> {
+    fn is_set(&self) -> bool {
+        self.is_some()
+    }
+
+    fn oldest_format(&self) -> Format {
+        Rate::format(*self)
+    }
+
+    fn write(&self, out: &mut Vec<u8>) {
+        for number in Rate::numbers(*self) {
+            put_varint(out, number);
+        }
+    }
+
+    fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
+        Rate::decode(from)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::options::Labels;
+
+    #[test]
+    fn options_round_trip() {
+        let options = QueueOptions {
+            schema_mode: Some(SchemaMode::Strict),
+            mode: Mode::Stream,
+            ..QueueOptions::default()
+        };
+        let mut bytes = Vec::new();
+        options.encode(&mut bytes);
+        assert_eq!(
+            (options.format(), bytes[0]),
+            (Format::FIRST, 1),
+            "commit a5a4c78 knows all of them"
+        );
+        let mut from = Decoder::new(&bytes);
+        assert_eq!(QueueOptions::decode(&mut from).unwrap(), options);
+        from.finish().unwrap();
+    }
+
+    #[test]
+    fn flow_control_options_need_format_4_and_round_trip() {
+        let plain = QueueOptions::default;
+        let rate = Some(Rate { count: 3, span_ms: 10_000 });
+        for options in [
+            QueueOptions { lane_by: "customer.id".to_owned(), ..plain() },
+            QueueOptions { lane_max_messages: 1, ..plain() },
+            QueueOptions { max_in_flight: 2, ..plain() },
+            QueueOptions { lane_max_in_flight: 3, ..plain() },
+            QueueOptions { rate, ..plain() },
+            QueueOptions { lane_rate: rate, ..plain() },
+        ] {
+            let mut bytes = Vec::new();
+            options.encode(&mut bytes);
+            assert_eq!(options.format(), Format::FLOW_CONTROL);
+            let mut from = Decoder::new(&bytes);
+            assert_eq!(QueueOptions::decode(&mut from).unwrap(), options);
+            from.finish().unwrap();
+        }
+    }
+
+    #[test]
+    fn only_enforced_rules_need_a_new_format() {
+        for (rules, lane_by, begins) in [
+            (Rules::Off, "", [1, 1, 0xb0]),
+            (Rules::Warn, "", [1, 0x81, 0]),
+            (Rules::Warn, "customer", [4, 0x81, 0]),
+            (Rules::Enforce, "", [5, 1, 0xb0]),
+            (Rules::Enforce, "customer", [5, 1, 0xb0]),
+        ] {
+            let options = QueueOptions {
+                mode: Mode::Stream,
+                rules,
+                lane_by: lane_by.to_owned(),
+                ..QueueOptions::default()
+            };
+            let mut bytes = vec![0xff];
+            options.encode(&mut bytes);
+            assert_eq!(bytes[1..4], begins, "{rules}");
+            let mut from = Decoder::new(&bytes[1..]);
+            assert_eq!(QueueOptions::decode(&mut from).unwrap(), options);
+            from.finish().unwrap();
+        }
+    }
+
+    #[test]
+    fn declared_groups_need_format_6_and_round_trip_with_other_options() {
+        for (rules, lane_by) in
+            [(Rules::Off, ""), (Rules::Warn, "customer"), (Rules::Enforce, "customer")]
+        {
+            let options = QueueOptions {
+                groups: Groups::Declared,
+                rules,
+                lane_by: lane_by.to_owned(),
+                ..QueueOptions::default()
+            };
+            let mut bytes = Vec::new();
+            options.encode(&mut bytes);
+            assert_eq!((options.format(), bytes[0]), (Format::GROUPS, 6));
+            let mut from = Decoder::new(&bytes);
+            assert_eq!(QueueOptions::decode(&mut from).unwrap(), options);
+            from.finish().unwrap();
+        }
+    }
+
+    #[test]
+    fn dead_letter_queue_labels_and_receipt_key_need_format_8_and_round_trip() {
+        let plain = || QueueOptions { lane_by: "customer".to_owned(), ..QueueOptions::default() };
+        let labels = Labels::from([
+            ("team".to_owned(), "shop".to_owned()),
+            ("empty".to_owned(), String::new()),
+        ]);
+        for options in [
+            QueueOptions { dead_letter_queue: "failed".to_owned(), ..plain() },
+            QueueOptions { labels: labels.clone(), ..plain() },
+            QueueOptions { receipt_key: Some([7; 16]), ..plain() },
+            QueueOptions {
+                dead_letter_queue: "failed".to_owned(),
+                labels,
+                receipt_key: Some([0; 16]),
+                ..QueueOptions::default()
+            },
+        ] {
+            let mut bytes = Vec::new();
+            options.encode(&mut bytes);
+            assert_eq!((options.format(), bytes[0]), (Format::RECEIPTS, 8));
+            let mut from = Decoder::new(&bytes);
+            assert_eq!(QueueOptions::decode(&mut from).unwrap(), options);
+            from.finish().unwrap();
+        }
+    }
+
+    #[test]
+    fn the_options_of_0_1_4_need_format_12_and_round_trip() {
+        let plain = || QueueOptions { find_by: "id".to_owned(), ..QueueOptions::default() };
+        for options in [
+            QueueOptions { redrive_scope: RedriveScope::Group, ..plain() },
+            QueueOptions { on_incompatible: OnIncompatible::Dlq, ..plain() },
+            QueueOptions { rate: Some(Rate { count: 1, span_ms: 60_001 }), ..plain() },
+            QueueOptions { lane_rate: Some(Rate { count: 59, span_ms: 3_600_000 }), ..plain() },
+        ] {
+            let mut bytes = Vec::new();
+            options.encode(&mut bytes);
+            assert_eq!((options.format(), bytes[0]), (Format::V0_1_4, 12));
+            assert_eq!(QueueOptions::decode(&mut Decoder::new(&bytes)).unwrap(), options);
+        }
+    }
+
+    #[test]
+    fn on_unmatched_dlq_needs_format_9_and_round_trips() {
+        let lane_by = "customer".to_owned();
+        let dead_letter_queue = "failed".to_owned();
+        let options = QueueOptions {
+            on_unmatched: OnUnmatched::Dlq,
+            lane_by,
+            dead_letter_queue,
+            ..QueueOptions::default()
+        };
+        let mut bytes = Vec::new();
+        options.encode(&mut bytes);
+        assert_eq!((options.format(), bytes[0]), (Format::V0_1_1, 9));
+        let mut from = Decoder::new(&bytes);
+        assert_eq!(QueueOptions::decode(&mut from).unwrap(), options);
+        from.finish().unwrap();
+    }
+}
