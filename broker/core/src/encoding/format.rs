@@ -13,6 +13,27 @@
 //! Use an optional kind only for data that may be lost or stale, such as a history. Data that
 //! changes a delivery, such as a priority or a schedule, needs a required kind and a new format: a
 //! node that skipped it would deliver differently.
+//!
+//! # Data in older fields
+//!
+//! This data is stored in fields that were made for something else, so that older releases still
+//! open it. **The list is closed.** New data gets an optional kind or a new format.
+//!
+//! | data | stored as | defined in |
+//! |---|---|---|
+//! | audit records | descriptor files that no contract uses | `history/audit.rs` |
+//! | known clients | the same | `history/seen_clients.rs` |
+//! | messages that a group has handled | the same | `queue/handled.rs` |
+//! | the broker id | the same | the broker's `shard/broker_id.rs` |
+//! | steps of the wall clock, in the store | the same | `encoding/row.rs` |
+//! | steps of the wall clock, in the journal | settlements of a group that does not exist | `entry/pseudo_settlements.rs` |
+//! | forgotten idempotency keys | the same | `entry/pseudo_settlements.rs` |
+//! | ranges that a group has missed | intervals of length 0 | `group/mod.rs` |
+//! | a snooze | a nack that keeps the count; the group's row lists the attempt twice | `group/mod.rs` |
+//! | `rules = "warn"` | a redundant byte in the varint of the queue's mode | `queue/stored_options.rs` |
+//! | a front end's attachment | a field of the stored message that clients ignore | `encoding/stored.rs` |
+//! | owners | the labels `owner` and `owner.groups` | the broker's `shard/inspect/owners.rs` |
+//! | a queue's router | the labels `router` and `router.former` | `qwerq_proto::router` |
 
 use std::ops::RangeInclusive;
 
