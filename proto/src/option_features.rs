@@ -6,10 +6,9 @@
 
 use prost::encoding::{WireType, decode_key, decode_varint};
 
-use crate::feature::Feature::{
-    DeadLetterQueue, FlowControl, Groups, V0_1_1, V0_1_2, V0_1_4, Values,
-};
+use crate::feature::Feature::{FlowControl, V0_1_1, V0_1_2};
 use crate::feature::{Feature, Needed};
+use crate::queue_option::QUEUE_OPTIONS;
 
 /// One field of a wire message, and the feature that it needs.
 #[derive(Debug, Clone, Copy)]
@@ -28,49 +27,8 @@ pub struct Row {
     pub fields: &'static [Row],
 }
 
-/// The fields of [`QueueOptions`](crate::wire::QueueOptions).
-pub const QUEUE: &[Row] = &[
-    always(1, "mode"),
-    always(2, "visibility_timeout_ms"),
-    always(3, "max_deliveries"),
-    always(4, "on_failure"),
-    always(5, "retry_backoff_first_ms"),
-    always(6, "retry_backoff_max_ms"),
-    always(7, "schema_mode"),
-    always(8, "on_invalid"),
-    always(9, "compatibility"),
-    always(10, "max_messages"),
-    always(11, "max_bytes"),
-    always(12, "max_age_ms"),
-    always(13, "on_full"),
-    always(14, "dedup_window_ms"),
-    always(15, "dedup_max_keys"),
-    always(16, "message_ttl_ms"),
-    always(17, "on_expiry"),
-    always(18, "delay_ms"),
-    always(19, "max_message_bytes"),
-    always(20, "group_expiry_ms"),
-    always(21, "max_unsettled"),
-    needs(22, "lane_by", FlowControl, "lanes and limits of deliveries"),
-    needs(23, "lane_max_messages", FlowControl, "lanes and limits of deliveries"),
-    needs(24, "max_in_flight", FlowControl, "lanes and limits of deliveries"),
-    needs(25, "rate", FlowControl, "lanes and limits of deliveries"),
-    needs(26, "lane_max_in_flight", FlowControl, "lanes and limits of deliveries"),
-    needs(27, "lane_rate", FlowControl, "lanes and limits of deliveries"),
-    needs(28, "rules", Values, "value rules").unless(&["off"]),
-    needs(29, "groups", Groups, "declared groups").unless(&["auto"]),
-    needs(30, "dead_letter_queue", DeadLetterQueue, "a named dead letter queue")
-        .unless(&["", "none"]),
-    needs(31, "on_unmatched", V0_1_1, "keeping unmatched messages").unless(&["drop"]),
-    needs(32, "keep_finished_ms", V0_1_1, "records of finished messages").unless(&["0"]),
-    needs(33, "keep_finished_bytes", V0_1_1, "records of finished messages"),
-    needs(34, "find_by", V0_1_1, "finding messages by a field").unless(&["", "none"]),
-    needs(35, "burst", V0_1_1, "a burst").unless(&["0"]),
-    needs(36, "lane_burst", V0_1_1, "a burst").unless(&["0"]),
-    needs(37, "redrive_scope", V0_1_4, "redrives for one group").unless(&["stream"]),
-    needs(38, "on_incompatible", V0_1_4, "dead-lettering incompatible messages")
-        .unless(&["deliver"]),
-];
+/// The fields of [`QueueOptions`](crate::wire::QueueOptions), in the order of their numbers.
+pub const QUEUE: &[Row] = &queue_rows();
 
 /// The fields of [`PublishItem`](crate::wire::PublishItem).
 pub const PUBLISH: &[Row] = &[
@@ -103,6 +61,22 @@ const PARTS: &[Row] = &[
 
 const PART: &[Row] =
     &[always(1, "queue"), always(2, "delay_key"), always(3, "index"), always(4, "id")];
+
+/// Converts [`QUEUE_OPTIONS`], whose numbers start at 1 and have no gaps.
+const fn queue_rows() -> [Row; QUEUE_OPTIONS.len()] {
+    let mut rows = [always(0, ""); QUEUE_OPTIONS.len()];
+    let mut options = QUEUE_OPTIONS;
+    while let [option, rest @ ..] = options {
+        let mut row = always(option.number, option.name);
+        if let Some(requirement) = option.requirement {
+            row.needed = Some(requirement.needed);
+            row.neutral = requirement.neutral;
+        }
+        rows[option.number as usize - 1] = row;
+        options = rest;
+    }
+    rows
+}
 
 const fn always(number: u32, name: &'static str) -> Row {
     Row { number, name, needed: None, neutral: &[], fields: &[] }

@@ -1,10 +1,11 @@
 //! The options of a queue in one table: flags and help, REST and its schema, the dashboard, and the
 //! tables in docs/reference/queue-options.md and docs/reference/protocol.md are made from it.
 //!
-//! To add an option, add a field to `QueueOptions` in wire.proto and a row here and in
-//! `option_features`, then implement it in the broker's core. This table defines only its syntax
-//! and description.
+//! To add an option, add a field to `QueueOptions` in wire.proto and a row here, then implement it
+//! in the broker's core. This table defines its syntax, its description and the feature it needs.
 
+use crate::feature::Feature::{DeadLetterQueue, FlowControl, Groups, V0_1_1, V0_1_4, Values};
+use crate::feature::{Feature, Needed};
 use crate::wire::QueueOptions;
 use crate::{duration, size};
 
@@ -30,6 +31,26 @@ pub struct QueueOption {
     pub field: Field,
     /// The narrowest scope that can override this option.
     pub scope: Scope,
+    /// What a broker must support, or `None` if every broker knows the option.
+    pub requirement: Option<Requirement>,
+}
+
+/// The broker feature that an option needs.
+#[derive(Debug, Clone, Copy)]
+#[non_exhaustive]
+pub struct Requirement {
+    /// The feature.
+    pub needed: Needed,
+    /// The values that need no feature, as in [`Row::neutral`](crate::option_features::Row::neutral).
+    pub neutral: &'static [&'static str],
+}
+
+const fn needs(
+    feature: Feature,
+    what: &'static str,
+    neutral: &'static [&'static str],
+) -> Option<Requirement> {
+    Some(Requirement { needed: Needed { feature, what }, neutral })
 }
 
 /// The level at which an option is set, from widest to narrowest.
@@ -123,6 +144,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         sentence: "A queue deletes acknowledged messages. A stream keeps them for replay.",
         field: Field::Text(|options| &mut options.mode),
         scope: Scope::Queue,
+        requirement: None,
     },
     QueueOption {
         number: 7,
@@ -133,6 +155,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         sentence: "Whether a payload needs a contract and may carry unknown fields.",
         field: Field::Text(|options| &mut options.schema_mode),
         scope: Scope::Queue,
+        requirement: None,
     },
     QueueOption {
         number: 8,
@@ -143,6 +166,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         sentence: "What happens to a payload that breaks the contract.",
         field: Field::Text(|options| &mut options.on_invalid),
         scope: Scope::Queue,
+        requirement: None,
     },
     QueueOption {
         number: 28,
@@ -154,6 +178,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
             as contract violations.",
         field: Field::Text(|options| &mut options.rules),
         scope: Scope::Queue,
+        requirement: needs(Values, "value rules", &["off"]),
     },
     QueueOption {
         number: 9,
@@ -165,6 +190,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
             source; backward, forward or full; against last or all.",
         field: Field::Text(|options| &mut options.compatibility),
         scope: Scope::Queue,
+        requirement: None,
     },
     QueueOption {
         number: 2,
@@ -176,6 +202,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
             again.",
         field: Field::U64(|options| &mut options.visibility_timeout_ms),
         scope: Scope::Group,
+        requirement: None,
     },
     QueueOption {
         number: 3,
@@ -186,6 +213,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         sentence: "Maximum number of delivery attempts before --on-failure applies.",
         field: Field::U32(|options| &mut options.max_deliveries),
         scope: Scope::Group,
+        requirement: None,
     },
     QueueOption {
         number: 4,
@@ -196,6 +224,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         sentence: "What happens after --max-deliveries.",
         field: Field::Text(|options| &mut options.on_failure),
         scope: Scope::Queue,
+        requirement: None,
     },
     QueueOption {
         number: 30,
@@ -207,6 +236,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
             QUEUE.dlq.",
         field: Field::Text(|options| &mut options.dead_letter_queue),
         scope: Scope::Queue,
+        requirement: needs(DeadLetterQueue, "a named dead letter queue", &["", "none"]),
     },
     QueueOption {
         number: 5,
@@ -218,6 +248,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
             to the maximum. Use 0s or none for no delay.",
         field: Field::U64(|options| &mut options.retry_backoff_first_ms),
         scope: Scope::Group,
+        requirement: None,
     },
     QueueOption {
         number: 6,
@@ -228,6 +259,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         sentence: "The longest wait before a nacked message is delivered again.",
         field: Field::U64(|options| &mut options.retry_backoff_max_ms),
         scope: Scope::Group,
+        requirement: None,
     },
     QueueOption {
         number: 10,
@@ -238,6 +270,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         sentence: "Maximum number of messages in the queue, or none for no limit.",
         field: Field::U64(|options| &mut options.max_messages),
         scope: Scope::Queue,
+        requirement: None,
     },
     QueueOption {
         number: 11,
@@ -248,6 +281,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         sentence: "Maximum total size of the messages in the queue.",
         field: Field::U64(|options| &mut options.max_bytes),
         scope: Scope::Queue,
+        requirement: None,
     },
     QueueOption {
         number: 12,
@@ -258,6 +292,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         sentence: "How long a stream keeps its messages.",
         field: Field::U64(|options| &mut options.max_age_ms),
         scope: Scope::Queue,
+        requirement: None,
     },
     QueueOption {
         number: 13,
@@ -268,6 +303,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         sentence: "What happens to a publish at --max-messages or --max-bytes.",
         field: Field::Text(|options| &mut options.on_full),
         scope: Scope::Queue,
+        requirement: None,
     },
     QueueOption {
         number: 14,
@@ -278,6 +314,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         sentence: "How long an idempotency key is remembered.",
         field: Field::U64(|options| &mut options.dedup_window_ms),
         scope: Scope::Queue,
+        requirement: None,
     },
     QueueOption {
         number: 15,
@@ -289,6 +326,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
             publishes with a key are refused.",
         field: Field::U64(|options| &mut options.dedup_max_keys),
         scope: Scope::Queue,
+        requirement: None,
     },
     QueueOption {
         number: 16,
@@ -299,6 +337,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         sentence: "How long a message waits before it expires.",
         field: Field::U64(|options| &mut options.message_ttl_ms),
         scope: Scope::Queue,
+        requirement: None,
     },
     QueueOption {
         number: 17,
@@ -309,6 +348,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         sentence: "What happens to an expired message.",
         field: Field::Text(|options| &mut options.on_expiry),
         scope: Scope::Queue,
+        requirement: None,
     },
     QueueOption {
         number: 31,
@@ -319,6 +359,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         sentence: "What happens to a new message that matches no group's filter.",
         field: Field::Text(|options| &mut options.on_unmatched),
         scope: Scope::Queue,
+        requirement: needs(V0_1_1, "keeping unmatched messages", &["drop"]),
     },
     QueueOption {
         number: 38,
@@ -329,6 +370,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         sentence: "What happens to a message that its consumer's contract version would misread.",
         field: Field::Text(|options| &mut options.on_incompatible),
         scope: Scope::Queue,
+        requirement: needs(V0_1_4, "dead-lettering incompatible messages", &["deliver"]),
     },
     QueueOption {
         number: 37,
@@ -340,6 +382,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
             readers, or only the group that failed.",
         field: Field::Text(|options| &mut options.redrive_scope),
         scope: Scope::Queue,
+        requirement: needs(V0_1_4, "redrives for one group", &["stream"]),
     },
     QueueOption {
         number: 18,
@@ -350,6 +393,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         sentence: "How long a message waits before it can be delivered.",
         field: Field::U64(|options| &mut options.delay_ms),
         scope: Scope::Queue,
+        requirement: None,
     },
     QueueOption {
         number: 19,
@@ -360,6 +404,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         sentence: "Maximum message size, including headers.",
         field: Field::U64(|options| &mut options.max_message_bytes),
         scope: Scope::Queue,
+        requirement: None,
     },
     QueueOption {
         number: 29,
@@ -371,6 +416,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
             in advance.",
         field: Field::Text(|options| &mut options.groups),
         scope: Scope::Queue,
+        requirement: needs(Groups, "declared groups", &["auto"]),
     },
     QueueOption {
         number: 20,
@@ -381,6 +427,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         sentence: "Time after which a consumer group without consumers and leases is removed.",
         field: Field::U64(|options| &mut options.group_expiry_ms),
         scope: Scope::Queue,
+        requirement: None,
     },
     QueueOption {
         number: 21,
@@ -392,6 +439,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
             limit, its deliveries pause.",
         field: Field::U64(|options| &mut options.max_unsettled),
         scope: Scope::Queue,
+        requirement: None,
     },
     QueueOption {
         number: 22,
@@ -402,6 +450,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         sentence: "The field of the contract that gives a message its lane, such as customer.id.",
         field: Field::Text(|options| &mut options.lane_by),
         scope: Scope::Queue,
+        requirement: needs(FlowControl, "lanes and limits of deliveries", &[]),
     },
     QueueOption {
         number: 23,
@@ -413,6 +462,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
             are refused.",
         field: Field::U64(|options| &mut options.lane_max_messages),
         scope: Scope::Queue,
+        requirement: needs(FlowControl, "lanes and limits of deliveries", &[]),
     },
     QueueOption {
         number: 24,
@@ -423,6 +473,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         sentence: "Maximum number of messages that the consumers of one group hold at once.",
         field: Field::U64(|options| &mut options.max_in_flight),
         scope: Scope::Lane,
+        requirement: needs(FlowControl, "lanes and limits of deliveries", &[]),
     },
     QueueOption {
         number: 25,
@@ -433,6 +484,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         sentence: "Rate limit for deliveries to each group, such as 100/s.",
         field: Field::Text(|options| &mut options.rate),
         scope: Scope::Lane,
+        requirement: needs(FlowControl, "lanes and limits of deliveries", &[]),
     },
     QueueOption {
         number: 35,
@@ -444,6 +496,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
             builds up while it stays below the limit.",
         field: Field::U32(|options| &mut options.burst),
         scope: Scope::Lane,
+        requirement: needs(V0_1_1, "a burst", &["0"]),
     },
     QueueOption {
         number: 26,
@@ -455,6 +508,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
             once.",
         field: Field::U64(|options| &mut options.lane_max_in_flight),
         scope: Scope::Group,
+        requirement: needs(FlowControl, "lanes and limits of deliveries", &[]),
     },
     QueueOption {
         number: 27,
@@ -465,6 +519,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         sentence: "Rate limit for deliveries from each lane to each group, such as 10/s.",
         field: Field::Text(|options| &mut options.lane_rate),
         scope: Scope::Group,
+        requirement: needs(FlowControl, "lanes and limits of deliveries", &[]),
     },
     QueueOption {
         number: 36,
@@ -476,6 +531,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
             builds up while it stays below the limit.",
         field: Field::U32(|options| &mut options.lane_burst),
         scope: Scope::Group,
+        requirement: needs(V0_1_1, "a burst", &["0"]),
     },
     QueueOption {
         number: 32,
@@ -486,6 +542,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         sentence: "How long the queue keeps a record of each finished message, with its result.",
         field: Field::U64(|options| &mut options.keep_finished_ms),
         scope: Scope::Queue,
+        requirement: needs(V0_1_1, "records of finished messages", &["0"]),
     },
     QueueOption {
         number: 33,
@@ -497,6 +554,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
             oldest are deleted.",
         field: Field::U64(|options| &mut options.keep_finished_bytes),
         scope: Scope::Queue,
+        requirement: needs(V0_1_1, "records of finished messages", &[]),
     },
     QueueOption {
         number: 34,
@@ -508,6 +566,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
             none for its ordering key.",
         field: Field::Text(|options| &mut options.find_by),
         scope: Scope::Queue,
+        requirement: needs(V0_1_1, "finding messages by a field", &["", "none"]),
     },
 ];
 

@@ -26,7 +26,9 @@ fn check_rows(message: &MessageDescriptor, rows: &[Row]) {
         let row = rows
             .iter()
             .find(|row| row.number == field.number() && row.name == field.name())
-            .unwrap_or_else(|| panic!("{name} has no row in proto/src/option_features.rs"));
+            .unwrap_or_else(|| {
+                panic!("{name} has no row in queue_option.rs or option_features.rs")
+            });
 
         match field.kind() {
             Kind::Message(_) if field.is_list() => {}
