@@ -89,6 +89,9 @@ impl Batch {
     /// Fills in the header and the checksum chain. Returns the bytes to write and the identity of
     /// the last record.
     pub(super) fn seal(mut self, place: BatchPlacement, previous: Applied) -> (Vec<u8>, Applied) {
+        debug_assert!((place.offset as usize).is_multiple_of(ALIGN), "batches are aligned");
+        debug_assert!(place.synced < place.number, "a batch is synced after it is written");
+
         assert!(self.open.is_none(), "the last record was not ended");
         let mut last = previous;
         let mut at = BATCH_HEADER;
@@ -148,6 +151,8 @@ pub(super) struct BatchHeader {
 impl BatchHeader {
     /// Writes the header, with its checksum, to the start of `out`.
     pub(super) fn encode(&self, store_id: u128, offset: u32, out: &mut [u8]) {
+        debug_assert!(out.len() >= BATCH_HEADER, "there is room for the header");
+
         put(out, 0, &MAGIC.to_le_bytes());
         put(out, 8, &self.segment.to_le_bytes());
         put(out, 12, &self.length.to_le_bytes());
@@ -194,6 +199,8 @@ impl BatchHeader {
 
 /// Computes a header's checksum, which also covers the store id and the header's offset.
 pub(super) fn header_crc(store_id: u128, offset: u32, fields: &[u8]) -> u32 {
+    debug_assert!(fields.len() == BATCH_HEADER - 8, "the checksum covers all that follows it");
+
     let seed = crc32c::crc32c(&store_id.to_le_bytes());
     crc32c::crc32c_append(crc32c::crc32c_append(seed, &offset.to_le_bytes()), fields)
 }

@@ -148,6 +148,8 @@ pub struct Appended {
 impl Appended {
     /// The position of byte `offset` of the batch's buffer.
     pub fn position(&self, offset: usize) -> Position {
+        debug_assert!(offset <= self.buffer.len(), "the offset is within the batch");
+
         let offset = u32::try_from(offset).expect("a batch fits a segment");
         Position { segment: self.segment, offset: self.base + offset }
     }
@@ -335,6 +337,12 @@ impl<F: Files> Journal<F> {
         sync: bool,
         took: &mut CommitTimes,
     ) -> Result<Appended, JournalError> {
+        self.check_invariants();
+        debug_assert!(
+            self.end as usize + batch.len() <= self.options.segment_bytes as usize,
+            "the batch fits into the current segment"
+        );
+
         let base = self.end;
         let place = BatchPlacement {
             store_id: self.options.store_id,
@@ -390,6 +398,11 @@ impl<F: Files> Journal<F> {
 
     /// Advances the end mark to the last synced write.
     fn mark(&mut self, closed: bool) {
+        debug_assert!(
+            !closed || self.synced == self.number,
+            "a clean close has synced every write"
+        );
+
         let end = End { number: self.synced, index: self.last.index, closed };
         if let Some(Err(error)) = self.mark.as_mut().map(|mark| mark.write(end)) {
             tracing::debug!(%error, "cannot update the journal's end mark");
@@ -450,6 +463,8 @@ impl<F: Files> Journal<F> {
 
     /// Records that a [`SyncJob`] has run.
     pub fn note_synced(&mut self, synced: Synced) {
+        debug_assert!(synced.number <= self.number, "the sync belongs to this journal");
+
         self.synced = self.synced.max(synced.number);
         self.unsynced.retain(|(number, _)| *number > self.synced);
         self.close_synced_handles();
@@ -479,6 +494,8 @@ impl<F: Files> Journal<F> {
     /// A segment that is being read or synced is reused only afterwards. The journal keeps as many
     /// spares as the checkpoint covered segments, expecting the next one to be similar.
     pub fn recycle_through(&mut self, index: u64, kept: &BTreeSet<u32>) {
+        self.check_invariants();
+
         let mut covered = 0;
         {
             let mut live = self.shared.live_mut();
@@ -555,6 +572,8 @@ impl<F: Files> Journal<F> {
     /// Durably removes the records from `index` on, so that the next append gets that index. It
     /// must not be below the first index in the journal.
     pub fn truncate_from(&mut self, index: u64) -> Result<(), JournalError> {
+        debug_assert!(index > 0, "indexes start at 1");
+
         self.shared.healthy()?;
         if index > self.last.index {
             return Ok(());
@@ -590,6 +609,9 @@ impl<F: Files> Journal<F> {
 
     /// Closes the current segment and begins the next one after `previous`.
     fn begin_segment(&mut self, previous: Applied, cut: bool) -> Result<(), JournalError> {
+        self.check_invariants();
+        debug_assert!(cut || previous == self.last, "only a cut restarts the checksum chain");
+
         self.reclaim();
         let slot = match self.spares.pop() {
             Some(slot) => slot,
@@ -636,6 +658,8 @@ impl<F: Files> Journal<F> {
 
     /// Syncs the current segment, and any earlier ones with unsynced writes.
     fn sync_current(&mut self) -> Result<(), JournalError> {
+        self.check_invariants();
+
         for (_, segment) in &self.unsynced {
             segment.slot.sync()?;
         }
@@ -660,6 +684,21 @@ impl<F: Files> Journal<F> {
                 let _ = self.files.remove(&slot.name);
             }
         }
+    }
+
+    /// Asserts, in debug builds, what holds between any two writes.
+    fn check_invariants(&self) {
+        debug_assert!(self.end >= HEADER_END, "batches follow the segment header");
+        debug_assert!((self.end as usize).is_multiple_of(batch::ALIGN), "batches are aligned");
+        debug_assert!(self.synced <= self.number, "only what was written can be synced");
+        debug_assert!(self.deferred <= self.number, "only what was written can be deferred");
+        debug_assert!(self.ahead.iter().is_sorted(), "pending syncs are in the order of writes");
+        debug_assert!(self.ahead.back() <= Some(&self.number), "a pending sync has its write");
+        debug_assert_eq!(
+            self.shared.live().back().map(|live| live.segment.number),
+            Some(self.current.number),
+            "readers see the current segment last"
+        );
     }
 
     /// Allocates the id of a new segment file.

@@ -72,6 +72,8 @@ impl<H: File> PinnedSegments<H> {
 
     /// Pins a segment that leaves the list of live segments.
     pub(super) fn keep(&self, number: u32, slot: &Slot<H>) {
+        debug_assert!(!self.files().contains_key(&number), "a segment is pinned once");
+
         self.files_mut().insert(number, Arc::new(PinnedFile::of(slot)));
     }
 

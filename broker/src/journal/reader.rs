@@ -34,6 +34,12 @@ impl<H> Shared<H> {
         live: VecDeque<LiveSegment<H>>,
         kept: PinnedSegments<H>,
     ) -> Shared<H> {
+        debug_assert!(!live.is_empty(), "a journal always has a segment");
+        debug_assert!(
+            live.iter().is_sorted_by_key(|live| live.segment.number),
+            "segments are in order"
+        );
+
         Shared { store_id, live: RwLock::new(live), kept, poisoned: AtomicBool::new(false) }
     }
 

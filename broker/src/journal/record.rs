@@ -68,6 +68,11 @@ pub(super) fn begin(buffer: &mut Vec<u8>, term: u64, kind: u8) -> usize {
 
 /// Fills in the length of the record that started at `start` and ends with the buffer.
 pub(super) fn end(buffer: &mut [u8], start: usize) {
+    debug_assert!(
+        start + RECORD_HEADER <= buffer.len(),
+        "the caller has only appended to the record"
+    );
+
     let payload = buffer.len() - start - RECORD_HEADER;
     let payload = u32::try_from(payload).expect("a batch is smaller than 4 GiB");
     put(buffer, start + LENGTH, &payload.to_le_bytes());
@@ -103,6 +108,8 @@ pub(super) fn parse(bytes: &[u8], start: usize, previous: u32) -> Option<Raw> {
 
 /// Reads the record at `start` without verifying it.
 pub(super) fn at(bytes: &[u8], start: usize) -> Raw {
+    debug_assert!(start + RECORD_HEADER <= bytes.len(), "the header is complete");
+
     let payload = start + RECORD_HEADER;
     Raw {
         term: term(bytes, start),

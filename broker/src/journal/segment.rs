@@ -64,6 +64,8 @@ pub(super) enum ParsedHeader {
 impl SegmentHeader {
     /// Encodes the header, with its checksum.
     pub(super) fn encode(&self, store_id: u128) -> [u8; SEGMENT_HEADER] {
+        debug_assert!(self.synced <= self.number, "a later write cannot be synced yet");
+
         let mut out = [0; SEGMENT_HEADER];
         put(&mut out, 0, MAGIC);
         put(&mut out, 8, &VERSION.to_le_bytes());
@@ -130,6 +132,8 @@ pub(super) const VERSION_READ: u32 = VERSION;
 
 /// Returns the size of the largest batch that fits into a segment of this size.
 pub(super) fn capacity(segment_bytes: u32) -> usize {
+    debug_assert!(is_valid_size(segment_bytes), "the size was checked when the journal was opened");
+
     segment_bytes as usize - SEGMENT_HEADER
 }
 
@@ -305,6 +309,14 @@ impl<H> LiveSegment<H> {
 
     /// Records a batch at `offset`.
     pub(super) fn grew(&mut self, first_index: u64, last_index: u64, offset: u32) {
+        debug_assert!(first_index == self.last_index + 1, "indexes have no gaps");
+        debug_assert!(first_index <= last_index, "a batch has a record");
+        debug_assert!(offset >= HEADER_END, "batches follow the segment header");
+        debug_assert!(
+            self.sparse_index.last().is_none_or(|(_, last)| *last < offset),
+            "batches are recorded in order"
+        );
+
         let far = |(_, last): &(u64, u32)| offset - last >= INDEX_INTERVAL_BYTES;
         if self.sparse_index.last().is_none_or(far) {
             self.sparse_index.push((first_index, offset));
@@ -314,12 +326,19 @@ impl<H> LiveSegment<H> {
 
     /// Forgets records from `index` on.
     pub(super) fn cut(&mut self, index: u64) {
+        debug_assert!(index > 0, "indexes start at 1");
+
         self.last_index = self.last_index.min(index - 1);
         self.sparse_index.retain(|(first, _)| *first < index);
     }
 
     /// Returns the offset of a batch at or before record `index`, from which to search for it.
     pub(super) fn offset_before(&self, index: u64) -> Option<u32> {
+        debug_assert!(
+            self.previous.index < index && index <= self.last_index,
+            "the segment holds the record"
+        );
+
         let after = self.sparse_index.partition_point(|(first, _)| *first <= index);
         Some(self.sparse_index[after.checked_sub(1)?].1)
     }

@@ -38,6 +38,11 @@ impl<H> Handles<H> {
         files: &impl Files<File = H>,
         segment: &Segment<H>,
     ) -> Result<(), JournalError> {
+        debug_assert!(
+            !self.0.contains_key(&segment.number),
+            "a new handle would miss earlier failures"
+        );
+
         let open = || segment.slot.reopen(files);
         if let (Some(timer), Some(checkpoint)) = (open()?, open()?) {
             self.0.insert(segment.number, [Arc::new(timer), Arc::new(checkpoint)]);
