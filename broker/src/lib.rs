@@ -29,15 +29,14 @@ pub mod metrics;
 mod net;
 pub mod policies;
 pub mod problems;
-pub mod queue_options;
 mod replay;
 pub mod restore;
 #[cfg_attr(test, path = "cluster/simulation/system.rs")]
 mod runtime;
+pub mod schedule;
 mod serve;
 pub mod session;
 pub mod shard;
-pub mod start_at;
 pub mod store;
 mod system;
 mod tls;
@@ -47,9 +46,14 @@ pub mod traces;
 
 pub use cluster::{ClusterConfig, ElectionTimeout, NodeName, Recovery, RecoveryError, Survivor};
 pub use config::{Config, Durability};
-pub use limits::{BUDGET_BYTES, MEMORY_LIMIT_MIN};
+pub use limits::{
+    BUDGET_BYTES, GROUP_FILTERS_BYTES_MAX, LIST_ENTRIES_MAX, MEMORY_LIMIT_MIN, SCHEDULES_BYTES_MAX,
+    SCHEDULES_MAX,
+};
 pub use qwerq_text::{quantity, timestamp};
-pub use serve::{Addresses, ServeError, ServeOptions, Setup, serve, serve_after, serve_with};
+pub use serve::{
+    Addresses, ServeError, ServeOptions, Setup, embedded, serve, serve_after, serve_with,
+};
 pub use system::memory;
 pub use system::past::Past;
 pub use system::raise_file_limit;

@@ -20,8 +20,7 @@ const DELIVERY_BYTES: usize = DELIVERY_OVERHEAD_BYTES as usize;
 
 // Messages and their delivery frames.
 
-/// The largest `max_message_bytes` of a queue: the payload and headers that fit into one frame.
-pub(crate) const MESSAGE_BYTES_MAX: u32 = MAX_FRAME_BYTES - FRAME_OVERHEAD_BYTES;
+pub(crate) use qwerq_core::wire_options::MESSAGE_BYTES_MAX;
 
 /// The maximum number of headers of a message.
 pub(crate) const HEADERS_MAX: usize = 64;
@@ -37,7 +36,7 @@ pub(crate) const KEY_BYTES_MAX: usize = 1_024;
 pub const PUBLISH_HEADERS_MAX: usize = 1 << 20;
 
 /// The maximum number of entries of a list in a request, unless the list has its own limit.
-pub(crate) const LIST_ENTRIES_MAX: usize = 65_536;
+pub const LIST_ENTRIES_MAX: usize = 65_536;
 
 /// The number of headers that report the outcome of a fan-in's parts.
 pub(crate) const PARTS_HEADERS: usize = 4;
@@ -118,7 +117,7 @@ const GROUP_CONTROLS_BYTES: usize = 200;
 pub(crate) const GROUP_CONTROLS_LISTED_MAX: usize = 10_000;
 
 /// The maximum total size of the filters of a queue's groups, which are part of its controls.
-pub(crate) const GROUP_FILTERS_BYTES_MAX: usize = 1 << 20;
+pub const GROUP_FILTERS_BYTES_MAX: usize = 1 << 20;
 
 /// The size of a group filter's counters and its compile error.
 const GROUP_FILTER_FACTS_BYTES: usize = 300;
@@ -218,14 +217,14 @@ const _: () =
 // Schedules. docs/guides/schedules.md documents these limits.
 
 /// The maximum number of schedules of a broker or cluster.
-pub(crate) const SCHEDULES_MAX: usize = 20_000;
+pub const SCHEDULES_MAX: usize = 20_000;
 
 /// The maximum size of the payload and headers of a schedule's message.
 pub(crate) const SCHEDULE_MESSAGE_BYTES_MAX: usize = 256 << 10;
 
 /// The maximum total size of the messages of all schedules. They stay in memory, and a checkpoint
 /// may have to write them all.
-pub(crate) const SCHEDULES_BYTES_MAX: usize = 32 << 20;
+pub const SCHEDULES_BYTES_MAX: usize = 32 << 20;
 
 /// The maximum size of a schedule's run in a batch.
 pub(crate) const SCHEDULED_BYTES_MAX: usize =

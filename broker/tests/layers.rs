@@ -4,9 +4,10 @@
 //! An upward import means that an item is in the wrong module. Move it to the module that owns it;
 //! docs/contributing/architecture.md lists their responsibilities.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 /// The layers, topmost first. A module imports from the layers below its own, and nothing from its
 /// own layer.
@@ -19,34 +20,16 @@ const LAYERS: [&[&str]; 12] = [
     &["backup", "config", "problems"],
     &["cluster"],
     &["calls", "store"],
-    &["policies", "traces", "journal", "tls"],
-    &["metrics", "session", "files", "accept", "start_at", "calendar", "clock", "dead_letter"],
-    &[
-        "disk_health",
-        "headroom",
-        "quantity",
-        "queue_options",
-        "runtime",
-        "timestamp",
-        "token",
-        "token_mark",
-    ],
+    &["policies", "traces", "journal", "schedule", "tls"],
+    &["metrics", "session", "files", "accept", "calendar", "clock", "dead_letter"],
+    &["disk_health", "headroom", "quantity", "runtime", "timestamp", "token", "token_mark"],
     &["checksum", "limits", "system"],
 ];
 
 /// The modules that a front end may name. Others are public only for the broker's own tests and the
 /// commands.
-const FOR_FRONT_ENDS: [&str; 9] = [
-    "config",
-    "front_end",
-    "metrics",
-    "quantity",
-    "queue_options",
-    "start_at",
-    "timestamp",
-    "token",
-    "problems",
-];
+const FOR_FRONT_ENDS: [&str; 7] =
+    ["config", "front_end", "metrics", "quantity", "timestamp", "token", "problems"];
 
 /// Formats the layers as the architecture page shows them.
 fn order() -> String {
@@ -150,39 +133,61 @@ fn the_front_ends_log_as_a_part_of_the_broker() {
 }
 
 #[test]
-fn the_outbox_relay_does_not_import_the_broker() {
-    let dependencies = workspace_dependencies("cli/outbox");
+fn the_outbox_relay_and_the_shared_code_of_commands_do_not_depend_on_the_broker() {
+    for name in ["qwerq-outbox", "qwerq-cli-support"] {
+        let dependencies = workspace_dependencies(name);
 
-    assert!(dependencies.iter().any(|name| name == "qwerq-text"), "{dependencies:?}");
-    assert!(!dependencies.iter().any(|name| name == "qwerq-broker"), "{dependencies:?}");
+        // Both reach the macros only through the Rust client.
+        assert!(dependencies.contains("qwerq-macros"), "{name}: {dependencies:?}");
+        assert!(!dependencies.contains("qwerq-broker"), "{name}: {dependencies:?}");
+    }
+}
+
+#[test]
+fn no_command_names_the_shard() {
+    let mut files = Vec::new();
+    rust_files(&repository().join("src"), &mut files);
+    rust_files(&repository().join("cli"), &mut files);
+    for path in files {
+        let source = fs::read_to_string(&path).expect("a source is text");
+        let names_it =
+            tokens(&source).windows(2).any(|pair| (pair[0].1, pair[1].1) == ("shard", "::"));
+        assert!(!names_it, "{}", path.display());
+    }
 }
 
 #[test]
 fn contracts_and_the_compiler_do_not_depend_on_the_state_machines() {
-    for folder in ["broker/contracts", "codegen"] {
-        let dependencies = workspace_dependencies(folder);
+    for name in ["qwerq-contracts", "qwerq-codegen"] {
+        let dependencies = workspace_dependencies(name);
 
-        assert!(dependencies.iter().any(|name| name == "qwerq-proto"), "{dependencies:?}");
-        for forbidden in ["qwerq-core", "qwerq-broker"] {
-            assert!(!dependencies.iter().any(|name| name == forbidden), "{folder}: {forbidden}");
-        }
+        assert!(dependencies.contains("qwerq-proto"), "{name}: {dependencies:?}");
+        assert!(!dependencies.contains("qwerq-core"), "{name}: {dependencies:?}");
     }
 }
 
 #[test]
 fn the_text_formats_depend_on_no_other_crate_of_the_workspace() {
-    assert_eq!(workspace_dependencies("broker/text"), Vec::<String>::new());
+    assert_eq!(workspace_dependencies("qwerq-text"), BTreeSet::new());
 }
 
-/// Returns the crates of the workspace that the manifest in `folder` lists as dependencies.
-fn workspace_dependencies(folder: &str) -> Vec<String> {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(folder).join("Cargo.toml");
-    let manifest = fs::read_to_string(path).expect("the crate has a manifest");
+fn repository() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
+}
 
-    manifest
+/// Returns the crates of the workspace that a crate depends on, directly or through others.
+fn workspace_dependencies(name: &str) -> BTreeSet<String> {
+    let tree = Command::new(env!("CARGO"))
+        .args(["tree", "--offline", "--edges", "normal", "--prefix", "none", "--package", name])
+        .current_dir(repository())
+        .output()
+        .expect("cargo starts");
+    assert!(tree.status.success(), "{}", String::from_utf8_lossy(&tree.stderr));
+
+    String::from_utf8_lossy(&tree.stdout)
         .lines()
-        .filter(|line| line.starts_with("qwerq"))
-        .filter_map(|line| line.split(['.', ' ']).next())
+        .filter_map(|line| line.split(' ').next())
+        .filter(|other| other.starts_with("qwerq") && *other != name)
         .map(str::to_owned)
         .collect()
 }

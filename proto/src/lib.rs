@@ -24,6 +24,8 @@ pub mod printable;
 pub mod queue_option;
 pub mod queue_update;
 pub mod rate;
+#[doc(hidden)]
+pub mod report_text;
 pub mod router;
 pub mod secret;
 pub mod size;

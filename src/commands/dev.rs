@@ -10,7 +10,8 @@ use std::{fs, thread};
 
 use clap::Args;
 use qwerq_broker::Addresses;
-use qwerq_cli_support::server::{chain, ready_line};
+use qwerq_broker::embedded::ready_line;
+use qwerq_cli_support::failure::chain;
 use qwerq_codegen::config::CONFIG;
 use qwerq_codegen::routers::Routers;
 use qwerq_proto::wire::SchemaRegister;

@@ -44,6 +44,7 @@ mod status;
 #[cfg(test)]
 mod tests;
 mod token;
+mod toml_keys;
 
 use clap::{Parser, Subcommand};
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use clap::Args;
 use qwerq::Client;
-use qwerq_broker::problems::sentence;
 use qwerq_json::Status;
+use qwerq_proto::report_text::sentence;
 use qwerq_proto::wire::{QueueMemory, StatusResponse, Trouble};
 use qwerq_text::quantity::{age, bytes, count, counted};
 

@@ -66,4 +66,5 @@ pub use queue::options;
 pub use queue::options::QueueOptions;
 pub use queue::rate::Rate;
 pub use queue::schema::{SchemaFile, SchemaRecord, Schemas};
+pub use queue::wire_options;
 pub use state::{Changes, Space, State};

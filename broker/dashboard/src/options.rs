@@ -3,8 +3,8 @@
 use askama::Template;
 use axum::response::Response;
 use qwerq_broker::quantity::{bytes, count};
-use qwerq_broker::queue_options::options_on_wire;
 use qwerq_broker::token::Right;
+use qwerq_core::wire_options::options_on_wire;
 use qwerq_proto::queue_option::{QueueOption, Value, ValueKind, given};
 use qwerq_proto::{name, wire};
 use serde::Deserialize;

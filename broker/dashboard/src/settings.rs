@@ -5,7 +5,7 @@ use axum::response::Response;
 use qwerq_broker::config::{Config, Durability};
 use qwerq_broker::front_end::{HEARTBEAT, PUBLISH_WINDOW_BYTES, PUBLISH_WINDOW_REQUESTS};
 use qwerq_broker::quantity::{bytes, count};
-use qwerq_broker::queue_options::options_on_wire;
+use qwerq_core::wire_options::options_on_wire;
 use qwerq_proto::duration;
 
 use super::frame::{ErrorPage, Frame, Section, page};

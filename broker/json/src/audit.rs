@@ -1,7 +1,7 @@
 //! A record of the audit trail.
 
-use qwerq_broker::timestamp::format_ms;
 use qwerq_proto::wire;
+use qwerq_text::timestamp::format_ms;
 use serde::Serialize;
 use utoipa::ToSchema;
 

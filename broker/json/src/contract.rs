@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use qwerq_broker::timestamp::format_ms;
 use qwerq_contracts::bundled;
 use qwerq_proto::wire;
+use qwerq_text::timestamp::format_ms;
 use serde::Serialize;
 use similar::TextDiff;
 use utoipa::ToSchema;

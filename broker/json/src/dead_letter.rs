@@ -1,7 +1,7 @@
 //! Dead letters, their kinds, and the outcome of a redrive, a purge or a search.
 
-use qwerq_broker::timestamp::format_ms;
 use qwerq_proto::wire;
+use qwerq_text::timestamp::format_ms;
 use serde::Serialize;
 use utoipa::ToSchema;
 

@@ -1,8 +1,8 @@
 //! Consumer groups, lanes, and their pauses.
 
-use qwerq_broker::timestamp::format_ms;
 use qwerq_proto::controls::{InForce, filtered_group};
 use qwerq_proto::wire;
+use qwerq_text::timestamp::format_ms;
 use serde::Serialize;
 use utoipa::ToSchema;
 

@@ -22,6 +22,7 @@ mod queue;
 mod queue_options;
 mod refusal;
 mod schedule;
+pub mod start_at;
 mod status;
 mod timeline;
 mod token;

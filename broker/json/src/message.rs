@@ -9,10 +9,10 @@ use std::collections::BTreeMap;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use prost_reflect::MessageDescriptor;
-use qwerq_broker::timestamp::format_ms;
 use qwerq_contracts::json;
 use qwerq_core::MessageId;
 use qwerq_proto::{name, wire};
+use qwerq_text::timestamp::format_ms;
 use serde::Serialize;
 use utoipa::ToSchema;
 

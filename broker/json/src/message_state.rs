@@ -1,7 +1,7 @@
 //! The state of a message in a consumer group, and its failed attempts.
 
-use qwerq_broker::timestamp::format_ms;
 use qwerq_proto::wire;
+use qwerq_text::timestamp::format_ms;
 use serde::Serialize;
 use utoipa::ToSchema;
 

@@ -4,8 +4,8 @@
 use std::fmt;
 use std::sync::LazyLock;
 
-use qwerq_broker::queue_options::options_on_wire;
 use qwerq_core::options::SchemaMode;
+use qwerq_core::wire_options::options_on_wire;
 use qwerq_proto::queue_option::{
     AUTO_COUNT, Field, QUEUE_OPTIONS, QueueOption, Value, ValueKind, given,
 };

@@ -2,9 +2,9 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use qwerq_broker::metrics::text_of_payload;
-use qwerq_broker::timestamp::format_ms;
+use qwerq_proto::report_text::text_of_payload;
 use qwerq_proto::wire;
+use qwerq_text::timestamp::format_ms;
 use serde::Serialize;
 use utoipa::ToSchema;
 

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use qwerq_broker::problems;
-use qwerq_broker::timestamp::format_ms;
+use qwerq_proto::report_text::sentence;
 use qwerq_proto::wire;
+use qwerq_text::timestamp::format_ms;
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -76,7 +76,7 @@ impl From<wire::StatusResponse> for Status {
         });
 
         let trouble = |trouble: wire::Trouble| Trouble {
-            text: problems::sentence(&trouble),
+            text: sentence(&trouble),
             kind: trouble.kind,
             severity: trouble.severity,
             queue: non_empty(trouble.queue),

@@ -1,9 +1,9 @@
 //! Builds the timeline of a message in one group, as timestamped sentences. The CLI and the
 //! dashboard share it.
 
-use qwerq_broker::quantity::counted;
 use qwerq_proto::tracked::{outcome, state};
 use qwerq_proto::wire;
+use qwerq_text::quantity::counted;
 
 use crate::Progress;
 

@@ -1,7 +1,7 @@
 //! Tokens, their permissions, and new secrets.
 
-use qwerq_broker::timestamp::format_ms;
 use qwerq_proto::wire;
+use qwerq_text::timestamp::format_ms;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 
 use prost_reflect::MessageDescriptor;
-use qwerq_broker::timestamp::format_ms;
 use qwerq_proto::tracked::state;
 use qwerq_proto::wire;
+use qwerq_text::timestamp::format_ms;
 use serde::Serialize;
 use utoipa::ToSchema;
 

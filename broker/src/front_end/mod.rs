@@ -3,7 +3,7 @@
 //!
 //! The program passes its [`FrontEnd`]s to [`serve`](crate::serve()). Each one gets a [`Port`] for
 //! its connections, and a [`Broker`] for sessions and read-only views. Besides this module it may
-//! use the plain values of `config`, `metrics`, `quantity`, `queue_options`, `timestamp`, `token`
+//! use the plain values of `config`, `metrics`, `quantity`, `timestamp`, `token`
 //! and `problems`. It never sees the shard, its commands, the journal or the store. See `handle.rs`
 //! and `local.rs`.
 

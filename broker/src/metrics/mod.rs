@@ -30,7 +30,7 @@ pub use error_counts::DELETED_QUEUES;
 use error_counts::{ErrorCounts, Violations};
 pub use instrument::{Counter, Gauge, Histogram, Tally};
 use refusals::Refusals;
-pub use refusals::{Outcome, Refusal, Sender, Sent, readable_payload, text_of_payload};
+pub use refusals::{Outcome, Refusal, Sender, Sent};
 pub use stats::{
     Activity, Baseline, ClockStep, GroupGap, GroupStats, GroupsOf, HandlerBacklog, MemoryStats,
     MisreadStats, Occurrences, QueueStats, Stats,

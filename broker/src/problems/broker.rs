@@ -210,7 +210,7 @@ fn of_certificate(peers: &str, (from, until): (u64, u64), now: u64) -> Option<wi
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::problems::sentence;
+    use qwerq_proto::report_text::sentence;
 
     #[test]
     fn a_certificate_is_reported_shortly_before_it_expires() {

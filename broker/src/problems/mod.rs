@@ -28,6 +28,5 @@ pub(crate) use notes::notes;
 pub use problem::{Problem, worse_first};
 pub(crate) use publishers::describe_publishers;
 pub(crate) use report::Report;
-pub use report::sentence;
 pub use skipped::Skipped;
 pub use surroundings::Surroundings;

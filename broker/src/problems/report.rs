@@ -3,12 +3,6 @@
 
 use qwerq_proto::{excerpt, wire};
 
-/// Returns the description of a problem as plain text.
-#[must_use]
-pub fn sentence(problem: &wire::Trouble) -> String {
-    problem.phrases.iter().map(|phrase| phrase.text.as_str()).collect()
-}
-
 /// A builder for the description of a problem. Text from clients must go through [`Report::name`],
 /// [`Report::quote`] or [`Report::detail`], which shorten it.
 pub(crate) struct Report(wire::Trouble);

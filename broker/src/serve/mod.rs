@@ -1,5 +1,6 @@
 //! `serve`: starts the broker's components, runs until asked to stop, and shuts them down in order.
 
+pub mod embedded;
 mod no_access;
 
 use std::future::Future;

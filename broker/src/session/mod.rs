@@ -7,6 +7,7 @@
 mod budget;
 mod caller;
 mod headers;
+pub(crate) mod item;
 pub(crate) mod lists;
 pub(crate) mod local;
 mod offload;

@@ -81,7 +81,6 @@ use waiting::Reason;
 
 pub(crate) use crate::dead_letter::{ATTEMPTS, CONTRACT_QUEUE, FIRST_FAILED_AT, SOURCE_QUEUE};
 pub use admin::contracts::compatibility::compare;
-pub use admin::schedules::preview;
 pub(crate) use audit::denials::denied_to;
 pub use command::{
     ActivateCommand, Check, Command, Compare, ConsumerInfo, FieldLanes, FilterErrors, Protected,

@@ -52,12 +52,12 @@ use indicatif::ProgressBar;
 use qwerq_proto::duration;
 use qwerq_proto::secret::Secret;
 
+use qwerq_broker::embedded::{Server, UNOPTIMISED_WARNING};
 use qwerq_cli_support::broker;
 use qwerq_cli_support::failure::Failure;
 use qwerq_cli_support::input::interruption::interruption;
 use qwerq_cli_support::input::{setting, text};
 use qwerq_cli_support::output::{self, Output, progress};
-use qwerq_cli_support::server::{Server, UNOPTIMISED_WARNING};
 
 use bound::Bounds;
 use cores::Cores;
@@ -166,7 +166,7 @@ pub struct BenchArgs {
 ///
 /// # Errors
 /// Fails if a scenario cannot run, or if a measurement violates a bound of `--check`.
-pub fn run(args: BenchArgs, server: Server) -> Result<(), Failure> {
+pub fn run(args: BenchArgs, server: &'static Server<Failure>) -> Result<(), Failure> {
     let bounds = args.check.as_deref().map(Bounds::read).transpose()?;
     let bench = prepare(&args, server)?;
     let mut measurements = Measurements::default();
@@ -178,7 +178,7 @@ pub fn run(args: BenchArgs, server: Server) -> Result<(), Failure> {
     }
 }
 
-fn prepare(args: &BenchArgs, server: Server) -> Result<Bench, Failure> {
+fn prepare(args: &BenchArgs, server: &'static Server<Failure>) -> Result<Bench, Failure> {
     if let Some(scenario) = args
         .scenario
         .iter()

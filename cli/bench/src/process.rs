@@ -12,9 +12,9 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use crate::cores::Cores;
+use qwerq_broker::embedded::Server;
 use qwerq_cli_support::broker::http;
 use qwerq_cli_support::failure::Failure;
-use qwerq_cli_support::server::Server;
 
 /// How long a broker may take to become ready.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
@@ -24,7 +24,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) struct Launch {
     pub(crate) binary: PathBuf,
     /// Sets up the broker that runs inside this process.
-    pub(crate) server: Server,
+    pub(crate) server: &'static Server<Failure>,
     pub(crate) cores: Cores,
     /// The parent of the broker's data directory.
     pub(crate) directory: PathBuf,

@@ -25,10 +25,11 @@ use tokio::net::TcpSocket;
 use tokio::signal::unix::SignalKind;
 
 use progress::SeedProgress;
+use qwerq_broker::embedded::{Server, ready_line};
 use qwerq_cli_support::failure::Failure;
+use qwerq_cli_support::failure::chain;
 use qwerq_cli_support::input::interruption::Interruption;
 use qwerq_cli_support::output::Output;
-use qwerq_cli_support::server::{Server, chain, ready_line};
 use shop::Shop;
 use story::{ORDER, PAST_S, STEP_S};
 
@@ -56,7 +57,7 @@ pub struct DemoArgs {
 ///
 /// # Errors
 /// Fails if the broker or the shop cannot start.
-pub fn run(args: &DemoArgs, server: Server) -> Result<(), Failure> {
+pub fn run(args: &DemoArgs, server: &'static Server<Failure>) -> Result<(), Failure> {
     // A closed terminal must not leave the folder behind either.
     let ending = [
         SignalKind::terminate(),

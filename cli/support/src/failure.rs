@@ -313,6 +313,23 @@ fn next_step(refusal: &Refusal, queue: Option<&str>) -> Option<String> {
     Some(step)
 }
 
+/// Converts an error to a failure, with its source chain as context.
+pub fn chain(error: &dyn std::error::Error) -> Failure {
+    let mut failure = Failure::failed(error.to_string());
+    let mut cause = error.source();
+    let mut previous = error.to_string();
+    while let Some(error) = cause {
+        let text = error.to_string();
+        // Some errors already include their source in their message.
+        if !previous.contains(&text) {
+            failure = failure.context(&text);
+        }
+        previous = text;
+        cause = error.source();
+    }
+    failure
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

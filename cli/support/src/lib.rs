@@ -3,7 +3,6 @@
 //! - `input/` parses user input: shared flags, times, payloads and queue options.
 //! - `output/` prints lines, tables, messages as JSON, and progress.
 //! - `broker/` connects to a broker, fetches contracts, and makes HTTP requests.
-//! - `server.rs` runs a broker in the command's own process.
 //! - `failure.rs` defines exit codes, and errors with their next step.
 
 // `output` keeps text from clients from acting on the terminal, and `println!` would bypass it.
@@ -18,4 +17,3 @@ pub mod broker;
 pub mod failure;
 pub mod input;
 pub mod output;
-pub mod server;

@@ -24,7 +24,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use qwerq::Client;
-use qwerq_broker::shard::preview::{SCHEDULES_BYTES_MAX, SCHEDULES_MAX};
+use qwerq_broker::{SCHEDULES_BYTES_MAX, SCHEDULES_MAX};
 use qwerq_codegen::config::CONFIG;
 use qwerq_proto::{name, size};
 

@@ -18,9 +18,10 @@ use super::plan::{Action, Change, Kind, Plan, Undeclared};
 use super::repeats::{self, PrintedDiffs, Shared};
 use crate::broker::setup::Found;
 use crate::commands::contract::{print_findings, repository_top};
+use crate::commands::toml_keys;
 use crate::failure::Failure;
 use crate::output::annotation::{Annotator, Spot};
-use crate::output::{Output, keys, note};
+use crate::output::{Output, note};
 
 /// Maximum number of mistakes that an error lists.
 const MISTAKES_MAX: usize = 50;
@@ -397,7 +398,7 @@ fn spot(place: &Place) -> Spot {
 fn undeclared_line(undeclared: &Undeclared, subject: &str, config: &str) -> String {
     let key = match &undeclared.key {
         Some((key, Some(value))) => {
-            format!("{key} = {} of ", Excerpt::<1_024>::from(keys::written(value)))
+            format!("{key} = {} of ", Excerpt::<1_024>::from(toml_keys::written(value)))
         }
         Some((key, None)) => format!("{key} of "),
         None => String::new(),
@@ -416,7 +417,11 @@ fn lines(change: &Change, printed: &mut PrintedDiffs) -> Vec<String> {
     for value in &change.values {
         for (sign, side) in [('-', &value.before), ('+', &value.after)] {
             lines.extend(side.iter().map(|side| {
-                format!("{sign}   {} = {}", value.key, Excerpt::<1_024>::from(keys::written(side)))
+                format!(
+                    "{sign}   {} = {}",
+                    value.key,
+                    Excerpt::<1_024>::from(toml_keys::written(side))
+                )
             }));
         }
     }

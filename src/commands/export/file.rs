@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use qwerq::Schema;
-use qwerq_broker::queue_options::{merged, options_on_wire};
 use qwerq_core::QueueOptions;
 use qwerq_core::options::SchemaMode;
+use qwerq_core::wire_options::{merged, options_on_wire};
 use qwerq_proto::controls::{NO_FILTER, named};
 use qwerq_proto::{name, wire};
 use qwerq_sqs::declared::Declared;
@@ -17,9 +17,9 @@ use super::router::{JobOptions, Router, take_common, take_common_groups};
 use super::tree::Tree;
 use crate::broker::contract::JsonContract;
 use crate::broker::setup::{HOLDING_GROUP, Setup};
+use crate::commands::toml_keys::{self, Keys};
 use crate::input::queue_option::flags;
 use crate::input::setting::Setting;
-use crate::output::keys::{self, Keys};
 
 /// Returns the file's text, and a note for each setting that it omits.
 pub(super) fn text(
@@ -55,8 +55,12 @@ pub(super) fn text(
 
 /// Renders a table, with `name` as its first key.
 pub(super) fn table(header: &str, name: &str, keys: Keys) -> String {
-    let lines = keys.iter().map(|(key, value)| format!("{key} = {}\n", keys::written(value)));
-    format!("[[{header}]]\nname = {}\n{}", keys::written(&name.into()), lines.collect::<String>())
+    let lines = keys.iter().map(|(key, value)| format!("{key} = {}\n", toml_keys::written(value)));
+    format!(
+        "[[{header}]]\nname = {}\n{}",
+        toml_keys::written(&name.into()),
+        lines.collect::<String>()
+    )
 }
 
 /// The keys that name a contract.
@@ -78,15 +82,15 @@ pub(super) fn contract_keys(Schema { version, .. }: &Schema, proto: Option<&Stri
 fn changed(options: &wire::QueueOptions, defaults: &QueueOptions) -> Keys {
     let longest_wait_ms = defaults.retry_backoff_max_ms;
     let defaults =
-        keys::of_options(&options_on_wire(defaults, SchemaMode::Permissive), longest_wait_ms);
-    keys::of_options(options, longest_wait_ms)
+        toml_keys::of_options(&options_on_wire(defaults, SchemaMode::Permissive), longest_wait_ms);
+    toml_keys::of_options(options, longest_wait_ms)
         .into_iter()
         .filter(|key| !defaults.contains(key))
         .collect()
 }
 
 fn sqs_keys(queue: &Setup) -> Keys {
-    keys::of_sqs(&Declared::of(&queue.labels, &queue.options))
+    toml_keys::of_sqs(&Declared::of(&queue.labels, &queue.options))
 }
 
 /// Returns the keys of each group.
@@ -100,7 +104,7 @@ fn group_keys(queue: &Setup) -> BTreeMap<String, Keys> {
             own.filter.clone()
         };
         let filter = (!filter.is_empty()).then(|| ("where".to_owned(), Value::from(filter)));
-        let options = keys::of_options(&own.options, queue.options.retry_backoff_max_ms());
+        let options = toml_keys::of_options(&own.options, queue.options.retry_backoff_max_ms());
         groups.insert(group.clone(), filter.into_iter().chain(options).collect());
     }
     groups
@@ -119,7 +123,7 @@ impl File {
         let owners: BTreeSet<&str> = declared.map(|queue| queue.info.owner.as_str()).collect();
         match Vec::from_iter(owners)[..] {
             [] | [""] => {}
-            [owner] => self.text.push_str(&format!("owner = {}\n", keys::written(&owner.into()))),
+            [owner] => self.text.push_str(&format!("owner = {}\n", toml_keys::written(&owner.into()))),
             _ => self.notes.push(
                 "`owner` is left out, because the queues do not all have the same one; export each \
                  team's queues with --queue"
@@ -206,7 +210,11 @@ impl File {
         }
 
         for (schedule, found) in declared {
-            self.add("queue.schedule", schedule, keys::of_new_schedule(&found.set, json.as_ref()));
+            self.add(
+                "queue.schedule",
+                schedule,
+                toml_keys::of_new_schedule(&found.set, json.as_ref()),
+            );
             if found.is_paused {
                 self.notes.push(format!(
                     "schedule {schedule} of {name} is paused; on another broker it will run"
@@ -226,7 +234,7 @@ impl File {
             wire::QueueOptions { mode: options.mode.clone(), ..wire::QueueOptions::default() };
         let defaults = merged(&QueueOptions::default(), &mode, true).unwrap_or_default();
         let mut keys = match with_defaults {
-            true => keys::of_options(options, defaults.retry_backoff_max_ms),
+            true => toml_keys::of_options(options, defaults.retry_backoff_max_ms),
             // Compare with a stream's own defaults, but still list its mode.
             false => {
                 changed(options, &QueueOptions { mode: QueueOptions::default().mode, ..defaults })

@@ -7,7 +7,7 @@ use qwerq_codegen::service::default_prefix;
 use qwerq_proto::router;
 
 use crate::broker::setup::Setup;
-use crate::output::keys::{self, Keys};
+use crate::commands::toml_keys::{self, Keys};
 
 #[derive(Debug, Clone)]
 pub(super) struct Router {
@@ -45,7 +45,7 @@ impl Router {
             .filter_map(|(key, value)| Some((key.to_owned(), value?.as_str().into())));
         let lines = identity
             .chain(settings)
-            .map(|(key, value)| format!("{key} = {}\n", keys::written(&value)));
+            .map(|(key, value)| format!("{key} = {}\n", toml_keys::written(&value)));
         format!("[[queue]]\n{}", lines.collect::<String>())
     }
 }

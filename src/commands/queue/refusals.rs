@@ -1,8 +1,8 @@
 //! `qwer-q queue refusals`.
 
 use clap::Args;
-use qwerq_broker::metrics::readable_payload;
 use qwerq_json as json;
+use qwerq_proto::report_text::readable_payload;
 use qwerq_proto::wire::Refusal;
 use qwerq_text::timestamp;
 

@@ -37,7 +37,8 @@ use crate::input::setting::Setting;
 use crate::output::{self, log::Log};
 use memory::Memory;
 use proto_compiler::ProtoCompiler;
-use qwerq_cli_support::server::{Server, UNOPTIMISED_WARNING, chain, ready_line};
+use qwerq_broker::embedded::{Server, UNOPTIMISED_WARNING, ready_line};
+use qwerq_cli_support::failure::chain;
 use settings::{BROKER_SETTINGS, DurabilityMode, Settings, queue_default_settings};
 use sources::Sources;
 
@@ -198,7 +199,7 @@ fn announce(addresses: qwerq_broker::Addresses) {
 }
 
 /// The broker for commands that run one in their own process.
-pub(super) const SERVER: Server = Server { config: config_of, front_ends };
+pub(super) const SERVER: &Server<Failure> = &Server { config: config_of, front_ends };
 
 fn config_of(flags: &[(&str, &str)]) -> Result<Config, Failure> {
     let flags = flags.iter().map(|&(flag, value)| (flag.to_owned(), value.to_owned())).collect();
@@ -208,11 +209,8 @@ fn config_of(flags: &[(&str, &str)]) -> Result<Config, Failure> {
 fn config(settings: Settings, log_lines_dropped: Arc<AtomicU64>) -> Result<Config, Failure> {
     let tls = tls(&settings)?;
     let cluster = cluster(&settings)?;
-    let defaults = qwerq_broker::queue_options::merged(
-        &QueueOptions::default(),
-        &settings.queue_defaults,
-        false,
-    );
+    let defaults =
+        qwerq_core::wire_options::merged(&QueueOptions::default(), &settings.queue_defaults, false);
     let fields = defaults
         .as_ref()
         .ok()

@@ -11,6 +11,7 @@ pub(crate) mod rate;
 mod redrive_copies;
 pub(crate) mod schema;
 mod stored_options;
+pub mod wire_options;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

@@ -6,8 +6,8 @@
 use std::borrow::Cow;
 use std::fmt;
 
-use qwerq_broker::queue_options::options_on_wire;
 use qwerq_core::options::SchemaMode;
+use qwerq_core::wire_options::options_on_wire;
 use qwerq_json::option_schema;
 use qwerq_proto::controls::{INHERIT, NO_FILTER};
 use qwerq_proto::queue_option::{Field, Scope, given};

@@ -9,5 +9,5 @@ pub(crate) fn parse(text: &str) -> Result<wire::StartAt, Problem> {
     let refused = |why| {
         Problem::new(ErrorCode::InvalidArgument, format!("from: {why}")).detail("field", "from")
     };
-    Ok(wire::StartAt { at: Some(qwerq_broker::start_at::parse(text).map_err(refused)?) })
+    Ok(wire::StartAt { at: Some(qwerq_json::start_at::parse(text).map_err(refused)?) })
 }

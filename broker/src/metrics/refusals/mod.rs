@@ -4,7 +4,6 @@
 //! clients send. See `queue.rs`, which folds the refusals of one queue.
 
 mod field;
-mod payload;
 mod queue;
 #[cfg(test)]
 mod tests;
@@ -15,7 +14,6 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use qwerq_proto::{name, wire};
 
 pub(super) use field::field_of;
-pub use payload::{readable_payload, text_of_payload};
 use queue::{Batch, OfQueue};
 
 /// The limits for queues that are known to exist.

@@ -2,6 +2,7 @@
 //! interfaces.
 
 use qwerq_proto::ErrorCode;
+use qwerq_proto::report_text::readable_payload;
 
 use super::field::field_of;
 use super::queue::{PAYLOAD_BYTES_MAX, QUIET_MS, ROWS_MAX};

@@ -9,11 +9,11 @@ use qwerq_core::{MessageId, Millis, Properties, Queue};
 use qwerq_proto::wire;
 
 use crate::dead_letter::{ATTEMPTS, CONTRACT_QUEUE, is_redrive_mark};
+use crate::schedule::message::SCHEDULE_HEADERS;
 use crate::session::RESERVED_HEADER;
+use crate::session::item::priority_of;
 use crate::shard::inspect::View;
-use crate::shard::publish::priority_of;
 use crate::shard::publish::relations::PARTS_HEADERS;
-use crate::shard::publish::scheduled::SCHEDULE_HEADERS;
 use crate::shard::written_version::{contract_queue, written_version};
 
 /// The history of a message that has been a dead letter before.

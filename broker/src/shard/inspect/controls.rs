@@ -3,13 +3,13 @@
 
 use qwerq_core::controls::{Controls, GroupOptions, Pause};
 use qwerq_core::dispatch::GroupKey;
+use qwerq_core::wire_options::rate_on_wire;
 use qwerq_core::{Group, Queue};
 use qwerq_proto::controls::named;
 use qwerq_proto::{excerpt, wire};
 
 use super::View;
 use crate::limits::GROUP_CONTROLS_LISTED_MAX;
-use crate::queue_options::rate_on_wire;
 use crate::shard::connections::reply::Handled;
 use crate::shard::lookup::queue_of;
 use crate::timestamp;

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use prost::Message;
 use qwerq_core::dispatch::GroupKey;
 use qwerq_core::options::{Mode, UnknownWord};
+use qwerq_core::wire_options::options_on_wire;
 use qwerq_core::{Millis, Obstacle, Queue, Rejection};
 use qwerq_proto::{ErrorCode, wire};
 
 use super::{View, contracts, owners};
 use crate::limits::{GROUPS_LISTED_MAX, LISTED_BYTES_MAX, LISTED_WHOLE_BYTES_MAX};
 use crate::policies::QueueView;
-use crate::queue_options::options_on_wire;
 use crate::session::Requester;
 use crate::session::local::QueueNames;
 use crate::shard::connections::reply::{self, Handled};

@@ -9,10 +9,10 @@ use qwerq_proto::{ErrorCode, excerpt, wire};
 use super::View;
 use crate::calendar::expression::warning_of;
 use crate::calendar::{Calendar, zone};
+use crate::schedule::message::item_of;
 use crate::session::Requester;
 use crate::shard::connections::reply::Handled;
 use crate::shard::lookup::queue_of;
-use crate::shard::publish::scheduled::item_of;
 use crate::token::Right;
 
 /// The number of upcoming runs in the description of one schedule.

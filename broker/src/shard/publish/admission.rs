@@ -10,8 +10,9 @@ use qwerq_proto::wire::{self, PublishItem};
 
 use super::lane::check_lane;
 use super::relations::{self, RelatedItem};
-use super::{check_item, due_and_expiry, message_size, new_message, priority_of, properties};
+use super::{due_and_expiry, new_message, properties};
 use crate::clock::Clock;
+use crate::session::item::{check_item, message_size, priority_of};
 use crate::shard::Shard;
 use crate::shard::command::PublishCommand;
 use crate::shard::connections::reply::ItemReply;

@@ -9,10 +9,11 @@ use qwerq_proto::ErrorCode;
 use qwerq_proto::wire::{self, PublishItem};
 
 use super::lane::check_lane;
-use super::{PublishPlan, check_item, content, message_size, priority_of, properties};
+use super::{PublishPlan, content, properties};
 use crate::dead_letter::Cause;
 use crate::limits::MOVED_BYTES;
 use crate::replay::MovedMessage;
+use crate::session::item::{check_item, message_size, priority_of};
 use crate::shard::command::PublishCommand;
 use crate::shard::connections::reply::ItemReply;
 use crate::shard::context::RequestContext;

@@ -19,14 +19,11 @@ pub(super) mod scheduled;
 mod set_review;
 mod upgrades;
 
-use bytes::Bytes;
 use qwerq_core::options::SchemaMode;
 use qwerq_core::stored::{Content, key_hash};
-use qwerq_core::{MessageId, Millis, NewMessage, Priority, Properties, QueueId, QueueOptions};
+use qwerq_core::{MessageId, Millis, NewMessage, Properties, QueueId, QueueOptions};
 use qwerq_proto::wire::{self, PublishItem};
-use qwerq_proto::{
-    DELAY_KEY_BYTES_MAX, ErrorCode, LANE_BYTES_MAX, MESSAGE_ID_BYTES, PRIORITY_MAX, excerpt, name,
-};
+use qwerq_proto::{ErrorCode, excerpt, name};
 
 use super::command::{Command, PublishCommand};
 use super::connections::reply::{self, ItemReply, PublishReply, Reply};
@@ -34,9 +31,9 @@ use super::context::RequestContext;
 use super::find_field::FindField;
 use super::lookup::queue_not_found;
 use super::{Fault, Shard};
-use crate::limits::{ATTACHMENT_BYTES_MAX, BATCH_ITEM_BYTES, KEY_BYTES_MAX};
+use crate::limits::BATCH_ITEM_BYTES;
 use crate::policies::contract_required;
-use crate::session::check_headers;
+use crate::session::item::priority_of;
 use entries::Written;
 use lane::assign_lanes;
 use rules::enforce_rules;
@@ -329,12 +326,6 @@ fn properties(item: &PublishItem, expires_at: Millis) -> Properties {
     }
 }
 
-/// Converts a validated priority.
-#[inline]
-pub(crate) fn priority_of(number: Option<u32>) -> Priority {
-    number.and_then(Priority::new).unwrap_or(Priority::DEFAULT)
-}
-
 /// Returns the logical times at which an item is due (0 for immediately) and expires (0 for never).
 /// The TTL counts from the due time.
 fn due_and_expiry(
@@ -350,13 +341,6 @@ fn due_and_expiry(
         ttl => due.max(now).saturating_add(ttl),
     };
     (if due > now { due } else { 0 }, expires_at)
-}
-
-/// Returns the size that counts against limits: the payload and the headers.
-fn message_size(item: &PublishItem) -> u64 {
-    let headers: usize =
-        item.headers.iter().map(|header| header.name.len() + header.value.len()).sum();
-    (item.payload.len() + headers) as u64
 }
 
 /// Returns an upper bound for the encoded size of `items` in a batch.
@@ -382,56 +366,9 @@ fn new_message(item: &PublishItem, size: u64) -> NewMessage<'_> {
     NewMessage { size, lane: &item.lane, idempotency_key: &item.idempotency_key }
 }
 
-/// Checks the rules for an item that do not depend on its queue.
-#[inline]
-fn check_item(item: &PublishItem) -> Result<(), wire::Error> {
-    check_headers(&item.headers)?;
-    for (what, text, max) in [
-        ("ordering_key", &item.ordering_key, KEY_BYTES_MAX),
-        ("idempotency_key", &item.idempotency_key, KEY_BYTES_MAX),
-        ("lane", &item.lane, LANE_BYTES_MAX),
-        ("delay_key", &item.delay_key, DELAY_KEY_BYTES_MAX),
-    ] {
-        if text.len() > max {
-            return Err(ErrorCode::InvalidArgument
-                .with(format!("{what} has {} bytes, at most {max} are allowed", text.len())));
-        }
-    }
-
-    if item.attachment.len() > ATTACHMENT_BYTES_MAX {
-        let text = format!(
-            "the attachment has {} bytes, at most {ATTACHMENT_BYTES_MAX} are allowed",
-            item.attachment.len()
-        );
-        return Err(ErrorCode::MessageTooLarge.with(text));
-    }
-
-    if let Some(number) = item.priority.filter(|number| Priority::new(*number).is_none()) {
-        return Err(ErrorCode::InvalidArgument.with(format!(
-            "the priority is {number}; use 0 to {PRIORITY_MAX}, where {PRIORITY_MAX} goes first"
-        )));
-    }
-
-    if item.delay_ms.is_some() && item.deliver_at_ms.is_some() {
-        return Err(
-            ErrorCode::InvalidArgument.with("a message has a delay or a deliver_at, not both")
-        );
-    }
-    check_id(&item.id)
-}
-
 /// Parses an optional message id of a request.
 fn given_id(id: &[u8]) -> Option<MessageId> {
     id.try_into().ok().map(MessageId)
-}
-
-/// Checks that an optional message id has the right length.
-fn check_id(id: &Bytes) -> Result<(), wire::Error> {
-    if id.is_empty() || id.len() == MESSAGE_ID_BYTES {
-        return Ok(());
-    }
-    Err(ErrorCode::InvalidArgument
-        .with(format!("a message id has {MESSAGE_ID_BYTES} bytes, this one {}", id.len())))
 }
 
 #[cfg(test)]
@@ -464,16 +401,5 @@ mod tests {
                 "{item:?}"
             );
         }
-    }
-
-    #[test]
-    fn ids_have_sixteen_bytes() {
-        let item = |id: &'static [u8]| PublishItem {
-            id: Bytes::from_static(id),
-            ..PublishItem::default()
-        };
-        assert!(check_item(&item(&[])).is_ok());
-        assert!(check_item(&item(&[0; 16])).is_ok());
-        assert!(check_item(&item(&[0; 15])).is_err());
     }
 }

@@ -18,8 +18,8 @@ use qwerq_proto::parts::{
 use qwerq_proto::wire::{self, PublishItem};
 use qwerq_proto::{DELAY_KEY_BYTES_MAX, ErrorCode, UNIQUE_KEY_BYTES_MAX, excerpt, name};
 
-use super::check_id;
 use super::parts::duplicate_id;
+use crate::session::item::check_id;
 use crate::shard::Shard;
 use crate::shard::context::RequestContext;
 

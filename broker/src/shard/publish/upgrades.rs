@@ -13,10 +13,11 @@ use qwerq_core::{
 };
 use qwerq_proto::wire::PublishItem;
 
+use super::due_and_expiry;
 use super::relations::UniqueItem;
-use super::{due_and_expiry, priority_of};
 use crate::limits::BATCH_ITEM_BYTES;
 use crate::replay::MovedMessage;
+use crate::session::item::priority_of;
 use crate::shard::connections::reply::ItemReply;
 use crate::shard::context::RequestContext;
 use crate::shard::{Fault, Shard};

@@ -291,7 +291,7 @@ mod tests {
                 option.name
             );
             assert_eq!(
-                qwerq_broker::queue_options::merged(&in_force, &given, false).as_ref(),
+                qwerq_core::wire_options::merged(&in_force, &given, false).as_ref(),
                 Ok(&in_force),
                 "{}",
                 option.name
@@ -304,7 +304,7 @@ mod tests {
         for option in flags() {
             for word in option.kind.words() {
                 let given = set(option.flag(), word).expect(word);
-                let merged = qwerq_broker::queue_options::merged(
+                let merged = qwerq_core::wire_options::merged(
                     &qwerq_core::QueueOptions::default(),
                     &given,
                     false,

@@ -11,7 +11,7 @@ pub const FORMS: &str = "beginning|end|offset=N|time=T";
 /// Reads `beginning`, `end`, `offset=N` or `time=2026-12-01T11:48:03Z`; the error is a sentence for
 /// the user.
 pub fn parse(text: &str) -> Result<StartAt, String> {
-    Ok(match qwerq_broker::start_at::parse(text)? {
+    Ok(match qwerq_json::start_at::parse(text)? {
         At::Beginning(_) => StartAt::Beginning,
         At::End(_) => StartAt::End,
         At::Offset(offset) => StartAt::Offset(offset),

@@ -8,7 +8,6 @@
 //! unchanged.
 
 pub mod annotation;
-pub mod keys;
 pub mod log;
 pub mod message_json;
 mod pipe;

@@ -11,7 +11,7 @@ use super::{Kind, Loss, Planner};
 use crate::commands::apply::steps::{Phase, Step};
 
 /// Maximum number of groups per request.
-const GROUPS_MAX: usize = qwerq_broker::shard::preview::LIST_ENTRIES_MAX;
+const GROUPS_MAX: usize = qwerq_broker::LIST_ENTRIES_MAX;
 
 /// Whether a step creates a group or sets a filter.
 fn routes(step: &Step) -> bool {

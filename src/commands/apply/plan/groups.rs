@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use qwerq::StartAt;
-use qwerq_broker::queue_options::merged;
-use qwerq_broker::shard::preview::GROUP_FILTERS_BYTES_MAX;
+use qwerq_broker::GROUP_FILTERS_BYTES_MAX;
 use qwerq_core::options::Mode;
+use qwerq_core::wire_options::merged;
 use qwerq_proto::controls::{NO_FILTER, named};
 use qwerq_proto::queue_option::ValueKind;
 use qwerq_proto::{duration, wire};
@@ -15,7 +15,7 @@ use super::{Action, Change, Kind, Planner, differences};
 use crate::broker::setup::{Group, HOLDING_GROUP};
 use crate::commands::apply::steps::{Phase, Step};
 use crate::commands::apply::wanted::{self, Given};
-use crate::output::keys::{self, Keys};
+use crate::commands::toml_keys::{self, Keys};
 
 fn filter_only(expression: &str) -> Box<wire::OptionChanges> {
     Box::new(wire::OptionChanges {
@@ -140,7 +140,7 @@ impl Planner<'_> {
             .map(|filter| ("where".to_owned(), filter.as_str().into()));
         filter
             .into_iter()
-            .chain(keys::of_options(&group.options, self.options.retry_backoff_max_ms))
+            .chain(toml_keys::of_options(&group.options, self.options.retry_backoff_max_ms))
             .collect()
     }
 

@@ -3,16 +3,16 @@
 
 use std::time::SystemTime;
 
-use qwerq_broker::queue_options::{merged, options_on_wire};
 use qwerq_core::QueueOptions;
 use qwerq_core::options::{Groups, Mode, Rules, SchemaMode};
+use qwerq_core::wire_options::{merged, options_on_wire};
 use qwerq_proto::queue_option::{QUEUE_OPTIONS, given};
 use qwerq_proto::{change_effect, queue_update, wire};
 
 use super::{Change, Kind, Loss, Planner, differences};
 use crate::commands::apply::steps::{Phase, Step};
+use crate::commands::toml_keys;
 use crate::input::setting::Setting;
-use crate::output::keys;
 
 /// An option that names a field of the contract.
 struct FieldOption {
@@ -136,9 +136,9 @@ impl Planner<'_> {
         let longest_wait_ms = self.options_before.retry_backoff_max_ms;
         let before = self
             .found
-            .map(|found| keys::of_options(&part(&found.options, &changes), longest_wait_ms))
+            .map(|found| toml_keys::of_options(&part(&found.options, &changes), longest_wait_ms))
             .unwrap_or_default();
-        let values = differences(&before, &keys::of_options(&changes, longest_wait_ms));
+        let values = differences(&before, &toml_keys::of_options(&changes, longest_wait_ms));
         let mut change =
             Change::new(self.found.is_none(), Kind::Queue, "", &self.wanted.place, values);
         if changes.max_age_ms() > 0 && self.options.mode == Mode::Queue {

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use qwerq_broker::shard::preview;
+use qwerq_broker::schedule::preview;
 use qwerq_codegen::diagnostic::Place;
 use qwerq_core::options::{Mode, Rules};
 use qwerq_proto::{PRIORITY_DEFAULT, size, wire};
@@ -14,7 +14,7 @@ use super::{Action, Change, Kind, Planner, differences};
 use crate::broker::setup::Schedule;
 use crate::commands::apply::steps::{Phase, Step};
 use crate::commands::apply::wanted::{self, Given, ScheduleKey};
-use crate::output::keys;
+use crate::commands::toml_keys;
 
 impl Planner<'_> {
     pub(super) fn plan_schedules(&mut self) {
@@ -85,7 +85,7 @@ impl Planner<'_> {
         let contract = self.contract.clone();
         let json = contract.as_ref().and_then(|typed| typed.json().ok());
         let Some(found) = found else {
-            let values = differences(&[], &keys::of_new_schedule(&set, json));
+            let values = differences(&[], &toml_keys::of_new_schedule(&set, json));
             self.plan.changes.push(Change {
                 notes,
                 ..Change::new(true, Kind::Schedule, &wanted.name, &wanted.place, values)
@@ -96,8 +96,10 @@ impl Planner<'_> {
         if *set == before {
             return;
         }
-        let mut values =
-            differences(&keys::of_schedule(&before, json), &keys::of_schedule(&set, json));
+        let mut values = differences(
+            &toml_keys::of_schedule(&before, json),
+            &toml_keys::of_schedule(&set, json),
+        );
 
         // Redact the old values. Plans end up in CI logs, and a message that did not come from the
         // repository may contain a secret.

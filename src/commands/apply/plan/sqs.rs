@@ -9,7 +9,7 @@ use super::options::on_wire;
 use super::{Planner, differences};
 use crate::commands::apply::steps::{Phase, Step};
 use crate::commands::apply::wanted::Given;
-use crate::output::keys;
+use crate::commands::toml_keys;
 
 impl Planner<'_> {
     pub(super) fn plan_sqs(&mut self, knows_labels: bool) {
@@ -54,8 +54,8 @@ impl Planner<'_> {
         };
         let removed = labels_before.into_keys().filter(|name| !stays(name)).collect();
         let values = differences(
-            &keys::of_each_in_sqs(&before),
-            &keys::of_each_in_sqs(&Declared::of(&labels, &options)),
+            &toml_keys::of_each_in_sqs(&before),
+            &toml_keys::of_each_in_sqs(&Declared::of(&labels, &options)),
         );
         let set = labels.into_iter().map(|(name, value)| wire::Header { name, value }).collect();
         self.step(Phase::Lanes, Step::UpdateLabels(set, removed));

@@ -5,8 +5,8 @@
 
 use std::time::SystemTime;
 
-use qwerq_broker::queue_options::merged;
 use qwerq_core::QueueOptions;
+use qwerq_core::wire_options::merged;
 use qwerq_proto::queue_option::{QueueOption, ValueKind, given};
 use qwerq_proto::{change_effect, wire};
 use qwerq_sqs::declared::Declared;
@@ -17,7 +17,7 @@ use super::owners::is_another_owner;
 use super::{Kind, Planner};
 use crate::broker::setup::{Group, HOLDING_GROUP, Setup};
 use crate::commands::apply::wanted::{self, Given, GivenOption, ScheduleKey};
-use crate::output::keys;
+use crate::commands::toml_keys;
 
 /// A setting that is not in the file and is left unchanged.
 #[derive(Debug, Clone)]
@@ -188,7 +188,7 @@ fn options(
                 Given { value: Some(fields(option, &defaults)), place: wanted.place.clone() },
             ));
         } else {
-            let keys = keys::of_options(&value, defaults.retry_backoff_max_ms());
+            let keys = toml_keys::of_options(&value, defaults.retry_backoff_max_ms());
             unchanged.extend(
                 keys.into_iter()
                     .map(|key| Undeclared { guards_messages, ..Undeclared::option("", key) }),
@@ -243,7 +243,7 @@ fn of_group(wanted: &wanted::Group, found: &Group, longest_wait_ms: u64) -> Vec<
         .then(|| Undeclared::new(Kind::Filter, &wanted.name));
     let keys = unnamed(&wanted.options, &found.options)
         .into_iter()
-        .flat_map(|(_, value)| keys::of_options(&value, longest_wait_ms));
+        .flat_map(|(_, value)| toml_keys::of_options(&value, longest_wait_ms));
     filter.into_iter().chain(keys.map(|key| Undeclared::option(&wanted.name, key))).collect()
 }
 
@@ -257,8 +257,9 @@ fn prune_group(wanted: &mut wanted::Group, found: &Group) {
 }
 
 fn of_sqs(wanted: &wanted::Queue, found: &Setup) -> impl Iterator<Item = Undeclared> {
-    let named = wanted.sqs.as_ref().map(|sqs| keys::of_each_in_sqs(&sqs.value)).unwrap_or_default();
-    let keys = keys::of_each_in_sqs(&Declared::of(&found.labels, &found.options)).into_iter();
+    let named =
+        wanted.sqs.as_ref().map(|sqs| toml_keys::of_each_in_sqs(&sqs.value)).unwrap_or_default();
+    let keys = toml_keys::of_each_in_sqs(&Declared::of(&found.labels, &found.options)).into_iter();
     keys.filter(move |(key, _)| named.iter().all(|(other, _)| other != key))
         .map(|key| Undeclared::option("", key))
 }
@@ -276,7 +277,7 @@ fn of_schedule(wanted: &wanted::Schedule, found: &wire::ScheduleSet) -> Vec<Unde
         ScheduleKey::Priority(_) => key == "priority",
         ScheduleKey::Ttl(_) => key == "ttl",
     };
-    let unnamed = keys::of_new_schedule(found, None)
+    let unnamed = toml_keys::of_new_schedule(found, None)
         .into_iter()
         .filter(|(key, _)| !wanted.keys.iter().any(|given| names(given, key)));
     let shown = |(key, value): (String, Value)| match key.as_str() {

@@ -26,6 +26,7 @@ use crate::dead_letter::{
 use crate::limits::{LISTED_BYTES_MAX, LISTED_MAX};
 use crate::metrics::{Sender, Sent};
 use crate::replay::MovedMessage;
+use crate::session::item::priority_of;
 use crate::session::{Action, Requester};
 use crate::shard::Fault;
 use crate::shard::admin::committer::Committer;
@@ -38,7 +39,6 @@ use crate::shard::find_field::hashes_in;
 use crate::shard::inspect::dead_letters::source_name;
 use crate::shard::lookup::{group_of, queue_of};
 use crate::shard::publish::lane::{assign_lane, check_lane};
-use crate::shard::publish::priority_of;
 use crate::shard::written_version::Versioned;
 use crate::{runtime, timestamp};
 

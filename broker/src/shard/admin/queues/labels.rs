@@ -3,11 +3,11 @@
 //! Labels are opaque to the broker. `manage.rs` validates the options.
 
 use qwerq_core::options::Labels;
+use qwerq_core::wire_options::merged;
 use qwerq_core::{Body, Format, Queue, QueueOptions};
 use qwerq_proto::{ErrorCode, excerpt, wire};
 
 use crate::limits::{LABEL_BYTES_MAX, LABELS_MAX};
-use crate::queue_options::merged;
 use crate::session::local::QueueChange;
 use crate::shard::admin::Planner;
 use crate::shard::admin::committer::Committer;

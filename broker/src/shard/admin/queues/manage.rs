@@ -1,10 +1,10 @@
 //! Creates, updates, purges and deletes queues.
 
+use qwerq_core::wire_options::{has_lane_options, merged};
 use qwerq_core::{Body, Queue, QueueId, QueueOptions};
 use qwerq_proto::{ErrorCode, wire};
 
 use super::labels::changed_labels;
-use crate::queue_options::{has_lane_options, merged};
 use crate::session::{Operation, Requester};
 use crate::shard::Fault;
 use crate::shard::admin::Planner;

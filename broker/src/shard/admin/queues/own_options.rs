@@ -4,11 +4,11 @@
 //! The table in `qwerq_proto::queue_option` defines the options of each scope.
 
 use qwerq_core::controls::{GroupOptions, OwnLimits};
+use qwerq_core::wire_options::read_rate;
 use qwerq_proto::controls::INHERIT;
 use qwerq_proto::queue_option::{Scope, given};
 use qwerq_proto::{ErrorCode, excerpt, wire};
 
-use crate::queue_options::read_rate;
 use crate::shard::audit::value;
 use crate::shard::inspect::controls::own_options_on_wire;
 

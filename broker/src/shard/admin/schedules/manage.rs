@@ -6,9 +6,10 @@ use qwerq_core::schedule::{Change, Definition, Key, Run, Schedule};
 use qwerq_core::{Body, Format};
 use qwerq_proto::{ErrorCode, excerpt, size, wire};
 
-use super::definition::{audited, definition_of};
+use super::audit::audited;
 use crate::calendar::Calendar;
 use crate::limits::{SCHEDULES_BYTES_MAX, SCHEDULES_MAX};
+use crate::schedule::definition::definition_of;
 use crate::session::Action;
 use crate::shard::Fault;
 use crate::shard::admin::Planner;

@@ -1,6 +1,5 @@
 //! Creates, changes and deletes schedules.
 
+mod audit;
 pub(super) mod contract;
-pub(super) mod definition;
 pub(super) mod manage;
-pub mod preview;

@@ -151,7 +151,8 @@ fn explains(problem: Problem, head: &Head) -> bool {
 /// and the next step.
 fn add(explanation: &mut wire::Explanation, cause: &wire::Trouble, is_main: bool) {
     let stop = if explanation.text.ends_with('.') { "" } else { "." };
-    explanation.text = format!("{}{stop} {}", explanation.text, problems::sentence(cause));
+    explanation.text =
+        format!("{}{stop} {}", explanation.text, qwerq_proto::report_text::sentence(cause));
     if is_main {
         explanation.details.insert("trouble".to_owned(), cause.kind.clone());
         explanation

@@ -1,6 +1,13 @@
-//! Formats the retained prefix of a refused payload for the CLI, REST and the dashboard.
+//! Formats what a broker reports, for the CLI, REST and the dashboard: a problem, and the retained
+//! prefix of a refused payload.
 
-use qwerq_proto::wire;
+use crate::wire;
+
+/// Returns the description of a problem as plain text.
+#[must_use]
+pub fn sentence(problem: &wire::Trouble) -> String {
+    problem.phrases.iter().map(|phrase| phrase.text.as_str()).collect()
+}
 
 /// Returns the retained prefix as text, if it is UTF-8 without control characters other than
 /// whitespace. A truncated last character is omitted.

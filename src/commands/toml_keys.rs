@@ -10,11 +10,11 @@ use crate::broker::contract::JsonContract;
 use crate::input::setting::Setting;
 
 /// TOML key-value pairs, in order.
-pub type Keys = Vec<(String, Value)>;
+pub(super) type Keys = Vec<(String, Value)>;
 
 /// Returns the options that are set, as TOML keys. `longest_wait_ms` is used for a backoff that has
 /// no maximum.
-pub fn of_options(options: &wire::QueueOptions, longest_wait_ms: u64) -> Keys {
+pub(super) fn of_options(options: &wire::QueueOptions, longest_wait_ms: u64) -> Keys {
     let with_flag = given(options).into_iter().filter(|(option, _)| option.flag.is_some());
     let value = |kind: ValueKind, value: &OptionValue| match (kind, value) {
         (ValueKind::Backoff, OptionValue::Number(first)) => {
@@ -43,7 +43,7 @@ pub fn of_options(options: &wire::QueueOptions, longest_wait_ms: u64) -> Keys {
 }
 
 /// Returns the SQS attributes and tags as TOML tables, omitting empty ones.
-pub fn of_sqs(sqs: &Declared) -> Keys {
+pub(super) fn of_sqs(sqs: &Declared) -> Keys {
     let tables = [("sqs_attributes", &sqs.attributes), ("sqs_tags", &sqs.tags)]
         .into_iter()
         .filter(|(_, table)| !table.is_empty());
@@ -51,7 +51,7 @@ pub fn of_sqs(sqs: &Declared) -> Keys {
 }
 
 /// Like [`of_sqs`], but with a dotted key for each attribute and tag.
-pub fn of_each_in_sqs(sqs: &Declared) -> Keys {
+pub(super) fn of_each_in_sqs(sqs: &Declared) -> Keys {
     let tables = [("sqs_attributes", &sqs.attributes), ("sqs_tags", &sqs.tags)].into_iter();
     tables
         .flat_map(|(key, table)| {
@@ -64,7 +64,7 @@ pub fn of_each_in_sqs(sqs: &Declared) -> Keys {
 
 /// Returns a schedule's fields, except its name, as TOML keys. Every field of `set` must be
 /// populated.
-pub fn of_schedule(set: &wire::ScheduleSet, contract: Option<&JsonContract>) -> Keys {
+pub(super) fn of_schedule(set: &wire::ScheduleSet, contract: Option<&JsonContract>) -> Keys {
     let headers: toml::Table = set
         .headers
         .iter()
@@ -88,7 +88,7 @@ pub fn of_schedule(set: &wire::ScheduleSet, contract: Option<&JsonContract>) -> 
 }
 
 /// Like [`of_schedule`], but omits default values.
-pub fn of_new_schedule(set: &wire::ScheduleSet, contract: Option<&JsonContract>) -> Keys {
+pub(super) fn of_new_schedule(set: &wire::ScheduleSet, contract: Option<&JsonContract>) -> Keys {
     let is_default = |key: &str| match key {
         "tz" => set.tz() == "UTC",
         "missed" => set.missed() == "last",
@@ -126,7 +126,7 @@ fn message(payload: &[u8], contract: Option<&JsonContract>) -> (&'static str, Va
 
 /// Formats a value as one line of TOML. Control characters are escaped, so it is safe to print and
 /// unaffected by line-ending conversion.
-pub fn written(value: &Value) -> String {
+pub(super) fn written(value: &Value) -> String {
     let field = |(key, value): (&String, &Value)| format!("{} = {}", key_of(key), written(value));
     match value {
         Value::String(text) => quoted(text),

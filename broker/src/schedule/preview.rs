@@ -1,33 +1,19 @@
-//! Exposes the schedule and filter checks that need no broker state, so that `qwer-q apply` can run
-//! them before its first change.
+//! Lets `qwer-q apply` check a schedule before it makes its first change.
 
 use qwerq_core::schedule::Timing;
 use qwerq_proto::wire;
 
 use super::definition::definition_of;
+use super::message::{item_of, size_of_run};
 use crate::calendar::expression::warning_of;
-use crate::limits;
 use crate::metrics::now_ms;
-use crate::shard::publish::scheduled::{item_of, size_of_run};
-
-/// The maximum total size of the filters of one queue's groups.
-pub const GROUP_FILTERS_BYTES_MAX: usize = limits::GROUP_FILTERS_BYTES_MAX;
-
-/// The maximum number of entries of a list in one request.
-pub const LIST_ENTRIES_MAX: usize = limits::LIST_ENTRIES_MAX;
-
-/// The maximum number of schedules per broker.
-pub const SCHEDULES_MAX: usize = limits::SCHEDULES_MAX;
-
-/// The maximum total size of the messages of all schedules.
-pub const SCHEDULES_BYTES_MAX: usize = limits::SCHEDULES_BYTES_MAX;
 
 /// A schedule as the broker would store it.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Schedule {
     /// The request that sets every field. Equal schedules have equal requests.
     pub set: wire::ScheduleSet,
-    /// The bytes that count toward [`SCHEDULES_BYTES_MAX`].
+    /// The bytes that count toward [`crate::SCHEDULES_BYTES_MAX`].
     pub stored_bytes: usize,
     /// The bytes that count toward the queue's `max_message_bytes`.
     pub message_bytes: u64,

@@ -1,9 +1,8 @@
 //! Lets `serve`, `demo` and `bench` run a broker in their own process.
 
-use qwerq_broker::front_end::FrontEnd;
-use qwerq_broker::{Addresses, Config};
-
-use crate::failure::Failure;
+use super::Addresses;
+use crate::config::Config;
+use crate::front_end::FrontEnd;
 
 /// The warning that `serve` and `bench` print in a dev build, such as that of `cargo run`. `None`
 /// in a release build.
@@ -20,31 +19,14 @@ pub const UNOPTIMISED_WARNING: Option<&str> = if cfg!(debug_assertions) {
 pub type Flag<'a> = (&'a str, &'a str);
 
 /// Configures a broker as `serve` does. `serve` creates this value, because it owns the flags and
-/// the list of front ends.
-#[derive(Debug, Clone, Copy)]
-pub struct Server {
+/// the list of front ends. `E` is its error for an invalid flag.
+#[derive(Debug)]
+pub struct Server<E> {
     /// Builds the broker configuration from flags, ignoring environment variables and the settings
     /// file.
-    pub config: fn(&[Flag]) -> Result<Config, Failure>,
+    pub config: fn(&[Flag]) -> Result<Config, E>,
     /// The front ends of a broker with this configuration.
     pub front_ends: fn(&Config) -> Vec<FrontEnd>,
-}
-
-/// Converts an error to a failure, with its source chain as context.
-pub fn chain(error: &dyn std::error::Error) -> Failure {
-    let mut failure = Failure::failed(error.to_string());
-    let mut cause = error.source();
-    let mut previous = error.to_string();
-    while let Some(error) = cause {
-        let text = error.to_string();
-        // Some errors already include their source in their message.
-        if !previous.contains(&text) {
-            failure = failure.context(&text);
-        }
-        previous = text;
-        cause = error.source();
-    }
-    failure
 }
 
 /// Returns the startup line that lists the broker's addresses.

@@ -1,8 +1,7 @@
 //! Parses the start position of a consumer group or reader, for the CLI and REST.
 
 use qwerq_proto::wire::start_at::At;
-
-use crate::timestamp;
+use qwerq_text::timestamp;
 
 /// Reads `beginning`, `end`, `offset=N` or `time=2026-12-01T11:48:03Z`.
 ///

@@ -4,11 +4,16 @@
 use std::fmt::Display;
 use std::str::FromStr;
 
-use qwerq_core::options::{Mode, OnFull, SchemaMode, UnknownWord};
-use qwerq_core::{QueueOptions, Rate};
-use qwerq_proto::{ErrorCode, LANE_BY_BYTES_MAX, excerpt, name, queue_option, rate, wire};
+use qwerq_proto::{
+    ErrorCode, FRAME_OVERHEAD_BYTES, LANE_BY_BYTES_MAX, MAX_FRAME_BYTES, excerpt, name,
+    queue_option, rate, wire,
+};
 
-use crate::limits::MESSAGE_BYTES_MAX;
+use crate::options::{Mode, OnFull, SchemaMode, UnknownWord};
+use crate::{QueueOptions, Rate};
+
+/// The largest `max_message_bytes` of a queue: the payload and headers that fit into one frame.
+pub const MESSAGE_BYTES_MAX: u32 = MAX_FRAME_BYTES - FRAME_OVERHEAD_BYTES;
 
 /// The text of an option that is not set.
 const NONE: &str = "none";
@@ -180,7 +185,7 @@ pub fn merged(
 }
 
 /// Whether one of the options about lanes is set.
-pub(crate) fn has_lane_options(options: &QueueOptions) -> bool {
+pub fn has_lane_options(options: &QueueOptions) -> bool {
     !options.lane_by.is_empty()
         || options.lane_max_messages != 0
         || options.lane_max_in_flight != 0
@@ -243,7 +248,7 @@ pub fn options_on_wire(options: &QueueOptions, schema_mode: SchemaMode) -> wire:
 }
 
 /// Parses a rate limit as users write it. Returns `None` for no limit.
-pub(crate) fn read_rate(text: &str) -> Result<Option<Rate>, wire::Error> {
+pub fn read_rate(text: &str) -> Result<Option<Rate>, wire::Error> {
     if text == NONE {
         return Ok(None);
     }
@@ -251,7 +256,8 @@ pub(crate) fn read_rate(text: &str) -> Result<Option<Rate>, wire::Error> {
     Ok(Some(Rate { count, span_ms }))
 }
 
-pub(crate) fn rate_on_wire(rate: Option<Rate>) -> String {
+/// Formats a rate limit as users write it.
+pub fn rate_on_wire(rate: Option<Rate>) -> String {
     rate.map_or_else(|| NONE.to_owned(), |Rate { count, span_ms }| rate::format(count, span_ms))
 }
 
