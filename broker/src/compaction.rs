@@ -143,7 +143,9 @@ fn take_over_journal(
     let now = logical_now(&state);
     state.forget_ended_pauses(now);
     while state.evict_keys(now) {}
-    state.forget_unused_records().into_iter().for_each(|stream| locations.drop_queue(stream));
+    for stream in state.forget_unused_records() {
+        locations.drop_queue(stream);
+    }
     store.checkpoint(
         checkpoint_of(&mut state, &mut locations, journal.last()),
         &JournalPayloads(journal.reader()),

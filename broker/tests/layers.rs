@@ -462,7 +462,9 @@ impl<'a> Reader<'a> {
         for part in rest {
             match *part {
                 "self" => {}
-                "super" => drop(base.pop()),
+                "super" => {
+                    base.pop();
+                }
                 part => base.push(part.to_owned()),
             }
         }

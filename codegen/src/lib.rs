@@ -181,7 +181,9 @@ pub fn generate_with(request: &Request, settings: &Settings) -> Result<Output, D
     if diagnostics.has_errors() {
         return Err(diagnostics);
     }
-    names.0.into_iter().for_each(|warning| diagnostics.push(warning));
+    for warning in names.0 {
+        diagnostics.push(warning);
+    }
     Ok(Output { files, members: clients.names(reserved), warnings: diagnostics, registered })
 }
 

@@ -35,9 +35,9 @@ fn folder(files: &[(&str, &str)]) -> tempfile::TempDir {
         .map(|(name, _)| format!("[[queue]]\nname = \"{name}\"\nmessage = \"{name}.M\"\n"))
         .collect();
     fs::write(folder.path().join("qwerq.toml"), queues).expect("writable");
-    files.iter().for_each(|(name, text)| {
-        fs::write(folder.path().join(format!("{name}.proto")), text).expect("writable")
-    });
+    for (name, text) in files.iter() {
+        fs::write(folder.path().join(format!("{name}.proto")), text).expect("writable");
+    }
     folder
 }
 

@@ -229,7 +229,9 @@ impl Tally {
     pub fn add(&mut self, more: wire::DeadLetterKind) {
         let kind = ErrorKind::of(&more.error);
         match self.kinds.entry((more.reason.clone(), kind.shape.clone())) {
-            Entry::Vacant(vacant) => drop(vacant.insert((kind, more))),
+            Entry::Vacant(vacant) => {
+                vacant.insert((kind, more));
+            }
             Entry::Occupied(mut occupied) => {
                 let (known, sum) = occupied.get_mut();
                 known.widen(&kind);
@@ -292,7 +294,9 @@ mod tests {
 
     fn kinds_of(errors: &[&str]) -> Vec<String> {
         let mut tally = Tally::default();
-        errors.iter().for_each(|error| tally.add(dead_letter(error, 1)));
+        for error in errors.iter() {
+            tally.add(dead_letter(error, 1));
+        }
         tally.finish().0.into_iter().map(|kind| kind.error).collect()
     }
 

@@ -104,7 +104,10 @@ fn print(explanation: &Explanation, output: &mut Output) -> Result<(), Failure> 
     let mut details: Vec<_> =
         explanation.details.iter().map(|(key, value)| (label(key), value)).collect();
     details.sort();
-    details.into_iter().try_for_each(|(name, value)| output.line(format!("  {name}: {value}")))
+    for (name, value) in details {
+        output.line(format!("  {name}: {value}"))?;
+    }
+    Ok(())
 }
 
 /// Returns the word that the manual and the tables use for a detail. `--json` keeps the key.

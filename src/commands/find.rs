@@ -80,7 +80,9 @@ async fn find(args: FindArgs) -> Result<(), Failure> {
 
     let mut output = Output::stdout();
     if args.json {
-        messages.iter().try_for_each(|(_, object)| output.json(object))?;
+        for (_, object) in messages.iter() {
+            output.json(object)?;
+        }
     } else {
         timeline(&messages).print(&mut output)?;
     }

@@ -106,7 +106,9 @@ pub(crate) fn run(args: RestoreArgs) -> Result<(), Failure> {
         "{} will expire at the first startup",
         counted(contents.expiring, "message", "messages")
     ))?;
-    contents.due_schedules.iter().try_for_each(|due| output.line(due_line(due, args.schedules)))?;
+    for due in contents.due_schedules.iter() {
+        output.line(due_line(due, args.schedules))?;
+    }
     if matches!(args.schedules, SchedulesArg::Pause) && !args.check {
         output.line("all schedules are paused; `qwer-q schedule resume` resumes a schedule")?;
     }
@@ -128,7 +130,9 @@ fn dead_letter_damaged(data_dir: &Path) {
     match doctor::repair(data_dir, doctor::LostDelays::default()) {
         // Remove the set-aside files, because the backup has the same data. A failure only wastes
         // disk space.
-        Ok(report) => drop(report.set_aside.map(fs::remove_dir_all)),
+        Ok(report) => {
+            report.set_aside.map(fs::remove_dir_all);
+        }
         Err(error) => output::note(format!(
             "warning: the damaged messages are not dead letters yet: {error}. Run `qwer-q doctor \
              --repair` before you bootstrap a cluster"

@@ -25,7 +25,9 @@ fn with_records(orders: &[wire::PublishItem]) -> (Broker, Raw) {
     register(&mut raw, "q");
     publish_items(&mut raw, "q", orders.to_vec());
     while raw.info("q").depth > 0 {
-        fetch(&mut raw, "q", "g").iter().for_each(|delivered| drop(raw.ack(delivered)));
+        for delivered in fetch(&mut raw, "q", "g").iter() {
+            raw.ack(delivered);
+        }
     }
     publish_items(&mut raw, "q", vec![order("chen", "acme", 0)]);
     (broker, raw)

@@ -500,7 +500,11 @@ fn healthy_traffic_with_bursts_and_a_rolling_restart_shows_no_problem() {
     for round in (0..).take_while(|round| *round < 12 || began.elapsed() < length) {
         let restarted = round / 4 % workers.len();
         match round % 4 {
-            0 => workers[restarted].take().into_iter().for_each(stop),
+            0 => {
+                if let Some(worker) = workers[restarted].take() {
+                    stop(worker);
+                }
+            }
             2 => workers[restarted] = Some(start(queues[restarted])),
             _ => {}
         }

@@ -147,7 +147,9 @@ pub(crate) fn survives(worker: impl Fn() -> Command) {
     });
     current.stop();
     drop(say);
-    said.iter().for_each(|line| orders.record(&line));
+    for line in said.iter() {
+        orders.record(&line);
+    }
     assert_eq!(orders.worked.len(), ORDERS + 1, "each order was handled, and the poison tried");
     for (order, acked) in &orders.acked {
         assert!(

@@ -181,7 +181,9 @@ async fn clients_in_three_languages_publish_exactly_once_through_a_failover() {
         let (reach, reached) = tokio::sync::oneshot::channel();
         let rust = tokio::spawn(rust(client.clone(), reach));
 
-        programs.iter_mut().for_each(|(program, _)| program.read(BEFORE));
+        for (program, _) in programs.iter_mut() {
+            program.read(BEFORE);
+        }
         reached.await.expect("it publishes");
         let first = nodes.leader();
         nodes.kill(first);

@@ -59,7 +59,9 @@ fn a_leader_that_cannot_send_to_its_followers_is_replaced() {
     load.wait_for_acks(100);
     let leader = nodes.leader();
     // Cut only the leader's outgoing connections. The followers can still connect to it.
-    nodes.followers(leader).into_iter().for_each(|follower| nodes.link(leader, follower).cut());
+    for follower in nodes.followers(leader) {
+        nodes.link(leader, follower).cut();
+    }
     nodes.leader_except(&[leader]);
     load.wait_for_acks(50);
     nodes.heal_all();

@@ -43,7 +43,9 @@ impl Disk {
     /// Forms a three-node cluster led by node 1, in which the nodes `ids` use this disk.
     fn under(&self, ids: &[u64]) -> Nodes {
         let mut nodes = Nodes::new(3, 3);
-        ids.iter().for_each(|id| nodes.preload(*id, self.library()));
+        for id in ids.iter() {
+            nodes.preload(*id, self.library());
+        }
         nodes.form();
         nodes.make_first_node_leader();
         nodes

@@ -38,8 +38,12 @@ fn round(rng: &mut Rng, nodes: &mut Nodes, load: &Load) -> String {
             format!("kill -9 of {follower}")
         }
         2 => {
-            all.iter().for_each(|id| nodes.kill(*id));
-            all.iter().for_each(|id| nodes.start(*id));
+            for id in all.iter() {
+                nodes.kill(*id);
+            }
+            for id in all.iter() {
+                nodes.start(*id);
+            }
             "kill -9 of all".to_owned()
         }
         3 => {
@@ -71,7 +75,9 @@ fn round(rng: &mut Rng, nodes: &mut Nodes, load: &Load) -> String {
             format!("{leader}, which leads, is cut off and killed")
         }
         7 => {
-            followers.iter().for_each(|follower| nodes.link(leader, *follower).cut());
+            for follower in followers.iter() {
+                nodes.link(leader, *follower).cut();
+            }
             nodes.leader_except(&[leader]);
             load.wait_for_acks(30);
             format!("{leader}, which leads, hears nobody")

@@ -364,12 +364,16 @@ fn kill_under_load(nodes: &mut Nodes, shop: &mut Shop) {
                     .lock()
                     .expect("nobody panics with it")
                     .retain(|address| !dead.contains(address));
-                victims.iter().for_each(|id| nodes.kill(*id));
+                for id in victims.iter() {
+                    nodes.kill(*id);
+                }
                 if !kills_all {
                     nodes.leader();
                 }
 
-                victims.iter().for_each(|id| nodes.start(*id));
+                for id in victims.iter() {
+                    nodes.start(*id);
+                }
                 *addresses.lock().expect("nobody panics with it") = nodes.clients();
                 nodes.until_members_are(&[1, 2, 3]);
             }
@@ -387,7 +391,9 @@ fn fill_disks(nodes: &mut Nodes, shop: &mut Shop) {
     let leader = nodes.make_first_node_leader();
     at_leader(|| nodes.clients(), |session| shop.publish(session));
     shop.without_room = shop.rounds;
-    [2, 3].into_iter().for_each(|id| nodes.disk(id).fill_leaving(LEFT));
+    for id in [2, 3] {
+        nodes.disk(id).fill_leaving(LEFT);
+    }
     until("publishes are refused", || {
         let published = Session::open(nodes.client(leader), &[])
             .and_then(|mut session| session.publish("other", PublishItem::default()));
@@ -402,7 +408,9 @@ fn fill_disks(nodes: &mut Nodes, shop: &mut Shop) {
     });
     nodes.kill(leader);
     nodes.start(leader);
-    [2, 3].into_iter().for_each(|id| nodes.disk(id).empty());
+    for id in [2, 3] {
+        nodes.disk(id).empty();
+    }
     nodes.until_members_are(&[1, 2, 3]);
 }
 

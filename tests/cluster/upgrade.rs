@@ -64,7 +64,9 @@ fn a_rolling_upgrade_and_a_rollback_lose_nothing() {
         return;
     };
     let mut nodes = Nodes::new(3, 3);
-    ALL.into_iter().for_each(|id| nodes.use_binary(id, &older));
+    for id in ALL {
+        nodes.use_binary(id, &older);
+    }
     nodes.form();
     let mut rollout = Rollout { load: Load::begin(nodes.clients()), nodes, backlog: Vec::new() };
     rollout.publish_and_check();

@@ -69,9 +69,9 @@ fn compiled(python: &Path, folder: &Path) -> Vec<u8> {
 
 fn written(files: &[(&str, &str)]) -> tempfile::TempDir {
     let folder = tempfile::tempdir().expect("a temporary directory");
-    files.iter().for_each(|(name, text)| {
-        std::fs::write(folder.path().join(name), text).expect("the folder takes files")
-    });
+    for (name, text) in files.iter() {
+        std::fs::write(folder.path().join(name), text).expect("the folder takes files");
+    }
     folder
 }
 

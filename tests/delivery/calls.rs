@@ -279,7 +279,9 @@ async fn of_many_calls_with_random_delays_no_reply_reaches_the_wrong_caller() {
             "{replied} replies, {late} came too late"
         );
         assert_eq!(broker.metric("qwerq_calls_in_flight"), 0.0);
-        serving.into_iter().for_each(|task| task.abort());
+        for task in serving {
+            task.abort();
+        }
     })
     .await;
 }

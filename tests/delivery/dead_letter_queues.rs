@@ -395,7 +395,9 @@ fn the_contract_of_a_named_dead_letter_queue_must_match_its_sources() {
         Raw::hello(broker.address).ask(Opcode::SchemaRegister, &dry_run, Opcode::SchemaResponse);
     assert_eq!((checked.refused, &*checked.findings[0].rule), (true, "dead-letter-queue"));
 
-    ["orders", "mails", "failed"].into_iter().for_each(|queue| register(&broker, queue, "", &[]));
+    for queue in ["orders", "mails", "failed"] {
+        register(&broker, queue, "", &[]);
+    }
     contains_all(&register_refused("orders", other), &["dead letters of `orders`"]);
     register(&broker, "failed", "  bool paid = 2;\n", &[]);
     register(&broker, "orders", "  bool paid = 2;\n", &[]);

@@ -120,7 +120,9 @@ fn until_ready(pods: &Pods) {
 }
 
 fn start_all(pods: &mut Pods) {
-    pods.ordinals().into_iter().for_each(|ordinal| pods.start(ordinal));
+    for ordinal in pods.ordinals() {
+        pods.start(ordinal);
+    }
     until_ready(pods);
 }
 
@@ -244,7 +246,9 @@ fn three_pods_form_a_cluster_that_survives_a_rolling_update_and_a_lost_volume() 
     assert_eq!((cluster(&pods), messages(&pods)), (name.clone(), 1));
 
     // All pods get new addresses at once.
-    pods.ordinals().into_iter().for_each(|ordinal| pods.delete(ordinal));
+    for ordinal in pods.ordinals() {
+        pods.delete(ordinal);
+    }
     start_all(&mut pods);
     assert_eq!((cluster(&pods), messages(&pods)), (name, 1));
 }

@@ -63,7 +63,9 @@ fn stopped_with_a_store(queues: &[&str]) -> Broker {
 /// A broker whose messages are in the store.
 fn with_a_store(queues: &[&str]) -> Broker {
     let broker = Broker::start(&[]);
-    queues.iter().for_each(|queue| publish(&broker, queue));
+    for queue in queues.iter() {
+        publish(&broker, queue);
+    }
     let store = broker.data().join("store");
     until("a checkpoint has taken the messages over", || {
         queues

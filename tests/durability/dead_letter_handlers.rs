@@ -21,7 +21,9 @@ fn with_reports(payloads: &[&str]) -> Broker {
     handle(&mut reports, 1);
     unsubscribe(&mut reports);
 
-    payloads.iter().for_each(|payload| fail(&mut raw, "q", "g", payload));
+    for payload in payloads.iter() {
+        fail(&mut raw, "q", "g", payload);
+    }
     run_ok(&broker, &words("dlq purge q --yes"));
     broker
 }

@@ -46,7 +46,9 @@ fn restarted(broker: &mut Broker) -> Raw {
 fn damage(folder: &Path, text: &str) {
     let found = find_in_files(folder, text.as_bytes());
     assert!(!found.is_empty(), "no file has `{text}`");
-    found.into_iter().for_each(|(file, at)| flip_bits(&file, at as u64, 0xff));
+    for (file, at) in found {
+        flip_bits(&file, at as u64, 0xff);
+    }
 }
 
 #[test]

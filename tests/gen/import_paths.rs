@@ -54,7 +54,9 @@ fn a_new_go_output_imports_the_packages_that_its_module_resolves() {
         ("module example.com/shop\nrequire google.golang.org/genproto v0.0.0\n", GENPROTO, &[]),
     ] {
         let project = go_project(go_mod, package);
-        files.iter().for_each(|(name, text)| project.write(name, text));
+        for (name, text) in files.iter() {
+            project.write(name, text);
+        }
         project.ok(NOBODY, &[]);
         assert!(!project.path(COPY).exists(), "{package}");
 

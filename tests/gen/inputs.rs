@@ -49,7 +49,9 @@ fn modules_come_from_buf_or_from_a_list() {
         ("from = ['common', 'orders']\nexclude = ['orders/drafts']", &[]),
     ] {
         let project = modules(top);
-        files.iter().for_each(|(name, text)| project.write(name, text));
+        for (name, text) in files.iter() {
+            project.write(name, text);
+        }
         project.ok(NOBODY, &[]);
         assert_eq!(generated(&project), BOTH, "{top} {files:?}");
         project.ok(NOBODY, &["--check"]);

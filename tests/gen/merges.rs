@@ -122,7 +122,9 @@ impl Teams {
     fn resolve(&self, resolution: Resolution) {
         match resolution {
             Resolution::Nothing => {}
-            Resolution::Stage => drop(self.git(&["add", "--all"])),
+            Resolution::Stage => {
+                self.git(&["add", "--all"]);
+            }
             Resolution::CommitMarkers => self.commit(),
             Resolution::TakeOurs => self.try_git(&["checkout", "--ours", LOCK, DESCRIPTORS]),
             Resolution::TakeTheirText => self.try_git(&["checkout", "--theirs", LOCK]),

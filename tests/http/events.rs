@@ -380,9 +380,15 @@ fn shutdown_closes_watchers_without_waiting_for_them() {
 fn paths(value: &Value, at: &str, found: &mut BTreeSet<String>) {
     match value {
         Value::Object(fields) => {
-            fields.iter().for_each(|(name, value)| paths(value, &format!("{at}.{name}"), found))
+            for (name, value) in fields.iter() {
+                paths(value, &format!("{at}.{name}"), found);
+            }
         }
-        Value::Array(items) => items.iter().for_each(|item| paths(item, &format!("{at}[]"), found)),
+        Value::Array(items) => {
+            for item in items.iter() {
+                paths(item, &format!("{at}[]"), found);
+            }
+        }
         _ => {
             found.insert(at.to_owned());
         }

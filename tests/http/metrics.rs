@@ -256,7 +256,9 @@ fn panels_show_only_the_queue_metrics_of_the_leader() {
         let mut add = |name: &str, labels: &str, value: u32| {
             series.push(json!({"series": format!("{name}{{instance=\"{instance}\"{labels}}}"), "values": value.to_string()}));
         };
-        leads.into_iter().for_each(|leads| add("qwerq_cluster_is_leader", "", leads));
+        if let Some(leads) = leads {
+            add("qwerq_cluster_is_leader", "", leads);
+        }
         for name in &names {
             add(
                 name,

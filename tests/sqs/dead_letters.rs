@@ -207,6 +207,8 @@ fn a_late_delete_removes_the_dead_letter_unless_it_is_in_flight() {
     broker.kill();
     broker.restart();
     let [queue, dead] = ["orders", "dead"].map(|name| Sqs::of(&broker).queue(name));
-    got.iter().for_each(|message| queue.delete(message));
+    for message in got.iter() {
+        queue.delete(message);
+    }
     assert_eq!((queue.counts(), dead.counts()), ([0, 0, 0], [0, 1, 0]));
 }

@@ -123,7 +123,9 @@ impl Nodes {
     /// Starts the members. They may not have formed their cluster yet.
     pub fn start_members(&mut self) {
         let members = self.members.clone();
-        members[1..].iter().for_each(|id| self.start(*id));
+        for id in members[1..].iter() {
+            self.start(*id);
+        }
         self.start_with(members[0], &["--cluster-bootstrap"]);
     }
 

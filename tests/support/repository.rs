@@ -15,7 +15,9 @@ impl Repository {
     pub fn new(files: &[(&str, &str)]) -> Repository {
         let repository = Repository(tempfile::tempdir().expect("a temporary directory"));
         repository.git(&["init", "--quiet", "--initial-branch", "main"]);
-        files.iter().for_each(|(name, text)| repository.write(name, text));
+        for (name, text) in files.iter() {
+            repository.write(name, text);
+        }
         repository.commit();
         repository.git(&["switch", "--quiet", "--create", "change"]);
         repository

@@ -118,12 +118,12 @@ pub(crate) fn install_for_comparisons() -> Result<()> {
         .collect();
     install("comparisons", &packages)?;
     if folder().join("bin/pip").exists() {
-        PROTOBUFS.iter().try_for_each(|version| {
+        for version in PROTOBUFS.iter() {
             install_alone(
                 &Path::new("python-protobuf").join(version),
                 &[&format!("protobuf=={version}")],
-            )
-        })?;
+            )?;
+        }
     }
     Ok(())
 }

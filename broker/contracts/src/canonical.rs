@@ -274,7 +274,9 @@ fn canonical_options(
     let mut out = Vec::with_capacity(bytes.len());
     for (number, values) in by_number {
         let Some(field) = message.and_then(|message| types.field(message, number)) else {
-            values.iter().for_each(|value| put(&mut out, number, *value));
+            for value in values.iter() {
+                put(&mut out, number, *value);
+            }
             continue;
         };
         match (field.kind, field.label) {
@@ -305,7 +307,11 @@ fn canonical_options(
                     put_unpacked(&mut out, number, kind, value);
                 }
             }
-            (_, Label::Repeated) => values.iter().for_each(|value| put(&mut out, number, *value)),
+            (_, Label::Repeated) => {
+                for value in values.iter() {
+                    put(&mut out, number, *value);
+                }
+            }
             (_, Label::Optional | Label::Required) => {
                 if let Some(last) = values.last() {
                     put(&mut out, number, *last);

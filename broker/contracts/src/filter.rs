@@ -133,9 +133,10 @@ fn element(tables: &Tables, index: u32) -> u32 {
 }
 
 fn compare_path(versions: &mut Versions<'_>, path: &str) -> Equivalence {
-    fields_on(versions.old, versions.new, path)
-        .into_iter()
-        .try_for_each(|fields| versions.field(fields, Use::Selects))
+    for fields in fields_on(versions.old, versions.new, path) {
+        versions.field(fields, Use::Selects)?;
+    }
+    Ok(())
 }
 
 /// Whether a field on the path changes its number or encoding, or one of its enum values is

@@ -42,9 +42,9 @@ impl Stored {
     fn restart(&mut self) {
         rows::write(&mut self.rows, self.state.take_changes().rows);
         self.state = State::default();
-        self.rows.iter().for_each(|(key, value)| {
-            self.state.load(key, value).expect("a row that was written can be read")
-        });
+        for (key, value) in self.rows.iter() {
+            self.state.load(key, value).expect("a row that was written can be read");
+        }
         self.state.loaded();
     }
 

@@ -68,7 +68,9 @@ impl Declared {
             ));
         }
 
-        attributes.iter().try_for_each(|(name, value)| check_name(name, value))?;
+        for (name, value) in attributes.iter() {
+            check_name(name, value)?;
+        }
         let labels = tags::labels(self.tags.clone(), None).map_err(|error| error.message)?;
         let mut change = QueueChange { name: queue.to_owned(), options: options.clone(), labels };
         let applied = Wanted::check(attributes, queue.ends_with(FIFO))

@@ -148,7 +148,9 @@ impl Examination {
             }
         }
         damaged.sort_by_key(|(place, ..)| *place);
-        damaged.into_iter().for_each(|(place, finding, rest)| self.lose(place, finding, rest));
+        for (place, finding, rest) in damaged {
+            self.lose(place, finding, rest);
+        }
     }
 
     /// Reports the messages that the state lists, but that neither the store nor the journal holds.
@@ -240,7 +242,9 @@ impl Examination {
                 });
             }
         }
-        findings.into_iter().for_each(|finding| self.find(finding));
+        for finding in findings {
+            self.find(finding);
+        }
     }
 
     fn defect_of(&self, record: &SchemaRecord) -> Option<String> {

@@ -56,7 +56,9 @@ fn build(place: &Path, found: &mut Examination) -> Result<Store, DoctorError> {
     dead_letter_damaged(found, &mut dead_letters);
 
     let mut builder = Builder::begin(place)?;
-    found.rows.iter().try_for_each(|(key, value)| builder.add(Piece::Row(key, value)))?;
+    for (key, value) in found.rows.iter() {
+        builder.add(Piece::Row(key, value))?;
+    }
     let index = Index::of(&found.state);
     let mut added = Ok(());
     let read = found.store.read(&mut |piece| {

@@ -284,10 +284,9 @@ impl Examination {
             // Its messages become dead letters and keep their positions. Nothing else in a damaged
             // record can be trusted.
             Ok(Entry { body: Body::Publish(mut publish), .. }) if self.is_plausible(&publish) => {
-                publish
-                    .items
-                    .iter_mut()
-                    .for_each(|item| (item.dedup, item.delay_key) = (None, None));
+                for item in publish.items.iter_mut() {
+                    (item.dedup, item.delay_key) = (None, None);
+                }
                 (self.state.clock(), Body::Publish(publish))
             }
             found => {

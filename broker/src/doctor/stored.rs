@@ -100,7 +100,9 @@ impl Examination {
             Piece::Row(key, value) if cluster::is_cluster_row(key) => {
                 self.applied_state = Some(AppliedState::read(value).unwrap_or_default())
             }
-            Piece::Row(key, value) => drop(self.rows.insert(key.to_vec(), value.to_vec())),
+            Piece::Row(key, value) => {
+                self.rows.insert(key.to_vec(), value.to_vec());
+            }
             Piece::Message(key, _) => stored.add(key),
             Piece::Damaged(key, rest) => {
                 stored.add(key);

@@ -582,7 +582,9 @@ fn keep<H>(
         // Skip the live segments, which the walk also holds.
         let Some(Segment { number, slot }) = Arc::into_inner(segment) else { continue };
         match options.kept.contains(&number) {
-            true => drop(kept.insert(number, PinnedFile::of(&slot))),
+            true => {
+                kept.insert(number, PinnedFile::of(&slot));
+            }
             false => spares.push(slot),
         }
     }

@@ -497,7 +497,9 @@ pub(crate) async fn submit_publish(
     override_violations(&mut command, known);
     if let (Some(began), true) = (checking, command.schema_version != 0) {
         let checked = Some((began, Instant::now()));
-        command.traced.iter_mut().for_each(|item| item.checked = checked);
+        for item in command.traced.iter_mut() {
+            item.checked = checked;
+        }
     }
 
     // Take the permit after validation, so that slow rules do not hold it while others wait.

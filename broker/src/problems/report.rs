@@ -49,7 +49,9 @@ impl Report {
     pub(crate) fn text(&mut self, text: impl AsRef<str>) -> &mut Report {
         match self.0.phrases.last_mut().filter(|last| last.style.is_empty()) {
             Some(last) => last.text.push_str(text.as_ref()),
-            None => drop(self.phrase(text.as_ref(), "")),
+            None => {
+                self.phrase(text.as_ref(), "");
+            }
         }
         self
     }

@@ -62,9 +62,9 @@ pub(crate) fn apply_entry(
     let applied = state.apply(qwerq_core::Entry { now, body });
     match &applied {
         Applied::Published { queue, replaced, .. } => {
-            replaced
-                .iter()
-                .for_each(|number| locations.remove((*queue, Space::Delayed), *number..number + 1));
+            for number in replaced.iter() {
+                locations.remove((*queue, Space::Delayed), *number..number + 1);
+            }
         }
         Applied::Cancelled { queue, number } => {
             locations.remove((*queue, Space::Delayed), *number..number + 1)
@@ -75,9 +75,9 @@ pub(crate) fn apply_entry(
         Applied::Moved { origin, to, first, moved, .. } => {
             match origin {
                 Origin::Due { queue, keys } | Origin::PartsFailed { queue, keys } => {
-                    keys.iter().for_each(|key| {
-                        locations.remove((*queue, Space::Delayed), key.number..key.number + 1)
-                    });
+                    for key in keys.iter() {
+                        locations.remove((*queue, Space::Delayed), key.number..key.number + 1);
+                    }
                 }
                 Origin::Failed { queue, seqs, .. } | Origin::Redriven { from: queue, seqs, .. } => {
                     forget_removed(state, locations, *queue, seqs);

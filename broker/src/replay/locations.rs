@@ -91,7 +91,9 @@ impl Locations {
                 .take(positions.locations.len())
                 .filter(|seq| !keep(*seq))
                 .collect();
-            gone.into_iter().for_each(|seq| positions.remove(seq..seq + 1));
+            for seq in gone {
+                positions.remove(seq..seq + 1);
+            }
         }
     }
 

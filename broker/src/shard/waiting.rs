@@ -129,11 +129,10 @@ impl Shard {
 
     /// Handles the commands that have waited for this reason. Some may wait again.
     pub(super) fn resume(&mut self, reason: Reason) -> Result<(), Fault> {
-        self.leader
-            .waiting
-            .take(reason)
-            .into_iter()
-            .try_for_each(|queued| self.handle_again(queued))
+        for queued in self.leader.waiting.take(reason) {
+            self.handle_again(queued)?;
+        }
+        Ok(())
     }
 
     pub(super) fn handle_again(&mut self, queued: Queued) -> Result<(), Fault> {

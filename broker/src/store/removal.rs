@@ -154,7 +154,10 @@ impl<'a, 'txn> Removal<'a, 'txn> {
         environment.messages.delete(self.txn, &key).map_err(fail)?;
         environment.removed.delete(self.txn, &key).map_err(fail)?;
         self.rewritten_bytes += left;
-        rewritten.iter().try_for_each(|block| put_block(environment, self.txn, block))
+        for block in rewritten.iter() {
+            put_block(environment, self.txn, block)?;
+        }
+        Ok(())
     }
 }
 

@@ -163,9 +163,9 @@ impl Replacement {
         let unnamed = self.folder.join(INCOMPLETE);
         fs::write(&unnamed, aside.unwrap_or_default())?;
         // These folders need the same owner.
-        ["store", "journal"]
-            .into_iter()
-            .try_for_each(|name| fs::create_dir_all(self.folder.join(REPLACED).join(name)))?;
+        for name in ["store", "journal"] {
+            fs::create_dir_all(self.folder.join(REPLACED).join(name))?;
+        }
         self.give_to_owner()?;
         sync(&unnamed)?;
         sync(&self.store_dir())?;
@@ -279,9 +279,10 @@ fn empty(folder: &Path) -> io::Result<()> {
         )?;
     }
     let names = ["store", "journal", NEXT_JOURNAL, REPLACED];
-    names
-        .into_iter()
-        .try_for_each(|name| unless(io::ErrorKind::NotFound, fs::remove_dir_all(folder.join(name))))
+    for name in names {
+        unless(io::ErrorKind::NotFound, fs::remove_dir_all(folder.join(name)))?;
+    }
+    Ok(())
 }
 
 /// Like [`empty`], and also removes the folder if nothing else is in it.
@@ -353,9 +354,9 @@ mod tests {
                 replacement.complete(Some("aside")).unwrap();
                 fs::create_dir_all(dir.join("aside/store")).unwrap();
                 fs::create_dir_all(dir.join("aside/journal")).unwrap();
-                moves[..done]
-                    .iter()
-                    .for_each(|(from, to)| fs::rename(dir.join(from), dir.join(to)).unwrap());
+                for (from, to) in moves[..done].iter() {
+                    fs::rename(dir.join(from), dir.join(to)).unwrap();
+                }
             }
 
             std::mem::forget(replacement);

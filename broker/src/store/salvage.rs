@@ -212,7 +212,9 @@ impl StoreSalvage {
 
         let Some(row) = row else { return Ok(()) };
         match (table, row.key.as_slice()) {
-            (REMOVED, _) => drop(self.removed.insert(row.key, row.value)),
+            (REMOVED, _) => {
+                self.removed.insert(row.key, row.value);
+            }
             (KEPT, key) => {
                 self.head.kept.extend(key.first_chunk().map(|segment| u32::from_be_bytes(*segment)))
             }

@@ -246,8 +246,12 @@ mod tests {
             ("ab*ba", &["abba", "ab-ba"], &["aba"]),
             ("*a*a*", &["aa", "banana"], &["a", "b"]),
         ] {
-            names.iter().for_each(|name| assert!(matches(pattern, name), "{pattern} {name}"));
-            others.iter().for_each(|name| assert!(!matches(pattern, name), "{pattern} {name}"));
+            for name in names.iter() {
+                assert!(matches(pattern, name), "{pattern} {name}");
+            }
+            for name in others.iter() {
+                assert!(!matches(pattern, name), "{pattern} {name}");
+            }
         }
     }
 

@@ -104,7 +104,9 @@ impl Known {
             }
             self.by_name.insert(Arc::clone(name), secrets);
         }
-        before.iter().for_each(|(_, named)| named.is_revoked.store(true, Ordering::Relaxed));
+        for (_, named) in before.iter() {
+            named.is_revoked.store(true, Ordering::Relaxed);
+        }
     }
 
     /// When the next secret expires after `now`. It forgets earlier times.

@@ -72,7 +72,9 @@ impl Tokens {
                 gone.remove(name);
                 known.set(name, Source::Store, Some(&Record::read(facts)));
             }
-            gone.iter().for_each(|name| known.set(name, Source::Store, None));
+            for name in gone.iter() {
+                known.set(name, Source::Store, None);
+            }
         });
     }
 

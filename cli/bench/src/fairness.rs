@@ -76,12 +76,9 @@ pub(crate) async fn run(
     for _ in 0..messages {
         seconds.tick().await;
         let published = Instant::now();
-        publisher
-            .submit_many([sample.message().lane(SMALL_LANE)])
-            .await
-            .await
-            .into_iter()
-            .try_for_each(|result| result.map(drop))?;
+        for result in publisher.submit_many([sample.message().lane(SMALL_LANE)]).await.await {
+            result?;
+        }
         let begins = timeout(DELIVERY_TIMEOUT, next_of(true)).await.map_err(|_| {
             Failure::failed("a message of the small lane has waited for a minute")
         })??;

@@ -71,7 +71,9 @@ pub(crate) async fn filled(
         while receipts.len() > open
             && let Some(receipt) = receipts.pop_front()
         {
-            receipt.await.into_iter().try_for_each(|result| result.map(drop))?;
+            for result in receipt.await {
+                result?;
+            }
         }
     }
     client.close().await?;

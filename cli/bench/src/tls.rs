@@ -115,7 +115,10 @@ impl Brokers {
     }
 
     fn restart_with(&mut self, durability: &str) -> Result<(), Failure> {
-        self.both.iter_mut().try_for_each(|broker| broker.restart_with(durability))
+        for broker in self.both.iter_mut() {
+            broker.restart_with(durability)?;
+        }
+        Ok(())
     }
 }
 

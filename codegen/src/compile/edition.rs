@@ -117,9 +117,9 @@ pub(super) fn copy_features_to_map_entries(message: &mut DescriptorProto) {
                 .first()
                 .is_some_and(|part| part.name_part == "features" && !part.is_extension)
             {
-                nested.field.iter_mut().for_each(|field| {
-                    field.options.get_or_insert_default().uninterpreted_option.push(option.clone())
-                });
+                for field in nested.field.iter_mut() {
+                    field.options.get_or_insert_default().uninterpreted_option.push(option.clone());
+                }
             }
         }
     }

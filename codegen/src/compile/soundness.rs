@@ -221,7 +221,10 @@ impl<'a> Names<'a> {
         for extension in &file.extension {
             self.extension(file.package(), extension)?;
         }
-        file.service.iter().try_for_each(|service| self.service(file.package(), service))
+        for service in file.service.iter() {
+            self.service(file.package(), service)?;
+        }
+        Ok(())
     }
 
     fn references_of(&self, scope: &str, message: &DescriptorProto) -> Result<(), String> {
@@ -267,7 +270,10 @@ impl<'a> Names<'a> {
         for extension in &message.extension {
             self.extension(&name, extension)?;
         }
-        message.nested_type.iter().try_for_each(|nested| self.references_of(&name, nested))
+        for nested in message.nested_type.iter() {
+            self.references_of(&name, nested)?;
+        }
+        Ok(())
     }
 
     fn extension(&self, scope: &str, extension: &FieldDescriptorProto) -> Result<(), String> {

@@ -89,7 +89,11 @@ impl Layout {
         config: &Config,
     ) -> Result<Layout, Diagnostic> {
         match config.source_list() {
-            Some(list) => list.iter().try_for_each(|entry| layout.add(&dir.join(entry), config))?,
+            Some(list) => {
+                for entry in list.iter() {
+                    layout.add(&dir.join(entry), config)?;
+                }
+            }
             None => layout.add(dir, config)?,
         }
         layout.import_dirs.extend_from_slice(includes);

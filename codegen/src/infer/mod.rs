@@ -56,7 +56,9 @@ pub fn infer<S: AsRef<[u8]>>(samples: &[S], full_name: &str) -> Result<Inferred,
                     first_non_object.or((!matches!(json, Json::Object(_))).then_some(at));
                 shape.add(Shape::of(&json));
             }
-            Err(why) => drop(refused.insert(at, why)),
+            Err(why) => {
+                refused.insert(at, why);
+            }
         }
     }
 

@@ -67,7 +67,9 @@ impl Shape {
                     entries: entries.len(),
                     ..Record::default()
                 });
-                entries.iter().for_each(|(key, value)| object.add_entry(key, Shape::of(value)));
+                for (key, value) in entries.iter() {
+                    object.add_entry(key, Shape::of(value));
+                }
                 Shape { object: Some(Box::new(object)), ..nothing }
             }
         }
@@ -104,7 +106,9 @@ impl Shape {
 impl FromIterator<Shape> for Shape {
     fn from_iter<I: IntoIterator<Item = Shape>>(shapes: I) -> Shape {
         let mut all = Shape::default();
-        shapes.into_iter().for_each(|shape| all.add(shape));
+        for shape in shapes {
+            all.add(shape);
+        }
         all
     }
 }
@@ -133,7 +137,9 @@ impl Object {
                     record.objects += other.objects;
                     record.entries += other.entries;
                 }
-                other.fields.into_iter().for_each(|(key, shape)| self.add_entry(&key, shape));
+                for (key, shape) in other.fields {
+                    self.add_entry(&key, shape);
+                }
             }
         }
     }

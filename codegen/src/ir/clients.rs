@@ -90,11 +90,15 @@ impl<'s> ClientModel<'s> {
         let (old_routers, new_routers): (Vec<_>, Vec<_>) = routers.iter_mut().partition(|router| {
             router.jobs.iter().any(|job| words.contains_key(queues[job.member]))
         });
-        old_routers.into_iter().for_each(|router| router.claim_name(&mut names, diagnostics));
+        for router in old_routers {
+            router.claim_name(&mut names, diagnostics);
+        }
 
         names.name(&queues, &mut words);
         services.extend(with_free_names(new, reserved, &mut names));
-        new_routers.into_iter().for_each(|router| router.claim_name(&mut names, diagnostics));
+        for router in new_routers {
+            router.claim_name(&mut names, diagnostics);
+        }
         services.sort_by_key(|service| service.name);
         names.warn(&words, diagnostics);
         let members = contracts

@@ -82,7 +82,9 @@ pub(crate) fn reconcile<'r>(request: &'r Request, warnings: &mut Diagnostics) ->
             }
         }
         if let Some(request) = replace_files(request, &sources, &files) {
-            found.into_iter().for_each(|warning| warnings.push(warning));
+            for warning in found {
+                warnings.push(warning);
+            }
             return Cow::Owned(request);
         }
     }

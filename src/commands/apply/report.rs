@@ -174,7 +174,9 @@ impl Report {
 
         self.other_routers(&found.other_jobs)?;
         for plan in plans {
-            plan.leftover.iter().try_for_each(|leftover| self.leftover(&plan.queue, leftover))?;
+            for leftover in plan.leftover.iter() {
+                self.leftover(&plan.queue, leftover)?;
+            }
         }
 
         let mut printed = BTreeSet::new();
@@ -348,7 +350,9 @@ impl Report {
         let subject = change.kind.subject(&change.name, queue);
         let lines = lines(change, &mut self.printed_diffs);
         self.line(format!("{sign} {subject}"))?;
-        lines.iter().try_for_each(|line| self.line(line))?;
+        for line in lines.iter() {
+            self.line(line)?;
+        }
         if self.is_log {
             return change.findings.iter().try_for_each(|finding| self.line(describe(finding)));
         }

@@ -30,9 +30,9 @@ pub(super) async fn run(args: ClientsArgs) -> Result<(), Failure> {
         .map_err(|error| broker::failure(error, Some(&args.queue)))?;
     let mut output = Output::stdout();
     if args.json {
-        clients
-            .into_iter()
-            .try_for_each(|client| output.json(&json::SchemaClient::from(client)))?;
+        for client in clients {
+            output.json(&json::SchemaClient::from(client))?;
+        }
     } else {
         client_table(&clients).print(&mut output)?;
     }

@@ -171,6 +171,8 @@ fn say(registered: &Schema, json: bool, output: &mut Output) -> Result<(), Failu
     ))?;
     finding::print(&registered.findings, output)?;
     protected::print(registered, output)?;
-    registered.notes.iter().try_for_each(|note| output.line(format!("note: {note}")))?;
+    for note in registered.notes.iter() {
+        output.line(format!("note: {note}"))?;
+    }
     value_rules::print(registered, output)
 }

@@ -138,7 +138,9 @@ pub(super) async fn run(args: ValidateArgs) -> Result<(), Failure> {
                 "{}: accepted as {} by version {}",
                 args.target.queue, version.message_type, version.version
             ))?;
-            broken.iter().try_for_each(|violation| output.line(format!("warning: {violation}")))?;
+            for violation in broken.iter() {
+                output.line(format!("warning: {violation}"))?;
+            }
             if !broken.is_empty() {
                 output.line(format!(
                     "  to refuse such a message: qwer-q queue update {} --rules enforce",

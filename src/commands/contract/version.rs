@@ -18,9 +18,9 @@ pub(super) fn print(
 ) -> Result<(), Failure> {
     let mut output = Output::stdout();
     if json {
-        versions.iter().try_for_each(|version| {
-            output.json(&qwerq_json::SchemaVersion::with_counts(version.clone(), counts))
-        })?;
+        for version in versions.iter() {
+            output.json(&qwerq_json::SchemaVersion::with_counts(version.clone(), counts))?;
+        }
     } else {
         version_table(versions, counts).print(&mut output)?;
     }

@@ -194,7 +194,9 @@ impl File {
     }
 
     fn groups(&mut self, groups: BTreeMap<String, Keys>) {
-        groups.into_iter().for_each(|(name, keys)| self.add("queue.group", &name, keys));
+        for (name, keys) in groups {
+            self.add("queue.group", &name, keys);
+        }
     }
 
     fn schedules(&mut self, name: &str, queue: &Setup, contract: Option<&Schema>) {

@@ -7,7 +7,9 @@ pub(crate) fn absolute(path: &Path) -> PathBuf {
     let mut result = PathBuf::new();
     for part in std::env::current_dir().unwrap_or_default().join(path).components() {
         match part {
-            Component::ParentDir => drop(result.pop()),
+            Component::ParentDir => {
+                result.pop();
+            }
             part => result.push(part),
         }
     }

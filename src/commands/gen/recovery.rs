@@ -127,7 +127,9 @@ impl<'a> Recovery<'a> {
             match found {
                 Some(contract) => self.lock.insert(contract),
                 None if newest == Some(0) || self.adopt_newest(queue) => {}
-                None => drop(self.lost.insert(queue.to_owned())),
+                None => {
+                    self.lost.insert(queue.to_owned());
+                }
             }
 
             if let Some((newest, kept)) = newest.zip(self.lock.contract(queue))

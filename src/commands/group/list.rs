@@ -25,7 +25,9 @@ pub(super) async fn run(args: ListArgs) -> Result<(), Failure> {
     let (queue, controls) = queue_with_controls(&client, &args.queue).await?;
     let mut output = Output::stdout();
     if args.json {
-        Group::all(&queue, &controls).iter().try_for_each(|group| output.json(group))?;
+        for group in Group::all(&queue, &controls).iter() {
+            output.json(group)?;
+        }
     } else {
         view::table(&view::all(&queue, &controls)).print(&mut output)?;
     }

@@ -39,14 +39,16 @@ pub(super) async fn run(args: ListArgs) -> Result<(), Failure> {
     };
     let mut output = Output::stdout();
     if args.json {
-        lanes.lanes.iter().try_for_each(|lane| {
-            output.json(&with_field(&Lane::from(lane.clone()), "total_lanes", lanes.total))
-        })?;
+        for lane in lanes.lanes.iter() {
+            output.json(&with_field(&Lane::from(lane.clone()), "total_lanes", lanes.total))?;
+        }
     } else {
         table(&lanes).print(&mut output)?;
         output.line("")?;
         output.line(footer(&lanes))?;
-        lanes.notes.iter().try_for_each(|note| output.line(note))?;
+        for note in lanes.notes.iter() {
+            output.line(note)?;
+        }
     }
     output.flush()
 }

@@ -136,7 +136,9 @@ impl ChangeArgs {
             output.json(&json!({"action": action, "seq": seq, "notes": notes}))?;
         } else {
             output.line(done)?;
-            notes.iter().try_for_each(|note| output.line(note))?;
+            for note in notes.iter() {
+                output.line(note)?;
+            }
         }
         output.flush()
     }

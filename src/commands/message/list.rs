@@ -132,9 +132,9 @@ async fn attempted(client: &Client, args: &ListArgs, state: &str) -> Result<(), 
     while listing.left > 0 {
         list.max = listing.left.min(PAGE);
         let page = explained(client.list_messages(&list).await, client, &args.target).await?;
-        page.states
-            .into_iter()
-            .try_for_each(|state| listing.add(state, json::MessageState::from))?;
+        for state in page.states {
+            listing.add(state, json::MessageState::from)?;
+        }
         if page.next.is_empty() {
             break;
         }

@@ -332,7 +332,9 @@ async fn report_attempts(
             }
             Err(error) => {
                 output.flush()?;
-                refusals.rest().into_iter().for_each(output::note_lines);
+                for report in refusals.rest() {
+                    output::note_lines(report);
+                }
                 let place = format!("at line {line}, after {} messages", tally.published);
                 return Err(unknown.add_to(fatal_failure(error, args)).context(place));
             }
@@ -341,7 +343,9 @@ async fn report_attempts(
     }
 
     progress.finish_and_clear();
-    refusals.rest().into_iter().for_each(output::note_lines);
+    for report in refusals.rest() {
+        output::note_lines(report);
+    }
     if !args.json {
         output.line(tally.words(args.known_by()))?;
     }
@@ -409,7 +413,9 @@ async fn publish_all_or_none(client: &Client, args: &PublishArgs) -> Result<(), 
             Ok(payload) => {
                 bytes += payload.len();
                 if bytes > text::MESSAGE_BYTES_MAX {
-                    refusals.rest().into_iter().for_each(output::note_lines);
+                    for report in refusals.rest() {
+                        output::note_lines(report);
+                    }
                     let most = size::format(u64::from(MAX_FRAME_BYTES));
                     return Err(Failure::failed(format!(
                         "message-too-large: the lines up to {number} exceed {most}, the limit for \
@@ -419,7 +425,9 @@ async fn publish_all_or_none(client: &Client, args: &PublishArgs) -> Result<(), 
                 }
 
                 if places.len() == PUBLISH_ITEMS_MAX {
-                    refusals.rest().into_iter().for_each(output::note_lines);
+                    for report in refusals.rest() {
+                        output::note_lines(report);
+                    }
                     return Err(Failure::failed(format!(
                         "--atomic takes at most \
                         {PUBLISH_ITEMS_MAX} messages, and there are more lines"
@@ -434,7 +442,11 @@ async fn publish_all_or_none(client: &Client, args: &PublishArgs) -> Result<(), 
                     u32::try_from(messages.len()).expect("it was compared with the limit"),
                 ));
             }
-            Err(failure) => refusals.add(number, &failure).into_iter().for_each(output::note_lines),
+            Err(failure) => {
+                for report in refusals.add(number, &failure) {
+                    output::note_lines(report);
+                }
+            }
         }
     }
 
@@ -462,7 +474,9 @@ fn report_all_or_none(
             Err(error) if error.code() == Some(ErrorCode::AtomicRefused) => {}
             Err(error) if error.refusal().is_some() => {
                 let failure = broker::failure(error, Some(&args.target.queue));
-                refusals.add(*line, &failure).into_iter().for_each(output::note_lines);
+                for report in refusals.add(*line, &failure) {
+                    output::note_lines(report);
+                }
             }
             Err(error) => return Err(error.into()),
         }
@@ -487,7 +501,9 @@ fn report_all_or_none(
 }
 
 fn none_of(refusals: &Refusals, total: u64) -> Failure {
-    refusals.rest().into_iter().for_each(output::note_lines);
+    for report in refusals.rest() {
+        output::note_lines(report);
+    }
     Failure::failed(format!(
         "none of {total} messages was published, because {} of them cannot be accepted",
         refusals.count

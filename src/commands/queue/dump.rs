@@ -80,7 +80,9 @@ pub(super) async fn run(args: DumpArgs) -> Result<(), Failure> {
             messages(stored - ahead.lag)
         ));
     }
-    warnings.iter().for_each(|warning| output::note(format!("warning: {warning}")));
+    for warning in warnings.iter() {
+        output::note(format!("warning: {warning}"));
+    }
     Ok(())
 }
 

@@ -21,9 +21,9 @@ pub(super) async fn run(args: ListArgs) -> Result<(), Failure> {
     let queues = args.broker.connect().await?.list_queues_with_controls().await?;
     let mut output = Output::stdout();
     if args.json {
-        queues
-            .into_iter()
-            .try_for_each(|(queue, controls)| output.json(&Queue::new(queue, controls)))?;
+        for (queue, controls) in queues {
+            output.json(&Queue::new(queue, controls))?;
+        }
     } else {
         view::table(&queues).print(&mut output)?;
     }

@@ -28,12 +28,16 @@ pub(super) async fn run(args: RefusalsArgs) -> Result<(), Failure> {
     let refusals = args.broker.connect().await?.refusals(queue).await?;
     let mut output = Output::stdout();
     if args.json {
-        refusals.into_iter().try_for_each(|refusal| output.json(&json::Refusal::from(refusal)))?;
+        for refusal in refusals {
+            output.json(&json::Refusal::from(refusal))?;
+        }
     } else if refusals.is_empty() {
         output.line(format!("{queue} has no refusals since this broker started"))?;
     } else {
         let paragraphs: Vec<_> = refusals.iter().map(paragraph).collect();
-        paragraphs.join(&String::new()).iter().try_for_each(|line| output.line(line))?;
+        for line in paragraphs.join(&String::new()).iter() {
+            output.line(line)?;
+        }
     }
     output.flush()
 }

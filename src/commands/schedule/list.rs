@@ -31,9 +31,11 @@ pub(super) async fn run(args: ListArgs) -> Result<(), Failure> {
         .map_err(|error| broker::failure(error, queue))?;
     let mut output = Output::stdout();
     match args.json {
-        true => schedules
-            .into_iter()
-            .try_for_each(|schedule| output.json(&Schedule::new(schedule, None)))?,
+        true => {
+            for schedule in schedules {
+                output.json(&Schedule::new(schedule, None))?;
+            }
+        }
         false => view::table(&schedules).print(&mut output)?,
     }
     output.flush()

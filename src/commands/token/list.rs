@@ -20,9 +20,9 @@ pub(super) async fn run(args: ListArgs) -> Result<(), Failure> {
     let list = args.broker.connect().await?.list_tokens().await?;
     let mut output = Output::stdout();
     if args.json {
-        list.tokens
-            .iter()
-            .try_for_each(|token| output.json(&qwerq_json::Token::from(token.clone())))?;
+        for token in list.tokens.iter() {
+            output.json(&qwerq_json::Token::from(token.clone()))?;
+        }
     } else {
         view::table(&list.tokens).print(&mut output)?;
     }

@@ -40,7 +40,9 @@ pub(super) fn facts(token: &Token) -> Table {
     let mut table = Table::new(&["FACT", "VALUE"]);
     let mut fact = |name: &str, value: String| table.row(vec![name.to_owned(), value]);
     fact("token", token.name.clone());
-    token.rights.iter().for_each(|right| fact("may", in_words(&right.right, &right.queues)));
+    for right in token.rights.iter() {
+        fact("may", in_words(&right.right, &right.queues));
+    }
     fact("expires", expires(token));
     if !token.declared {
         fact("made", timestamp::format_ms(token.created_at_ms));

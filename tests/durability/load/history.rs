@@ -64,7 +64,9 @@ impl Step {
                 contents.entry(queue.clone()).or_default().groups.remove(group);
             }
             Step::Purge { queue } => contents.entry(queue.clone()).or_default().messages.clear(),
-            Step::Delete { queue } => drop(contents.remove(queue)),
+            Step::Delete { queue } => {
+                contents.remove(queue);
+            }
         }
     }
 

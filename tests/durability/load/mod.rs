@@ -85,13 +85,19 @@ impl Load {
 
     /// Checks the broker against each client's record after a crash.
     pub(crate) fn check(&mut self, address: SocketAddr) {
-        self.orders.iter_mut().for_each(|orders| orders.check(address));
-        self.histories.iter_mut().for_each(|history| history.check(address));
+        for orders in self.orders.iter_mut() {
+            orders.check(address);
+        }
+        for history in self.histories.iter_mut() {
+            history.check(address);
+        }
     }
 
     /// Consumes the remaining messages, and checks once more.
     pub(crate) fn finish(&mut self, address: SocketAddr) {
-        self.orders.iter_mut().for_each(|orders| orders.finish(&mut Raw::hello(address)));
+        for orders in self.orders.iter_mut() {
+            orders.finish(&mut Raw::hello(address));
+        }
         self.check(address);
     }
 }

@@ -318,7 +318,9 @@ impl Orders {
                 let settle = wire::Settle { delay_ms: Some(self.rng.below(50) as u64), ..settle };
                 self.request(raw, Opcode::Nack, &settle, Request::GiveBack);
             }
-            1 => drop(self.request(raw, Opcode::Release, &settle, Request::GiveBack)),
+            1 => {
+                self.request(raw, Opcode::Release, &settle, Request::GiveBack);
+            }
             _ => {
                 for number in &numbers {
                     let key = self.order(*number).key;

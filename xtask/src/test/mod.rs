@@ -179,7 +179,9 @@ fn build_and_install(args: &Args, report: &mut Report) -> Result<(Vec<Test>, Vec
         .filter(|ran| ran.outcome != Outcome::Passed)
         .map(|ran| ran.name.clone())
         .collect();
-    installed.into_iter().for_each(|ran| report.add(ran));
+    for ran in installed {
+        report.add(ran);
+    }
     Ok((tests?, unavailable))
 }
 

@@ -53,7 +53,11 @@ pub(super) fn compare(walk: &mut SchemaWalk<'_>, old: u32, new: u32) {
     for (&number, names) in &before {
         match after.get(&number) {
             Some(now) => same_number(walk, old, &newer, number, names, now),
-            None => names.iter().for_each(|name| removed(walk, old, &newer, number, name)),
+            None => {
+                for name in names.iter() {
+                    removed(walk, old, &newer, number, name);
+                }
+            }
         }
     }
 

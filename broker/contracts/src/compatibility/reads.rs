@@ -39,7 +39,9 @@ impl Part {
     pub(super) fn of(fields: Option<&[String]>) -> Part {
         let Some(fields) = fields else { return Part::All };
         let mut part = Part::Some(BTreeMap::new());
-        fields.iter().for_each(|path| part.add(&steps(path)));
+        for path in fields.iter() {
+            part.add(&steps(path));
+        }
         part
     }
 
@@ -154,9 +156,9 @@ impl Read {
                             (FieldType::Message(target) | FieldType::Group(target), below) => {
                                 self.message(schema, target, below)
                             }
-                            (FieldType::Enum(target), _) => drop(
-                                self.enums.insert(schema.enumeration(target).full_name.clone()),
-                            ),
+                            (FieldType::Enum(target), _) => {
+                                self.enums.insert(schema.enumeration(target).full_name.clone());
+                            }
                             _ => {}
                         }
                     }

@@ -265,7 +265,9 @@ impl<'a> SchemaWalk<'a> {
     fn breaks_below(&self) -> Vec<Breaks> {
         let mut parents = vec![Vec::new(); self.nodes.len()];
         for (parent, node) in self.nodes.iter().enumerate() {
-            node.children.iter().for_each(|child| parents[*child].push(parent));
+            for child in node.children.iter() {
+                parents[*child].push(parent);
+            }
         }
         let own = self.nodes.iter().map(|node| {
             node.findings.iter().fold(Breaks::NOTHING, |breaks, finding| match finding {

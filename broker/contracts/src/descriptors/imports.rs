@@ -156,7 +156,9 @@ fn reexports(files: &[File], public: &[Vec<usize>]) -> Result<Vec<Option<Set>>, 
             let import = public[file].get(*next).copied();
             *next += 1;
             match import {
-                _ if state[file] == State::Done => drop(stack.pop()),
+                _ if state[file] == State::Done => {
+                    stack.pop();
+                }
                 Some(import) => {
                     state[file] = State::Open;
                     match state[import] {
@@ -174,7 +176,9 @@ fn reexports(files: &[File], public: &[Vec<usize>]) -> Result<Vec<Option<Set>>, 
                         let mut all = Set::new(files.len());
                         for &import in &public[file] {
                             all.add(import);
-                            reexports[import].iter().for_each(|more| all.add_all(more));
+                            for more in reexports[import].iter() {
+                                all.add_all(more);
+                            }
                         }
                         reexports[file] = Some(all);
                     }
@@ -203,7 +207,9 @@ fn definitions(files: &[File]) -> HashMap<String, usize> {
         message: &MessageDescriptor,
     ) {
         let name = join(scope, &message.name);
-        message.nested_type.iter().for_each(|inner| nested(names, at, &name, inner));
+        for inner in message.nested_type.iter() {
+            nested(names, at, &name, inner);
+        }
         let others = message
             .enum_type
             .iter()
@@ -214,7 +220,9 @@ fn definitions(files: &[File]) -> HashMap<String, usize> {
     }
     let mut names = HashMap::new();
     for (at, file) in files.iter().map(|file| &file.descriptor).enumerate() {
-        file.message_type.iter().for_each(|message| nested(&mut names, at, &file.package, message));
+        for message in file.message_type.iter() {
+            nested(&mut names, at, &file.package, message);
+        }
         let others = file
             .enum_type
             .iter()
@@ -248,11 +256,17 @@ impl<F: FnMut(&str, &str)> References<'_, F> {
     fn visit(mut self) {
         let File { descriptor: file, service, .. } = self.file;
         self.options(&file.package, &file.options);
-        file.message_type.iter().for_each(|message| self.message(&file.package, message));
-        file.extension.iter().for_each(|extension| self.field(&file.package, extension));
+        for message in file.message_type.iter() {
+            self.message(&file.package, message);
+        }
+        for extension in file.extension.iter() {
+            self.field(&file.package, extension);
+        }
         for enumeration in &file.enum_type {
             self.options(&file.package, &enumeration.options);
-            enumeration.value.iter().for_each(|value| self.options(&file.package, &value.options));
+            for value in enumeration.value.iter() {
+                self.options(&file.package, &value.options);
+            }
         }
 
         for service in service {
@@ -269,13 +283,21 @@ impl<F: FnMut(&str, &str)> References<'_, F> {
         let name = join(scope, &message.name);
         self.options(&name, &message.options);
         message.field.iter().chain(&message.extension).for_each(|field| self.field(&name, field));
-        message.oneof_decl.iter().for_each(|oneof| self.options(&name, &oneof.options));
-        message.extension_range.iter().for_each(|range| self.options(&name, &range.options));
+        for oneof in message.oneof_decl.iter() {
+            self.options(&name, &oneof.options);
+        }
+        for range in message.extension_range.iter() {
+            self.options(&name, &range.options);
+        }
         for enumeration in &message.enum_type {
             self.options(&name, &enumeration.options);
-            enumeration.value.iter().for_each(|value| self.options(&name, &value.options));
+            for value in enumeration.value.iter() {
+                self.options(&name, &value.options);
+            }
         }
-        message.nested_type.iter().for_each(|nested| self.message(&name, nested));
+        for nested in message.nested_type.iter() {
+            self.message(&name, nested);
+        }
     }
 
     fn field(&mut self, scope: &str, field: &FieldDescriptor) {

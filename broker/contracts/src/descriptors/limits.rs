@@ -383,7 +383,9 @@ pub(super) fn check_depth(text: &[u8]) -> Result<(), (String, String)> {
     let mut bytes = text.iter();
     while let Some(&byte) = bytes.next() {
         match (quote, byte) {
-            (Some(_), b'\\') => drop(bytes.next()),
+            (Some(_), b'\\') => {
+                bytes.next();
+            }
             (Some(open), _) if open == byte => quote = None,
             (Some(_), _) => {}
             (None, b'"' | b'\'') => quote = Some(byte),

@@ -79,8 +79,8 @@ impl Additions {
                 .find(|known| *known as i32 == number);
             self.visibility.extend(visibility.map(|visibility| (join(scope, name), visibility)));
         }
-        messages.iter().for_each(|message| {
-            self.add(&join(scope, &message.name), &message.messages, &message.enums)
-        });
+        for message in messages.iter() {
+            self.add(&join(scope, &message.name), &message.messages, &message.enums);
+        }
     }
 }

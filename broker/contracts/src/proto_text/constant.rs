@@ -18,15 +18,15 @@ impl Constants<'_> {
     pub(super) fn settings(self, options: &DynamicMessage) -> Vec<(String, String)> {
         let mut settings = Vec::new();
         for (field, value) in options.fields() {
-            elements(value).into_iter().for_each(|value| {
-                settings.push((field.name().to_owned(), self.constant(&field.kind(), &value)))
-            });
+            for value in elements(value) {
+                settings.push((field.name().to_owned(), self.constant(&field.kind(), &value)));
+            }
         }
         for (extension, value) in options.extensions() {
             let name = format!("({})", extension.full_name());
-            elements(value).into_iter().for_each(|value| {
-                settings.push((name.clone(), self.constant(&extension.kind(), &value)))
-            });
+            for value in elements(value) {
+                settings.push((name.clone(), self.constant(&extension.kind(), &value)));
+            }
         }
         settings
     }

@@ -202,7 +202,9 @@ impl Writer<'_> {
         let mut nested = Nested::new(file.package(), &file.message_type);
         self.extensions(file.package(), &file.extension, &mut nested, &groups);
         nested.rest().for_each(|message| self.message(file.package(), message));
-        file.enum_type.iter().for_each(|enumeration| self.enumeration(file.package(), enumeration));
+        for enumeration in file.enum_type.iter() {
+            self.enumeration(file.package(), enumeration);
+        }
         for service in &file.service {
             let name = join(file.package(), service.name());
             let Some(descriptor) = self.pool.get_service_by_name(&name) else { continue };
@@ -302,14 +304,14 @@ impl Writer<'_> {
                     let oneof = &oneofs[usize::try_from(index).expect("an index")];
                     // Nested types that precede a member's group type must be printed before the
                     // oneof.
-                    members
-                        .iter()
-                        .for_each(|member| self.before_own_type(name, member, &mut nested));
+                    for member in members.iter() {
+                        self.before_own_type(name, member, &mut nested);
+                    }
                     self.block(&format!("oneof {}", oneof.name()), |writer| {
                         writer.options(&oneof.options(), &[]);
-                        members.iter().for_each(|member| {
-                            writer.field(name, member, options(member), &mut nested, true)
-                        });
+                        for member in members.iter() {
+                            writer.field(name, member, options(member), &mut nested, true);
+                        }
                     });
                 }
             }
@@ -318,13 +320,12 @@ impl Writer<'_> {
         let groups = groups(&message.extension);
         self.extensions(name, &message.extension, &mut nested, &groups);
         nested.rest().for_each(|nested| self.message(name, nested));
-        message.enum_type.iter().for_each(|enumeration| self.enumeration(name, enumeration));
-        self.ranges
-            .get(name)
-            .copied()
-            .unwrap_or_default()
-            .iter()
-            .for_each(|range| self.extension_range(range));
+        for enumeration in message.enum_type.iter() {
+            self.enumeration(name, enumeration);
+        }
+        for range in self.ranges.get(name).copied().unwrap_or_default().iter() {
+            self.extension_range(range);
+        }
         let ranges: Vec<_> = message
             .reserved_range
             .iter()
@@ -358,10 +359,9 @@ impl Writer<'_> {
         field: &FieldDescriptorProto,
         nested: &mut Nested<'_>,
     ) {
-        nested
-            .take_before_own_type(field)
-            .into_iter()
-            .for_each(|nested| self.message(scope, nested));
+        for nested in nested.take_before_own_type(field) {
+            self.message(scope, nested);
+        }
     }
 
     fn field(

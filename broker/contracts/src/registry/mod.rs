@@ -159,7 +159,9 @@ impl Registry {
     /// Forgets all contracts.
     pub fn clear(&self) {
         let _writer = self.lock();
-        self.shards.iter().for_each(|shard| shard.store(Arc::default()));
+        for shard in self.shards.iter() {
+            shard.store(Arc::default());
+        }
     }
 
     /// Adds or replaces a version of a queue's contract, and activates it if `active` is set.

@@ -72,7 +72,9 @@ pub struct InvalidRule {
 impl fmt::Display for InvalidRule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.file)?;
-        self.line.iter().try_for_each(|line| write!(f, ":{line}"))?;
+        if let Some(line) = &self.line {
+            write!(f, ":{line}")?;
+        }
         write!(f, ": {}: {}", self.field, self.why)
     }
 }

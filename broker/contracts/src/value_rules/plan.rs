@@ -164,7 +164,9 @@ impl Plan {
     fn of_entry(tables: &Tables, field: &FieldRules) -> Plan {
         let (key, value) = entry_fields(tables, field.index);
         let mut plan = Plan::watching(tables, tables.field(field.index).target, &[key, value]);
-        plan.watches.iter_mut().for_each(|watch| watch.zero_is_unset = false);
+        for watch in plan.watches.iter_mut() {
+            watch.zero_is_unset = false;
+        }
         plan.single(tables, 0, &field.keys, false);
         plan.single(tables, 1, &field.items, false);
         plan.watches[1].inner = field.inner.map(|inner| inner as usize);

@@ -95,9 +95,9 @@ pub(super) fn of_nested_loops(compiled: &Compiled) -> Vec<String> {
         for field in &rules.fields {
             let place = || format!("{message}.{}", tables.field_name(tables.field(field.index)));
             look_at(&field.whole, Some(field.index), &place);
-            [&field.keys, &field.items]
-                .into_iter()
-                .for_each(|checks| look_at(checks, None, &place));
+            for checks in [&field.keys, &field.items] {
+                look_at(checks, None, &place);
+            }
         }
     }
     warnings

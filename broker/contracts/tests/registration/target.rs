@@ -92,12 +92,16 @@ fn names(bytes: &[u8]) -> Vec<String> {
         } else {
             format!("{scope}.{}", message.name())
         };
-        message.nested_type.iter().for_each(|nested| collect(&name, nested, names));
+        for nested in message.nested_type.iter() {
+            collect(&name, nested, names);
+        }
         names.push(name);
     }
     let mut names = Vec::new();
     for file in FileDescriptorSet::decode(bytes).map(|set| set.file).unwrap_or_default() {
-        file.message_type.iter().for_each(|message| collect(file.package(), message, &mut names));
+        for message in file.message_type.iter() {
+            collect(file.package(), message, &mut names);
+        }
     }
     names.pop().into_iter().chain(["no.such.Type".to_owned()]).collect()
 }

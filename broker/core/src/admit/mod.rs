@@ -195,7 +195,9 @@ impl Pending {
                 LookupKey::Retry(key) => {
                     pending.retries.entry(key.client).or_default().insert(key.number, id)
                 }
-                LookupKey::Own(hash) => drop(pending.keys.insert(hash, id)),
+                LookupKey::Own(hash) => {
+                    pending.keys.insert(hash, id);
+                }
             }
         }
     }

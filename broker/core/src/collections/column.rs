@@ -99,7 +99,9 @@ mod tests {
         ];
         for (numbers, expected) in cases {
             let mut column = Column::default();
-            numbers.iter().for_each(|number| column.push(*number));
+            for number in numbers.iter() {
+                column.push(*number);
+            }
             column.finish();
             assert_eq!(width(&column), expected, "{numbers:?}");
             assert!((0..).zip(numbers).all(|(at, number)| column.get(at) == *number), "{column:?}");

@@ -87,9 +87,9 @@ impl<V> PartitionedMap<V> {
     #[cold]
     fn split(&mut self) {
         self.partitions.resize_with(PARTITIONS, FxHashMap::default);
-        std::mem::take(&mut self.single)
-            .into_iter()
-            .for_each(|(key, value)| drop(self.partitions[partition(key)].insert(key, value)));
+        for (key, value) in std::mem::take(&mut self.single) {
+            self.partitions[partition(key)].insert(key, value);
+        }
     }
 }
 

@@ -85,7 +85,9 @@ impl Presence {
 impl FromIterator<usize> for Presence {
     fn from_iter<I: IntoIterator<Item = usize>>(positions: I) -> Presence {
         let mut set = Presence::default();
-        positions.into_iter().for_each(|at| set.insert(at));
+        for at in positions {
+            set.insert(at);
+        }
         set
     }
 }

@@ -99,7 +99,9 @@ impl Controls {
         match control {
             Control::Pause(pause) => self.pause = pause,
             Control::Options(options) => self.options = options,
-            Control::Lane(lane) => drop(self.lanes.insert(key_hash(&lane.name), lane)),
+            Control::Lane(lane) => {
+                self.lanes.insert(key_hash(&lane.name), lane);
+            }
         }
         if !self.pause.holds(now) {
             self.pause = Pause::default();

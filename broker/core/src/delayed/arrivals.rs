@@ -99,7 +99,9 @@ impl Arrivals {
         let numbers = block.live.seqs(number).flatten();
         let keys: Vec<_> = numbers.filter_map(|number| self.get(number)).collect();
         let mut thinned = Box::<Block>::default();
-        keys.iter().for_each(|key| thinned.push(*key));
+        for key in keys.iter() {
+            thinned.push(*key);
+        }
         thinned.finish();
         self.blocks.insert(number, thinned);
         Some(keys)

@@ -105,7 +105,9 @@ impl UniqueKeys {
                 keys.sweep(queue, TIDIED_AT_ONCE)
             }
             (Some(_), _) => {}
-            (None, _) => drop(self.queues.remove(&id)),
+            (None, _) => {
+                self.queues.remove(&id);
+            }
         }
     }
 }

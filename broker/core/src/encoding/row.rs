@@ -463,7 +463,9 @@ impl State {
                         self.handled.insert(id, Handled::decode(&mut from)?);
                     }
                     _ if hash == WALL_CLOCK => self.wall = WallClock::decode(&mut from)?,
-                    _ => drop(self.files.insert(hash, SchemaFile { bytes: from.rest().into() })),
+                    _ => {
+                        self.files.insert(hash, SchemaFile { bytes: from.rest().into() });
+                    }
                 }
             }
             Some(RowKind::Queue) => {

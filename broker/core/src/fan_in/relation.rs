@@ -191,7 +191,9 @@ impl Set {
         out.extend_from_slice(&self.id.0);
         put_bytes(out, self.group.as_bytes());
         let PartTally { count, acknowledged, failed } = self.tally;
-        [count, acknowledged, failed].into_iter().for_each(|number| put_varint(out, number.into()));
+        for number in [count, acknowledged, failed] {
+            put_varint(out, number.into());
+        }
         put_bytes(out, &self.ended);
     }
 
@@ -377,7 +379,9 @@ impl Relations {
         self.remove(place);
         let mut row = Vec::new();
         relation.encode(&mut row, |waiting, out| {
-            [waiting.due, waiting.number].into_iter().for_each(|number| put_varint(out, number))
+            for number in [waiting.due, waiting.number] {
+                put_varint(out, number);
+            }
         });
         self.rows.insert(place, &row);
         self.complete

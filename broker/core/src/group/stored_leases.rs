@@ -70,9 +70,9 @@ impl StoredLease {
     ) {
         put_varint(out, leases.len() as u64);
         for (seq, StoredLease { id, attempt, granted_at, deadline, claim }) in leases {
-            [seq, id.0, id.1, attempt.into(), granted_at, deadline]
-                .into_iter()
-                .for_each(|number| put_varint(out, number));
+            for number in [seq, id.0, id.1, attempt.into(), granted_at, deadline] {
+                put_varint(out, number);
+            }
             if format >= Format::V0_1_2 {
                 out.push(u8::from(claim.is_some()));
                 if let Some(Claim { secret, length_ms }) = claim {
@@ -154,9 +154,9 @@ impl StoredLeases {
         for (&source, &DeadLettered { lease, arrived_at, moved_at, queue, seq }) in
             &self.dead_lettered
         {
-            [source, lease.0, lease.1, arrived_at, moved_at, queue.0.into(), seq]
-                .into_iter()
-                .for_each(|number| put_varint(out, number));
+            for number in [source, lease.0, lease.1, arrived_at, moved_at, queue.0.into(), seq] {
+                put_varint(out, number);
+            }
         }
     }
 

@@ -104,7 +104,9 @@ impl SeenClients {
                 .filter(|(_, (day, _))| day + KEPT_DAYS < today)
                 .map(|(client, _)| *client)
                 .collect();
-            old.iter().for_each(|client| self.forget(client));
+            for client in old.iter() {
+                self.forget(client);
+            }
         }
         self.forget(&client);
         self.dirty.push(pseudo_hash_of(&client, today));

@@ -93,7 +93,9 @@ impl Handled {
             cut_off.push(end..end.saturating_add(from.varint()?));
         }
 
-        cut_off.into_iter().for_each(|range| handled.possibly.insert(range));
+        for range in cut_off {
+            handled.possibly.insert(range);
+        }
         Ok(handled)
     }
 }

@@ -187,7 +187,9 @@ impl Schemas {
         out.push(VERSION);
         put_varint(out, u64::from(self.deleted));
         put_varint(out, self.retired.len() as u64);
-        self.retired.iter().for_each(|version| put_varint(out, u64::from(*version)));
+        for version in self.retired.iter() {
+            put_varint(out, u64::from(*version));
+        }
     }
 
     pub(crate) fn decode_marks(&mut self, from: &mut Decoder<'_>) -> Result<(), DecodeError> {

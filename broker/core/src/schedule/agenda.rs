@@ -321,15 +321,27 @@ impl Agenda {
         let slot = self.slots.entry(key.clone()).or_default();
         match std::mem::replace(&mut slot.set, set) {
             WaitSet::Nowhere => {}
-            WaitSet::Time(time) => drop(self.times.remove(&(time, key.clone()))),
-            WaitSet::Unsettled(seq) => drop(self.unsettled.remove(&(key.0, seq))),
-            WaitSet::Refused(turn) => drop(self.refused.remove(&turn)),
+            WaitSet::Time(time) => {
+                self.times.remove(&(time, key.clone()));
+            }
+            WaitSet::Unsettled(seq) => {
+                self.unsettled.remove(&(key.0, seq));
+            }
+            WaitSet::Refused(turn) => {
+                self.refused.remove(&turn);
+            }
         }
         match set {
             WaitSet::Nowhere => {}
-            WaitSet::Time(time) => drop(self.times.insert((time, key.clone()))),
-            WaitSet::Unsettled(seq) => drop(self.unsettled.insert((key.0, seq), key.clone())),
-            WaitSet::Refused(turn) => drop(self.refused.insert(turn, key.clone())),
+            WaitSet::Time(time) => {
+                self.times.insert((time, key.clone()));
+            }
+            WaitSet::Unsettled(seq) => {
+                self.unsettled.insert((key.0, seq), key.clone());
+            }
+            WaitSet::Refused(turn) => {
+                self.refused.insert(turn, key.clone());
+            }
         }
         slot
     }

@@ -22,7 +22,9 @@ const FROM_CODE: u8 = 0x40;
 
 fn put_optional(out: &mut Vec<u8>, value: Option<u64>) {
     out.push(u8::from(value.is_some()));
-    value.into_iter().for_each(|value| put_varint(out, value));
+    if let Some(value) = value {
+        put_varint(out, value);
+    }
 }
 
 fn optional(from: &mut Decoder<'_>) -> Result<Option<u64>, DecodeError> {
@@ -138,7 +140,9 @@ impl Change {
             Change::Set { definition, begins } => {
                 out.push(if begins.is_some() { 1 } else { 2 });
                 definition.encode(out);
-                begins.iter().for_each(|skip| skip.encode(out));
+                for skip in begins.iter() {
+                    skip.encode(out);
+                }
             }
             Change::Pause => out.push(3),
             Change::Resume(skip) => {
@@ -170,7 +174,9 @@ impl Run {
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         put_key(out, &self.key);
         put_optional(out, self.after);
-        [self.time, self.at, self.missed].into_iter().for_each(|value| put_varint(out, value));
+        for value in [self.time, self.at, self.missed] {
+            put_varint(out, value);
+        }
         out.push(self.reason as u8);
     }
 

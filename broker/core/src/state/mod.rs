@@ -393,7 +393,9 @@ impl State {
                         self.uses(Format::of_token(&facts).0);
                         self.tokens.insert(Arc::clone(&name), facts.into());
                     }
-                    None => drop(self.tokens.remove(&name)),
+                    None => {
+                        self.tokens.remove(&name);
+                    }
                 }
                 self.dirty.tokens.insert(name);
                 Applied::Token

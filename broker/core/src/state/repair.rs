@@ -289,7 +289,9 @@ mod tests {
         let [queue, stream, records] = &rows[..] else { panic!("{rows:?}") };
         for left in [&[queue][..], &[stream], &[]] {
             let mut state = State::default();
-            left.iter().for_each(|(key, value)| state.load(key, value).unwrap());
+            for (key, value) in left.iter() {
+                state.load(key, value).unwrap();
+            }
             state.adopt_queue(5, ORDERS.records());
             state.load(&records.0, &records.1).unwrap();
             state.repair();

@@ -236,8 +236,12 @@ impl Model {
             let theirs: Vec<_> = (0..self.responders.len())
                 .filter(|at| self.responders[*at].key.session == session)
                 .collect();
-            theirs.iter().for_each(|at| self.heard(*at));
-            theirs.iter().for_each(|at| self.fill(now, self.responders[*at].queue));
+            for at in theirs.iter() {
+                self.heard(*at);
+            }
+            for at in theirs.iter() {
+                self.fill(now, self.responders[*at].queue);
+            }
             return None;
         };
 
@@ -287,15 +291,21 @@ impl Model {
             .filter(|at| self.responders[*at].key.session == session)
             .collect();
         let open: Vec<_> = theirs.iter().copied().filter(|at| self.responders[*at].open).collect();
-        open.iter().for_each(|at| self.responders[*at].open = false);
+        for at in open.iter() {
+            self.responders[*at].open = false;
+        }
         let mut made: Vec<_> =
             self.calls.iter().filter(|call| call.caller.session == session).cloned().collect();
         made.sort_by_key(|call| call.caller);
         for call in made {
             self.abandon(now, call.number, End::CallerLost);
         }
-        theirs.into_iter().for_each(|at| self.lose(at));
-        open.into_iter().for_each(|at| self.end_deserted(self.responders[at].queue));
+        for at in theirs {
+            self.lose(at);
+        }
+        for at in open {
+            self.end_deserted(self.responders[at].queue);
+        }
     }
 
     /// Returns the session and the number of each call that a responder holds.

@@ -268,7 +268,9 @@ fn check_steps(steps: &[(u8, usize, usize)]) {
     }
 
     leader.dispatch.cancel_drain();
-    workers.into_iter().for_each(|worker| leader.disconnect(worker));
+    for worker in workers {
+        leader.disconnect(worker);
+    }
     leader.pass(10_000);
     let mut jobs = leader.start_worker(None);
     let mut finished = BTreeSet::new();

@@ -327,7 +327,9 @@ impl Fleet {
                 self.busy_at = self.now;
             }
         }
-        frames.into_iter().for_each(|(session, frame)| self.send(session, frame));
+        for (session, frame) in frames {
+            self.send(session, frame);
+        }
     }
 
     fn is_running(&self, job: (QueueId, Seq)) -> bool {

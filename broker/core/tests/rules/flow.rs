@@ -148,7 +148,9 @@ fn a_rate_far_above_one_a_millisecond_is_reached_and_not_exceeded() {
         scenario.take("+5ms; pull 30s x9000");
         let granted = scenario.granted();
         delivered += granted.len();
-        granted.iter().for_each(|lease| scenario.ack(lease));
+        for lease in granted.iter() {
+            scenario.ack(lease);
+        }
     }
     assert_eq!(delivered, 5_000);
 }

@@ -8,8 +8,12 @@ use qwerq_core::RowChange;
 pub(crate) fn write(rows: &mut BTreeMap<Vec<u8>, Vec<u8>>, changes: Vec<RowChange>) {
     for change in changes {
         match change {
-            RowChange::Put { key, value } => drop(rows.insert(key, value)),
-            RowChange::Delete { key } => drop(rows.remove(&key)),
+            RowChange::Put { key, value } => {
+                rows.insert(key, value);
+            }
+            RowChange::Delete { key } => {
+                rows.remove(&key);
+            }
             RowChange::DeletePrefix { prefix } => rows.retain(|key, _| !key.starts_with(&prefix)),
             RowChange::DeleteRange { keys } => rows.retain(|key, _| !keys.contains(key)),
         }

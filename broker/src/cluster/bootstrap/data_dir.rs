@@ -109,7 +109,9 @@ pub(crate) fn settle(data_dir: &Path, files: &DiskFiles) -> Result<(), DataDirEr
         if let Some(mut hard_state) = HardState::load(files)? {
             hard_state.lose_log();
             hard_state.save(files)?;
-            ["journal", "store"].into_iter().try_for_each(|name| remove(&data_dir.join(name)))?;
+            for name in ["journal", "store"] {
+                remove(&data_dir.join(name))?;
+            }
         }
         sync(data_dir).map_err(on(data_dir, "syncing it"))?;
         remove(&incoming)?;

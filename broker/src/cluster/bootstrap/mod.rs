@@ -187,8 +187,12 @@ async fn ask(
 
         while let Some(asked) = asked.join_next().await {
             match asked {
-                Ok((id, Ok(welcome))) => drop(answers.insert(id, welcome)),
-                Ok((id, Err(error))) => drop(reasons.insert(id, error.to_string())),
+                Ok((id, Ok(welcome))) => {
+                    answers.insert(id, welcome);
+                }
+                Ok((id, Err(error))) => {
+                    reasons.insert(id, error.to_string());
+                }
                 // The panic has been logged.
                 Err(_) => {}
             }

@@ -528,7 +528,9 @@ impl MembershipManager {
                     );
                     self.set_address(member.id, address).await;
                 }
-                Err(_) => drop(addresses.set_override(member.id, before)),
+                Err(_) => {
+                    addresses.set_override(member.id, before);
+                }
             }
         }
     }

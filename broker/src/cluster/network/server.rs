@@ -287,9 +287,9 @@ impl<F: Files> Server<F> {
             }
             kind::LEAVE => {
                 let Delegation { mut invited, claimed } = json(&body)?;
-                claimed
-                    .into_iter()
-                    .for_each(|(node, address)| self.identity.addresses.note_claim(node, address));
+                for (node, address) in claimed {
+                    self.identity.addresses.note_claim(node, address);
+                }
                 let noted = self.log.change_hard_state(move |hard_state| {
                     invited
                         .retain(|(id, _)| hard_state.invited.iter().all(|(known, _)| known != id));

@@ -42,7 +42,9 @@ impl LaggingNodes {
         let mut nodes = self.nodes();
         match nodes.get_mut(&node) {
             Some(behind) if arrived => behind.since = Some(now),
-            _ => drop(nodes.remove(&node)),
+            _ => {
+                nodes.remove(&node);
+            }
         }
     }
 

@@ -573,7 +573,9 @@ impl<F: Files> RaftLogStorage<Raft> for Log<F> {
         let entries: Vec<Entry> = entries.into_iter().collect();
         let own = {
             let mut cache = self.shared.cache();
-            entries.iter().for_each(|entry| cache.push(entry.clone()));
+            for entry in entries.iter() {
+                cache.push(entry.clone());
+            }
             self.are_own(&cache, &entries)
         };
         self.shared.grown.notify_waiters();

@@ -93,7 +93,9 @@ impl ClientPort {
             }
             true
         });
-        caught_up.into_iter().for_each(|session| self.put(Command::Heartbeat(session)));
+        for session in caught_up {
+            self.put(Command::Heartbeat(session));
+        }
     }
 }
 

@@ -161,7 +161,11 @@ pub(crate) fn sleep(duration: Duration) {
 pub(crate) fn rest(time_limit: Option<Duration>) {
     let bell = runtime::bell();
     match time_limit {
-        Some(time_limit) => drop(block_on(runtime::timeout(time_limit, bell.notified()))),
-        None => drop(block_on(bell.notified())),
+        Some(time_limit) => {
+            block_on(runtime::timeout(time_limit, bell.notified()));
+        }
+        None => {
+            block_on(bell.notified());
+        }
     }
 }

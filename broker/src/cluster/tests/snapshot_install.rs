@@ -178,7 +178,9 @@ fn interrupted_snapshot_install_is_finished_at_startup() {
         write_old_files(home.path());
         run(receive(home.path()));
         complete_incoming(home.path()).unwrap();
-        steps[..crash].iter().for_each(|(_, step)| step(home.path()));
+        for (_, step) in steps[..crash].iter() {
+            step(home.path());
+        }
         settle_in(home.path());
         assert_new(home.path());
     }

@@ -113,9 +113,9 @@ fn tables_are_bounded_and_unknown_names_do_not_evict_existing_queues() {
 #[test]
 fn a_queue_that_another_leader_has_deleted_is_forgotten() {
     let refusals = Refusals::default();
-    ["kept", "deleted", "created-again"]
-        .into_iter()
-        .for_each(|queue| note(&refusals, (queue, true), "shop", "id", 10));
+    for queue in ["kept", "deleted", "created-again"] {
+        note(&refusals, (queue, true), "shop", "id", 10);
+    }
     refusals.forget_deleted(|queue| {
         [("kept", 5), ("created-again", 20)]
             .into_iter()

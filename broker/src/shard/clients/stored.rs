@@ -136,7 +136,9 @@ impl StoredClients {
             Some(day) if *day >= at / DAY_MS => return,
             Some(_) => {}
             None if self.days.len() >= REMEMBERED_MAX => return self.forgot(at),
-            None => drop(self.days.insert(client.clone(), 0)),
+            None => {
+                self.days.insert(client.clone(), 0);
+            }
         }
         let last = self.unwritten.entry(client).or_default();
         *last = at.max(*last);

@@ -555,7 +555,9 @@ mod tests {
                     .map(|logged| read(logged).expect("an entry").body)
                     .collect::<Vec<_>>(),
             );
-            overflow.into_iter().for_each(|entry| log.push_overflow(entry));
+            for entry in overflow {
+                log.push_overflow(entry);
+            }
         }
         assert_eq!(batches.iter().map(Vec::len).collect::<Vec<_>>(), [4, 4, 2]);
         assert!(batches.into_iter().flatten().eq(bodies()));

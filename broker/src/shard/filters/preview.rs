@@ -47,9 +47,9 @@ impl Cursor {
 
     fn write(&self) -> Bytes {
         let mut bytes = Vec::new();
-        [self.next, self.end, self.held.messages, self.held.bytes]
-            .into_iter()
-            .for_each(|number| bytes.put_u64(number));
+        for number in [self.next, self.end, self.held.messages, self.held.bytes] {
+            bytes.put_u64(number);
+        }
         bytes.into()
     }
 }
@@ -174,9 +174,9 @@ impl Shard {
                         groups.judge(&self.state, &self.leader.dispatch, seq, stored)
                     })?
                     .unwrap_or_default();
-                losers
-                    .into_iter()
-                    .for_each(|group| losses.entry(&group.name).or_default().filtered += 1);
+                for group in losers {
+                    losses.entry(&group.name).or_default().filtered += 1;
+                }
                 effect.unmatched += u64::from(is_unmatched);
                 meter.count(facts.size as usize);
             } else {

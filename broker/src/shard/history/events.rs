@@ -28,9 +28,9 @@ impl Shard {
     pub(in crate::shard) fn mark_lost_consumers(&mut self, session: SessionId) {
         let groups: Vec<GroupKey> =
             self.leader.dispatch.groups_of(session).take(SUBSCRIPTIONS_MAX).collect();
-        groups
-            .into_iter()
-            .for_each(|group| self.mark_consumer(session, group, "lost its consumer"));
+        for group in groups {
+            self.mark_consumer(session, group, "lost its consumer");
+        }
     }
 
     /// Adds a mark if a consumer that unsubscribes is the last of its group. Call it before

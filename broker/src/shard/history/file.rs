@@ -119,9 +119,9 @@ fn put_series(out: &mut Vec<u8>, series: &Series) {
         out.put_u64_le(ring.first);
         put_count(out, ring.steps.len());
         for &Step { backlog, wait, published, acked, failed, .. } in &ring.steps {
-            [backlog, wait, published, acked, failed]
-                .into_iter()
-                .for_each(|value| out.put_u32_le(value));
+            for value in [backlog, wait, published, acked, failed] {
+                out.put_u32_le(value);
+            }
         }
     }
 }

@@ -203,7 +203,9 @@ impl<'a> Survey<'a> {
     pub(super) fn entry(&mut self, table: &'static str, number: u64, page: &Page, node: &Node) {
         match node.flags {
             0 => {}
-            IS_BIG => drop(self.take_value(None, page, node)),
+            IS_BIG => {
+                self.take_value(None, page, node);
+            }
             _ => self.defect(number, None, "a table entry has an unknown type"),
         }
         if self.classifier.is_some() {

@@ -203,7 +203,9 @@ impl PartialValue {
                 b'{' | b'[' if !is_in_string && self.brackets.len() < bytes_max => {
                     self.brackets.push(byte)
                 }
-                b'}' | b']' if !is_in_string => drop(self.brackets.pop()),
+                b'}' | b']' if !is_in_string => {
+                    self.brackets.pop();
+                }
                 _ => {}
             }
             self.last = if is_in_string { b'"' } else { byte };

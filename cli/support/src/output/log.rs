@@ -218,7 +218,9 @@ pub(super) fn note(text: &str) {
     match LOG.get() {
         Some(log) => log.line(format!("{text}\n").as_bytes()),
         // If stderr is closed, there is nowhere to report the error.
-        None => drop(writeln!(io::stderr(), "{text}")),
+        None => {
+            writeln!(io::stderr(), "{text}");
+        }
     }
 }
 

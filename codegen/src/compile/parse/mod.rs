@@ -50,7 +50,9 @@ pub(super) fn parse(name: &str, text: &str) -> Result<Parsed, SourceError> {
     let mut edits = found.edits;
     // `protox` drops blank lines in block comments. A leading asterisk preserves the line without
     // becoming part of the comment.
-    tokens.blank_lines.iter().for_each(|at| edits.replace(*at, *at, "*"));
+    for at in tokens.blank_lines.iter() {
+        edits.replace(*at, *at, "*");
+    }
     let edited = edits.apply(text);
     let file =
         File::from_source(name, &edited.text).map(FileDescriptorProto::from).map_err(|error| {
@@ -84,9 +86,9 @@ pub(super) fn parse(name: &str, text: &str) -> Result<Parsed, SourceError> {
         file.syntax = Some("editions".to_owned());
         file.message_type.iter_mut().for_each(copy_features_to_map_entries);
         // Labels inserted for the parser have no source location.
-        file.source_code_info.iter_mut().for_each(|info| {
-            info.location.retain(|at| !matches!(at.span[..], [_, from, to] if from == to))
-        });
+        if let Some(info) = &mut file.source_code_info {
+            info.location.retain(|at| !matches!(at.span[..], [_, from, to] if from == to));
+        }
         let visibility = put_back::by_path(&file, &found.visibility, &lines);
         let before = &text[..tokens.tokens.first().map_or(0, |token| token.start)];
         let retains_options = before.lines().any(|line| line.trim() == RETAIN_OPTIONS);

@@ -35,7 +35,9 @@ pub(super) fn check(
                 diagnostics
                     .push(clash(&old.key().1, old.get(), &what).at(file.proto.name(), line_column));
             }
-            Entry::Vacant(free) => drop(free.insert(what)),
+            Entry::Vacant(free) => {
+                free.insert(what);
+            }
         };
         declare_all(&source, index, &mut declare);
         for (of, name) in public_imports(file, files, packages, index) {

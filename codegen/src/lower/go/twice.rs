@@ -25,7 +25,9 @@ pub(super) fn check(
         let mut twice = Vec::new();
         for_each_type(&file.proto, |full_name| match defined.get(&full_name) {
             Some(other) => twice.push((full_name, *other)),
-            None => drop(defined.insert(full_name, file.proto.name())),
+            None => {
+                defined.insert(full_name, file.proto.name());
+            }
         });
         // Nested types come first, so reverse the order to report the enclosing message.
         for (full_name, other) in twice.into_iter().rev() {

@@ -254,7 +254,9 @@ impl hmac::Key for HmacKey {
     fn sign_concat(&self, first: &[u8], middle: &[&[u8]], last: &[u8]) -> hmac::Tag {
         let mut signing = ring::hmac::Context::with_key(&self.0);
         signing.update(first);
-        middle.iter().for_each(|part| signing.update(part));
+        for part in middle.iter() {
+            signing.update(part);
+        }
         signing.update(last);
         hmac::Tag::new(signing.sign().as_ref())
     }

@@ -233,7 +233,9 @@ impl Log {
             count > 0
         });
         // Not under the lock: a subscriber may use the client.
-        counts.iter().for_each(|line| self.write(line, None));
+        for line in counts.iter() {
+            self.write(line, None);
+        }
     }
 
     fn unless_repeated(&self, text: fmt::Arguments<'_>, lines_max: usize) -> Option<String> {

@@ -166,7 +166,9 @@ impl Planner<'_> {
     ) -> Result<preview::Schedule, (Place, String)> {
         let validate = |keys: &[Given<ScheduleKey>]| {
             let mut set = before.clone();
-            keys.iter().try_for_each(|key| self.set_key(&mut set, &key.value))?;
+            for key in keys.iter() {
+                self.set_key(&mut set, &key.value)?;
+            }
             preview::schedule(&set).map_err(|error| error.message)
         };
         validate(keys).map_err(|why| {

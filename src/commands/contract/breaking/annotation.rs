@@ -39,5 +39,8 @@ pub(super) fn print(
             &describe(finding),
         ))?;
     }
-    mistakes.0.iter().try_for_each(|mistake| output.line(annotation(&annotator, mistake)))
+    for mistake in mistakes.0.iter() {
+        output.line(annotation(&annotator, mistake))?;
+    }
+    Ok(())
 }

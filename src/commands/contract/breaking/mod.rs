@@ -139,7 +139,9 @@ pub(super) async fn run(args: &BreakingArgs) -> Result<(), Failure> {
     let mistakes = validate(args, &now, declared, &checked).await.map_err(Failure::into_usage)?;
     let mut output = Output::stdout();
     if args.json {
-        checked.iter().try_for_each(|one| output.json(&one.json()))?;
+        for one in checked.iter() {
+            output.json(&one.json())?;
+        }
     } else {
         print(&checked, &mut output)?;
         if args.annotations == Some(Where::Github) {

@@ -161,9 +161,10 @@ impl Release {
     }
 
     fn publish(&self) -> Result<()> {
-        Destination::value_variants()
-            .iter()
-            .try_for_each(|destination| self.publisher().publish(*destination))
+        for destination in Destination::value_variants().iter() {
+            self.publisher().publish(*destination)?;
+        }
+        Ok(())
     }
 
     fn write(&self, name: &str, text: &str) {

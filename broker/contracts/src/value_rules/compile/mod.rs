@@ -266,11 +266,9 @@ impl<'s> Compiler<'s> {
     fn oneofs(&mut self, message: &Message, index: u32) -> Vec<Group> {
         let mut members = vec![Vec::new(); message.oneofs.len()];
         for field in self.tables.field_range(index) {
-            self.tables
-                .field(field)
-                .oneof
-                .into_iter()
-                .for_each(|oneof| members[oneof as usize].push(field));
+            if let Some(oneof) = self.tables.field(field).oneof {
+                members[oneof as usize].push(field);
+            }
         }
 
         let required = message
@@ -385,10 +383,9 @@ fn without_empty(messages: Vec<MessageRules>) -> Vec<Option<MessageRules>> {
     }
 
     let kept = |(mut message, is_kept): (MessageRules, &bool)| {
-        message
-            .fields
-            .iter_mut()
-            .for_each(|field| field.inner = field.inner.filter(|inner| has_rules[*inner as usize]));
+        for field in message.fields.iter_mut() {
+            field.inner = field.inner.filter(|inner| has_rules[*inner as usize]);
+        }
         message.fields.retain(|field| field.has_own() || field.inner.is_some());
         is_kept.then_some(message)
     };

@@ -97,7 +97,9 @@ fn for_each_field(
     visit: &mut impl FnMut(&mut FieldDescriptorProto),
 ) {
     message.field.iter_mut().for_each(&mut *visit);
-    message.nested_type.iter_mut().for_each(|nested| for_each_field(nested, visit));
+    for nested in message.nested_type.iter_mut() {
+        for_each_field(nested, visit);
+    }
 }
 
 type OnMessage = fn(&mut DescriptorProto, &Context, &mut Rng) -> Option<String>;

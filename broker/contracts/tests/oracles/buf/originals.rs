@@ -171,21 +171,26 @@ fn strip_message(message: &mut DescriptorProto) {
 }
 
 fn strip_enum(enumeration: &mut EnumDescriptorProto) {
-    enumeration.value.iter_mut().for_each(|value| value.options = None);
+    for value in enumeration.value.iter_mut() {
+        value.options = None;
+    }
 }
 
 fn names(file: &FileDescriptorProto) -> Vec<String> {
     fn message(scope: &str, message_type: &DescriptorProto, names: &mut Vec<String>) {
         let name = join(scope, message_type.name());
-        message_type
-            .enum_type
-            .iter()
-            .for_each(|enumeration| names.push(join(&name, enumeration.name())));
-        message_type.nested_type.iter().for_each(|nested| message(&name, nested, names));
+        for enumeration in message_type.enum_type.iter() {
+            names.push(join(&name, enumeration.name()));
+        }
+        for nested in message_type.nested_type.iter() {
+            message(&name, nested, names);
+        }
         names.push(name);
     }
     let mut names = Vec::new();
-    file.message_type.iter().for_each(|each| message(file.package(), each, &mut names));
+    for each in file.message_type.iter() {
+        message(file.package(), each, &mut names);
+    }
     names.extend(file.enum_type.iter().map(|enumeration| join(file.package(), enumeration.name())));
     names
 }
@@ -202,9 +207,13 @@ fn references(file: &FileDescriptorProto) -> Vec<String> {
         found.extend(
             message_type.field.iter().filter(named).map(|field| field.type_name().to_owned()),
         );
-        message_type.nested_type.iter().for_each(|nested| message(nested, found));
+        for nested in message_type.nested_type.iter() {
+            message(nested, found);
+        }
     }
     let mut found = Vec::new();
-    file.message_type.iter().for_each(|each| message(each, &mut found));
+    for each in file.message_type.iter() {
+        message(each, &mut found);
+    }
     found
 }

@@ -162,7 +162,9 @@ impl Scenario {
             ["invalid", name] => self.publish_invalid(name),
             ["lease", timeout, more @ ..] => self.consume(millis(timeout), more),
             ["pull", timeout, more @ ..] => self.pull(millis(timeout), more),
-            ["wait", timeout, more @ ..] => drop(self.open_pull(millis(timeout), more)),
+            ["wait", timeout, more @ ..] => {
+                self.open_pull(millis(timeout), more);
+            }
             ["answer"] => assert!(self.dispatch.close_pull(self.newest), "the newest pull waits"),
             ["tail", credit] => {
                 self.read(self.state.queue(QUEUE).expect("created first").next_seq(), credit)
@@ -284,7 +286,9 @@ impl Scenario {
             ["redrive", name, how @ ..] => self.redrive(name, how),
             ["filter", group, letters @ ..] => self.set_filter(group, &letters.concat()),
             ["filters", filters @ ..] => {
-                filters.iter().for_each(|filter| self.set_filter(&filter[..1], &filter[2..]))
+                for filter in filters.iter() {
+                    self.set_filter(&filter[..1], &filter[2..]);
+                }
             }
             ["version"] => self.commit(Body::SchemaActive { queue: QUEUE, version: 0 }),
             ["dropped"] => self.seen.push(format!("dropped {}", self.dropped)),
@@ -694,7 +698,9 @@ impl Scenario {
     fn disconnect(&mut self, graceful: bool) {
         let proposals =
             self.dispatch.disconnect(&self.state, self.now, SessionId(self.sessions), graceful);
-        proposals.into_iter().for_each(|proposal| self.propose(proposal));
+        for proposal in proposals {
+            self.propose(proposal);
+        }
     }
 
     // Timers, commits and crashes.
@@ -715,7 +721,9 @@ impl Scenario {
             looks += 1;
             assert!(looks < LOOKS_MAX, "something stays due, whatever is done about it");
             let proposals = self.dispatch.tick(&self.state, self.now);
-            proposals.into_iter().for_each(|proposal| self.propose(proposal));
+            for proposal in proposals {
+                self.propose(proposal);
+            }
             for queue in self.state.due_queues(self.now).map(|queue| queue.id).collect::<Vec<_>>() {
                 self.fall_due(queue);
             }

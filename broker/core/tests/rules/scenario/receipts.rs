@@ -61,7 +61,9 @@ impl Scenario {
         let receipt = self.lease(lease).receipt;
         let (outcome, proposal) =
             self.dispatch.redeem(&self.state, self.now, &receipt, redemption, refuse_late);
-        proposal.into_iter().for_each(|proposal| self.propose(proposal));
+        for proposal in proposal {
+            self.propose(proposal);
+        }
         self.seen.extend((outcome != Redeemed::Done).then(|| format!("{outcome:?}")));
     }
 }

@@ -208,14 +208,18 @@ impl World {
             1 => self.dispatch.reject(&self.state, self.now, SESSION, id, ""),
             _ => self.dispatch.ack(SESSION, id),
         };
-        proposed.into_iter().for_each(|proposal| self.propose(proposal));
+        for proposal in proposed {
+            self.propose(proposal);
+        }
     }
 
     fn pass_time(&mut self, most_ms: u64) {
         self.now += self.dice.within(most_ms / 2, most_ms);
         if self.dispatch.next_deadline().is_some_and(|at| at <= self.now) {
             let proposals = self.dispatch.tick(&self.state, self.now);
-            proposals.into_iter().for_each(|proposal| self.propose(proposal));
+            for proposal in proposals {
+                self.propose(proposal);
+            }
         }
     }
 

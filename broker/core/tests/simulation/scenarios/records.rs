@@ -229,7 +229,9 @@ impl World {
             1 => self.dispatch.reject(&self.state, self.now, SESSION, id, ""),
             _ => self.dispatch.ack(SESSION, id),
         };
-        proposed.into_iter().for_each(|proposal| self.propose(proposal));
+        for proposal in proposed {
+            self.propose(proposal);
+        }
     }
 
     fn intervene(&mut self) {
@@ -268,10 +270,9 @@ impl World {
     /// Ticks only at dispatch's deadlines, so that a missing timer is detected.
     fn tick(&mut self) {
         if self.dispatch.next_deadline().is_some_and(|at| at <= self.now) {
-            self.dispatch
-                .tick(&self.state, self.now)
-                .into_iter()
-                .for_each(|proposal| self.propose(proposal));
+            for proposal in self.dispatch.tick(&self.state, self.now) {
+                self.propose(proposal);
+            }
         }
     }
 
@@ -300,7 +301,9 @@ impl World {
                 self.finish(Some(group.group), seq, outcome(ending))
             }
             Proposal::Remove { seqs, ending, .. } => {
-                seqs.into_iter().for_each(|seq| self.finish(None, seq, outcome(ending)))
+                for seq in seqs {
+                    self.finish(None, seq, outcome(ending));
+                }
             }
             Proposal::DeadLetter(dead_letter) => {
                 self.finish(dead_letter.group, dead_letter.seq, Outcome::DeadLettered)

@@ -127,7 +127,9 @@ fn idle_time_counts_across_a_failover() {
 #[test]
 fn downtime_of_all_nodes_counts_although_one_clock_was_set_meanwhile() {
     check_delay_across(|world| {
-        world.nodes.iter_mut().for_each(|node| node.crash(true));
+        for node in world.nodes.iter_mut() {
+            node.crash(true);
+        }
         runtime::step_wall_clock(UNSTEADY_NODE, 2 * HOUR_MS);
         world.pass(Duration::from_secs(20));
         world.await_healthy_leader();
@@ -137,7 +139,9 @@ fn downtime_of_all_nodes_counts_although_one_clock_was_set_meanwhile() {
 #[test]
 fn a_pause_of_all_nodes_counts() {
     check_delay_across(|world| {
-        world.nodes.iter().for_each(|node| runtime::pause(node.id, true));
+        for node in world.nodes.iter() {
+            runtime::pause(node.id, true);
+        }
         world.pass(Duration::from_secs(20));
         world.await_healthy_leader();
     });

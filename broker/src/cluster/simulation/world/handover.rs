@@ -105,7 +105,9 @@ fn on_idle_clusters(scenario: impl Fn(&mut World, usize, u64)) {
         let leader = world.leader().expect("the cluster has recovered");
         let term = world.nodes[leader].led().expect("it leads");
         scenario(&mut world, leader, term);
-        world.nodes.iter_mut().for_each(|node| node.crash(false));
+        for node in world.nodes.iter_mut() {
+            node.crash(false);
+        }
     }
 }
 

@@ -51,7 +51,9 @@ fn while_the_lease_holds(happens: impl Fn(&mut World, usize)) {
 
         world.pass(3 * A_WHILE);
         assert!(has_successor(&world), "seed {seed}: no other node leads");
-        world.nodes.iter_mut().for_each(|node| node.crash(false));
+        for node in world.nodes.iter_mut() {
+            node.crash(false);
+        }
     }
 }
 
@@ -110,7 +112,9 @@ fn leader_that_resumes_in_a_partition_answers_no_request() {
         let connection = Connection::new(&world.net, leader, u64::MAX);
         world.pass(3 * A_WHILE);
         runtime::pause(leader, true);
-        world.net.nodes().into_iter().for_each(|other| world.part(leader, other));
+        for other in world.net.nodes() {
+            world.part(leader, other);
+        }
         connection.tell(|requester| {
             Command::operation(requester, Operation::QueueList(wire::QueueList::default()))
         });
@@ -127,6 +131,8 @@ fn leader_that_resumes_in_a_partition_answers_no_request() {
             matches!(serving[..], [next] if next != leader),
             "seed {seed}: nodes {serving:?} serve after node {leader}"
         );
-        world.nodes.iter_mut().for_each(|node| node.crash(false));
+        for node in world.nodes.iter_mut() {
+            node.crash(false);
+        }
     }
 }

@@ -597,7 +597,9 @@ impl World {
         self.pass(up_to(0, 600));
         let mut faults = NetworkFaults::fair();
         match dice(|rng| rng.below(3)) {
-            0 => drop(faults.mute.insert(leader)),
+            0 => {
+                faults.mute.insert(leader);
+            }
             1 => faults.cut.extend(
                 self.nodes.iter().flat_map(|other| [(leader, other.id), (other.id, leader)]),
             ),

@@ -255,7 +255,9 @@ impl<'a> DeadLetterSelection<'a> {
         let reply =
             self.client.exchange(Encoded::new(self.needed(), op::DeadLetters, &request)).await?;
         let page = Fetched::decode(&reply.payload)?;
-        page.searched.iter().for_each(self.watcher.0);
+        if let Some(searched) = &page.searched {
+            (self.watcher.0)(searched);
+        }
         Ok(DeadLetterPage {
             letters: page.arrivals.into_iter().map(Peeked::new).collect(),
             next_seq: page.next_seq,
@@ -275,9 +277,13 @@ impl<'a> DeadLetterSelection<'a> {
                 .client
                 .ask_needing(self.needed(), op::DeadLettersByError, &self.to_wire(&progress)?)
                 .await?;
-            piece.searched.iter().for_each(self.watcher.0);
+            if let Some(searched) = &piece.searched {
+                (self.watcher.0)(searched);
+            }
             let counted = piece.kinds.iter().map(|kind| kind.count).sum();
-            piece.kinds.into_iter().for_each(|kind| tally.add(kind));
+            for kind in piece.kinds {
+                tally.add(kind);
+            }
             if !progress.goes_on(counted, piece.next_seq)? {
                 break;
             }
@@ -330,7 +336,9 @@ impl<'a> DeadLetterSelection<'a> {
             };
             let began = Instant::now();
             let piece = self.client.ask_needing(needed, op::Redrive, &request).await?;
-            piece.searched.iter().for_each(self.watcher.0);
+            if let Some(searched) = &piece.searched {
+                (self.watcher.0)(searched);
+            }
             total.redriven += piece.redriven;
             total.refused += piece.refused;
             total.refusal = total.refusal.or_else(|| piece.refusal.map(Refusal::from));
@@ -364,7 +372,9 @@ impl<'a> DeadLetterSelection<'a> {
                 .client
                 .ask_needing(self.needed(), op::DeadLettersPurge, &self.to_wire(&progress)?)
                 .await?;
-            piece.searched.iter().for_each(self.watcher.0);
+            if let Some(searched) = &piece.searched {
+                (self.watcher.0)(searched);
+            }
             removed += piece.messages;
             if !progress.goes_on(piece.messages, piece.next_seq)? {
                 break;

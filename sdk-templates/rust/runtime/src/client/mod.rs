@@ -425,7 +425,9 @@ impl Client {
     /// leases.
     pub(crate) fn end_consumers(&self) {
         let numbers = self.users().consumers().clone();
-        numbers.into_iter().for_each(|number| self.unsubscribe_and_forget(number));
+        for number in numbers {
+            self.unsubscribe_and_forget(number);
+        }
     }
 
     /// Whether this is the only handle, apart from those inside subscriptions and responders.

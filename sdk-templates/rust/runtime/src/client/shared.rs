@@ -361,7 +361,9 @@ impl AnyBuffer {
             AnyBuffer::Deliveries(buffer) => {
                 buffer.retain(|delivery| delivery.lease_id().is_none())
             }
-            AnyBuffer::Calls(buffer) => drop(buffer.clear()),
+            AnyBuffer::Calls(buffer) => {
+                buffer.clear();
+            }
         }
     }
 
@@ -375,8 +377,12 @@ impl AnyBuffer {
     /// Removes all buffered items.
     pub(crate) fn clear(&self) {
         match self {
-            AnyBuffer::Deliveries(buffer) => drop(buffer.clear()),
-            AnyBuffer::Calls(buffer) => drop(buffer.clear()),
+            AnyBuffer::Deliveries(buffer) => {
+                buffer.clear();
+            }
+            AnyBuffer::Calls(buffer) => {
+                buffer.clear();
+            }
         }
     }
 }

@@ -74,7 +74,9 @@ pub(crate) fn decode_deliver(
     }
 
     if report_begun {
-        arrivals.iter_mut().for_each(|arrival| arrival.report_begun = true);
+        for arrival in arrivals.iter_mut() {
+            arrival.report_begun = true;
+        }
     }
     Ok((subscription, arrivals, searched))
 }

@@ -230,7 +230,9 @@ async fn serve(task: &mut Task) {
                     "the client is closed, and the broker did not confirm everything in time"
                 ));
                 let mut resumable = connection.session.lost(Instant::now());
-                resumable.shutdown.iter_mut().for_each(Shutdown::lose);
+                if let Some(shutdown) = &mut resumable.shutdown {
+                    shutdown.lose();
+                }
                 resumable.fail(shared, &Error::Closed);
                 return;
             }
@@ -326,7 +328,9 @@ async fn reconnect(
     let lost_at = Instant::now();
     loop {
         if lost_at.elapsed() >= OFFLINE_WAIT {
-            resumable.carried.iter().for_each(|carried| carried.leases.fail_waiters());
+            for carried in resumable.carried.iter() {
+                carried.leases.fail_waiters();
+            }
         }
         let Some(mut pause) = backoff.next() else {
             return Err(last.error);
@@ -403,7 +407,9 @@ async fn closing(shared: &Shared, resumable: &mut Resumable) -> Closing {
         });
         match until.or(resumable.publish_slow_at) {
             // Both a wake-up and a timeout require another check.
-            Some(until) => drop(tokio::time::timeout_at(until, woken).await),
+            Some(until) => {
+                tokio::time::timeout_at(until, woken).await;
+            }
             None => woken.await,
         }
     }
@@ -680,7 +686,9 @@ impl Connection {
             return false;
         }
         let mut resumable = self.session.lost(Instant::now());
-        resumable.shutdown.iter_mut().for_each(Shutdown::lose);
+        if let Some(shutdown) = &mut resumable.shutdown {
+            shutdown.lose();
+        }
         resumable.fail(&self.shared, &Error::Closed);
         is_at_risk
     }

@@ -105,7 +105,9 @@ impl Resumable {
         }
         lose_leases(shared, &carried.leases);
         if carried.awaits_confirmation {
-            self.shutdown.iter_mut().for_each(Shutdown::lose);
+            if let Some(shutdown) = &mut self.shutdown {
+                shutdown.lose();
+            }
         }
     }
 
@@ -148,8 +150,12 @@ impl Resumable {
         self.publish_queues.extend(publish_queues);
         for command in commands {
             match command {
-                Command::Request(request) => drop(self.requests.insert(request.id, request)),
-                Command::Cancel(id) => drop(self.requests.remove(&id)),
+                Command::Request(request) => {
+                    self.requests.insert(request.id, request);
+                }
+                Command::Cancel(id) => {
+                    self.requests.remove(&id);
+                }
                 Command::Unsubscribe { number, reply, .. } => {
                     self.unsubscribe(number);
                     answer(reply, Ok(()));
@@ -186,8 +192,12 @@ impl Resumable {
         let unsent = self.has_unsent();
         for command in std::mem::take(&mut self.commands) {
             match command {
-                Command::Request(request) => drop(request.reply.send(Err(error.clone()))),
-                Command::Subscribe(_, reply) => drop(reply.send(Err(error.clone()))),
+                Command::Request(request) => {
+                    request.reply.send(Err(error.clone()));
+                }
+                Command::Subscribe(_, reply) => {
+                    reply.send(Err(error.clone()));
+                }
                 Command::Unsubscribe { reply, .. } => answer(reply, Ok(())),
                 Command::Settle(note) => fail_note(note, error),
                 Command::Close(close) => {
@@ -203,7 +213,9 @@ impl Resumable {
         for opened in self.open.into_values() {
             opened.open.buffer.clear();
             match opened.reply {
-                Some(reply) => drop(reply.send(Err(error.clone()))),
+                Some(reply) => {
+                    reply.send(Err(error.clone()));
+                }
                 None => opened
                     .open
                     .buffer

@@ -341,7 +341,9 @@ impl Subscription {
     /// Lets urgent messages that have arrived meanwhile pass those that are ready.
     fn sort_in(&mut self) {
         if self.buffer.has_priorities() {
-            self.buffer.clear().into_iter().for_each(|delivery| line_up(&mut self.ready, delivery));
+            for delivery in self.buffer.clear() {
+                line_up(&mut self.ready, delivery);
+            }
         }
     }
 
@@ -391,7 +393,9 @@ impl Subscription {
                     .filter_map(|mut delivery| delivery.take(taken).then_some(delivery)),
             );
             if into.len() > before {
-                into[before..].iter().for_each(|delivery| self.credit.take(delivery));
+                for delivery in into[before..].iter() {
+                    self.credit.take(delivery);
+                }
                 self.replenish(false);
                 return Some(Ok(into.len() - before));
             }
@@ -407,9 +411,9 @@ impl Subscription {
         let refilled = std::future::poll_fn(|cx| self.buffer.poll_take(&mut self.ready, cx)).await;
         self.over |= !matches!(refilled, Some(Ok(())));
         if self.buffer.has_priorities() {
-            std::mem::take(&mut self.ready)
-                .into_iter()
-                .for_each(|delivery| line_up(&mut self.ready, delivery));
+            for delivery in std::mem::take(&mut self.ready) {
+                line_up(&mut self.ready, delivery);
+            }
         }
         refilled
     }

@@ -105,6 +105,8 @@ fn run() {
             return;
         }
         drop(watched);
-        blocked.iter().for_each(|watch| watch.report());
+        for watch in blocked.iter() {
+            watch.report();
+        }
     }
 }

@@ -492,7 +492,9 @@ impl Leases {
         }
 
         state.sweep_due = next;
-        over.into_iter().for_each(|slot| state.lose_slot(slot));
+        for slot in over {
+            state.lose_slot(slot);
+        }
         due.sort_unstable_by_key(|(order, ..)| *order);
         for (_, action, lease) in due {
             state.write(action, lease, false);
@@ -509,7 +511,9 @@ impl Leases {
         };
         let by_id = by_id.get_or_insert_with(|| (0..).zip(&*slots).filter_map(held).collect());
         let settled: Vec<u32> = leases.iter().filter_map(|lease| by_id.remove(lease)).collect();
-        settled.into_iter().for_each(|slot| state.lose_slot(slot));
+        for slot in settled {
+            state.lose_slot(slot);
+        }
     }
 
     /// Releases the recalled messages that the program has not received yet.

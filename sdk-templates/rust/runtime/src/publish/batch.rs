@@ -191,7 +191,9 @@ impl PublishQueue {
         let (wanted, unwanted) = batch.split_given_up();
         match wanted {
             Some(wanted) => state.batches[at] = wanted,
-            None => drop(state.batches.remove(at)),
+            None => {
+                state.batches.remove(at);
+            }
         }
         (unwanted, never_sent)
     }

@@ -277,6 +277,8 @@ impl Session {
         let waiting = |sent: &Sent| matches!(&sent.what, InFlight::Request(request) if opcodes.contains(&request.opcode));
         let ids: Vec<u32> =
             self.sent.iter().filter(|(_, sent)| waiting(sent)).map(|(id, _)| *id).collect();
-        ids.into_iter().for_each(|id| self.cancel(id));
+        for id in ids {
+            self.cancel(id);
+        }
     }
 }

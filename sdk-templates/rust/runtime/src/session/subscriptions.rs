@@ -180,7 +180,11 @@ impl Session {
                 buffer.push(deliveries.into_iter(), next_position);
             }
             // These messages were sent before the broker saw UNSUBSCRIBE.
-            None => deliveries.into_iter().for_each(|delivery| drop(delivery.release())),
+            None => {
+                for delivery in deliveries {
+                    delivery.release();
+                }
+            }
         }
         Ok(())
     }

@@ -187,7 +187,9 @@ impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // Thread-locals are unavailable while a thread exits.
         let _ = DISPLAYED.try_with(|displayed| {
-            displayed.borrow_mut().iter_mut().for_each(|failures| failures.push(self.clone()))
+            for failures in displayed.borrow_mut().iter_mut() {
+                failures.push(self.clone());
+            }
         });
         f.write_str(&self.reason)
     }

@@ -108,7 +108,9 @@ impl World {
             is_ready
         });
         self.model.is_on_disk = None;
-        awaited.into_iter().for_each(|queue| self.dispatch.payloads_ready(queue));
+        for queue in awaited {
+            self.dispatch.payloads_ready(queue);
+        }
         self.deliver_ready(&mut |_, _| true);
         self.model.check_nothing_is_withheld(self.now, self.dispatch.next_deadline());
         self.model.check_nothing_is_unread();

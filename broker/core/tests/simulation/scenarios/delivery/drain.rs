@@ -43,7 +43,9 @@ impl World {
                 .collect();
             idle = if leases.is_empty() { idle + 1 } else { 0 };
             assert!(idle < IDLE_ROUNDS_MAX, "committed messages are never delivered");
-            leases.into_iter().for_each(|(session, id)| self.ack(session, id));
+            for (session, id) in leases {
+                self.ack(session, id);
+            }
             self.commit();
             self.now += LONG_MS / 10;
             self.tick();

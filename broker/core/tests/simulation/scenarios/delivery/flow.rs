@@ -179,6 +179,8 @@ impl World {
                 bodies.extend(controls.map(|control| Body::Controlled { queue, group, control }));
             }
         }
-        bodies.into_iter().for_each(|body| self.enter(body));
+        for body in bodies {
+            self.enter(body);
+        }
     }
 }

@@ -67,7 +67,9 @@ impl World {
         }
 
         self.propose_all(rest, &expected);
-        retention.into_iter().for_each(|proposal| self.propose(proposal));
+        for proposal in retention {
+            self.propose(proposal);
+        }
         self.fall_due();
     }
 }

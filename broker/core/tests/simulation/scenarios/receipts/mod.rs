@@ -301,7 +301,9 @@ impl World {
             }
         }
 
-        proposal.into_iter().for_each(|proposal| self.propose(proposal));
+        for proposal in proposal {
+            self.propose(proposal);
+        }
         if is_alone {
             self.commit();
         }
@@ -462,7 +464,9 @@ impl World {
             .messages
             .get_mut(&seq)
             .expect("a proposal is about a message that is not settled");
-        message.lease.iter_mut().for_each(|lease| lease.is_ending = true);
+        if let Some(lease) = &mut message.lease {
+            lease.is_ending = true;
+        }
         message.is_leaving |= matches!(proposal, Proposal::Settle { .. });
         match body {
             Some(body) => self.enter(body),
@@ -511,12 +515,13 @@ impl World {
                     messages.insert(seq, Message::new(item.properties));
                 }
             }
-            (Body::Settle(settle), _) => drop(messages.remove(&settle.seqs[0])),
+            (Body::Settle(settle), _) => {
+                messages.remove(&settle.seqs[0]);
+            }
             (Body::AttemptEnded(AttemptEnded { ended, .. }), _) => {
-                messages
-                    .get_mut(&ended[0].seq)
-                    .into_iter()
-                    .for_each(|message| message.attempt_ended(&ended[0]));
+                if let Some(message) = messages.get_mut(&ended[0].seq) {
+                    message.attempt_ended(&ended[0]);
+                }
             }
             (
                 Body::Moved(moved),

@@ -326,10 +326,9 @@ impl World {
         }
         let receipts: Vec<_> =
             deliveries.iter().map(|delivery| Receipt::of(group, delivery)).collect();
-        self.dispatch
-            .store_leases(&self.state, self.now, &receipts)
-            .into_iter()
-            .for_each(|proposal| self.propose(proposal));
+        for proposal in self.dispatch.store_leases(&self.state, self.now, &receipts) {
+            self.propose(proposal);
+        }
         self.receipts.extend(receipts);
     }
 
@@ -381,7 +380,9 @@ impl World {
             }
             _ => self.dispatch.ack(SESSION, id),
         };
-        proposed.into_iter().for_each(|proposal| self.propose(proposal));
+        for proposal in proposed {
+            self.propose(proposal);
+        }
     }
 
     fn redeem(&mut self) {
@@ -404,7 +405,9 @@ impl World {
         let (_, proposal) =
             self.dispatch.redeem(&self.state, self.now, &receipt, redemption, false);
         self.ledger.note("a late receipt", is_alone && proposal.is_some());
-        proposal.into_iter().for_each(|proposal| self.propose(proposal));
+        for proposal in proposal {
+            self.propose(proposal);
+        }
         if is_alone {
             self.commit();
         }
@@ -497,9 +500,9 @@ impl World {
             .filter(|(_, message)| message.properties.lane == lane)
             .map(|(key, _)| key)
             .collect();
-        keys.into_iter().for_each(|key| {
-            self.enter(Body::Cancelled { queue: WORK, which: Cancelled::At(key) }, Meaning::Taken)
-        });
+        for key in keys {
+            self.enter(Body::Cancelled { queue: WORK, which: Cancelled::At(key) }, Meaning::Taken);
+        }
         self.enter(Body::Removed { queue: WORK, seqs }, Meaning::Taken);
         self.commit();
     }

@@ -199,10 +199,9 @@ impl World {
         }
         self.judge(verdicts);
         if self.dispatch.next_deadline().is_some_and(|at| at <= self.now) {
-            self.dispatch
-                .tick(&self.state, self.now)
-                .into_iter()
-                .for_each(|proposal| self.propose(proposal));
+            for proposal in self.dispatch.tick(&self.state, self.now) {
+                self.propose(proposal);
+            }
         }
         if self.has_room {
             self.resume_dead_letters();
@@ -227,7 +226,9 @@ impl World {
                 if is_taken { Verdict::Deliver } else { Verdict::Settle }
             });
         }
-        passed_over.into_iter().for_each(|seq| self.touch(WORK, seq));
+        for seq in passed_over {
+            self.touch(WORK, seq);
+        }
     }
 
     fn resume_dead_letters(&mut self) {

@@ -42,11 +42,15 @@ impl View<'_> {
             .collect();
         match (consumers.is_empty(), settled.mean_held_ms()) {
             (false, _) => self.pace_of(report, &consumers),
-            (true, Some(held_ms)) => drop(report.text(format!(
-                "its consumers take {} from delivery to settlement.",
-                duration(held_ms)
-            ))),
-            (true, None) => drop(report.text("no consumer has settled a message yet.")),
+            (true, Some(held_ms)) => {
+                report.text(format!(
+                    "its consumers take {} from delivery to settlement.",
+                    duration(held_ms)
+                ));
+            }
+            (true, None) => {
+                report.text("no consumer has settled a message yet.");
+            }
         }
 
         if self.dispatch.is_held_up_by_keys(key) {

@@ -40,7 +40,9 @@ impl Model {
         match control {
             Control::Pause(pause) => controls.paused_until = pause.0,
             Control::Options(options) => controls.options = *options,
-            Control::Lane(lane) => drop(controls.lanes.insert(key_hash(&lane.name), lane.clone())),
+            Control::Lane(lane) => {
+                controls.lanes.insert(key_hash(&lane.name), lane.clone());
+            }
         }
         queue.forget_other_rates();
         Applied::Controlled(id, group)

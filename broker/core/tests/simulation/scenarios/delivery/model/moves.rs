@@ -147,9 +147,9 @@ impl Model {
 
     fn skip(&mut self, id: QueueId, skipped: &[(GroupId, u64)]) {
         let queue = self.queues.get_mut(&id).unwrap();
-        skipped
-            .iter()
-            .for_each(|(group, count)| queue.groups.get_mut(group).unwrap().skipped += count);
+        for (group, count) in skipped.iter() {
+            queue.groups.get_mut(group).unwrap().skipped += count;
+        }
     }
 
     pub(super) fn remove(&mut self, id: QueueId, seqs: &[Seq]) -> Applied {

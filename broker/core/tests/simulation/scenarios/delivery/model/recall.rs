@@ -72,7 +72,9 @@ impl Model {
                 self.subscriptions.iter_mut().filter(|holder| holder.serial == lease.serial)
             {
                 holder.stalled = false;
-                holder.settled_at.iter_mut().for_each(|settled_at| settled_at.push(self.now));
+                if let Some(settled_at) = &mut holder.settled_at {
+                    settled_at.push(self.now);
+                }
             }
         }
     }
