@@ -19,9 +19,9 @@ pub(crate) fn of_enum(
 ) -> Option<TokenStream> {
     let path = member.prost.enumeration()?;
     let methods = match (&field.kind, field.cardinality) {
-        (FieldType::Map(key, _), _) => of_enum_map(member, path, *key),
-        (_, Cardinality::Repeated) => of_enum_list(member, path),
-        _ => of_single_enum(member, path, field, definition),
+        (FieldType::Map(key, _), _) => enum_map_accessors(member, path, *key),
+        (_, Cardinality::Repeated) => enum_list_accessors(member, path),
+        _ => single_enum_accessors(member, path, field, definition),
     };
 
     let cfgs = &member.cfgs;
@@ -95,7 +95,7 @@ fn names(member: &Member<'_>) -> (String, Ident) {
     }
 }
 
-fn of_single_enum(
+fn single_enum_accessors(
     member: &Member<'_>,
     path: &Path,
     field: &Field,
@@ -136,7 +136,7 @@ fn of_single_enum(
     ]
 }
 
-fn of_enum_list(member: &Member<'_>, path: &Path) -> [TokenStream; 2] {
+fn enum_list_accessors(member: &Member<'_>, path: &Path) -> [TokenStream; 2] {
     let place = &member.place;
     let (name, getter) = names(member);
     let push = format_ident!("push_{name}");
@@ -162,7 +162,7 @@ fn of_enum_list(member: &Member<'_>, path: &Path) -> [TokenStream; 2] {
     ]
 }
 
-fn of_enum_map(member: &Member<'_>, path: &Path, key: Scalar) -> [TokenStream; 2] {
+fn enum_map_accessors(member: &Member<'_>, path: &Path, key: Scalar) -> [TokenStream; 2] {
     let place = &member.place;
     let (name, _) = names(member);
     let get = format_ident!("get_{name}");

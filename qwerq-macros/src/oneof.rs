@@ -39,7 +39,7 @@ pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
     );
     let lock = errors.keep(Lock::load(Span::call_site(), arguments.text("schema")));
     let definition = match (&lock, name) {
-        (Some(lock), Some(name)) => errors.keep(of_oneof(lock, name, arguments.text("queue"))),
+        (Some(lock), Some(name)) => errors.keep(resolve_oneof(lock, name, arguments.text("queue"))),
         _ => None,
     };
 
@@ -104,7 +104,7 @@ pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
 }
 
 /// Resolves `package.Message.oneof` to the message and the oneof's name.
-fn of_oneof<'l>(
+fn resolve_oneof<'l>(
     lock: &'l Lock,
     name: &LitStr,
     queue: Option<&LitStr>,

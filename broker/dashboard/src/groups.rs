@@ -87,7 +87,9 @@ pub(super) async fn groups(
     let head = QueueHead::of(&mut visit, &queue, Tab::Consumers).await?;
     let is_called = queue.groups.is_empty() && queue.depth == 0 && question.which.is_empty();
     let (explanations, refusal) = match explained(&mut visit, &name, &question).await {
-        Ok(_) if is_called && head.responders.is_some() => (vec![of_calls(head.responders)], None),
+        Ok(_) if is_called && head.responders.is_some() => {
+            (vec![explain_calls(head.responders)], None)
+        }
         Ok(explanations) => (explanations, None),
         Err(error) => (Vec::new(), Some(error.message)),
     };
@@ -178,7 +180,7 @@ async fn explained(
 }
 
 /// The explanation for a queue that is empty because it is used for calls.
-fn of_calls(responders: Option<u64>) -> ExplanationView {
+fn explain_calls(responders: Option<u64>) -> ExplanationView {
     match responders.unwrap_or(0) {
         0 => ExplanationView {
             cause: "no-responder".to_owned(),

@@ -282,8 +282,8 @@ async fn show(
             .chain(history.handler_time())
             .collect(),
         history,
-        stored: of_limit(queue.depth, options.max_messages, count),
-        size: of_limit(queue.bytes, options.max_bytes, bytes),
+        stored: format_with_limit(queue.depth, options.max_messages, count),
+        size: format_with_limit(queue.bytes, options.max_bytes, bytes),
         records_since: Time::at(queue.records.map_or(0, |records| records.oldest_ms())),
         frame: visit.frame(name, if head.is_stream { Section::Streams } else { Section::Queues }),
         head: &head,
@@ -330,7 +330,7 @@ async fn lists(
 }
 
 /// Formats a value as `12 of 1,000`, or as `12` if there is no limit.
-fn of_limit(value: u64, limit: Option<u64>, form: fn(u64) -> String) -> String {
+fn format_with_limit(value: u64, limit: Option<u64>, form: fn(u64) -> String) -> String {
     limit
         .filter(|limit| *limit > 0)
         .map_or_else(|| form(value), |limit| format!("{} of {}", form(value), form(limit)))

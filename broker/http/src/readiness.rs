@@ -11,7 +11,7 @@ pub(crate) fn refusal(broker: &Broker, leader: bool) -> Option<Cow<'static, str>
         Phase::Draining => Some("draining".into()),
         Phase::Ready => match broker.disk_failure() {
             Some(failure) => Some(failure.into()),
-            None => of_a_node(&broker.cluster_status()?, leader),
+            None => why_node_is_not_ready(&broker.cluster_status()?, leader),
         },
     }
 }
@@ -22,7 +22,7 @@ pub(crate) fn refusal(broker: &Broker, leader: bool) -> Option<Cow<'static, str>
 /// ordered startup must be able to proceed while only one node leads. A node that is still copying
 /// data is not ready, because the next node must not be stopped before it finishes. With `leader`,
 /// only the leader is ready, for load balancers that cannot follow a redirect.
-fn of_a_node(status: &ClusterStatus, leader: bool) -> Option<Cow<'static, str>> {
+fn why_node_is_not_ready(status: &ClusterStatus, leader: bool) -> Option<Cow<'static, str>> {
     if let Some(waits) = &status.waits {
         return Some(waits.clone().into());
     }

@@ -4,8 +4,8 @@
 use qwerq_core::dispatch::GRACE_MS;
 use qwerq_proto::wire;
 
-use super::clock_skew::of_clocks;
-use super::memory::of_memory;
+use super::clock_skew::clock_problems;
+use super::memory::memory_problem;
 use super::{Report, remedy};
 use crate::cluster::{ClusterStatus, Member, Role};
 use crate::metrics::{Metrics, Stats};
@@ -23,16 +23,17 @@ pub(crate) fn of_broker(
     cluster: Option<&ClusterStatus>,
     metrics: &Metrics,
 ) -> Vec<wire::Trouble> {
-    let mut problems = cluster.map(|cluster| of_cluster(cluster, stats.at_ms)).unwrap_or_default();
-    problems.extend(of_disk(stats));
-    problems.extend(of_memory(stats));
-    problems.extend(of_evicted_records(stats));
+    let mut problems =
+        cluster.map(|cluster| cluster_problems(cluster, stats.at_ms)).unwrap_or_default();
+    problems.extend(disk_problem(stats));
+    problems.extend(memory_problem(stats));
+    problems.extend(eviction_problem(stats));
     for (at, peers) in ["clients", "nodes"].into_iter().enumerate() {
         let valid = (
             metrics.tls_valid_from[at].get().saturating_mul(1_000),
             metrics.tls_valid_until[at].get().saturating_mul(1_000),
         );
-        problems.extend(of_certificate(peers, valid, stats.at_ms));
+        problems.extend(certificate_problem(peers, valid, stats.at_ms));
     }
     problems.sort_by_key(|problem| problem.severity != "bad");
     problems
@@ -55,7 +56,7 @@ fn answers(cluster: &ClusterStatus, member: &Member) -> bool {
     member.id == cluster.node_id || member.answers()
 }
 
-fn of_cluster(cluster: &ClusterStatus, now: u64) -> Vec<wire::Trouble> {
+fn cluster_problems(cluster: &ClusterStatus, now: u64) -> Vec<wire::Trouble> {
     let show = || remedy::plain("cluster-status", "Show the nodes");
     let voters = || cluster.members.iter().filter(|member| member.voter);
     if cluster.role != Role::Leader
@@ -111,11 +112,11 @@ fn of_cluster(cluster: &ClusterStatus, now: u64) -> Vec<wire::Trouble> {
         .filter_map(|member| {
             missing(member).or_else(|| (member.missing_bytes > 0).then(|| lacks_room(member)))
         })
-        .chain(of_clocks(cluster))
+        .chain(clock_problems(cluster))
         .collect()
 }
 
-fn of_disk(stats: &Stats) -> Option<wire::Trouble> {
+fn disk_problem(stats: &Stats) -> Option<wire::Trouble> {
     let (mut report, text) = match (stats.storage_full, stats.storage_nearly_full) {
         (true, _) => (
             Report::new("disk-full", "bad"),
@@ -164,7 +165,7 @@ fn of_disk(stats: &Stats) -> Option<wire::Trouble> {
     )
 }
 
-fn of_evicted_records(stats: &Stats) -> Option<wire::Trouble> {
+fn eviction_problem(stats: &Stats) -> Option<wire::Trouble> {
     let evicted: u64 = stats.queues.iter().map(|queue| queue.records_evicted_lately).sum();
     if evicted == 0 {
         return None;
@@ -188,7 +189,7 @@ fn of_evicted_records(stats: &Stats) -> Option<wire::Trouble> {
     )
 }
 
-fn of_certificate(peers: &str, (from, until): (u64, u64), now: u64) -> Option<wire::Trouble> {
+fn certificate_problem(peers: &str, (from, until): (u64, u64), now: u64) -> Option<wire::Trouble> {
     let since = until.saturating_sub(CERTIFICATE_NOTICE_MS.min(until.saturating_sub(from) / 4));
     if until == 0 || now < since {
         return None;
@@ -222,7 +223,8 @@ mod tests {
             (DAY_MS, 8 * HOUR_MS, None),
             (DAY_MS, 5 * HOUR_MS, Some("bad")),
         ] {
-            let problem = of_certificate("clients", (DAY_MS, DAY_MS + life), DAY_MS + life - left);
+            let problem =
+                certificate_problem("clients", (DAY_MS, DAY_MS + life), DAY_MS + life - left);
             assert_eq!(
                 problem.as_ref().map(|problem| &*problem.severity),
                 severity,
@@ -230,8 +232,9 @@ mod tests {
             );
         }
 
-        assert_eq!(of_certificate("clients", (0, 0), DAY_MS), None);
-        let expired = of_certificate("nodes", (0, DAY_MS), 4 * DAY_MS).expect("it has expired");
+        assert_eq!(certificate_problem("clients", (0, 0), DAY_MS), None);
+        let expired =
+            certificate_problem("nodes", (0, DAY_MS), 4 * DAY_MS).expect("it has expired");
         assert!(
             sentence(&expired)
                 .starts_with("The broker's certificate for nodes expired 3 days ago.")
@@ -275,7 +278,7 @@ mod tests {
                 members: (1..).zip(silent_ms).map(member).collect(),
                 details: Default::default(),
             };
-            of_cluster(&cluster, DAY_MS)
+            cluster_problems(&cluster, DAY_MS)
                 .into_iter()
                 .map(|problem| (problem.kind, problem.since_ms))
                 .collect::<Vec<_>>()
@@ -289,15 +292,15 @@ mod tests {
     fn a_nearly_full_disk_is_a_warning_and_a_full_one_is_bad() {
         let stats =
             Stats { disk_free_bytes: 1 << 20, store_bytes_max: 1 << 40, ..Stats::default() };
-        assert_eq!(of_disk(&stats), None);
+        assert_eq!(disk_problem(&stats), None);
         let near =
-            of_disk(&Stats { storage_nearly_full: true, ..stats.clone() }).expect("a problem");
+            disk_problem(&Stats { storage_nearly_full: true, ..stats.clone() }).expect("a problem");
         assert!(
             near.severity == "warn" && sentence(&near).contains("1.0 MiB are free on its disk"),
             "{near:?}"
         );
         assert_eq!(
-            of_disk(&Stats { storage_full: true, ..stats }).expect("a problem").severity,
+            disk_problem(&Stats { storage_full: true, ..stats }).expect("a problem").severity,
             "bad"
         );
     }

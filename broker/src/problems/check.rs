@@ -101,7 +101,7 @@ pub(crate) fn check_queue(
         .flatten()
         .chain(of_groups)
         .chain(queue.handler_backlogs.iter().copied().map(Problem::Handler))
-        .chain(surroundings.of_publishers(queue))
+        .chain(surroundings.publisher_problems(queue))
         .collect();
     problems.sort_by_key(|problem| Reverse(problem.weight()));
     Checked { is_part: false, dead_letters: dlq.map_or(0, |dlq| dlq.depth), problems, responders }
@@ -124,7 +124,7 @@ mod tests {
         check_queue(queue, None, &Surroundings::default()).problems
     }
 
-    fn of_group(kind: SymptomKind, age_ms: u64) -> Problem {
+    fn group_problem(kind: SymptomKind, age_ms: u64) -> Problem {
         Problem::Group(GroupId(0), Symptom { kind, since: 0, age_ms })
     }
 
@@ -149,7 +149,7 @@ mod tests {
         for (queue, problem) in [
             (
                 QueueStats { symptoms: vec![(GroupId(0), late)], ..queue() },
-                of_group(SymptomKind::Late, LATE_MS),
+                group_problem(SymptomKind::Late, LATE_MS),
             ),
             (QueueStats { is_paused: true, paused_groups: 2, ..queue() }, Problem::Paused(None)),
             (QueueStats { paused_groups: 2, ..queue() }, Problem::Paused(Some(2))),
@@ -186,18 +186,18 @@ mod tests {
 
     #[test]
     fn problems_are_ranked_worst_first_with_warnings_last() {
-        let stuck = of_group(SymptomKind::BlockedKeys { seq: 0, behind: 1, keys: 2 }, 0);
-        let unattended = of_group(SymptomKind::NoConsumer { waiting: 900 }, 0);
+        let stuck = group_problem(SymptomKind::BlockedKeys { seq: 0, behind: 1, keys: 2 }, 0);
+        let unattended = group_problem(SymptomKind::NoConsumer { waiting: 900 }, 0);
         let worst_first = [
             Problem::DeadLetters { recent: 1, stored: 1 },
             Problem::Refused(1),
             stuck,
             unattended,
             Problem::NoResponder,
-            of_group(SymptomKind::Late, 10 * LATE_MS),
+            group_problem(SymptomKind::Late, 10 * LATE_MS),
             Problem::NearFull(100),
             Problem::Paused(None),
-            of_group(SymptomKind::Late, LATE_MS),
+            group_problem(SymptomKind::Late, LATE_MS),
             Problem::NearFull(99),
             Problem::NeverConsumed(900),
             Problem::DeadLetters { recent: 0, stored: 900 },

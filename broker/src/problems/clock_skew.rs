@@ -8,7 +8,7 @@ use crate::cluster::ClusterStatus;
 use crate::quantity::age;
 
 /// Returns one problem for each node whose clock is off.
-pub(super) fn of_clocks(cluster: &ClusterStatus) -> impl Iterator<Item = wire::Trouble> {
+pub(super) fn clock_problems(cluster: &ClusterStatus) -> impl Iterator<Item = wire::Trouble> {
     cluster.members.iter().filter_map(|member| {
         let skew_ms = *cluster.details.clock_skews.get(&member.id)?;
         if skew_ms.unsigned_abs() < SKEW_MS {

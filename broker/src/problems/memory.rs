@@ -7,7 +7,7 @@ use crate::limits::MEMORY_WARNING_PERCENT;
 use crate::metrics::Stats;
 use crate::quantity::bytes;
 
-pub(super) fn of_memory(stats: &Stats) -> Option<wire::Trouble> {
+pub(super) fn memory_problem(stats: &Stats) -> Option<wire::Trouble> {
     let limit = stats.memory.limit_bytes?;
     let used = stats.memory.used_bytes;
     let percent = used.saturating_mul(100) / limit.max(1);

@@ -21,7 +21,7 @@ const ROUNDING_MS: u64 = 2;
 
 /// Returns the problems that a queue's recent refusals indicate. `refused` is the number of refused
 /// messages in the last ten minutes.
-pub(super) fn of_publishers(
+pub(super) fn publisher_problems(
     queue: &QueueStats,
     refusals: &[wire::Refusal],
     refused: u64,
@@ -82,7 +82,7 @@ fn still_counts(row: &wire::Refusal, queue: &QueueStats, now: u64) -> bool {
     }
 }
 
-/// Describes a problem that [`of_publishers`] found, using its most frequent refusal. `raise` is
+/// Describes a problem that [`publisher_problems`] found, using its most frequent refusal. `raise` is
 /// the remedy for a full queue.
 pub(crate) fn describe_publishers(
     report: &mut Report,
@@ -221,7 +221,7 @@ mod tests {
             (ErrorCode::SchemaViolation, Outcome::DeadLettered, Problem::InvalidMessages(7)),
         ] {
             assert_eq!(
-                of_publishers(&QueueStats::default(), &[row(code, outcome, 7, (0, 0))], 3, 0),
+                publisher_problems(&QueueStats::default(), &[row(code, outcome, 7, (0, 0))], 3, 0),
                 [problem]
             );
         }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use qwerq_contracts::registry::Registry;
 use qwerq_proto::wire;
 
-use super::publishers::{COUNTS_MS, of_publishers};
+use super::publishers::{COUNTS_MS, publisher_problems};
 use super::{Problem, Report, describe_publishers};
 use crate::calls::Calls;
 use crate::metrics::{Metrics, QueueStats, now_ms};
@@ -67,9 +67,9 @@ impl Surroundings {
             .or_else(|| (queue.schema_version != 0 && can_be_called()).then_some(0))
     }
 
-    pub(super) fn of_publishers(&self, queue: &QueueStats) -> Vec<Problem> {
+    pub(super) fn publisher_problems(&self, queue: &QueueStats) -> Vec<Problem> {
         let Some(refusals) = self.refusals.get(&*queue.name) else { return Vec::new() };
-        of_publishers(
+        publisher_problems(
             queue,
             refusals,
             self.refused.get(&*queue.name).copied().unwrap_or(0),
@@ -90,7 +90,7 @@ impl Surroundings {
         let mut found = Vec::new();
         for (name, refusals) in self.refusals.iter().filter(|(name, _)| is_missing(name)) {
             let queue = QueueStats { name: name.as_str().into(), ..QueueStats::default() };
-            for problem in self.of_publishers(&queue) {
+            for problem in self.publisher_problems(&queue) {
                 let mut report = Report::of_missing_queue(problem.kind(), problem.severity(), name);
                 describe_publishers(&mut report, problem, (&queue, refusals), None, self.now);
                 found.push((Reverse(problem.weight()), name, report.finish()));

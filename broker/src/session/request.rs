@@ -197,14 +197,14 @@ fn committing<'a>(commit: &'a wire::CommitOffset, claim: Claim<'a>) -> Claim<'a>
 }
 
 /// A request about one group needs `manage` only for that group.
-fn of_group<'a>(request: &'a wire::GroupRequest, claim: Claim<'a>) -> Claim<'a> {
+fn group_claim<'a>(request: &'a wire::GroupRequest, claim: Claim<'a>) -> Claim<'a> {
     // A group's dead letter handler belongs to the group.
     let group = request.group.strip_suffix(qwerq_proto::name::HANDLER_SUFFIX);
     Claim { group: if_named(group.unwrap_or(&request.group)), ..claim }
 }
 
 /// A request about a message changes only the group that it names.
-fn of_message<'a>(message: &'a wire::MessageName, claim: Claim<'a>) -> Claim<'a> {
+fn message_claim<'a>(message: &'a wire::MessageName, claim: Claim<'a>) -> Claim<'a> {
     Claim { group: if_named(&message.group), ..claim }
 }
 
@@ -265,7 +265,7 @@ fn updating<'a>(update: &'a wire::QueueUpdate, claim: Claim<'a>) -> Claim<'a> {
 
 /// A request about one queue is refused without the permission. A request about all queues omits
 /// the forbidden ones.
-fn of_one_queue<'a, M>(_: &'a M, claim: Claim<'a>) -> Claim<'a> {
+fn single_queue_claim<'a, M>(_: &'a M, claim: Claim<'a>) -> Claim<'a> {
     Claim {
         need: if claim.queue.is_empty() { claim.need } else { Need::Right(Right::Look) },
         ..claim

@@ -94,7 +94,9 @@ impl Slot {
         if self.is_overflow() {
             tokio::select! {
                 biased;
-                permits = self.limits.take() => drop(self.inside.set(permits)),
+                permits = self.limits.take() => {
+                    let _ = self.inside.set(permits);
+                }
                 () = self.contended() => return false,
             }
             self.overflow.lock().unwrap_or_else(PoisonError::into_inner).take();

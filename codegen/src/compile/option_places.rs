@@ -120,8 +120,10 @@ fn written<'a>(file: &'a FileDescriptorProto, path: &[i32]) -> Option<Written<'a
     let package = file.package();
     let (kind, scope, options) = match *path {
         [8] => ("FileOptions", package.to_owned(), &file.options.as_ref()?.uninterpreted_option),
-        [4, at, ref rest @ ..] => return of_message(package, item(&file.message_type, at)?, rest),
-        [5, at, ref rest @ ..] => return of_enum(package, item(&file.enum_type, at)?, rest),
+        [4, at, ref rest @ ..] => {
+            return find_in_message(package, item(&file.message_type, at)?, rest);
+        }
+        [5, at, ref rest @ ..] => return find_in_enum(package, item(&file.enum_type, at)?, rest),
         [6, at, ref rest @ ..] => {
             let service = item(&file.service, at)?;
             let scope = qualified(package, service.name());
@@ -145,7 +147,11 @@ fn written<'a>(file: &'a FileDescriptorProto, path: &[i32]) -> Option<Written<'a
     Some(Written { kind, scope, options })
 }
 
-fn of_message<'a>(scope: &str, message: &'a DescriptorProto, path: &[i32]) -> Option<Written<'a>> {
+fn find_in_message<'a>(
+    scope: &str,
+    message: &'a DescriptorProto,
+    path: &[i32],
+) -> Option<Written<'a>> {
     let scope = qualified(scope, message.name());
     let (kind, options) = match *path {
         [7] => ("MessageOptions", &message.options.as_ref()?.uninterpreted_option),
@@ -162,14 +168,16 @@ fn of_message<'a>(scope: &str, message: &'a DescriptorProto, path: &[i32]) -> Op
             "ExtensionRangeOptions",
             &item(&message.extension_range, at)?.options.as_ref()?.uninterpreted_option,
         ),
-        [3, at, ref rest @ ..] => return of_message(&scope, item(&message.nested_type, at)?, rest),
-        [4, at, ref rest @ ..] => return of_enum(&scope, item(&message.enum_type, at)?, rest),
+        [3, at, ref rest @ ..] => {
+            return find_in_message(&scope, item(&message.nested_type, at)?, rest);
+        }
+        [4, at, ref rest @ ..] => return find_in_enum(&scope, item(&message.enum_type, at)?, rest),
         _ => return None,
     };
     Some(Written { kind, scope, options })
 }
 
-fn of_enum<'a>(
+fn find_in_enum<'a>(
     scope: &str,
     enumeration: &'a EnumDescriptorProto,
     path: &[i32],

@@ -49,7 +49,7 @@ fn fields(message: &Element) -> Option<Vec<Field<'_>>> {
 /// Returns a message with the members of both, or `None` if they conflict.
 pub(super) fn of_messages(first: &Element, second: &Element) -> Option<Element> {
     let mut union = first.clone();
-    set_fields(&mut union, &of_fields(first, second)?);
+    set_fields(&mut union, &merge_fields(first, second)?);
     // One version may reserve a field that the other still has.
     union.values.retain(|number, _| !MESSAGE_RESERVED.contains(number));
     for kind in [MESSAGE_NESTED, MESSAGE_ENUM] {
@@ -65,7 +65,7 @@ pub(super) fn of_messages(first: &Element, second: &Element) -> Option<Element> 
     Some(union)
 }
 
-fn of_fields<'a>(first: &'a Element, second: &'a Element) -> Option<Vec<Field<'a>>> {
+fn merge_fields<'a>(first: &'a Element, second: &'a Element) -> Option<Vec<Field<'a>>> {
     let mut all = fields(first)?;
     let others = fields(second)?;
     let required = |fields: &[Field<'_>]| {

@@ -304,9 +304,15 @@ impl Lock {
             file_paths: path_lines(text),
             groups: DeclaredGroups::read(text),
             routers: text.lines().filter_map(job).collect(),
-            go_imports: text.lines().filter_map(|line| of_output("# import ", line)).collect(),
+            go_imports: text
+                .lines()
+                .filter_map(|line| parse_output_comment("# import ", line))
+                .collect(),
             go_aliases: text.lines().filter_map(output_with_aliases).collect(),
-            skipped: text.lines().filter_map(|line| of_output("# skip ", line)).collect(),
+            skipped: text
+                .lines()
+                .filter_map(|line| parse_output_comment("# skip ", line))
+                .collect(),
         }
     }
 
@@ -558,7 +564,7 @@ fn output_with_aliases(line: &str) -> Option<String> {
 }
 
 /// Parses a comment of the form `PREFIX NAME in OUTPUT` into (output, name).
-fn of_output(prefix: &str, line: &str) -> Option<(String, String)> {
+fn parse_output_comment(prefix: &str, line: &str) -> Option<(String, String)> {
     let (name, rest) = line.strip_prefix(prefix)?.split_once(' ')?;
     Some((rest.strip_prefix("in ")?.trim_end().to_owned(), name.to_owned()))
 }

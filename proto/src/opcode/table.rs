@@ -63,11 +63,11 @@ macro_rules! opcode_table {
                     { repeat: always, needs: Known, queue: queue, large: true };
                 QueueList = 0x32, "QUEUE_LIST", client, QueueList -> QueueListResponse { repeat: always, needs: Seen(Look), large: true };
                 Seek = 0x50, "SEEK", client, GroupRequest -> Done
-                    { repeat: always, needs: Right(Manage), queue: queue, also: of_group, audit: "group.seek" };
+                    { repeat: always, needs: Right(Manage), queue: queue, also: group_claim, audit: "group.seek" };
                 CommitOffset = 0x51, "COMMIT_OFFSET", client, CommitOffset -> Done
                     { repeat: always, needs: Right(Consume), queue: queue, also: committing };
                 GroupPreview = 0x52, "GROUP_PREVIEW", client, GroupRequest -> Done
-                    { repeat: always, needs: Right(Manage), queue: queue, also: of_group };
+                    { repeat: always, needs: Right(Manage), queue: queue, also: group_claim };
                 ChangePreview = 0x53, "CHANGE_PREVIEW", client, ChangePreview -> ChangeEffect
                     { repeat: always, feature: V0_1_1("the preview of a change"), needs: Right(Look), queue: queue };
                 QueueCreate = 0x60, "QUEUE_CREATE", client, QueueCreate -> QueueInfoResponse
@@ -82,7 +82,7 @@ macro_rules! opcode_table {
                     feature: V0_1_1("a purge of some messages"), needs: Right(Manage), queue: queue, audit: "messages.purge"
                 };
                 GroupCreate = 0x67, "GROUP_CREATE", client, GroupRequest -> Done
-                    { needs: Right(Manage), queue: queue, also: of_group, audit: "group.create" };
+                    { needs: Right(Manage), queue: queue, also: group_claim, audit: "group.create" };
                 Control = 0x90, "CONTROL", client, Control -> Controlled {
                     repeat: unless_creating, feature: FlowControl("pauses and own options"),
                     needs: Right(Manage), queue: queue, also: kind_of_control
@@ -92,7 +92,7 @@ macro_rules! opcode_table {
                 LaneList = 0x94, "LANE_LIST", client, LaneList -> Lanes
                     { repeat: always, id: always, feature: FlowControl("lanes"), needs: Right(Look), queue: queue };
                 GroupDelete = 0x68, "GROUP_DELETE", client, GroupRequest -> Done
-                    { needs: Right(Manage), queue: queue, also: of_group, audit: "group.delete" };
+                    { needs: Right(Manage), queue: queue, also: group_claim, audit: "group.delete" };
                 Peek = 0x69, "PEEK", client, Peek -> Fetched { repeat: always, needs: Right(Look), queue: queue, large: true };
                 CancelDelayed = 0xa0, "CANCEL_DELAYED", client, CancelDelayed -> DelayedCancelled {
                     repeat: unless_naming_a_message, id: always, feature: FlowControl("cancelling a delayed message"),
@@ -106,7 +106,7 @@ macro_rules! opcode_table {
                     { repeat: always, feature: FlowControl("a dump"), needs: Right(Look), queue: queue, large: true };
                 Explain = 0x6a, "EXPLAIN", client, Explain -> Explained { repeat: always, id: always, needs: Right(Look), queue: queue };
                 History = 0xba, "HISTORY", client, History -> HistoryResponse
-                    { repeat: always, feature: Status("history"), needs: Seen(Look), queue: queue, also: of_one_queue, large: true };
+                    { repeat: always, feature: Status("history"), needs: Seen(Look), queue: queue, also: single_queue_claim, large: true };
                 RefusalsGet = 0xbc, "REFUSALS_GET", client, QueueName -> Refusals
                     { repeat: always, feature: Status("the list of refusals"), needs: Right(Look), queue: name, large: true };
                 MessageList = 0xc0, "MESSAGE_LIST", client, MessageList -> MessageStates
@@ -115,15 +115,15 @@ macro_rules! opcode_table {
                     { repeat: always, feature: Status("requests about single messages"), needs: Right(Look), queue: queue, large: true };
                 MessageRetry = 0xc4, "MESSAGE_RETRY", client, MessageName -> Done {
                     feature: Status("requests about single messages"),
-                    needs: Right(Manage), queue: queue, also: of_message, audit: "message.retry"
+                    needs: Right(Manage), queue: queue, also: message_claim, audit: "message.retry"
                 };
                 MessageReject = 0xc5, "MESSAGE_REJECT", client, MessageName -> Done {
                     feature: Status("requests about single messages"),
-                    needs: Right(Manage), queue: queue, also: of_message, audit: "message.reject"
+                    needs: Right(Manage), queue: queue, also: message_claim, audit: "message.reject"
                 };
                 MessageDrop = 0xc6, "MESSAGE_DROP", client, MessageName -> Done {
                     feature: Status("requests about single messages"),
-                    needs: Right(Manage), queue: queue, also: of_message, audit: "message.drop"
+                    needs: Right(Manage), queue: queue, also: message_claim, audit: "message.drop"
                 };
                 Find = 0xd0, "FIND", client, Find -> Found
                     { repeat: always, id: always, feature: V0_1_1("`find`"), needs: Right(Look), queue: queue };
@@ -173,7 +173,7 @@ macro_rules! opcode_table {
                 ScheduleInfo = 0xae, "SCHEDULE_INFO", client, ScheduleName -> ScheduleInfoResponse
                     { repeat: always, feature: FlowControl("schedules"), needs: Right(Look), queue: queue, large: true };
                 ScheduleList = 0xaf, "SCHEDULE_LIST", client, ScheduleList -> ScheduleListResponse
-                    { repeat: always, feature: FlowControl("schedules"), needs: Seen(Look), queue: queue, also: of_one_queue, large: true };
+                    { repeat: always, feature: FlowControl("schedules"), needs: Seen(Look), queue: queue, also: single_queue_claim, large: true };
                 Audit = 0x75, "AUDIT", client, Audit -> AuditRecords { repeat: always, needs: Right(Admin), large: true };
                 TokenCreate = 0x80, "TOKEN_CREATE", client, TokenCreate -> Done { needs: Right(Admin), audit: "token.create" };
                 TokenRotate = 0x81, "TOKEN_ROTATE", client, TokenRotate -> Done { needs: Right(Admin), audit: "token.rotate" };

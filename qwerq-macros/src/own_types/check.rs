@@ -48,8 +48,9 @@ pub(crate) fn assertions(
     }
 
     let expectation = expectation(slot, definition);
-    let mut checks: TokenStream =
-        Value::all(slot).map(|value| of_value(owner, &value, definition, &expectation)).collect();
+    let mut checks: TokenStream = Value::all(slot)
+        .map(|value| value_check(owner, &value, definition, &expectation))
+        .collect();
     if let Some(path) = slot.member.prost.enumeration()
         && let Some(name) = slot.field().and_then(|field| field.kind.type_name())
         && !slot.member.unchecked
@@ -92,7 +93,7 @@ pub(super) fn not_implemented(ident: &Ident, name: &str) -> TokenStream {
     report_first(ident, &[(fault, quote!(#what))])
 }
 
-fn of_value(
+fn value_check(
     owner: &Ident,
     value: &Value<'_>,
     definition: &Definition<'_, Message>,

@@ -102,11 +102,11 @@ pub(crate) fn of_message(message: &DynamicMessage) -> Map<String, Value> {
     let fields = message.descriptor();
     let told =
         fields.fields().filter(|field| message.has_field(field) || !field.supports_presence());
-    told.map(|field| (field.name().to_owned(), of_field(&field, &message.get_field(&field))))
+    told.map(|field| (field.name().to_owned(), field_to_json(&field, &message.get_field(&field))))
         .collect()
 }
 
-fn of_field(field: &FieldDescriptor, value: &Field) -> Value {
+fn field_to_json(field: &FieldDescriptor, value: &Field) -> Value {
     match value {
         Field::Bool(value) => Value::Bool(*value),
         Field::U32(value) => Value::Number(Number::from(*value)),
@@ -120,7 +120,7 @@ fn of_field(field: &FieldDescriptor, value: &Field) -> Value {
             _ => Value::from(*number),
         },
         Field::Message(value) => Value::Object(of_message(value)),
-        Field::List(values) => values.iter().map(|value| of_field(field, value)).collect(),
+        Field::List(values) => values.iter().map(|value| field_to_json(field, value)).collect(),
         Field::Map(entries) => {
             let text = |value: &Field| value.as_str().unwrap_or_default().to_owned();
             Value::Object(

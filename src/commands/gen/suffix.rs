@@ -13,12 +13,12 @@ use crate::input::text;
 /// The suffix for an output in that folder. An existing output keeps its suffix, because a build
 /// may depend on it.
 pub(super) fn default_for(out: &Path) -> ImportSuffix {
-    of_existing_output(out).unwrap_or_else(|| of_project(out))
+    suffix_in_existing_output(out).unwrap_or_else(|| suffix_for_project(out))
 }
 
 /// Reads the suffix from the import of `queues.ts` in `index.ts`. A formatter may have changed the
 /// quotes.
-fn of_existing_output(out: &Path) -> Option<ImportSuffix> {
+fn suffix_in_existing_output(out: &Path) -> Option<ImportSuffix> {
     let index = text::file(&out.join("index.ts")).ok()?;
     index.split(['"', '\'']).find_map(|specifier| match specifier {
         "./queues.js" => Some(ImportSuffix::Js),
@@ -28,7 +28,7 @@ fn of_existing_output(out: &Path) -> Option<ImportSuffix> {
     })
 }
 
-fn of_project(out: &Path) -> ImportSuffix {
+fn suffix_for_project(out: &Path) -> ImportSuffix {
     let Ok(out) = std::path::absolute(out) else { return ImportSuffix::Js };
     let project = out.ancestors().find(|folder| {
         folder.join("package.json").is_file() || folder.join("tsconfig.json").is_file()

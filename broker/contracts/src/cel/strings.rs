@@ -38,13 +38,13 @@ pub(super) fn call<'a>(
         }
         (_, [Value::String(text), rest @ ..]) => {
             steps.inspect(operands.iter().filter_map(Value::bytes).map(<[u8]>::len).sum())?;
-            of_text(function, text, rest, steps)
+            call_on_text(function, text, rest, steps)
         }
         _ => Err(WRONG_TYPE),
     }
 }
 
-fn of_text<'a>(
+fn call_on_text<'a>(
     function: TextFunction,
     text: &str,
     operands: &[Value<'a>],

@@ -124,10 +124,10 @@ pub(super) fn part<'a>(
 ) -> Evaluated<Value<'a>> {
     steps.charge(4)?;
     let number = match operands {
-        [Value::Timestamp(nanos)] => of_timestamp(part, *nanos, 0)?,
+        [Value::Timestamp(nanos)] => timestamp_part(part, *nanos, 0)?,
         [Value::Timestamp(nanos), Value::String(zone)] => {
             steps.charge(ZONE_STEPS + zone.len())?;
-            of_timestamp(
+            timestamp_part(
                 part,
                 *nanos,
                 offset(zone, seconds_of(*nanos)?)
@@ -146,7 +146,7 @@ pub(super) fn part<'a>(
     number.try_into().map(Value::Int).map_err(|_| OVERFLOW)
 }
 
-fn of_timestamp(part: TimePart, nanos: i128, offset: i64) -> Evaluated<i128> {
+fn timestamp_part(part: TimePart, nanos: i128, offset: i64) -> Evaluated<i128> {
     let seconds = seconds_of(nanos)? + offset;
     let day_number = seconds.div_euclid(SECONDS_PER_DAY);
     let second = seconds.rem_euclid(SECONDS_PER_DAY);

@@ -91,9 +91,9 @@ pub(super) fn compare(walk: &mut SchemaWalk<'_>, old: &Message, new: &Message) {
         let found = match before {
             Some(before) => {
                 let old_rules = in_force(stated(walk.old, "FieldRules", &before.options));
-                of_changed_field(&old_rules, skips(0, before), &rules, skips(1, after), compiled)
+                stricter_rules(&old_rules, skips(0, before), &rules, skips(1, after), compiled)
             }
-            None => of_added_field(skips(1, after), &rules),
+            None => rules_refusing_absence(skips(1, after), &rules),
         };
         let path =
             before.map_or_else(|| new_symbol.clone(), |before| field::path(walk.old, old, before));
@@ -180,7 +180,7 @@ fn skips_unset(own: bool, rules: &[Stated], scope: &str) -> bool {
 
 /// Compares the rules of a field that both versions have. `old_skips` and `new_skips` are true if
 /// that version's rules skip the field when it is unset.
-fn of_changed_field(
+fn stricter_rules(
     old: &[Stated],
     old_skips: bool,
     new: &[Stated],
@@ -203,7 +203,7 @@ fn of_changed_field(
 
 /// Finds the rules of a new field that refuse old publishers, which never set it. If `is_skipped`
 /// is true, only `required` applies to an unset field.
-fn of_added_field(is_skipped: bool, rules: &[Stated]) -> Vec<(String, String)> {
+fn rules_refusing_absence(is_skipped: bool, rules: &[Stated]) -> Vec<(String, String)> {
     let refuses = |rule: &&Stated| {
         rule.scope.is_empty()
             && (rule.name == "required" || (!is_skipped && refuses_zero(rule, rules)))

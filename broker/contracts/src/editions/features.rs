@@ -189,17 +189,17 @@ impl FileFeatures {
         let features = syntax.features().overridden(&joined(&file.options), Options::File);
         Ok(FileFeatures {
             edition: file.edition,
-            extensions: of_extensions(features, &file.extension),
+            extensions: extension_features(features, &file.extension),
             messages: file
                 .message_type
                 .iter()
-                .map(|message| of_message(features, message))
+                .map(|message| message_features(features, message))
                 .collect(),
         })
     }
 }
 
-fn of_message(around: Features, message: &MessageDescriptor) -> MessageFeatures {
+fn message_features(around: Features, message: &MessageDescriptor) -> MessageFeatures {
     let features = around.overridden(&joined(&message.options), Options::Message);
     let fields = message.field.iter().map(|field| {
         let oneof =
@@ -210,12 +210,16 @@ fn of_message(around: Features, message: &MessageDescriptor) -> MessageFeatures 
     });
     MessageFeatures {
         fields: fields.collect(),
-        extensions: of_extensions(features, &message.extension),
-        nested: message.nested_type.iter().map(|nested| of_message(features, nested)).collect(),
+        extensions: extension_features(features, &message.extension),
+        nested: message
+            .nested_type
+            .iter()
+            .map(|nested| message_features(features, nested))
+            .collect(),
     }
 }
 
-fn of_extensions(around: Features, extensions: &[FieldDescriptor]) -> Vec<Features> {
+fn extension_features(around: Features, extensions: &[FieldDescriptor]) -> Vec<Features> {
     extensions
         .iter()
         .map(|extension| around.overridden(&joined(&extension.options), Options::Field))

@@ -291,9 +291,10 @@ impl<'a, const STRICT: bool> RuleWalk<'a, STRICT> {
             )?;
         }
 
-        plan.own.iter().try_for_each(|own| {
-            Ok(self.checker.own_expressions(&mut self.reader, own, &message)?)
-        })
+        if let Some(own) = &plan.own {
+            self.checker.own_expressions(&mut self.reader, own, &message)?;
+        }
+        Ok(())
     }
 }
 

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
-use super::{CATCH_UP_MAX, Key, Missed, Reason, Run, Times, of_queue};
+use super::{CATCH_UP_MAX, Key, Missed, Reason, Run, Times, entries_of_queue};
 use crate::entry::{Applied, Origin};
 use crate::group::Group;
 use crate::ids::{Millis, QueueId, Seq};
@@ -111,7 +111,7 @@ impl Agenda {
     /// Returns how many schedules a queue has, and how many of them are blocked.
     #[must_use]
     pub fn count(&self, queue: QueueId) -> (u64, u64) {
-        of_queue(&self.slots, queue, "").fold((0, 0), |(all, waiting), (_, slot)| {
+        entries_of_queue(&self.slots, queue, "").fold((0, 0), |(all, waiting), (_, slot)| {
             (all + 1, waiting + u64::from(slot.waiting.is_some()))
         })
     }
@@ -227,7 +227,7 @@ impl Agenda {
             },
             Applied::Queue(queue) if state.queue(*queue).is_none() => {
                 let keys: Vec<_> =
-                    of_queue(&self.slots, *queue, "").map(|(key, _)| key.clone()).collect();
+                    entries_of_queue(&self.slots, *queue, "").map(|(key, _)| key.clone()).collect();
                 for key in &keys {
                     self.forget(key);
                 }

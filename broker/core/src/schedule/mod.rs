@@ -365,7 +365,7 @@ impl Schedules {
         queue: QueueId,
         after: &str,
     ) -> impl Iterator<Item = (&'a Key, &'a Schedule)> + use<'a> {
-        of_queue(&self.all, queue, after)
+        entries_of_queue(&self.all, queue, after)
     }
 
     pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = (&Key, &mut Schedule)> {
@@ -396,7 +396,7 @@ impl Schedules {
 }
 
 /// Returns a queue's entries whose names sort after `after`.
-fn of_queue<'a, T>(
+fn entries_of_queue<'a, T>(
     map: &'a BTreeMap<Key, T>,
     queue: QueueId,
     after: &str,

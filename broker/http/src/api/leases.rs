@@ -388,7 +388,7 @@ impl<R: Settlement> Leases<R> {
             let at = own[usize::try_from(refused.index).expect("32 bits fit")];
             (at, refused.error.unwrap_or_else(|| ErrorCode::StaleLease.with("the lease is stale")))
         });
-        let foreign = foreign.iter().map(|at| (*at, of_another_queue(&queue)));
+        let foreign = foreign.iter().map(|at| (*at, wrong_queue_error(&queue)));
         let mut refused: Vec<(usize, wire::Error)> = stale.chain(foreign).collect();
         refused.sort_by_key(|(at, _)| *at);
         let mut refused =
@@ -406,7 +406,7 @@ impl<R: Settlement> Leases<R> {
     }
 }
 
-pub(super) fn of_another_queue(queue: &str) -> wire::Error {
+pub(super) fn wrong_queue_error(queue: &str) -> wire::Error {
     ErrorCode::StaleLease.with(format!("the lease does not belong to queue `{queue}`"))
 }
 

@@ -10,7 +10,7 @@ use crate::HttpState;
 use crate::extract::{JsonBody, Path, Session};
 use crate::problem::Problem;
 
-use super::leases::{lease_id, of_another_queue};
+use super::leases::{lease_id, wrong_queue_error};
 
 pub(super) fn routes() -> OpenApiRouter<HttpState> {
     OpenApiRouter::new().routes(routes!(report_progress))
@@ -48,7 +48,7 @@ pub(crate) async fn report_progress(
     let lease_id = lease_id(&request.lease_id, "lease_id")?;
     let leased_from = session.broker().leased_from(vec![lease_id.clone()]).await;
     if leased_from.iter().flatten().any(|of| **of != *queue) {
-        return Err(of_another_queue(&queue).into());
+        return Err(wrong_queue_error(&queue).into());
     }
 
     let progress =

@@ -286,7 +286,9 @@ impl Ledger {
         self.note(node, format!("begins its leadership of term {term}"));
         let mut inner = self.lock();
         inner.covered.leaderships += 1;
-        inner.limits.iter_mut().for_each(Limits::changes_leader);
+        if let Some(limits) = &mut inner.limits {
+            limits.changes_leader();
+        }
         let other = *inner.leaderships.entry(term).or_insert(node);
         assert_eq!(other, node, "two nodes serve in term {term}");
     }

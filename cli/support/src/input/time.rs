@@ -40,12 +40,12 @@ pub fn to_ms(time: SystemTime) -> u64 {
 
 /// Formats Unix milliseconds as `11:48:03` in UTC, adding the date unless it is today.
 pub fn to_the_second(ms: u64) -> String {
-    of_day(ms, SystemTime::now(), "11:48:03".len())
+    format_time_of_day(ms, SystemTime::now(), "11:48:03".len())
 }
 
 /// Like [`to_the_second`], but omits the seconds.
 pub fn to_the_minute(ms: u64) -> String {
-    of_day(ms, SystemTime::now(), "11:48".len())
+    format_time_of_day(ms, SystemTime::now(), "11:48".len())
 }
 
 /// Returns the milliseconds elapsed since `ms` on the local clock, or 0 if it is in the future.
@@ -53,7 +53,7 @@ pub fn ms_since(ms: u64) -> u64 {
     at_ms(ms).elapsed().map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }
 
-fn of_day(ms: u64, now: SystemTime, length: usize) -> String {
+fn format_time_of_day(ms: u64, now: SystemTime, length: usize) -> String {
     let whole = timestamp::format_ms(ms);
     let (date, time) = whole.split_once('T').expect("RFC 3339 has a T");
     if format(now).starts_with(date) {
@@ -87,7 +87,7 @@ mod tests {
         assert!(parse("10m").is_err());
         assert_eq!(format(now), "2026-12-01T11:48:03.250Z");
         assert_eq!(
-            [of_day(1_796_125_083_250, now, 5), of_day(1_000, now, 8)],
+            [format_time_of_day(1_796_125_083_250, now, 5), format_time_of_day(1_000, now, 8)],
             ["11:38", "1970-01-01 00:00:01"]
         );
     }

@@ -6,11 +6,11 @@ use std::collections::HashSet;
 use prost_types::{DescriptorProto, FileDescriptorProto};
 
 pub(super) fn name_synthetic(file: &mut FileDescriptorProto) {
-    file.message_type.iter_mut().for_each(of_message);
+    file.message_type.iter_mut().for_each(visit_message);
 }
 
-fn of_message(message: &mut DescriptorProto) {
-    message.nested_type.iter_mut().for_each(of_message);
+fn visit_message(message: &mut DescriptorProto) {
+    message.nested_type.iter_mut().for_each(visit_message);
     let is_synthetic: HashSet<i32> = message
         .field
         .iter()

@@ -80,9 +80,11 @@ pub(super) fn find(
         match wanted.groups.iter_mut().find(|declared| declared.name == *name) {
             Some(_) if is_foreign && !pruning.is_taken_over => {}
             Some(declared) if prunes => prune_group(declared, group),
-            Some(declared) => {
-                unchanged.extend(of_group(declared, group, found.options.retry_backoff_max_ms()))
-            }
+            Some(declared) => unchanged.extend(undeclared_in_group(
+                declared,
+                group,
+                found.options.retry_backoff_max_ms(),
+            )),
             None if is_guest || is_foreign => {}
             // Its consumers may be those of another repository, so it keeps its filter and its
             // options.
@@ -91,10 +93,10 @@ pub(super) fn find(
     }
 
     if !prunes && !is_guest {
-        unchanged.extend(of_sqs(wanted, found));
+        unchanged.extend(undeclared_in_sqs(wanted, found));
         for (name, schedule) in &found.schedules {
             match wanted.schedules.iter().find(|declared| declared.name == *name) {
-                Some(declared) => unchanged.extend(of_schedule(declared, &schedule.set)),
+                Some(declared) => unchanged.extend(undeclared_in_schedule(declared, &schedule.set)),
                 None if schedule.is_from_code => {}
                 None => unchanged.push(Undeclared::new(Kind::Schedule, name)),
             }
@@ -114,7 +116,7 @@ impl Planner<'_> {
 
         let mut spared = options(&mut wanted.clone(), found, defaults, false);
         spared.retain(|it| it.key.as_ref().is_none_or(|(key, _)| key != "mode"));
-        spared.extend(of_sqs(wanted, found));
+        spared.extend(undeclared_in_sqs(wanted, found));
         for (name, _) in found.schedules.iter().filter(|(_, schedule)| !schedule.is_from_code) {
             spared.push(Undeclared::new(Kind::Schedule, name));
         }
@@ -238,7 +240,11 @@ fn could_delete(option: &QueueOption, pruned: &wire::QueueOptions, info: &wire::
     }
 }
 
-fn of_group(wanted: &wanted::Group, found: &Group, longest_wait_ms: u64) -> Vec<Undeclared> {
+fn undeclared_in_group(
+    wanted: &wanted::Group,
+    found: &Group,
+    longest_wait_ms: u64,
+) -> Vec<Undeclared> {
     let filter = (wanted.filter.is_none() && !found.filter.is_empty())
         .then(|| Undeclared::new(Kind::Filter, &wanted.name));
     let keys = unnamed(&wanted.options, &found.options)
@@ -256,7 +262,7 @@ fn prune_group(wanted: &mut wanted::Group, found: &Group) {
         .get_or_insert_with(|| Given { value: String::new(), place: wanted.place.clone() });
 }
 
-fn of_sqs(wanted: &wanted::Queue, found: &Setup) -> impl Iterator<Item = Undeclared> {
+fn undeclared_in_sqs(wanted: &wanted::Queue, found: &Setup) -> impl Iterator<Item = Undeclared> {
     let named =
         wanted.sqs.as_ref().map(|sqs| toml_keys::of_each_in_sqs(&sqs.value)).unwrap_or_default();
     let keys = toml_keys::of_each_in_sqs(&Declared::of(&found.labels, &found.options)).into_iter();
@@ -264,7 +270,7 @@ fn of_sqs(wanted: &wanted::Queue, found: &Setup) -> impl Iterator<Item = Undecla
         .map(|key| Undeclared::option("", key))
 }
 
-fn of_schedule(wanted: &wanted::Schedule, found: &wire::ScheduleSet) -> Vec<Undeclared> {
+fn undeclared_in_schedule(wanted: &wanted::Schedule, found: &wire::ScheduleSet) -> Vec<Undeclared> {
     let names = |given: &Given<ScheduleKey>, key: &str| match given.value {
         ScheduleKey::Cron(_) | ScheduleKey::Every(_) => matches!(key, "cron" | "every"),
         ScheduleKey::Body(_) | ScheduleKey::Payload(_) => matches!(key, "body" | "hex"),

@@ -62,7 +62,7 @@ pub(super) fn find(text: &str, project: Project<'_>, now: &Source) -> Result<Bas
     let is_path = path.is_absolute() || [".", ".."].iter().any(|dots| path.starts_with(dots));
     if is_path {
         return if path.exists() {
-            of_path(path, project, now)
+            base_at_path(path, project, now)
         } else {
             Err(Failure::failed(format!("there is no {text}")))
         };
@@ -76,13 +76,13 @@ pub(super) fn find(text: &str, project: Project<'_>, now: &Source) -> Result<Bas
             "write `--against ./{text}` for the path, `--against {}` for the ref",
             revision.full_name
         ))),
-        (true, Err(_)) => of_path(path, project, now),
-        (false, Ok(revision)) => of_revision(&revision, None, project, now),
+        (true, Err(_)) => base_at_path(path, project, now),
+        (false, Ok(revision)) => base_at_revision(&revision, None, project, now),
         (false, Err(missing)) => {
             if let Some((name, inside)) = text.split_once(':')
                 && let Ok(revision) = Revision::find(project.folder(), name)
             {
-                return of_revision(&revision, Some(inside), project, now);
+                return base_at_revision(&revision, Some(inside), project, now);
             }
             let failure =
                 Failure::failed(format!("there is no git ref, directory or lock `{text}`"));
@@ -123,7 +123,7 @@ fn how_to_fetch(text: &str, is_shallow: bool) -> String {
     }
 }
 
-fn of_path(path: &Path, project: Project<'_>, now: &Source) -> Result<Base, Failure> {
+fn base_at_path(path: &Path, project: Project<'_>, now: &Source) -> Result<Base, Failure> {
     let source = source_at(path, project, now)?;
     let contracts = source
         .read()?
@@ -171,7 +171,7 @@ fn excluded(now: &Source) -> &[String] {
     }
 }
 
-fn of_revision(
+fn base_at_revision(
     revision: &Revision,
     inside: Option<&str>,
     project: Project<'_>,

@@ -40,7 +40,7 @@ impl Reader<'_> {
     ) -> Result<Vec<wire::Tracked>, Fault> {
         let read = |stored: &[u8]| match hit.place {
             Place::Stored(Source::Records, _, number) => records::tracked(number, stored),
-            _ => wire::Delivered::decode(stored).ok().map(of_message),
+            _ => wire::Delivered::decode(stored).ok().map(message_entry),
         };
         let Some(entry) = self.read_at(id, hit.place, read)?.flatten() else {
             return Ok(Vec::new());
@@ -64,7 +64,7 @@ impl Reader<'_> {
             }
             Place::Stored(Source::Queue, _, seq) => self.view.in_groups(queue, seq, entry, groups),
             Place::Stored(Source::NamedDeadLetters | Source::OwnDeadLetters, holder, _) => {
-                vec![of_dead_letter(
+                vec![dead_letter_entry(
                     queue,
                     self.view.state.queue(holder).expect("its message was just read"),
                     entry,
@@ -131,7 +131,7 @@ fn progress_of(set: &Set) -> (Option<u32>, String) {
 }
 
 /// An entry that has only its message.
-fn of_message(mut message: wire::Delivered) -> wire::Tracked {
+fn message_entry(mut message: wire::Delivered) -> wire::Tracked {
     let payload_bytes = message.payload.len() as u64;
     let payload_left_out = message.payload.len() > PAYLOAD_BYTES_MAX;
     if payload_left_out {
@@ -146,7 +146,7 @@ fn of_message(mut message: wire::Delivered) -> wire::Tracked {
 }
 
 /// Builds the entry of a dead letter of `source` in `holder` from its headers.
-fn of_dead_letter(source: &Queue, holder: &Queue, mut entry: wire::Tracked) -> wire::Tracked {
+fn dead_letter_entry(source: &Queue, holder: &Queue, mut entry: wire::Tracked) -> wire::Tracked {
     let message = entry.message.take().unwrap_or_default();
     let header = |name: &str| {
         message

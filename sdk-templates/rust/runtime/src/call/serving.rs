@@ -168,7 +168,9 @@ pub(crate) async fn take_calls(
             () = &mut agreed, if leaving => break Ok(()),
             Some(_) = running.join_next(), if !running.is_empty() => {}
             next = responder.next(), if leaving || running.len() < at_once => match next {
-                Some(Ok(call)) if running.len() < at_once => drop(running.spawn(answer(method.clone(), call, Arc::clone(&shared), at_once))),
+                Some(Ok(call)) if running.len() < at_once => {
+                    running.spawn(answer(method.clone(), call, Arc::clone(&shared), at_once));
+                }
                 // The call arrived during shutdown and no handler is free.
                 Some(Ok(call)) => call.turn_away(),
                 Some(Err(error)) => break Err(error),
