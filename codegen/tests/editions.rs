@@ -35,7 +35,7 @@ fn folder(files: &[(&str, &str)]) -> tempfile::TempDir {
         .map(|(name, _)| format!("[[queue]]\nname = \"{name}\"\nmessage = \"{name}.M\"\n"))
         .collect();
     fs::write(folder.path().join("qwerq.toml"), queues).expect("writable");
-    for (name, text) in files.iter() {
+    for (name, text) in files {
         fs::write(folder.path().join(format!("{name}.proto")), text).expect("writable");
     }
     folder

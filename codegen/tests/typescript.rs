@@ -178,7 +178,7 @@ fn compare_wire(file: &str, is_used: FieldFilter, is_wanted: impl Fn(&str) -> bo
     let mut set = prost_types::FileDescriptorSet::decode(folder.types.descriptor_set.clone())
         .expect("a descriptor set");
     let wire = set.file.last_mut().expect("wire.proto");
-    for message in wire.message_type.iter_mut() {
+    for message in &mut wire.message_type {
         remove_unused_fields(message, is_used);
     }
     let mut wanted: Vec<String> = wire

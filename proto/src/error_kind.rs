@@ -294,7 +294,7 @@ mod tests {
 
     fn kinds_of(errors: &[&str]) -> Vec<String> {
         let mut tally = Tally::default();
-        for error in errors.iter() {
+        for error in errors {
             tally.add(dead_letter(error, 1));
         }
         tally.finish().0.into_iter().map(|kind| kind.error).collect()

@@ -71,7 +71,11 @@ impl Change {
 }
 
 fn target(queue: &str, group: Option<&str>, lane: Option<&str>) -> Target {
-    lane.into_iter().fold(Target::queue(queue).group(group.unwrap_or_default()), Target::lane)
+    let target = Target::queue(queue).group(group.unwrap_or_default());
+    match lane {
+        Some(lane) => target.lane(lane),
+        None => target,
+    }
 }
 
 /// Changes a queue, one of its groups, or a lane, and prints the resulting state.

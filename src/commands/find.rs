@@ -80,7 +80,7 @@ async fn find(args: FindArgs) -> Result<(), Failure> {
 
     let mut output = Output::stdout();
     if args.json {
-        for (_, object) in messages.iter() {
+        for (_, object) in &messages {
             output.json(object)?;
         }
     } else {

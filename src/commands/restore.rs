@@ -106,7 +106,7 @@ pub(crate) fn run(args: RestoreArgs) -> Result<(), Failure> {
         "{} will expire at the first startup",
         counted(contents.expiring, "message", "messages")
     ))?;
-    for due in contents.due_schedules.iter() {
+    for due in &contents.due_schedules {
         output.line(due_line(due, args.schedules))?;
     }
     if matches!(args.schedules, SchedulesArg::Pause) && !args.check {
@@ -131,7 +131,9 @@ fn dead_letter_damaged(data_dir: &Path) {
         // Remove the set-aside files, because the backup has the same data. A failure only wastes
         // disk space.
         Ok(report) => {
-            report.set_aside.map(fs::remove_dir_all);
+            if let Some(folder) = report.set_aside {
+                let _ = fs::remove_dir_all(folder);
+            }
         }
         Err(error) => output::note(format!(
             "warning: the damaged messages are not dead letters yet: {error}. Run `qwer-q doctor \

@@ -25,7 +25,7 @@ fn with_records(orders: &[wire::PublishItem]) -> (Broker, Raw) {
     register(&mut raw, "q");
     publish_items(&mut raw, "q", orders.to_vec());
     while raw.info("q").depth > 0 {
-        for delivered in fetch(&mut raw, "q", "g").iter() {
+        for delivered in &fetch(&mut raw, "q", "g") {
             raw.ack(delivered);
         }
     }

@@ -147,7 +147,7 @@ pub(crate) fn survives(worker: impl Fn() -> Command) {
     });
     current.stop();
     drop(say);
-    for line in said.iter() {
+    for line in &said {
         orders.record(&line);
     }
     assert_eq!(orders.worked.len(), ORDERS + 1, "each order was handled, and the poison tried");

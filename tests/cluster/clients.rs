@@ -181,7 +181,7 @@ async fn clients_in_three_languages_publish_exactly_once_through_a_failover() {
         let (reach, reached) = tokio::sync::oneshot::channel();
         let rust = tokio::spawn(rust(client.clone(), reach));
 
-        for (program, _) in programs.iter_mut() {
+        for (program, _) in &mut programs {
             program.read(BEFORE);
         }
         reached.await.expect("it publishes");

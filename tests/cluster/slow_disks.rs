@@ -43,7 +43,7 @@ impl Disk {
     /// Forms a three-node cluster led by node 1, in which the nodes `ids` use this disk.
     fn under(&self, ids: &[u64]) -> Nodes {
         let mut nodes = Nodes::new(3, 3);
-        for id in ids.iter() {
+        for id in ids {
             nodes.preload(*id, self.library());
         }
         nodes.form();

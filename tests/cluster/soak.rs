@@ -38,10 +38,10 @@ fn round(rng: &mut Rng, nodes: &mut Nodes, load: &Load) -> String {
             format!("kill -9 of {follower}")
         }
         2 => {
-            for id in all.iter() {
+            for id in &all {
                 nodes.kill(*id);
             }
-            for id in all.iter() {
+            for id in &all {
                 nodes.start(*id);
             }
             "kill -9 of all".to_owned()
@@ -75,7 +75,7 @@ fn round(rng: &mut Rng, nodes: &mut Nodes, load: &Load) -> String {
             format!("{leader}, which leads, is cut off and killed")
         }
         7 => {
-            for follower in followers.iter() {
+            for follower in &followers {
                 nodes.link(leader, *follower).cut();
             }
             nodes.leader_except(&[leader]);

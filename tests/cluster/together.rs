@@ -364,14 +364,14 @@ fn kill_under_load(nodes: &mut Nodes, shop: &mut Shop) {
                     .lock()
                     .expect("nobody panics with it")
                     .retain(|address| !dead.contains(address));
-                for id in victims.iter() {
+                for id in &victims {
                     nodes.kill(*id);
                 }
                 if !kills_all {
                     nodes.leader();
                 }
 
-                for id in victims.iter() {
+                for id in &victims {
                     nodes.start(*id);
                 }
                 *addresses.lock().expect("nobody panics with it") = nodes.clients();

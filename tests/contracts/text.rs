@@ -69,7 +69,7 @@ fn compiled(python: &Path, folder: &Path) -> Vec<u8> {
 
 fn written(files: &[(&str, &str)]) -> tempfile::TempDir {
     let folder = tempfile::tempdir().expect("a temporary directory");
-    for (name, text) in files.iter() {
+    for (name, text) in files {
         std::fs::write(folder.path().join(name), text).expect("the folder takes files");
     }
     folder

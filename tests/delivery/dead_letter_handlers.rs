@@ -129,7 +129,7 @@ fn a_shared_dead_letter_queue_reports_only_the_letters_of_the_queue_and_group() 
     fail(&mut raw, "a", "x", "old");
     fail(&mut raw, "b", "x", "old");
     raw.publish_payloads("failed", &[b"no dead letter"]);
-    for (queue, group) in handlers.iter() {
+    for (queue, group) in &handlers {
         register(&mut raw, queue, group);
     }
     reject_next(&mut raw, "a", "y");

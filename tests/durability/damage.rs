@@ -63,7 +63,7 @@ fn stopped_with_a_store(queues: &[&str]) -> Broker {
 /// A broker whose messages are in the store.
 fn with_a_store(queues: &[&str]) -> Broker {
     let broker = Broker::start(&[]);
-    for queue in queues.iter() {
+    for queue in queues {
         publish(&broker, queue);
     }
     let store = broker.data().join("store");

@@ -21,7 +21,7 @@ fn with_reports(payloads: &[&str]) -> Broker {
     handle(&mut reports, 1);
     unsubscribe(&mut reports);
 
-    for payload in payloads.iter() {
+    for payload in payloads {
         fail(&mut raw, "q", "g", payload);
     }
     run_ok(&broker, &words("dlq purge q --yes"));

@@ -54,7 +54,7 @@ fn a_new_go_output_imports_the_packages_that_its_module_resolves() {
         ("module example.com/shop\nrequire google.golang.org/genproto v0.0.0\n", GENPROTO, &[]),
     ] {
         let project = go_project(go_mod, package);
-        for (name, text) in files.iter() {
+        for (name, text) in files {
             project.write(name, text);
         }
         project.ok(NOBODY, &[]);

@@ -49,7 +49,7 @@ fn modules_come_from_buf_or_from_a_list() {
         ("from = ['common', 'orders']\nexclude = ['orders/drafts']", &[]),
     ] {
         let project = modules(top);
-        for (name, text) in files.iter() {
+        for (name, text) in files {
             project.write(name, text);
         }
         project.ok(NOBODY, &[]);

@@ -380,12 +380,12 @@ fn shutdown_closes_watchers_without_waiting_for_them() {
 fn paths(value: &Value, at: &str, found: &mut BTreeSet<String>) {
     match value {
         Value::Object(fields) => {
-            for (name, value) in fields.iter() {
+            for (name, value) in fields {
                 paths(value, &format!("{at}.{name}"), found);
             }
         }
         Value::Array(items) => {
-            for item in items.iter() {
+            for item in items {
                 paths(item, &format!("{at}[]"), found);
             }
         }

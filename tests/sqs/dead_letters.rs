@@ -207,7 +207,7 @@ fn a_late_delete_removes_the_dead_letter_unless_it_is_in_flight() {
     broker.kill();
     broker.restart();
     let [queue, dead] = ["orders", "dead"].map(|name| Sqs::of(&broker).queue(name));
-    for message in got.iter() {
+    for message in &got {
         queue.delete(message);
     }
     assert_eq!((queue.counts(), dead.counts()), ([0, 0, 0], [0, 1, 0]));

@@ -123,7 +123,7 @@ impl Nodes {
     /// Starts the members. They may not have formed their cluster yet.
     pub fn start_members(&mut self) {
         let members = self.members.clone();
-        for id in members[1..].iter() {
+        for id in &members[1..] {
             self.start(*id);
         }
         self.start_with(members[0], &["--cluster-bootstrap"]);

@@ -15,7 +15,7 @@ impl Repository {
     pub fn new(files: &[(&str, &str)]) -> Repository {
         let repository = Repository(tempfile::tempdir().expect("a temporary directory"));
         repository.git(&["init", "--quiet", "--initial-branch", "main"]);
-        for (name, text) in files.iter() {
+        for (name, text) in files {
             repository.write(name, text);
         }
         repository.commit();

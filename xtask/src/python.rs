@@ -118,7 +118,7 @@ pub(crate) fn install_for_comparisons() -> Result<()> {
         .collect();
     install("comparisons", &packages)?;
     if folder().join("bin/pip").exists() {
-        for version in PROTOBUFS.iter() {
+        for version in PROTOBUFS {
             install_alone(
                 &Path::new("python-protobuf").join(version),
                 &[&format!("protobuf=={version}")],

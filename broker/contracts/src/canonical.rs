@@ -274,7 +274,7 @@ fn canonical_options(
     let mut out = Vec::with_capacity(bytes.len());
     for (number, values) in by_number {
         let Some(field) = message.and_then(|message| types.field(message, number)) else {
-            for value in values.iter() {
+            for value in &values {
                 put(&mut out, number, *value);
             }
             continue;
@@ -308,7 +308,7 @@ fn canonical_options(
                 }
             }
             (_, Label::Repeated) => {
-                for value in values.iter() {
+                for value in &values {
                     put(&mut out, number, *value);
                 }
             }

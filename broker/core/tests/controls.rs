@@ -42,7 +42,7 @@ impl Stored {
     fn restart(&mut self) {
         rows::write(&mut self.rows, self.state.take_changes().rows);
         self.state = State::default();
-        for (key, value) in self.rows.iter() {
+        for (key, value) in &self.rows {
             self.state.load(key, value).expect("a row that was written can be read");
         }
         self.state.loaded();

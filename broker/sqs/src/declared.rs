@@ -68,7 +68,7 @@ impl Declared {
             ));
         }
 
-        for (name, value) in attributes.iter() {
+        for (name, value) in &attributes {
             check_name(name, value)?;
         }
         let labels = tags::labels(self.tags.clone(), None).map_err(|error| error.message)?;

@@ -56,7 +56,7 @@ fn build(place: &Path, found: &mut Examination) -> Result<Store, DoctorError> {
     dead_letter_damaged(found, &mut dead_letters);
 
     let mut builder = Builder::begin(place)?;
-    for (key, value) in found.rows.iter() {
+    for (key, value) in &found.rows {
         builder.add(Piece::Row(key, value))?;
     }
     let index = Index::of(&found.state);

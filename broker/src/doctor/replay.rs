@@ -284,7 +284,7 @@ impl Examination {
             // Its messages become dead letters and keep their positions. Nothing else in a damaged
             // record can be trusted.
             Ok(Entry { body: Body::Publish(mut publish), .. }) if self.is_plausible(&publish) => {
-                for item in publish.items.iter_mut() {
+                for item in &mut publish.items {
                     (item.dedup, item.delay_key) = (None, None);
                 }
                 (self.state.clock(), Body::Publish(publish))

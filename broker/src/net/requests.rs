@@ -497,7 +497,7 @@ pub(crate) async fn submit_publish(
     override_violations(&mut command, known);
     if let (Some(began), true) = (checking, command.schema_version != 0) {
         let checked = Some((began, Instant::now()));
-        for item in command.traced.iter_mut() {
+        for item in &mut command.traced {
             item.checked = checked;
         }
     }

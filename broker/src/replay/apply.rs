@@ -62,7 +62,7 @@ pub(crate) fn apply_entry(
     let applied = state.apply(qwerq_core::Entry { now, body });
     match &applied {
         Applied::Published { queue, replaced, .. } => {
-            for number in replaced.iter() {
+            for number in replaced {
                 locations.remove((*queue, Space::Delayed), *number..number + 1);
             }
         }
@@ -75,7 +75,7 @@ pub(crate) fn apply_entry(
         Applied::Moved { origin, to, first, moved, .. } => {
             match origin {
                 Origin::Due { queue, keys } | Origin::PartsFailed { queue, keys } => {
-                    for key in keys.iter() {
+                    for key in keys {
                         locations.remove((*queue, Space::Delayed), key.number..key.number + 1);
                     }
                 }

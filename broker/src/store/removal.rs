@@ -154,7 +154,7 @@ impl<'a, 'txn> Removal<'a, 'txn> {
         environment.messages.delete(self.txn, &key).map_err(fail)?;
         environment.removed.delete(self.txn, &key).map_err(fail)?;
         self.rewritten_bytes += left;
-        for block in rewritten.iter() {
+        for block in &rewritten {
             put_block(environment, self.txn, block)?;
         }
         Ok(())

@@ -354,7 +354,7 @@ mod tests {
                 replacement.complete(Some("aside")).unwrap();
                 fs::create_dir_all(dir.join("aside/store")).unwrap();
                 fs::create_dir_all(dir.join("aside/journal")).unwrap();
-                for (from, to) in moves[..done].iter() {
+                for (from, to) in &moves[..done] {
                     fs::rename(dir.join(from), dir.join(to)).unwrap();
                 }
             }

@@ -246,10 +246,10 @@ mod tests {
             ("ab*ba", &["abba", "ab-ba"], &["aba"]),
             ("*a*a*", &["aa", "banana"], &["a", "b"]),
         ] {
-            for name in names.iter() {
+            for name in names {
                 assert!(matches(pattern, name), "{pattern} {name}");
             }
-            for name in others.iter() {
+            for name in others {
                 assert!(!matches(pattern, name), "{pattern} {name}");
             }
         }

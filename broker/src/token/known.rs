@@ -104,7 +104,7 @@ impl Known {
             }
             self.by_name.insert(Arc::clone(name), secrets);
         }
-        for (_, named) in before.iter() {
+        for (_, named) in &before {
             named.is_revoked.store(true, Ordering::Relaxed);
         }
     }

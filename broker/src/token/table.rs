@@ -72,7 +72,7 @@ impl Tokens {
                 gone.remove(name);
                 known.set(name, Source::Store, Some(&Record::read(facts)));
             }
-            for name in gone.iter() {
+            for name in &gone {
                 known.set(name, Source::Store, None);
             }
         });

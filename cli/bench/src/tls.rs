@@ -115,7 +115,7 @@ impl Brokers {
     }
 
     fn restart_with(&mut self, durability: &str) -> Result<(), Failure> {
-        for broker in self.both.iter_mut() {
+        for broker in &mut self.both {
             broker.restart_with(durability)?;
         }
         Ok(())

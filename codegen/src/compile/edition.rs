@@ -117,7 +117,7 @@ pub(super) fn copy_features_to_map_entries(message: &mut DescriptorProto) {
                 .first()
                 .is_some_and(|part| part.name_part == "features" && !part.is_extension)
             {
-                for field in nested.field.iter_mut() {
+                for field in &mut nested.field {
                     field.options.get_or_insert_default().uninterpreted_option.push(option.clone());
                 }
             }

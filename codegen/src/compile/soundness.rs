@@ -221,7 +221,7 @@ impl<'a> Names<'a> {
         for extension in &file.extension {
             self.extension(file.package(), extension)?;
         }
-        for service in file.service.iter() {
+        for service in &file.service {
             self.service(file.package(), service)?;
         }
         Ok(())
@@ -270,7 +270,7 @@ impl<'a> Names<'a> {
         for extension in &message.extension {
             self.extension(&name, extension)?;
         }
-        for nested in message.nested_type.iter() {
+        for nested in &message.nested_type {
             self.references_of(&name, nested)?;
         }
         Ok(())

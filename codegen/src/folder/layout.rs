@@ -90,7 +90,7 @@ impl Layout {
     ) -> Result<Layout, Diagnostic> {
         match config.source_list() {
             Some(list) => {
-                for entry in list.iter() {
+                for entry in list {
                     layout.add(&dir.join(entry), config)?;
                 }
             }

@@ -67,7 +67,7 @@ impl Shape {
                     entries: entries.len(),
                     ..Record::default()
                 });
-                for (key, value) in entries.iter() {
+                for (key, value) in entries {
                     object.add_entry(key, Shape::of(value));
                 }
                 Shape { object: Some(Box::new(object)), ..nothing }

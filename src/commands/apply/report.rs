@@ -174,7 +174,7 @@ impl Report {
 
         self.other_routers(&found.other_jobs)?;
         for plan in plans {
-            for leftover in plan.leftover.iter() {
+            if let Some(leftover) = &plan.leftover {
                 self.leftover(&plan.queue, leftover)?;
             }
         }
@@ -350,7 +350,7 @@ impl Report {
         let subject = change.kind.subject(&change.name, queue);
         let lines = lines(change, &mut self.printed_diffs);
         self.line(format!("{sign} {subject}"))?;
-        for line in lines.iter() {
+        for line in &lines {
             self.line(line)?;
         }
         if self.is_log {
@@ -383,10 +383,10 @@ impl Report {
 /// Formats a mistake as a CI annotation.
 pub(crate) fn annotation(annotator: &Annotator, mistake: &Diagnostic) -> String {
     let kind = if mistake.severity == Severity::Error { "error" } else { "warning" };
-    let text = mistake
-        .help
-        .iter()
-        .fold(mistake.message.clone(), |text, help| format!("{text}\nhelp: {help}"));
+    let text = match &mistake.help {
+        Some(help) => format!("{}\nhelp: {help}", mistake.message),
+        None => mistake.message.clone(),
+    };
     annotator.line(kind, mistake.place.as_ref().map(spot), "qwer-q apply", &text)
 }
 

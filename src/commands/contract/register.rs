@@ -171,7 +171,7 @@ fn say(registered: &Schema, json: bool, output: &mut Output) -> Result<(), Failu
     ))?;
     finding::print(&registered.findings, output)?;
     protected::print(registered, output)?;
-    for note in registered.notes.iter() {
+    for note in &registered.notes {
         output.line(format!("note: {note}"))?;
     }
     value_rules::print(registered, output)

@@ -20,7 +20,10 @@ pub(crate) fn contracts(
     let service = find(compiled, service)?;
     let queues = ServiceQueues::of(service, prefix).map_err(|error| {
         let failure = Failure::failed(error.message);
-        error.help.into_iter().fold(failure, Failure::next_step)
+        match error.help {
+            Some(help) => failure.next_step(help),
+            None => failure,
+        }
     })?;
     let warning = queues.warning(&service.name);
     let contract = |RpcQueue { queue, message_type, reply_type }| RpcContract {

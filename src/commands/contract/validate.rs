@@ -138,7 +138,7 @@ pub(super) async fn run(args: ValidateArgs) -> Result<(), Failure> {
                 "{}: accepted as {} by version {}",
                 args.target.queue, version.message_type, version.version
             ))?;
-            for violation in broken.iter() {
+            for violation in &broken {
                 output.line(format!("warning: {violation}"))?;
             }
             if !broken.is_empty() {

@@ -18,7 +18,7 @@ pub(super) fn print(
 ) -> Result<(), Failure> {
     let mut output = Output::stdout();
     if json {
-        for version in versions.iter() {
+        for version in versions {
             output.json(&qwerq_json::SchemaVersion::with_counts(version.clone(), counts))?;
         }
     } else {

@@ -158,11 +158,14 @@ impl ChoiceArgs {
         client: &'a Client,
         filter: DeadLetterFilter,
     ) -> DeadLetterSelection<'a> {
-        let selection = client.select_dead_letters(self.selected_queue(), &filter);
-        self.expression.iter().fold(
-            self.error.iter().fold(selection, DeadLetterSelection::error),
-            DeadLetterSelection::matching,
-        )
+        let mut selection = client.select_dead_letters(self.selected_queue(), &filter);
+        if let Some(error) = &self.error {
+            selection = selection.error(error);
+        }
+        if let Some(expression) = &self.expression {
+            selection = selection.matching(expression);
+        }
+        selection
     }
 
     /// Returns the `--json` output of a redrive or purge. With `--where`, `unevaluated` is repeated

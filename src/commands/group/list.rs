@@ -25,7 +25,7 @@ pub(super) async fn run(args: ListArgs) -> Result<(), Failure> {
     let (queue, controls) = queue_with_controls(&client, &args.queue).await?;
     let mut output = Output::stdout();
     if args.json {
-        for group in Group::all(&queue, &controls).iter() {
+        for group in &Group::all(&queue, &controls) {
             output.json(group)?;
         }
     } else {

@@ -39,14 +39,14 @@ pub(super) async fn run(args: ListArgs) -> Result<(), Failure> {
     };
     let mut output = Output::stdout();
     if args.json {
-        for lane in lanes.lanes.iter() {
+        for lane in &lanes.lanes {
             output.json(&with_field(&Lane::from(lane.clone()), "total_lanes", lanes.total))?;
         }
     } else {
         table(&lanes).print(&mut output)?;
         output.line("")?;
         output.line(footer(&lanes))?;
-        for note in lanes.notes.iter() {
+        for note in &lanes.notes {
             output.line(note)?;
         }
     }

@@ -136,7 +136,7 @@ impl ChangeArgs {
             output.json(&json!({"action": action, "seq": seq, "notes": notes}))?;
         } else {
             output.line(done)?;
-            for note in notes.iter() {
+            for note in notes {
                 output.line(note)?;
             }
         }

@@ -443,7 +443,7 @@ async fn publish_all_or_none(client: &Client, args: &PublishArgs) -> Result<(), 
                 ));
             }
             Err(failure) => {
-                for report in refusals.add(number, &failure) {
+                if let Some(report) = refusals.add(number, &failure) {
                     output::note_lines(report);
                 }
             }
@@ -474,7 +474,7 @@ fn report_all_or_none(
             Err(error) if error.code() == Some(ErrorCode::AtomicRefused) => {}
             Err(error) if error.refusal().is_some() => {
                 let failure = broker::failure(error, Some(&args.target.queue));
-                for report in refusals.add(*line, &failure) {
+                if let Some(report) = refusals.add(*line, &failure) {
                     output::note_lines(report);
                 }
             }

@@ -80,7 +80,7 @@ pub(super) async fn run(args: DumpArgs) -> Result<(), Failure> {
             messages(stored - ahead.lag)
         ));
     }
-    for warning in warnings.iter() {
+    for warning in &warnings {
         output::note(format!("warning: {warning}"));
     }
     Ok(())

@@ -35,7 +35,7 @@ pub(super) async fn run(args: RefusalsArgs) -> Result<(), Failure> {
         output.line(format!("{queue} has no refusals since this broker started"))?;
     } else {
         let paragraphs: Vec<_> = refusals.iter().map(paragraph).collect();
-        for line in paragraphs.join(&String::new()).iter() {
+        for line in &paragraphs.join(&String::new()) {
             output.line(line)?;
         }
     }

@@ -33,7 +33,7 @@ pub(super) fn tokens(
         )
     };
     let mut tokens: Vec<Declared> = Vec::new();
-    for table in value.get_ref().as_array().ok_or_else(no_tables)?.iter() {
+    for table in value.get_ref().as_array().ok_or_else(no_tables)? {
         let start = table.span().start;
         let table = table.get_ref().as_table().ok_or_else(no_tables)?;
         let name = table.get("name").and_then(|name| name.get_ref().as_str());
@@ -71,7 +71,7 @@ fn declared(start: usize, table: &DeTable<'_>, settings: &[String]) -> Result<De
     let mut hash = None;
     let mut expires_at_ms = None;
     let mut rights = Vec::new();
-    for (key, value) in table.iter() {
+    for (key, value) in table {
         let at: usize = key.span().start;
         let key: &str = key.get_ref();
         let value = value.get_ref();

@@ -20,7 +20,7 @@ pub(super) async fn run(args: ListArgs) -> Result<(), Failure> {
     let list = args.broker.connect().await?.list_tokens().await?;
     let mut output = Output::stdout();
     if args.json {
-        for token in list.tokens.iter() {
+        for token in &list.tokens {
             output.json(&qwerq_json::Token::from(token.clone()))?;
         }
     } else {

@@ -40,7 +40,7 @@ pub(super) fn facts(token: &Token) -> Table {
     let mut table = Table::new(&["FACT", "VALUE"]);
     let mut fact = |name: &str, value: String| table.row(vec![name.to_owned(), value]);
     fact("token", token.name.clone());
-    for right in token.rights.iter() {
+    for right in &token.rights {
         fact("may", in_words(&right.right, &right.queues));
     }
     fact("expires", expires(token));

@@ -85,17 +85,17 @@ impl Load {
 
     /// Checks the broker against each client's record after a crash.
     pub(crate) fn check(&mut self, address: SocketAddr) {
-        for orders in self.orders.iter_mut() {
+        for orders in &mut self.orders {
             orders.check(address);
         }
-        for history in self.histories.iter_mut() {
+        for history in &mut self.histories {
             history.check(address);
         }
     }
 
     /// Consumes the remaining messages, and checks once more.
     pub(crate) fn finish(&mut self, address: SocketAddr) {
-        for orders in self.orders.iter_mut() {
+        for orders in &mut self.orders {
             orders.finish(&mut Raw::hello(address));
         }
         self.check(address);

@@ -292,8 +292,9 @@ fn steps_of(test: &Test, binary: Option<&Path>) -> Vec<Step> {
     } else {
         vec![in_mode(test, INLINE), in_mode(test, OVERLAPPED)]
     };
-    let with_binary = |step: Step| {
-        binary.into_iter().fold(step, |step, binary| step.env("QWERQ_TEST_BINARY", binary))
+    let with_binary = |step: Step| match binary {
+        Some(binary) => step.env("QWERQ_TEST_BINARY", binary),
+        None => step,
     };
     steps.into_iter().map(with_built_programs).map(with_binary).collect()
 }

@@ -54,7 +54,7 @@ pub(super) fn compare(walk: &mut SchemaWalk<'_>, old: u32, new: u32) {
         match after.get(&number) {
             Some(now) => same_number(walk, old, &newer, number, names, now),
             None => {
-                for name in names.iter() {
+                for name in names {
                     removed(walk, old, &newer, number, name);
                 }
             }

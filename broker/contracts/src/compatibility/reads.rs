@@ -39,7 +39,7 @@ impl Part {
     pub(super) fn of(fields: Option<&[String]>) -> Part {
         let Some(fields) = fields else { return Part::All };
         let mut part = Part::Some(BTreeMap::new());
-        for path in fields.iter() {
+        for path in fields {
             part.add(&steps(path));
         }
         part

@@ -265,7 +265,7 @@ impl<'a> SchemaWalk<'a> {
     fn breaks_below(&self) -> Vec<Breaks> {
         let mut parents = vec![Vec::new(); self.nodes.len()];
         for (parent, node) in self.nodes.iter().enumerate() {
-            for child in node.children.iter() {
+            for child in &node.children {
                 parents[*child].push(parent);
             }
         }

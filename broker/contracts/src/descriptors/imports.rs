@@ -176,7 +176,7 @@ fn reexports(files: &[File], public: &[Vec<usize>]) -> Result<Vec<Option<Set>>, 
                         let mut all = Set::new(files.len());
                         for &import in &public[file] {
                             all.add(import);
-                            for more in reexports[import].iter() {
+                            if let Some(more) = &reexports[import] {
                                 all.add_all(more);
                             }
                         }
@@ -207,7 +207,7 @@ fn definitions(files: &[File]) -> HashMap<String, usize> {
         message: &MessageDescriptor,
     ) {
         let name = join(scope, &message.name);
-        for inner in message.nested_type.iter() {
+        for inner in &message.nested_type {
             nested(names, at, &name, inner);
         }
         let others = message
@@ -220,7 +220,7 @@ fn definitions(files: &[File]) -> HashMap<String, usize> {
     }
     let mut names = HashMap::new();
     for (at, file) in files.iter().map(|file| &file.descriptor).enumerate() {
-        for message in file.message_type.iter() {
+        for message in &file.message_type {
             nested(&mut names, at, &file.package, message);
         }
         let others = file
@@ -256,15 +256,15 @@ impl<F: FnMut(&str, &str)> References<'_, F> {
     fn visit(mut self) {
         let File { descriptor: file, service, .. } = self.file;
         self.options(&file.package, &file.options);
-        for message in file.message_type.iter() {
+        for message in &file.message_type {
             self.message(&file.package, message);
         }
-        for extension in file.extension.iter() {
+        for extension in &file.extension {
             self.field(&file.package, extension);
         }
         for enumeration in &file.enum_type {
             self.options(&file.package, &enumeration.options);
-            for value in enumeration.value.iter() {
+            for value in &enumeration.value {
                 self.options(&file.package, &value.options);
             }
         }
@@ -283,19 +283,19 @@ impl<F: FnMut(&str, &str)> References<'_, F> {
         let name = join(scope, &message.name);
         self.options(&name, &message.options);
         message.field.iter().chain(&message.extension).for_each(|field| self.field(&name, field));
-        for oneof in message.oneof_decl.iter() {
+        for oneof in &message.oneof_decl {
             self.options(&name, &oneof.options);
         }
-        for range in message.extension_range.iter() {
+        for range in &message.extension_range {
             self.options(&name, &range.options);
         }
         for enumeration in &message.enum_type {
             self.options(&name, &enumeration.options);
-            for value in enumeration.value.iter() {
+            for value in &enumeration.value {
                 self.options(&name, &value.options);
             }
         }
-        for nested in message.nested_type.iter() {
+        for nested in &message.nested_type {
             self.message(&name, nested);
         }
     }

@@ -79,7 +79,7 @@ impl Additions {
                 .find(|known| *known as i32 == number);
             self.visibility.extend(visibility.map(|visibility| (join(scope, name), visibility)));
         }
-        for message in messages.iter() {
+        for message in messages {
             self.add(&join(scope, &message.name), &message.messages, &message.enums);
         }
     }

@@ -202,7 +202,7 @@ impl Writer<'_> {
         let mut nested = Nested::new(file.package(), &file.message_type);
         self.extensions(file.package(), &file.extension, &mut nested, &groups);
         nested.rest().for_each(|message| self.message(file.package(), message));
-        for enumeration in file.enum_type.iter() {
+        for enumeration in &file.enum_type {
             self.enumeration(file.package(), enumeration);
         }
         for service in &file.service {
@@ -304,12 +304,12 @@ impl Writer<'_> {
                     let oneof = &oneofs[usize::try_from(index).expect("an index")];
                     // Nested types that precede a member's group type must be printed before the
                     // oneof.
-                    for member in members.iter() {
+                    for member in &members {
                         self.before_own_type(name, member, &mut nested);
                     }
                     self.block(&format!("oneof {}", oneof.name()), |writer| {
                         writer.options(&oneof.options(), &[]);
-                        for member in members.iter() {
+                        for member in &members {
                             writer.field(name, member, options(member), &mut nested, true);
                         }
                     });
@@ -320,10 +320,10 @@ impl Writer<'_> {
         let groups = groups(&message.extension);
         self.extensions(name, &message.extension, &mut nested, &groups);
         nested.rest().for_each(|nested| self.message(name, nested));
-        for enumeration in message.enum_type.iter() {
+        for enumeration in &message.enum_type {
             self.enumeration(name, enumeration);
         }
-        for range in self.ranges.get(name).copied().unwrap_or_default().iter() {
+        for range in self.ranges.get(name).copied().unwrap_or_default() {
             self.extension_range(range);
         }
         let ranges: Vec<_> = message

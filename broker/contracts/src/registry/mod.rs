@@ -159,7 +159,7 @@ impl Registry {
     /// Forgets all contracts.
     pub fn clear(&self) {
         let _writer = self.lock();
-        for shard in self.shards.iter() {
+        for shard in &self.shards {
             shard.store(Arc::default());
         }
     }

@@ -164,7 +164,7 @@ impl Plan {
     fn of_entry(tables: &Tables, field: &FieldRules) -> Plan {
         let (key, value) = entry_fields(tables, field.index);
         let mut plan = Plan::watching(tables, tables.field(field.index).target, &[key, value]);
-        for watch in plan.watches.iter_mut() {
+        for watch in &mut plan.watches {
             watch.zero_is_unset = false;
         }
         plan.single(tables, 0, &field.keys, false);

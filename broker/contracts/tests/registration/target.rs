@@ -92,14 +92,14 @@ fn names(bytes: &[u8]) -> Vec<String> {
         } else {
             format!("{scope}.{}", message.name())
         };
-        for nested in message.nested_type.iter() {
+        for nested in &message.nested_type {
             collect(&name, nested, names);
         }
         names.push(name);
     }
     let mut names = Vec::new();
     for file in FileDescriptorSet::decode(bytes).map(|set| set.file).unwrap_or_default() {
-        for message in file.message_type.iter() {
+        for message in &file.message_type {
             collect(file.package(), message, &mut names);
         }
     }

@@ -99,7 +99,7 @@ mod tests {
         ];
         for (numbers, expected) in cases {
             let mut column = Column::default();
-            for number in numbers.iter() {
+            for number in numbers {
                 column.push(*number);
             }
             column.finish();

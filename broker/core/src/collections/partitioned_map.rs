@@ -87,6 +87,7 @@ impl<V> PartitionedMap<V> {
     #[cold]
     fn split(&mut self) {
         self.partitions.resize_with(PARTITIONS, FxHashMap::default);
+        #[expect(clippy::iter_over_hash_type, reason = "the entries move to other hash maps")]
         for (key, value) in std::mem::take(&mut self.single) {
             self.partitions[partition(key)].insert(key, value);
         }

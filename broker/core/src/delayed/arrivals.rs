@@ -99,7 +99,7 @@ impl Arrivals {
         let numbers = block.live.seqs(number).flatten();
         let keys: Vec<_> = numbers.filter_map(|number| self.get(number)).collect();
         let mut thinned = Box::<Block>::default();
-        for key in keys.iter() {
+        for key in &keys {
             thinned.push(*key);
         }
         thinned.finish();

@@ -104,7 +104,7 @@ impl SeenClients {
                 .filter(|(_, (day, _))| day + KEPT_DAYS < today)
                 .map(|(client, _)| *client)
                 .collect();
-            for client in old.iter() {
+            for client in &old {
                 self.forget(client);
             }
         }

@@ -187,7 +187,7 @@ impl Schemas {
         out.push(VERSION);
         put_varint(out, u64::from(self.deleted));
         put_varint(out, self.retired.len() as u64);
-        for version in self.retired.iter() {
+        for version in &self.retired {
             put_varint(out, u64::from(*version));
         }
     }

@@ -140,7 +140,7 @@ impl Change {
             Change::Set { definition, begins } => {
                 out.push(if begins.is_some() { 1 } else { 2 });
                 definition.encode(out);
-                for skip in begins.iter() {
+                if let Some(skip) = begins {
                     skip.encode(out);
                 }
             }

@@ -289,7 +289,7 @@ mod tests {
         let [queue, stream, records] = &rows[..] else { panic!("{rows:?}") };
         for left in [&[queue][..], &[stream], &[]] {
             let mut state = State::default();
-            for (key, value) in left.iter() {
+            for (key, value) in left {
                 state.load(key, value).unwrap();
             }
             state.adopt_queue(5, ORDERS.records());

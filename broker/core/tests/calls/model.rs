@@ -236,10 +236,10 @@ impl Model {
             let theirs: Vec<_> = (0..self.responders.len())
                 .filter(|at| self.responders[*at].key.session == session)
                 .collect();
-            for at in theirs.iter() {
+            for at in &theirs {
                 self.heard(*at);
             }
-            for at in theirs.iter() {
+            for at in &theirs {
                 self.fill(now, self.responders[*at].queue);
             }
             return None;
@@ -291,7 +291,7 @@ impl Model {
             .filter(|at| self.responders[*at].key.session == session)
             .collect();
         let open: Vec<_> = theirs.iter().copied().filter(|at| self.responders[*at].open).collect();
-        for at in open.iter() {
+        for at in &open {
             self.responders[*at].open = false;
         }
         let mut made: Vec<_> =

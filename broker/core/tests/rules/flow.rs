@@ -148,7 +148,7 @@ fn a_rate_far_above_one_a_millisecond_is_reached_and_not_exceeded() {
         scenario.take("+5ms; pull 30s x9000");
         let granted = scenario.granted();
         delivered += granted.len();
-        for lease in granted.iter() {
+        for lease in &granted {
             scenario.ack(lease);
         }
     }

@@ -573,7 +573,7 @@ impl<F: Files> RaftLogStorage<Raft> for Log<F> {
         let entries: Vec<Entry> = entries.into_iter().collect();
         let own = {
             let mut cache = self.shared.cache();
-            for entry in entries.iter() {
+            for entry in &entries {
                 cache.push(entry.clone());
             }
             self.are_own(&cache, &entries)

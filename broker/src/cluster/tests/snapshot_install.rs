@@ -178,7 +178,7 @@ fn interrupted_snapshot_install_is_finished_at_startup() {
         write_old_files(home.path());
         run(receive(home.path()));
         complete_incoming(home.path()).unwrap();
-        for (_, step) in steps[..crash].iter() {
+        for (_, step) in &steps[..crash] {
             step(home.path());
         }
         settle_in(home.path());

@@ -131,8 +131,8 @@ fn invalid(queue: &str, expression: &str, error: &ExpressionError) -> wire::Erro
     if expression.len() <= EXPRESSION_BYTES_MAX {
         refusal = refusal.detail("expression", expression);
     }
-    error
-        .suggestion
-        .iter()
-        .fold(refusal, |refusal, suggestion| refusal.detail("suggestion", suggestion))
+    if let Some(suggestion) = &error.suggestion {
+        refusal = refusal.detail("suggestion", suggestion);
+    }
+    refusal
 }

@@ -60,9 +60,10 @@ pub fn of_router(failure: Failure, name: &str, jobs: &[String]) -> Failure {
 /// Adds similar names from `groups` to a failure about a missing group.
 pub fn of_group(failure: Failure, missing: &str, groups: &[qwerq::GroupInfo]) -> Failure {
     let names: Vec<String> = groups.iter().map(|group| group.name.clone()).collect();
-    similar_names(missing, &names).into_iter().fold(failure, |failure, similar_names| {
-        failure.context(format!("did you mean {similar_names}?"))
-    })
+    match similar_names(missing, &names) {
+        Some(similar) => failure.context(format!("did you mean {similar}?")),
+        None => failure,
+    }
 }
 
 /// The failure for a group that is not among the `groups` of its queue.

@@ -219,7 +219,7 @@ pub(super) fn note(text: &str) {
         Some(log) => log.line(format!("{text}\n").as_bytes()),
         // If stderr is closed, there is nowhere to report the error.
         None => {
-            writeln!(io::stderr(), "{text}");
+            let _ = writeln!(io::stderr(), "{text}");
         }
     }
 }

@@ -50,7 +50,7 @@ pub(super) fn parse(name: &str, text: &str) -> Result<Parsed, SourceError> {
     let mut edits = found.edits;
     // `protox` drops blank lines in block comments. A leading asterisk preserves the line without
     // becoming part of the comment.
-    for at in tokens.blank_lines.iter() {
+    for at in &tokens.blank_lines {
         edits.replace(*at, *at, "*");
     }
     let edited = edits.apply(text);

@@ -254,7 +254,7 @@ impl hmac::Key for HmacKey {
     fn sign_concat(&self, first: &[u8], middle: &[&[u8]], last: &[u8]) -> hmac::Tag {
         let mut signing = ring::hmac::Context::with_key(&self.0);
         signing.update(first);
-        for part in middle.iter() {
+        for part in middle {
             signing.update(part);
         }
         signing.update(last);

@@ -233,7 +233,7 @@ impl Log {
             count > 0
         });
         // Not under the lock: a subscriber may use the client.
-        for line in counts.iter() {
+        for line in &counts {
             self.write(line, None);
         }
     }

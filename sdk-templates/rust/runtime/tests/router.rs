@@ -47,8 +47,11 @@ async fn all_jobs_share_the_most_specific_limit() {
         (None, busy().concurrency(4).job(PhotosRouter::RESIZE, gpu()), [(4, 4), (8, 8)]),
         (None, busy().concurrency(4).with(gpu()), [(8, 4), (8, 4)]),
     ] {
-        let [erase, resize] =
-            subscriptions(|app| app_limit.into_iter().fold(app.jobs(jobs), App::concurrency)).await;
+        let [erase, resize] = subscriptions(|app| match app_limit {
+            Some(limit) => app.jobs(jobs).concurrency(limit),
+            None => app.jobs(jobs),
+        })
+        .await;
         assert_eq!(erase.shared_limit_id == resize.shared_limit_id, expected[0].0 == expected[1].0);
         assert_eq!([erase, resize].map(|job| (job.shared_limit, job.concurrency)), expected);
     }

@@ -166,7 +166,7 @@ impl Planner<'_> {
     ) -> Result<preview::Schedule, (Place, String)> {
         let validate = |keys: &[Given<ScheduleKey>]| {
             let mut set = before.clone();
-            for key in keys.iter() {
+            for key in keys {
                 self.set_key(&mut set, &key.value)?;
             }
             preview::schedule(&set).map_err(|error| error.message)

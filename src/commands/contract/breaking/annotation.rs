@@ -39,7 +39,7 @@ pub(super) fn print(
             &describe(finding),
         ))?;
     }
-    for mistake in mistakes.0.iter() {
+    for mistake in &mistakes.0 {
         output.line(annotation(&annotator, mistake))?;
     }
     Ok(())

@@ -139,7 +139,7 @@ pub(super) async fn run(args: &BreakingArgs) -> Result<(), Failure> {
     let mistakes = validate(args, &now, declared, &checked).await.map_err(Failure::into_usage)?;
     let mut output = Output::stdout();
     if args.json {
-        for one in checked.iter() {
+        for one in &checked {
             output.json(&one.json())?;
         }
     } else {

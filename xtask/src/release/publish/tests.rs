@@ -161,7 +161,7 @@ impl Release {
     }
 
     fn publish(&self) -> Result<()> {
-        for destination in Destination::value_variants().iter() {
+        for destination in Destination::value_variants() {
             self.publisher().publish(*destination)?;
         }
         Ok(())

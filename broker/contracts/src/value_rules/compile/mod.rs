@@ -383,7 +383,7 @@ fn without_empty(messages: Vec<MessageRules>) -> Vec<Option<MessageRules>> {
     }
 
     let kept = |(mut message, is_kept): (MessageRules, &bool)| {
-        for field in message.fields.iter_mut() {
+        for field in &mut message.fields {
             field.inner = field.inner.filter(|inner| has_rules[*inner as usize]);
         }
         message.fields.retain(|field| field.has_own() || field.inner.is_some());

@@ -97,7 +97,7 @@ fn for_each_field(
     visit: &mut impl FnMut(&mut FieldDescriptorProto),
 ) {
     message.field.iter_mut().for_each(&mut *visit);
-    for nested in message.nested_type.iter_mut() {
+    for nested in &mut message.nested_type {
         for_each_field(nested, visit);
     }
 }

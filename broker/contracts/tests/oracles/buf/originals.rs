@@ -171,7 +171,7 @@ fn strip_message(message: &mut DescriptorProto) {
 }
 
 fn strip_enum(enumeration: &mut EnumDescriptorProto) {
-    for value in enumeration.value.iter_mut() {
+    for value in &mut enumeration.value {
         value.options = None;
     }
 }
@@ -179,16 +179,16 @@ fn strip_enum(enumeration: &mut EnumDescriptorProto) {
 fn names(file: &FileDescriptorProto) -> Vec<String> {
     fn message(scope: &str, message_type: &DescriptorProto, names: &mut Vec<String>) {
         let name = join(scope, message_type.name());
-        for enumeration in message_type.enum_type.iter() {
+        for enumeration in &message_type.enum_type {
             names.push(join(&name, enumeration.name()));
         }
-        for nested in message_type.nested_type.iter() {
+        for nested in &message_type.nested_type {
             message(&name, nested, names);
         }
         names.push(name);
     }
     let mut names = Vec::new();
-    for each in file.message_type.iter() {
+    for each in &file.message_type {
         message(file.package(), each, &mut names);
     }
     names.extend(file.enum_type.iter().map(|enumeration| join(file.package(), enumeration.name())));
@@ -207,12 +207,12 @@ fn references(file: &FileDescriptorProto) -> Vec<String> {
         found.extend(
             message_type.field.iter().filter(named).map(|field| field.type_name().to_owned()),
         );
-        for nested in message_type.nested_type.iter() {
+        for nested in &message_type.nested_type {
             message(nested, found);
         }
     }
     let mut found = Vec::new();
-    for each in file.message_type.iter() {
+    for each in &file.message_type {
         message(each, &mut found);
     }
     found

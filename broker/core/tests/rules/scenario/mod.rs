@@ -286,7 +286,7 @@ impl Scenario {
             ["redrive", name, how @ ..] => self.redrive(name, how),
             ["filter", group, letters @ ..] => self.set_filter(group, &letters.concat()),
             ["filters", filters @ ..] => {
-                for filter in filters.iter() {
+                for filter in filters {
                     self.set_filter(&filter[..1], &filter[2..]);
                 }
             }

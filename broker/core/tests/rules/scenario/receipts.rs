@@ -61,7 +61,7 @@ impl Scenario {
         let receipt = self.lease(lease).receipt;
         let (outcome, proposal) =
             self.dispatch.redeem(&self.state, self.now, &receipt, redemption, refuse_late);
-        for proposal in proposal {
+        if let Some(proposal) = proposal {
             self.propose(proposal);
         }
         self.seen.extend((outcome != Redeemed::Done).then(|| format!("{outcome:?}")));

@@ -208,7 +208,7 @@ impl World {
             1 => self.dispatch.reject(&self.state, self.now, SESSION, id, ""),
             _ => self.dispatch.ack(SESSION, id),
         };
-        for proposal in proposed {
+        if let Ok(proposal) = proposed {
             self.propose(proposal);
         }
     }

@@ -51,7 +51,7 @@ fn is_acknowledged(seed: u64, is_late: bool) -> bool {
         is_late.then(|| world.complete(|clients| async move { clients.take_job(false).await }));
     world.replace_leader();
     let is_settled = world.complete(|clients| async move { clients.finish_job(&mut job).await });
-    for node in world.nodes.iter_mut() {
+    for node in &mut world.nodes {
         node.crash(false);
     }
     is_settled

@@ -127,7 +127,7 @@ fn idle_time_counts_across_a_failover() {
 #[test]
 fn downtime_of_all_nodes_counts_although_one_clock_was_set_meanwhile() {
     check_delay_across(|world| {
-        for node in world.nodes.iter_mut() {
+        for node in &mut world.nodes {
             node.crash(true);
         }
         runtime::step_wall_clock(UNSTEADY_NODE, 2 * HOUR_MS);
@@ -139,7 +139,7 @@ fn downtime_of_all_nodes_counts_although_one_clock_was_set_meanwhile() {
 #[test]
 fn a_pause_of_all_nodes_counts() {
     check_delay_across(|world| {
-        for node in world.nodes.iter() {
+        for node in &world.nodes {
             runtime::pause(node.id, true);
         }
         world.pass(Duration::from_secs(20));

@@ -105,7 +105,7 @@ fn on_idle_clusters(scenario: impl Fn(&mut World, usize, u64)) {
         let leader = world.leader().expect("the cluster has recovered");
         let term = world.nodes[leader].led().expect("it leads");
         scenario(&mut world, leader, term);
-        for node in world.nodes.iter_mut() {
+        for node in &mut world.nodes {
             node.crash(false);
         }
     }

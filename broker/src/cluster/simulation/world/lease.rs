@@ -51,7 +51,7 @@ fn while_the_lease_holds(happens: impl Fn(&mut World, usize)) {
 
         world.pass(3 * A_WHILE);
         assert!(has_successor(&world), "seed {seed}: no other node leads");
-        for node in world.nodes.iter_mut() {
+        for node in &mut world.nodes {
             node.crash(false);
         }
     }
@@ -131,7 +131,7 @@ fn leader_that_resumes_in_a_partition_answers_no_request() {
             matches!(serving[..], [next] if next != leader),
             "seed {seed}: nodes {serving:?} serve after node {leader}"
         );
-        for node in world.nodes.iter_mut() {
+        for node in &mut world.nodes {
             node.crash(false);
         }
     }

@@ -62,7 +62,7 @@ fn after_an_interrupted_removal(choose: impl Fn(u64, u64) -> (u64, u64)) {
         assert_eq!(world.voters(next), left, "seed {seed}");
         assert_eq!(world.members(), Some(left.into_iter().collect()), "seed {seed}");
         world.check();
-        for node in world.nodes.iter_mut() {
+        for node in &mut world.nodes {
             node.crash(false);
         }
     }

@@ -308,7 +308,9 @@ impl App {
             () = stop.stopping() => Ok(()),
             parts = self.open(&stop) => match parts {
                 Ok(parts) => {
-                    ready.into_iter().for_each(|ready| ready());
+                    if let Some(ready) = ready {
+                        ready();
+                    }
                     run_all(parts, &stopper).await
                 }
                 Err(error) => Err(error),

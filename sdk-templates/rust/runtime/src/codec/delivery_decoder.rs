@@ -74,7 +74,7 @@ pub(crate) fn decode_deliver(
     }
 
     if report_begun {
-        for arrival in arrivals.iter_mut() {
+        for arrival in &mut arrivals {
             arrival.report_begun = true;
         }
     }

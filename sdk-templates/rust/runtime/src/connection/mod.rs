@@ -31,7 +31,7 @@ use tokio::time::{Instant, Sleep};
 use tracing::debug;
 
 use crate::client::shared::Shared;
-use crate::client::shutdown::{CONFIRM_LIMIT, Shutdown};
+use crate::client::shutdown::CONFIRM_LIMIT;
 use crate::connection::addresses::Route;
 use crate::connection::backoff::Backoff;
 use crate::connection::dial::Stream;
@@ -327,10 +327,10 @@ async fn reconnect(
     };
     let lost_at = Instant::now();
     loop {
-        if lost_at.elapsed() >= OFFLINE_WAIT {
-            for carried in resumable.carried.iter() {
-                carried.leases.fail_waiters();
-            }
+        if lost_at.elapsed() >= OFFLINE_WAIT
+            && let Some(carried) = &resumable.carried
+        {
+            carried.leases.fail_waiters();
         }
         let Some(mut pause) = backoff.next() else {
             return Err(last.error);
@@ -408,7 +408,7 @@ async fn closing(shared: &Shared, resumable: &mut Resumable) -> Closing {
         match until.or(resumable.publish_slow_at) {
             // Both a wake-up and a timeout require another check.
             Some(until) => {
-                tokio::time::timeout_at(until, woken).await;
+                let _ = tokio::time::timeout_at(until, woken).await;
             }
             None => woken.await,
         }

@@ -104,10 +104,10 @@ impl Resumable {
             ));
         }
         lose_leases(shared, &carried.leases);
-        if carried.awaits_confirmation {
-            if let Some(shutdown) = &mut self.shutdown {
-                shutdown.lose();
-            }
+        if carried.awaits_confirmation
+            && let Some(shutdown) = &mut self.shutdown
+        {
+            shutdown.lose();
         }
     }
 
@@ -193,10 +193,10 @@ impl Resumable {
         for command in std::mem::take(&mut self.commands) {
             match command {
                 Command::Request(request) => {
-                    request.reply.send(Err(error.clone()));
+                    let _ = request.reply.send(Err(error.clone()));
                 }
                 Command::Subscribe(_, reply) => {
-                    reply.send(Err(error.clone()));
+                    let _ = reply.send(Err(error.clone()));
                 }
                 Command::Unsubscribe { reply, .. } => answer(reply, Ok(())),
                 Command::Settle(note) => fail_note(note, error),
@@ -214,7 +214,7 @@ impl Resumable {
             opened.open.buffer.clear();
             match opened.reply {
                 Some(reply) => {
-                    reply.send(Err(error.clone()));
+                    let _ = reply.send(Err(error.clone()));
                 }
                 None => opened
                     .open

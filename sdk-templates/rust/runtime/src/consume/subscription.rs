@@ -393,7 +393,7 @@ impl Subscription {
                     .filter_map(|mut delivery| delivery.take(taken).then_some(delivery)),
             );
             if into.len() > before {
-                for delivery in into[before..].iter() {
+                for delivery in &into[before..] {
                     self.credit.take(delivery);
                 }
                 self.replenish(false);

@@ -105,7 +105,7 @@ fn run() {
             return;
         }
         drop(watched);
-        for watch in blocked.iter() {
+        for watch in &blocked {
             watch.report();
         }
     }

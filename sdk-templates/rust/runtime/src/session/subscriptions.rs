@@ -182,7 +182,7 @@ impl Session {
             // These messages were sent before the broker saw UNSUBSCRIBE.
             None => {
                 for delivery in deliveries {
-                    delivery.release();
+                    let _ = delivery.release();
                 }
             }
         }

@@ -187,7 +187,7 @@ impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // Thread-locals are unavailable while a thread exits.
         let _ = DISPLAYED.try_with(|displayed| {
-            for failures in displayed.borrow_mut().iter_mut() {
+            if let Some(failures) = displayed.borrow_mut().as_mut() {
                 failures.push(self.clone());
             }
         });

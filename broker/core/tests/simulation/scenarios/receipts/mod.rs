@@ -301,7 +301,7 @@ impl World {
             }
         }
 
-        for proposal in proposal {
+        if let Some(proposal) = proposal {
             self.propose(proposal);
         }
         if is_alone {

@@ -374,13 +374,14 @@ impl World {
             5..7 => {
                 let delay_ms = self.dice.within(1, 60);
                 let snoozed = self.dispatch.snooze(state, now, SESSION, id, Some(delay_ms));
-                return snoozed.into_iter().for_each(|proposal| {
-                    self.propose_as(proposal, Some((now + delay_ms, attempt)))
-                });
+                if let Ok(proposal) = snoozed {
+                    self.propose_as(proposal, Some((now + delay_ms, attempt)));
+                }
+                return;
             }
             _ => self.dispatch.ack(SESSION, id),
         };
-        for proposal in proposed {
+        if let Ok(proposal) = proposed {
             self.propose(proposal);
         }
     }
@@ -405,7 +406,7 @@ impl World {
         let (_, proposal) =
             self.dispatch.redeem(&self.state, self.now, &receipt, redemption, false);
         self.ledger.note("a late receipt", is_alone && proposal.is_some());
-        for proposal in proposal {
+        if let Some(proposal) = proposal {
             self.propose(proposal);
         }
         if is_alone {

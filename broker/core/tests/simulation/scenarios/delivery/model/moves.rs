@@ -147,7 +147,7 @@ impl Model {
 
     fn skip(&mut self, id: QueueId, skipped: &[(GroupId, u64)]) {
         let queue = self.queues.get_mut(&id).unwrap();
-        for (group, count) in skipped.iter() {
+        for (group, count) in skipped {
             queue.groups.get_mut(group).unwrap().skipped += count;
         }
     }
