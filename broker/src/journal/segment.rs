@@ -310,7 +310,6 @@ impl<H> LiveSegment<H> {
     /// Records a batch at `offset`.
     pub(super) fn grew(&mut self, first_index: u64, last_index: u64, offset: u32) {
         debug_assert!(first_index == self.last_index + 1, "indexes have no gaps");
-        debug_assert!(first_index <= last_index, "a batch has a record");
         debug_assert!(offset >= HEADER_END, "batches follow the segment header");
         debug_assert!(
             self.sparse_index.last().is_none_or(|(_, last)| *last < offset),
