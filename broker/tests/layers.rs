@@ -276,7 +276,7 @@ fn every_form_of_an_import_that_runs_upwards_is_found() {
 
 fn front_end_sources() -> Vec<(PathBuf, String)> {
     let mut files = Vec::new();
-    for folder in ["dashboard/src", "http/src", "json/src", "sqs/src", "web/src"] {
+    for folder in ["dashboard/src", "http/src", "sqs/src", "web/src"] {
         rust_files(&Path::new(env!("CARGO_MANIFEST_DIR")).join(folder), &mut files);
     }
     assert!(files.len() > 50, "only {} sources", files.len());

@@ -3,9 +3,8 @@
 //!
 //! The program passes its [`FrontEnd`]s to [`serve`](crate::serve()). Each one gets a [`Port`] for
 //! its connections, and a [`Broker`] for sessions and read-only views. Besides this module it may
-//! use the plain values of `config`, `metrics`, `quantity`, `timestamp`, `token`
-//! and `problems`. It never sees the shard, its commands, the journal or the store. See `handle.rs`
-//! and `local.rs`.
+//! use the plain values of `config`, `metrics`, `quantity`, `timestamp`, `token` and `problems`. It
+//! never sees the shard, its commands, the journal or the store. See `handle.rs` and `local.rs`.
 
 mod handle;
 mod hop;

@@ -82,8 +82,8 @@ fn still_counts(row: &wire::Refusal, queue: &QueueStats, now: u64) -> bool {
     }
 }
 
-/// Describes a problem that [`publisher_problems`] found, using its most frequent refusal. `raise` is
-/// the remedy for a full queue.
+/// Describes a problem that [`publisher_problems`] found, using its most frequent refusal. `raise`
+/// is the remedy for a full queue.
 pub(crate) fn describe_publishers(
     report: &mut Report,
     problem: Problem,

@@ -26,8 +26,7 @@ use tokio::signal::unix::SignalKind;
 
 use progress::SeedProgress;
 use qwerq_broker::embedded::{Server, ready_line};
-use qwerq_cli_support::failure::Failure;
-use qwerq_cli_support::failure::chain;
+use qwerq_cli_support::failure::{Failure, chain};
 use qwerq_cli_support::input::interruption::Interruption;
 use qwerq_cli_support::output::Output;
 use shop::Shop;

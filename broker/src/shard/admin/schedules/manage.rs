@@ -1,6 +1,6 @@
 //! Creates, updates, pauses, resumes, runs and deletes schedules.
 //!
-//! `definition.rs` parses the requests, and `inspect/schedules.rs` builds the replies.
+//! `schedule/definition.rs` parses the requests, and `inspect/schedules.rs` builds the replies.
 
 use qwerq_core::schedule::{Change, Definition, Key, Run, Schedule};
 use qwerq_core::{Body, Format};
