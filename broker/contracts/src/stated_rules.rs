@@ -182,12 +182,6 @@ fn unpacked(kind: FieldType, raw: RawValue<'_>) -> Vec<RawValue<'_>> {
 fn value(schema: &LinkedFiles, kind: FieldType, raw: RawValue<'_>) -> Option<(Value, String)> {
     let number = |number: i128| (Value::Number(number), number.to_string());
     let bytes = |bytes: &[u8]| (Value::Bytes(bytes.to_vec()), quoted(bytes));
-    let float = |magnitude: u64, is_negative: bool, shown: String| {
-        (
-            Value::Number(if is_negative { -i128::from(magnitude) } else { i128::from(magnitude) }),
-            shown,
-        )
-    };
     Some(match (kind, raw) {
         (FieldType::Bool, RawValue::Varint(value)) => {
             (Value::Number((value != 0).into()), (value != 0).to_string())
@@ -248,4 +242,9 @@ fn value(schema: &LinkedFiles, kind: FieldType, raw: RawValue<'_>) -> Option<(Va
         }
         (_, RawValue::Bytes(value) | RawValue::Group(value)) => bytes(value),
     })
+}
+
+/// Represents a float by the bits of its magnitude, which sort like the number itself.
+fn float(magnitude: u64, is_negative: bool, shown: String) -> (Value, String) {
+    (Value::Number(if is_negative { -i128::from(magnitude) } else { i128::from(magnitude) }), shown)
 }

@@ -50,10 +50,6 @@ pub(super) fn compare(walk: &mut SchemaWalk<'_>, old: &Message, new: &Message) {
     for (at, each) in shared.iter().enumerate() {
         let path = field::path(walk.old, old, each.before);
         let new_symbol = field::path(walk.new, new, each.after);
-        let declarations = || ChangeText {
-            before: declaration::field(walk.old, old, each.before),
-            after: declaration::field(walk.new, new, each.after),
-        };
         let (rule, breaks) = if joined.contains(&at) {
             (
                 Rule::OneofJoined,
@@ -66,7 +62,10 @@ pub(super) fn compare(walk: &mut SchemaWalk<'_>, old: &Message, new: &Message) {
         } else {
             continue;
         };
-        let declarations = declarations();
+        let declarations = ChangeText {
+            before: declaration::field(walk.old, old, each.before),
+            after: declaration::field(walk.new, new, each.after),
+        };
         walk.add(rule, &path, declarations, breaks, Symbols { old: &path, new: &new_symbol });
     }
 }

@@ -50,20 +50,24 @@ pub(super) fn compare(walk: &mut SchemaWalk<'_>, old: &Message, new: &Message) {
     let groups = compiled.groups(names);
     let mut fields = compiled.fields(names);
     let skips = [compiled.old.skips_unset(names[0]), compiled.new.skips_unset(names[1])];
-    let of_message =
-        |schema, message: &Message| in_force(stated(schema, "MessageRules", &message.options));
-    let before = of_message(walk.old, old);
-    let after = of_message(walk.new, new);
-    let of_group = |StricterGroup { oneof, why }| match oneof {
-        Some(name) => (
-            format!("{}.{name}", new.full_name),
-            (String::new(), with_reason("required = true".to_owned(), why)),
-        ),
-        None => (old.full_name.clone(), texts(&before, &after, |rule| rule.name == "oneof", why)),
-    };
-    let own =
-        own.map(|found| (old.full_name.clone(), worded(found, &before, &after, is_expression)));
-    for (path, (old_text, new_text)) in own.into_iter().chain(groups.into_iter().map(of_group)) {
+    let before = in_force(stated(walk.old, "MessageRules", &old.options));
+    let after = in_force(stated(walk.new, "MessageRules", &new.options));
+    let mut changes = Vec::new();
+    if let Some(found) = own {
+        changes.push((old.full_name.clone(), worded(found, &before, &after, is_expression)));
+    }
+    for StricterGroup { oneof, why } in groups {
+        changes.push(match oneof {
+            Some(name) => (
+                format!("{}.{name}", new.full_name),
+                (String::new(), with_reason("required = true".to_owned(), why)),
+            ),
+            None => {
+                (old.full_name.clone(), texts(&before, &after, |rule| rule.name == "oneof", why))
+            }
+        });
+    }
+    for (path, (old_text, new_text)) in changes {
         let declarations = ChangeText { before: old_text, after: new_text };
         walk.add(
             Rule::ValueRuleStricter,

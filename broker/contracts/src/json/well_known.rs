@@ -39,31 +39,28 @@ impl WellKnown {
     fn has_its_fields(self, message: &MessageDescriptor) -> bool {
         let kind = |number| message.get_field(number).map(|field| field.kind());
         let is = |number, scalar: Kind| kind(number) == Some(scalar);
-        let refers = |number, name: &str| {
-            kind(number).and_then(|kind| kind.as_message().map(|m| m.full_name() == name))
-                == Some(true)
-        };
-        let repeats = |number| message.get_field(number).is_some_and(|field| field.is_list());
         match self {
             WellKnown::Any => is(1, Kind::String) && is(2, Kind::Bytes),
             WellKnown::Timestamp | WellKnown::Duration => is(1, Kind::Int64) && is(2, Kind::Int32),
-            WellKnown::FieldMask => is(1, Kind::String) && repeats(1),
+            WellKnown::FieldMask => is(1, Kind::String) && has_list_field(message, 1),
             WellKnown::Struct => {
                 message.get_field(1).is_some_and(|field| field.is_map())
-                    && refers(1, "google.protobuf.Struct.FieldsEntry")
+                    && has_message_field(message, 1, "google.protobuf.Struct.FieldsEntry")
             }
             WellKnown::Value => {
                 let number = kind(1).is_some_and(|kind| kind.as_enum().is_some());
                 let scalars = is(2, Kind::Double) && is(3, Kind::String) && is(4, Kind::Bool);
                 number
                     && scalars
-                    && refers(5, "google.protobuf.Struct")
-                    && refers(6, "google.protobuf.ListValue")
+                    && has_message_field(message, 5, "google.protobuf.Struct")
+                    && has_message_field(message, 6, "google.protobuf.ListValue")
             }
-            WellKnown::ListValue => refers(1, "google.protobuf.Value") && repeats(1),
+            WellKnown::ListValue => {
+                has_message_field(message, 1, "google.protobuf.Value") && has_list_field(message, 1)
+            }
             WellKnown::Wrapper => {
                 kind(1).is_some_and(|kind| !matches!(kind, Kind::Message(_) | Kind::Enum(_)))
-                    && !repeats(1)
+                    && !has_list_field(message, 1)
             }
         }
     }
@@ -72,4 +69,13 @@ impl WellKnown {
     pub(super) fn takes_null(kind: &Kind) -> bool {
         kind.as_message().is_some_and(|message| WellKnown::of(message) == Some(WellKnown::Value))
     }
+}
+
+fn has_message_field(message: &MessageDescriptor, number: u32, type_name: &str) -> bool {
+    let Some(field) = message.get_field(number) else { return false };
+    matches!(field.kind(), Kind::Message(inner) if inner.full_name() == type_name)
+}
+
+fn has_list_field(message: &MessageDescriptor, number: u32) -> bool {
+    message.get_field(number).is_some_and(|field| field.is_list())
 }

@@ -53,15 +53,12 @@ pub(super) fn of_older_rules(schema: &LinkedFiles, roots: &[u32]) -> Option<Stri
 /// Warns of expressions with nested loops, unless rules keep their lists short.
 pub(super) fn of_nested_loops(compiled: &Compiled) -> Vec<String> {
     let tables = &*compiled.tables;
-    let messages = || {
-        (0..)
-            .zip(&compiled.messages)
-            .filter_map(|(index, rules)| Some((tables.message_name(index), rules.as_ref()?)))
-    };
-    let longest: HashMap<u32, u64> = messages()
-        .flat_map(|(_, rules)| &rules.fields)
-        .filter_map(|field| Some((field.index, elements_max(field)?)))
-        .collect();
+    let mut longest: HashMap<u32, u64> = HashMap::new();
+    for field in compiled.messages.iter().flatten().flat_map(|rules| &rules.fields) {
+        if let Some(max) = elements_max(field) {
+            longest.insert(field.index, max);
+        }
+    }
     let collection = |field: Option<u32>| Collection {
         is_map: field.is_some_and(|field| tables.field(field).map),
         max: field
@@ -70,37 +67,47 @@ pub(super) fn of_nested_loops(compiled: &Compiled) -> Vec<String> {
     };
     let mut warnings = Vec::new();
 
-    // `this` is the field whose whole value the checks apply to.
-    let mut look_at = |checks: &Checks, this: Option<u32>, place: &dyn Fn() -> String| {
-        for (program, label) in &checks.expressions {
-            if warnings.len() < NAMED_MAX
-                && program.nested_steps(&|field| collection(field.or(this))) > STEPS_BASE
-            {
-                let rule = if label.id.is_empty() {
-                    "a rule".to_owned()
-                } else {
-                    format!("the rule `{}`", label.id)
-                };
-                warnings.push(format!(
-                    "{}: {rule} has a loop in a loop, so a valid message with a long list can run \
-                     out of steps and count as a violation; use one loop, as in `this.map(x, \
-                     x.id).unique()`, or set a small `max_items`",
-                    printable(&place(), 200)
-                ));
-            }
-        }
-    };
-    for (message, rules) in messages() {
-        look_at(&rules.own, None, &|| message.to_owned());
+    for (index, rules) in (0..).zip(&compiled.messages) {
+        let Some(rules) = rules else { continue };
+        let message = tables.message_name(index);
+        warn_of_nested_loops(&mut warnings, &rules.own, &[message], collection);
         for field in &rules.fields {
-            let place = || format!("{message}.{}", tables.field_name(tables.field(field.index)));
-            look_at(&field.whole, Some(field.index), &place);
-            for checks in [&field.keys, &field.items] {
-                look_at(checks, None, &place);
-            }
+            let path = [message, tables.field_name(tables.field(field.index))];
+            // In the rules for a whole field, `this` is the field itself.
+            warn_of_nested_loops(&mut warnings, &field.whole, &path, |inner| {
+                collection(inner.or(Some(field.index)))
+            });
+            warn_of_nested_loops(&mut warnings, &field.keys, &path, collection);
+            warn_of_nested_loops(&mut warnings, &field.items, &path, collection);
         }
     }
     warnings
+}
+
+/// Adds a warning for each expression that can run out of steps. `collection` describes the field
+/// that a loop visits, or `this` for `None`.
+fn warn_of_nested_loops(
+    warnings: &mut Vec<String>,
+    checks: &Checks,
+    path: &[&str],
+    collection: impl Fn(Option<u32>) -> Collection,
+) {
+    for (program, label) in &checks.expressions {
+        if warnings.len() >= NAMED_MAX || program.nested_steps(&collection) <= STEPS_BASE {
+            continue;
+        }
+        let rule = if label.id.is_empty() {
+            "a rule".to_owned()
+        } else {
+            format!("the rule `{}`", label.id)
+        };
+        warnings.push(format!(
+            "{}: {rule} has a loop in a loop, so a valid message with a long list can run out of \
+             steps and count as a violation; use one loop, as in `this.map(x, x.id).unique()`, or \
+             set a small `max_items`",
+            printable(&path.join("."), 200)
+        ));
+    }
 }
 
 /// `max_items` or `max_pairs`, if the field is a list or a map.

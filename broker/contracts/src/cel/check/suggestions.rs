@@ -61,12 +61,7 @@ impl Checker<'_> {
             tables.declarations.chosen_json_name(*field) == Some(name)
                 || default_json_name(name_of(*field)) == name
         });
-        let holds_it = |field: &u32| {
-            let field = tables.field(*field);
-            field.is_message()
-                && !field.is_repeated()
-                && tables.field_range(field.target).take(100).any(|inner| name_of(inner) == name)
-        };
+        let holds_it = |field: &u32| self.has_inner_field(*field, name);
         let advice = if let Some(field) = in_json {
             format!(
                 "did you mean `{}`? An expression uses the names of the .proto file, not those of \
@@ -83,6 +78,18 @@ impl Checker<'_> {
         self.charge_search(name, fields().len());
         diagnostic(at, format!("{} has no field `{name}`", tables.message_name(message)))
             .suggest(advice)
+    }
+
+    /// Returns whether `field` is a single message that has a field called `name`.
+    fn has_inner_field(&self, field: u32, name: &str) -> bool {
+        let tables = self.tables;
+        let field = tables.field(field);
+        field.is_message()
+            && !field.is_repeated()
+            && tables
+                .field_range(field.target)
+                .take(100)
+                .any(|inner| tables.field_name(tables.field(inner)) == name)
     }
 
     pub(super) fn unknown_enum_value(

@@ -34,16 +34,6 @@ pub(super) fn check(found: &mut Findings, schema: &LinkedFiles, field: &Field, s
     let is_string = |field: &Field| field.kind == FieldType::String;
     let has_strings =
         is_string(field) || entry.is_some_and(|entry| entry.fields.iter().any(is_string));
-    let is_implicit = |field: &Field| {
-        field.features.presence == Presence::Implicit
-            && field.label == Label::Optional
-            && field.oneof.is_none()
-            && !field.extension
-    };
-    let is_implicit_and_closed = |field: &Field| {
-        is_implicit(field)
-            && matches!(field.kind, FieldType::Enum(at) if schema.enumeration(at).closed)
-    };
     let presence = own("field_presence");
     let encoding = own("repeated_field_encoding");
     let rules = [
@@ -61,8 +51,10 @@ pub(super) fn check(found: &mut Findings, schema: &LinkedFiles, field: &Field, s
              `features.field_presence = EXPLICIT`",
         ),
         (
-            is_implicit_and_closed(field)
-                || entry.and_then(|entry| entry.field(2)).is_some_and(is_implicit_and_closed),
+            is_implicit_and_closed(schema, field)
+                || entry
+                    .and_then(|entry| entry.field(2))
+                    .is_some_and(|value| is_implicit_and_closed(schema, value)),
             "a field with implicit presence cannot have a closed enum; make the enum `OPEN`, or \
              the presence `EXPLICIT`",
         ),
@@ -103,4 +95,17 @@ pub(super) fn check(found: &mut Findings, schema: &LinkedFiles, field: &Field, s
     for (_, what) in rules.into_iter().filter(|(is_broken, _)| *is_broken) {
         found.add(&[part::OPTIONS], what);
     }
+}
+
+/// Returns whether a field has implicit presence.
+fn is_implicit(field: &Field) -> bool {
+    field.features.presence == Presence::Implicit
+        && field.label == Label::Optional
+        && field.oneof.is_none()
+        && !field.extension
+}
+
+/// Returns whether a field has implicit presence and a closed enum as its type.
+fn is_implicit_and_closed(schema: &LinkedFiles, field: &Field) -> bool {
+    is_implicit(field) && matches!(field.kind, FieldType::Enum(at) if schema.enumeration(at).closed)
 }
