@@ -228,30 +228,34 @@ impl History {
         let top = top(points()
             .flat_map(|point| series.iter().map(move |(.., of)| of(point)))
             .fold(0.0, f64::max));
-        let line = |&(name, class, of): &Series| {
-            let is_known = |point: &&Point| !of(point).is_nan();
-            let runs = self.runs.iter().map(|run| {
-                path(
-                    run.iter().filter(is_known).map(|point| (self.x(point.at_ms), of(point) / top)),
-                )
-            });
-            Line {
-                name,
-                class,
-                path: runs.collect(),
-                newest: points().last().map(of).map(words).unwrap_or_default(),
-            }
-        };
-        let read = |point: &Point| {
-            let values: Vec<_> = series.iter().map(|(.., of)| words(of(point))).collect();
-            json!([(self.x(point.at_ms) * 10.0).round() / 10.0, point.at_ms, values])
-        };
-        Chart {
-            title,
-            top: words(top),
-            lines: series.iter().map(line).collect(),
-            points: points().map(read).collect::<Value>().to_string(),
+
+        let mut lines = Vec::new();
+        for &(name, class, value) in series {
+            let newest = points().last().map(value).map(words).unwrap_or_default();
+            lines.push(Line { name, class, path: self.series_path(value, top), newest });
         }
+
+        let mut readings = Vec::new();
+        for point in points() {
+            let values: Vec<_> = series.iter().map(|(.., of)| words(of(point))).collect();
+            readings.push(json!([
+                (self.x(point.at_ms) * 10.0).round() / 10.0,
+                point.at_ms,
+                values
+            ]));
+        }
+
+        Chart { title, top: words(top), lines, points: Value::Array(readings).to_string() }
+    }
+
+    /// Returns the SVG path of one series, scaled so that `top` is the upper edge.
+    fn series_path(&self, value: fn(&Point) -> f64, top: f64) -> String {
+        let mut drawn = String::new();
+        for run in &self.runs {
+            let known = run.iter().filter(|point| !value(point).is_nan());
+            drawn.push_str(&path(known.map(|point| (self.x(point.at_ms), value(point) / top))));
+        }
+        drawn
     }
 
     /// Returns the position of a time, as a percentage of the width.

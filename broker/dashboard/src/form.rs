@@ -199,19 +199,7 @@ fn kind_words(kind: &Kind) -> String {
 }
 
 fn value_view(field: &FieldDescriptor, reached: &mut Reached<'_>) -> ValueView {
-    let view = |kind: &'static str| ValueView {
-        class: "value",
-        kind,
-        type_name: String::new(),
-        label: String::new(),
-        has_switch: false,
-        unset: String::new(),
-        options: Vec::new(),
-        is_long: false,
-        placeholder: "",
-        input_mode: "text",
-    };
-    let number = |kind| ValueView { input_mode: "numeric", placeholder: "0", ..view(kind) };
+    let number = |kind| ValueView { input_mode: "numeric", placeholder: "0", ..plain_input(kind) };
     let unset = |default: &str| {
         if field.supports_presence() {
             "not set".to_owned()
@@ -224,13 +212,17 @@ fn value_view(field: &FieldDescriptor, reached: &mut Reached<'_>) -> ValueView {
         Kind::Uint32 | Kind::Fixed32 => number("uint32"),
         Kind::Int64 | Kind::Sint64 | Kind::Sfixed64 => number("int64"),
         Kind::Uint64 | Kind::Fixed64 => number("uint64"),
-        Kind::Float => ValueView { input_mode: "decimal", placeholder: "0.0", ..view("float") },
-        Kind::Double => ValueView { input_mode: "decimal", placeholder: "0.0", ..view("double") },
-        Kind::Bool => ValueView { unset: unset("false"), ..view("bool") },
-        Kind::String => ValueView { is_long: true, ..view("string") },
-        Kind::Bytes => ValueView { is_long: true, placeholder: "base64", ..view("bytes") },
+        Kind::Float => {
+            ValueView { input_mode: "decimal", placeholder: "0.0", ..plain_input("float") }
+        }
+        Kind::Double => {
+            ValueView { input_mode: "decimal", placeholder: "0.0", ..plain_input("double") }
+        }
+        Kind::Bool => ValueView { unset: unset("false"), ..plain_input("bool") },
+        Kind::String => ValueView { is_long: true, ..plain_input("string") },
+        Kind::Bytes => ValueView { is_long: true, placeholder: "base64", ..plain_input("bytes") },
         Kind::Enum(enumeration) if enumeration.full_name() == "google.protobuf.NullValue" => {
-            ValueView { is_long: true, placeholder: "null", ..view("json") }
+            ValueView { is_long: true, placeholder: "null", ..plain_input("json") }
         }
         Kind::Enum(enumeration) => ValueView {
             unset: unset(enumeration.default_value().name()),
@@ -238,19 +230,35 @@ fn value_view(field: &FieldDescriptor, reached: &mut Reached<'_>) -> ValueView {
                 .values()
                 .map(|value| (value.name().to_owned(), value.number()))
                 .collect(),
-            ..view("enum")
+            ..plain_input("enum")
         },
         Kind::Message(message) => match well_known(&message) {
             Some((kind, placeholder)) => ValueView {
                 is_long: kind == "json" || kind == "string" || kind == "bytes",
                 placeholder,
-                ..view(kind)
+                ..plain_input(kind)
             },
             None if reached.reach(&message) => {
-                ValueView { type_name: message.full_name().to_owned(), ..view("message") }
+                ValueView { type_name: message.full_name().to_owned(), ..plain_input("message") }
             }
-            None => ValueView { is_long: true, placeholder: "{}", ..view("json") },
+            None => ValueView { is_long: true, placeholder: "{}", ..plain_input("json") },
         },
+    }
+}
+
+/// Returns a one-line text input for a value of this kind.
+fn plain_input(kind: &'static str) -> ValueView {
+    ValueView {
+        class: "value",
+        kind,
+        type_name: String::new(),
+        label: String::new(),
+        has_switch: false,
+        unset: String::new(),
+        options: Vec::new(),
+        is_long: false,
+        placeholder: "",
+        input_mode: "text",
     }
 }
 

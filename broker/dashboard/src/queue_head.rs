@@ -75,10 +75,13 @@ impl QueueHead {
             || stats.first().is_some_and(|stats| stats.takes_dead_letters);
         let mode = options.mode.unwrap_or_default();
         let is_stream = mode == "stream";
-        let here = |suffix: &str| format!("/queues/{}{suffix}", queue.name);
         let may = |right| visit.caller().principal.may(right, &queue.name);
-        let link = |of: Tab, text, suffix, is_there: bool| {
-            is_there.then(|| TabView { text, href: here(suffix), is_current: of == tab })
+        let link = |of: Tab, text, suffix: &str, is_there: bool| {
+            is_there.then(|| TabView {
+                text,
+                href: format!("/queues/{}{suffix}", queue.name),
+                is_current: of == tab,
+            })
         };
         let tabs = [
             link(Tab::Messages, "Messages", "", true),

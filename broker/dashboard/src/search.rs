@@ -187,20 +187,19 @@ impl Search {
     }
 
     pub(super) fn takes(&self, message: &wire::Delivered, loaded: Option<&LoadedContract>) -> bool {
+        if !self.key.is_empty() && message.ordering_key != self.key {
+            return false;
+        }
+
         let has = |text: &str| {
             let text = plain(text);
             self.texts.iter().any(|sought| text.contains(sought))
         };
-        let headers =
-            || message.headers.iter().any(|header| has(&header.name) || has(&header.value));
-        let is_anywhere = || {
-            has(&searched(&message.payload, loaded))
-                || headers()
-                || has(&message.ordering_key)
-                || has(&id_text(&message.id))
-        };
-        let has_key = self.key.is_empty() || message.ordering_key == self.key;
-        has_key && (self.texts.is_empty() || is_anywhere())
+        self.texts.is_empty()
+            || has(&searched(&message.payload, loaded))
+            || message.headers.iter().any(|header| has(&header.name) || has(&header.value))
+            || has(&message.ordering_key)
+            || has(&id_text(&message.id))
     }
 }
 

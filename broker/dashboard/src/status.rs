@@ -176,18 +176,7 @@ fn action(
     let queue = given("queue").unwrap_or(&trouble.queue);
     let group = given("group").unwrap_or(&trouble.group);
     let seq = given("seq").and_then(|seq| seq.parse::<u64>().ok());
-    let link = |href: String| Some(Action { href, ..Action::default() });
     let page = |rest: &str| link(format!("/queues/{queue}{rest}"));
-    let post = |rest: &str, body, question, done: &str| {
-        Some(Action {
-            path: format!("/api/v1/queues/{queue}{rest}"),
-            body,
-            question,
-            done: done.to_owned(),
-            ..Action::default()
-        })
-    };
-    let resume = |rest: &str, body| post(rest, body, String::new(), "Resumed.");
     let action = match remedy.action.split_once('-').unwrap_or((&remedy.action, "")) {
         ("cluster", _) => link("/cluster".to_owned()),
         ("queue", "create") if may_manage => link("/new".to_owned()),
@@ -214,6 +203,7 @@ fn action(
             let question =
                 "This stops waiting for the missing parts, as the deadline would.".to_owned();
             post(
+                queue,
                 "/delayed/release",
                 object([("delay_key", given("delay_key"))]),
                 question,
@@ -230,6 +220,7 @@ fn action(
                 ("until", Some(&*until)),
             ]);
             post(
+                queue,
                 "/dlq/redrive",
                 body,
                 format!(
@@ -247,11 +238,13 @@ fn action(
             done: format!("Resumed {} job types.", trouble.queues.len()),
             ..Action::default()
         }),
-        ("queue", "resume") => resume("/resume", object([])),
-        ("group", "resume") => resume(&format!("/groups/{group}/resume"), object([])),
-        ("lane", "resume") => {
-            resume("/lanes/resume", object([("lane", given("lane")), ("group", given("group"))]))
-        }
+        ("queue", "resume") => resume(queue, "/resume", object([])),
+        ("group", "resume") => resume(queue, &format!("/groups/{group}/resume"), object([])),
+        ("lane", "resume") => resume(
+            queue,
+            "/lanes/resume",
+            object([("lane", given("lane")), ("group", given("group"))]),
+        ),
         ("group", "update") => page(&format!("/group-options?group={group}")),
         ("group", _) => page("/consumers#manage-title")
             .map(|action| Action { is_destructive: remedy.action == "group-delete", ..action }),
@@ -264,4 +257,23 @@ fn action(
         command: remedy.command.clone(),
         ..action
     })
+}
+
+fn link(href: String) -> Option<Action> {
+    Some(Action { href, ..Action::default() })
+}
+
+/// Returns a button that posts `body` to the route `rest` of a queue.
+fn post(queue: &str, rest: &str, body: String, question: String, done: &str) -> Option<Action> {
+    Some(Action {
+        path: format!("/api/v1/queues/{queue}{rest}"),
+        body,
+        question,
+        done: done.to_owned(),
+        ..Action::default()
+    })
+}
+
+fn resume(queue: &str, rest: &str, body: String) -> Option<Action> {
+    post(queue, rest, body, String::new(), "Resumed.")
 }

@@ -81,26 +81,28 @@ async fn identify(
     token: &str,
     address: SocketAddr,
 ) -> Result<Principal, wire::Error> {
-    let look_up = || {
-        let unknown = || {
-            ErrorCode::Unauthorized.with(
-                "the access key id must be a token of this broker; the secret key may be anything",
-            )
-        };
-        broker.tokens().authenticate(token)?.ok_or_else(unknown)
-    };
-    let is_wrong = |principal: &Result<Principal, wire::Error>| {
-        principal.as_ref().is_err_and(|error| error.known_code() == Some(ErrorCode::Unauthorized))
-    };
-    let mut principal = look_up();
+    let mut principal = look_up(broker, token);
     if is_wrong(&principal) && !token.is_empty() {
         broker.learn_tokens(Some(address.ip())).await?;
-        principal = look_up();
+        principal = look_up(broker, token);
         if is_wrong(&principal) {
             broker.tokens().refuse(Some(address.ip())).await;
         }
     }
     principal
+}
+
+fn look_up(broker: &Broker, token: &str) -> Result<Principal, wire::Error> {
+    let unknown = || {
+        ErrorCode::Unauthorized.with(
+            "the access key id must be a token of this broker; the secret key may be anything",
+        )
+    };
+    broker.tokens().authenticate(token)?.ok_or_else(unknown)
+}
+
+fn is_wrong(principal: &Result<Principal, wire::Error>) -> bool {
+    principal.as_ref().is_err_and(|error| error.known_code() == Some(ErrorCode::Unauthorized))
 }
 
 #[cfg(test)]

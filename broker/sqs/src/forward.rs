@@ -130,16 +130,6 @@ impl Forwarder {
         leader: &Member,
         request: impl FnOnce(&Secret) -> Request<Body>,
     ) -> Result<Response, Failure> {
-        let unavailable = |why: &str| {
-            Kind::ServiceUnavailable
-                .with(format!("Node {} leads the cluster, and {why}.", leader.id))
-        };
-        let not_reached = |why: &dyn std::fmt::Display| {
-            Failure::NotDone(unavailable(&format!("its SQS port cannot be reached: {why}")))
-        };
-        let lost = || {
-            Failure::Final(unavailable("it has not answered; the request may have taken effect"))
-        };
         let mut connection = match self.take(leader.id) {
             Some(connection) => connection,
             None => connect(broker, status, leader).await.map_err(|error| match error.kind() {
@@ -148,31 +138,30 @@ impl Forwarder {
                         "{error}; start all nodes with --sqs-port and the same TLS \
                             settings"
                     );
-                    Failure::Final(Error { kind: Kind::Misconfigured, ..unavailable(&why) })
+                    Failure::Final(Error { kind: Kind::Misconfigured, ..unavailable(leader, &why) })
                 }
-                _ => not_reached(&error),
+                _ => not_reached(leader, &error),
             })?,
         };
         let exchange = async {
-            connection.sender.ready().await.map_err(|error| not_reached(&error))?;
+            connection.sender.ready().await.map_err(|error| not_reached(leader, &error))?;
             let sent = connection.sender.try_send_request(request(&connection.pass)).await;
-            let response = sent.map_err(|mut error| {
-                error
-                    .take_message()
-                    .map_or_else(lost, |_| not_reached(&"the connection has closed"))
+            let response = sent.map_err(|mut error| match error.take_message() {
+                Some(_) => not_reached(leader, &"the connection has closed"),
+                None => lost(leader),
             })?;
             let (mut head, body) = response.into_parts();
             head.headers.remove(header::CONNECTION);
-            let body = to_bytes(Body::new(body), usize::MAX).await.map_err(|_| lost())?;
+            let body = to_bytes(Body::new(body), usize::MAX).await.map_err(|_| lost(leader))?;
             Ok(Response::from_parts(head, Body::from(body)))
         };
         let response = tokio::select! {
             response = exchange => response?,
-            () = replaced(broker, leader.id) => return Err(lost()),
+            () = replaced(broker, leader.id) => return Err(lost(leader)),
         };
         self.idle().push(Connection { used_at: Instant::now(), ..connection });
         if response.status() == NOT_LEADER {
-            Err(not_reached(&"it has just stopped leading"))
+            Err(not_reached(leader, &"it has just stopped leading"))
         } else {
             Ok(response)
         }
@@ -190,6 +179,20 @@ impl Forwarder {
         // A panic cannot leave the data inconsistent.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+fn unavailable(leader: &Member, why: &str) -> Error {
+    Kind::ServiceUnavailable.with(format!("Node {} leads the cluster, and {why}.", leader.id))
+}
+
+/// The failure of a request that had no effect.
+fn not_reached(leader: &Member, why: &dyn std::fmt::Display) -> Failure {
+    Failure::NotDone(unavailable(leader, &format!("its SQS port cannot be reached: {why}")))
+}
+
+/// The failure of a request that the leader may have received.
+fn lost(leader: &Member) -> Failure {
+    Failure::Final(unavailable(leader, "it has not answered; the request may have taken effect"))
 }
 
 async fn connect(

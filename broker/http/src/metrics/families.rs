@@ -457,7 +457,10 @@ fn queues(page: &mut Page, stats: &Stats, is_labelled: bool) {
     family("qwerq_queue_over_limit", "1: a dead letter queue beyond its limits.", |queue| {
         u64::from(queue.over_limit)
     });
+    fill_ratios(page, stats, is_labelled);
+}
 
+fn fill_ratios(page: &mut Page, stats: &Stats, is_labelled: bool) {
     let mut ratio = |name: &str, help: &str, value: fn(&QueueStats) -> f64| {
         page.family(name, "gauge", help);
         if is_labelled {
@@ -501,14 +504,7 @@ fn groups(page: &mut Page, stats: &Stats, is_labelled: bool) {
         page.sample(LAG, &[("queue", ALL), ("group", ALL)], stats.lag);
     }
 
-    let each = || {
-        stats
-            .queues
-            .iter()
-            .filter(|_| is_labelled)
-            .flat_map(|queue| queue.groups.iter().map(move |group| (&*queue.name, group)))
-    };
-    for (queue, group) in each() {
+    for (queue, group) in labelled_groups(stats, is_labelled) {
         page.sample(LAG, &[("queue", queue), ("group", &group.name)], group.lag);
     }
 
@@ -516,7 +512,7 @@ fn groups(page: &mut Page, stats: &Stats, is_labelled: bool) {
     if !is_labelled {
         page.sample(CONSUMERS, &[("queue", ALL), ("group", ALL)], stats.consumers);
     }
-    for (queue, group) in each() {
+    for (queue, group) in labelled_groups(stats, is_labelled) {
         page.sample(CONSUMERS, &[("queue", queue), ("group", &group.name)], group.consumers);
     }
 
@@ -531,7 +527,7 @@ fn groups(page: &mut Page, stats: &Stats, is_labelled: bool) {
         page.sample(BEHIND, &[("queue", ALL), ("group", ALL)], longest / 1_000);
     }
 
-    for (queue, group) in each() {
+    for (queue, group) in labelled_groups(stats, is_labelled) {
         page.sample(BEHIND, &[("queue", queue), ("group", &group.name)], group.behind_ms() / 1_000);
     }
     const SETTLEMENT: &str = "qwerq_group_settlement_seconds";
@@ -553,13 +549,22 @@ fn groups(page: &mut Page, stats: &Stats, is_labelled: bool) {
         );
     }
 
-    for (queue, group) in each() {
+    for (queue, group) in labelled_groups(stats, is_labelled) {
         summary(
             &[("queue", queue), ("group", &group.name)],
             group.settlement_ms,
             group.settlements,
         );
     }
+}
+
+/// Returns each group with its queue's name, or nothing if the metrics are aggregated.
+fn labelled_groups(stats: &Stats, is_labelled: bool) -> impl Iterator<Item = (&str, &GroupStats)> {
+    stats
+        .queues
+        .iter()
+        .filter(|_| is_labelled)
+        .flat_map(|queue| queue.groups.iter().map(move |group| (&*queue.name, group)))
 }
 
 fn memory(page: &mut Page, stats: &Stats) {
