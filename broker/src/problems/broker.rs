@@ -57,7 +57,6 @@ fn answers(cluster: &ClusterStatus, member: &Member) -> bool {
 }
 
 fn cluster_problems(cluster: &ClusterStatus, now: u64) -> Vec<wire::Trouble> {
-    let show = || remedy::plain("cluster-status", "Show the nodes");
     let voters = || cluster.members.iter().filter(|member| member.voter);
     if cluster.role != Role::Leader
         || voters().filter(|member| answers(cluster, member)).count() <= voters().count() / 2
@@ -69,51 +68,65 @@ fn cluster_problems(cluster: &ClusterStatus, now: u64) -> Vec<wire::Trouble> {
              network.",
             cluster.node_id
         ));
-        return vec![report.detail("node", cluster.node_id).remedy(show()).finish()];
+        return vec![report.detail("node", cluster.node_id).remedy(show_nodes()).finish()];
     }
 
-    let missing = |member: &Member| {
-        let silent_ms =
-            member.last_contact_ms.filter(|ms| member.id != cluster.node_id && *ms >= GRACE_MS)?;
-        let mut report = Report::new("node-missing", if member.voter { "bad" } else { "warn" });
-        report
-            .text(format!("Node {} at ", member.id))
-            .name(&member.raft_address)
-            .text(" has been unreachable for ")
-            .highlight(age(silent_ms));
-        report
-            .end_title(". ")
-            .text("Start it, or remove it from the cluster.")
-            .since(now.saturating_sub(silent_ms));
-        Some(report.detail("node", member.id).remedy(show()).finish())
-    };
-    let lacks_room = |member: &Member| {
-        let mut report = Report::new("node-disk-full", if member.voter { "bad" } else { "warn" });
-        report
-            .text(format!("Node {} at ", member.id))
-            .name(&member.raft_address)
-            .text(" cannot catch up")
-            .end_title(": ")
-            .text("its disk needs ");
-        report
-            .highlight(bytes(member.missing_bytes))
-            .text(" more space. Enlarge the disk, or purge messages.");
-        report
-            .detail("node", member.id)
-            .detail("missing_bytes", member.missing_bytes)
-            .remedy(show())
-            .finish()
-    };
-    cluster
-        .members
-        .iter()
+    let mut problems = Vec::new();
+    for member in &cluster.members {
         // `disk_health.rs` reports a node that runs but cannot write.
-        .filter(|member| !cluster.details.disks.get(&member.id).is_some_and(|disk| disk.is_stalled))
-        .filter_map(|member| {
-            missing(member).or_else(|| (member.missing_bytes > 0).then(|| lacks_room(member)))
-        })
-        .chain(clock_problems(cluster))
-        .collect()
+        if cluster.details.disks.get(&member.id).is_some_and(|disk| disk.is_stalled) {
+            continue;
+        }
+        if let Some(problem) = missing_node_problem(cluster, member, now) {
+            problems.push(problem);
+        } else if member.missing_bytes > 0 {
+            problems.push(full_node_problem(member));
+        }
+    }
+    problems.extend(clock_problems(cluster));
+    problems
+}
+
+fn missing_node_problem(
+    cluster: &ClusterStatus,
+    member: &Member,
+    now: u64,
+) -> Option<wire::Trouble> {
+    let silent_ms =
+        member.last_contact_ms.filter(|ms| member.id != cluster.node_id && *ms >= GRACE_MS)?;
+    let mut report = Report::new("node-missing", if member.voter { "bad" } else { "warn" });
+    report
+        .text(format!("Node {} at ", member.id))
+        .name(&member.raft_address)
+        .text(" has been unreachable for ")
+        .highlight(age(silent_ms));
+    report
+        .end_title(". ")
+        .text("Start it, or remove it from the cluster.")
+        .since(now.saturating_sub(silent_ms));
+    Some(report.detail("node", member.id).remedy(show_nodes()).finish())
+}
+
+fn full_node_problem(member: &Member) -> wire::Trouble {
+    let mut report = Report::new("node-disk-full", if member.voter { "bad" } else { "warn" });
+    report
+        .text(format!("Node {} at ", member.id))
+        .name(&member.raft_address)
+        .text(" cannot catch up")
+        .end_title(": ")
+        .text("its disk needs ");
+    report
+        .highlight(bytes(member.missing_bytes))
+        .text(" more space. Enlarge the disk, or purge messages.");
+    report
+        .detail("node", member.id)
+        .detail("missing_bytes", member.missing_bytes)
+        .remedy(show_nodes())
+        .finish()
+}
+
+fn show_nodes() -> wire::Remedy {
+    remedy::plain("cluster-status", "Show the nodes")
 }
 
 fn disk_problem(stats: &Stats) -> Option<wire::Trouble> {

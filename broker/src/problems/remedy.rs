@@ -191,34 +191,24 @@ pub(crate) fn of_obstacle(
     seq: Seq,
     lane: &str,
 ) -> Option<wire::Remedy> {
-    let can_be_typed = can_be_typed(lane);
+    let line = |scope, verb, label| scoped_line(scope, verb, label, queue, group, lane);
     let lanes = || of_queue("lane-list", "Show the lanes", queue);
-    let line = |scope, verb: &str, label| {
-        let of_lane = || {
-            Line::new(&format!("lane-{verb}"), label)
-                .with("", "lane", lane)
-                .with("-q", "queue", queue)
-        };
-        match scope {
-            Scope::Queue => Some(Line::of_queue(&format!("queue-{verb}"), label, queue)),
-            Scope::Group => Some(Line::of_group(&format!("group-{verb}"), label, queue, group)),
-            Scope::LaneOfQueue => can_be_typed.then(of_lane),
-            Scope::Lane => can_be_typed.then(|| of_lane().with("-g", "group", group)),
-        }
-    };
-    let or_lanes = |line: Option<Line>| line.map_or_else(lanes, |line| line.0);
+
     Some(match obstacle {
-        Obstacle::PausedByOperator { scope, .. } => or_lanes(line(*scope, "resume", "Resume")),
-        Obstacle::AtLimit { scope, limit, .. } => or_lanes(
-            line(*scope, "update", "Raise the limit")
-                .map(|line| line.with("--max-in-flight", "max_in_flight", limit.saturating_mul(2))),
-        ),
+        Obstacle::PausedByOperator { scope, .. } => match line(*scope, "resume", "Resume") {
+            Some(line) => line.0,
+            None => lanes(),
+        },
+        Obstacle::AtLimit { scope, limit, .. } => match line(*scope, "update", "Raise the limit") {
+            Some(line) => line.with("--max-in-flight", "max_in_flight", limit.saturating_mul(2)).0,
+            None => lanes(),
+        },
         Obstacle::OverRate { scope, rate, .. } => {
             let doubled = rate::format(rate.count.saturating_mul(2), rate.span_ms);
-            or_lanes(
-                line(*scope, "update", "Raise the rate")
-                    .map(|line| line.with("--rate", "rate", doubled)),
-            )
+            match line(*scope, "update", "Raise the rate") {
+                Some(line) => line.with("--rate", "rate", doubled).0,
+                None => lanes(),
+            }
         }
         Obstacle::OtherLanes { .. } => lanes(),
         Obstacle::KeyBlocked { by, because } => {
@@ -235,4 +225,25 @@ pub(crate) fn of_obstacle(
         Obstacle::Paused { .. } => messages("retrying", queue, group),
         _ => return None,
     })
+}
+
+/// Returns the command `verb` for a queue, group or lane, or `None` if the lane cannot be typed.
+fn scoped_line(
+    scope: Scope,
+    verb: &str,
+    label: &str,
+    queue: &str,
+    group: &str,
+    lane: &str,
+) -> Option<Line> {
+    let lane_line = || {
+        Line::new(&format!("lane-{verb}"), label).with("", "lane", lane).with("-q", "queue", queue)
+    };
+    match scope {
+        Scope::Queue => Some(Line::of_queue(&format!("queue-{verb}"), label, queue)),
+        Scope::Group => Some(Line::of_group(&format!("group-{verb}"), label, queue, group)),
+        _ if !can_be_typed(lane) => None,
+        Scope::LaneOfQueue => Some(lane_line()),
+        Scope::Lane => Some(lane_line().with("-g", "group", group)),
+    }
 }

@@ -326,11 +326,12 @@ impl<'a> Block<'a> {
         // The bit may be in the table, where one message ends and the next one begins.
         let bounds =
             (0..u32::BITS).flat_map(|bit| [(start ^ 1 << bit, end), (start, end ^ 1 << bit)]);
-        let in_payload = || {
-            part((start, end))
-                .and_then(|payload| corrected(payload, stored, checksum(key, payload)))
-        };
-        bounds.filter_map(part).find(passes).map(<[u8]>::to_vec).or_else(in_payload).map(Cow::Owned)
+        if let Some(payload) = bounds.filter_map(part).find(passes) {
+            return Some(Cow::Owned(payload.to_vec()));
+        }
+
+        let payload = part((start, end))?;
+        corrected(payload, stored, checksum(key, payload)).map(Cow::Owned)
     }
 
     /// Where a message begins in the value, in bytes.

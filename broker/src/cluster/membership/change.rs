@@ -169,20 +169,20 @@ impl MembershipManager {
     /// Waits until a node has caught up. A node restarts from a snapshot, so it must also answer
     /// once more afterwards.
     async fn catch_up(&self, id: u64) -> Result<(), ClusterError> {
-        let close = |status: &ClusterStatus| {
-            let member = status.members.iter().find(|member| member.id == id);
-            member
-                .filter(|member| member.lag.is_some_and(|lag| lag <= LAG_MAX))
-                .and_then(|member| member.last_contact_ms)
-        };
         let otherwise =
             || format!("node {id} has not caught up yet, and does not vote; run the command again");
-        self.until(CATCH_UP_TIMEOUT, otherwise(), |status| close(status).is_some()).await?;
+        self.until(CATCH_UP_TIMEOUT, otherwise(), |status| {
+            contact_if_caught_up(status, id).is_some()
+        })
+        .await?;
         let since = Instant::now();
         let after = |contact_ms: u64| {
             Duration::from_millis(contact_ms) + LEADER_HEARTBEAT < since.elapsed()
         };
-        self.until(CATCH_UP_TIMEOUT, otherwise(), |status| close(status).is_some_and(after)).await
+        self.until(CATCH_UP_TIMEOUT, otherwise(), |status| {
+            contact_if_caught_up(status, id).is_some_and(after)
+        })
+        .await
     }
 
     async fn remove(&self, status: &ClusterStatus, id: u64) -> Result<(), ClusterError> {
@@ -542,4 +542,12 @@ impl MembershipManager {
             tracing::warn!(node = id, error = %chain(&error), "the node's new address cannot be stored");
         }
     }
+}
+
+/// Returns the milliseconds since the last contact with a node, unless its log lags.
+fn contact_if_caught_up(status: &ClusterStatus, id: u64) -> Option<u64> {
+    let member = status.members.iter().find(|member| member.id == id);
+    member
+        .filter(|member| member.lag.is_some_and(|lag| lag <= LAG_MAX))
+        .and_then(|member| member.last_contact_ms)
 }

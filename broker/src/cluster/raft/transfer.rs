@@ -177,17 +177,20 @@ impl<F: Files, T: Transport> Transfer<'_, F, T> {
 
         flags.yielding.store(true, Ordering::Release);
         self.queue.nudge();
-        let has_caught_up = || {
-            let metrics = self.raft.metrics();
-            let metrics = metrics.borrow();
-            let matched = metrics.replication.as_ref().and_then(|all| all.get(&self.successor));
-            matched.is_some_and(|matched| *matched >= self.log.last())
-        };
-        let is_ready =
-            poll(CATCH_UP_TIMEOUT, || is_deposed() || has_stopped() && has_caught_up()).await;
+        let is_ready = poll(CATCH_UP_TIMEOUT, || {
+            is_deposed() || has_stopped() && self.successor_has_caught_up()
+        })
+        .await;
 
         poll(REPLY_TIMEOUT, || !flags.has_unsent_replies()).await;
         is_ready && !is_deposed()
+    }
+
+    fn successor_has_caught_up(&self) -> bool {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow();
+        let matched = metrics.replication.as_ref().and_then(|all| all.get(&self.successor));
+        matched.is_some_and(|matched| *matched >= self.log.last())
     }
 
     /// Ends the lease, and makes this node a follower that has voted for the successor.

@@ -141,10 +141,11 @@ impl Remains {
         // tables.
         let has_list =
             !harmed.contains(LIST) && (!survey.tables.is_empty() || commit == Commit::NONE);
-        let count =
-            |survey: &Survey<'_>, table: &str| survey.entries.get(table).map_or(0, Vec::len) as u64;
         let is_short = |survey: &Survey<'_>, table: &str| {
-            survey.tables.get(table).map_or(!has_list, |tree| count(survey, table) != tree.entries)
+            survey
+                .tables
+                .get(table)
+                .map_or(!has_list, |tree| entry_count(survey, table) != tree.entries)
         };
         let mut incomplete: BTreeSet<_> =
             TABLES.into_iter().filter(|table| is_short(&survey, table)).collect();
@@ -162,7 +163,7 @@ impl Remains {
             incomplete.retain(|table| match survey.tables.get(table) {
                 // The count itself may be what is wrong.
                 Some(tree) => {
-                    count(&survey, table) != tree.entries
+                    entry_count(&survey, table) != tree.entries
                         && (harmed.contains(table) || !is_all_found)
                 }
                 None => !is_all_found || !is_one_page,
@@ -217,6 +218,11 @@ impl Remains {
     pub(crate) fn entries(&self, table: &str) -> &[Entry] {
         self.entries.get(table).map_or(&[], Vec::as_slice)
     }
+}
+
+/// Returns the number of entries that the survey found in a table.
+fn entry_count(survey: &Survey<'_>, table: &str) -> u64 {
+    survey.entries.get(table).map_or(0, Vec::len) as u64
 }
 
 /// Adds the entries of leaves that belong to no tree, and returns whether there were any.

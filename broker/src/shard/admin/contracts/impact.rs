@@ -53,28 +53,28 @@ impl Planner<'_> {
         versions.sort_unstable_by(|a, b| b.cmp(a));
         versions.dedup();
         versions.truncate(VERSIONS_MAX);
-        let reader = |seen: SeenClient| {
+        let has_reply = active.reply_type.is_some();
+        let mut readers = Vec::new();
+        for seen in clients {
+            // A publisher may wait for the result of its message.
+            let reads_results = active.result_type.is_some() && seen.what.role == Role::Publish;
+            let reads = seen.what.role.reads(has_reply) || reads_results;
             let version =
                 if versions.contains(&seen.version) { seen.version } else { active.version };
-            let fields = seen.what.reads.as_ref().map(|fields| fields.to_vec());
-            let filter = filter_for(queue, &seen.what.role).unwrap_or_default().to_owned();
-            (seen, Reader { version, replies: false, fields, filter })
-        };
-        let has_reply = active.reply_type.is_some();
+            // The candidate cannot break a client that was generated from it.
+            if !reads || !seen.is_service() || Some(version) == known {
+                continue;
+            }
 
-        // A publisher may wait for the result of its message.
-        let reads_results =
-            |seen: &SeenClient| active.result_type.is_some() && seen.what.role == Role::Publish;
-        let reads = |seen: &SeenClient| {
-            (seen.what.role.reads(has_reply) || reads_results(seen)) && seen.is_service()
-        };
-        let readers = clients.into_iter().filter(reads).map(reader);
-        let readers = readers.map(|(seen, reader)| {
-            let replies = matches!(seen.what.role, Role::Call | Role::Publish);
-            (seen, Reader { replies, ..reader })
-        });
-        // The candidate cannot break a client that was generated from it.
-        ReadingClients(readers.filter(|(_, reader)| Some(reader.version) != known).collect())
+            let reader = Reader {
+                version,
+                replies: matches!(seen.what.role, Role::Call | Role::Publish),
+                fields: seen.what.reads.as_ref().map(|fields| fields.to_vec()),
+                filter: filter_for(queue, &seen.what.role).unwrap_or_default().to_owned(),
+            };
+            readers.push((seen, reader));
+        }
+        ReadingClients(readers)
     }
 
     /// Lists the clients that the breaking changes affect: readers and writers of an old version.
@@ -92,14 +92,16 @@ impl Planner<'_> {
         let writers = protected == Protected::Everybody
             && checked.findings.iter().any(|finding| finding.breaks_new_readers);
         let has_reply = queue.schemas().active().is_some_and(|active| active.reply_type.is_some());
-        let spared =
-            |seen: &SeenClient| seen.what.reads.is_some() && !checked.broken.contains(&seen.client);
-        let reads = |seen: &SeenClient| {
-            readers && seen.what.role.reads(has_reply) && seen.is_service() && !spared(seen)
-        };
-        let hit = |seen: &SeenClient| reads(seen) || writers && seen.what.role.writes(has_reply);
-        let mut hit: Vec<_> = self.view.clients_of(queue, now).into_iter().filter(hit).collect();
-        hit.retain(|seen| seen.what.contract.as_ref() != Some(fingerprint));
+        let mut hit = Vec::new();
+        for seen in self.view.clients_of(queue, now) {
+            let is_spared = seen.what.reads.is_some() && !checked.broken.contains(&seen.client);
+            let reads =
+                readers && seen.what.role.reads(has_reply) && seen.is_service() && !is_spared;
+            let writes = writers && seen.what.role.writes(has_reply);
+            if (reads || writes) && seen.what.contract.as_ref() != Some(fingerprint) {
+                hit.push(seen);
+            }
+        }
         let mut named: Vec<String> =
             hit.iter().take(NAMED_MAX).map(|seen| seen.in_words(now)).collect();
         if hit.len() > NAMED_MAX {
@@ -137,20 +139,18 @@ impl ReadingClients {
         now: Millis,
     ) -> BTreeSet<ClientName> {
         let is_refused = findings.iter().any(is_break);
-        let key = |finding: &wire::SchemaFinding| {
-            (finding.rule.clone(), finding.path.clone(), finding.after.clone())
-        };
         let mut places = HashMap::new();
         for (place, finding) in findings.iter().enumerate() {
-            places.entry(key(finding)).or_insert(place);
+            places.entry(finding_key(finding)).or_insert(place);
         }
 
         // Clients that read the same fields of the same version are one kind, and are checked once.
         let kinds = self.wanted();
-        let kind_of = |reader: &Reader| {
-            kinds.binary_search(reader).expect("the kinds are those of these readers")
-        };
-        let clients: Vec<usize> = self.0.iter().map(|(_, reader)| kind_of(reader)).collect();
+        let mut clients = Vec::new();
+        for (_, reader) in &self.0 {
+            clients
+                .push(kinds.binary_search(reader).expect("the kinds are those of these readers"));
+        }
 
         // For each finding: the kinds that it breaks, sorted.
         let mut hit: Vec<Vec<usize>> = vec![Vec::new(); findings.len()];
@@ -163,16 +163,15 @@ impl ReadingClients {
             if !breaks.iter().all(is_advisory) {
                 broken_kinds.insert(kind);
             }
-            for broken in breaks.into_iter().chain(verdict.unknown_members(reader)) {
-                let place = *places.entry(key(&broken)).or_insert_with(|| {
+            for mut broken in breaks.into_iter().chain(verdict.unknown_members(reader)) {
+                let place = *places.entry(finding_key(&broken)).or_insert_with(|| {
                     // A finding that only this client's version shows does not make the queue's
                     // rule refuse the version.
-                    let allowed = |finding| wire::SchemaFinding {
-                        breaks_new_readers: false,
-                        breaks_old_readers: false,
-                        ..finding
-                    };
-                    findings.push(if is_refused { broken } else { allowed(broken) });
+                    if !is_refused {
+                        broken.breaks_new_readers = false;
+                        broken.breaks_old_readers = false;
+                    }
+                    findings.push(broken);
                     hit.push(Vec::new());
                     findings.len() - 1
                 });
@@ -215,6 +214,11 @@ impl ReadingClients {
         broken.truncate(named_max);
         ListedClients { broken, further, spared }
     }
+}
+
+/// Identifies a finding across the versions that show it.
+fn finding_key(finding: &wire::SchemaFinding) -> (String, String, String) {
+    (finding.rule.clone(), finding.path.clone(), finding.after.clone())
 }
 
 /// The clients that a finding names, by their indexes.

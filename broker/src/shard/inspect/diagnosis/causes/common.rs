@@ -41,11 +41,6 @@ impl Reader<'_> {
         problem: Problem,
     ) -> Result<Option<CommonCause>, Fault> {
         let queue = self.view.affected_queue(id);
-        let of_client = |name: &str| (!name.is_empty()).then(|| CommonCause::Client(name.into()));
-        let of_router = |detail: &str| {
-            Some(CommonCause::Router { name: router?.into(), detail: detail.into() })
-        };
-        let of_error = |error: &str| of_router(error).filter(|_| !error.is_empty());
 
         Ok(match problem {
             Problem::Group(group, symptom) => {
@@ -54,13 +49,13 @@ impl Reader<'_> {
                 match symptom.kind {
                     SymptomKind::NoConsumer { .. } => {
                         let last = self.view.last_consumer(queue, group);
-                        last.and_then(|(name, _)| of_client(name))
-                            .or_else(|| of_router(&group.name))
+                        last.and_then(|(name, _)| client_cause(name))
+                            .or_else(|| router_cause(router, &group.name))
                     }
-                    SymptomKind::Late | SymptomKind::AtLimit => of_router(&group.name),
+                    SymptomKind::Late | SymptomKind::AtLimit => router_cause(router, &group.name),
                     SymptomKind::Failing { seq } | SymptomKind::BlockedKeys { seq, .. } => {
                         let last = self.view.failed_attempts.of(key, seq).last();
-                        last.and_then(|failed| of_error(&failed.error))
+                        last.and_then(|failed| error_cause(router, &failed.error))
                     }
                     SymptomKind::Hanging { .. } => None,
                 }
@@ -71,19 +66,31 @@ impl Reader<'_> {
                 };
                 // A queue with several errors keeps its own alert, so that none of them is hidden.
                 match self.newest_errors(dlq.id)?.as_slice() {
-                    [only] => of_error(&only.error),
+                    [only] => error_cause(router, &only.error),
                     _ => None,
                 }
             }
             Problem::NoResponder => {
-                self.view.clients.last_responder(id).and_then(|(name, _)| of_client(name))
+                self.view.clients.last_responder(id).and_then(|(name, _)| client_cause(name))
             }
-            Problem::Paused(Some(_)) => of_router("groups"),
+            Problem::Paused(Some(_)) => router_cause(router, "groups"),
             Problem::Paused(None) | Problem::NeverConsumed(_) | Problem::ScheduleWaits(_) => {
-                of_router("")
+                router_cause(router, "")
             }
             Problem::ClockSetBack(_) => Some(CommonCause::Clock),
             _ => None,
         })
     }
+}
+
+fn client_cause(name: &str) -> Option<CommonCause> {
+    (!name.is_empty()).then(|| CommonCause::Client(name.into()))
+}
+
+fn router_cause(router: Option<&str>, detail: &str) -> Option<CommonCause> {
+    Some(CommonCause::Router { name: router?.into(), detail: detail.into() })
+}
+
+fn error_cause(router: Option<&str>, error: &str) -> Option<CommonCause> {
+    router_cause(router, error).filter(|_| !error.is_empty())
 }
