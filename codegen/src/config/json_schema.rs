@@ -16,15 +16,7 @@ const SPAN: &str = "\\+?(([0-9]+(\\.[0-9]*)?|\\.[0-9]+)(ns|us|\u{b5}s|\u{3bc}s|m
 /// The schema as text. It uses only keywords of draft 4, which editors of TOML read.
 #[must_use]
 pub fn json_schema() -> String {
-    let text = |description: &str| json!({ "type": "string", "description": description });
-    let texts = |description: &str| json!({ "type": "array", "items": { "type": "string" }, "description": description });
-    let word =
-        |words: &[&str], description: &str| json!({ "enum": words, "description": description });
-    let flag = |description: &str| json!({ "type": "boolean", "description": description });
     let one_or_more = json!({ "type": ["string", "array"], "items": { "type": "string" } });
-    let table = |values: &Value, description: &str| {
-        described(json!({ "type": "object", "additionalProperties": values }), description)
-    };
     let output = json!({
         "type": "object",
         "additionalProperties": false,
@@ -85,6 +77,26 @@ pub fn json_schema() -> String {
         },
     });
     format!("{schema:#}\n")
+}
+
+fn text(description: &str) -> Value {
+    json!({ "type": "string", "description": description })
+}
+
+fn texts(description: &str) -> Value {
+    json!({ "type": "array", "items": { "type": "string" }, "description": description })
+}
+
+fn word(words: &[&str], description: &str) -> Value {
+    json!({ "enum": words, "description": description })
+}
+
+fn flag(description: &str) -> Value {
+    json!({ "type": "boolean", "description": description })
+}
+
+fn table(values: &Value, description: &str) -> Value {
+    described(json!({ "type": "object", "additionalProperties": values }), description)
 }
 
 fn section(section: Section) -> Value {

@@ -148,12 +148,14 @@ impl Config {
         }
 
         mistakes.sort_by_key(|mistake| mistake.at);
-        let placed = |it: table::ConfigError| {
-            Diagnostic::error(it.what)
-                .at(shown(), Some(line_column(&text, &lines, it.at)))
-                .help(it.help)
-        };
-        Err(Diagnostics(mistakes.into_iter().take(ERRORS_MAX).map(placed).collect()))
+        let mut diagnostics = Vec::new();
+        for mistake in mistakes.into_iter().take(ERRORS_MAX) {
+            let position = line_column(&text, &lines, mistake.at);
+            diagnostics.push(
+                Diagnostic::error(mistake.what).at(shown(), Some(position)).help(mistake.help),
+            );
+        }
+        Err(Diagnostics(diagnostics))
     }
 
     /// The folder that paths are relative to.

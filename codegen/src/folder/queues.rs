@@ -77,17 +77,9 @@ pub(super) fn contracts(
         |of: &Definition| (of.file.ends_with(".binpb"), folder(&of.file) != package, of.file.len());
     let best = (0..definitions.len()).min_by_key(|at| rank(&definitions[*at]));
     let first = definitions.remove(best.expect("there is at least one"));
-    let meaning = |of: &Definition| -> Option<Vec<(Rpc, [u8; 32])>> {
-        let set = of.closure.descriptor_set();
-        let one = |rpc: &Rpc| {
-            Contract::restore(&set, &rpc.1, rpc.2.as_deref())
-                .ok()
-                .map(|contract| (rpc.clone(), *contract.fingerprint()))
-        };
-        of.rpcs.iter().map(one).collect()
-    };
-    let meant = if definitions.is_empty() { None } else { meaning(&first) };
-    if let Some(other) = definitions.iter().find(|other| meant.is_none() || meaning(other) != meant)
+    let meant = if definitions.is_empty() { None } else { fingerprints(&first) };
+    if let Some(other) =
+        definitions.iter().find(|other| meant.is_none() || fingerprints(other) != meant)
     {
         let what = format!(
             "{} is not the same in {} and in {}",
@@ -106,7 +98,8 @@ pub(super) fn contracts(
     }
 
     let descriptor_set = first.closure.descriptor_set();
-    let found = |(name, message_type, answer): Rpc| {
+    let mut found = Vec::new();
+    for (name, message_type, answer) in first.rpcs {
         let (reply_type, result_type) =
             if is_router || has_result(queue) { (None, answer) } else { (answer, None) };
         let contract = ContractSource {
@@ -118,9 +111,20 @@ pub(super) fn contracts(
             fingerprint: UNKNOWN_FINGERPRINT,
             descriptor_set: descriptor_set.clone(),
         };
-        (contract, first.closure.texts.clone())
-    };
-    Ok(first.rpcs.into_iter().map(found).collect())
+        found.push((contract, first.closure.texts.clone()));
+    }
+    Ok(found)
+}
+
+/// Returns each rpc of a definition with its fingerprint, or `None` if a contract is invalid.
+fn fingerprints(definition: &Definition) -> Option<Vec<(Rpc, [u8; 32])>> {
+    let set = definition.closure.descriptor_set();
+    let mut all = Vec::new();
+    for rpc in &definition.rpcs {
+        let contract = Contract::restore(&set, &rpc.1, rpc.2.as_deref()).ok()?;
+        all.push((rpc.clone(), *contract.fingerprint()));
+    }
+    Some(all)
 }
 
 fn has_result(queue: &QueueConfig) -> bool {
@@ -148,14 +152,7 @@ fn messages(
     message: &Spanned<String>,
     reply: Option<&Spanned<String>>,
 ) -> Result<Vec<Definition>, Diagnostic> {
-    let defining = |name: &str| -> Vec<&FolderFile> {
-        files
-            .all
-            .iter()
-            .filter(|file| files.roots(file).any(|of| defines(&of.proto, name)))
-            .collect()
-    };
-    let mut found: Vec<(String, Rc<Closure>)> = defining(message.get_ref())
+    let mut found: Vec<(String, Rc<Closure>)> = files_defining(files, message.get_ref())
         .into_iter()
         .filter(|file| is_chosen(file, queue))
         .map(|file| (file.name.clone(), files.closure(file)))
@@ -202,7 +199,7 @@ fn messages(
         let mut replies: Vec<(String, Rc<Closure>)> =
             services.map(|file| (file.name.clone(), files.closure(file))).collect();
         if replies.is_empty() {
-            replies = defining(reply.get_ref())
+            replies = files_defining(files, reply.get_ref())
                 .into_iter()
                 .map(|file| (file.name.clone(), files.closure(file)))
                 .collect();
@@ -231,6 +228,10 @@ fn messages(
             )));
     }
     Ok(definitions)
+}
+
+fn files_defining<'a>(files: &'a Files, name: &str) -> Vec<&'a FolderFile> {
+    files.all.iter().filter(|file| files.roots(file).any(|of| defines(&of.proto, name))).collect()
 }
 
 /// Every definition of a service, as the queues of its rpcs.

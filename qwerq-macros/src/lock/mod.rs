@@ -218,8 +218,8 @@ impl Lock {
             )));
         }
 
-        let no_descriptors = |_| broken(format!("{DESCRIPTORS} is not a valid descriptor set"));
-        let decoded = descriptor::decode(&bytes).map_err(no_descriptors)?;
+        let decoded = descriptor::decode(&bytes)
+            .map_err(|_| broken(format!("{DESCRIPTORS} is not a valid descriptor set")))?;
         let mut keys: Vec<String> = Vec::with_capacity(decoded.len());
         let mut files = Vec::with_capacity(decoded.len());
         for (name, file) in decoded {
@@ -234,30 +234,29 @@ impl Lock {
             files.push(file);
         }
 
-        let contracts = text.contracts.into_iter().map(|locked| {
-            let file = |name: &String| {
-                let at = keys.iter().position(|key| key == name);
-                at.ok_or_else(|| {
-                    broken(format!("queue {}: {DESCRIPTORS} has no file {name:?}", locked.queue))
-                })
-            };
-            Ok(LockedContract {
-                files: locked.files.iter().map(file).collect::<Result<_, String>>()?,
+        let mut contracts = Vec::new();
+        for locked in text.contracts {
+            let mut indexes = Vec::new();
+            for name in &locked.files {
+                let Some(at) = keys.iter().position(|key| key == name) else {
+                    let queue = &locked.queue;
+                    return Err(broken(format!(
+                        "queue {queue}: {DESCRIPTORS} has no file {name:?}"
+                    )));
+                };
+                indexes.push(at);
+            }
+            contracts.push(LockedContract {
+                files: indexes,
                 queue: locked.queue,
                 version: locked.version,
                 message_type: locked.message_type,
                 reply_type: locked.reply_type,
                 result_type: locked.result_type,
                 fingerprint: locked.fingerprint,
-            })
-        });
-        Ok(Lock {
-            contracts: contracts.collect::<Result<_, String>>()?,
-            location,
-            files,
-            groups: text.groups,
-            jobs: text.jobs,
-        })
+            });
+        }
+        Ok(Lock { contracts, location, files, groups: text.groups, jobs: text.jobs })
     }
 }
 

@@ -103,13 +103,7 @@ impl Metrics {
                 number(&self.poll_us).map(|us| us / 1e6),
             ),
         ];
-        let family = |(name, help, value): (&str, &str, Option<f64>)| {
-            let kind = if name.ends_with("_total") { "counter" } else { "gauge" };
-            let name = format!("qwerq_relay_{name}");
-            let sample = value.map_or_else(String::new, |value| format!("{name} {value}\n"));
-            format!("# HELP {name} {help}\n# TYPE {name} {kind}\n{sample}")
-        };
-        families.map(family).concat()
+        families.map(|(name, help, value)| render_family(name, help, value)).concat()
     }
 
     fn respond(&self, path: &str) -> Response<String> {
@@ -129,6 +123,13 @@ impl Metrics {
         );
         response
     }
+}
+
+fn render_family(name: &str, help: &str, value: Option<f64>) -> String {
+    let kind = if name.ends_with("_total") { "counter" } else { "gauge" };
+    let name = format!("qwerq_relay_{name}");
+    let sample = value.map_or_else(String::new, |value| format!("{name} {value}\n"));
+    format!("# HELP {name} {help}\n# TYPE {name} {kind}\n{sample}")
 }
 
 /// Starts the HTTP server and returns its address.

@@ -268,15 +268,18 @@ fn folder_of(package: &str) -> String {
     if package.is_empty() {
         return "types".to_owned();
     }
-    let is_device = |part: &str| {
-        let number = part.strip_prefix("com").or_else(|| part.strip_prefix("lpt"));
-        number.is_some_and(|rest| rest.len() == 1 && rest.starts_with(|c: char| c.is_ascii_digit()))
-    };
-    let is_special = |part: &str| {
-        SPECIAL_FOLDERS.contains(&part.to_lowercase().as_str()) || is_device(&part.to_lowercase())
-    };
     let part = |part: &str| if is_special(part) { format!("{part}_") } else { part.to_owned() };
     package.split('.').map(part).collect::<Vec<_>>().join("/")
+}
+
+fn is_special(part: &str) -> bool {
+    SPECIAL_FOLDERS.contains(&part.to_lowercase().as_str()) || is_device(&part.to_lowercase())
+}
+
+/// Returns whether Windows reserves the name for a numbered device, such as `com1`.
+fn is_device(part: &str) -> bool {
+    let number = part.strip_prefix("com").or_else(|| part.strip_prefix("lpt"));
+    number.is_some_and(|rest| rest.len() == 1 && rest.starts_with(|c: char| c.is_ascii_digit()))
 }
 
 /// Maps `shop.v1` to `shopv1`, since `v1` alone would be a meaningless package name.

@@ -17,19 +17,11 @@ pub(super) fn field_methods(
     visible: &[FieldDescriptorProto],
     boolean: &str,
 ) -> Vec<String> {
-    let literal = |names: &[&str]| {
-        let names: Vec<String> = names.iter().map(|name| format!("\"{name}\"")).collect();
-        format!("_typing.Literal[{}]", names.join(", "))
-    };
-    let fields_of = |at: usize| -> Vec<&str> {
-        // Skip the synthetic oneofs of optional fields.
-        let is_in = |field: &&FieldDescriptorProto| {
-            !field.proto3_optional() && field.oneof_index == Some(locations::index(at))
-        };
-        message.field.iter().filter(is_in).map(|field| field.name()).collect()
-    };
-    let oneofs =
-        message.oneof_decl.iter().enumerate().map(|(at, oneof)| (oneof.name(), fields_of(at)));
+    let oneofs = message
+        .oneof_decl
+        .iter()
+        .enumerate()
+        .map(|(at, oneof)| (oneof.name(), oneof_fields(message, at)));
     let oneofs: Vec<(&str, Vec<&str>)> = oneofs
         .filter(|(_, fields)| visible.iter().any(|one| fields.contains(&one.name())))
         .collect();
@@ -75,6 +67,20 @@ pub(super) fn field_methods(
         ));
     }
     methods
+}
+
+fn literal(names: &[&str]) -> String {
+    let names: Vec<String> = names.iter().map(|name| format!("\"{name}\"")).collect();
+    format!("_typing.Literal[{}]", names.join(", "))
+}
+
+/// Returns the names of the fields in the oneof with the index `at`.
+fn oneof_fields(message: &DescriptorProto, at: usize) -> Vec<&str> {
+    // Skip the synthetic oneofs of optional fields.
+    let is_in = |field: &&FieldDescriptorProto| {
+        !field.proto3_optional() && field.oneof_index == Some(locations::index(at))
+    };
+    message.field.iter().filter(is_in).map(|field| field.name()).collect()
 }
 
 fn has_presence(file: &FileDescriptorProto, field: &FieldDescriptorProto) -> bool {

@@ -46,20 +46,22 @@ fn type_exports(context: &Context<'_>, queues: &QueuesFile) -> Vec<String> {
     }
 
     let imports = Imports::new("./index.js", options.import_suffix);
-    let statement = |of: &TypeRef<'_>| {
+    let mut statements = Vec::new();
+    for of in &types {
         let symbols = symbols(of);
         let prefix = [String::new(), prefix(of)].into_iter().find(|prefix| {
             !prefix.starts_with(|c: char| c.is_ascii_digit())
                 && symbols.iter().all(|symbol| uses[&format!("{prefix}{}", symbol.name)] == 1)
-        })?;
+        });
+        let Some(prefix) = prefix else { continue };
         let module = imports.specifier(&symbols[0].from);
         let [shape, schema] = symbols.map(|symbol| {
             if prefix.is_empty() { symbol.name } else { format!("{0} as {prefix}{0}", symbol.name) }
         });
         let keyword = if of.message(model).is_some() { "type " } else { "" };
-        Some(format!("export {{ {keyword}{shape}, {schema} }} from \"{module}\";"))
-    };
-    types.iter().filter_map(statement).collect()
+        statements.push(format!("export {{ {keyword}{shape}, {schema} }} from \"{module}\";"));
+    }
+    statements
 }
 
 fn other_exports(queues: &QueuesFile) -> impl Iterator<Item = &str> {

@@ -30,13 +30,9 @@ pub(crate) fn check(
         return;
     }
 
-    let is_read = |name: &str| {
-        let starts_at_name = |path: &&str| path.split('.').next() == Some(name);
-        contract.reads.is_none_or(|paths| paths.iter().any(starts_at_name))
-    };
     let mut unset: Vec<&str> = fields
         .iter()
-        .filter(|(_, name, oneof)| !oneof.is_empty() && is_read(name))
+        .filter(|(_, name, oneof)| !oneof.is_empty() && is_read(contract, name))
         .map(|(_, _, oneof)| *oneof)
         .collect();
     for set in numbers(payload).filter_map(oneof_of) {
@@ -46,6 +42,12 @@ pub(crate) fn check(
     if let Some(oneof) = unset.first() {
         unknown.for_each(|number| log.unknown_member(contract, id, number, oneof));
     }
+}
+
+/// Returns whether the consumer reads the field `name`, or a part of it.
+fn is_read(contract: &ContractInfo, name: &str) -> bool {
+    let starts_at_name = |path: &&str| path.split('.').next() == Some(name);
+    contract.reads.is_none_or(|paths| paths.iter().any(starts_at_name))
 }
 
 /// Iterates over the field numbers of an encoded message, up to the first malformed field.
