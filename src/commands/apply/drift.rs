@@ -58,14 +58,6 @@ fn first_conflict(queue: &Queue, plan: &Plan) -> Option<(Vec<Place>, String)> {
 /// a whole, so that it is never created with only some of its keys.
 fn remove(queue: &mut Queue, places: &[Place]) -> Vec<String> {
     let is_hit = |place: &Place| places.contains(place);
-    let in_group = |group: &mut Group| {
-        is_hit(&group.place)
-            || group.filter.iter().any(|filter| is_hit(&filter.place))
-            || group.options.iter().any(|(_, given)| is_hit(&given.place))
-    };
-    let in_schedule = |schedule: &mut Schedule| {
-        is_hit(&schedule.place) || schedule.keys.iter().any(|key| is_hit(&key.place))
-    };
     let mut removed = Vec::new();
     if queue.contract.take_if(|contract| is_hit(&contract.place)).is_some() {
         removed.push("the contract".to_owned());
@@ -76,8 +68,25 @@ fn remove(queue: &mut Queue, places: &[Place]) -> Vec<String> {
     }
     let options = queue.options.extract_if(.., |(_, given)| is_hit(&given.place));
     removed.extend(options.map(|(option, _)| option.key()));
-    removed.extend(queue.groups.extract_if(.., in_group).map(|it| format!("group {}", it.name)));
-    let schedules = queue.schedules.extract_if(.., in_schedule);
+    removed.extend(
+        queue
+            .groups
+            .extract_if(.., |group| group_is_at(group, places))
+            .map(|it| format!("group {}", it.name)),
+    );
+    let schedules = queue.schedules.extract_if(.., |schedule| schedule_is_at(schedule, places));
     removed.extend(schedules.map(|it| format!("schedule {}", it.name)));
     removed
+}
+
+/// Returns whether a group or one of its keys is declared at one of `places`.
+fn group_is_at(group: &Group, places: &[Place]) -> bool {
+    places.contains(&group.place)
+        || group.filter.iter().any(|filter| places.contains(&filter.place))
+        || group.options.iter().any(|(_, given)| places.contains(&given.place))
+}
+
+/// Returns whether a schedule or one of its keys is declared at one of `places`.
+fn schedule_is_at(schedule: &Schedule, places: &[Place]) -> bool {
+    places.contains(&schedule.place) || schedule.keys.iter().any(|key| places.contains(&key.place))
 }

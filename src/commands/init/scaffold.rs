@@ -119,14 +119,14 @@ impl Scaffold {
         let is_taken = paths.any(|path| is_in_use(&dir.join(template.fill(path, ""))));
         let fill = |text: &str| template.fill(text, if is_taken { "qwerq_" } else { "" });
         let fill_all = |texts: &[String]| texts.iter().map(|text| fill(text)).collect::<Vec<_>>();
-        let fill_edit = |edit: &Edit| Edit {
-            instruction: fill(&edit.instruction),
-            lines: fill_all(&edit.lines),
-        };
+        let mut edits = Vec::new();
+        for edit in &template.edits {
+            edits.push(Edit { instruction: fill(&edit.instruction), lines: fill_all(&edit.lines) });
+        }
         Scaffold {
             files: files.iter().map(|(path, text)| (fill(path), fill(text))).collect(),
             owner,
-            edits: template.edits.iter().map(fill_edit).collect(),
+            edits,
             install: fill_all(&template.install),
             run: template.run.map(fill),
         }

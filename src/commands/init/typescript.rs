@@ -128,15 +128,6 @@ fn join_project(template: &mut Template, dir: &Path, manager: &NodeManager) {
 /// all of the compiler's output one level down.
 fn source_folder(dir: &Path, config: Option<&Tsconfig>) -> String {
     let Some(config) = config else { return "src".to_owned() };
-    let below = |path: &Path| {
-        let name = path.strip_prefix(dir).ok()?.to_str()?;
-        let is_plain = name.starts_with(|first: char| first.is_ascii_alphanumeric())
-            && name.chars().all(|next| next.is_ascii_alphanumeric() || "-_./".contains(next));
-        (is_plain && path.is_dir()).then(|| name.to_owned())
-    };
-    let has_sources = |folder: &Path| {
-        entries(folder).iter().any(|name| name.ends_with(".ts") && !name.ends_with(".d.ts"))
-    };
 
     let mut candidates = Vec::from_iter(config.root_dir.clone());
     candidates.push(dir.join("src"));
@@ -151,8 +142,20 @@ fn source_folder(dir: &Path, config: Option<&Tsconfig>) -> String {
 
     let is_for_programs =
         |name: &String| !["node_modules", "test", "tests", "types"].contains(&name.as_str());
-    let mut names = candidates.iter().filter_map(|folder| below(folder));
+    let mut names = candidates.iter().filter_map(|folder| plain_subfolder(dir, folder));
     names.find(is_for_programs).unwrap_or_else(|| "src".to_owned())
+}
+
+/// Returns `path` relative to `dir`, if it is a folder whose name needs no quoting.
+fn plain_subfolder(dir: &Path, path: &Path) -> Option<String> {
+    let name = path.strip_prefix(dir).ok()?.to_str()?;
+    let is_plain = name.starts_with(|first: char| first.is_ascii_alphanumeric())
+        && name.chars().all(|next| next.is_ascii_alphanumeric() || "-_./".contains(next));
+    (is_plain && path.is_dir()).then(|| name.to_owned())
+}
+
+fn has_sources(folder: &Path) -> bool {
+    entries(folder).iter().any(|name| name.ends_with(".ts") && !name.ends_with(".d.ts"))
 }
 
 /// Returns a note if the new files in `src` may not fit the compiler's settings.

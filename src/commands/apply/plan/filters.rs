@@ -29,17 +29,6 @@ impl Planner<'_> {
             queue: self.wanted.name.clone(),
             ..wire::ChangePreview::default()
         };
-        let limits = |options| {
-            let wire::QueueOptions { max_messages, max_bytes, max_age_ms, on_full, .. } =
-                on_wire(options);
-            wire::QueueOptions {
-                max_messages,
-                max_bytes,
-                max_age_ms,
-                on_full,
-                ..wire::QueueOptions::default()
-            }
-        };
         let mut notes = Vec::new();
         if limits(&self.options) != limits(&self.options_before) {
             let counted = client
@@ -48,21 +37,17 @@ impl Planner<'_> {
                     ..preview()
                 })
                 .await;
-            let unknown = |_| {
-                vec![format!(
+            let losses = match counted {
+                Ok(effect) => change_effect::of_limits(&effect),
+                Err(_) => vec![format!(
                     "lower limits may remove some of the {} stored messages",
                     found.info.depth
-                )]
+                )],
             };
-            notes.push((
-                Kind::Queue,
-                counted.map_or_else(unknown, |effect| change_effect::of_limits(&effect)),
-            ));
+            notes.push((Kind::Queue, losses));
         }
 
-        let steps = self.plan.steps.iter().filter(|(phase, step)| {
-            matches!(phase, Phase::NewGroups | Phase::Members) && routes(step)
-        });
+        let steps = self.plan.steps.iter().filter(|step| is_late(step));
         let mut groups: Vec<_> = steps.filter_map(|(_, step)| step.as_group_update()).collect();
         for changes in groups.iter_mut().filter_map(|group| group.update.as_mut()) {
             *changes = wire::OptionChanges {
@@ -76,18 +61,16 @@ impl Planner<'_> {
             .filter_map(|group| group.update.as_ref())
             .any(|changes| !changes.filter().is_empty());
         if sets_filter {
-            // The broker may be too old to count, or a filter may need the new contract.
-            let unknown = |_| {
-                vec![format!(
+            let counted = client.preview_change(wire::ChangePreview { groups, ..preview() }).await;
+            let losses = match counted {
+                Ok(effect) => change_effect::of_filters(&effect),
+                // The broker may be too old to count, or a filter may need the new contract.
+                Err(_) => vec![format!(
                     "the new filters may take any of the {} stored messages from their groups",
                     found.info.depth
-                )]
+                )],
             };
-            let counted = client.preview_change(wire::ChangePreview { groups, ..preview() }).await;
-            notes.push((
-                Kind::Group,
-                counted.map_or_else(unknown, |effect| change_effect::of_filters(&effect)),
-            ));
+            notes.push((Kind::Group, losses));
         }
 
         for (kind, notes) in notes {
@@ -106,12 +89,6 @@ impl Planner<'_> {
 
     /// Merges all steps that create a group or set a filter into one step.
     pub(super) fn change_groups_together(&mut self) {
-        let is_late = |(phase, step): &(Phase, Step)| {
-            matches!(phase, Phase::NewGroups | Phase::Members) && routes(step)
-        };
-        let has_filter = |(_, step): &(Phase, Step)| {
-            step.as_group_update().and_then(|group| group.update?.filter).is_some()
-        };
         let steps = &mut self.plan.steps;
         let is_held = |(_, step): &(Phase, Step)| matches!(step, Step::Hold);
         let count = steps.iter().filter(|step| is_late(step)).count();
@@ -137,4 +114,25 @@ impl Planner<'_> {
         self.options.mode == qwerq_core::options::Mode::Queue
             && self.options.on_unmatched == OnUnmatched::Drop
     }
+}
+
+/// Returns only the options that can remove stored messages.
+fn limits(options: &qwerq_core::QueueOptions) -> wire::QueueOptions {
+    let wire::QueueOptions { max_messages, max_bytes, max_age_ms, on_full, .. } = on_wire(options);
+    wire::QueueOptions {
+        max_messages,
+        max_bytes,
+        max_age_ms,
+        on_full,
+        ..wire::QueueOptions::default()
+    }
+}
+
+/// Whether a step creates a group or sets a filter in one of the phases for groups.
+fn is_late((phase, step): &(Phase, Step)) -> bool {
+    matches!(phase, Phase::NewGroups | Phase::Members) && routes(step)
+}
+
+fn has_filter((_, step): &(Phase, Step)) -> bool {
+    step.as_group_update().and_then(|group| group.update?.filter).is_some()
 }

@@ -276,10 +276,11 @@ fn check(
         (None, _) => return plain(queue, Standing::New),
         (_, None) => return plain(queue, Standing::Removed),
     };
-    let types = |contract: &ContractSource| {
-        (contract.message_type.clone(), contract.reply_type.clone(), contract.result_type.clone())
-    };
-    if before.descriptor_set == after.descriptor_set && types(before) == types(after) {
+    if before.descriptor_set == after.descriptor_set
+        && before.message_type == after.message_type
+        && before.reply_type == after.reply_type
+        && before.result_type == after.result_type
+    {
         return plain(queue, Standing::Same);
     }
 
