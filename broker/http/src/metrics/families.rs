@@ -563,7 +563,7 @@ fn labelled_groups(stats: &Stats, is_labelled: bool) -> impl Iterator<Item = (&s
     stats
         .queues
         .iter()
-        .filter(|_| is_labelled)
+        .filter(move |_| is_labelled)
         .flat_map(|queue| queue.groups.iter().map(move |group| (&*queue.name, group)))
 }
 
