@@ -84,7 +84,7 @@ impl<'a> Untagged<'a> {
                 for member in members {
                     self.assertions.extend(ignored_default::warning(member, definition));
                 }
-                self.own(&ident, skipped, definition).of_struct(&mut item.attrs)
+                self.own(&ident, skipped, definition).struct_impls(&mut item.attrs)
             }
             (None, Layout::Own) => own_types::placeholder(&ident, &mut item.attrs),
             (None, _) => {
@@ -111,7 +111,7 @@ impl<'a> Untagged<'a> {
                 TokenStream::new()
             }
             (Some((definition, oneof)), _) => {
-                self.own(ident, &[], definition).of_oneof(oneof, &mut item.attrs)
+                self.own(ident, &[], definition).oneof_impls(oneof, &mut item.attrs)
             }
             (None, _) => Derive::Oneof.replace(&mut item.attrs, ident),
         };

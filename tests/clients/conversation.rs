@@ -369,7 +369,7 @@ impl Table {
     }
 
     /// Encodes the case `least` with extra fields that the programs' contract lacks.
-    fn of_the_future(&self) -> Vec<u8> {
+    fn future_payload(&self) -> Vec<u8> {
         let later = serde_json::json!({
             "name": "least", "laterText": "\u{1f600}", "laterList": ["-9223372036854775808", "0"], "laterMessage": { "laterInt64": "-1" },
         });
@@ -397,7 +397,7 @@ impl Table {
     async fn publish_from_the_future(&self, broker: &Broker) {
         let client = Client::connect(broker.broker()).await.expect("the broker is there");
         client
-            .publish("from.future", Message::new(self.of_the_future()))
+            .publish("from.future", Message::new(self.future_payload()))
             .await
             .expect("unknown fields are allowed");
         client.close().await.expect("connected");
@@ -409,7 +409,7 @@ impl Table {
         let decode = |payload: &[u8]| {
             DynamicMessage::decode(self.message.clone(), payload).expect("a payload that decodes")
         };
-        let future = canonical(&decode(&self.of_the_future()));
+        let future = canonical(&decode(&self.future_payload()));
         let mut seen = BTreeMap::new();
         let mut largest = 0;
         let mut of_the_future = 0;

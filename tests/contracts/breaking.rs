@@ -19,7 +19,7 @@ const ORDER: &str = "syntax = \"proto3\";\npackage shop.v1;\n\nmessage Order {\n
     1;\n  int32 qty = 2;\n}\n";
 
 /// One queue, `orders`.
-fn of_orders() -> Repository {
+fn orders_repository() -> Repository {
     Repository::new(&[("qwerq.toml", CONFIG), ("proto/shop/v1/order.proto", ORDER)])
 }
 
@@ -43,7 +43,7 @@ fn breaking(folder: &Path, exit: i32, args: &[&str]) -> String {
 
 #[test]
 fn a_break_is_reported_as_by_contract_check_and_exits_with_1() {
-    let repository = of_orders();
+    let repository = orders_repository();
     contains_all(
         &breaking(repository.path(), 0, &["--against", "main"]),
         &["1 contract: nothing breaks, compared with main ("],
@@ -110,7 +110,7 @@ fn a_break_is_reported_as_by_contract_check_and_exits_with_1() {
 
 #[test]
 fn annotations_name_the_file_of_the_repository() {
-    let repository = of_orders();
+    let repository = orders_repository();
     repository.edit("proto/shop/v1/order.proto", "int32 qty", "string qty");
     let said = breaking(repository.path(), 1, &["--against", "main", "--annotations", "github"]);
     let annotation = "\n::error \
@@ -122,7 +122,7 @@ fn annotations_name_the_file_of_the_repository() {
 
 #[test]
 fn moved_files_and_added_or_removed_queues_are_not_breaks() {
-    let repository = of_orders();
+    let repository = orders_repository();
     repository.git(&["mv", "proto", "contracts"]);
     repository.git(&["mv", "contracts/shop/v1/order.proto", "contracts/purchase.proto"]);
     repository.edit("qwerq.toml", "from = \"proto\"", "from = \"contracts\"");
@@ -148,7 +148,7 @@ fn moved_files_and_added_or_removed_queues_are_not_breaks() {
 
 #[test]
 fn later_commits_on_the_base_branch_are_not_breaks() {
-    let repository = of_orders();
+    let repository = orders_repository();
     repository.git(&["switch", "--quiet", "main"]);
     repository.edit("proto/shop/v1/order.proto", "}\n", "  string note = 3;\n}\n");
     repository.commit();
@@ -166,7 +166,7 @@ fn later_commits_on_the_base_branch_are_not_breaks() {
 
 #[test]
 fn a_shallow_clone_gets_a_fetch_hint_and_then_uses_the_origin_branch() {
-    let repository = of_orders();
+    let repository = orders_repository();
     repository.edit("proto/shop/v1/order.proto", "int32 qty", "string qty");
     repository.commit();
     // GitHub checks out the pull request merged with its branch.
@@ -299,7 +299,7 @@ fn a_repository_that_follows_a_broker_compares_its_lock() {
 
 #[test]
 fn unreadable_contracts_or_bad_arguments_exit_with_2() {
-    let repository = of_orders();
+    let repository = orders_repository();
     repository.edit("proto/shop/v1/order.proto", "string id", "text id");
     repository.commit();
     contains_all(
@@ -356,7 +356,7 @@ fn files_that_gen_skips_are_not_compared() {
 
 #[test]
 fn a_missing_commit_is_reported_with_the_command_that_fetches_it() {
-    let repository = of_orders();
+    let repository = orders_repository();
     let said =
         |folder: &Path, against: &str| breaking(folder, 2, &[&format!("--against={against}")]);
     // In a full clone the hint omits `--depth`, which would make it shallow.

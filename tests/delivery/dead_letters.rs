@@ -41,7 +41,7 @@ fn redrive(raw: &mut Raw, redrive: &wire::Redrive) -> wire::Redriven {
     raw.ask(Opcode::Redrive, redrive, Opcode::Redriven)
 }
 
-fn of(queue: &str) -> wire::DeadLetters {
+fn all_dead_letters(queue: &str) -> wire::DeadLetters {
     wire::DeadLetters { queue: queue.to_owned(), ..wire::DeadLetters::default() }
 }
 
@@ -203,7 +203,7 @@ fn a_redrive_reaches_only_the_failed_group_and_resets_the_attempts() {
     audit.ack(&settled);
     let outcome = redrive(
         &mut raw,
-        &wire::Redrive { letters: Some(of("orders")), ..wire::Redrive::default() },
+        &wire::Redrive { letters: Some(all_dead_letters("orders")), ..wire::Redrive::default() },
     );
     assert_eq!((outcome.redriven, outcome.refused, outcome.next_seq), (1, 0, None));
 
@@ -220,7 +220,7 @@ fn a_redrive_reaches_only_the_failed_group_and_resets_the_attempts() {
     assert_eq!(audit.take_one().payload, "next");
     let outcome = redrive(
         &mut raw,
-        &wire::Redrive { letters: Some(of("orders")), ..wire::Redrive::default() },
+        &wire::Redrive { letters: Some(all_dead_letters("orders")), ..wire::Redrive::default() },
     );
     assert_eq!(outcome.redriven, 0);
 }
@@ -237,7 +237,7 @@ fn a_redrive_can_target_all_groups_or_another_queue_but_not_a_dlq() {
 
     let mut admin = Raw::hello(broker.address);
     let letters = admin.dead_letters("orders");
-    let one = wire::DeadLetters { id: letters[0].id.clone(), ..of("orders") };
+    let one = wire::DeadLetters { id: letters[0].id.clone(), ..all_dead_letters("orders") };
     let outcome = redrive(
         &mut admin,
         &wire::Redrive { letters: Some(one), all_groups: true, ..wire::Redrive::default() },
@@ -249,7 +249,7 @@ fn a_redrive_can_target_all_groups_or_another_queue_but_not_a_dlq() {
         Opcode::Redrive,
         None,
         &wire::Redrive {
-            letters: Some(of("orders")),
+            letters: Some(all_dead_letters("orders")),
             to: "orders.dlq".to_owned(),
             ..wire::Redrive::default()
         },
@@ -259,7 +259,7 @@ fn a_redrive_can_target_all_groups_or_another_queue_but_not_a_dlq() {
     let outcome = redrive(
         &mut admin,
         &wire::Redrive {
-            letters: Some(of("orders")),
+            letters: Some(all_dead_letters("orders")),
             to: "repaired".to_owned(),
             ..wire::Redrive::default()
         },
@@ -286,11 +286,11 @@ fn a_single_dead_letter_can_be_redriven_with_a_new_payload() {
         payload: Some("repaired".into()),
         ..wire::Redrive::default()
     };
-    admin.send(Opcode::Redrive, None, &repaired(of("orders")));
+    admin.send(Opcode::Redrive, None, &repaired(all_dead_letters("orders")));
     admin.expect_error("invalid-argument");
     let outcome = redrive(
         &mut admin,
-        &repaired(wire::DeadLetters { id: letters[1].id.clone(), ..of("orders") }),
+        &repaired(wire::DeadLetters { id: letters[1].id.clone(), ..all_dead_letters("orders") }),
     );
     assert_eq!((outcome.redriven, outcome.refused), (1, 0));
 
@@ -331,28 +331,41 @@ fn dead_letters_are_filtered_by_group_reason_time_and_count() {
         raw.ask::<wire::Fetched>(Opcode::DeadLetters, &wanted, Opcode::Fetched)
     };
     assert_eq!(
-        count(wire::DeadLetters { group: "audit".to_owned(), ..of("orders") }).messages.len(),
+        count(wire::DeadLetters { group: "audit".to_owned(), ..all_dead_letters("orders") })
+            .messages
+            .len(),
         3
     );
     assert_eq!(
-        count(wire::DeadLetters { reason: "expired".to_owned(), ..of("orders") }).messages.len(),
-        0
-    );
-    assert_eq!(
-        count(wire::DeadLetters { reason: "rejected".to_owned(), ..of("orders") }).messages.len(),
-        6
-    );
-    assert_eq!(
-        count(wire::DeadLetters { since_ms: Some(0), until_ms: Some(1), ..of("orders") })
+        count(wire::DeadLetters { reason: "expired".to_owned(), ..all_dead_letters("orders") })
             .messages
             .len(),
         0
     );
+    assert_eq!(
+        count(wire::DeadLetters { reason: "rejected".to_owned(), ..all_dead_letters("orders") })
+            .messages
+            .len(),
+        6
+    );
+    assert_eq!(
+        count(wire::DeadLetters {
+            since_ms: Some(0),
+            until_ms: Some(1),
+            ..all_dead_letters("orders")
+        })
+        .messages
+        .len(),
+        0
+    );
 
-    let page = count(wire::DeadLetters { max: 4, ..of("orders") });
+    let page = count(wire::DeadLetters { max: 4, ..all_dead_letters("orders") });
     assert_eq!((page.messages.len(), page.messages[3].seq), (4, 3));
-    assert_eq!(count(wire::DeadLetters { from_seq: 4, ..of("orders") }).messages.len(), 2);
-    let purge = wire::DeadLetters { group: "audit".to_owned(), ..of("orders") };
+    assert_eq!(
+        count(wire::DeadLetters { from_seq: 4, ..all_dead_letters("orders") }).messages.len(),
+        2
+    );
+    let purge = wire::DeadLetters { group: "audit".to_owned(), ..all_dead_letters("orders") };
     let purged: wire::Purged = raw.ask(Opcode::DeadLettersPurge, &purge, Opcode::QueuePurged);
     assert_eq!((purged.messages, raw.dead_letters("orders").len()), (3, 3));
 }
@@ -472,14 +485,14 @@ fn with_on_invalid_dlq_a_message_that_breaks_the_contract_is_kept_with_the_viola
     // The message still breaks the contract, so it can only be redriven to an untyped queue.
     let outcome = redrive(
         &mut raw,
-        &wire::Redrive { letters: Some(of("orders")), ..wire::Redrive::default() },
+        &wire::Redrive { letters: Some(all_dead_letters("orders")), ..wire::Redrive::default() },
     );
     assert_eq!((outcome.redriven, outcome.refused), (0, 1));
     assert_eq!(outcome.refusal.expect("why").name, "schema-violation");
 
     raw.create("anything", wire::QueueOptions::default());
     let elsewhere = wire::Redrive {
-        letters: Some(of("orders")),
+        letters: Some(all_dead_letters("orders")),
         to: "anything".to_owned(),
         ..wire::Redrive::default()
     };
@@ -532,7 +545,7 @@ fn two_queues_redriven_into_each_other_never_loop_and_lose_nothing() {
             let outcome = redrive(
                 &mut raw,
                 &wire::Redrive {
-                    letters: Some(of(from)),
+                    letters: Some(all_dead_letters(from)),
                     to: to.to_owned(),
                     ..wire::Redrive::default()
                 },
@@ -598,7 +611,8 @@ fn a_redrive_into_a_full_queue_keeps_the_dead_letter() {
     raw.settle(Opcode::Reject, &delivered, reject("no"));
     let mut admin = Raw::hello(broker.address);
     admin.publish_payloads("orders", &[b"other"]);
-    let all = || wire::Redrive { letters: Some(of("orders")), ..wire::Redrive::default() };
+    let all =
+        || wire::Redrive { letters: Some(all_dead_letters("orders")), ..wire::Redrive::default() };
     let outcome = redrive(&mut admin, &all());
     assert_eq!((outcome.refused, outcome.refusal.expect("why").name.as_str()), (1, "queue-full"));
     assert_eq!(admin.dead_letters("orders").len(), 1);
@@ -624,7 +638,7 @@ fn paging_by_next_seq_returns_every_dead_letter() {
     let mut seen = Vec::new();
     let mut from_seq = Some(0);
     while let Some(from) = from_seq {
-        let wanted = wire::DeadLetters { max: 10, from_seq: from, ..of("orders") };
+        let wanted = wire::DeadLetters { max: 10, from_seq: from, ..all_dead_letters("orders") };
         let page: wire::Fetched = raw.ask(Opcode::DeadLetters, &wanted, Opcode::Fetched);
         seen.extend(page.messages.into_iter().map(|letter| letter.payload));
         from_seq = page.next_seq;
@@ -677,7 +691,9 @@ fn a_purge_frees_the_idempotency_keys_of_messages_and_dead_letters() {
 
         let purged: wire::Purged = match purges_all {
             true => purge(&mut raw, "orders.dlq"),
-            false => raw.ask(Opcode::DeadLettersPurge, &of("orders"), Opcode::QueuePurged),
+            false => {
+                raw.ask(Opcode::DeadLettersPurge, &all_dead_letters("orders"), Opcode::QueuePurged)
+            }
         };
         assert_eq!(purged.messages, 1);
     }
@@ -737,7 +753,7 @@ fn a_redrive_and_a_purge_skip_dead_letters_that_arrive_later() {
     let mut redriven = 0;
     let mut requests = 0;
     while let Some(from_seq) = next {
-        let letters = Some(wire::DeadLetters { from_seq, ..of("orders") });
+        let letters = Some(wire::DeadLetters { from_seq, ..all_dead_letters("orders") });
         let piece = redrive(&mut admin, &wire::Redrive { letters, ..wire::Redrive::default() });
         next = piece.next_seq;
         redriven += piece.redriven;
@@ -750,7 +766,7 @@ fn a_redrive_and_a_purge_skip_dead_letters_that_arrive_later() {
     let mut next = Some(0);
     let mut later = 0;
     while let Some(from_seq) = next {
-        let purge = wire::DeadLetters { from_seq, ..of("orders") };
+        let purge = wire::DeadLetters { from_seq, ..all_dead_letters("orders") };
         next = admin
             .ask::<wire::Purged>(Opcode::DeadLettersPurge, &purge, Opcode::QueuePurged)
             .next_seq;

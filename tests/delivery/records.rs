@@ -37,7 +37,7 @@ fn expiring() -> wire::PublishItem {
     wire::PublishItem { ttl_ms: Some(1), ..wire::PublishItem::default() }
 }
 
-fn of_q() -> wire::RecordList {
+fn list_request() -> wire::RecordList {
     wire::RecordList { queue: "q".to_owned(), ..wire::RecordList::default() }
 }
 
@@ -170,14 +170,18 @@ fn each_group_leaves_a_record_for_each_kind_of_ending() {
             group: "b".to_owned(),
             outcome: "dead-lettered".to_owned(),
             max: 1,
-            ..of_q()
+            ..list_request()
         },
     );
     assert_eq!(
         chosen.iter().map(|record| &*record.reason).collect::<Vec<_>>(),
         ["rejected", "expired"]
     );
-    raw.send(Opcode::RecordList, None, &wire::RecordList { outcome: "done".to_owned(), ..of_q() });
+    raw.send(
+        Opcode::RecordList,
+        None,
+        &wire::RecordList { outcome: "done".to_owned(), ..list_request() },
+    );
     contains_all(&raw.expect_error("invalid-argument").message, &["acknowledged, dead-lettered"]);
 }
 
@@ -200,8 +204,10 @@ fn filters_seeks_and_purges_leave_no_record_and_a_filter_finds_records() {
         ["0 eu acknowledged", "2 eu acknowledged", "4 eu acknowledged"]
     );
 
-    let found =
-        listed(&mut raw, wire::RecordList { filter: "total_cents > 100".to_owned(), ..of_q() });
+    let found = listed(
+        &mut raw,
+        wire::RecordList { filter: "total_cents > 100".to_owned(), ..list_request() },
+    );
     assert_eq!(found.iter().map(|record| message(record).seq).collect::<Vec<_>>(), [2, 4]);
     let first = records(&mut raw, "q")[0].ended_at_ms();
     let last = found[1].ended_at_ms();
@@ -211,7 +217,11 @@ fn filters_seeks_and_purges_leave_no_record_and_a_filter_finds_records() {
         assert_eq!(
             listed(
                 &mut raw,
-                wire::RecordList { since_ms: Some(since_ms), until_ms: Some(until_ms), ..of_q() }
+                wire::RecordList {
+                    since_ms: Some(since_ms),
+                    until_ms: Some(until_ms),
+                    ..list_request()
+                }
             )
             .len(),
             count
@@ -236,7 +246,7 @@ fn a_payload_above_16_kib_is_left_out_and_matches_no_filter() {
         filter: "total_cents == 0".to_owned(),
         before: Some(2),
         max: 1,
-        ..of_q()
+        ..list_request()
     };
     let page: wire::Records = raw.ask(Opcode::RecordList, &list, Opcode::Records);
     assert!(page.records.iter().all(|record| !record.payload_left_out), "{page:?}");

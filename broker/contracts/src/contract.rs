@@ -166,7 +166,7 @@ impl Contract {
         check_size(&raw_files)?;
         let files = StoredFiles::link(&raw_files)?;
         let schema = &files.schema;
-        let breach = rules::of_schema(&raw_files, schema)?.into_iter().next().map(Arc::new);
+        let breach = rules::linked_breaches(&raw_files, schema)?.into_iter().next().map(Arc::new);
         let contract =
             Contract { breach, ..Contract::of_files(&files, message_type, answer.into())? };
         // Lowering can lose features that only editions have. That limits the JSON mapping, but

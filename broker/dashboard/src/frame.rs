@@ -67,7 +67,7 @@ impl Appearance {
         Appearance { theme, can_sign_out, in_cluster: false, is_admin: true, is_encrypted: false }
     }
 
-    pub(super) fn of_visitor(self, is_admin: bool) -> Appearance {
+    pub(super) fn for_visitor(self, is_admin: bool) -> Appearance {
         Appearance { is_admin, ..self }
     }
 

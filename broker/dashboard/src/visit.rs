@@ -31,7 +31,7 @@ impl FromRequestParts<HttpState> for Visit {
     async fn from_request_parts(parts: &mut Parts, state: &HttpState) -> Result<Visit, Problem> {
         let appearance = Appearance::of(&parts.headers, state.has_tokens());
         let caller = caller(parts)?;
-        let appearance = appearance.of_visitor(caller.principal.is_admin());
+        let appearance = appearance.for_visitor(caller.principal.is_admin());
         let session = state.session(caller, "dashboard");
         let appearance = appearance.in_cluster(session.broker().config().cluster.is_some());
         let appearance = appearance

@@ -443,7 +443,7 @@ async fn publish(
     received: Instant,
 ) -> Result<(), Refused> {
     let bytes = request.payload.len() as u64;
-    let (items, headers) = lists::of_publish(&request.payload).map_err(Refused::Request)?;
+    let (items, headers) = lists::check_publish(&request.payload).map_err(Refused::Request)?;
     // A small frame cannot hold enough headers to affect memory.
     let headers = if bytes > ALLOWANCE_BYTES { headers } else { 0 };
     let mut place = incoming.client.enter_window(bytes).map_err(Refused::Request)?;

@@ -79,7 +79,7 @@ impl Surroundings {
 
     /// Returns the problems of publishers that use a queue which does not exist, worst first.
     /// `queues` must hold all queues that pass `is_seen`, sorted by name.
-    pub(crate) fn of_missing(
+    pub(crate) fn missing_queue_problems(
         &self,
         queues: &[QueueStats],
         is_seen: impl Fn(&str) -> bool,

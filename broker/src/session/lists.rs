@@ -58,7 +58,7 @@ impl List {
     }
 }
 
-/// Checks the lengths of a request's lists. [`of_publish`] checks those of PUBLISH.
+/// Checks the lengths of a request's lists. [`check_publish`] checks those of PUBLISH.
 ///
 /// # Errors
 /// `invalid-argument` if a list has too many entries.
@@ -105,7 +105,7 @@ pub(crate) fn check(opcode: Opcode, request: &[u8]) -> Result<(), wire::Error> {
 ///
 /// # Errors
 /// `invalid-argument` if there are too many.
-pub(crate) fn of_publish(request: &[u8]) -> Result<(usize, usize), wire::Error> {
+pub(crate) fn check_publish(request: &[u8]) -> Result<(usize, usize), wire::Error> {
     let mut items = 0;
     let mut headers = 0;
     each_entry(request, List::ITEMS.path[0], |item| {
@@ -196,7 +196,7 @@ mod tests {
             [List::ITEMS, List::HEADERS].map(|list| entries(&encoded, list.path)),
             [300, 900]
         );
-        assert_eq!(of_publish(&encoded), Ok((300, 900)));
+        assert_eq!(check_publish(&encoded), Ok((300, 900)));
         assert!(entries(&encoded[..encoded.len() / 2], List::ITEMS.path) < 300);
         assert_eq!(entries(&[0xff; 40], List::ITEMS.path), 0);
     }

@@ -43,7 +43,7 @@ pub(crate) struct Item<'a> {
 
 impl<'a> Item<'a> {
     /// Generates a struct's impls, and removes the derives and attributes that they replace.
-    pub(crate) fn of_struct(&self, attributes: &mut Vec<Attribute>) -> TokenStream {
+    pub(crate) fn struct_impls(&self, attributes: &mut Vec<Attribute>) -> TokenStream {
         let ident = self.ident;
         let wire = Codec::wire(self);
         let mut impls = conversion::of_struct(self, &wire);
@@ -71,8 +71,8 @@ impl<'a> Item<'a> {
         self.block(&impls)
     }
 
-    /// Like [`Self::of_struct`], for the enum of a oneof.
-    pub(crate) fn of_oneof(&self, oneof: &str, attributes: &mut Vec<Attribute>) -> TokenStream {
+    /// Like [`Self::struct_impls`], for the enum of a oneof.
+    pub(crate) fn oneof_impls(&self, oneof: &str, attributes: &mut Vec<Attribute>) -> TokenStream {
         let variants = Variants { oneof, inline: &[], other: None };
         let mut impls = variants::conversions(&Codec::wire(self), &variants);
 

@@ -166,17 +166,17 @@ impl Plan {
 
     /// Loads the contracts and groups for the run.
     pub(super) fn contracts(&self, broker: &BrokerArgs) -> Result<Input, Failure> {
-        let mut input = self.of_source(broker)?;
+        let mut input = self.input_from_source(broker)?;
         for (queue, groups) in self.groups.iter().flatten() {
             input.groups.of_config.entry(queue.clone()).or_default().extend(groups.iter().cloned());
         }
         Ok(input)
     }
 
-    fn of_source(&self, broker: &BrokerArgs) -> Result<Input, Failure> {
+    fn input_from_source(&self, broker: &BrokerArgs) -> Result<Input, Failure> {
         if matches!(self.source, Source::Lock) {
             let lock = self.lock()?;
-            return Ok(Input { before: lock.clone(), ..self.of_lock(&lock)? });
+            return Ok(Input { before: lock.clone(), ..self.input_from_lock(&lock)? });
         }
 
         let mut earlier = match self.keeps_lock {
@@ -199,7 +199,7 @@ impl Plan {
     }
 
     /// Loads a lock's contracts. qwerq.toml, if there is one, replaces the groups that came from it.
-    fn of_lock(&self, lock: &Lock) -> Result<Input, Failure> {
+    fn input_from_lock(&self, lock: &Lock) -> Result<Input, Failure> {
         let mut input = contracts::of_lock(lock)?;
         if self.groups.is_some() {
             input.groups.of_config.clear();
@@ -256,7 +256,7 @@ impl Plan {
 
         output::note(format!("note: repairing {LOCK} without the broker: {}", failure.sentence()));
         earlier.complete(self.generated_queues());
-        let mut input = self.of_lock(&earlier.lock)?;
+        let mut input = self.input_from_lock(&earlier.lock)?;
         input.contracts.retain(|contract| wants(&contract.queue));
         input.routers.retain(|queue, _| wants(queue));
         input.groups.of_broker.retain(|queue, _| wants(queue));

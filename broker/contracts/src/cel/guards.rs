@@ -151,13 +151,13 @@ impl<'s> Missing<'s> {
                 }
             }
             (Form::Method(name), [range, variable, body @ ..]) if MACROS.contains(name) => {
-                self.of_loop(name, range, variable, body)
+                self.visit_loop(name, range, variable, body)
             }
             (_, parts) => first_failure(parts.iter().map(|part| self.outcome(part))),
         }
     }
 
-    fn of_loop(
+    fn visit_loop(
         &self,
         name: &str,
         range: &'s Syntax<'s>,

@@ -31,7 +31,7 @@ pub(super) fn field(schema: &LinkedFiles, message: &Message, field: &Field) -> S
         text.push_str(&format!(" [{}]", options.join(", ")));
     }
 
-    if let Some(oneof) = oneof::of(message, field) {
+    if let Some(oneof) = oneof::containing(message, field) {
         text.push_str(&format!(" in oneof {oneof}"));
     }
     text

@@ -189,7 +189,7 @@ fn requirement(walk: &mut SchemaWalk<'_>, pair: &FieldPair<'_>) {
         }
         (Label::Optional, Label::Required) => pair.add(walk, Rule::RequiredAdded, REQUIRED_ADDED),
         (Label::Optional, Label::Optional) => {
-            let in_oneof = |message, field| oneof::of(message, field).is_some();
+            let in_oneof = |message, field| oneof::containing(message, field).is_some();
             // A field that enters or leaves a oneof is reported by the oneof rules instead.
             let moved = in_oneof(pair.old, pair.before) != in_oneof(pair.new.message, pair.after);
             let messages = matches!(pair.before.kind, FieldType::Message(_) | FieldType::Group(_))

@@ -26,7 +26,7 @@ pub(super) fn find(walk: &mut SchemaWalk<'_>, old: &Message, new: &Message) {
     let after = by_number(new);
     let mut oneofs: BTreeMap<&str, NewMembers> = BTreeMap::new();
     for member in new.all_fields().filter(|field| !before.contains_key(&field.number)) {
-        if let Some(name) = oneof::of(new, member) {
+        if let Some(name) = oneof::containing(new, member) {
             let added =
                 (field::path(walk.new, new, member), declaration::field(walk.new, new, member));
             oneofs.entry(name).or_default().added.push(added);
@@ -35,8 +35,8 @@ pub(super) fn find(walk: &mut SchemaWalk<'_>, old: &Message, new: &Message) {
 
     for member in old.all_fields() {
         // The oneof may have been renamed, or have taken in a plain field.
-        let current = after.get(&member.number).and_then(|field| oneof::of(new, field));
-        let name = current.or_else(|| oneof::of(old, member));
+        let current = after.get(&member.number).and_then(|field| oneof::containing(new, field));
+        let name = current.or_else(|| oneof::containing(old, member));
         if let Some(members) = name.and_then(|name| oneofs.get_mut(name)) {
             members.known.push(field::path(walk.old, old, member));
         }

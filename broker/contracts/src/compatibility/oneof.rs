@@ -14,7 +14,7 @@ use super::walk::{ChangeText, SchemaWalk, Symbols};
 use crate::descriptors::schema::{Field, Label, Message};
 
 /// Returns the name of a field's oneof, unless that oneof is synthetic.
-pub(super) fn of<'a>(message: &'a Message, field: &Field) -> Option<&'a str> {
+pub(super) fn containing<'a>(message: &'a Message, field: &Field) -> Option<&'a str> {
     let oneof = message.oneofs.get(usize::try_from(field.oneof?).ok()?)?;
     (!oneof.synthetic).then_some(oneof.name.as_str())
 }
@@ -40,8 +40,8 @@ pub(super) fn compare(walk: &mut SchemaWalk<'_>, old: &Message, new: &Message) {
         })
         .collect();
     shared.sort_by_key(|shared| shared.before.number);
-    let oneof_before = |shared: &Shared<'_>| of(old, shared.before);
-    let oneof_after = |shared: &Shared<'_>| of(new, shared.after);
+    let oneof_before = |shared: &Shared<'_>| containing(old, shared.before);
+    let oneof_after = |shared: &Shared<'_>| containing(new, shared.after);
 
     // Old messages may hold several fields of which a new reader keeps one.
     let joined = strays(&shared, oneof_after, oneof_before);

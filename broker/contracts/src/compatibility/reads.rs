@@ -230,7 +230,9 @@ fn is_called(schema: &LinkedFiles, message: u32, field: &Field, name: &str) -> b
         Some(json_name) => json_name == name,
         None => default_json_name(&field.name) == name,
     };
-    field.name == bare || is_json_name() || oneof::of(schema.message(message), field) == Some(name)
+    field.name == bare
+        || is_json_name()
+        || oneof::containing(schema.message(message), field) == Some(name)
 }
 
 /// Whether a path leads to a field.

@@ -162,7 +162,7 @@ impl Dedup {
     }
 
     /// Returns the key of a delayed message.
-    pub(crate) fn of_delayed(&self, id: MessageId) -> Option<&str> {
+    pub(crate) fn key_of_delayed(&self, id: MessageId) -> Option<&str> {
         let (_, key) = self.delayed.range((id, Address(0))..=(id, Address::MAX)).next()?;
         Some(key)
     }

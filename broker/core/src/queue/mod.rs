@@ -224,7 +224,7 @@ impl Queue {
     /// Returns the idempotency key of the delayed message with this id.
     #[must_use]
     pub fn key_of_delayed(&self, id: MessageId) -> Option<&str> {
-        self.dedup.of_delayed(id)
+        self.dedup.key_of_delayed(id)
     }
 
     /// Returns the positions of those `messages` that have left the queue, but whose idempotency

@@ -26,7 +26,7 @@ pub(in crate::shard) struct Tails {
 }
 
 impl Tails {
-    fn of(&self, session: SessionId) -> impl Iterator<Item = SubscriptionKey> {
+    fn subscriptions_of(&self, session: SessionId) -> impl Iterator<Item = SubscriptionKey> {
         self.open
             .range(SubscriptionKey { session, number: 0 }..)
             .map(|(key, _)| *key)
@@ -39,7 +39,7 @@ impl Tails {
     }
 
     pub(in crate::shard) fn closed(&mut self, session: SessionId) {
-        for key in self.of(session).collect::<Vec<_>>() {
+        for key in self.subscriptions_of(session).collect::<Vec<_>>() {
             self.ended(key);
         }
     }
@@ -55,7 +55,7 @@ impl Shard {
         if consume.filter.is_empty() {
             return Ok(());
         }
-        if self.leader.filters.tails.of(key.session).count() >= OF_SESSION_MAX {
+        if self.leader.filters.tails.subscriptions_of(key.session).count() >= OF_SESSION_MAX {
             let text = format!(
                 "this connection has {OF_SESSION_MAX} tails with a filter; end one, or open \
                  another connection"

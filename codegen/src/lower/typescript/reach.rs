@@ -51,7 +51,7 @@ impl<'m> TypeRef<'m> {
 
     /// Returns the type of one of this message's fields, or of its values if it is a map. Scalars
     /// have none.
-    pub(super) fn of_field(self, field: &'m Field, model: &'m Model) -> Option<Self> {
+    pub(super) fn field_target(self, field: &'m Field, model: &'m Model) -> Option<Self> {
         let value = match model.map_entry(self.file, &field.type_name) {
             Some(entry) => entry.fields.iter().find(|field| field.number == 2)?,
             None => field,
@@ -79,7 +79,8 @@ pub(super) fn types<'m>(
             continue;
         }
         if let Some((message, _)) = next.message(model) {
-            pending.extend(message.fields.iter().filter_map(|field| next.of_field(field, model)));
+            pending
+                .extend(message.fields.iter().filter_map(|field| next.field_target(field, model)));
         }
     }
     found

@@ -97,7 +97,7 @@ fn property_path(of: TypeRef<'_>, path: &str, model: &Model) -> Option<String> {
     if rest.is_empty() {
         return Some(step);
     }
-    Some(format!("{step}.{}", property_path(of.of_field(field, model)?, rest, model)?))
+    Some(format!("{step}.{}", property_path(of.field_target(field, model)?, rest, model)?))
 }
 
 fn property(name: &str) -> String {

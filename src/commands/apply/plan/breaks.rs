@@ -93,7 +93,7 @@ impl Planner<'_> {
         let earlier = versions.iter().map(|it| it.version).filter(|version| *version < number);
         let Some(previous) = earlier.max() else { return Ok(false) };
         let stored = run.broker.get(&self.wanted.name, previous).await?;
-        let (Some(new), Ok(base)) = (&self.contract, run.compiled.of_broker(&stored)) else {
+        let (Some(new), Ok(base)) = (&self.contract, run.compiled.stored_contract(&stored)) else {
             return Ok(true);
         };
 

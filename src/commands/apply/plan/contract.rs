@@ -80,7 +80,7 @@ impl Compiled {
         Rc::clone(self.printed.borrow_mut().entry(set.clone()).or_insert_with(print))
     }
 
-    pub(super) fn of_broker(&self, stored: &Stored) -> Result<Rc<Typed>, String> {
+    pub(super) fn stored_contract(&self, stored: &Stored) -> Result<Rc<Typed>, String> {
         let Stored { version, descriptor_set, .. } = stored;
         self.get(&version.fingerprint, descriptor_set, &version.message_type, stored.answer())
     }
@@ -128,7 +128,7 @@ impl Planner<'_> {
                 Answer::of(&schema.reply_type, &schema.result_type),
             )
         });
-        let of_broker = stored.as_ref().map(|schema| run.compiled.of_broker(schema));
+        let of_broker = stored.as_ref().map(|schema| run.compiled.stored_contract(schema));
         let of_file = self.readable(of_file);
         let of_broker = self.readable(of_broker);
         self.contract = of_file.or_else(|| of_broker.clone());
@@ -347,7 +347,7 @@ impl Planner<'_> {
         for version in counted {
             let schema = run.broker.get(&version.queue, version.version).await?;
             bases.extend(
-                self.readable(Some(run.compiled.of_broker(&schema)))
+                self.readable(Some(run.compiled.stored_contract(&schema)))
                     .map(|typed| typed.candidate(version.version)),
             );
         }

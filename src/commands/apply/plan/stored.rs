@@ -37,7 +37,7 @@ impl Planner<'_> {
 
         let mut findings = Vec::new();
         for version in versions.iter().rev().map(|it| it.version).filter(|it| users.uses(*it)) {
-            if let Ok(writer) = run.compiled.of_broker(&run.broker.get(queue, version).await?)
+            if let Ok(writer) = run.compiled.stored_contract(&run.broker.get(queue, version).await?)
                 && let Some(harm) = new_harm(&new.contract, &before.contract, &writer.contract)
             {
                 findings.extend(users.harm_finding(version, harm));

@@ -85,13 +85,13 @@ struct Services {
 /// Fails if an import is missing, or if a file does not decode.
 pub fn breaches(raw_files: &[Bytes]) -> Result<Vec<Breach>, SchemaError> {
     match link(raw_files) {
-        Ok(schema) => of_schema(raw_files, &schema),
+        Ok(schema) => linked_breaches(raw_files, &schema),
         Err(error) => breach::of_error(raw_files, &error).map(|breach| vec![breach]).ok_or(error),
     }
 }
 
 /// Like [`breaches`], for files that are already linked.
-pub(crate) fn of_schema(
+pub(crate) fn linked_breaches(
     raw_files: &[Bytes],
     schema: &LinkedFiles,
 ) -> Result<Vec<Breach>, SchemaError> {
@@ -195,7 +195,7 @@ impl<'a> Checker<'a> {
             return;
         }
 
-        ranges::of_message(&mut self.found, message, self.syntax);
+        ranges::check_message(&mut self.found, message, self.syntax);
         names::reserved(&mut self.found, message);
         names::in_json(&mut self.found, message, linked, self.all.schema);
         fields::message_set(&mut self.found, message, linked, self.syntax);
@@ -225,7 +225,7 @@ impl<'a> Checker<'a> {
     fn enumeration(&mut self, scope: &str, enumeration: &EnumDescriptor) {
         let Some(linked) = self.linked_enum(&join(scope, &enumeration.name)) else { return };
         self.options(&[part::ENUM_OPTIONS], Options::Enum, &linked.options);
-        ranges::of_enum(&mut self.found, enumeration);
+        ranges::check_enum(&mut self.found, enumeration);
         enums::reserved(&mut self.found, enumeration);
         enums::aliases(&mut self.found, enumeration, &linked.options);
         enums::first(&mut self.found, enumeration, linked);

@@ -33,7 +33,7 @@ impl Range {
     }
 }
 
-pub(super) fn of_message(found: &mut Findings, message: &MessageDescriptor, syntax: Syntax) {
+pub(super) fn check_message(found: &mut Findings, message: &MessageDescriptor, syntax: Syntax) {
     if syntax == Syntax::Proto3 && !message.extension_range.is_empty() {
         found.add(
             &[part::EXTENSION_RANGE, 0],
@@ -57,7 +57,7 @@ pub(super) fn of_message(found: &mut Findings, message: &MessageDescriptor, synt
     check(found, ranges.collect());
 }
 
-pub(super) fn of_enum(found: &mut Findings, enumeration: &EnumDescriptor) {
+pub(super) fn check_enum(found: &mut Findings, enumeration: &EnumDescriptor) {
     let range = |(at, range): (i32, &crate::descriptor_proto::Range)| Range {
         first: range.start,
         last: range.end,

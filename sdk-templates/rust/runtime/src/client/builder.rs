@@ -120,7 +120,7 @@ impl ClientBuilder {
     #[must_use]
     pub fn address(mut self, address: impl Into<String>) -> ClientBuilder {
         for address in addresses::addresses(&address.into()) {
-            match addresses::of_tls(&address) {
+            match addresses::strip_tls_scheme(&address) {
                 Some(bare) => {
                     self.addresses.0.push(bare.to_owned());
                     self = self.tls();

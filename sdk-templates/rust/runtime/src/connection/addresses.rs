@@ -71,7 +71,7 @@ impl Route {
 const TLS_SCHEME: &str = "qwerqs://";
 
 /// Strips the TLS scheme from an address. Returns `None` if it has none.
-pub(crate) fn of_tls(address: &str) -> Option<&str> {
+pub(crate) fn strip_tls_scheme(address: &str) -> Option<&str> {
     let (scheme, rest) = address.split_at_checked(TLS_SCHEME.len())?;
     scheme.eq_ignore_ascii_case(TLS_SCHEME).then(|| rest.trim_end_matches('/'))
 }
