@@ -6,7 +6,9 @@
 use std::sync::atomic::Ordering;
 
 use qwerq_broker::front_end::ClusterStatus;
-use qwerq_broker::metrics::{CallOutcome, DELETED_QUEUES, Metrics, QueueStats, Stats, Transport};
+use qwerq_broker::metrics::{
+    CallOutcome, DELETED_QUEUES, GroupStats, Metrics, QueueStats, Stats, Transport,
+};
 
 use super::cluster::{self, LeaderChanges};
 use super::page::{Page, plain, seconds, seconds_of_ms};
@@ -605,7 +607,6 @@ fn storage(page: &mut Page, stats: &Stats) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use qwerq_broker::metrics::GroupStats;
 
     fn lines(text: &str, prefix: &str) -> Vec<String> {
         text.lines().filter(|line| line.starts_with(prefix)).map(str::to_owned).collect()
