@@ -151,13 +151,13 @@ impl<'s> Missing<'s> {
                 }
             }
             (Form::Method(name), [range, variable, body @ ..]) if MACROS.contains(name) => {
-                self.visit_loop(name, range, variable, body)
+                self.loop_outcome(name, range, variable, body)
             }
             (_, parts) => first_failure(parts.iter().map(|part| self.outcome(part))),
         }
     }
 
-    fn visit_loop(
+    fn loop_outcome(
         &self,
         name: &str,
         range: &'s Syntax<'s>,
