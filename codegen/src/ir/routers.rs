@@ -62,7 +62,9 @@ pub(super) fn find<'s>(
         router.groups.retain(|group| groups.contains(group));
         router.jobs.push(Job { words: naming::words(job), member });
     }
-    routers.values_mut().for_each(|router| router.name_jobs(diagnostics));
+    for router in routers.values_mut() {
+        router.name_jobs(diagnostics);
+    }
     routers.into_values().collect()
 }
 

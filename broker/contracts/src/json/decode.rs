@@ -208,7 +208,9 @@ fn map(field: &Field, json: &Json, depth: usize) -> Result<Vec<u8>, JsonError> {
     }
 
     let mut out = Vec::new();
-    entries.values().for_each(|entry| put_bytes(field.number, entry, &mut out));
+    for entry in entries.values() {
+        put_bytes(field.number, entry, &mut out);
+    }
     Ok(out)
 }
 
@@ -335,7 +337,9 @@ fn structure(
         }
     }
     let mut out = Vec::new();
-    entries.values().for_each(|entry| put_bytes(1, entry, &mut out));
+    for entry in entries.values() {
+        put_bytes(1, entry, &mut out);
+    }
     Ok(out)
 }
 

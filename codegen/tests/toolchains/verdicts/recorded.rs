@@ -60,6 +60,8 @@ fn by_rule(names: impl Iterator<Item = String>) -> BTreeMap<String, Vec<String>>
     for name in names {
         rules.entry(Input::rule_of(&name).to_owned()).or_default().push(name);
     }
-    rules.values_mut().for_each(|names| names.sort());
+    for names in rules.values_mut() {
+        names.sort();
+    }
     rules
 }
