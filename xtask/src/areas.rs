@@ -101,11 +101,10 @@ pub(crate) const AREAS: &[Area] = &[
             "limits",
             "net",
             "policies",
-            "queue_options",
+            "schedule",
             "serve",
             "session",
             "shard",
-            "start_at",
             "tls",
         ],
         ..NOTHING
