@@ -27,13 +27,15 @@ impl File {
     }
 }
 
-/// Returns the names of the Python or TypeScript test files in `released` that must run.
+/// Returns the names of the Python or TypeScript test files in `released` that must run. If the
+/// shared cases have changed, these include the tests that read them.
 ///
 /// # Errors
 /// When `released` cannot be read.
-pub(crate) fn find(released: &Path, current: &Path) -> Result<Vec<String>> {
-    let (mut pending, mut unchanged): (Vec<File>, Vec<File>) =
-        compare(released, current)?.into_iter().partition(|file| file.has_changed);
+pub(crate) fn find(released: &Path, current: &Path, cases_changed: bool) -> Result<Vec<String>> {
+    let (mut pending, mut unchanged): (Vec<File>, Vec<File>) = compare(released, current)?
+        .into_iter()
+        .partition(|file| file.has_changed || (cases_changed && file.text.contains("suite/cases")));
 
     let mut names = Vec::new();
     while let Some(changed) = pending.pop() {
@@ -87,13 +89,14 @@ mod tests {
             ("jobs.py", ""),
             ("test_pool.py", "import jobs"),
             ("test_startup.py", "from test_pool import run"),
+            ("test_suite.py", "glob('suite/cases')"),
             ("test_tls.py", ""),
         ] {
             fs::write(released.path().join(name), text).unwrap();
             fs::write(current.path().join(name), text).unwrap();
         }
         fs::write(current.path().join(changed), "pass").unwrap();
-        find(released.path(), current.path()).unwrap()
+        find(released.path(), current.path(), changed == "cases").unwrap()
     }
 
     #[test]
@@ -101,6 +104,7 @@ mod tests {
         assert_eq!(after_changing("test_new.py"), [""; 0]);
         assert_eq!(after_changing("test_tls.py"), ["test_tls.py"]);
         assert_eq!(after_changing("jobs.py"), ["test_pool.py", "test_startup.py"]);
-        assert_eq!(after_changing("conftest.py").len(), 3);
+        assert_eq!(after_changing("conftest.py").len(), 4);
+        assert_eq!(after_changing("cases"), ["test_suite.py"]);
     }
 }

@@ -104,13 +104,16 @@ impl ClientTests {
     /// # Errors
     /// When the copy cannot be read.
     pub(crate) fn leave_out_unchanged(&mut self) -> Result<()> {
-        if !changed_tests::is_unchanged(&self.tree.join(CASES), &root().join(CASES))? {
-            return Ok(());
-        }
+        let cases_changed =
+            !changed_tests::is_unchanged(&self.tree.join(CASES), &root().join(CASES))?;
         for client in &OTHER_LANGUAGES {
             let Some(tests) = client.test_folder else { continue };
             let folder = Path::new(client.folder).join(tests);
-            let changed = changed_tests::find(&self.tree.join(&folder), &root().join(&folder))?;
+            let changed = changed_tests::find(
+                &self.tree.join(&folder),
+                &root().join(&folder),
+                cases_changed,
+            )?;
             self.files.insert(client.folder, changed);
         }
         Ok(())
