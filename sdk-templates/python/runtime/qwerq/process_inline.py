@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import sys
 from collections.abc import Callable
 
 from .attempt import awaited
@@ -22,6 +23,9 @@ def runs_inline(test: UnderTest | None, queue: str) -> bool:
     # A child can connect to any other test database.
     if uses_memory_database():
         return True
+    # A plain script that uses the test broker has no mocks to lose.
+    if "pytest" not in sys.modules and "unittest" not in sys.modules:
+        return False
 
     warn_once(
         "the handler runs in a child process, where the test's mocks do not apply; create the test "
