@@ -68,8 +68,12 @@ def test_a_call_that_exceeds_the_jobs_timeout_is_logged_and_not_cancelled(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     worker = qwerq.Worker()
-    worker.handler("exports", timeout=0.02)(fail)
     finished: list[int] = []
+
+    # On a busy machine, a thread would not even start within this timeout.
+    @worker.handler("exports", timeout=0.02)
+    async def export(job: object) -> None:
+        fail(job)
 
     @worker.dead_letter_handler("exports")
     async def give_up(letter: qwerq.DeadLetter[bytes]) -> None:
