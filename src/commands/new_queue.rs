@@ -30,6 +30,15 @@ impl NewQueue {
         Some(NewQueue { name: name.to_owned(), jobs: router::job_queues(client, name).await })
     }
 
+    /// Like [`NewQueue::lookup`], but only for a router's name. Commands that are meant to create a
+    /// queue use it, because the broker's metrics count the lookup of a missing queue as a refusal.
+    pub(super) async fn lookup_router(client: &Client, name: &str) -> Option<NewQueue> {
+        if router::job_queues(client, name).await.is_empty() {
+            return None;
+        }
+        NewQueue::lookup(client, name).await
+    }
+
     /// Fails if the name is a router's, because no worker would read the queue.
     pub(super) fn refuse_router(&self) -> Result<(), Failure> {
         if self.jobs.is_empty() {

@@ -64,7 +64,7 @@ pub(super) async fn run(args: RegisterArgs) -> Result<(), Failure> {
     }
     for candidate in candidates {
         let candidate = SchemaRegister { force: args.force, ..candidate };
-        let new_queue = NewQueue::lookup(&client, &candidate.queue).await;
+        let new_queue = NewQueue::lookup_router(&client, &candidate.queue).await;
         let registered = match args.protected.register(&client, candidate.clone(), rules).await {
             Ok(registered) => registered,
             Err(error) => {

@@ -22,7 +22,7 @@ pub(super) struct CreateArgs {
 pub(super) async fn run(args: CreateArgs) -> Result<(), Failure> {
     let client = args.broker.connect().await?;
     let is_aged = args.options.0.max_age_ms.is_some_and(|age| age > 0);
-    let new_queue = NewQueue::lookup(&client, &args.queue).await;
+    let new_queue = NewQueue::lookup_router(&client, &args.queue).await;
     let queue = client.create_queue(&args.queue, *args.options.0).await?;
     if let Some(new_queue) = new_queue {
         new_queue.warn_if_router();
