@@ -138,7 +138,9 @@ pub(crate) fn survives(worker: impl Fn() -> Command) {
 
     // The confirmation of an ack can be lost with its connection, so check the broker's backlog.
     until_count("every order is settled", u64::MAX, || {
-        said.try_iter().for_each(|line| orders.record(&line));
+        for line in said.try_iter() {
+            orders.record(&line);
+        }
         if broker.metric("qwerq_queue_depth{queue=\"orders\"}") == 0.0 {
             u64::MAX
         } else {

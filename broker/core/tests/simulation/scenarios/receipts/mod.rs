@@ -577,9 +577,9 @@ impl World {
             }
             (Body::Purged { to, .. }, _) => *messages = messages.split_off(to),
             (Body::Sought { .. }, _) => {
-                messages
-                    .values_mut()
-                    .for_each(|message| *message = Message::new(message.properties));
+                for message in messages.values_mut() {
+                    *message = Message::new(message.properties);
+                }
                 self.model.dead_lettered.clear();
                 self.model.void.clone_from(&self.receipts);
             }
