@@ -20,8 +20,10 @@ pub(crate) const STEP_MS: u64 = 100;
 /// leader lease stays below it.
 pub(crate) const SKEW_MS: u64 = 2_000;
 
-/// The smallest step that `status` reports, and how long it does.
+/// The smallest jump of the wall clock that `status` reports.
 const LARGE_STEP_MS: u64 = 10_000;
+
+/// How long `status` keeps reporting such a jump.
 const STEP_REPORTED_FOR_MS: u64 = 24 * 60 * 60 * 1_000;
 
 /// A wait does not count the time that the machine sleeps, so the shard reads the logical clock at

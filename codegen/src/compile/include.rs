@@ -28,7 +28,7 @@ pub(super) struct IncludeDirs {
     root: Option<(PathBuf, Vec<u8>)>,
     /// The files of a folder that are compiled together; empty for one root file.
     together: Vec<String>,
-    /// Those of `together` that have been parsed in parallel, and not yet opened.
+    /// Files that were parsed ahead of time, by name. Each is removed when the compiler opens it.
     parsed: HashMap<String, (ParsedFile, Sources)>,
     pub(super) sources: Sources,
 }

@@ -113,7 +113,8 @@ fn infer(args: &InferArgs) -> Result<Plan, Failure> {
     })
 }
 
-/// Replaces a file atomically, so that a full disk cannot lose its field numbers.
+/// Replaces a file atomically. A partial write, as on a full disk, would lose the field numbers
+/// that the `.proto` file records.
 fn write(update: &FileUpdate) -> io::Result<()> {
     let path = real_path(&update.path);
     let folder = path.parent().unwrap_or(&path);
