@@ -163,6 +163,20 @@ fn invalid_queue_and_field_names_are_refused() {
 }
 
 #[test]
+fn deeply_nested_rust_is_refused_but_comparisons_and_shifts_are_not() {
+    let project = Project::empty();
+    for (open, close) in [("Box<", ">"), ("HashMap<u8, ", ">"), ("[", "]"), ("&", "")] {
+        let source = job(&format!("a: {}u8{}", open.repeat(5_000), close.repeat(5_000)));
+        contains_all(&infer_rust(&project, 1, &source), &["main.rs", "more than 100 levels"]);
+    }
+
+    let comparisons = "if a < b {} ".repeat(200);
+    let shifts = "a << b, ".repeat(200);
+    let source = format!("{} fn f() {{ {comparisons} g({shifts}); }}", job("a: u8"));
+    contains_all(&infer_rust(&project, 0, &source), &["+ message Job"]);
+}
+
+#[test]
 fn changes_that_could_misread_or_leak_data_are_reported() {
     for (before, after, exit, expected) in [
         ("T(u8, u8, u8)", "T(u8, u8)", 1, "another length"),

@@ -9,6 +9,7 @@ mod field_types;
 mod item;
 mod known_types;
 mod members;
+mod nesting;
 mod sources;
 
 use heck::ToSnakeCase;

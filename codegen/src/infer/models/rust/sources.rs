@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use syn::{ReturnType, Stmt, UseTree};
 
 use super::item::{Attributes, Body, Field, Item, RustType, Variant, last_segment, plain_name};
+use super::nesting::{DEPTH_MAX, is_too_deep};
 use crate::diagnostic::Diagnostic;
 use crate::folder::{is_left_out, real_path};
 use crate::infer::models::text_file::TextFile;
@@ -149,6 +150,17 @@ impl Sources {
 
     fn read_file(&mut self, path: &Path) -> Result<(), Diagnostic> {
         let text = TextFile::read(path)?.text;
+        if is_too_deep(&text) {
+            // An unrelated file, such as a generated one, must not stop the command.
+            if !text.contains("qwerq") {
+                return Ok(());
+            }
+            let message = format!("the code is nested more than {DEPTH_MAX} levels deep");
+            return Err(Diagnostic::error(message)
+                .at(path.display().to_string(), None)
+                .help("simplify the type, or move the nested code to another file"));
+        }
+
         match syn::parse_file(&text) {
             Ok(file) => {
                 let module =
