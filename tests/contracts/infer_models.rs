@@ -177,6 +177,12 @@ fn deeply_nested_rust_is_refused_but_comparisons_and_shifts_are_not() {
 }
 
 #[test]
+fn a_newtype_that_is_a_map_of_itself_is_refused() {
+    let source = job("tree: Tree") + "#[derive(qwerq::Field)] struct Tree(HashMap<String, Tree>);";
+    contains_all(&infer_rust(&Project::empty(), 1, &source), &["`Job.tree`", "is unknown"]);
+}
+
+#[test]
 fn changes_that_could_misread_or_leak_data_are_reported() {
     for (before, after, exit, expected) in [
         ("T(u8, u8, u8)", "T(u8, u8)", 1, "another length"),

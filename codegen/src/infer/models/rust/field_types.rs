@@ -119,10 +119,8 @@ impl<'a> Drafter<'a> {
         value: &RustType,
         scope: Scope<'a>,
     ) -> Result<FieldType, Unknown> {
-        // `#[qwerq(string)]` is meant for the part that has no protobuf type without it.
-        let native = Scope { as_string: false, ..scope };
-        let value = self.single(value, native).or_else(|_| self.single(value, scope))?;
-        let key_type = self.single(key, native).or_else(|_| self.single(key, scope))?;
+        let value = self.entry_part(value, scope)?;
+        let key_type = self.entry_part(key, scope)?;
         let name = match plain_scalar(key_type.element.name()) {
             Some(name) if !matches!(name, "bytes" | "double" | "float") => name,
             _ if scope.as_string => "string",
@@ -132,6 +130,14 @@ impl<'a> Drafter<'a> {
             }
         };
         Ok(value.with_label(Label::Map(name.to_owned())))
+    }
+
+    /// Maps a key or a value. `#[qwerq(string)]` applies only if it has no protobuf type otherwise.
+    fn entry_part(&mut self, ty: &RustType, scope: Scope<'a>) -> Result<FieldType, Unknown> {
+        match self.single(ty, Scope { as_string: false, ..scope }) {
+            Err(_) if scope.as_string => self.single(ty, scope),
+            native => native,
+        }
     }
 
     fn map_item(&mut self, item: &'a Item, hops: usize) -> Result<FieldType, Unknown> {
