@@ -45,7 +45,8 @@ pub(crate) const REDRIVE_GROUP: &str = "qwerq-redrive-group";
 /// On such a copy: the offset of the original message.
 pub(crate) const REDRIVE_OFFSET: &str = "qwerq-redrive-offset";
 
-/// Whether a header is one of the two that mark a redriven copy.
+/// Whether a header is one of the two that mark a redriven copy. Requests drop them instead of
+/// failing, so that a handler can forward all headers of its message.
 pub(crate) fn is_redrive_mark(name: &str) -> bool {
     name == REDRIVE_GROUP || name == REDRIVE_OFFSET
 }

@@ -87,30 +87,39 @@ fn only_its_group_reads_a_redriven_copy() {
         ..wire::Publish::default()
     });
     assert_eq!(raw.stored("forwarded")[0].headers, []);
+    let schedule = "schedule create again -q forwarded --every 1h --body x";
+    run(&broker, &words(&format!("{schedule} --header qwerq-redrive-group=mail")));
 }
 
 #[test]
-fn a_redrive_warns_without_the_option_which_then_hides_its_copies() {
+fn without_the_option_a_redrive_warns_and_adds_no_headers() {
     let (broker, mut raw) = stream("--redrive-scope stream");
+    publish(&mut raw, "orders", 0..1);
+    contains_all(&redrive(&broker, 0), &["warning", "queue update orders --redrive-scope group"]);
+
+    let stored = raw.stored("orders");
+    assert_eq!(stored[1].headers, stored[0].headers);
+    assert!(get(&broker, "/api/v1/status")["data_format"].as_u64().unwrap() < 12);
+}
+
+#[test]
+fn removing_the_option_reveals_the_copies_until_it_is_set_again() {
+    let (broker, mut raw) = stream("--redrive-scope group");
     // The search for the copy takes several steps.
     publish(&mut raw, "orders", 0..2_500);
-    let remedy = "queue update orders --redrive-scope group";
-    contains_all(&redrive(&broker, 0), &["warning", remedy]);
+    redrive(&broker, 0);
+    run(&broker, &words("queue update orders --redrive-scope stream"));
     run(&broker, &words("group create late -q orders --from offset=2499"));
     let tail = || {
         let page = get(&broker, "/api/v1/streams/orders/messages?from=offset=2499");
         seqs(page["messages"].as_array().unwrap())
     };
     assert_eq!(tail(), [2_499, 2_500]);
-    assert!(get(&broker, "/api/v1/status")["data_format"].as_u64().unwrap() < 12);
 
-    run(&broker, &words(remedy));
+    run(&broker, &words("queue update orders --redrive-scope group"));
     assert_eq!(tail(), [2_499]);
     assert_eq!(drain(&mut raw, "orders", "late"), [2_499]);
     assert_eq!(broker.metric("qwerq_group_lag{queue=\"orders\",group=\"mail\"}"), 2_500.0);
-
-    run(&broker, &words("queue update orders --redrive-scope stream"));
-    assert_eq!(tail(), [2_499, 2_500]);
 }
 
 #[test]

@@ -8,6 +8,7 @@ use qwerq_core::schedule::Template;
 use qwerq_proto::wire::{self, PublishItem};
 use qwerq_proto::{ErrorCode, size};
 
+use crate::dead_letter::is_redrive_mark;
 use crate::limits::{HEADERS_MAX, SCHEDULE_MESSAGE_BYTES_MAX};
 use crate::session::item::{check_item, message_size, priority_of};
 
@@ -41,7 +42,8 @@ pub(crate) fn item_of(message: &Template) -> PublishItem {
 }
 
 /// The reverse of [`item_of`]. It checks the rules that do not depend on the queue.
-pub(crate) fn template_of(item: PublishItem) -> Result<Template, wire::Error> {
+pub(crate) fn template_of(mut item: PublishItem) -> Result<Template, wire::Error> {
+    item.headers.retain(|header| !is_redrive_mark(&header.name));
     check_item(&item)?;
     let headers_max = HEADERS_MAX - SCHEDULE_HEADERS.len();
     if item.headers.len() > headers_max {

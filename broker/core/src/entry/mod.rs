@@ -260,7 +260,7 @@ pub enum Body {
         /// Their positions in that queue.
         seqs: Vec<Seq>,
     },
-    /// Hides copies that were redriven before their stream had `redrive_scope = group`.
+    /// Hides the marked copies of a stream that has got `redrive_scope = group` again.
     CopiesHidden {
         /// The stream.
         queue: QueueId,

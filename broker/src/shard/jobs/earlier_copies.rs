@@ -1,4 +1,5 @@
-//! Finds and hides the copies of earlier redrives when a stream gets `redrive_scope = group`.
+//! Hides the marked copies of earlier redrives when a stream gets `redrive_scope = group` again.
+//! Removing the option, as a rollback requires, discards their index.
 
 use std::ops::Range;
 
