@@ -360,3 +360,24 @@ fn a_dump_does_not_decode_dead_letters_with_a_later_contract_of_their_holder() {
     bank.register("failed", NEW);
     contains_all(&bank.run("queue dump failed --bodies"), &["no available contract"]);
 }
+
+#[test]
+fn a_dead_letter_keeps_its_version_when_its_holder_gets_a_contract_later() {
+    let bank = Bank::new();
+    bank.register("pay", OLD);
+    bank.run("queue create failed");
+    bank.run("queue update pay --dead-letter-queue failed");
+    bank.dead_letter();
+    bank.register("pay", NEW);
+    bank.register("failed", NEW);
+
+    assert_eq!(bank.counts(), [json!([0, 0, 1]), json!([0, 0, 0])]);
+    contains_all(&bank.run("dlq peek pay --where cents==991"), &["\"991\""]);
+    let mut consumer = bank.consumer(2, |consume| consume.queue = "failed".into());
+    contains_all(&consumer.take(1)[0].warning, &["`Payment.cents`"]);
+    drop(consumer);
+    until("the lease has ended", || bank.raw().info("failed").in_flight == 0);
+
+    bank.run("dlq redrive pay");
+    contains_all(&bank.run("peek pay"), &["\"991\""]);
+}

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use qwerq_contracts::registry::{ContractVersion, Registry};
 use qwerq_core::dispatch::Reason;
 use qwerq_core::stored::Fields;
-use qwerq_core::{Queue, State};
+use qwerq_core::{Millis, Queue, State};
 use qwerq_proto::wire;
 
 use crate::dead_letter::{CONTRACT_QUEUE, FAILED_AT, REASON, SOURCE_QUEUE};
@@ -40,6 +40,29 @@ impl<'a> Versioned<'a> for &'a wire::Delivered {
     }
 }
 
+/// Returns the wall-clock time since which a queue numbers the versions of its messages, or `None`
+/// if it has no contract. The time is 0 if its first contract has been deleted.
+pub(super) fn typed_since(queue: &Queue) -> Option<Millis> {
+    let schemas = queue.schemas();
+    schemas.active()?;
+    Some(schemas.version(1).map_or(0, |first| first.registered_at))
+}
+
+/// Whether a message's version number refers to the contract of its holder, given the holder's
+/// [`typed_since`]. A dead letter that arrived before then still has the number of its source.
+pub(super) fn is_numbered_by_holder<'a>(
+    since: Option<Millis>,
+    message: impl Versioned<'a>,
+) -> bool {
+    let Some(since) = since else { return false };
+    message.header(CONTRACT_QUEUE).is_none() && !has_failed_before(message, since)
+}
+
+fn has_failed_before<'a>(message: impl Versioned<'a>, time: Millis) -> bool {
+    let Some(text) = message.header(FAILED_AT) else { return false };
+    timestamp::parse_ms(text).is_ok_and(|failed_at| failed_at < time)
+}
+
 /// Returns the queue whose contract validated a message of `holder`, if any.
 pub(super) fn contract_queue<'a>(
     holder: &'a Queue,
@@ -48,8 +71,10 @@ pub(super) fn contract_queue<'a>(
     if message.version() == 0 || message.header(REASON) == Some(Reason::Invalid.word()) {
         return None;
     }
-    let own = holder.schemas().active().map(|_| &*holder.name);
-    message.header(CONTRACT_QUEUE).or(own).or_else(|| message.header(SOURCE_QUEUE))
+    if is_numbered_by_holder(typed_since(holder), message) {
+        return Some(&*holder.name);
+    }
+    message.header(CONTRACT_QUEUE).or_else(|| message.header(SOURCE_QUEUE))
 }
 
 /// Returns the version that validated a message of `holder`. Returns `None` if there was none, or
@@ -65,8 +90,7 @@ pub(super) fn written_version<'a>(
 
     // Dead letters outlive their queue, and a new queue of that name starts again at version 1.
     let may_be_older = holder.id <= owner.id;
-    let failed_at = message.header(FAILED_AT).and_then(|time| timestamp::parse_ms(time).ok());
-    if may_be_older && failed_at.is_some_and(|time| time < record.registered_at) {
+    if may_be_older && has_failed_before(message, record.registered_at) {
         return None;
     }
     registry.get(&owner.name)?.version(record.version).cloned()

@@ -241,6 +241,24 @@ impl<'a> Fields<'a> {
         std::str::from_utf8(named.next()?.field(2)).ok()
     }
 
+    /// Returns the contract version, or `None` if the message has one of these headers. It reads
+    /// the message only once, because it runs for each delivery.
+    #[must_use]
+    pub fn schema_version_unless(self, headers: &[&str]) -> Option<u32> {
+        let mut version = 0;
+        for (number, bytes, whole) in self.whole() {
+            if number == 8 {
+                version = Fields(whole).schema_version();
+            } else if number == 9 {
+                let name = Fields(bytes).field(1);
+                if headers.iter().any(|header| header.as_bytes() == name) {
+                    return None;
+                }
+            }
+        }
+        Some(version)
+    }
+
     /// Returns a length-delimited field, or an empty slice if it is absent.
     pub(crate) fn field(self, wanted: u64) -> &'a [u8] {
         self.all().find(|(number, _)| *number == wanted).map_or(&[], |(_, bytes)| bytes)
@@ -345,6 +363,9 @@ mod tests {
             (fields.header("trace"), fields.header("empty"), fields.header("trac")),
             (Some("1"), Some(""), None)
         );
+
+        assert_eq!(fields.schema_version_unless(&["trac"]), Some(3));
+        assert_eq!(fields.schema_version_unless(&["trac", "empty"]), None);
 
         let mut with_attachment = Vec::new();
         attachment(&mut with_attachment, &[6; 200]);

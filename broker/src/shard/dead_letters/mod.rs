@@ -19,7 +19,7 @@ use crate::dead_letter::Cause;
 use crate::limits::MOVED_BYTES;
 use crate::replay::MovedMessage;
 
-pub(super) use named::{arriving_in, is_kept, version_in};
+pub(super) use named::{arriving_in, is_kept, version_in_source};
 
 impl Shard {
     /// Writes the dead letters that dispatch has proposed into the batch. Nothing was committed

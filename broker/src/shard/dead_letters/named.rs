@@ -14,7 +14,9 @@ use crate::session::RESERVED_HEADER;
 use crate::session::item::priority_of;
 use crate::shard::inspect::View;
 use crate::shard::publish::relations::PARTS_HEADERS;
-use crate::shard::written_version::{contract_queue, written_version};
+use crate::shard::written_version::{
+    contract_queue, is_numbered_by_holder, typed_since, written_version,
+};
 
 /// The history of a message that has been a dead letter before.
 #[derive(Default)]
@@ -45,9 +47,22 @@ pub(in crate::shard) fn arriving_in(
     }
 }
 
+/// Returns the version of a dead letter in `holder`, as the contract of `source` numbers it.
+pub(in crate::shard) fn version_in_source(
+    source: &Queue,
+    holder: &Queue,
+    message: &wire::Delivered,
+) -> u32 {
+    if is_numbered_by_holder(typed_since(holder), message) {
+        version_in(source, holder, message.schema_version)
+    } else {
+        message.schema_version
+    }
+}
+
 /// Translates a contract version of `from` to its number in the contract of `queue`. Falls back to
 /// the active version, or to 0 if there is none.
-pub(in crate::shard) fn version_in(queue: &Queue, from: &Queue, version: u32) -> u32 {
+fn version_in(queue: &Queue, from: &Queue, version: u32) -> u32 {
     let schemas = queue.schemas();
     let version = from.schemas().version(version);
     version

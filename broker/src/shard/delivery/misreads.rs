@@ -20,7 +20,7 @@ use qwerq_core::{
 use qwerq_proto::{Excerpt, wire};
 use rustc_hash::FxHashMap;
 
-use crate::dead_letter::CONTRACT_QUEUE;
+use crate::dead_letter::{CONTRACT_QUEUE, FAILED_AT};
 use crate::limits::MESSAGE_BYTES_MAX;
 use crate::metrics::MisreadStats;
 use crate::shard::clients::seen::DeclaredContract;
@@ -113,9 +113,9 @@ impl TypedConsumer {
         queue: QueueId,
         message: Fields<'_>,
     ) -> Option<Misread> {
-        let version = message.schema_version();
-        let is_foreign = message.header(CONTRACT_QUEUE).is_some();
-        if version == 0 || !is_foreign && self.readable.contains(&version) {
+        // The version number of a moved message may refer to another queue's contract.
+        let own_version = message.schema_version_unless(&[CONTRACT_QUEUE, FAILED_AT]);
+        if own_version.is_some_and(|version| version == 0 || self.readable.contains(&version)) {
             return None;
         }
 
@@ -127,7 +127,9 @@ impl TypedConsumer {
             .find_map(|name| registry.get(name)?.by_fingerprint(&self.fingerprint).cloned())?;
 
         let reading = registry.reading(&reader.contract, &writer.contract, self.fields.as_ref());
-        if !reading.may_misread() && !is_foreign && holder.schemas().active().is_some() {
+        if let Some(version) = own_version
+            && !reading.may_misread()
+        {
             self.readable.push(version);
         }
         let difference = reading.misread(message.payload().0)?.clone();

@@ -7,12 +7,14 @@ use std::sync::Arc;
 
 use qwerq_contracts::registry::{ContractVersion, Registry};
 use qwerq_contracts::{EXPRESSION_BYTES_MAX, ExpressionError, Filter, Unknown};
+use qwerq_core::Queue;
 use qwerq_core::dispatch::Reason;
 use qwerq_core::stored::Fields;
 use qwerq_proto::{ErrorCode, Excerpt, excerpt, name, wire};
 
 use super::other_versions::OtherVersions;
 use crate::dead_letter::REASON;
+use crate::shard::written_version::typed_since;
 
 /// The queue whose contract a filter on `queue` uses. Dead letters have the contract of the queue
 /// that they come from.
@@ -51,10 +53,8 @@ impl Matcher {
     }
 
     /// Declares that the messages are dead letters in `holder`, which may number its own versions.
-    pub(in crate::shard) fn set_holder(&mut self, registry: &Registry, holder: &str) {
-        if let Some(contract) = registry.get(holder).filter(|it| it.active().is_some()) {
-            self.others.numbering = contract;
-        }
+    pub(in crate::shard) fn set_holder(&mut self, registry: &Registry, holder: &Queue) {
+        self.others.holder = registry.get(&holder.name).zip(typed_since(holder));
     }
 
     /// Whether a group's filter definitely does not match a payload that its version accepts.

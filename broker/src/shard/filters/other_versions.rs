@@ -5,11 +5,13 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use qwerq_contracts::registry::{ContractVersion, QueueContract};
 use qwerq_contracts::{Contract, Filter, Fingerprint};
+use qwerq_core::Millis;
 use qwerq_core::stored::Fields;
 use qwerq_proto::Excerpt;
 use rustc_hash::FxHashMap;
 
 use crate::dead_letter::CONTRACT_QUEUE;
+use crate::shard::written_version::is_numbered_by_holder;
 
 /// The filter for the messages of one version, or the reason why they cannot be evaluated.
 type Compiled = Result<Filter, Excerpt>;
@@ -19,8 +21,8 @@ type Compiled = Result<Filter, Excerpt>;
 pub(super) struct OtherVersions {
     queue: Arc<str>,
     contract: Arc<QueueContract>,
-    /// The contract of the queue that holds the messages, to which their version numbers refer.
-    pub(super) numbering: Arc<QueueContract>,
+    /// The contract of the dead letter queue that holds the messages, and since when it has one.
+    pub(super) holder: Option<(Arc<QueueContract>, Millis)>,
     expression: Arc<str>,
     compiled: Arc<Mutex<FxHashMap<Fingerprint, Compiled>>>,
 }
@@ -33,7 +35,7 @@ impl OtherVersions {
     ) -> OtherVersions {
         OtherVersions {
             queue: queue.into(),
-            numbering: Arc::clone(&contract),
+            holder: None,
             contract,
             expression: expression.into(),
             compiled: Arc::default(),
@@ -48,14 +50,15 @@ impl OtherVersions {
         active: &Contract,
         filter: &Filter,
     ) -> Option<Compiled> {
-        let contract = match message.header(CONTRACT_QUEUE) {
-            None => &self.numbering,
-            Some(queue) if queue == &*self.queue => &self.contract,
-            Some(_) => return None,
+        let contract = match &self.holder {
+            Some((holder, since)) if is_numbered_by_holder(Some(*since), message) => holder,
+            _ => &self.contract,
         };
         let written = contract.version(message.schema_version())?;
         let fingerprint = written.contract.fingerprint();
-        if fingerprint == active.fingerprint() {
+        if fingerprint == active.fingerprint()
+            || message.header(CONTRACT_QUEUE).is_some_and(|queue| queue != &*self.queue)
+        {
             return None;
         }
 

@@ -13,14 +13,14 @@ use qwerq_core::{DelayedKey, Queue, QueueId, Seq, Space};
 use qwerq_proto::{Opcode, wire};
 
 use super::{Reader, Step, View};
-use crate::dead_letter::{CONTRACT_QUEUE, SOURCE_QUEUE};
+use crate::dead_letter::SOURCE_QUEUE;
 use crate::runtime;
 use crate::session::Requester;
 use crate::shard::Fault;
 use crate::shard::connections::reply::{self, Handled};
 use crate::shard::jobs::budget::Meter;
 use crate::shard::lookup::{queue_of, version_with};
-use crate::shard::written_version::written_version;
+use crate::shard::written_version::{is_numbered_by_holder, typed_since, written_version};
 
 /// How long one place is counted. After that, the result is a lower bound.
 const PLACE_TIME: Duration = Duration::from_secs(2);
@@ -88,7 +88,7 @@ impl View<'_> {
         }
 
         let registry = &self.deps.registry;
-        let record = if is_own && message.header(CONTRACT_QUEUE).is_none() {
+        let record = if is_own && is_numbered_by_holder(typed_since(queue), message) {
             queue.schemas().version(message.schema_version())
         } else {
             written_version(self.state, registry, holder, message)

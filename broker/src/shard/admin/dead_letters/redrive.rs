@@ -33,7 +33,7 @@ use crate::shard::admin::committer::Committer;
 use crate::shard::admin::{Admin, Planner};
 use crate::shard::audit::value;
 use crate::shard::connections::reply::Handled;
-use crate::shard::dead_letters::{is_kept, version_in};
+use crate::shard::dead_letters::{is_kept, version_in_source};
 use crate::shard::filters::search::Search;
 use crate::shard::find_field::hashes_in;
 use crate::shard::inspect::dead_letters::source_name;
@@ -425,7 +425,7 @@ impl Admin<'_> {
             .then(|| self.reader.begin_search(source, &wanted.filter))
             .transpose()?;
         if let (Some(search), Some(dlq)) = (&mut search, dlq) {
-            search.matcher.set_holder(&self.view.deps.registry, &dlq.name);
+            search.matcher.set_holder(&self.view.deps.registry, dlq);
         }
 
         // A scan that continues from the named queue into the `.dlq` gets a new end here.
@@ -678,12 +678,11 @@ impl Planner<'_> {
         dead_letters: &mut [(Seq, Properties, wire::Delivered)],
     ) {
         let state = self.view.state;
-        let holder = state.queue(holder).filter(|holder| holder.schemas().active().is_some());
-        let Some((holder, source)) = holder.zip(state.queue_named(source)) else { return };
+        let Some((holder, source)) = state.queue(holder).zip(state.queue_named(source)) else {
+            return;
+        };
         for (.., message) in dead_letters {
-            if header(message, CONTRACT_QUEUE).is_none() {
-                message.schema_version = version_in(source, holder, message.schema_version);
-            }
+            message.schema_version = version_in_source(source, holder, message);
         }
     }
 

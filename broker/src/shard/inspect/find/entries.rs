@@ -12,9 +12,9 @@ use rustc_hash::FxHashMap;
 
 use super::FOUND_BYTES_MAX;
 use super::scan::{Hit, Place, Source};
-use crate::dead_letter::{ATTEMPTS, CONTRACT_QUEUE, ERROR, FAILED_AT, GROUP, REASON, SOURCE_SEQ};
+use crate::dead_letter::{ATTEMPTS, ERROR, FAILED_AT, GROUP, REASON, SOURCE_SEQ};
 use crate::shard::Fault;
-use crate::shard::dead_letters::version_in;
+use crate::shard::dead_letters::version_in_source;
 use crate::shard::inspect::messages::SETTLED;
 use crate::shard::inspect::{Reader, View, records};
 use crate::shard::publish::relations::wire_parts;
@@ -171,14 +171,7 @@ fn dead_letter_entry(source: &Queue, holder: &Queue, mut entry: wire::Tracked) -
         ..entry
     };
     let seq = header(SOURCE_SEQ).parse().unwrap_or(0);
-
-    // A dead letter queue with its own contract numbers the versions differently.
-    let is_renumbered = holder.schemas().active().is_some() && header(CONTRACT_QUEUE).is_empty();
-    let schema_version = if is_renumbered {
-        version_in(source, holder, message.schema_version)
-    } else {
-        message.schema_version
-    };
+    let schema_version = version_in_source(source, holder, &message);
     wire::Tracked { message: Some(wire::Delivered { seq, schema_version, ..message }), ..entry }
 }
 
