@@ -174,6 +174,10 @@ impl Misreads {
         message: Outgoing,
         send: impl FnOnce(&[u8]),
     ) -> Result<bool, Fault> {
+        if !self.consumers.contains_key(&message.to.session) {
+            return Ok(payloads.with(message.queue, message.seq, send)?.is_some());
+        }
+
         let sent = payloads.with(message.queue, message.seq, |stored| {
             self.screen(state, registry, message, stored).map(|bytes| send(&bytes))
         })?;

@@ -211,8 +211,9 @@ impl Pools {
         self.get(serial).is_some_and(|(_, pool)| pool.is_weighted)
     }
 
-    /// Whether a member's turn is worth waiting for. A pool that is prefetching does not wait,
-    /// because its jobs may be shorter than a commit.
+    /// Whether the pool may keep a slot free until a member's ack is durable. That helps only if
+    /// the member has a weight above 1, and another member would take the slot. A pool that is
+    /// prefetching does not wait, because its jobs may be shorter than a commit.
     pub(crate) fn may_defer_turn(&self, serial: u64) -> bool {
         self.get(serial).is_some_and(|(member, pool)| {
             member.weight > 1 && pool.load.has_free_slot() && !pool.line.is_empty()
