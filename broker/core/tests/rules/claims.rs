@@ -281,3 +281,15 @@ fn check_steps(steps: &[(u8, usize, usize)]) {
     }
     assert_eq!(leader.state.queue(QUEUE).expect("it exists").stored_messages(), 0);
 }
+
+#[test]
+fn explain_names_the_wait_of_a_sole_consumer_for_unclaimed_leases() {
+    let mut leader = Leader::new(&[0; 9], 0);
+    leader.start_worker(None);
+    leader.pass(1_000);
+    leader.restart();
+    assert_eq!(leader.start_worker(None), []);
+
+    let obstacle = leader.dispatch.explain_message(&leader.state, leader.now, leader.group, 8);
+    assert_eq!(obstacle.name(), "awaits-return");
+}

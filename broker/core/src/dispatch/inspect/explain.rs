@@ -169,14 +169,16 @@ impl Dispatch {
         }
     }
 
-    /// Returns the reason why no consumer can take a message, or `None` if a consumer has credit.
+    /// Returns the reason why no consumer can take a message, or `None` if one can.
     fn explain_consumers(&self, key: GroupKey) -> Option<Obstacle> {
         let live = self.groups.get(&key)?;
         if live.consumers == 0 {
             return Some(Obstacle::NoConsumer);
         }
-        if live.least_loaded().is_some() {
-            return None;
+        if let Some(consumer) = live.least_loaded() {
+            let earlier = *live.returns.pending.first()?;
+            let waits = live.awaits_returns(self.subscriptions.get(&consumer)?);
+            return waits.then_some(Obstacle::AwaitsReturn { earlier });
         }
 
         let mut consumers = Consumers::default();

@@ -59,6 +59,11 @@ pub enum Obstacle {
         /// The maximum remaining wait for the reserved consumer to become idle.
         remaining_ms: Option<u64>,
     },
+    /// The group's only consumer waits for a message of its predecessor, to keep the order.
+    AwaitsReturn {
+        /// The position of that message.
+        earlier: Seq,
+    },
     /// The group has no consumer.
     NoConsumer,
     /// No consumer has credit.
@@ -149,6 +154,7 @@ impl Obstacle {
             Obstacle::BackingOff { .. } => "backing-off",
             Obstacle::KeyBlocked { .. } => "key-blocked",
             Obstacle::IsolatedSuspect { .. } => "isolated-suspect",
+            Obstacle::AwaitsReturn { .. } => "awaits-return",
             Obstacle::NoConsumer => "no-consumer",
             Obstacle::NoCredit(_) => "no-credit",
             Obstacle::SilentConsumers(_) => "silent-consumers",

@@ -327,6 +327,10 @@ impl<'a> Explainer<'a> {
                     "message {seq} is an isolated suspect on its last attempt and waits {until}"
                 )
             }
+            Obstacle::AwaitsReturn { earlier } => format!(
+                "message {seq} waits up to 10s for message {earlier} to return from a former \
+                 consumer, so that group `{group}` keeps its order"
+            ),
             Obstacle::NoConsumer => {
                 format!("message {seq} is ready, and group `{group}` has no consumer")
             }
@@ -371,6 +375,7 @@ impl<'a> Explainer<'a> {
                 add("waits_in_client", waits);
             }
             Obstacle::Settling { attempt } => add("attempt", attempt),
+            Obstacle::AwaitsReturn { earlier } => add("blocked_by", earlier),
             Obstacle::BackingOff { attempts, remaining_ms } => {
                 add("attempts", attempts);
                 add("max_deliveries", &most);
