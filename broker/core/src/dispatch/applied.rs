@@ -253,6 +253,7 @@ impl Dispatch {
             let live = self.groups.get_mut(&key).expect("looked up above");
             live.avoided.extend(lease.map(|lease| (ended.seq, lease.subscription.session)));
             live.bounces.remove(&ended.seq);
+            live.returns.forget_releases(ended.seq);
             if ended.cause == Cause::Expired && lease.is_some_and(|it| !it.subscription.is_pull()) {
                 live.returns.released.insert(ended.seq);
             }

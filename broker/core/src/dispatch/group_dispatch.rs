@@ -205,6 +205,7 @@ impl GroupDispatch {
     pub(crate) fn forget(&mut self, seq: Seq, group: &Group) -> Option<Millis> {
         self.forget_copy(seq);
         self.returns.forget(seq);
+        self.returns.forget_releases(seq);
         if !self.reported_gaps.is_empty() {
             self.reported_gaps.remove(&seq);
         }

@@ -56,6 +56,15 @@ fn a_message_loses_its_place_when_it_has_crashed_four_consumers() {
 }
 
 #[test]
+fn a_script_that_releases_the_same_messages_in_every_run_reaches_later_ones() {
+    let run = "; lease 30s x2; credit x0; release a; release b; close";
+    for (runs, expected) in [(3, "a #1; b #1; c #1; d #1"), (4, "a #1; c #1; b #1; d #1")] {
+        let setup = format!("publish a b c d{}", run.repeat(runs));
+        check_after(QueueOptions::default(), &setup, "lease 30s", expected);
+    }
+}
+
+#[test]
 fn only_its_group_reads_a_redriven_copy_and_only_until_it_has_handled_it() {
     let setup = "publish a b; lease 30s; reject a; ack b; close; redrive a; publish c; crash";
     for (steps, expected) in [

@@ -19,6 +19,11 @@ use crate::ids::Seq;
 /// which crashes every consumer cannot block the others.
 const FAILED_ATTEMPTS_MAX: u32 = 3;
 
+/// If consumers release the same message more often than this, they are passing over it on purpose.
+/// A release counts no attempt, so a script that exits after a few messages would otherwise get the
+/// same ones in every run.
+const RELEASES_MAX: u32 = 3;
+
 /// How the delivered messages of a group return. A message leaves these sets with its next
 /// delivery.
 #[derive(Debug, Default)]
@@ -29,6 +34,9 @@ pub(crate) struct Returns {
     pub(crate) released: BTreeSet<Seq>,
     /// Leased messages that no consumer holds. They wait for a commit or for a claim.
     pub(crate) pending: BTreeSet<Seq>,
+    /// The oldest message that subscriptions have released, and how often. Later messages do not
+    /// count, because they may only have been prefetched behind it.
+    oldest_released: Option<(Seq, u32)>,
 }
 
 impl Returns {
@@ -53,6 +61,21 @@ impl Returns {
     pub(crate) fn forget_below(&mut self, to: Seq) {
         self.interrupted = self.interrupted.split_off(&to);
         self.released = self.released.split_off(&to);
+        self.oldest_released.take_if(|(oldest, _)| *oldest < to);
+    }
+
+    /// Forgets the releases of a message that is settled, or whose attempt has ended.
+    #[inline]
+    pub(crate) fn forget_releases(&mut self, seq: Seq) {
+        self.oldest_released.take_if(|(oldest, _)| *oldest == seq);
+    }
+
+    fn count_release(&mut self, seq: Seq) {
+        self.oldest_released = match self.oldest_released {
+            Some((oldest, _)) if oldest < seq => return,
+            Some((oldest, count)) if oldest == seq => Some((seq, count.saturating_add(1))),
+            _ => Some((seq, 1)),
+        };
     }
 }
 
@@ -77,10 +100,18 @@ impl GroupDispatch {
         self.skipped += self.reported_gaps.remove(&seq).unwrap_or(0);
     }
 
+    /// Marks a message that returns without an attempt as interrupted, unless the group's consumers
+    /// pass over messages. They keep no order then; see [`RELEASES_MAX`].
+    fn interrupt_if_in_order(&mut self, seq: Seq) {
+        if self.returns.oldest_released.is_none_or(|(_, count)| count <= RELEASES_MAX) {
+            self.interrupt(seq);
+        }
+    }
+
     /// Marks the released messages as interrupted, because the group's last consumer has left.
     pub(crate) fn interrupt_released(&mut self) {
         for seq in std::mem::take(&mut self.returns.released) {
-            self.interrupt(seq);
+            self.interrupt_if_in_order(seq);
             if self.ready.contains(&seq) {
                 self.returned.push(seq);
             }
@@ -103,7 +134,7 @@ impl Dispatch {
     /// Releases a lease whose consumer is gone.
     pub(crate) fn interrupt_lease(&mut self, counter: u64) {
         if let Some(&Lease { group, seq, settling: false, .. }) = self.leases.get(counter) {
-            self.live_mut(group).interrupt(seq);
+            self.live_mut(group).interrupt_if_in_order(seq);
             self.release_lease(counter);
         }
     }
@@ -118,10 +149,16 @@ impl Dispatch {
     /// Records why a client releases a lease.
     pub(crate) fn note_release(&mut self, counter: u64) {
         let lease = *self.leases.get(counter).expect("the caller has checked it");
-        if lease.is_recalled || self.has_left(&lease) {
-            self.live_mut(lease.group).interrupt(lease.seq);
+        let has_left = self.has_left(&lease);
+        let live = self.live_mut(lease.group);
+        if lease.is_recalled {
+            live.interrupt(lease.seq);
+        } else if has_left {
+            live.returns.count_release(lease.seq);
+            live.interrupt_if_in_order(lease.seq);
         } else if !lease.subscription.is_pull() {
-            self.live_mut(lease.group).returns.released.insert(lease.seq);
+            live.returns.count_release(lease.seq);
+            live.returns.released.insert(lease.seq);
         }
     }
 

@@ -5,7 +5,7 @@
 //! Neither sees a redriven copy or an event out of order, and every event that they miss is
 //! reported to them.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use qwerq_core::dispatch::{Bounds, GroupKey, Subscribe};
 use qwerq_core::entry::{
@@ -38,6 +38,8 @@ struct World {
     worker: SubscriptionKey,
     /// The worker's messages, in the order of their arrival.
     prefetched: VecDeque<Delivery>,
+    /// How often each message was released in this epoch.
+    releases: BTreeMap<Seq, u32>,
     /// The position after the last event that the worker has handled.
     handled_below: Seq,
     /// The events that were deleted before the worker's group had settled them, in this epoch.
@@ -61,6 +63,7 @@ impl World {
             events: BTreeSet::new(),
             worker: READER,
             prefetched: VecDeque::new(),
+            releases: BTreeMap::new(),
             handled_below: 0,
             missed: 0,
             read_below: 0,
@@ -192,20 +195,22 @@ impl World {
     /// Releases the worker's messages. Retention may have ended some of their leases.
     fn release_all(&mut self) {
         for delivery in self.prefetched.drain(..) {
+            *self.releases.entry(delivery.seq).or_default() += 1;
             _ = self.dispatch.release(self.worker.session, delivery.lease_id);
         }
     }
 
     /// Ends the worker in one of the ways of real clients, and starts its successor at once.
     fn replace_worker(&mut self) {
-        // A message that fails a fourth time loses its place.
+        // A message that fails or is released a fourth time loses its place.
         let may_fail = self.prefetched.iter().all(|delivery| delivery.attempt < 4);
+        let may_release = self.prefetched.iter().all(|it| self.releases.get(&it.seq) != Some(&3));
         let session = self.worker.session;
         let way = self.dice.below(if may_fail { 5 } else { 3 });
         match way {
-            0 => self.release_all(),
+            0 if may_release => self.release_all(),
             1 => _ = self.dispatch.unsubscribe(self.worker, false),
-            2 | 3 => {
+            2 | 3 if may_release => {
                 self.dispatch.unsubscribe(self.worker, true);
                 let cancelled = if way == 3 { self.prefetched.pop_front() } else { None };
                 self.release_all();
@@ -324,6 +329,7 @@ impl Scenario for World {
         self.commit_alone(Body::Epoch { epoch: self.state.epoch() + 1 });
         self.dispatch = Dispatch::beginning_at(&self.state, 1, self.now);
         self.missed = 0;
+        self.releases.clear();
         self.note("leases are restored", self.dispatch.in_flight() > 0);
 
         self.connect();

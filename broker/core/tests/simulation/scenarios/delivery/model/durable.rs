@@ -211,6 +211,7 @@ impl Model {
         let group =
             self.queues.get_mut(&attempt.queue).unwrap().groups.get_mut(&attempt.group).unwrap();
         for ended in &attempt.ended {
+            group.oldest_released.take_if(|(oldest, _)| *oldest == ended.seq);
             if group.settled.contains(&ended.seq) {
                 continue;
             }

@@ -25,6 +25,8 @@ pub(crate) struct Group {
     pub(crate) interrupted: BTreeSet<Seq>,
     /// The messages that a subscription has released or let time out since their last delivery.
     pub(crate) released: BTreeSet<Seq>,
+    /// The oldest message that subscriptions have released, and how often, until it is handled.
+    pub(crate) oldest_released: Option<(Seq, u32)>,
     /// The gaps that deliveries have reported, until a handler has seen them.
     pub(crate) reported_gaps: BTreeMap<Seq, u64>,
     /// The messages that are backing off, for which dispatch needs a timer.
@@ -78,6 +80,7 @@ impl Group {
         let suspects = self.attempts.iter().filter(|(_, attempt)| attempt.suspect);
         self.interrupted = suspects.map(|(seq, _)| *seq).collect();
         self.released.clear();
+        self.oldest_released = None;
         self.reported_gaps.clear();
         self.waiting = self.attempts.keys().copied().collect();
         self.served.clear();
@@ -90,6 +93,7 @@ impl Group {
     pub(crate) fn settle(&mut self, seq: Seq) -> bool {
         self.attempts.remove(&seq);
         self.waiting.remove(&seq);
+        self.oldest_released.take_if(|(oldest, _)| *oldest == seq);
         self.settled.insert(seq)
     }
 
@@ -100,6 +104,7 @@ impl Group {
 
     pub(crate) fn settle_below(&mut self, to: Seq) {
         self.settled.extend(0..to);
+        self.oldest_released.take_if(|(oldest, _)| *oldest < to);
         self.attempts.retain(|seq, _| *seq >= to);
         self.waiting.retain(|seq| *seq >= to);
     }

@@ -14,6 +14,13 @@ impl Group {
             && self.attempts.get(&seq).is_none_or(|attempt| attempt.ended < 4)
     }
 
+    /// Returned messages alternate with new ones once the oldest has been released four times.
+    fn interrupt_if_in_order(&mut self, seq: Seq) {
+        if self.oldest_released.is_none_or(|(_, count)| count < 4) {
+            self.interrupt(seq);
+        }
+    }
+
     /// The next delivery repeats the gap that an interrupted one has reported.
     fn interrupt(&mut self, seq: Seq) {
         if !self.settled.contains(&seq) {
@@ -35,7 +42,7 @@ impl Model {
 
     /// Ends a lease whose consumer is gone, without counting an attempt.
     pub(super) fn interrupt_lease(&mut self, lease: &Lease) {
-        self.group_mut(lease.group).interrupt(lease.seq);
+        self.group_mut(lease.group).interrupt_if_in_order(lease.seq);
         self.leases.retain(|other| other.id != lease.id);
     }
 
@@ -50,10 +57,16 @@ impl Model {
     }
 
     pub(super) fn note_release(&mut self, lease: &Lease) {
-        match self.subscriber(lease).map(|subscription| subscription.open) {
-            Some(true) => _ = self.group_mut(lease.group).released.insert(lease.seq),
-            Some(false) => self.group_mut(lease.group).interrupt(lease.seq),
-            None => {}
+        let Some(is_open) = self.subscriber(lease).map(|it| it.open) else { return };
+        let group = self.group_mut(lease.group);
+        group.oldest_released.take_if(|(oldest, _)| *oldest > lease.seq);
+        let (oldest, count) = group.oldest_released.get_or_insert((lease.seq, 0));
+        *count += u32::from(*oldest == lease.seq);
+
+        if is_open {
+            group.released.insert(lease.seq);
+        } else {
+            group.interrupt_if_in_order(lease.seq);
         }
     }
 
@@ -62,7 +75,7 @@ impl Model {
         if self.consumers(key) == 0 {
             let group = self.group_mut(key);
             for seq in std::mem::take(&mut group.released) {
-                group.interrupt(seq);
+                group.interrupt_if_in_order(seq);
             }
         }
     }
