@@ -381,3 +381,19 @@ fn a_dead_letter_keeps_its_version_when_its_holder_gets_a_contract_later() {
     bank.run("dlq redrive pay");
     contains_all(&bank.run("peek pay"), &["\"991\""]);
 }
+
+#[test]
+fn filters_and_redrives_use_the_active_version_if_it_keeps_the_value() {
+    for (old, new, size) in [("string", "repeated string", 1), ("bytes", "string", 2)] {
+        let bank = Bank::new();
+        bank.register("pay", &format!("{old} id = 1;"));
+        // The id is "ää", which has four bytes and two characters.
+        bank.run("publish pay --hex 0a04c3a4c3a4");
+        bank.register("pay", &format!("{new} id = 1;"));
+        contains_all(&bank.run(&format!("peek pay --where size(id)=={size}")), &["\"seq\":0"]);
+
+        bank.run("consume pay -n 1 --reject no");
+        bank.run("dlq redrive pay");
+        assert_eq!(bank.counts(), [json!([0, 0, 0]), json!([1, 0, 0])], "{new}");
+    }
+}

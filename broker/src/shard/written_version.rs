@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use qwerq_contracts::compatibility::{Difference, Effect, Reading};
 use qwerq_contracts::registry::{ContractVersion, Registry};
 use qwerq_core::dispatch::Reason;
 use qwerq_core::stored::Fields;
@@ -94,4 +95,19 @@ pub(super) fn written_version<'a>(
         return None;
     }
     registry.get(&owner.name)?.version(record.version).cloned()
+}
+
+/// Returns the difference because of which a payload needs the version that it was written with.
+///
+/// A field that has only become repeated is no such difference. Its value is read as a list of one,
+/// and that is what the filters and JSON consumers of the newer version expect.
+pub(super) fn changed_value<'a>(reading: &'a Reading, payload: &[u8]) -> Option<&'a Difference> {
+    let misread = reading.misread(payload)?;
+    for Difference { effect, written, read, .. } in reading.differences() {
+        let has_become_list = read.strip_prefix("repeated ") == Some(written.as_str());
+        if *effect <= Effect::Narrowed && !has_become_list {
+            return Some(misread);
+        }
+    }
+    None
 }

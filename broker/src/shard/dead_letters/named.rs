@@ -15,7 +15,7 @@ use crate::session::item::priority_of;
 use crate::shard::inspect::View;
 use crate::shard::publish::relations::PARTS_HEADERS;
 use crate::shard::written_version::{
-    contract_queue, is_numbered_by_holder, typed_since, written_version,
+    changed_value, contract_queue, is_numbered_by_holder, typed_since, written_version,
 };
 
 /// The history of a message that has been a dead letter before.
@@ -85,7 +85,7 @@ fn translated_version(
     let contract = registry.get(&target.name)?;
     let read = contract.by_fingerprint(written.contract.fingerprint()).or(contract.active())?;
     let reading = registry.reading(&read.contract, &written.contract, None);
-    reading.misread(&message.payload).is_none().then_some(read.version)
+    changed_value(&reading, &message.payload).is_none().then_some(read.version)
 }
 
 /// Prepares a stored message of `source` for dead letter headers. Removes any earlier ones, and

@@ -3,6 +3,7 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
+use qwerq_contracts::compatibility::Reading;
 use qwerq_contracts::registry::{ContractVersion, QueueContract};
 use qwerq_contracts::{Contract, Filter, Fingerprint};
 use qwerq_core::Millis;
@@ -11,10 +12,12 @@ use qwerq_proto::Excerpt;
 use rustc_hash::FxHashMap;
 
 use crate::dead_letter::CONTRACT_QUEUE;
-use crate::shard::written_version::is_numbered_by_holder;
+use crate::shard::written_version::{changed_value, is_numbered_by_holder};
 
 /// The filter for the messages of one version, or the reason why they cannot be evaluated.
 type Compiled = Result<Filter, Excerpt>;
+
+type Forms = FxHashMap<Fingerprint, (Reading, Option<Compiled>)>;
 
 /// The forms of one filter, each compiled on first use. Clones share them.
 #[derive(Debug, Clone)]
@@ -24,7 +27,8 @@ pub(super) struct OtherVersions {
     /// The contract of the dead letter queue that holds the messages, and since when it has one.
     pub(super) holder: Option<(Arc<QueueContract>, Millis)>,
     expression: Arc<str>,
-    compiled: Arc<Mutex<FxHashMap<Fingerprint, Compiled>>>,
+    /// How the active version reads each other version, and the filter for what it misreads.
+    compiled: Arc<Mutex<Forms>>,
 }
 
 impl OtherVersions {
@@ -43,7 +47,7 @@ impl OtherVersions {
     }
 
     /// Returns the form of `filter`, which belongs to `active`, for an accepted message. Returns
-    /// `None` if the message has that version, or an unknown one.
+    /// `None` if `filter` reads the message correctly, or if its version is unknown.
     pub(super) fn filter_for(
         &self,
         message: Fields<'_>,
@@ -63,15 +67,14 @@ impl OtherVersions {
         }
 
         let mut compiled = self.compiled.lock().unwrap_or_else(PoisonError::into_inner);
-        let entry = compiled.entry(*fingerprint);
-        Some(entry.or_insert_with(|| self.compile(written, active, filter)).clone())
+        let (reading, own) = compiled
+            .entry(*fingerprint)
+            .or_insert_with(|| (active.reading(&written.contract, Some(filter.fields())), None));
+        changed_value(reading, message.payload().0)?;
+        Some(own.get_or_insert_with(|| self.compile(written, active, filter)).clone())
     }
 
     fn compile(&self, written: &ContractVersion, active: &Contract, filter: &Filter) -> Compiled {
-        // This cheap comparison spares compatible versions the compilations below.
-        if !active.reading(&written.contract, Some(filter.fields())).may_misread() {
-            return Ok(filter.clone());
-        }
         let Some(conflict) = active.filter_error_after(Some(&written.contract), &self.expression)
         else {
             return Ok(filter.clone());

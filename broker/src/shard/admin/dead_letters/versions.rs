@@ -10,7 +10,7 @@ use qwerq_proto::wire;
 
 use crate::dead_letter::{REASON, SOURCE_QUEUE};
 use crate::shard::admin::Planner;
-use crate::shard::written_version::{Versioned, written_version};
+use crate::shard::written_version::{Versioned, changed_value, written_version};
 
 /// The maximum number of warnings in one reply.
 const WARNINGS_MAX: usize = 10;
@@ -45,7 +45,7 @@ impl Planner<'_> {
             let reading = registry.reading(&active.contract, &own.contract, None);
             // The consumer that could not read it need not have had the active version.
             let was_withheld = message.header(REASON) == Some(Reason::Incompatible.word());
-            if was_withheld || reading.misread(&message.payload).is_some() {
+            if was_withheld || changed_value(&reading, &message.payload).is_some() {
                 return Ok(number);
             }
             // After a rollback, only the newer version describes all of its fields.
@@ -99,7 +99,7 @@ impl Planner<'_> {
 
         let reading = registry.reading(&active.contract, &written.contract, None);
         if let Some(own) = contract.by_fingerprint(written.contract.fingerprint()) {
-            let difference = reading.misread(&message.payload)?;
+            let difference = changed_value(&reading, &message.payload)?;
             return Some(format!(
                 "some messages keep contract version {0} of `{name}`, because the active version \
                  {1} misreads them: {difference}. Handle them with a consumer of version {0}, or \
