@@ -1,6 +1,7 @@
 //! A command that changes or checks something finishes although nobody reads its output.
 
 use std::fs::File;
+use std::io::{self, Write};
 use std::process::Stdio;
 
 use crate::support::broker::Broker;
@@ -75,6 +76,20 @@ fn every_command_finishes_with_a_closed_stdout() {
 #[test]
 fn every_command_finishes_with_a_closed_stderr_too() {
     run_all(true);
+}
+
+#[test]
+fn publish_stops_with_a_closed_stdout_if_its_input_stays_open() {
+    let broker = Broker::start(&[]);
+    let (reader, mut writer) = io::pipe().expect("a pipe");
+    writer.write_all(b"line\n").expect("the pipe is open");
+
+    let mut command = broker.command(&words("publish logs --json"));
+    command.stdin(reader).stdout(closed_pipe()).stderr(Stdio::piped());
+    let output = command.spawn().expect("the binary starts").finish();
+
+    assert!(output.status.success(), "{output:?}");
+    contains_all(&stderr(&output), &["the input after line 1 may not be published"]);
 }
 
 fn run_all(closes_stderr: bool) -> Vec<String> {

@@ -37,6 +37,9 @@ use receipt::{Tally, words};
 use refusals::{Ranges, Refusals};
 use relations::RelationArgs;
 
+/// The maximum number of receipts between two checks for a closed stdout.
+const RECEIPTS_PER_CHECK: u64 = 1024;
+
 /// How often the same error is printed in full before further lines are only counted.
 const REPEATS_MAX: usize = 10;
 
@@ -306,6 +309,9 @@ async fn report_attempts(
             Ok(published) => {
                 tally.count(&published);
                 if args.json {
+                    if attempts.is_empty() || tally.published.is_multiple_of(RECEIPTS_PER_CHECK) {
+                        stop_if_unread(line, &progress)?;
+                    }
                     output.json(&receipt::object(&published, args.delay_key.is_some()))?;
                 }
                 if attempts.is_empty() {
@@ -363,6 +369,21 @@ async fn report_attempts(
             ))))
         }
     }
+}
+
+/// Stops the command if nobody reads its receipts and the input may be endless. Otherwise
+/// `tail -f log | qwer-q publish logs --json | head` would never end.
+fn stop_if_unread(line: u64, progress: &ProgressBar) -> Result<(), Failure> {
+    if !output::is_stdout_closed() || reading::is_stdin_finite() {
+        return Ok(());
+    }
+
+    progress.finish_and_clear();
+    output::note(format!(
+        "warning: stdout was closed, so the input after line {line} may not be published; to \
+         publish all of it, omit --json or redirect stdout to a file"
+    ));
+    Err(Failure::stdout(&io::Error::from(io::ErrorKind::BrokenPipe)))
 }
 
 /// Converts an error after which the client cannot send any more.

@@ -4,6 +4,8 @@
 use std::io::{self, Read};
 use std::sync::Arc;
 
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::fs::{FileType, fstat};
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
@@ -15,6 +17,20 @@ pub const LINES_AHEAD: usize = 1024;
 
 /// Maximum bytes of lines that are read but not yet processed. A single line may use all of it.
 const BYTES_AHEAD: u32 = 64 << 20;
+
+/// Returns whether stdin is certain to end: it is a file, or a pipe whose writer has closed it.
+pub fn is_stdin_finite() -> bool {
+    let stdin = io::stdin();
+    if let Ok(stat) = fstat(&stdin)
+        && FileType::from_raw_mode(stat.st_mode) == FileType::RegularFile
+    {
+        return true;
+    }
+
+    let mut polled = [PollFd::new(&stdin, PollFlags::IN)];
+    poll(&mut polled, Some(&Timespec { tv_sec: 0, tv_nsec: 0 })).is_ok()
+        && polled[0].revents().contains(PollFlags::HUP)
+}
 
 /// A line that is not blank, or a JSON value that begins on it.
 pub struct Line {
