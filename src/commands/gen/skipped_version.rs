@@ -17,16 +17,15 @@ pub(super) fn compare(
     rule: Compatibility,
 ) -> Result<Vec<SchemaFinding>, SchemaError> {
     let if_older = findings(locked, active, rule)?;
-    let if_newer = findings(active, locked, rule)?;
+    let mut if_newer = findings(active, locked, rule)?;
 
-    let is_older = if !if_newer.iter().any(is_break) {
-        has_accepted_any(&if_older, active, earlier, rule)?
-    } else if locked.version > 0 {
-        // Another broker has accepted the contract, so it is not a draft that removes fields.
-        true
-    } else {
-        fits_into_history(locked, active, earlier, rule)?
-    };
+    if !if_newer.iter().any(is_break) {
+        if_newer.extend(removal_warnings(if_older, active, earlier, rule)?);
+        return Ok(if_newer);
+    }
+
+    // If another broker has accepted the contract, it is not a draft that removes fields.
+    let is_older = locked.version > 0 || fits_into_history(locked, active, earlier, rule)?;
     Ok(if is_older { if_older } else { if_newer })
 }
 
@@ -39,25 +38,31 @@ pub(super) fn findings(
     Ok(Verdict::check(new, std::slice::from_ref(old), &[])?.findings(&[old.version], rule))
 }
 
-/// Whether the broker has gone through one of the breaks in `found`. A field that only the lock has
-/// was then removed by force, and is not an upcoming addition.
-fn has_accepted_any(
-    found: &[SchemaFinding],
+/// Returns a warning for each break in `found` that the broker has gone through, such as a field's
+/// forced removal. The lock may be older than that removal, but it may also restore the field.
+fn removal_warnings(
+    mut found: Vec<SchemaFinding>,
     active: &Candidate,
     earlier: &[Candidate],
     rule: Compatibility,
-) -> Result<bool, SchemaError> {
-    if !found.iter().any(is_break) {
-        return Ok(false);
+) -> Result<Vec<SchemaFinding>, SchemaError> {
+    found.retain(is_break);
+    if found.is_empty() {
+        return Ok(found);
     }
+
+    let mut accepted = Vec::new();
     for version in earlier {
-        for accepted in findings(version, active, rule)?.iter().filter(|it| is_break(it)) {
-            if found.iter().any(|it| it.path == accepted.path && it.before == accepted.before) {
-                return Ok(true);
-            }
-        }
+        accepted.extend(findings(version, active, rule)?.into_iter().filter(is_break));
     }
-    Ok(false)
+    found.retain(|new| accepted.iter().any(|old| old.path == new.path && old.before == new.before));
+
+    for finding in &mut found {
+        finding.breaks_new_readers = false;
+        finding.breaks_old_readers = false;
+        finding.instead = String::from("update this code, unless the next version restores it");
+    }
+    Ok(found)
 }
 
 /// Whether `locked` could have been registered between two consecutive versions without a break.

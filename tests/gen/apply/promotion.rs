@@ -88,8 +88,23 @@ fn verify_accepts_a_skipped_version_unless_its_code_would_fail() {
     let removal = orders("", OUTPUT, "string note = 9;");
     exits_with(0, &production, &removal, &["gen"]);
     exits_with(5, &production, &removal, &verify);
-    apply(&production, &removal, &["--force", "orders"]);
+    let retyped = orders("", "", &format!("{TEXT} string note = 9;"));
+    apply(&production, &retyped, &["--force", "orders"]);
     expect(5);
+}
+
+#[test]
+fn verify_accepts_a_version_that_restores_a_field_after_a_rollback() {
+    let broker = Broker::start(&[]);
+    for fields in ["", TOTAL, "", "bool gift = 10;"] {
+        apply(&broker, &orders("", "", fields), &[]);
+    }
+
+    let restored = orders("", OUTPUT, &format!("{TOTAL} bool gift = 10;"));
+    exits_with(0, &broker, &restored, &["gen"]);
+    let said = exits_with(0, &broker, &restored, &words("gen verify --allow-compatible"));
+    contains_all(&said, &["warning: shop.v1.Order.total_cents"]);
+    apply(&broker, &restored, &[]);
 }
 
 #[test]
