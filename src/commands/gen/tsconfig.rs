@@ -190,22 +190,22 @@ fn resolve(folder: &Path, name: &str) -> Option<PathBuf> {
     let names = [name.to_owned(), format!("{name}.json"), format!("{name}/tsconfig.json")];
     let mut candidates = roots.iter().flat_map(|root| names.iter().map(|name| root.join(name)));
     let found = candidates.find(|path| path.is_file())?;
-    if !name.starts_with(['.', '/']) && is_redirected(name, &found) {
-        return None;
+    if name.starts_with('.') {
+        return Some(found);
     }
 
     // pnpm and workspaces link packages, whose own `extends` start from their real location.
-    if name.starts_with('.') { Some(found) } else { found.canonicalize().ok() }
+    redirection(name, &found).unwrap_or(found).canonicalize().ok()
 }
 
-/// Returns whether package.json maps `name` to another file than `found`, with `exports` or
-/// `tsconfig`. Such mappings are not followed.
-fn is_redirected(name: &str, found: &Path) -> bool {
+/// Returns the file to which the package of `found` maps `name`, with `exports` or `tsconfig`.
+/// Patterns and conditions are not evaluated.
+fn redirection(name: &str, found: &Path) -> Option<PathBuf> {
     let parts: Vec<&str> = name.split('/').collect();
     let package_parts = if name.starts_with('@') { 2 } else { 1 };
-    let Some((package, subpath)) = parts.split_at_checked(package_parts) else { return false };
+    let (package, subpath) = parts.split_at_checked(package_parts)?;
     let package = format!("node_modules/{}", package.join("/"));
-    let Some(root) = found.ancestors().find(|root| root.ends_with(&package)) else { return false };
+    let root = found.ancestors().find(|root| root.ends_with(&package))?;
 
     let manifest = read_json(&root.join("package.json")).unwrap_or_default();
     let exports = &manifest["exports"];
@@ -213,7 +213,7 @@ fn is_redirected(name: &str, found: &Path) -> bool {
         [] => exports.as_str().or(exports["."].as_str()).or(manifest["tsconfig"].as_str()),
         _ => exports[format!("./{}", subpath.join("/"))].as_str(),
     };
-    target.is_some_and(|target| target.ends_with(".json") && root.join(target) != found)
+    target.filter(|target| target.ends_with(".json")).map(|target| root.join(target))
 }
 
 /// Returns the major version of the installed compiler, or else of the declared one.

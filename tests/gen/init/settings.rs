@@ -163,6 +163,7 @@ fn a_shared_base_is_applied_to_the_project_or_reported_as_unread() {
     let base = r#"{ "compilerOptions": { "rootDir": "${configDir}/server" } }"#;
     for (name, exports, is_read) in [
         ("@acme/ts", r#"{ ".": "./tsconfig.json" }"#, true),
+        ("@acme/ts", r#"{ ".": "./base.json" }"#, true),
         ("@acme/ts", r#"{ ".": "./configs/node.json" }"#, false),
         ("@acme/ts/node", r#"{ "./node": "./configs/node.json" }"#, false),
     ] {
@@ -172,7 +173,8 @@ fn a_shared_base_is_applied_to_the_project_or_reported_as_unread() {
             ("tsconfig.json", tsconfig.as_str()),
             ("server/http/main.ts", ""),
             ("node_modules/@acme/ts/package.json", package.as_str()),
-            ("node_modules/@acme/ts/tsconfig.json", base),
+            ("node_modules/@acme/ts/tsconfig.json", r#"{ "extends": "./base.json" }"#),
+            ("node_modules/@acme/ts/base.json", base),
         ];
         let (project, printed) = init(&files, &[]);
         assert_eq!(project.path("server/worker.ts").is_file(), is_read, "{exports}");
