@@ -36,7 +36,11 @@ pub(super) async fn plan(
 
     let all = match run.broker.client() {
         Some(client) => client.list_queues().await?,
-        None => found.queues.values().map(|setup| setup.info.clone()).collect(),
+        // A queue that has left the file may be deleted or unlinked by now.
+        None => {
+            let declared = queues.iter().filter_map(|queue| found.queues.get(&queue.name));
+            declared.map(|setup| setup.info.clone()).collect()
+        }
     };
     let links: BTreeMap<&str, Link> =
         all.iter().map(|info| (info.name.as_str(), Link::found(info))).collect();

@@ -63,6 +63,11 @@ fn a_package_rename_keeps_a_typed_dead_letter_chain() {
         project
     };
 
+    // Only a broker knows whether `a` still exists.
+    let main = shop(&file(&chain));
+    let breaking = ["contract", "breaking", "--against", &main.path("").display().to_string()];
+    exits_with(0, &broker, &renamed(&chain[1..]), &breaking);
+
     let said = exits_with(1, &broker, &renamed(&chain[1..]), &["apply"]);
     contains_all(&said, &["`b` takes the dead letters of `a`", "nothing is changed"]);
     contains_all(&apply(&broker, &renamed(&chain), &[]), &["go to a.dlq instead of b"]);
