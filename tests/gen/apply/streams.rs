@@ -69,6 +69,21 @@ fn from_is_reported_only_if_a_consumer_created_the_group() {
 }
 
 #[test]
+fn a_deploy_token_gets_no_warning_or_denial_for_a_group_that_it_created() {
+    let broker = Broker::protected(&[]);
+    let token = run_ok(&broker, &words("token create deploy --manage * --contract *"));
+    let as_deployer = ["apply", "--auth-token", token.trim()];
+    for keys in ["from = 'end'", "from = 'end'", "from = 'end'\nmax_in_flight = 5"] {
+        let said = exits_with(0, &broker, &accounts(keys), &as_deployer);
+        assert!(!said.contains("warning"), "{said}");
+        run_ok(&broker, &["publish", "accounts", "{}"]);
+    }
+
+    let trail = run_ok(&broker, &words("audit --json"));
+    assert!(!trail.contains(r#""action":"audit""#), "{trail}");
+}
+
+#[test]
 fn a_new_oneof_member_is_reported_only_for_groups_that_can_receive_it() {
     let broker = Broker::start(&[]);
     apply(&broker, &accounts(""), &[]);

@@ -38,9 +38,7 @@ impl Planner<'_> {
 
             // The broker records a refused request, so a token asks only if there is a suspicion.
             let is_first_run = self.is_first_run(name, existing);
-            let is_at_start =
-                found.info.groups.iter().any(|it| it.name == *name && it.ack_floor == 0);
-            if trail.is_none() && (!has_token || is_first_run || is_at_start) {
+            if trail.is_none() && (!has_token || is_first_run) {
                 trail = Some(positionings(client, queue).await);
             }
 
@@ -62,14 +60,15 @@ impl Planner<'_> {
         }
     }
 
-    /// Whether the run gives the group its first settings, or the queue its first contract.
+    /// Whether the run gives the group its first owner, or the queue its first contract. A first
+    /// option proves nothing, because the file may have declared the group without any.
     fn is_first_run(&self, name: &str, group: &Group) -> bool {
         let is_bare = group.owner.is_empty()
             && group.filter.is_empty()
             && group.options == wire::QueueOptions::default();
         is_bare
             && self.plan.changes.iter().any(|change| match change.kind {
-                Kind::Group => change.name == name,
+                Kind::Group => change.name == name && self.wanted.owner.is_some(),
                 Kind::Contract => change.action == Action::Create,
                 _ => false,
             })
