@@ -22,7 +22,7 @@ impl PriorState {
     pub(super) async fn query(client: &Client, args: &ConsumeArgs) -> PriorState {
         let name = &args.target.queue;
         let queue = match args.settle.settle() {
-            Settle::Left => visible_queue(client, name).await,
+            Settle::Left => args.broker.visible_queue(client, name).await,
             Settle::Settled(_) => None,
         };
         PriorState { new_queue: NewQueue::lookup(client, name).await, queue }
@@ -51,14 +51,15 @@ impl PriorState {
         if let Some(new_queue) = &self.new_queue {
             new_queue.report(client).await;
         } else if !group.is_empty() && !group_existed {
-            report_new_group(client, queue, group).await;
+            report_new_group(client, args, group).await;
         }
     }
 }
 
 /// Reports a created group. A script gets a line only if the name looks misspelled.
-async fn report_new_group(client: &Client, queue: &str, group: &str) {
-    let Some(info) = visible_queue(client, queue).await else { return };
+async fn report_new_group(client: &Client, args: &ConsumeArgs, group: &str) {
+    let queue = &args.target.queue;
+    let Some(info) = args.broker.visible_queue(client, queue).await else { return };
     let (level, question) = match info.groups.iter().find(|other| is_typo(group, &other.name)) {
         Some(meant) => ("warning", format!(". Did you mean {}?", meant.name)),
         None if io::stderr().is_terminal() => ("note", ";".to_owned()),
@@ -74,10 +75,4 @@ async fn report_new_group(client: &Client, queue: &str, group: &str) {
         "{level}: the consumer group {group} was created and will persist{kept}{question} `qwer-q \
          group delete {group} -q {queue}` removes the group"
     ));
-}
-
-/// Returns the queue if the token has the `look` permission. Without it, `queue_info` would add a
-/// denied request to the audit log.
-async fn visible_queue(client: &Client, name: &str) -> Option<QueueInfo> {
-    client.list_queues().await.ok()?.into_iter().find(|queue| queue.name == name)
 }

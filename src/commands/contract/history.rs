@@ -30,7 +30,10 @@ pub(super) async fn run(args: HistoryArgs) -> Result<(), Failure> {
             .await
             .map_err(|error| broker::failure(error, Some(&args.queue)))?;
     }
-    let counts = stored_counts(&client, &args.queue).await?;
+    let counts = match args.broker.visible_queue(&client, &args.queue).await {
+        Some(_) => stored_counts(&client, &args.queue).await?,
+        None => None,
+    };
     version::print(&versions, counts.as_ref(), args.json)
 }
 

@@ -69,7 +69,7 @@ fn from_is_reported_only_if_a_consumer_created_the_group() {
 }
 
 #[test]
-fn a_deploy_token_gets_no_warning_or_denial_for_a_group_that_it_created() {
+fn limited_tokens_get_no_warning_or_denial_on_a_healthy_stream() {
     let broker = Broker::protected(&[]);
     let token = run_ok(&broker, &words("token create deploy --manage * --contract *"));
     let as_deployer = ["apply", "--auth-token", token.trim()];
@@ -79,8 +79,11 @@ fn a_deploy_token_gets_no_warning_or_denial_for_a_group_that_it_created() {
         run_ok(&broker, &["publish", "accounts", "{}"]);
     }
 
+    let reader = run_ok(&broker, &words("token create reader --consume *"));
+    run_ok(&broker, &["contract", "history", "accounts", "--auth-token", reader.trim()]);
+
     let trail = run_ok(&broker, &words("audit --json"));
-    assert!(!trail.contains(r#""action":"audit""#), "{trail}");
+    assert!(trail.lines().all(|record| record.contains(r#""outcome":"done""#)), "{trail}");
 }
 
 #[test]

@@ -127,6 +127,15 @@ impl BrokerArgs {
         self.auth_token.is_some()
     }
 
+    /// Returns a queue if it exists and the token may look at it. A token searches the list of
+    /// queues, because a denied `queue_info` would be recorded in the audit trail.
+    pub async fn visible_queue(&self, client: &Client, name: &str) -> Option<qwerq::QueueInfo> {
+        if !self.has_token() {
+            return client.queue_info(name).await.ok();
+        }
+        client.list_queues().await.ok()?.into_iter().find(|queue| queue.name == name)
+    }
+
     /// Returns the individual addresses in `--broker`.
     pub fn addresses(&self) -> Vec<String> {
         self.broker.split(',').map(|address| address::bare(address).0.to_owned()).collect()
