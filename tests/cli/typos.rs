@@ -44,7 +44,9 @@ fn a_script_is_warned_once_about_a_misspelled_queue_or_group() {
 #[test]
 fn deliberately_similar_names_get_no_warning() {
     let broker = Broker::start(&[]);
-    for name in ["shard1", "shard2", "shop.eu", "shop.es", "shop", "job.started", "job.stalled"] {
+    let names = "shard1 shard2 shop.eu shop.es shop job.started job.stalled order.shipped \
+        order.skipped workerA workerB";
+    for name in words(names) {
         run_ok(&broker, &["consume", name, "--wait", "1ms"]);
     }
 }
