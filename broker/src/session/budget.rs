@@ -5,15 +5,15 @@
 //! reply is begun only while its pool is not full. A stalled connection closes itself when others
 //! need its memory; see `net/connection.rs`.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use qwerq_proto::wire;
 use tokio::sync::{Mutex, Notify};
 use tokio::time::sleep;
 
-use crate::headroom::{Cache, Headroom, memory_refusal};
+use crate::headroom::{Cache, Headroom};
 use crate::limits::{ALLOWANCE_BYTES, AT_SHARD_BYTES};
 use crate::quantity;
 
@@ -72,25 +72,24 @@ impl Budget {
     /// Reserves memory for work on a contract. Near the limit, such work runs one at a time, and
     /// caches and indexes make room for it. The caller must not hold another such permit.
     ///
-    /// # Errors
-    /// `storage-full`, if the work would still take a broker that is half full above its limit.
-    pub async fn try_take_for_contract(&self, bytes: u64) -> Result<MemoryPermit, wire::Error> {
-        let permit = self.take_for_contract(bytes).await;
-        // The estimate may be too high, and on an empty broker a refusal would be permanent.
-        if self.contracts.headroom.fits(bytes) || self.contracts.headroom.is_half_free() {
-            return Ok(permit);
-        }
-        Err(memory_refusal(format!(
-            "the broker is too close to its memory limit to process this contract, which takes \
-             about {}; consume or purge messages, or raise the limit",
-            quantity::bytes(bytes)
-        )))
-    }
-
-    /// Like [`Budget::try_take_for_contract`], for work that must not be refused.
+    /// The work is never refused, because the workers that would drain the broker may depend on it:
+    /// their deploy registers the contract, and their fetches need its types.
     pub async fn take_for_contract(&self, bytes: u64) -> MemoryPermit {
+        static WARNING: Once = Once::new();
+
         let permit = self.contracts.take(bytes).await;
-        self.contracts.headroom.make_room(bytes).await;
+        let headroom = &self.contracts.headroom;
+        headroom.make_room(bytes).await;
+        // The estimate may be far too high, so it is no reason to warn about a half-empty broker.
+        if !headroom.fits(bytes) && !headroom.is_half_free() {
+            WARNING.call_once(|| {
+                tracing::warn!(
+                    "processing a contract takes about {}, so the broker may briefly exceed its \
+                     memory limit; consume or purge messages, or raise the limit",
+                    quantity::bytes(bytes)
+                );
+            });
+        }
         permit
     }
 

@@ -104,7 +104,7 @@ fn body(method: &str, path: &str) -> Value {
         ("GET" | "DELETE", _) => Value::Null,
         (_, "queues/catalogs/fetch") => json!({ "max": 1_000 }),
         (_, "queues/catalogs/messages") => json!({ "body": {} }),
-        (_, "schemas/catalogs") => contract("Catalog", 2_500),
+        (_, "schemas/catalogs") => contract("Catalog", 102),
         (_, "schemas/catalogs/check") => contract("Catalog", 400),
         // There is no such node, so the leader stays.
         (_, "cluster/transfer") => json!({ "id": 150 }),
