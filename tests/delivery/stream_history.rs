@@ -166,6 +166,10 @@ fn a_reader_learns_where_it_begins_and_what_it_has_missed() {
     assert_eq!(page["messages"][0]["skipped"], 4);
     let consumed = run(&broker, &words("consume orders --from offset=1 -n 1"));
     contains_all(&consumed, &["\"skipped\":4", "warning"]);
+
+    run(&broker, &words("queue purge orders --yes"));
+    let empty = get(&broker, "/api/v1/streams/orders/messages?from=offset=1");
+    assert_eq!(empty, json!({ "messages": [], "next": 7, "skipped": 6 }));
 }
 
 #[test]

@@ -76,7 +76,8 @@ fn ask_on(
     let status = head.split(' ').nth(1).expect("a status line").parse().expect("a number");
     let body = bytes.split_off(end + 4);
     let chunked = head.to_ascii_lowercase().contains("transfer-encoding: chunked");
-    let may_stream = matches!(path, "/api/v1/backup" | "/api/v1/asyncapi.json");
+    let may_stream = matches!(path, "/api/v1/backup" | "/api/v1/asyncapi.json")
+        || (method == "GET" && path.contains("/messages?"));
     assert!(!chunked || may_stream, "{method} {path}: answers are sent whole");
     Answer { status, head, body: if chunked { joined(&body) } else { body } }
 }

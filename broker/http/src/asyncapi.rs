@@ -24,11 +24,8 @@ use qwerq_contracts::json::schema::schemas;
 
 use super::HttpState;
 use super::extract::{Query, Session};
-use super::parts::Parts;
+use super::parts::{PIECE_BYTES, Parts};
 use super::problem::Problem;
-
-/// The size of the later pieces of a document that is not sent whole.
-const PIECE_BYTES: usize = 64 << 10;
 
 /// The objects that have entries for each queue, each with the text that follows it.
 const SECTIONS: [(Section, &str); 4] = [

@@ -8,8 +8,13 @@ use bytes::Bytes;
 use hyper::body::Frame;
 use tokio::sync::mpsc;
 
-/// The body ends when the sender is dropped. An error closes the connection without the final HTTP
-/// chunk, so that the client sees a truncated response.
+/// The size at which a piece of JSON text is sent.
+pub(crate) const PIECE_BYTES: usize = 64 << 10;
+
+/// A chunked response body, which ends when the sender is dropped.
+///
+/// The status line has already been sent, so it cannot report a later failure. Sending an `Err`
+/// aborts the connection instead, and the client cannot mistake a partial body for a complete one.
 pub(crate) struct Parts(pub(crate) mpsc::Receiver<io::Result<Bytes>>);
 
 impl hyper::body::Body for Parts {

@@ -7,7 +7,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use qwerq_broker::front_end::LocalSession;
 use qwerq_broker::token::Right;
-use qwerq_json::{Message, ProblemBody, Published, Searched, durability_word, id_text};
+use qwerq_json::{ProblemBody, Published, durability_word, id_text};
 use qwerq_proto::{ErrorCode, Opcode, op, wire};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -19,9 +19,10 @@ use crate::extract::{
 };
 use crate::problem::{Problem, status_of};
 
-use super::message::{self, ResponseFormat, decode_all};
+use super::message::{self, ResponseFormat};
+use super::message_page::{MessagePage, PageWriter};
 use super::new_message::{Converted, NewMessage};
-use super::peek::{PeekFilter, PeekResult, peek};
+use super::peek::{PeekFilter, Scan};
 use super::refusals::record_refusals;
 use super::searched;
 
@@ -316,30 +317,6 @@ fn published(result: wire::PublishResult, durability: &'static str) -> Result<Pu
     })
 }
 
-/// Stored messages, oldest first.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct MessagePage {
-    messages: Vec<Message>,
-    /// If set, there may be more, even if this page of a search is empty. Pass it as `from_seq` to
-    /// get the next page.
-    next: Option<u64>,
-    /// Search statistics. Present only if the request has `where`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    searched: Option<Searched>,
-}
-
-impl MessagePage {
-    pub(crate) async fn of(
-        session: &mut LocalSession,
-        state: &HttpState,
-        queue: &str,
-        found: &PeekResult,
-    ) -> MessagePage {
-        let messages = decode_all(session, &state.contracts, queue, &found.messages).await;
-        MessagePage { messages, next: found.next, searched: found.searched.clone() }
-    }
-}
-
 /// Filters and pagination for stored messages.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
@@ -393,26 +370,25 @@ pub(crate) async fn look(
     let format = ResponseFormat::of(&headers);
     let filter =
         PeekFilter::new(query.id, query.ordering_key, query.header, query.since, query.until)?;
-    let limit = if format == ResponseFormat::Raw { Some(1) } else { query.limit };
-    let from = wire::Peek {
+    let mut from = wire::Peek {
         queue: queue.clone(),
         from_seq: query.from_seq,
         filter: searched::filter(query.filter)?,
         ..wire::Peek::default()
     };
-    let mut found = peek(&mut session, from.clone(), limit, &filter).await?;
-
-    // A raw response cannot carry a cursor, so continue the search here.
-    while let Some(from_seq) = found.next.filter(|_| {
-        format == ResponseFormat::Raw && found.messages.is_empty() && found.searched.is_some()
-    }) {
-        found = peek(&mut session, wire::Peek { from_seq, ..from.clone() }, limit, &filter).await?;
+    if format == ResponseFormat::Json {
+        let scan = Scan::new(from, query.limit, filter)?;
+        let writer = PageWriter { state, session, queue, scan, stream_end: None, skipped: 0 };
+        return writer.respond().await;
     }
 
-    match format {
-        ResponseFormat::Raw => message::raw(&queue, &found.messages),
-        ResponseFormat::Json => {
-            Ok(Json(MessagePage::of(&mut session, &state, &queue, &found).await).into_response())
+    // A raw response cannot carry a cursor, so continue the search here.
+    loop {
+        let mut scan = Scan::new(from.clone(), Some(1), filter.clone())?;
+        let found = scan.next_part(&mut session).await?;
+        match scan.next {
+            Some(next) if found.is_empty() && scan.searched.is_some() => from.from_seq = next,
+            _ => return message::raw(&queue, &found),
         }
     }
 }

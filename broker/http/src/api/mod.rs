@@ -22,6 +22,7 @@ mod history;
 mod lanes;
 mod leases;
 mod message;
+mod message_page;
 mod messages;
 mod new_headers;
 mod new_message;

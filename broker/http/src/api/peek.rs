@@ -26,14 +26,14 @@ const SCANNED_MAX: usize = 20_000;
 /// shard.
 pub(super) const STEPS_MAX: usize = 100;
 
-/// A response ends after this many payload bytes, or earlier near the memory limit.
+/// A response ends after this many payload bytes.
 const PAGE_BYTES: usize = 8 << 20;
 
 /// Messages that one PEEK asks for when there is a filter.
 const SEARCH_PAGE: u32 = 500;
 
 /// The criteria that messages must match.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct PeekFilter {
     id: Option<Bytes>,
     ordering_key: Option<String>,
@@ -43,11 +43,22 @@ pub(crate) struct PeekFilter {
     until_ms: Option<u64>,
 }
 
-/// Messages that were found.
+/// Finds the messages of one page.
 #[derive(Debug)]
-pub(crate) struct PeekResult {
-    pub(crate) messages: Vec<wire::Delivered>,
-    /// The position at which to continue, or `None` at the end.
+pub(crate) struct Scan {
+    request: wire::Peek,
+    filter: PeekFilter,
+    /// The number of messages that would fill the page.
+    missing: usize,
+    /// The payload bytes of the messages that were found.
+    bytes: usize,
+    scanned: usize,
+    steps: usize,
+    /// Whether the page has ended.
+    pub(crate) is_complete: bool,
+    /// The position of the last message that was found.
+    pub(crate) last_found: Option<u64>,
+    /// The position at which to continue, or `None` at the end of the queue.
     pub(crate) next: Option<u64>,
     pub(crate) searched: Option<Searched>,
 }
@@ -102,49 +113,76 @@ pub(crate) fn time(name: &str, text: Option<String>) -> Result<Option<u64>, Prob
     time.map_err(|why| Problem::new(ErrorCode::InvalidArgument, format!("{name}: {why}")))
 }
 
-/// Finds messages, beginning at `from`.
-pub(crate) async fn peek(
-    session: &mut LocalSession,
-    mut from: wire::Peek,
-    limit: Option<usize>,
-    filter: &PeekFilter,
-) -> Result<PeekResult, Problem> {
-    let limit = extract::limit(limit, PAGE, PAGE_MAX)?;
-    let mut messages = Vec::new();
-    let mut scanned = 0;
-    let mut bytes = 0;
-    let mut steps = 0;
-    let mut searched = None;
-    loop {
-        let missing = u32::try_from(limit - messages.len()).expect("1,000 at most");
-        from.max = if filter.is_empty() { missing } else { SEARCH_PAGE };
-        let bytes_max = session.broker().budget().page_bytes().min(PAGE_BYTES);
-        let page = session.ask(op::Peek, &from).await?;
-        let next = if page.searched.is_some() {
-            page.next_seq
+impl Scan {
+    /// Begins a page at the position of `request`.
+    pub(crate) fn new(
+        request: wire::Peek,
+        limit: Option<usize>,
+        filter: PeekFilter,
+    ) -> Result<Scan, Problem> {
+        Ok(Scan {
+            request,
+            filter,
+            missing: extract::limit(limit, PAGE, PAGE_MAX)?,
+            bytes: 0,
+            scanned: 0,
+            steps: 0,
+            is_complete: false,
+            last_found: None,
+            next: None,
+            searched: None,
+        })
+    }
+
+    /// Returns the rest of the page, or as much of it as the memory limit allows at a time.
+    pub(crate) async fn next_part(
+        &mut self,
+        session: &mut LocalSession,
+    ) -> Result<Vec<wire::Delivered>, wire::Error> {
+        // A reply that the limit has shortened is a little below `page_bytes`, and ends the part.
+        let enough_bytes = self.bytes + session.broker().budget().page_bytes() / 2;
+        let mut found = Vec::new();
+        while !self.is_complete && self.bytes < enough_bytes {
+            let missing = u32::try_from(self.missing).expect("1,000 at most");
+            self.request.max = if self.filter.is_empty() { missing } else { SEARCH_PAGE };
+            let reply = session.ask(op::Peek, &self.request).await?;
+            self.advance(reply, &mut found);
+        }
+        Ok(found)
+    }
+
+    /// Adds the matching messages of a reply to `found`, and moves past them.
+    fn advance(&mut self, reply: wire::Fetched, found: &mut Vec<wire::Delivered>) {
+        self.next = if reply.searched.is_some() {
+            reply.next_seq
         } else {
-            page.messages.last().map(|last| last.seq + 1)
+            reply.messages.last().map(|last| last.seq + 1)
         };
-        steps += usize::from(page.searched.is_some());
-        Searched::add(&mut searched, page.searched);
-        for message in page.messages {
-            scanned += 1;
+        self.steps += usize::from(reply.searched.is_some());
+        Searched::add(&mut self.searched, reply.searched);
+
+        for message in reply.messages {
+            self.scanned += 1;
             let seq = message.seq;
-            if filter.matches(&message) {
-                bytes += message.payload.len();
-                messages.push(if filter.is_empty() { message } else { detached(message) });
+            if self.filter.matches(&message) {
+                self.missing -= 1;
+                self.bytes += message.payload.len();
+                self.last_found = Some(seq);
+                found.push(if self.filter.is_empty() { message } else { detached(message) });
             }
-            if messages.len() == limit || bytes >= bytes_max {
-                return Ok(PeekResult { messages, next: Some(seq + 1), searched });
+            if self.missing == 0 || self.bytes >= PAGE_BYTES {
+                self.next = Some(seq + 1);
+                self.is_complete = true;
+                return;
             }
         }
 
-        match next {
-            Some(next) if scanned < SCANNED_MAX && steps < STEPS_MAX => {
-                from.from_seq = next;
-                from.start_at = None;
+        match self.next {
+            Some(next) if self.scanned < SCANNED_MAX && self.steps < STEPS_MAX => {
+                self.request.from_seq = next;
+                self.request.start_at = None;
             }
-            next => return Ok(PeekResult { messages, next, searched }),
+            _ => self.is_complete = true,
         }
     }
 }

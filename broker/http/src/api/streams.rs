@@ -1,8 +1,9 @@
 //! /api/v1/streams/{queue}/messages: reading a stream from a position, without a group and without
 //! leases.
 
-use axum::Json;
 use axum::extract::State;
+use axum::response::Response;
+use qwerq_proto::wire::start_at::At;
 use qwerq_proto::{ErrorCode, op, wire};
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -12,8 +13,8 @@ use crate::HttpState;
 use crate::extract::{Path, Query, Session};
 use crate::problem::Problem;
 
-use super::messages::MessagePage;
-use super::peek::{PeekFilter, peek};
+use super::message_page::{MessagePage, PageWriter};
+use super::peek::{PeekFilter, Scan};
 use super::{searched, start_at};
 
 pub(super) fn routes() -> OpenApiRouter<HttpState> {
@@ -39,7 +40,7 @@ pub(crate) struct ReadQuery {
 /// Read a stream
 ///
 /// To continue, pass the response's `next` as `from=offset=N`. If retention has deleted that
-/// offset, the first message reports the gap in `skipped`.
+/// offset, the page and its first message report the gap in `skipped`.
 #[utoipa::path(
     get, path = "/api/v1/streams/{queue}/messages", tag = "streams",
     params(("queue" = String, Path, description = "Name of the queue"), ReadQuery),
@@ -50,7 +51,7 @@ pub(crate) async fn read(
     Session(mut session): Session,
     Path(queue): Path<String>,
     Query(query): Query<ReadQuery>,
-) -> Result<Json<MessagePage>, Problem> {
+) -> Result<Response, Problem> {
     let start_at = query.from.as_deref().map(start_at::parse).transpose()?;
     let info = session.ask(op::QueueInfo, &wire::QueueName { name: queue.clone() }).await?;
     if info.options.and_then(|options| options.mode).as_deref() != Some("stream") {
@@ -60,18 +61,17 @@ pub(crate) async fn read(
         return Err(Problem::new(ErrorCode::WrongMode, text).detail("queue", &queue));
     }
 
+    let skipped = match start_at.and_then(|start| start.at) {
+        Some(At::Offset(offset)) => info.first_seq.saturating_sub(offset),
+        _ => 0,
+    };
     let from = wire::Peek {
         queue: queue.clone(),
         start_at,
         filter: searched::filter(query.filter)?,
         ..wire::Peek::default()
     };
-    let mut found = peek(&mut session, from, query.limit, &PeekFilter::default()).await?;
-
-    // A stream grows, so a reader at its end continues from the same position.
-    let after_last = found.messages.last().map(|last| last.seq + 1);
-    let reached =
-        if found.searched.is_some() { after_last.max(Some(info.next_seq)) } else { after_last };
-    found.next = found.next.or(reached).or(Some(info.next_seq));
-    Ok(Json(MessagePage::of(&mut session, &state, &queue, &found).await))
+    let scan = Scan::new(from, query.limit, PeekFilter::default())?;
+    let stream_end = Some(info.next_seq);
+    PageWriter { state, session, queue, scan, stream_end, skipped }.respond().await
 }

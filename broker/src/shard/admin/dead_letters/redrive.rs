@@ -438,16 +438,18 @@ impl Admin<'_> {
         let kind = wanted.error.as_deref().map(ErrorKind::of);
         let mut dead_letters = Vec::<(_, _, wire::Delivered)>::new();
         let affordable = self.view.deps.metrics.headroom.for_payloads();
-        let bytes_max = usize::try_from(affordable).unwrap_or(usize::MAX).min(LISTED_BYTES_MAX);
+        let mut kept_bytes = 0;
         let mut examined = 0;
         let mut bytes = 0;
-        while let Some(seq) =
-            next.filter(|_| examined < LISTED_MAX && bytes < bytes_max && dead_letters.len() < max)
-        {
+        while let Some(seq) = next.filter(|_| {
+            examined < LISTED_MAX && bytes < LISTED_BYTES_MAX && dead_letters.len() < max
+        }) {
             let messages = self.view.state.queue(id).expect("just found").messages();
             let facts = messages.get(seq).expect("a stored message has facts");
-            if !dead_letters.is_empty() && bytes + facts.size as usize > bytes_max
-                || search.as_ref().is_some_and(Search::must_end)
+            // The memory limit counts only matches, so that a search reads as far as without it.
+            let is_full = bytes + facts.size as usize > LISTED_BYTES_MAX
+                || kept_bytes + u64::from(facts.size) > affordable;
+            if !dead_letters.is_empty() && is_full || search.as_ref().is_some_and(Search::must_end)
             {
                 break;
             }
@@ -472,8 +474,10 @@ impl Admin<'_> {
             if dead_letter.is_some() || kind.is_some() || is_shared {
                 bytes += facts.size as usize;
             }
-            dead_letters
-                .extend(dead_letter.map(|dead_letter| (seq, facts.properties, dead_letter)));
+            if let Some(dead_letter) = dead_letter {
+                kept_bytes += u64::from(facts.size);
+                dead_letters.push((seq, facts.properties, dead_letter));
+            }
         }
 
         let searched =
