@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use qwerq_proto::{Opcode, wire};
 
-use super::{LIMIT, publish};
+use super::{LIMIT, fill, publish, refusal};
 use crate::support::broker::Broker;
 use crate::support::patience::until;
 use crate::support::raw::Raw;
@@ -99,6 +99,20 @@ fn indexes_give_way_to_the_publishes_of_handlers() {
     let broker = indexed_broker();
     send_mails(broker.address, 20_000);
     assert!(usage(&broker) < 1.0);
+}
+
+#[test]
+fn priorities_still_apply_after_another_queue_has_filled_the_broker() {
+    let broker = Broker::start(&["--memory-limit", &LIMIT.to_string(), "--durability", "none"]);
+    publish_events(broker.address, 15_000);
+    let mut client = Raw::hello(broker.address);
+    // The first fetch builds the index.
+    fetch(&mut client, "events", "mailer", 1);
+    let urgent = wire::PublishItem { priority: Some(9), ..wire::PublishItem::default() };
+    assert_eq!(refusal(&mut client, "events", urgent), None);
+
+    fill(&mut client, 0);
+    assert_eq!(fetch(&mut client, "events", "mailer", 1)[0].seq, 15_000);
 }
 
 #[test]

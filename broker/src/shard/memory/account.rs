@@ -119,6 +119,11 @@ impl Account {
         self.used.saturating_add(bytes) <= self.limit / 100 * MEMORY_CEILING_PERCENT
     }
 
+    /// Whether a queue of this size is one of those that stop growing first.
+    pub(super) fn is_among_largest(&self, queue_bytes: u64, largest_bytes: u64) -> bool {
+        queue_bytes > self.limit / SMALL_QUEUE_DIVISOR && queue_bytes > largest_bytes / 2
+    }
+
     /// Whether the queue of a publish may take more messages.
     pub(super) fn admits(&mut self, demand: Demand) -> bool {
         let Demand { queue, queue_bytes, largest_bytes, is_plain, is_consumed } = demand;
@@ -126,7 +131,7 @@ impl Account {
         let is_small = queue_bytes <= self.limit / SMALL_QUEUE_DIVISOR;
         let may_grow = match level {
             Level::Ample | Level::Tight => return true,
-            Level::Low => is_small || queue_bytes <= largest_bytes / 2,
+            Level::Low => !self.is_among_largest(queue_bytes, largest_bytes),
             Level::Short => is_small,
             Level::Full => is_small && is_consumed,
         };

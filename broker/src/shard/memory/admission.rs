@@ -96,7 +96,12 @@ impl Shard {
         // Replacements are written even if the publish is refused.
         self.memory.uncommitted += batch_bytes;
         let items = &command.publish.items;
-        if self.free_memory_until(|shard| shard.has_memory_for(queue, items, batch_bytes)) {
+        let has_memory = |shard: &mut Shard| shard.has_memory_for(queue, items, batch_bytes);
+        // The largest queues would only fill the freed memory too, and lanes and priorities would
+        // stop working just when one publisher floods the broker.
+        let is_admitted = has_memory(self)
+            || (!self.is_among_largest(queue) && self.free_memory_until(has_memory));
+        if is_admitted {
             self.memory.credit = self.memory.credit.saturating_sub(batch_bytes);
         } else {
             let error = self.explain_refusal(command);
@@ -118,11 +123,21 @@ impl Shard {
         let demand = Demand {
             queue,
             queue_bytes: self.memory_with_dead_letters(target),
-            largest_bytes: self.memory.survey.largest_queue.map_or(0, |(_, bytes)| bytes),
+            largest_bytes: self.largest_queue_bytes(),
             is_plain: items.iter().all(is_plain),
             is_consumed: self.leader.dispatch.is_consumed(target, self.clock.now()),
         };
         can_afford && self.memory.account.as_mut().is_some_and(|account| account.admits(demand))
+    }
+
+    fn is_among_largest(&self, queue: QueueId) -> bool {
+        let Some(account) = &self.memory.account else { return false };
+        let target = self.state.queue(queue).expect("just found or created");
+        account.is_among_largest(self.memory_with_dead_letters(target), self.largest_queue_bytes())
+    }
+
+    fn largest_queue_bytes(&self) -> u64 {
+        self.memory.survey.largest_queue.map_or(0, |(_, bytes)| bytes)
     }
 
     /// Returns the memory of a queue and its `.dlq`. A queue whose messages all become dead letters

@@ -1,7 +1,7 @@
 //! Bounds the memory that can be rebuilt, caches and the groups' indexes, and frees it on demand.
 //!
 //! Lanes and priorities depend on the indexes. So an index is freed only when a request would be
-//! refused otherwise, or when memory is full.
+//! refused otherwise, or when memory is full. A publish to one of the largest queues frees none.
 
 use std::time::Duration;
 
