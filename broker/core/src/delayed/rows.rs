@@ -101,8 +101,7 @@ impl Delayed {
 
     /// Estimates the memory that a checkpoint needs to pack all rows: for the rows, and for the
     /// store's copy of them.
-    #[must_use]
-    pub fn packing_bytes(&self) -> u64 {
+    pub(crate) fn packing_bytes(&self) -> u64 {
         2 * (self.messages.memory_bytes() + self.count * ROW_OVERHEAD_BYTES)
     }
 

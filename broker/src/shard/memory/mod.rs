@@ -38,7 +38,7 @@ const REFUSING_FOR: Duration = Duration::from_secs(60);
 const RELEASING_FOR: Duration = Duration::from_secs(2);
 
 /// A checkpoint may use this many shares of the headroom to pack rows.
-pub(super) const PACKING_SHARES: u64 = 4;
+const PACKING_SHARES: u64 = 4;
 
 /// Between two measurements, publishes may write this fraction of the ample memory to the journal.
 const CREDIT_DIVISOR: u64 = 8;

@@ -1,10 +1,9 @@
 //! Prepares the state for the idempotency keys and delays of a publish.
 
-use qwerq_core::{Body, Format, KeyMemory, Queue, QueueId};
+use qwerq_core::{Body, Format, KeyMemory, QueueId};
 
 use crate::shard::Shard;
 use crate::shard::context::RequestContext;
-use crate::shard::memory::PACKING_SHARES;
 
 /// Up to this many single rows are cheap to rewrite, and keep the data readable by older releases.
 const SINGLE_ROWS_MAX: u64 = 10_000;
@@ -16,19 +15,12 @@ impl Shard {
     /// Switches to packed rows once they pay off and every node can read them.
     pub(super) fn pack_rows_if_needed(&mut self, context: RequestContext, queue: QueueId) {
         let queue = self.state.queue(queue).expect("just found or created");
-        if self.state.exceeds_single_rows(queue, SINGLE_ROWS_MAX)
-            && (self.in_cluster.is_none() || self.must_cluster_pack(queue))
+        let max = if self.in_cluster.is_some() { CLUSTER_SINGLE_ROWS_MAX } else { SINGLE_ROWS_MAX };
+        if self.state.exceeds_single_rows(queue, max)
             && self.formats(context).check(Format::V0_1_2, "packed rows").is_ok()
         {
             self.log.push(self.clock.now(), Body::RowsPacked);
         }
-    }
-
-    /// Whether a cluster has too many single rows, or would soon lack the memory to pack them.
-    fn must_cluster_pack(&self, queue: &Queue) -> bool {
-        let packing_bytes_max = PACKING_SHARES * self.deps.metrics.headroom.share();
-        self.state.exceeds_single_rows(queue, CLUSTER_SINGLE_ROWS_MAX)
-            || queue.delayed().packing_bytes() > packing_bytes_max / 2
     }
 
     /// Updates the level of free key memory that admission uses.
