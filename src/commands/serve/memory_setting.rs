@@ -54,7 +54,7 @@ fn parse_bytes(text: &str, kilo: f64, machine: Option<u64>) -> Option<u64> {
         unit => parse_unit(unit, kilo)?,
     };
     let bytes = number.trim_end().parse::<f64>().ok()? * unit_bytes;
-    (0.0..u64::MAX as f64).contains(&bytes).then_some(bytes.ceil() as u64)
+    (0.0..=u64::MAX as f64).contains(&bytes).then_some(bytes.ceil() as u64)
 }
 
 /// Returns the bytes of a unit such as `m`, `mb`, `mi` or `mib`.
@@ -86,6 +86,8 @@ mod tests {
             let decimal = 512_000_000;
             assert_eq!(parse(text), Ok(LimitSetting::Size { binary, decimal }), "{text}");
         }
+        let largest = LimitSetting::Size { binary: u64::MAX, decimal: u64::MAX };
+        assert_eq!(parse("18446744073709551615"), Ok(largest));
         for text in ["none", "0", "0m", "-1", "infinity", "max"] {
             assert_eq!(parse(text), Ok(LimitSetting::None), "{text}");
         }
