@@ -42,18 +42,31 @@ pub enum Commits {
 /// A memory limit that may change while the broker runs. Clones share their value. The default is
 /// no limit.
 #[derive(Debug, Clone, Default)]
-pub struct MemoryLimit(Arc<AtomicU64>);
+pub struct MemoryLimit {
+    bytes: Arc<AtomicU64>,
+    container_bytes: Arc<AtomicU64>,
+}
 
 impl MemoryLimit {
     /// Returns the limit in bytes, if there is one.
     #[must_use]
     pub fn get(&self) -> Option<u64> {
-        Some(self.0.load(Ordering::Relaxed)).filter(|bytes| *bytes > 0)
+        Some(self.bytes.load(Ordering::Relaxed)).filter(|bytes| *bytes > 0)
     }
 
     /// Sets or removes the limit.
     pub fn set(&self, bytes: Option<u64>) {
-        self.0.store(bytes.unwrap_or(0), Ordering::Relaxed);
+        self.bytes.store(bytes.unwrap_or(0), Ordering::Relaxed);
+    }
+
+    /// Returns the limit that the kernel enforces, if there is one.
+    pub(crate) fn container(&self) -> Option<u64> {
+        Some(self.container_bytes.load(Ordering::Relaxed)).filter(|bytes| *bytes > 0)
+    }
+
+    /// Records the limit that the kernel enforces.
+    pub fn set_container(&self, bytes: Option<u64>) {
+        self.container_bytes.store(bytes.unwrap_or(0), Ordering::Relaxed);
     }
 }
 

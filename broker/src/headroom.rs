@@ -37,6 +37,8 @@ pub trait Cache: Debug + Send + Sync {
 #[derive(Debug)]
 pub(crate) struct Headroom {
     below_limit: AtomicU64,
+    /// The bytes below the container's limit, including those that the shard has reserved.
+    below_container: AtomicU64,
     /// The bytes below the ceiling for publishes.
     below_ceiling: AtomicU64,
     /// The bytes below the level at which memory is tight.
@@ -54,6 +56,7 @@ impl Default for Headroom {
     fn default() -> Headroom {
         Headroom {
             below_limit: AtomicU64::new(u64::MAX),
+            below_container: AtomicU64::new(u64::MAX),
             below_ceiling: AtomicU64::new(u64::MAX),
             ample: AtomicU64::new(u64::MAX),
             is_half_free: AtomicBool::new(true),
@@ -74,6 +77,12 @@ impl Headroom {
         self.below_ceiling.store(ceiling.saturating_sub(used), Ordering::Relaxed);
         self.is_half_free.store(used < limit / 2, Ordering::Relaxed);
         self.ample.store(tight.saturating_sub(used), Ordering::Relaxed);
+    }
+
+    /// Records the memory that is really allocated, and the limit that the kernel enforces.
+    pub(crate) fn set_container(&self, allocated: u64, limit: Option<u64>) {
+        let left = limit.unwrap_or(u64::MAX).saturating_sub(allocated);
+        self.below_container.store(left, Ordering::Relaxed);
     }
 
     /// Records how much the shard can free on request.
@@ -156,6 +165,11 @@ impl Headroom {
     /// Whether `bytes` fit below the limit.
     pub(crate) fn fits(&self, bytes: u64) -> bool {
         bytes <= UNCHECKED_BYTES || bytes <= self.below_limit.load(Ordering::Relaxed)
+    }
+
+    /// Whether `bytes` fit below the container's limit, which may be higher than the broker's.
+    pub(crate) fn fits_container(&self, bytes: u64) -> bool {
+        bytes <= UNCHECKED_BYTES || bytes <= self.below_container.load(Ordering::Relaxed)
     }
 
     /// Whether `bytes` would fit if the shard freed all that it can.

@@ -81,7 +81,8 @@ pub(super) async fn diff(
     let to = version(&mut visit, &name, &params.to).await?;
     let numbers = (number(&from), number(&to));
     let memory = compile_memory(&from.descriptor_set).max(compile_memory(&to.descriptor_set));
-    let _permit = visit.broker().budget().take_for_contract(memory).await;
+    let permit = visit.broker().budget().try_take_for_contract(memory).await;
+    let _permit = permit.map_err(|error| visit.refused(error))?;
     let files = files(&from.sources, &to.sources);
 
     // Linking two large descriptor sets is slow, and must not block other requests.

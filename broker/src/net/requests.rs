@@ -631,7 +631,11 @@ async fn register_schema(
     }
 
     let memory = qwerq_contracts::compile_memory(&descriptor_set);
-    let _permit = shared.budget.take_for_contract(memory).await;
+    let _permit = match shared.lifecycle.phase() {
+        // A refusal would make `serve --apply` fail, and a full broker could then never restart.
+        super::Phase::Starting => shared.budget.take_for_contract(memory).await,
+        _ => shared.budget.try_take_for_contract(memory).await.map_err(Refused::Request)?,
+    };
     let compile = move || {
         Contract::compile(&descriptor_set, &message_type, Answer::of(&reply_type, &result_type))
     };

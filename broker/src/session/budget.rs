@@ -13,7 +13,7 @@ use qwerq_proto::wire;
 use tokio::sync::{Mutex, Notify};
 use tokio::time::sleep;
 
-use crate::headroom::{Cache, Headroom};
+use crate::headroom::{Cache, Headroom, memory_refusal};
 use crate::limits::{ALLOWANCE_BYTES, AT_SHARD_BYTES};
 use crate::quantity;
 
@@ -72,24 +72,41 @@ impl Budget {
     /// Reserves memory for work on a contract. Near the limit, such work runs one at a time, and
     /// caches and indexes make room for it. The caller must not hold another such permit.
     ///
-    /// The work is never refused, because the workers that would drain the broker may depend on it:
-    /// their deploy registers the contract, and their fetches need its types.
-    pub async fn take_for_contract(&self, bytes: u64) -> MemoryPermit {
+    /// # Errors
+    /// `storage-full`, if the work would exceed the container's limit, where the kernel stops the
+    /// broker. Exceeding a lower limit only logs a warning, because the contract may belong to the
+    /// deploy of the workers that would drain the broker.
+    pub async fn try_take_for_contract(&self, bytes: u64) -> Result<MemoryPermit, wire::Error> {
         static WARNING: Once = Once::new();
 
-        let permit = self.contracts.take(bytes).await;
+        let permit = self.take_for_contract(bytes).await;
         let headroom = &self.contracts.headroom;
-        headroom.make_room(bytes).await;
-        // The estimate may be far too high, so it is no reason to warn about a half-empty broker.
-        if !headroom.fits(bytes) && !headroom.is_half_free() {
-            WARNING.call_once(|| {
-                tracing::warn!(
-                    "processing a contract takes about {}, so the broker may briefly exceed its \
-                     memory limit; consume or purge messages, or raise the limit",
-                    quantity::bytes(bytes)
-                );
-            });
+        // The estimate may be too high, and on an empty broker a refusal would be permanent.
+        if headroom.fits(bytes) || headroom.is_half_free() {
+            return Ok(permit);
         }
+
+        let size = quantity::bytes(bytes);
+        let remedy = "consume or purge messages, or raise the limit";
+        if !headroom.fits_container(bytes) {
+            return Err(memory_refusal(format!(
+                "processing this contract takes about {size}, which would exceed the memory limit \
+                 of the broker's container; {remedy}"
+            )));
+        }
+        WARNING.call_once(|| {
+            tracing::warn!(
+                "processing a contract takes about {size}, so the broker may briefly exceed its \
+                 memory limit; {remedy}"
+            );
+        });
+        Ok(permit)
+    }
+
+    /// Like [`Budget::try_take_for_contract`], for work that must not be refused.
+    pub async fn take_for_contract(&self, bytes: u64) -> MemoryPermit {
+        let permit = self.contracts.take(bytes).await;
+        self.contracts.headroom.make_room(bytes).await;
         permit
     }
 
@@ -356,5 +373,17 @@ mod tests {
         assert!(!pool.is_wanted());
         drop(first);
         assert!(now(pin!(pool.take(100))).is_some());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_contract_is_refused_only_above_the_limit_of_the_container() {
+        let headroom = Arc::new(Headroom::default());
+        let budget = Budget::new(32 << 20).within(&headroom);
+        headroom.set(230 << 20, 256 << 20);
+
+        for (container, fits) in [(None, true), (Some(300 << 20), true), (Some(256 << 20), false)] {
+            headroom.set_container(230 << 20, container);
+            assert_eq!(budget.try_take_for_contract(50 << 20).await.is_ok(), fits, "{container:?}");
+        }
     }
 }

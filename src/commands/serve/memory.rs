@@ -88,6 +88,7 @@ fn follow_container(setting: LimitSetting, limit: &MemoryLimit) {
         if let Ok(container) = Container::read()
             && known.replace(container) != Some(container)
         {
+            limit.set_container(container.max);
             let bytes = Memory::new(setting, container.max, memory_of_machine()).limit;
             if matches!(setting, LimitSetting::Auto) && bytes != limit.get() {
                 tracing::info!(bytes, "the container's memory limit has changed");

@@ -304,7 +304,7 @@ async fn compiling<T: Send + 'static>(
     static COMPILER: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
     let proto_text = Arc::clone(&state.proto_text);
     let lock = COMPILER.lock().await;
-    let permit = state.broker.budget().take_for_contract(memory_bytes).await;
+    let permit = state.broker.budget().try_take_for_contract(memory_bytes).await?;
     let compile = move || {
         // Hold both until the compiler finishes, even if the client disconnects.
         let _held = (lock, permit);

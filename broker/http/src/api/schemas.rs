@@ -411,7 +411,7 @@ pub(crate) async fn diff(
     )
     .await?;
     let memory = compile_memory(&from.descriptor_set).max(compile_memory(&to.descriptor_set));
-    let _permit = session.broker().budget().take_for_contract(memory).await;
+    let _permit = session.broker().budget().try_take_for_contract(memory).await?;
     let compared = tokio::task::spawn_blocking(move || {
         let old = linked(&from)?;
         let new = linked(&to)?;

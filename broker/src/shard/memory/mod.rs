@@ -218,6 +218,7 @@ impl Shard {
         if self.memory.tight_at.is_some() && self.release_memory() {
             used = memory::anonymous_bytes().unwrap_or(used);
         }
+        self.deps.metrics.headroom.set_container(used, self.deps.config.memory_limit.container());
 
         let reserve = self.memory.reserve(used);
         let Some(account) = &mut self.memory.account else { return };

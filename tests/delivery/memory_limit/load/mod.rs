@@ -12,7 +12,9 @@ use prost::Message as _;
 use qwerq_proto::{Opcode, wire};
 
 use self::deployment::Deployment;
+use super::rest::{contract, send};
 use super::{pipeline, refusal};
+use crate::support::memory::SmallMemory;
 use crate::support::patience::until;
 use crate::support::raw::Raw;
 use crate::support::report::print_uncaptured;
@@ -224,4 +226,19 @@ fn a_mix_of_loads_stays_within_512_mib() {
 #[test]
 fn a_mix_of_loads_stays_within_256_mib_on_three_nodes() {
     stays_within_limit(Deployment::cluster(256 << 20), 3);
+}
+
+#[test]
+fn a_full_broker_refuses_a_contract_that_would_exceed_its_container() {
+    let Some(container) = SmallMemory::of(super::LIMIT) else { return };
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let broker = container.broker(directory.path().join("data"));
+    let mut client = Raw::hello(broker.address);
+    client.create("reminders", Default::default());
+    super::fill(&mut client, 0);
+
+    let register =
+        |parts| send(broker.http, "POST", "/api/v1/schemas/catalogs", &contract("Catalog", parts));
+    register(2_500).problem(507, "storage-full");
+    assert!(register(2).status < 300);
 }
