@@ -71,6 +71,27 @@ fn only_the_declared_fields_count() {
     }
 }
 
+#[test]
+fn a_break_inside_a_oneof_member_spares_the_other_members() {
+    let written = "enum E { X = 0; Y = 1; } message Money { int64 cents = 1; } \
+        message A { E e = 1; } message B { Money money = 1; } message C { E e = 1; } \
+        message Source { fixed32 id = 1; } \
+        oneof kind { A a = 1; B b = 2; C c = 3; } Source source = 4;";
+    let writer = contract("proto3", written);
+    // The members `a`, `b` and `c`, each with an empty message.
+    let payloads: [[u8; 2]; 3] = [[0x0a, 0], [0x12, 0], [0x1a, 0]];
+
+    for (before, after, expected) in [
+        ("int64", "sint64", [false, true, false]),
+        ("X = 0; Y = 1;", "Y = 0; X = 1;", [true, false, true]),
+        ("fixed32", "float", [true, true, true]),
+    ] {
+        let reading = contract("proto3", &written.replace(before, after)).reading(&writer, None);
+        let misread = payloads.map(|payload| reading.misread(&payload).is_some());
+        assert_eq!(misread, expected, "{before} -> {after}");
+    }
+}
+
 const TYPES: [&str; 17] = [
     "int32", "int64", "uint32", "uint64", "sint32", "sint64", "fixed32", "sfixed32", "fixed64",
     "sfixed64", "bool", "float", "double", "string", "bytes", "E", "M",

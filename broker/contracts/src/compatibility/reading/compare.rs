@@ -53,7 +53,12 @@ struct Comparison<'a> {
     pair_numbers: HashMap<(u32, u32, *const Part), usize>,
     /// The number of the pair that is being compared.
     current: usize,
-    compared_enums: HashSet<(u32, u32)>,
+    /// The enums that were compared, each with the index of its first misread.
+    compared_enums: HashMap<(u32, u32), Option<usize>>,
+    /// The numbers of the pairs with a misread field, each with the index of that difference.
+    misread_pairs: Vec<(usize, usize)>,
+    /// For each pair, the pairs that contain it in a field outside a oneof.
+    containers: HashMap<usize, Vec<usize>>,
     visits: usize,
     /// The number of differences for each effect.
     found: [usize; 4],
@@ -67,7 +72,9 @@ pub(super) fn compare(writer: &Tables, reader: &Tables, part: &Part) -> Reading 
         pairs: Vec::new(),
         pair_numbers: HashMap::new(),
         current: 0,
-        compared_enums: HashSet::new(),
+        compared_enums: HashMap::new(),
+        misread_pairs: Vec::new(),
+        containers: HashMap::new(),
         visits: 0,
         found: [0; 4],
         reading: Reading::default(),
@@ -82,8 +89,9 @@ pub(super) fn compare(writer: &Tables, reader: &Tables, part: &Part) -> Reading 
         comparison.current += 1;
     }
 
+    comparison.locate_misreads();
     let mut reading = comparison.reading;
-    if reading.first().is_none_or(|first| first.effect != Effect::Narrowed) {
+    if reading.always_misread.is_some() || !reading.may_misread() {
         reading.checks = PayloadChecks::default();
     }
     reading
@@ -149,6 +157,38 @@ impl<'a> Comparison<'a> {
         }
     }
 
+    /// Decides which payloads the misread fields affect.
+    ///
+    /// A misread extends to the containing messages, because readers take default values even from
+    /// an absent message. It ends at a oneof, so a break in one event type spares the other types.
+    fn locate_misreads(&mut self) {
+        if self.reading.is_partial || self.found[Effect::Misread as usize] > DIFFERENCES_MAX {
+            // Some misreads were not recorded, so no member is known to be intact.
+            self.reading.always_misread = self.misread_pairs.first().map(|&(_, index)| index);
+            return;
+        }
+
+        let mut misreads: Vec<Option<usize>> = vec![None; self.pairs.len()];
+        for &(origin, difference) in &self.misread_pairs {
+            let mut open = vec![origin];
+            while let Some(pair) = open.pop() {
+                if misreads[pair].is_none() {
+                    misreads[pair] = Some(difference);
+                    open.extend(self.containers.remove(&pair).unwrap_or_default());
+                }
+            }
+        }
+
+        self.reading.always_misread = misreads[0];
+        for check in self.reading.checks.0.values_mut() {
+            if let Check::Message(inner) = *check
+                && let Some(difference) = misreads[inner]
+            {
+                *check = Check::Absent { difference };
+            }
+        }
+    }
+
     /// Returns the reader's oneofs of which the writer can set several members. The reader keeps
     /// only the last one.
     fn joined_oneofs(&self, pair: Pair<'a>) -> HashSet<u32> {
@@ -172,12 +212,16 @@ impl<'a> Comparison<'a> {
             (FieldKind::Message, FieldKind::Message) | (FieldKind::Group, FieldKind::Group)
                 if !confuses_time_and_duration(written, read) =>
             {
-                Some(Check::Message(self.schedule(Pair {
+                let inner = self.schedule(Pair {
                     written: written.info.target,
                     read: read.info.target,
                     part,
                     map: read.info.map.then_some(read),
-                })))
+                });
+                if written.info.oneof.is_none() || read.info.oneof.is_none() {
+                    self.containers.entry(inner).or_default().push(self.current);
+                }
+                Some(Check::Message(inner))
             }
             (FieldKind::Enum, FieldKind::Enum) => return self.compare_enums(written, read),
             (FieldKind::Float, FieldKind::Float)
@@ -210,15 +254,21 @@ impl<'a> Comparison<'a> {
     }
 
     fn compare_enums(&mut self, written: Field<'a>, read: Field<'a>) {
-        if !self.compared_enums.insert((written.info.target, read.info.target)) {
+        let enums = (written.info.target, read.info.target);
+        if let Some(&misread) = self.compared_enums.get(&enums) {
+            if let Some(difference) = misread {
+                self.misread_pairs.push((self.current, difference));
+            }
             return;
         }
+
         let read_enum = &self.reader.declarations.enums[read.info.target as usize];
         let numbers: HashMap<&str, i32> = read_enum.values().collect();
         let names: HashMap<i32, &str> =
             read_enum.values().map(|(name, number)| (number, name)).collect();
         self.visits += numbers.len();
 
+        let mut misread = None;
         for (name, number) in self.writer.declarations.enums[written.info.target as usize].values()
         {
             self.visits += 1;
@@ -228,8 +278,13 @@ impl<'a> Comparison<'a> {
                 (None, Some(other)) => (Effect::Renamed, format!("{} = {number}", excerpt(other))),
                 (None, None) => (Effect::Dropped, String::new()),
             };
-            self.add(effect, read, || (format!("{} = {number}", excerpt(name)), read_as));
+            let difference =
+                self.add(effect, read, || (format!("{} = {number}", excerpt(name)), read_as));
+            if effect == Effect::Misread {
+                misread = misread.or(difference);
+            }
         }
+        self.compared_enums.insert(enums, misread);
     }
 
     /// Adds a difference between two fields, of which one may be missing.
@@ -257,8 +312,12 @@ impl<'a> Comparison<'a> {
         }
         let path = self.pairs[self.current].map.unwrap_or(field).path();
         let (written, read) = declarations();
+        let index = self.reading.differences.len();
         self.reading.differences.push(Difference { effect, path, written, read });
-        Some(self.reading.differences.len() - 1)
+        if effect == Effect::Misread {
+            self.misread_pairs.push((self.current, index));
+        }
+        Some(index)
     }
 }
 

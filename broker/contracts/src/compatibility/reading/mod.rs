@@ -19,6 +19,8 @@ use narrowing::PayloadChecks;
 #[derive(Debug, Default)]
 pub struct Reading {
     differences: Vec<Difference>,
+    /// The index of a difference that affects every payload.
+    always_misread: Option<usize>,
     checks: PayloadChecks,
     /// Whether the types were too large to compare completely.
     is_partial: bool,
@@ -86,16 +88,16 @@ impl Reading {
 
     /// Returns the difference that makes the reader decode a payload wrongly.
     ///
-    /// The payload matters only for narrowed types. A change such as `int64` to `uint64` passes the
-    /// compatibility check, so it must not affect the messages whose values fit.
+    /// The payload matters for narrowed types. A change such as `int64` to `uint64` passes the
+    /// compatibility check, so it must not affect the messages whose values fit. Likewise, a break
+    /// inside a oneof's member affects only the messages that have this member.
     #[must_use]
     pub fn misread(&self, payload: &[u8]) -> Option<&Difference> {
-        let first = self.first()?;
-        match first.effect {
-            Effect::Misread => Some(first),
-            Effect::Narrowed => self.differences.get(self.checks.first_failure(payload)?),
-            Effect::Dropped | Effect::Renamed => None,
+        if !self.may_misread() {
+            return None;
         }
+        let index = self.always_misread.or_else(|| self.checks.first_failure(payload))?;
+        self.differences.get(index)
     }
 
     /// Returns the most serious difference.

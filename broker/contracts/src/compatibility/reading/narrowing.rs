@@ -1,4 +1,5 @@
-//! Finds the values in a payload that do not fit the reader's narrower type.
+//! Finds the values in a payload that do not fit the reader's narrower type, and the oneof
+//! members that the reader misreads.
 
 use std::collections::HashMap;
 use std::ops::RangeInclusive;
@@ -17,6 +18,8 @@ pub(super) enum Check {
     Range { written: Integer, read: Integer, difference: usize },
     /// The bytes must be UTF-8.
     Text { difference: usize },
+    /// The field must be absent, because the reader misreads its message type.
+    Absent { difference: usize },
     /// The field holds a message of this pair.
     Message(usize),
 }
@@ -34,6 +37,7 @@ impl PayloadChecks {
                 (Some(Check::Message(inner)), RawValue::Bytes(bytes) | RawValue::Group(bytes)) => {
                     open.push((*inner, RawFields::new(bytes)));
                 }
+                (Some(Check::Absent { difference }), _) => return Some(*difference),
                 (Some(Check::Text { difference }), RawValue::Bytes(bytes))
                     if str::from_utf8(bytes).is_err() =>
                 {
