@@ -311,7 +311,7 @@ fn a_backlog_is_migrated_as_the_guide_shows() {
     }
     let folder = tempfile::tempdir().expect("a temporary directory");
     let page = Page::read("docs/guides/changing-contracts.md");
-    assert_eq!(page.run(&Broker::start(&[]), folder.path(), |_| {}), 3);
+    assert_eq!(page.run(&Broker::start(&[]), folder.path(), |_| {}), 4);
 }
 
 #[test]
