@@ -63,13 +63,14 @@ impl VersionUsers {
             Effect::Misread => (
                 "misreads",
                 "drain or migrate the messages, and update their publishers and schedules; with \
-                 `on_incompatible = \"dlq\"`, no handler gets a message of the wrong version",
+                 `on_incompatible = \"dlq\"`, no group gets a message that it would misread. A \
+                 stream cannot be drained: see docs/guides/changing-contracts.md",
             ),
         };
         let mut instead = instead.to_owned();
         if harm.effect <= Effect::Narrowed && version == self.active && !self.schedules.is_empty() {
             instead.push_str(
-                ". That option does not cover schedules: set the body of each one again, in \
+                ". `on_incompatible` does not cover schedules: set the body of each one again, in \
                  qwerq.toml or with `qwer-q schedule update`",
             );
         }

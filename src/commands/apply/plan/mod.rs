@@ -274,8 +274,8 @@ impl Run<'_> {
                      and publish for schedules"
                 }
                 Some(ErrorCode::Unsupported) => {
-                    "or remove the newer keys: lanes, limits, rules, declared groups, options of \
-                     groups, filters and schedules"
+                    "or remove that setting until then; docs/operations/upgrading.md lists the \
+                     settings that need a newer release"
                 }
                 Some(ErrorCode::SchemaInvalid | ErrorCode::TypeNotFound) => "correct the contract",
                 _ => return Err(crate::broker::failure(error, Some(&wanted.name))),

@@ -100,7 +100,7 @@ impl<'a> Drafter<'a> {
         let declared = self.project.declared_type(queue, "message");
         let is_elsewhere = declared.is_some_and(|name| self.own_path(name).is_none());
         let reason = skip_reason(item, self.sources, self.project);
-        if let Some(reason) = reason.or(is_elsewhere.then_some(ELSEWHERE)) {
+        if let Some(reason) = reason.or(is_elsewhere.then_some(OTHER_FILE)) {
             self.draft.skipped.push((queue.to_owned(), reason));
             return;
         }
@@ -294,6 +294,7 @@ impl<'a> Drafter<'a> {
 }
 
 const ELSEWHERE: &str = "its contract is defined elsewhere";
+const OTHER_FILE: &str = "its contract is in another .proto file; to update it, name it in --out";
 
 /// Returns the attribute that makes an item a message or enum.
 fn macro_name(item: &Item) -> Option<&'static str> {
