@@ -237,6 +237,7 @@ async fn a_message_that_a_loop_dropped_costs_an_attempt_when_the_loop_ends() {
     assert_eq!(seqs(&untaken), [3]);
     let (_, failed) = peer.expect::<wire::Settle>(Opcode::Nack).await;
     assert_eq!(seqs(&failed), [2]);
+    assert_eq!(failed.delay_ms, None, "the loop may have failed, so the backoff applies");
     working.ack().unwrap();
     let (_, acks) = peer.expect::<wire::Settle>(Opcode::Ack).await;
     assert_eq!(seqs(&acks), [1]);

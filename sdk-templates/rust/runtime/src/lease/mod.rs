@@ -715,6 +715,7 @@ impl State {
 
         let mut counted = std::mem::take(&mut self.counted);
         counted.retain(|number| eldest.iter().any(|(known, _)| known == number));
+        let leaving = self.leaving;
         self.end_all(which, |held| {
             let counts = match (held.stage, held.together()) {
                 (Stage::Waiting, _) => false,
@@ -727,9 +728,11 @@ impl State {
                 return Settlement::Release;
             }
             counted.extend(held.together());
-            // A subscription's message skips the backoff, so that later ones do not overtake it.
-            // A retry backs off, or a loop that keeps failing would use up all attempts at once.
-            let delay = (held.subscription.is_some() && !held.is_retry).then_some(Duration::ZERO);
+            // A message that the shutdown interrupts skips its first backoff, so that later ones do
+            // not overtake it. A loop that ended by itself may have failed, so its message waits.
+            let is_interrupted = leaving && matches!(held.stage, Stage::Taken(_));
+            let skips_backoff = is_interrupted && held.subscription.is_some() && !held.is_retry;
+            let delay = skips_backoff.then_some(Duration::ZERO);
             Settlement::Nack { delay, reason: UNSETTLED.to_owned() }
         });
         self.counted = counted;
