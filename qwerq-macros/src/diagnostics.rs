@@ -3,7 +3,8 @@
 //! Errors are emitted in addition to the item, so that references to it still resolve.
 
 use proc_macro2::{Span, TokenStream};
-use quote::ToTokens;
+use quote::{ToTokens, quote};
+use syn::Ident;
 use syn::parse::Parse;
 
 /// The errors found so far, in order.
@@ -64,6 +65,18 @@ pub(crate) fn code(tokens: &impl ToTokens) -> String {
         .replace(" >", ">")
         .replace(" ,", ",");
     text.replace("& ", "&")
+}
+
+/// Generates a compiler warning at the span of `name`. A macro cannot emit one on stable Rust, so
+/// the generated code uses a deprecated constant with that name.
+pub(crate) fn warning(name: &Ident, note: &str) -> TokenStream {
+    quote! {
+        const _: () = {
+            #[deprecated(note = #note)]
+            const #name: () = ();
+            #name
+        };
+    }
 }
 
 #[cfg(test)]

@@ -152,7 +152,11 @@ fn take_options(item: &mut ItemEnum, errors: &mut Diagnostics) -> VariantOptions
 
 /// Finds the value for the variant `own`, in an enum whose last name is `last`. prost's spelling
 /// wins over others, such as `TV` for `KIND_TV`.
-fn find_value<'e>(enumeration: &'e Enum, last: &str, own: &str) -> Option<&'e (String, i32)> {
+pub(crate) fn find_value<'e>(
+    enumeration: &'e Enum,
+    last: &str,
+    own: &str,
+) -> Option<&'e (String, i32)> {
     let values = &enumeration.values;
     let as_in_prost = values
         .iter()

@@ -1,15 +1,14 @@
 //! Warns about a `#[prost(default = ..)]` that differs from the contract, and is therefore ignored.
-//!
-//! A macro cannot emit a warning on stable Rust, so the generated code uses a deprecated constant.
 
 use proc_macro2::TokenStream;
-use quote::{quote, quote_spanned};
+use quote::quote;
 use syn::{Ident, Lit};
 
-use crate::accessors;
 use crate::definition::Definition;
+use crate::diagnostics;
+use crate::enumeration::find_value;
 use crate::field_check::is_same_value;
-use crate::lock::schema::{Field, FieldType, Message, Scalar};
+use crate::lock::schema::{Enum, Field, FieldType, Message, Scalar};
 use crate::member::Member;
 
 /// Returns the warning for a member whose `default` argument, if it has one, does not reach prost.
@@ -20,52 +19,54 @@ pub(crate) fn warning(
     let (span, text) = member.prost.default.as_ref()?;
     let field = member.field_in(definition.of)?;
 
-    // Only the compiler knows the number of a variant.
-    let differs = match (member.prost.enumeration(), syn::parse_str::<Ident>(text)) {
-        (Some(path), Ok(variant)) => {
-            let number = accessors::default(field, definition)?;
-            quote!(#path::#variant as i32 != #number)
+    let differs = match &field.kind {
+        FieldType::Enum(name) => {
+            enum_differs(text, field, definition.lock.enumeration(definition.contract, name)?)?
         }
-        _ if is_default(text, field) => return None,
-        _ => quote!(true),
+        _ => scalar_differs(text, field),
     };
+    if !differs {
+        return None;
+    }
 
     let note = format!(
         "the default {text:?} is ignored, because `{}` has another default in {}; remove it, and \
          set the value where you create the message",
         field.name, definition.shown
     );
-    let constant = quote_spanned!(*span=> IGNORED);
+    let warning = diagnostics::warning(&Ident::new("IGNORED", *span), &note);
     let cfgs = &member.cfgs;
-    Some(quote! {
-        #(#cfgs)*
-        const _: () = {
-            struct __Default<const DIFFERS: bool>;
-            impl __Default<false> {
-                const IGNORED: () = ();
-            }
-            impl __Default<true> {
-                #[deprecated(note = #note)]
-                const IGNORED: () = ();
-            }
-            __Default::<{ #differs }>::#constant
-        };
-    })
+    Some(quote!(#(#cfgs)* #warning))
 }
 
-/// Returns whether `text` spells the default that `field` has in the contract.
-fn is_default(text: &str, field: &Field) -> bool {
-    if let Some(declared) = &field.default {
-        return is_same_value(declared, text);
+/// Returns whether the variant or number `text` differs from the default of `field`, or `None` if
+/// the contract has no such value. The Rust enum is not used, because it may lack the variant.
+fn enum_differs(text: &str, field: &Field, enumeration: &Enum) -> Option<bool> {
+    let values = &enumeration.values;
+    let declared = values.iter().find(|(value, _)| Some(value) == field.default.as_ref());
+    let (_, default) = declared.or(values.first())?;
+
+    let last = enumeration.name.rsplit('.').next()?;
+    let number = match find_value(enumeration, last, text) {
+        Some((_, number)) => *number,
+        None => text.parse().ok()?,
+    };
+    Some(number != *default)
+}
+
+/// Returns whether `text` differs from the default of `field` by more than its spelling.
+fn scalar_differs(text: &str, field: &Field) -> bool {
+    let declared = field.default.as_deref();
+    if field.kind == FieldType::Scalar(Scalar::String) {
+        return text != declared.unwrap_or("");
     }
-    if field.kind == FieldType::Scalar(Scalar::String) || text.is_empty() {
-        return text.is_empty();
-    }
-    match syn::parse_str(text) {
-        Ok(Lit::Int(number)) => number.base10_digits().parse() == Ok(0_i64),
-        Ok(Lit::Float(number)) => number.base10_digits().parse() == Ok(0.0_f64),
-        Ok(Lit::Bool(flag)) => !flag.value,
-        Ok(Lit::ByteStr(bytes)) => bytes.value().is_empty(),
-        _ => false,
-    }
+
+    let (value, zero) = match syn::parse_str(text) {
+        Ok(Lit::Int(number)) => (number.base10_digits().to_owned(), "0"),
+        Ok(Lit::Float(number)) => (number.base10_digits().to_owned(), "0"),
+        Ok(Lit::Bool(flag)) => (flag.value.to_string(), "false"),
+        Ok(Lit::ByteStr(bytes)) => (bytes.value().escape_ascii().to_string(), ""),
+        _ => (text.to_owned(), ""),
+    };
+    !is_same_value(declared.unwrap_or(zero), &value)
 }

@@ -1,11 +1,10 @@
 //! Warns if giving an enum the contract's numbers changes how the application sees it.
-//!
-//! A macro cannot emit a warning on stable Rust, so the generated code uses a deprecated constant.
 
 use proc_macro2::TokenStream;
-use quote::{ToTokens, quote};
+use quote::ToTokens;
 use syn::{Ident, ItemEnum};
 
+use crate::diagnostics;
 use crate::enum_impls::number_of;
 use crate::hygiene::mentions;
 
@@ -21,6 +20,10 @@ pub(crate) fn warning(written: &ItemEnum, numbered: &ItemEnum) -> Option<TokenSt
     let mut numbers = Vec::new();
     let mut next = 0;
     for (variant, renumbered) in written.variants.iter().zip(&numbered.variants) {
+        // Variants with the same name are alternatives under `#[cfg]`.
+        if numbers.iter().any(|(_, _, name)| *name == &variant.ident) {
+            continue;
+        }
         let own = number_of(variant).unwrap_or(next);
         numbers.push((own, number_of(renumbered)?, &variant.ident));
         next = own.saturating_add(1);
@@ -42,14 +45,7 @@ pub(crate) fn warning(written: &ItemEnum, numbered: &ItemEnum) -> Option<TokenSt
          `{variant} = {number}`; to leave the enum as written, add the option `own_numbers`",
         written.ident
     );
-    let constant = Ident::new("RENUMBERED", written.ident.span());
-    Some(quote! {
-        const _: () = {
-            #[deprecated(note = #note)]
-            const RENUMBERED: () = ();
-            #constant
-        };
-    })
+    Some(diagnostics::warning(&Ident::new("RENUMBERED", written.ident.span()), &note))
 }
 
 /// Whether the enum's attributes have one of the names, also inside a `cfg_attr`.

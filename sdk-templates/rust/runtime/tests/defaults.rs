@@ -108,3 +108,44 @@ fn skip_debug_keeps_the_structs_own_debug() {
 
     assert_eq!(format!("{:?}", Secret { id: "t-1".to_owned(), status: 0 }), "Secret { .. }");
 }
+
+#[test]
+#[forbid(deprecated)]
+fn defaults_and_numbers_that_match_the_contract_cause_no_warning() {
+    use qwerq::payload::Encode;
+
+    #[qwerq::enumeration("ledger.legacy.Level", schema = "tests/ledger")]
+    #[derive(Clone, Copy, Debug)]
+    #[repr(i32)]
+    enum Level {
+        Low = 1,
+        #[cfg(unix)]
+        High,
+        #[cfg(not(unix))]
+        High,
+    }
+
+    #[qwerq::enumeration("shop.v1.Status", subset, schema = "tests/contracts")]
+    #[derive(Clone, Copy, Debug)]
+    enum OnlyPaid {
+        Paid,
+    }
+
+    #[qwerq::queue("orders.created", subset, schema = "tests/contracts")]
+    struct Order {
+        #[prost(enumeration = "OnlyPaid", default = "Unspecified")]
+        status: i32,
+    }
+
+    #[qwerq::queue("ledger.legacy", subset, schema = "tests/ledger")]
+    struct Record {
+        #[prost(default = "-1.5_f64")]
+        rate: f64,
+        #[prost(default = "High")]
+        level: Option<Level>,
+    }
+
+    assert_eq!(Order::default().encode_to_vec(), b"");
+    let record = Record { rate: 0.0, level: Some(Level::High) };
+    assert!(record.encode_payload().unwrap().ends_with(b"\x20\x02"));
+}
