@@ -1,4 +1,4 @@
-//! Suggestions for names that the lock file lacks.
+//! Hints for compile errors about an unknown name: "did you mean", and how to write its contract.
 
 /// The remedy for a queue, type or field that exists only in Rust.
 pub(crate) const INFER: &str = "to write the contract from your Rust types, run `qwer-q contract \

@@ -17,6 +17,7 @@ use syn::{Attribute, Ident, ItemFn, LitStr};
 
 use crate::binding;
 use crate::diagnostics::Diagnostics;
+use crate::hygiene::mentions;
 use crate::lock::Lock;
 use crate::outline::Scope;
 
@@ -155,6 +156,11 @@ fn worker(
     let results = locked.returns_results.as_ref().map(|returns| quote!(.returns_results(#returns)));
     let failure = binding::into_failure(output);
 
+    // A consumer must be async even if it awaits nothing. Clippy's `unused_async` accepts that of a
+    // function which is used as a value, but a user's `#[expect]` needs the lint to fire.
+    let sets_lint = mentions(quote!(#(#inner)*), "unused_async");
+    let as_value = (!sets_lint).then(|| quote!(let _ = #name;));
+
     quote! {
         #(#outer)*
         #vis fn #name(#(#parameters: #types),*) -> ::qwerq::worker::Handling<#consumer, #output> {
@@ -163,9 +169,7 @@ fn worker(
             {
                 #(#inner)*
                 #asyncness fn #name(#inputs) -> #output #block
-                // A consumer must be async even if it awaits nothing. Clippy's `unused_async` accepts
-                // that of a function which is used as a value.
-                let _ = #name;
+                #as_value
                 #call
             }
         }

@@ -134,7 +134,7 @@ pub use contract::value_rules::{RuleCheck, ValueRules};
 pub use contract::{CallContract, Contract, ContractInfo, ResultContract};
 pub use error::{BrokenRule, ConnectError, DecodeError, Error, Refusal};
 pub use field::{Field, FieldError};
-pub use hooks::{CallEnd, HandlerFuture, Hooks, Next, PublishEnd, Publishing, ReplyFuture};
+pub use hooks::{HandlerFuture, Hooks, Next, PublishEnd, Publishing};
 pub use id::{MessageId, ParseIdError};
 pub use publish::all::{BatchError, Outgoing};
 pub use publish::message::{Durability, Headers, Message, PublishOptions, Published};
@@ -158,6 +158,12 @@ pub use worker::ctx::{Ctx, FromCtx};
 pub use worker::failure::{Failure, IntoFailure, Verdict};
 pub use worker::limit::SharedLimit;
 pub use worker::state::State;
+
+/// The types of [`Hooks::before_call`] and [`Hooks::around_serve`].
+// At the crate root, they would collide with an application's own names under `use qwerq::*`.
+pub mod call_hooks {
+    pub use crate::hooks::{CallEnd, ReplyFuture};
+}
 
 /// Support code for macro expansions. Not part of the public API.
 #[doc(hidden)]

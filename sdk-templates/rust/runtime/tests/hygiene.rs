@@ -109,3 +109,15 @@ mod handlers {
         );
     }
 }
+
+/// A glob import of `qwerq` leaves these names to the application.
+const _: () = {
+    mod telephony {
+        pub(crate) struct CallEnd;
+        pub(crate) struct ReplyFuture;
+    }
+    use qwerq::*;
+    use telephony::*;
+
+    let _: (CallEnd, ReplyFuture, StartAt) = (CallEnd, ReplyFuture, StartAt::End);
+};

@@ -44,3 +44,9 @@ async fn parameter_names_hide_neither_the_consumer_nor_other_functions() {
     let handled = testing::worker(note).deliver(Parcel::raw("abc")).await;
     assert_eq!(handled.settlement, Settlement::Reject { reason: "3 bytes and a function".into() });
 }
+
+#[qwerq::consumer("orders.created", schema = "tests/contracts")]
+#[expect(clippy::unused_async, reason = "the macro must leave this expectation fulfilled")]
+async fn expects_a_lint(_order: Order) -> Result<(), qwerq::Failure> {
+    Ok(())
+}
