@@ -100,7 +100,7 @@ pub(crate) fn verify_text(verify: &TokenStream, subject: &str) -> TokenStream {
         .inspect(|__text: &::std::string::String| {
             static __WARNING: ::std::sync::Once = ::std::sync::Once::new();
             if ::core::cfg!(debug_assertions) {
-                #verify(__text, #subject, &__WARNING);
+                #verify(__text, #subject, ::core::cfg!(test), &__WARNING);
             }
         })
     }

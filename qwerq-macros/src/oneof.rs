@@ -45,7 +45,8 @@ pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
 
     let full = name.map(LitStr::value).unwrap_or_default();
     let tracked = lock.as_ref().map(|lock| lock.tracked());
-    if data_enum::has_inline_variants(&item) {
+    let message = definition.as_ref().map(|(definition, _)| definition.of);
+    if data_enum::has_inline_variants(&item, message) {
         let oneof = definition.as_ref().map(|(definition, oneof)| (definition, *oneof));
         let bound = data_enum::bind_oneof(item, oneof, &full, &mut errors);
         return quote!(#bound #tracked #errors);

@@ -65,6 +65,28 @@ impl<'t> RustType<'t> {
         RustType { outer_pointer, container, wrapper, key, pointer, inner }
     }
 
+    /// Reads the type as one value, even if it is named like a container.
+    pub(crate) fn single(ty: &'t Type) -> RustType<'t> {
+        let (pointer, inner) = split_pointer(ty);
+        RustType {
+            outer_pointer: None,
+            container: ty,
+            wrapper: Wrapper::Plain,
+            key: None,
+            pointer,
+            inner,
+        }
+    }
+
+    /// Makes the pointer around each value part of the value's type.
+    pub(crate) fn keep_pointer(&mut self) {
+        self.pointer = None;
+        self.inner = match self.wrapper {
+            Wrapper::Plain => self.container,
+            _ => split_container(self.container).2,
+        };
+    }
+
     /// Whether prost can encode the container, if there is one.
     pub(crate) fn has_prost_container(&self) -> bool {
         let (name, arguments) = generic(self.container).unwrap_or_default();
@@ -74,6 +96,15 @@ impl<'t> RustType<'t> {
             Wrapper::Vec => name == "Vec",
             Wrapper::Map => name == "HashMap" && arguments.len() == 2,
         }
+    }
+
+    /// Generates a reference to the list or map at `place`, which a `for` loop accepts. A call of
+    /// `iter` could resolve to a trait that the application has imported.
+    pub(crate) fn borrow_container(&self, place: &TokenStream) -> TokenStream {
+        let is_slice = matches!(last_name(self.container).as_deref(), Some("Arc" | "Box"));
+        let outer = self.outer_pointer.map(|_| quote!(*));
+        let inner = is_slice.then(|| quote!(*));
+        quote!(&#inner #outer #place)
     }
 
     pub(crate) fn is_hash_set(&self) -> bool {

@@ -44,7 +44,10 @@ pub(crate) enum Fit {
 
 impl<'a> Slot<'a> {
     pub(crate) fn new(member: &'a Member<'a>, content: Content<'a>) -> Slot<'a> {
-        let ty = RustType::of(member.ty);
+        let ty = match content {
+            Content::Field(field) => member_type(member, Some(field)),
+            Content::Oneof(..) => member_type(member, None),
+        };
         let fit = match &content {
             _ if member.with.is_some() => Fit::Own,
             Content::Field(field) => field_fit(member, &ty, field),
@@ -84,6 +87,31 @@ impl<'a> Slot<'a> {
             || has_bytes_default
             || is_enum_map_with_alias
     }
+}
+
+/// Splits a member's type for its field, if it has one.
+///
+/// An application may have its own `HashSet<T>` or `Arc<T>` that implements `qwerq::Field`. A macro
+/// sees only the name, so it leaves such a type whole wherever the compiler can find the conversion.
+pub(crate) fn member_type<'i>(member: &Member<'i>, field: Option<&Field>) -> RustType<'i> {
+    let mut ty = RustType::of(member.ty);
+    let Some(field) = field else { return ty };
+    let kind = match &field.kind {
+        FieldType::Map(_, value) => value,
+        kind => kind,
+    };
+    if field_wire_type(kind).is_none() || (member.unchecked && kind.holds_messages()) {
+        return ty;
+    }
+
+    if field.cardinality != Cardinality::Repeated && !ty.has_prost_container() {
+        ty = RustType::single(member.ty);
+    }
+    // An enum is unwrapped, so that its name can be checked.
+    if ty.pointer == Some(Pointer::Arc) && !matches!(kind, FieldType::Enum(_)) {
+        ty.keep_pointer();
+    }
+    ty
 }
 
 fn oneof_fit(member: &Member<'_>, ty: &RustType<'_>) -> Fit {

@@ -7,6 +7,7 @@ use crate::lock::schema::{Field, Message};
 use crate::member::Member;
 use crate::prost_attribute::ProstType;
 use crate::rust_type::{RustType, Wrapper};
+use crate::slot::member_type;
 
 /// Generates `MessageType::SUBSET` for a subset that has the fields `reads`.
 pub(crate) fn constant(reads: &[String]) -> TokenStream {
@@ -41,7 +42,7 @@ pub(crate) fn search_fields(
 
     let searches = members.iter().filter(|member| is_searchable(member)).filter_map(|member| {
         let place = &member.place;
-        let values = match RustType::of(member.ty).wrapper {
+        let values = match member_type(member, member.field_in(message)).wrapper {
             // A tagged oneof is always an `Option`, even behind an alias.
             Wrapper::Plain if oneof_path(member).is_none() || !member.prost.is_numbered() => {
                 quote!(::core::iter::once(&#prefix #place))
@@ -88,7 +89,7 @@ fn oneof_path<'m>(member: &'m Member<'_>) -> Option<&'m syn::Path> {
 /// Generates an expression that searches the variable `value`, if `field` holds messages.
 fn search(member: &Member<'_>, field: &Field) -> Option<TokenStream> {
     let name = &field.name;
-    let ty = RustType::of(member.ty).inner;
+    let ty = member_type(member, Some(field)).inner;
     let inside = quote!(::qwerq::__private::probe::Message::<#ty>::omitted_field(__value));
     field.kind.holds_messages().then(|| quote!(::qwerq::__private::omitted_below(#name, #inside)))
 }

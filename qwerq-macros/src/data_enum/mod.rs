@@ -17,8 +17,8 @@ use crate::lock::schema::{Field, Message};
 use crate::member::{Member, is_qwerq, qwerq_arguments};
 use crate::oneof::find_fields;
 use crate::own_types::{self, InlineVariant, Layout, Variants};
-use crate::rust_type::{RustType, Wrapper, name_self};
-use crate::slot::{Content, Slot};
+use crate::rust_type::{Wrapper, name_self};
+use crate::slot::{Content, Slot, member_type};
 use crate::subset;
 use crate::untagged::Untagged;
 
@@ -64,11 +64,12 @@ pub(crate) fn bind_oneof(
 }
 
 /// Whether an enum has an inline variant, and is not written for prost's derive.
-pub(crate) fn has_inline_variants(item: &ItemEnum) -> bool {
+pub(crate) fn has_inline_variants(item: &ItemEnum, message: Option<&Message>) -> bool {
     let is_for_prost = Derive::Oneof.is_among(&item.attrs)
         || item.variants.iter().flat_map(|variant| &variant.attrs).any(is_prost);
     let mut ignored = Diagnostics::default();
-    !is_for_prost && item.variants.iter().any(|variant| wrapping(variant, &mut ignored).is_none())
+    !is_for_prost
+        && item.variants.iter().any(|variant| wrapping(variant, message, &mut ignored).is_none())
 }
 
 /// Returns the attributes of a variant that wraps `field`. The macro's options may be on either.
@@ -180,14 +181,19 @@ fn is_other(variant: &Variant) -> bool {
 
 /// Parses a variant that wraps its member's value. A member cannot be optional or repeated, so a
 /// variant around a container is inline.
-fn wrapping<'i>(variant: &'i Variant, errors: &mut Diagnostics) -> Option<Member<'i>> {
+fn wrapping<'i>(
+    variant: &'i Variant,
+    message: Option<&Message>,
+    errors: &mut Diagnostics,
+) -> Option<Member<'i>> {
     let Fields::Unnamed(fields) = &variant.fields else { return None };
     let field = fields.unnamed.first().filter(|_| fields.unnamed.len() == 1)?;
 
     let mut found = Diagnostics::default();
     let attributes = wrapper_attributes(variant, field);
     let member = Member::variant(&variant.ident, &field.ty, &attributes, &mut found);
-    if member.with.is_none() && RustType::of(&field.ty).wrapper != Wrapper::Plain {
+    let in_contract = message.and_then(|message| member.field_in(message));
+    if member.with.is_none() && member_type(&member, in_contract).wrapper != Wrapper::Plain {
         return None;
     }
     errors.extend(found);
@@ -208,7 +214,7 @@ fn expand(
     let mut members = Vec::new();
     let mut inline = Vec::new();
     for variant in variants {
-        if let Some(member) = wrapping(variant, errors) {
+        if let Some(member) = wrapping(variant, Some(definition.of), errors) {
             members.push(member);
         } else {
             // To the oneof, an inline variant is a message that is already encoded.

@@ -132,12 +132,13 @@ pub(super) fn field_to_wire(slot: &Slot<'_>, wire: &Codec<'_>, place: &TokenStre
     let value = value_to_wire(&Value::of(slot), &subject);
     let key = Value::key(slot).map(|key| value_to_wire(&key, &subject));
     let containers = quote!(::qwerq::__private::containers);
+    let elements = slot.ty.borrow_container(place);
     let result = match (slot.ty.wrapper, wire.wrapper(slot)) {
-        (Wrapper::Map, _) => quote!(#containers::map_to_wire(#place.iter(), #key, #value)),
+        (Wrapper::Map, _) => quote!(#containers::map_to_wire(#elements, #key, #value)),
         (Wrapper::Vec, _) if slot.ty.is_hash_set() => {
-            quote!(#containers::list(#place.iter(), #value).map(#containers::sorted))
+            quote!(#containers::list(#elements, #value).map(#containers::sorted))
         }
-        (Wrapper::Vec, _) => quote!(#containers::list(#place.iter(), #value)),
+        (Wrapper::Vec, _) => quote!(#containers::list(#elements, #value)),
         (Wrapper::Option, _) => quote!(#containers::optional(#place.as_ref(), #value)),
         (Wrapper::Plain, Wrapper::Option) => {
             quote!(#containers::optional(::core::option::Option::Some(&#place), #value))

@@ -97,7 +97,10 @@ impl<'a> Value<'a> {
             Via::Field(_) | Via::Oneof(..) => {
                 quote!(::qwerq::__private::probe::Field::<#ty, #wire>)
             }
-            Via::String => quote!(::qwerq::__private::probe::Text::<#ty>),
+            Via::String => {
+                let probe = quote!(::qwerq::__private::probe::Text);
+                quote!(#probe::<#ty, { #probe::<#ty, true>::SUPPORTED }>)
+            }
             Via::Payload => quote!(::qwerq::__private::probe::Message::<#ty>),
         }
     }

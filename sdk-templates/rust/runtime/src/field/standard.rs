@@ -9,7 +9,7 @@ use bytes::Bytes;
 use prost_types::Timestamp;
 
 use super::time_range::{self, out_of_range};
-use super::{Field, FieldError};
+use super::{Field, FieldError, ImpliedField};
 
 // A blanket impl would overlap with the generic impls that the derive macro generates.
 macro_rules! identity {
@@ -54,6 +54,16 @@ impl<T: Field<W>, W> Field<W> for Arc<T> {
 
     fn from_wire(wire: W) -> Result<Arc<T>, FieldError> {
         T::from_wire(wire).map(Arc::new)
+    }
+}
+
+impl<T: ImpliedField<String>> ImpliedField<String> for Arc<T> {
+    fn to_implied(&self) -> Result<String, FieldError> {
+        T::to_implied(self)
+    }
+
+    fn from_implied(wire: String) -> Result<Arc<T>, FieldError> {
+        T::from_implied(wire).map(Arc::new)
     }
 }
 

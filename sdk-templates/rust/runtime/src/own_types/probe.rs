@@ -9,7 +9,7 @@
 use std::fmt::{Debug, Display};
 use std::marker::PhantomData;
 use std::str::FromStr;
-use std::sync::Once;
+use std::sync::{Arc, Once};
 
 use super::encoded::Encoded;
 use super::selection::ConvertsWithin;
@@ -46,7 +46,7 @@ pub trait Fallback {
     }
 
     /// Stands in for the check of a text, next to a compile error.
-    fn verify(_: &str, _: &str, _: &Once) {}
+    fn verify(_: &str, _: &str, _: bool, _: &Once) {}
 
     /// Finds no `subset`, because the type is no message of a contract.
     fn omitted_field<T>(_: &T) -> Option<String> {
@@ -71,8 +71,6 @@ probes! {
     Field<T, W>;
     /// Whether `T` has an implied conversion to `W`.
     Implied<T, W>;
-    /// Whether `T` converts to and from text.
-    Text<T>;
     /// Whether `T` is a message.
     Message<T>;
     /// Whether `T` is bound to an enum.
@@ -160,7 +158,13 @@ impl<T: EnumType + Copy + Into<i32> + TryFrom<i32>> First<T, i32, false, false> 
     }
 }
 
-impl<T: Display + FromStr<Err: Display>> Text<T> {
+/// Whether `T` converts to and from text: by itself if `DIRECT`, and otherwise as an `Arc`.
+#[derive(Debug)]
+pub struct Text<T, const DIRECT: bool>(PhantomData<T>);
+
+impl<T, const DIRECT: bool> Fallback for Text<T, DIRECT> {}
+
+impl<T: Display + FromStr<Err: Display>> Text<T, true> {
     pub const SUPPORTED: bool = true;
 
     pub fn to_wire(value: &T) -> Result<String, FieldError> {
@@ -171,8 +175,24 @@ impl<T: Display + FromStr<Err: Display>> Text<T> {
         text::from_text(&wire)
     }
 
-    pub fn verify(wire: &str, subject: &str, warning: &Once) {
-        text::verify_text::<T>(wire, subject, warning);
+    pub fn verify(wire: &str, subject: &str, is_test: bool, warning: &Once) {
+        text::verify_text::<T>(wire, subject, is_test, warning);
+    }
+}
+
+impl<T: Display + FromStr<Err: Display>> Text<Arc<T>, false> {
+    pub const SUPPORTED: bool = true;
+
+    pub fn to_wire(value: &Arc<T>) -> Result<String, FieldError> {
+        text::to_text(value)
+    }
+
+    pub fn from_wire(wire: String) -> Result<Arc<T>, FieldError> {
+        text::from_text(&wire).map(Arc::new)
+    }
+
+    pub fn verify(wire: &str, subject: &str, is_test: bool, warning: &Once) {
+        text::verify_text::<T>(wire, subject, is_test, warning);
     }
 }
 

@@ -28,10 +28,13 @@ pub fn from_text<T: FromStr<Err: Display>>(text: &str) -> Result<T, FieldError> 
 
 /// Warns once if the text of `subject` does not parse. It is still sent, because its consumers may
 /// be written in another language.
-pub fn verify_text<T: FromStr>(text: &str, subject: &str, warning: &Once) {
-    // A program that only publishes may have left `from_str` unimplemented, so it is called only
-    // where a panic can be caught.
-    if cfg!(panic = "abort") || warning.is_completed() {
+///
+/// A program that only publishes may have left `from_str` unimplemented, and its panic hook may end
+/// the process. So outside of unit tests, only chrono's types are checked.
+pub fn verify_text<T: FromStr>(text: &str, subject: &str, is_test: bool, warning: &Once) {
+    let name = std::any::type_name::<T>();
+    let may_parse = name.starts_with("chrono::") || (is_test && cfg!(panic = "unwind"));
+    if !may_parse || warning.is_completed() {
         return;
     }
     if catch_unwind(|| text.parse::<T>().is_ok()).unwrap_or(false) {
@@ -40,10 +43,9 @@ pub fn verify_text<T: FromStr>(text: &str, subject: &str, warning: &Once) {
 
     warning.call_once(|| {
         Log::new(true).warn(format_args!(
-            "{subject}: `{}` cannot parse its own text, so Rust consumers cannot decode this \
+            "{subject}: `{name}` cannot parse its own text, so Rust consumers cannot decode this \
              message; replace `#[qwerq(string)]` with `#[qwerq(with = module)]`, or for a chrono \
-             type, remove it and use the `chrono` feature of `qwerq`",
-            std::any::type_name::<T>()
+             type, remove it and use the `chrono` feature of `qwerq`"
         ));
     });
 }

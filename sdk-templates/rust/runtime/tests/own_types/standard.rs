@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 use std::hash::RandomState;
 use std::num::NonZeroU32;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 
 use chrono::{DateTime, FixedOffset, NaiveDate, NaiveDateTime, NaiveTime, Utc};
 use qwerq::payload::Encode;
@@ -42,6 +42,7 @@ fn standard_types_have_the_bytes_of_their_fields() {
     check!(title: Box<str> = "a".into(), b"\x1a\x01a");
     check!(title: Cow<'static, str> = "a".into(), b"\x1a\x01a");
     check!(title: Arc<String> = Arc::new("a".into()), b"\x1a\x01a");
+    check!(#[qwerq(string)] title: Arc<u8> = Arc::new(7), b"\x1a\x017");
     check!(columns: BTreeSet<Arc<str>> = ["a".into()].into(), b"\x12\x01a");
     check!(columns: VecDeque<PathBuf> = ["a".into()].into(), b"\x12\x01a");
     check!(columns: Arc<HashSet<String>> = Arc::new(["a".into()].into()), b"\x12\x01a");
@@ -52,6 +53,36 @@ fn standard_types_have_the_bytes_of_their_fields() {
         formats: Arc<HashMap<i8, Format, RandomState>> = Arc::new([(3, Format::Csv)].into()),
         b"\x2a\x04\x08\x03\x10\x01"
     );
+}
+
+#[test]
+fn own_types_may_be_named_like_standard_ones() {
+    #[derive(Debug, PartialEq, qwerq::Field)]
+    struct Arc<T>(T);
+
+    #[derive(Debug, PartialEq, qwerq::Field)]
+    struct HashSet<T>(T);
+
+    #[qwerq::message(subset, schema = "tests/imports")]
+    #[derive(Debug, PartialEq)]
+    enum Step {
+        PingIp(HashSet<String>),
+    }
+
+    check!(columns: Vec<Arc<String>> = vec![Arc("a".into())], b"\x12\x01a");
+    check!(title: HashSet<String> = HashSet("a".into()), b"\x1a\x01a");
+    assert_encoding(Step::PingIp(HashSet("a".into())), b"\x22\x01a");
+}
+
+#[test]
+fn a_trait_in_scope_may_give_lists_another_iter() {
+    trait Reflect {
+        fn iter(&self) {}
+    }
+    impl<T> Reflect for Vec<T> {}
+
+    Vec::<u8>::new().iter();
+    check!(columns: Vec<PathBuf> = vec!["a".into()], b"\x12\x01a");
 }
 
 #[test]
@@ -85,6 +116,7 @@ fn dates_and_times_are_iso_8601() {
     check!(title: NaiveTime = time.time(), b"\x1a\x0c07:08:09.500");
     check!(title: NaiveDateTime = time.naive_local(), b"\x1a\x172031-05-06T07:08:09.500");
     check!(title: DateTime<Utc> = time.to_utc(), b"\x1a\x182031-05-06T05:08:09.500Z");
+    check!(title: Arc<DateTime<Utc>> = time.to_utc().into(), b"\x1a\x182031-05-06T05:08:09.500Z");
     check!(title: DateTime<FixedOffset> = time, b"\x1a\x1d2031-05-06T07:08:09.500+02:00");
 }
 
@@ -104,6 +136,27 @@ fn text_that_does_not_parse_is_sent_with_one_warning() {
 
     export!(starts_at: Option<NaiveDateTime>);
     assert_eq!(decode(sent), Ok(Export { starts_at }));
+}
+
+#[test]
+fn sending_calls_an_own_parser_only_in_unit_tests() {
+    static PARSED: Once = Once::new();
+
+    struct Host;
+    impl std::str::FromStr for Host {
+        type Err = ();
+
+        fn from_str(_: &str) -> Result<Host, ()> {
+            PARSED.call_once(|| ());
+            Ok(Host)
+        }
+    }
+
+    // The macros pass `cfg!(test)`, which is always true here.
+    for is_test in [false, true] {
+        qwerq::__private::verify_text::<Host>("a", "a field", is_test, &Once::new());
+        assert_eq!(PARSED.is_completed(), is_test);
+    }
 }
 
 /// Converts a tuple of one element, which has no conversion of its own.
