@@ -186,6 +186,9 @@ func TestCloseDoesNotWaitForWhatTheProgramHasForgotten(t *testing.T) {
 	if p.expect(opNack, &failed); failed.LeaseIDs[0][0] != 1 || time.Since(began) > graceDefault/2 {
 		t.Errorf("%+v after %v", failed, time.Since(began))
 	}
+	if failed.DelayMS != nil {
+		t.Error("the message of a loop that may have failed skips its backoff")
+	}
 	p.send(opSettled, p.expect(opAck, &wireSettle{}), &wireSettled{})
 	if err := <-closing; err != nil {
 		t.Error(err)

@@ -287,7 +287,7 @@ func (s *session) partWith(subscription uint32, taken bool) (said []settlement) 
 		}
 		action := leaseAction{op: opRelease}
 		if l.taken {
-			action = l.interrupted()
+			action = s.nackUnsettled(l)
 		}
 		s.client.stopAwaiting(l)
 		s.drop(l)

@@ -294,11 +294,12 @@ func (c *Client) cancelWaiting(waits ...opcode) {
 	}
 }
 
-// interrupted returns the settlement of a message that is in progress when its consumer ends. A
-// subscription's message skips the backoff, so that later ones do not overtake it. In a loop only a
-// first attempt does, because a loop that keeps failing would otherwise use up all attempts at once.
-func (l *lease) interrupted() leaseAction {
-	skipsBackoff := l.subscription != 0 && (l.run.Load() != nil || !l.isRetry)
+// nackUnsettled returns the settlement of a message that is in progress when its consumer ends. If
+// a shutdown interrupts it, it skips the backoff, so that later messages do not overtake it. In a
+// loop only a first attempt does. A loop that has ended by itself may have failed, so it backs off.
+func (s *session) nackUnsettled(l *lease) leaseAction {
+	isInterrupted := s.client.work.stopping.Load() && l.awaited != nil
+	skipsBackoff := l.subscription != 0 && (l.run.Load() != nil || isInterrupted && !l.isRetry)
 	return leaseAction{op: opNack, hasDelay: skipsBackoff, reason: closedUnsettled}
 }
 
@@ -313,7 +314,7 @@ func (s *session) giveBack(counts bool) {
 			continue
 		case counts && l.taken && !failed[l.fetch]:
 			failed[l.fetch] = l.fetch != 0
-			s.write(l.interrupted(), l.id, false)
+			s.write(s.nackUnsettled(l), l.id, false)
 		default:
 			s.write(leaseAction{op: opRelease}, l.id, false)
 		}

@@ -98,10 +98,10 @@ UNSETTLED = LeaseAction(opcode.NACK, "the consumer ended before it had settled t
 """The settlement of messages still in progress when the client closes."""
 
 INTERRUPTED = UNSETTLED._replace(delay_ms=0)
-"""The same for a first attempt in a subscription.
+"""The same for a loop's first attempt, if a shutdown was still waiting for it.
 
-It skips the backoff, so that later messages do not overtake. Later attempts back off, because a
-loop that keeps raising would otherwise use them all up at once.
+It skips the backoff, so that later messages do not overtake. A loop that has ended by itself may
+have failed, so its message backs off.
 """
 
 HELD = 0
@@ -520,7 +520,9 @@ class Leases:
             has_failed = lease.is_taken and source not in fetches
             if not isinstance(source, int):
                 fetches.add(source)
-            nack = INTERRUPTED if isinstance(source, int) and not lease.is_retry else UNSETTLED
+            is_interrupted = self._running.is_stopping and lease.is_awaited
+            skips_backoff = is_interrupted and isinstance(source, int) and not lease.is_retry
+            nack = INTERRUPTED if skips_backoff else UNSETTLED
             self._give_back(lease, nack if has_failed else RELEASE)
 
     def release_unclaimable(self) -> None:

@@ -187,6 +187,26 @@ async def main():
 SUBMITS = 'await client.queue("notes").submit(b"a")'
 
 
+def test_the_message_of_a_loop_that_has_ended_keeps_its_backoff(tmp_path: Path) -> None:
+    steps: list[dict[str, Any]] = [
+        {"accept": {}},
+        {"expect": "CONSUME"},
+        {"answer": "CONSUME_ACK"},
+        {"deliver": [{"payload": "a"}]},
+        {"expect": "UNSUBSCRIBE"},
+        {"answer": "SUBSCRIPTION_ENDED"},
+        {"expect": "NACK", "with": {"delay_ms": None}},
+    ]
+
+    async def main(address: str) -> None:
+        async with qwerq.connect(address) as client:
+            async for _ in client.queue("notes").consume():
+                break
+
+    with playing_broker(tmp_path, steps) as address:
+        asyncio.run(main(address))
+
+
 def test_what_was_settled_or_submitted_goes_out_when_the_event_loop_ends(tmp_path: Path) -> None:
     steps: list[dict[str, Any]] = [
         {"accept": {}},

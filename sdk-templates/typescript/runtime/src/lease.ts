@@ -122,8 +122,8 @@ const NO_FIELDS = new Uint8Array(0);
 const UNSETTLED: Say = { opcode: Opcode.Nack, reason: CONSUMER_ENDED };
 
 /**
- * The message of a subscription skips the backoff, so that later ones do not overtake it. In a loop only a first attempt does, because a loop
- * that keeps throwing would otherwise use up all attempts at once.
+ * A message that a shutdown interrupts skips the backoff, so that later ones do not overtake it. In a loop only a first attempt does. A loop that
+ * has ended by itself may have failed, so its message backs off.
  */
 const INTERRUPTED: Say = { ...UNSETTLED, delayMs: 0n };
 
@@ -472,8 +472,9 @@ export class Leases {
       }
       const failed = typeof lease.source === "number" ? lease.holder !== "nobody" : !fetches.has(lease.source);
       fetches.add(lease.source);
+      const isInterrupted = subscription === undefined && lease.loop !== undefined;
+      const skipsBackoff = typeof lease.source === "number" && (lease.holder === "handler" || (isInterrupted && !lease.isRetry));
       this.#remove(lease, "lost");
-      const skipsBackoff = typeof lease.source === "number" && (lease.holder === "handler" || !lease.isRetry);
       const nack = skipsBackoff ? INTERRUPTED : UNSETTLED;
       this.#write(failed ? nack : { opcode: Opcode.Release }, lease.id, undefined);
     }
