@@ -94,14 +94,15 @@ export class Batches<M extends Releasable> {
   }
 
   #backUpTimer(ms: number): void {
-    this.#cancelBackup = backupTimer(() => {
+    const beginIfDraining = (): void => {
       if (this.isDraining()) {
         this.#waiting.forEach((waiting) => (waiting.until = -Infinity));
         this.#begin();
       } else {
         this.#backUpTimer(ms);
       }
-    }, ms);
+    };
+    this.#cancelBackup = backupTimer(beginIfDraining, ms, { unref: true });
   }
 
   async #run(batch: readonly Waiting<M>[]): Promise<void> {

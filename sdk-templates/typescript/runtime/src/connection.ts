@@ -112,6 +112,9 @@ export class Connection {
     this.work.keepAlive.hold();
     try {
       await this.#connect(this.stop.signal);
+      if (this.#session?.testLink !== undefined) {
+        this.work.keepAlive.useTestBroker();
+      }
       if (!this.stop.signal.aborted) {
         onAbort(this.stop.signal, atExit(() => this.#exits()));
       }

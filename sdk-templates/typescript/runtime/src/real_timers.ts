@@ -9,13 +9,26 @@ export function microtask(act: () => unknown): void {
   void Promise.resolve().then(act);
 }
 
-/** Calls `act` after `ms` of real time. Returns a function that cancels the timer. */
-export function realTimer(act: () => unknown, ms: number): () => void {
-  const timer = realSetTimeout(act, ms);
-  return () => realClearTimeout(timer);
+/** Whether `setTimeout` has been replaced since the import. */
+export function areTimersFaked(): boolean {
+  return setTimeout !== realSetTimeout;
 }
 
-/** Like `realTimer`, but does nothing unless timers are faked. It backs up an ordinary timer. */
-export function backupTimer(act: () => unknown, ms: number): (() => void) | undefined {
-  return setTimeout === realSetTimeout ? undefined : realTimer(act, ms);
+/**
+ * Backs up an ordinary timer: if timers are faked, calls `act` after `ms` of real time. Returns a
+ * function that cancels this. The process waits for the timer unless `unref` is set.
+ */
+export function backupTimer(
+  act: () => unknown,
+  ms: number,
+  { unref }: { unref?: boolean } = {},
+): (() => void) | undefined {
+  if (!areTimersFaked()) {
+    return undefined;
+  }
+  const timer = realSetTimeout(act, ms);
+  if (unref === true) {
+    (timer as unknown as { unref?(): void }).unref?.();
+  }
+  return () => realClearTimeout(timer);
 }

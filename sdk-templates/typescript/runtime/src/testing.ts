@@ -24,7 +24,7 @@ import { publishItem, statusAnswer } from "./memory_requests.js";
 import { parseId } from "./message_id.js";
 import * as Opcode from "./opcode.js";
 import { V0_1_1, V0_1_2, V0_1_3 } from "./option_features.js";
-import { microtask, realTimer } from "./real_timers.js";
+import { backupTimer, microtask } from "./real_timers.js";
 import { SERVE } from "./responder.js";
 import { DEAD_LETTERS } from "./subscription.js";
 import type { Execute } from "./transaction.js";
@@ -167,7 +167,10 @@ export class TestBroker {
     const drain = new Drain(backlog + this.#drainLimit);
     this.#drain = drain;
     this.deliver();
+    // Under fake timers, nothing else keeps the process alive while a partial batch waits.
+    const release = backupTimer(() => {}, FOREVER_MS);
     await drain.idle;
+    release?.();
     drain.check([...this.#queues.values()].flatMap((queue) => queue.newFailures()), this.#errors);
   }
 
@@ -434,9 +437,12 @@ class Line implements Transport {
       case Opcode.Fetch: {
         const fetch = fromBinary(FetchSchema, payload);
         this.#fetches.set(requestId, fetch);
+        const answer = (): unknown => this.#fetches.has(requestId) && this.#fetch(requestId, fetch, true);
+        setTimeout(answer, Number(fetch.waitMs));
         // A fetch that does not wait must not depend on fake timers.
-        const schedule = fetch.waitMs > 0 ? setTimeout : realTimer;
-        schedule(() => this.#fetches.has(requestId) && this.#fetch(requestId, fetch, true), Number(fetch.waitMs));
+        if (Number(fetch.waitMs) === 0) {
+          backupTimer(answer, 0);
+        }
         return;
       }
       case Opcode.Cancel:

@@ -60,3 +60,34 @@ test("a_drain_works_while_timers_are_faked_and_the_clock_jumps", async () => {
     mock.reset();
   }
 });
+
+test("an_open_client_under_fake_timers_does_not_keep_the_process_alive", async () => {
+  const timers = (): string[] =>
+    process.getActiveResourcesInfo().filter((name) => name === "Timeout");
+  const before = timers().length;
+  mock.timers.enable({ apis: ["setTimeout"] });
+
+  try {
+    await using client = await connectClient("test", { dial: new TestBroker().dial });
+    await client.publish("notes", EMPTY);
+    assert.ok(timers().length <= before);
+  } finally {
+    mock.reset();
+  }
+});
+
+test("the_message_of_a_loop_that_has_ended_keeps_its_backoff", async () => {
+  const broker = new TestBroker();
+  const first = await connectClient("test", { dial: broker.dial });
+  const published = await first.publish("notes", EMPTY);
+  const loop = first.consume("notes");
+  await loop.next();
+  await loop.return();
+  await first.close();
+
+  await using second = await connectClient("test", { dial: broker.dial });
+  (await second.fetch("notes"))[0]?.ack();
+  const { failures } = await broker.handled("notes", published);
+  const delays = failures.map(({ delayMs }) => delayMs);
+  assert.deepEqual(delays, [undefined]);
+});
