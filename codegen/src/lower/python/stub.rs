@@ -406,7 +406,12 @@ impl<'a> Stub<'a> {
                 "RepeatedScalarFieldContainer"
             };
             let held = format!("_containers.{container}[{element}]");
-            let given = format!("_abc.Iterable[{given}]");
+            let given = if self.accepts_uuid(field) {
+                // mypy refuses `filter(str.isalpha, names)` for an iterable of a union.
+                format!("_abc.Iterable[{element}] | _abc.Iterable[_uuid.UUID]")
+            } else {
+                format!("_abc.Iterable[{given}]")
+            };
             return FieldTypes { held, given, can_be_set: false, plain: None };
         }
         let plain = time_type(field);
@@ -422,11 +427,16 @@ impl<'a> Stub<'a> {
             ".google.protobuf.Struct" => Some(object),
             ".google.protobuf.ListValue" => Some(array),
             ".google.protobuf.Value" => Some(format!("{object} | {array} | {text} | {number}")),
-            _ if field.r#type() == Kind::String => Some("_uuid.UUID".to_owned()),
+            _ if self.accepts_uuid(field) => Some("_uuid.UUID".to_owned()),
             _ => time_type(field).map(str::to_owned),
         };
         let element = self.element(field);
         native.map_or_else(|| element.clone(), |native| format!("{element} | {native}"))
+    }
+
+    /// Whether the stub offers `UUID` for a field. A field named `_uuid` would shadow the import.
+    fn accepts_uuid(&self, field: &FieldDescriptorProto) -> bool {
+        field.r#type() == Kind::String && !self.names.contains("_uuid")
     }
 
     /// The type of one value.

@@ -95,5 +95,9 @@ def test_a_uuid_becomes_its_text_in_a_field_a_list_and_a_map_key() -> None:
     uuid = UUID(int=42)
     text = "00000000-0000-0000-0000-00000000002a"
     deadlines: dict[Any, datetime] = {uuid: NOON}
-    given = Values(tags=iter(("a", uuid)), text=uuid, deadlines=deadlines)
-    assert given == Values(text=text, tags=["a", text], deadlines={text: NOON})
+    given = Values(tags=iter([uuid]), text=uuid, deadlines=deadlines)
+    assert given == Values(text=text, tags=[text], deadlines={text: NOON})
+
+
+def test_a_filter_of_strings_passes_the_type_check() -> None:
+    assert list(Values(tags=filter(str.isalpha, ["a", "1"])).tags) == ["a"]
